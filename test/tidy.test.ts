@@ -68,6 +68,7 @@ const coreFiles = [
 ]
 /** Pure helper files that a core may import. They obey the same rules. */
 const coreHelpers = [
+  'src/base/backoff.ts',
   'src/base/duration.ts',
   'src/base/json-text.ts',
   'src/base/size.ts',
@@ -89,6 +90,17 @@ const coreHelpers = [
   'src/lb/autoscale/usage.ts',
   'src/http/wire.ts',
   'src/http/headers.ts',
+]
+
+/** The control plane that the simulation runs. It gets its clock and timers as a dependency. */
+const simulatedFiles = [
+  /^src\/base\/(faults|serial|wait)\.ts$/,
+  /^src\/cluster\/(forward|read-consistency)\.ts$/,
+  /^src\/cluster\/files\/(fetch|gate|kind|monitor|replicator|round|serve|stream|survey)\.ts$/,
+  /^src\/cluster\/members\/(announcer|cluster-rpc|cluster-view|departure|leadership-transfer)\.ts$/,
+  /^src\/cluster\/members\/(members|reconfigurer|upgrade-gate)\.ts$/,
+  /^src\/keys\/(reseal|rotation)\.ts$/,
+  /^src\/processes\/(coordinator|supervisor)\.ts$/,
 ]
 
 /**
@@ -178,7 +190,8 @@ describe('imports', () => {
   test('every file named in the tables exists', () => {
     const named = [...coreHelpers, ...entryFiles]
     expect(named.filter(path => !existsSync(join(root, path)))).toEqual([])
-    expect(coreFiles.filter(pattern => !sources.some(path => pattern.test(path)))).toEqual([])
+    const patterns = [...coreFiles, ...simulatedFiles]
+    expect(patterns.filter(pattern => !sources.some(path => pattern.test(path)))).toEqual([])
   })
 
   test('folders import values and types only from the folders before them', () => {
@@ -218,6 +231,21 @@ describe('imports', () => {
       const found = impure.exec(codeOf(path))
       return found === null ? [] : [`${path}: ${found[0]}`]
     })
+    expect(violations).toEqual([])
+  })
+
+  test('simulated code uses no clock, timer or randomness of the system', () => {
+    const clocks = [
+      'Date\\.now',
+      'new Date\\b(?!\\()',
+      'performance\\.',
+      '(system|background)Clock',
+    ]
+    const timers = ['set(Timeout|Interval|Immediate)', 'Bun\\.sleep', 'AbortSignal\\.timeout']
+    const direct = new RegExp(`\\b(${[...clocks, ...timers, 'Math\\.random'].join('|')})`, 'g')
+    const violations = sources
+      .filter(path => simulatedFiles.some(pattern => pattern.test(path)))
+      .flatMap(path => (codeOf(path).match(direct) ?? []).map(word => `${path}: ${word}`))
     expect(violations).toEqual([])
   })
 

@@ -1,6 +1,8 @@
 /** Writes one JSON line for each request, in batches. */
 import { join } from 'node:path'
+import { systemClock } from '../base/clock.ts'
 import type { Logger } from '../base/log.ts'
+import { withTimeout } from '../base/wait.ts'
 import type { Config } from '../config/config.ts'
 import { Callers } from '../gateway/forwarded.ts'
 import { clientAddress } from '../http/server/request.ts'
@@ -56,10 +58,7 @@ export class AccessLog implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const timeout = Promise.withResolvers<void>()
-    const timer = setTimeout(timeout.resolve, closeMsMax)
-    await Promise.race([this.#writing, timeout.promise])
-    clearTimeout(timer)
+    await withTimeout(systemClock, this.#writing, closeMsMax)
   }
 
   #add(line: string): void {

@@ -2,7 +2,9 @@
 
 import { tokenFile } from '../api/auth.ts'
 import type { Backup, Backups } from '../api/cluster/backup.ts'
+import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
+import { every } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import { version } from '../base/version.ts'
 import type { ReplicatedBodies } from '../cluster/files/bodies.ts'
@@ -68,11 +70,11 @@ async function buildBackup(
   const origin = { version, clusterId, nodeId, createdMs: Date.now() }
   const held = new AsyncDisposableStack()
   held.use(snapshot)
-  const keepTimer = setInterval(() => {
+  const keepFiles = (): void => {
     for (const hash of snapshot.bundles) store.bundles.touch(hash)
     for (const hash of bodies) files.touch(hash)
-  }, keepEveryMs)
-  held.defer(() => clearInterval(keepTimer))
+  }
+  held.use(every(systemClock, 'keeping the files of a backup', keepEveryMs, keepFiles))
   return {
     body: disposeAfter(exportBackup(snapshot, origin, parts, missing), held),
     index: snapshot.index,

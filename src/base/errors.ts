@@ -94,3 +94,9 @@ export class AssertionError extends Error {
 export function assert(condition: unknown, invariant: string): asserts condition {
   if (!condition) throw new AssertionError(`broken invariant: ${invariant}`)
 }
+
+/** For `catch`, where an operational error needs no handling. A bug is thrown again. */
+export function ignoreOperational(cause: unknown): undefined {
+  if (!(cause instanceof FndError)) throw cause
+  return undefined
+}

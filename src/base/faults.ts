@@ -5,6 +5,7 @@
  * listener it is an uncaught error, so that a contained bug still fails a test or a command.
  */
 import type { EventEmitter } from 'node:events'
+import type { TimerClock } from './clock.ts'
 import { FndError } from './errors.ts'
 
 /** The work that a bug fails. */
@@ -110,7 +111,12 @@ export function critical<Args extends readonly unknown[]>(
 const backoffMsMax = 60_000
 
 /** Like `setInterval`, for a task of the server. A task that keeps failing runs less often. */
-export function every(operation: string, intervalMs: number, run: () => unknown): NodeJS.Timeout {
+export function every(
+  clock: TimerClock,
+  operation: string,
+  intervalMs: number,
+  run: () => unknown,
+): Disposable {
   let failures = 0
   let runsToSkip = 0
   const fail = (cause: unknown): void => {
@@ -121,7 +127,7 @@ export function every(operation: string, intervalMs: number, run: () => unknown)
   const succeed = (): void => {
     failures = 0
   }
-  return setInterval(() => {
+  const cancel = clock.repeat(intervalMs, () => {
     if (runsToSkip > 0) {
       runsToSkip -= 1
       return
@@ -133,5 +139,6 @@ export function every(operation: string, intervalMs: number, run: () => unknown)
     } catch (cause) {
       fail(cause)
     }
-  }, intervalMs)
+  })
+  return { [Symbol.dispose]: cancel }
 }

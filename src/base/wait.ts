@@ -1,7 +1,46 @@
-/** Waits for `promise`, but not longer; leaves no timer behind. */
-export async function waitAtMost(promise: Promise<unknown>, ms: number): Promise<void> {
-  const { promise: timeout, resolve } = Promise.withResolvers<void>()
-  const timer = setTimeout(resolve, ms)
-  await Promise.race([promise, timeout])
-  clearTimeout(timer)
+/** Waiting on an injected clock. These allocate, so they are not for the call path. */
+import type { TimerClock } from './clock.ts'
+
+export function sleep(clock: TimerClock, ms: number): Promise<void> {
+  return new Promise(resolve => clock.after(ms, resolve))
+}
+
+/** Lets pending I/O run. */
+export function nextTurn(clock: TimerClock): Promise<void> {
+  return new Promise(resolve => clock.soon(resolve))
+}
+
+/** Settles like `work`, or resolves with undefined after `ms`. It leaves no timer behind. */
+export async function withTimeout<T>(
+  clock: TimerClock,
+  work: Promise<T> | undefined,
+  ms: number,
+): Promise<T | undefined> {
+  const timeout = Promise.withResolvers<undefined>()
+  const cancel = clock.after(ms, () => timeout.resolve(undefined))
+  try {
+    return await Promise.race([work, timeout.promise])
+  } finally {
+    cancel()
+  }
+}
+
+/** Like `withTimeout`, for work without a result. */
+export async function resolvesWithin(
+  clock: TimerClock,
+  work: Promise<unknown>,
+  ms: number,
+): Promise<boolean> {
+  const done = work.then(() => true)
+  return (await withTimeout(clock, done, ms)) ?? false
+}
+
+/** Resolves when `isMet` holds, or after the timeout. */
+export async function pollUntil(
+  clock: TimerClock,
+  isMet: () => boolean,
+  { pollMs, timeoutMs }: { readonly pollMs: number; readonly timeoutMs: number },
+): Promise<void> {
+  const deadlineMs = clock.monotonicMs() + timeoutMs
+  while (!isMet() && clock.monotonicMs() < deadlineMs) await sleep(clock, pollMs)
 }

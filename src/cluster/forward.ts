@@ -5,8 +5,11 @@
  * After `no-leader` or `no-quorum` a command had no effect, and only then is it sent again. After
  * `outcome-unknown` it may or may not be committed.
  */
+
+import type { TimerClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
+import { resolvesWithin } from '../base/wait.ts'
 import type { NodeId } from '../raft/core/types.ts'
 import type { Outcome } from '../store/state/applied.ts'
 import { mayBeCommand } from '../store/state/command-shape.ts'
@@ -33,11 +36,10 @@ export interface ProposalPort {
 }
 
 export interface ForwardDeps {
+  readonly clock: TimerClock
   readonly nodeId: NodeId
   readonly member: ProposalPort
   readonly peers: Pick<Peers, 'call'>
-  /** Whole milliseconds of the wall clock. */
-  readonly nowMs: () => number
   readonly electionTimeoutMs: number
   /** `no-quorum` or `no-leader`, with the reason. */
   readonly whyLeaderless: () => FndError
@@ -65,13 +67,13 @@ export class Forwarder {
   get calls(): PeerHandlers['calls'] {
     return {
       propose: async (_call, body) => {
-        const { member, nodeId, nowMs } = this.#deps
+        const { member, nodeId, clock } = this.#deps
         if (member.lead !== nodeId) {
           throw new FndError('no-leader', { detail: `node ${nodeId} is not the leader` })
         }
         const received = decodeJson(body)?.value
         // The result is checked too, since an entry that cannot be applied stops every node.
-        const command = mayBeCommand(received) && restampCommand(received, nowMs())
+        const command = mayBeCommand(received) && restampCommand(received, clock.nowMs())
         // Only the leader may raise the cluster version: a node that does not know it stops.
         if (!mayBeCommand(command) || command.type === 'cluster.version') {
           throw new FndError('invalid-field', { field: 'command' })
@@ -129,7 +131,7 @@ export class Forwarder {
   async #wait(condition: () => boolean, timeoutMs: number): Promise<boolean> {
     this.#waiting += 1
     try {
-      return await until(this.#deps.member, condition, timeoutMs)
+      return await until(this.#deps.clock, this.#deps.member, condition, timeoutMs)
     } finally {
       this.#waiting -= 1
     }
@@ -161,8 +163,8 @@ export class Forwarder {
 
   /** If this rejects, the change is still committed, but may not be readable locally yet. */
   async #waitUntilApplied(index: number): Promise<void> {
-    const { member } = this.#deps
-    if (await until(member, () => member.appliedIndex >= index, responseTimeoutMs)) return
+    const { clock, member } = this.#deps
+    if (await until(clock, member, () => member.appliedIndex >= index, responseTimeoutMs)) return
     throw new FndError('outcome-unknown', {
       message: `The change is committed as log entry ${index}, but this node has not applied it yet`,
     })
@@ -175,22 +177,17 @@ function outcomeOf({ outcome }: { readonly outcome: Outcome }): Outcome {
 
 /** Resolves with whether `condition` became true before the timeout. */
 export function until(
+  clock: TimerClock,
   member: Pick<ProposalPort, 'onChange'>,
   condition: () => boolean,
   timeoutMs: number,
 ): Promise<boolean> {
   if (condition()) return Promise.resolve(true)
-  return new Promise(resolve => {
-    const finish = (isMet: boolean) => {
-      clearTimeout(timer)
-      stop()
-      resolve(isMet)
-    }
-    const timer = setTimeout(finish, timeoutMs, false)
-    const stop = member.onChange(() => {
-      if (condition()) finish(true)
-    })
+  const met = Promise.withResolvers<void>()
+  const stop = member.onChange(() => {
+    if (condition()) met.resolve()
   })
+  return resolvesWithin(clock, met.promise, timeoutMs).finally(stop)
 }
 
 const timeFields = ['atMs', 'createdMs', 'updatedMs'] as const

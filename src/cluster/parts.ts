@@ -1,3 +1,4 @@
+import type { TimerClock } from '../base/clock.ts'
 import type { Problems } from '../health/problems.ts'
 import type { Store } from '../store/replica.ts'
 import type { State } from '../store/state/state.ts'
@@ -7,6 +8,7 @@ import type { ReadConsistency } from './read-consistency.ts'
 
 /** The parts of a member that features build on. */
 export interface ClusterParts {
+  readonly clock: TimerClock
   readonly store: Store
   /** Reads from the local store, and sends changes through the leader. */
   readonly state: State

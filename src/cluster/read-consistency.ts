@@ -1,8 +1,12 @@
 /** Consistency levels of reads (Raft thesis, 6.4). */
+
+import type { TimerClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
+import { sleep, withTimeout } from '../base/wait.ts'
 import { until } from './forward.ts'
 
 export interface ReadConsistencyDeps {
+  readonly clock: TimerClock
   readonly member: {
     readonly appliedIndex: number
     onChange(listener: () => void): () => void
@@ -29,7 +33,7 @@ export class ReadConsistency {
     return this.#deps.member.appliedIndex
   }
 
-  /** A time of `performance.now()`: all changes acknowledged before it are applied locally. */
+  /** A time on the monotonic clock: all changes acknowledged before it are applied locally. */
   get confirmedMs(): number {
     return this.#confirmedMs
   }
@@ -40,15 +44,15 @@ export class ReadConsistency {
    * may intervene, so it is retried until the timeout.
    */
   async linearize(): Promise<void> {
-    const { electionTimeoutMs, whyLeaderless } = this.#deps
-    const deadlineMs = performance.now() + linearizableTimeoutMs
+    const { clock, electionTimeoutMs, whyLeaderless } = this.#deps
+    const deadlineMs = clock.monotonicMs() + linearizableTimeoutMs
     for (;;) {
-      const leftMs = deadlineMs - performance.now()
+      const leftMs = deadlineMs - clock.monotonicMs()
       if (leftMs <= 0) throw whyLeaderless()
       if (await this.#readIndex(Math.min(leftMs, 2 * electionTimeoutMs))) return
       const reason = whyLeaderless()
       if (reason.code === 'no-quorum') throw reason
-      await Bun.sleep(Math.min(leftMs, electionTimeoutMs / 8))
+      await sleep(clock, Math.min(leftMs, electionTimeoutMs / 8))
     }
   }
 
@@ -63,29 +67,28 @@ export class ReadConsistency {
       } catch (error) {
         if (!(error instanceof FndError)) throw error
         if (wasMember) return
-        await Bun.sleep(this.#deps.electionTimeoutMs)
+        await sleep(this.#deps.clock, this.#deps.electionTimeoutMs)
       }
     }
   }
 
   /** Resolves when `index` is applied locally. Rejects with `not-fresh` after a timeout. */
   async atLeast(index: number): Promise<void> {
-    const { member } = this.#deps
-    if (await until(member, () => member.appliedIndex >= index, indexTimeoutMs)) return
+    const { clock, member } = this.#deps
+    if (await until(clock, member, () => member.appliedIndex >= index, indexTimeoutMs)) return
     throw new FndError('not-fresh', {
       detail: `the request needs log entry ${index}, and the last applied is ${member.appliedIndex}`,
     })
   }
 
-  #readIndex(timeoutMs: number): Promise<boolean> {
-    const startedMs = performance.now()
-    return new Promise(resolve => {
-      const timer = setTimeout(resolve, timeoutMs, false)
-      this.#deps.member.read(isConfirmed => {
-        clearTimeout(timer)
-        if (isConfirmed) this.#confirmedMs = Math.max(this.#confirmedMs, startedMs)
-        resolve(isConfirmed)
-      })
+  #readIndex(timeoutMs: number): Promise<boolean | undefined> {
+    const { clock, member } = this.#deps
+    const startedMs = clock.monotonicMs()
+    const { promise, resolve } = Promise.withResolvers<boolean>()
+    member.read(isConfirmed => {
+      if (isConfirmed) this.#confirmedMs = Math.max(this.#confirmedMs, startedMs)
+      resolve(isConfirmed)
     })
+    return withTimeout(clock, promise, timeoutMs)
   }
 }

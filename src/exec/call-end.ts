@@ -2,7 +2,10 @@
  * Finds out when the code of a failed call has stopped. A closed connection does not stop it, so
  * the only proof is the exit of its instance.
  */
+
+import { systemClock } from '../base/clock.ts'
 import { type ErrorCode, FndError } from '../base/errors.ts'
+import { resolvesWithin, withTimeout } from '../base/wait.ts'
 import type { ActiveCall } from './active-call.ts'
 import { codeOf } from './call.ts'
 import type { InstanceObserver } from './observers.ts'
@@ -26,7 +29,7 @@ const abortGraceMs = 1000
 export async function errorOfFailure(call: ActiveCall, code: ErrorCode): Promise<FndError> {
   const exited = call.running?.instance?.exited.catch(() => undefined)
   const hasDied = code === 'function-died'
-  const exit = hasDied ? await Promise.race([exited, Bun.sleep(exitStatusWaitMs)]) : undefined
+  const exit = hasDied ? await withTimeout(systemClock, exited, exitStatusWaitMs) : undefined
   return new FndError(exit?.outOfMemory ? 'function-out-of-memory' : code)
 }
 
@@ -40,7 +43,7 @@ export async function endOf(
   const { running, outcome } = call
   if (!running?.instance || outcome === 200 || outcome === 502) return {}
   const { exited, recheck } = running.instance
-  const exitsWithin = (ms: number) => Promise.race([exited.then(() => true), Bun.sleep(ms)])
+  const exitsWithin = (ms: number) => resolvesWithin(systemClock, exited, ms)
   const hasDied = codeOf(outcome) === 'function-died'
   if (recheck !== undefined && call.isOverdue && !hasDied) {
     const about = { instanceId: running.name, spec: call.spec, callId: call.id }

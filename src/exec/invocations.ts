@@ -5,7 +5,9 @@
  * calls one instance takes.
  */
 
+import { systemClock } from '../base/clock.ts'
 import { type ErrorCode, FndError } from '../base/errors.ts'
+import { resolvesWithin } from '../base/wait.ts'
 import type { FnMetrics, WaitOutcome } from '../metrics/fn-metrics.ts'
 import { routeId } from '../model/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -181,17 +183,12 @@ export class Invocations {
 }
 
 async function fetchCode(code: CodeSource, route: FnRoute): Promise<FndError | undefined> {
-  const timeout = Promise.withResolvers<FndError>()
-  const timer = setTimeout(() => {
-    timeout.resolve(new FndError('busy', { detail: 'its code is being fetched from another node' }))
-  }, code.waitMs)
   try {
-    return await Promise.race([code.fetch(route).then(() => undefined), timeout.promise])
+    if (await resolvesWithin(systemClock, code.fetch(route), code.waitMs)) return undefined
+    return new FndError('busy', { detail: 'its code is being fetched from another node' })
   } catch (cause) {
     if (cause instanceof FndError) return cause
     throw cause
-  } finally {
-    clearTimeout(timer)
   }
 }
 

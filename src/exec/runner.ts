@@ -6,9 +6,10 @@
  * A bug fails the call at hand, if there is one, and the pool is then rebuilt (pool-repair.ts).
  */
 
+import { systemClock } from '../base/clock.ts'
 import { assert, FndError } from '../base/errors.ts'
 import { reportFault, type Unit } from '../base/faults.ts'
-import { waitAtMost } from '../base/wait.ts'
+import { withTimeout } from '../base/wait.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { ActiveCall, type CallRequest, instanceHeader } from './active-call.ts'
 import { type CallOutcome, codeOf, verdictOf } from './call.ts'
@@ -487,7 +488,7 @@ export class Runner {
     const { promise: drained, resolve } = Promise.withResolvers<void>()
     this.#onDrained = resolve
     this.#checkDrained()
-    await waitAtMost(drained, timeoutMs)
+    await withTimeout(systemClock, drained, timeoutMs)
     clearInterval(this.#sweep)
     for (const call of this.#calls.copy()) this.#cancel(call, () => new FndError('shutting-down'))
     const stopped = Promise.all(
@@ -495,7 +496,7 @@ export class Runner {
         this.#lifecycle.stop(id, 'draining', this.#specs.get(spec.key)),
       ),
     )
-    await waitAtMost(stopped, Math.max(0, untilMs - this.#now()))
+    await withTimeout(systemClock, stopped, Math.max(0, untilMs - this.#now()))
     this.#lifecycle.stops.hurryAll(Math.max(shortGraceMs, Math.min(timeoutMs, lastGraceMsMax)))
     await stopped
   }

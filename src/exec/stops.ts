@@ -2,7 +2,9 @@
  * Stops instances in three steps: wait for `waitUntil` work, send SIGTERM, send SIGKILL. The pool
  * has already freed their memory, so a start cuts these steps short if the node would overflow.
  */
-import { waitAtMost } from '../base/wait.ts'
+
+import { systemClock } from '../base/clock.ts'
+import { withTimeout } from '../base/wait.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
 import type { RunningInstance } from './active-call.ts'
 import type { FnSpec, Instance } from './driver.ts'
@@ -63,8 +65,8 @@ export class Stops {
     const own = all.filter(stop => stop.spec.fnId === fnId && !stop.hasBackgroundWork)
     const allDone = (stops: Stop[]) => Promise.all(stops.map(({ done }) => done))
     await Promise.all([
-      waitAtMost(allDone(hurried), memoryWaitMs),
-      waitAtMost(allDone(own), shortGraceMs),
+      withTimeout(systemClock, allDone(hurried), memoryWaitMs),
+      withTimeout(systemClock, allDone(own), shortGraceMs),
     ])
   }
 }

@@ -1,6 +1,8 @@
 /** Answers queries from the histories of all nodes, and serves this node's share to the others. */
+
+import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
-import { waitAtMost } from '../base/wait.ts'
+import { withTimeout } from '../base/wait.ts'
 import { broadcast } from '../cluster/broadcast.ts'
 import type { PeerHandlers, Peers } from '../cluster/link/types.ts'
 import { policyOf } from '../model/retry-policy.ts'
@@ -118,7 +120,7 @@ export class ClusterHistory {
     const own = this.#ownShare(query).then(share => shares.set(nodeId, share))
     const [others] = await Promise.all([
       broadcast(peers, { method, head: query, timeoutMs }, parseShare),
-      waitAtMost(own, timeoutMs),
+      withTimeout(systemClock, own, timeoutMs),
     ])
     for (const { node, value } of others.responses) shares.set(node, value)
     const found = new Map<string, Figures>()

@@ -6,6 +6,7 @@ import { existsSync } from 'node:fs'
 import type { Clock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
+import { Serial } from '../base/serial.ts'
 import type { MinuteRows, ReadTask, Task, TaskResult, WriteTask } from './file.ts'
 import { covers, floorTo, hourMs, minuteMs, type Query } from './query.ts'
 import { encodeRow, inSlices } from './rows.ts'
@@ -39,7 +40,7 @@ export class LocalHistory {
   readonly #deps: LocalHistoryDeps
   #current: Minute
   #unsaved: Minute[] = []
-  #turn: Promise<unknown> = Promise.resolve()
+  readonly #turns = new Serial()
   #queries = 0
   #isSaving = false
   /** True at first, because functions may have been deleted while this node was down. */
@@ -74,14 +75,14 @@ export class LocalHistory {
     this.#endMinute()
     if (this.#isSaving) return
     this.#isSaving = true
-    await this.#inTurn(() => this.#save())
+    await this.#turns.run(() => this.#save())
     this.#isSaving = false
   }
 
   /** Saves the minute in progress, before the node stops. */
   async flush(): Promise<void> {
     this.#endMinute()
-    if (this.#unsaved.length > 0) await this.#inTurn(() => this.#save())
+    if (this.#unsaved.length > 0) await this.#turns.run(() => this.#save())
   }
 
   /** Resolves with the result's rows. Rejects with `FndError` if it cannot be run now. */
@@ -90,7 +91,7 @@ export class LocalHistory {
       throw new FndError('busy', { detail: `${queriesMax} queries of the history are waiting` })
     this.#queries += 1
     try {
-      return await this.#inTurn(async () => {
+      return await this.#turns.run(async () => {
         const isWanted = ({ startMs }: Minute) => startMs >= query.fromMs && startMs < query.toMs
         const wanted = [...this.#unsaved, this.#current].filter(isWanted)
         const minutes = await rowsOf(wanted, (fnId, appId) => covers(query, fnId, appId))
@@ -115,12 +116,6 @@ export class LocalHistory {
       unsaved.length > unsavedMinutesMax ||
       unsaved.reduce((sum, { tallies }) => sum + tallies.size, 0) > unsavedTalliesMax
     while (unsaved.length > 1 && isTooMuch()) unsaved.shift()
-  }
-
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(work)
-    this.#turn = Promise.allSettled([result])
-    return result
   }
 
   async #save(): Promise<void> {

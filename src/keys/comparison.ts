@@ -3,8 +3,11 @@
  * and replaces one that is missing or wrong. A rotated key needs none of this: it is in the state.
  */
 import { join } from 'node:path'
+import { systemClock } from '../base/clock.ts'
 import { StartError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
+import { SingleFlight } from '../base/serial.ts'
+import { pollUntil } from '../base/wait.ts'
 import { broadcast } from '../cluster/broadcast.ts'
 import type { ClusterPeers } from '../cluster/link/peers.ts'
 import type { PeerHandlers } from '../cluster/link/types.ts'
@@ -56,7 +59,6 @@ export class KeyComparison implements Disposable {
   readonly #deps: KeyComparisonDeps
   readonly #unconfirmed: Set<KeyFile>
   #timer: Disposable | undefined
-  #isComparing = false
 
   constructor(deps: KeyComparisonDeps) {
     this.#deps = deps
@@ -86,8 +88,8 @@ export class KeyComparison implements Disposable {
     }
     if (hasJustJoined) return this.#unconfirmed.clear()
     const startedMs = performance.now()
-    const isConnecting = () => peers.states().some(one => !one.isConnected && !one.problem)
-    while (isConnecting() && performance.now() < startedMs + connectMsMax) await Bun.sleep(pollMs)
+    const haveConnected = () => peers.states().every(one => one.isConnected || one.problem)
+    await pollUntil(systemClock, haveConnected, { pollMs, timeoutMs: connectMsMax })
     for (;;) {
       const haveAllResponded = await this.#compare()
       const lacking = files.find(file => file.inUse() === undefined)
@@ -97,12 +99,9 @@ export class KeyComparison implements Disposable {
       await Bun.sleep(retryMs)
     }
     if (this.#unconfirmed.size === 0) return
-    this.#timer = every('comparison of keys', retryMs, async () => {
-      if (this.#isComparing) return
-      this.#isComparing = true
-      await this.#compare().finally(() => {
-        this.#isComparing = false
-      })
+    const comparison = new SingleFlight(() => this.#compare())
+    this.#timer = every(systemClock, 'comparison of keys', retryMs, async () => {
+      await comparison.run()
       if (this.#unconfirmed.size === 0) this.#timer?.[Symbol.dispose]()
     })
   }

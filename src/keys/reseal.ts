@@ -1,5 +1,8 @@
 /** Re-encrypts stored values, and commands that a rotation has overtaken, with the newest key. */
+
+import type { TimerClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
+import { nextTurn } from '../base/wait.ts'
 import { ownerOfLogin } from '../model/objects.ts'
 import type { SecretBox } from '../store/secrets.ts'
 import type { Outcome } from '../store/state/applied.ts'
@@ -50,10 +53,16 @@ function describe(state: Reads, { table, key: [first = '', second = '', third] }
   }
 }
 
-async function* sealedPages(state: Reads, signal: AbortSignal) {
+interface SealedStore<S extends Reads = Reads> {
+  readonly clock: TimerClock
+  readonly state: S
+  readonly secrets: SecretBox
+}
+
+async function* sealedPages({ clock, state }: SealedStore, signal: AbortSignal) {
   for (const table of sealedTables) {
     for (let after: readonly string[] | undefined = []; after !== undefined; ) {
-      await new Promise(resolve => setImmediate(resolve))
+      await nextTurn(clock)
       if (signal.aborted) throw new FndError('shutting-down')
       const page: SealedValue[] = state.sealedPage(table, after, pageLength)
       yield page
@@ -70,9 +79,10 @@ export function countReadableSample(state: Reads, secrets: SecretBox): number | 
 }
 
 /** Counts the stored values that this node can decrypt, and those that it cannot. */
-export async function surveySealed(state: Reads, secrets: SecretBox, signal: AbortSignal) {
+export async function surveySealed(store: SealedStore, signal: AbortSignal) {
+  const { state, secrets } = store
   const found = { readable: 0, unreadable: 0, example: '' }
-  for await (const page of sealedPages(state, signal)) {
+  for await (const page of sealedPages(store, signal)) {
     for (const value of page) {
       const isReadable = secrets.open(value.sealed, ownerOf(value)) !== undefined
       found[isReadable ? 'readable' : 'unreadable'] += 1
@@ -87,16 +97,16 @@ export async function surveySealed(state: Reads, secrets: SecretBox, signal: Abo
  * value can be stored under an older key any more. Several nodes may do this at once.
  */
 export async function resealAll(
-  state: State,
-  secrets: SecretBox,
+  store: SealedStore<State>,
   generation: number,
   signal: AbortSignal,
 ): Promise<void> {
+  const { state, secrets } = store
   const propose = async (command: Command) => {
     const outcome = await state.propose(command)
     if (!outcome.ok) throw new FndError(outcome.code)
   }
-  for await (const page of sealedPages(state, signal)) {
+  for await (const page of sealedPages(store, signal)) {
     const values = page.flatMap(value => {
       if (!isSealedBefore(value.sealed, generation)) return []
       const sealed = secrets.reseal(value.sealed, ownerOf(value))

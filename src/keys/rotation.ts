@@ -27,7 +27,7 @@ export class Rotation implements Rotations, Disposable {
   readonly #log: Logger
   readonly #closing = new AbortController()
   /** Runs only while a rotation of the secrets key is incomplete. */
-  #timer: Timer | undefined
+  #timer: Disposable | undefined
   #passes = 0
 
   constructor(cluster: KeyedCluster, handlers: PeerHandlerRegistry, log: Logger) {
@@ -39,7 +39,7 @@ export class Rotation implements Rotations, Disposable {
   }
 
   async rotateAdminToken(text: string, graceMs: number, propose: Propose) {
-    const { state, keys } = this.#cluster
+    const { clock, state, keys } = this.#cluster
     await this.#catchUp()
     const { wrapper, adminTokens } = keys
     if (adminTokens.find(text) !== undefined) {
@@ -52,7 +52,7 @@ export class Rotation implements Rotations, Disposable {
       id: wrapper.idOf(text),
       previousId: wrapper.idOf(previous),
       wrapped: wrapper.wrapAdminToken(text, graceMs === 0 ? undefined : previous),
-      atMs: Date.now(),
+      atMs: clock.nowMs(),
       graceMs,
     })
     const graceEndMs = state.adminToken()?.graceEndMs ?? 0
@@ -60,12 +60,11 @@ export class Rotation implements Rotations, Disposable {
   }
 
   async rotateSecretsKey(isForced: boolean, propose: Propose) {
-    const { state, keys, secrets } = this.#cluster
+    const { clock, state, keys, secrets } = this.#cluster
     await this.#catchUp()
     const before = state.secretsKey()?.generation ?? 0
     const { readable, unreadable, example } = await surveySealed(
-      state,
-      secrets,
+      this.#cluster,
       this.#closing.signal,
     )
     // This node's ring replaces all others. If it has a wrong key, that destroys the right one.
@@ -75,7 +74,7 @@ export class Rotation implements Rotations, Disposable {
         'them again; --force gives them up'
       throw new FndError('secrets-unreadable-here', { detail })
     }
-    const ring = secrets.nextRing(before, Date.now())
+    const ring = secrets.nextRing(before, clock.nowMs())
     const { generation } = newestKey(ring)
     await propose({ type: 'secrets-key.rotate', generation, wrapped: keys.wrapper.wrapRing(ring) })
     await this.#reseal(generation).catch(cause => {
@@ -87,7 +86,7 @@ export class Rotation implements Rotations, Disposable {
 
   [Symbol.dispose](): void {
     this.#closing.abort()
-    clearInterval(this.#timer)
+    this.#timer?.[Symbol.dispose]()
   }
 
   async #catchUp(): Promise<void> {
@@ -106,10 +105,9 @@ export class Rotation implements Rotations, Disposable {
   }
 
   async #reseal(generation: number): Promise<void> {
-    const { state, secrets } = this.#cluster
     this.#passes += 1
     try {
-      await resealAll(state, secrets, generation, this.#closing.signal)
+      await resealAll(this.#cluster, generation, this.#closing.signal)
     } finally {
       this.#passes -= 1
     }
@@ -117,12 +115,12 @@ export class Rotation implements Rotations, Disposable {
   }
 
   #watch(): void {
-    clearInterval(this.#timer)
+    this.#timer?.[Symbol.dispose]()
     const row = this.#closing.signal.aborted ? undefined : this.#cluster.state.secretsKey()
     if (row === undefined || row.isComplete) return
-    this.#timer = every('rotating the secrets key', resumeEveryMs, () =>
+    this.#timer = every(this.#cluster.clock, 'rotating the secrets key', resumeEveryMs, () =>
       this.#resume(row.generation),
-    ).unref()
+    )
   }
 
   async #resume(generation: number): Promise<void> {

@@ -1,4 +1,6 @@
 /** Warns while `secrets.key` cannot decrypt stored values. */
+
+import type { TimerClock } from '../base/clock.ts'
 import { FndError, StartError } from '../base/errors.ts'
 import { countOf } from '../base/text.ts'
 import type { DamageReports } from '../health/damage.ts'
@@ -8,6 +10,7 @@ import type { Reads } from '../store/state/state.ts'
 import { surveySealed } from './reseal.ts'
 
 export interface UnreadableDeps {
+  readonly clock: TimerClock
   readonly state: Reads
   readonly secrets: SecretBox
   readonly problems: Problems
@@ -20,12 +23,13 @@ const remedy =
   'these values again or delete them'
 
 /** Checks at the start, and again for each status until all values can be read. */
-export function watchUnreadable({ state, secrets, problems, damage }: UnreadableDeps): Disposable {
+export function watchUnreadable(deps: UnreadableDeps): Disposable {
+  const { problems, damage } = deps
   const closing = new AbortController()
   let isReadable = false
   const findReason = async (): Promise<string | undefined> => {
     try {
-      const { unreadable, example } = await surveySealed(state, secrets, closing.signal)
+      const { unreadable, example } = await surveySealed(deps, closing.signal)
       if (unreadable === 0) return undefined
       return `it cannot decrypt ${countOf(unreadable, 'value')}, such as ${example}`
     } catch (cause) {

@@ -1,4 +1,7 @@
 /** Tracks draining, for maintenance or shutdown. */
+
+import { systemClock } from '../base/clock.ts'
+import { withTimeout } from '../base/wait.ts'
 import type { Balancer } from './balancer.ts'
 
 export interface DrainDeps {
@@ -51,6 +54,6 @@ export class Draining {
 
   async #handOff(): Promise<void> {
     if (this.#deps.balancer.isAlone) return
-    await Promise.race([this.#deps.handOff(), Bun.sleep(handOffTimeoutMs)])
+    await withTimeout(systemClock, this.#deps.handOff(), handOffTimeoutMs)
   }
 }

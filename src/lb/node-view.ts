@@ -1,4 +1,6 @@
 /** The known load of one node: its reports, figures from responses, and the calls sent since. */
+
+import { backoffMs } from '../base/backoff.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
 import { isEmptyLoad, type LoadReport, type NodeLoad } from './load-report.ts'
 import type { ExclusionReason } from './placement.ts'
@@ -153,7 +155,7 @@ export class NodeView {
     // Calls that were in flight together are refused together, which counts once.
     if (view === undefined || nowMs < view.refusedUntilMs) return
     view.refusals = Math.min(view.refusals + 1, 16)
-    view.refusedUntilMs = nowMs + Math.min(backoffMsMax, backoffMsMin * 2 ** (view.refusals - 1))
+    view.refusedUntilMs = nowMs + backoffMs(view.refusals, backoffMsMin, backoffMsMax)
   }
 
   onLost(nowMs: number): void {
@@ -161,8 +163,7 @@ export class NodeView {
     this.#losses = nowMs - this.#lostMs > steadyMs ? 1 : this.#losses + 1
     this.#isLost = true
     this.#lostMs = nowMs
-    this.#excludedUntilMs =
-      nowMs + Math.min(excludedMsMax, excludedMsMin * 2 ** Math.min(this.#losses - 1, 16))
+    this.#excludedUntilMs = nowMs + backoffMs(this.#losses, excludedMsMin, excludedMsMax)
     // The node may come back as a new process, so its old figures do not count.
     this.#lastSeenMs = Number.NEGATIVE_INFINITY
   }

@@ -4,6 +4,7 @@
  * one result, which is cached long enough that scraping takes at most a tenth of the time.
  */
 import type { Clock } from '../base/clock.ts'
+import { SingleFlight } from '../base/serial.ts'
 import { ApiMetrics, type RouteMetrics } from './api-metrics.ts'
 import { type FnLabels, type FnMetrics, FnMetricsTable, registerFnMetrics } from './fn-metrics.ts'
 import { registerNodeMetrics } from './node-metrics.ts'
@@ -36,7 +37,7 @@ export class Metrics {
   #lagS = 0
   /** The pool's figures for the current scrape. */
   #pool: PoolStats | undefined
-  #scraping: Promise<string> | undefined
+  readonly #scraping = new SingleFlight(() => this.#format())
   #text = ''
   /** `#text` is reused until this time. */
   #freshUntilMs = Number.NEGATIVE_INFINITY
@@ -97,10 +98,7 @@ export class Metrics {
   /** Returns all metrics in Prometheus' text exposition format. */
   async scrape(): Promise<string> {
     if (this.#clock.monotonicMs() < this.#freshUntilMs) return this.#text
-    this.#scraping ??= this.#format().finally(() => {
-      this.#scraping = undefined
-    })
-    return this.#scraping
+    return this.#scraping.run()
   }
 
   async #format(): Promise<string> {

@@ -1,4 +1,6 @@
 /** The retry policy of queued calls, read from a function's queue settings. Pure. */
+
+import { backoffMs } from '../base/backoff.ts'
 import {
   annotationKeyOf,
   defaultsOf,
@@ -72,7 +74,7 @@ export function decideRetry(
     (status === 429 && retryAfterMs !== undefined) || policy.retriedStatuses?.includes(status)
   const isFinal = status >= 400 && status < 500 && !isRetryRequested
   if (isFinal || attempt >= policy.attempts) return { outcome: 'failed', pauseMs: 0 }
-  const backoffMs = Math.min(policy.retryDelayMs * 2 ** (attempt - 1), policy.retryDelayMsMax)
-  const pauseMs = Math.max(backoffMs * (1 - random / 4), Math.min(retryAfterMs ?? 0, dayMs))
+  const fullMs = backoffMs(attempt, policy.retryDelayMs, policy.retryDelayMsMax)
+  const pauseMs = Math.max(fullMs * (1 - random / 4), Math.min(retryAfterMs ?? 0, dayMs))
   return { outcome: 'retry', pauseMs: Math.ceil(pauseMs) }
 }

@@ -1,9 +1,11 @@
 /** Wires the balancer to this node's runner, the load exchange and the peer connections. */
 
 import type { RouteReport } from '../api/cluster/route.ts'
+import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import type { IdSource } from '../base/ids.ts'
+import { pollUntil } from '../base/wait.ts'
 import { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
 import type { PeerStatus } from '../cluster/link/peers.ts'
 import type { FinishedCall } from '../exec/active-call.ts'
@@ -169,8 +171,10 @@ export function openBalancer(
   })
   balancer.isAlone = peerCalls.ready.size === 0
   syncNodes()
-  const pollTimer = every('moving waiting calls', balancerTickMs, () => balancer.tick())
-  const reportTimer = every('exchanging load reports', loadExchangeTickMs, () => {
+  const pollTimer = every(systemClock, 'moving waiting calls', balancerTickMs, () =>
+    balancer.tick(),
+  )
+  const reportTimer = every(systemClock, 'exchanging load reports', loadExchangeTickMs, () => {
     if (balancer.isAlone) return
     exchange.tick()
     balancer.isCrowded = loads.isLocalCrowded(nowMs())
@@ -211,8 +215,8 @@ export function openBalancer(
       waitForReports({ store, peers }, loads, peerCalls).then(() => exchange.tick()),
     drain: () => draining.stop(),
     [Symbol.dispose]() {
-      clearInterval(pollTimer)
-      clearInterval(reportTimer)
+      pollTimer[Symbol.dispose]()
+      reportTimer[Symbol.dispose]()
     },
   }
 }
@@ -227,8 +231,8 @@ async function waitForReports(
     commandVersion >= reportsSince &&
     store.state.node(id)?.state === 'active' &&
     !(loads.isKnown(id) && ready.has(id))
-  const deadlineMs = performance.now() + firstReportsTimeoutMs
-  while (peers.states().some(isAwaited) && performance.now() < deadlineMs) await Bun.sleep(pollMs)
+  const haveReported = () => !peers.states().some(isAwaited)
+  await pollUntil(systemClock, haveReported, { pollMs, timeoutMs: firstReportsTimeoutMs })
 }
 
 function decisionOf(call: FinishedCall, selfId: number) {

@@ -1,7 +1,8 @@
 /** Holds calls while this node's state may be stale, so that none is routed by outdated rows. */
 
 import { FndError } from '../base/errors.ts'
-import type { PeerStatus } from '../cluster/link/peers.ts'
+import { SingleFlight } from '../base/serial.ts'
+import { pollUntil, resolvesWithin, withTimeout } from '../base/wait.ts'
 import type { CatchUp } from '../gateway/catch-up.ts'
 import { isOnlyVoter } from '../raft/core/voters.ts'
 import type { BalancerNode } from './balancer.ts'
@@ -23,8 +24,8 @@ export class NodeCatchUp implements CatchUp {
   readonly #cluster: ClusterNode
   readonly #balancing: BalancerNode
   #isCurrent = false
-  #running: Promise<void> | undefined
-  #next: Promise<void> | undefined
+  /** One read at a time serves all waiting calls, but only those that arrived before it began. */
+  readonly #reads = new SingleFlight(() => this.#read())
 
   constructor(cluster: ClusterNode, balancing: BalancerNode) {
     this.#cluster = cluster
@@ -35,7 +36,7 @@ export class NodeCatchUp implements CatchUp {
     if (this.isSingle) return
     // `current` fails for the same reasons, and `Lifecycle` reports that.
     const caughtUp = this.#start(connectMsMax.call).catch(() => undefined)
-    this.starting = within(holdMsMax, caughtUp).then(() => {
+    this.starting = withTimeout(cluster.clock, caughtUp, holdMsMax).then(() => {
       this.starting = undefined
     })
   }
@@ -52,7 +53,7 @@ export class NodeCatchUp implements CatchUp {
     this.#cluster.store.quarantine.throwIfRoutesAreDamaged()
     if (this.isSingle) return
     try {
-      if (await within(holdMsMax, this.#readSoon())) return
+      if (await resolvesWithin(this.#cluster.clock, this.#reads.runFresh(), holdMsMax)) return
     } catch (cause) {
       if (!(cause instanceof FndError)) throw cause
     }
@@ -60,49 +61,18 @@ export class NodeCatchUp implements CatchUp {
   }
 
   async #start(connectMs: number): Promise<void> {
-    const { readBarrier, peers, wasMember } = this.#cluster
+    const { clock, readBarrier, peers, wasMember } = this.#cluster
     // Before its connections are up, a node would conclude that there is no majority.
-    const deadlineMs = performance.now() + connectMs
-    while (peers.states().some(isConnecting) && performance.now() < deadlineMs)
-      await Bun.sleep(pollMs)
+    const haveConnected = () =>
+      peers.states().every(one => one.isConnected || one.problem !== undefined)
+    await pollUntil(clock, haveConnected, { pollMs, timeoutMs: connectMs })
     const hasPeer = peers.states().some(peer => peer.isConnected)
     if (hasPeer || !wasMember) await readBarrier.current(wasMember)
     await this.#balancing.waitForLoadReports()
   }
 
-  /** One read at a time serves all waiting calls, but only those that arrived before it began. */
-  #readSoon(): Promise<void> {
-    if (this.#running === undefined) {
-      this.#running = this.#read().finally(() => {
-        this.#running = undefined
-      })
-      return this.#running
-    }
-    const again = () => {
-      this.#next = undefined
-      return this.#readSoon()
-    }
-    this.#next ??= this.#running.then(again, again)
-    return this.#next
-  }
-
   async #read(): Promise<void> {
     await this.#cluster.readBarrier.linearize()
     if (!this.#isCurrent) await this.#balancing.waitForLoadReports()
-  }
-}
-
-function isConnecting({ isConnected, problem }: PeerStatus): boolean {
-  return !isConnected && problem === undefined
-}
-
-/** Whether `work` resolved in time. */
-async function within(timeoutMs: number, work: Promise<void>): Promise<boolean> {
-  const { promise: timedOut, resolve } = Promise.withResolvers<boolean>()
-  const timer = setTimeout(resolve, timeoutMs, false)
-  try {
-    return await Promise.race([work.then(() => true), timedOut])
-  } finally {
-    clearTimeout(timer)
   }
 }

@@ -1,6 +1,8 @@
 /** The lifecycle of a node: when it is ready, and the order in which it drains and stops. */
 
+import { systemClock } from '../base/clock.ts'
 import type { StartError } from '../base/errors.ts'
+import { withTimeout } from '../base/wait.ts'
 import type { Runner } from '../exec/runner.ts'
 import type { StoppableListener } from '../http/server/server.ts'
 import type { ReadyCheck } from '../model/health.ts'
@@ -102,9 +104,9 @@ export class Lifecycle {
     // New connections are refused from here on; open ones finish their current request.
     const connectionsClosed = Promise.all(this.#listeners.map(listener => listener.stop()))
     await this.#finishCalls()
-    await Promise.race([connectionsClosed, Bun.sleep(lastResponsesMs)])
+    await withTimeout(systemClock, connectionsClosed, lastResponsesMs)
     // The open connections may have delivered more calls.
-    await Promise.race([balancing.balancer.waitUntilIdle(), Bun.sleep(lastResponsesMs)])
+    await withTimeout(systemClock, balancing.balancer.waitUntilIdle(), lastResponsesMs)
     await Promise.all(this.#listeners.map(listener => listener.stop(true)))
     this.#isClosing = true
     await resources[Symbol.asyncDispose]()
@@ -121,7 +123,7 @@ export class Lifecycle {
   async #finishCalls(): Promise<void> {
     const { balancing, runner, drainMs } = this.#deps
     balancing.webSockets.close()
-    const forwarded = Promise.race([balancing.balancer.waitUntilIdle(), Bun.sleep(drainMs)])
+    const forwarded = withTimeout(systemClock, balancing.balancer.waitUntilIdle(), drainMs)
     await Promise.all([runner.drain(drainMs), forwarded])
   }
 }

@@ -233,12 +233,8 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   opening.defer(announceServer(config.stateDir, record))
   exec.loadFunctions()
   rollouts.start()
-  const collector = every(
-    'removing unused bundles',
-    collectEveryMs,
-    () => lifecycle.isStopping || collectBundles(cluster, log),
-  )
-  opening.defer(() => clearInterval(collector))
+  const collect = () => lifecycle.isStopping || collectBundles(cluster, log)
+  opening.use(every(systemClock, 'removing unused bundles', collectEveryMs, collect))
 
   log.info(
     {

@@ -1,6 +1,7 @@
 /** Wires the durable queue to the log, the peers, the balancer and the pool. */
 
-import { systemClock } from '../base/clock.ts'
+import { backoffMs } from '../base/backoff.ts'
+import { backgroundClock, systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import { every, reportFault, unitOfRoute } from '../base/faults.ts'
 import type { IdSource } from '../base/ids.ts'
@@ -171,10 +172,17 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
   })
   const upkeep = opened.use(new Upkeep({ queue, linearize, routeOf, routes, log }))
   for (const series of queueMetrics.series(max => upkeep.backlogs(max))) metrics.add(series)
-  opened.use(every('measuring callers', tickMs, () => callers.tick()))
-  opened.use(every('admitting queued calls', tickMs, () => consumer.tick()))
-  opened.use(every('dispatching queued calls', tickMs, () => leadership.tick()))
-  opened.use(every('schedule', tickMs, () => leadership.isLeading && scheduler.tick(Date.now())))
+  opened.use(every(systemClock, 'measuring callers', tickMs, () => callers.tick()))
+  opened.use(every(systemClock, 'admitting queued calls', tickMs, () => consumer.tick()))
+  opened.use(every(systemClock, 'dispatching queued calls', tickMs, () => leadership.tick()))
+  opened.use(
+    every(
+      systemClock,
+      'schedule',
+      tickMs,
+      () => leadership.isLeading && scheduler.tick(Date.now()),
+    ),
+  )
   return {
     intake,
     contents,
@@ -203,12 +211,12 @@ function followSchedules({ routes, member }: Store, starts: ScheduledStarts, log
     fn => routes.appById(fn.appId)?.name,
   )
   // Without another attempt, the function's schedules would not run until its next change.
-  const load = (fnId: string, retryMs = 1000): void => {
+  const load = (fnId: string, attempt = 1): void => {
     try {
       scheduler.set(fnId, routes.fnById(fnId)?.fn)
     } catch (cause) {
       reportFault(cause, unitOfRoute('schedule', routes.fnById(fnId)))
-      setTimeout(load, retryMs, fnId, Math.min(2 * retryMs, 300_000)).unref()
+      backgroundClock.after(backoffMs(attempt, 1000, 300_000), () => load(fnId, attempt + 1))
     }
   }
   routes.follow(({ fnId, before, after }) => {

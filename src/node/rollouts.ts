@@ -1,5 +1,6 @@
 /** Wires rollouts, and the instances that run without calls. */
 
+import { systemClock } from '../base/clock.ts'
 import { contain, every } from '../base/faults.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
@@ -57,7 +58,7 @@ export function openRollouts(deps: RolloutsDeps): RolloutsNode {
   })
   const failed = new Map<string, FnRoute>()
   let isCurrent = false
-  let rounds: Timer | undefined
+  let rounds: Disposable | undefined
   const assign = () => {
     if (!isCurrent) return
     kept.assign()
@@ -69,8 +70,9 @@ export function openRollouts(deps: RolloutsDeps): RolloutsNode {
     if (kept.update(fnId, route) && isCurrent) kept.assign(fnId)
     if (route?.rollout?.failure) failed.set(fnId, route)
     else failed.delete(fnId)
-    if (coordinator.hasWork) rounds ??= every('rollouts', roundMs, () => coordinator.round())
-    else rounds = void clearInterval(rounds)
+    if (coordinator.hasWork)
+      rounds ??= every(systemClock, 'rollouts', roundMs, () => coordinator.round())
+    else rounds = void rounds?.[Symbol.dispose]()
   }
   exec.instanceWatch.onStartFailed = (spec, error) => standbys.onStartFailed(spec, error)
   cluster.problems.add(() => warmUp.warnings())
@@ -78,14 +80,14 @@ export function openRollouts(deps: RolloutsDeps): RolloutsNode {
   const resources = new DisposableStack()
   resources.defer(() => {
     isCurrent = false
-    clearInterval(rounds)
+    rounds?.[Symbol.dispose]()
   })
   return {
     ...rolloutService({ ...deps, gather }),
     start() {
       store.routes.replay(({ fnId, after }) => update(fnId, after))
       resources.defer(store.routes.onChange(({ fnId, after }) => update(fnId, after)))
-      resources.adopt(every('keeping instances', assignMs, assign), clearInterval)
+      resources.use(every(systemClock, 'keeping instances', assignMs, assign))
       const begin = () => {
         isCurrent = !resources.disposed
         contain({ operation: 'keeping instances' }, assign)

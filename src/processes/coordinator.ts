@@ -3,8 +3,9 @@
  * started. The reports are the only record, so a new leader needs no handover.
  */
 
-import { FndError } from '../base/errors.ts'
+import { ignoreOperational } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
+import { SingleFlight } from '../base/serial.ts'
 import { broadcast } from '../cluster/broadcast.ts'
 import { fitsNode } from '../exec/host-node.ts'
 import {
@@ -35,16 +36,17 @@ export class Coordinator {
   readonly #deps: ProcessesDeps
   readonly #formations: ReadonlyMap<string, Formation>
   readonly #supervisor: Supervisor
-  readonly #timer = every('placing workers', roundMs, () => this.wake())
+  readonly #timer: Disposable
   /** Until when the leader waits for each node's next report. */
   readonly #awaitedUntilMs = new Map<number, number>()
   #warnings: readonly Warning[] = []
-  #round: Promise<void> | undefined
+  readonly #round = new SingleFlight(() => this.#assign().catch(ignoreOperational))
   #isClosed = false
 
   constructor(deps: ProcessesDeps, formations: ReadonlyMap<string, Formation>) {
     this.#deps = deps
     this.#formations = formations
+    this.#timer = every(deps.cluster.clock, 'placing workers', roundMs, () => this.wake())
     this.#supervisor = new Supervisor(deps, formations)
     deps.cluster.problems.add(() => this.#supervisor.warnings())
     deps.cluster.problems.addForCluster(() => this.#warnings)
@@ -65,14 +67,7 @@ export class Coordinator {
       this.#warnings = []
       return
     }
-    this.#round ??= this.#assign()
-      .catch(error => {
-        // The next round tries again.
-        if (!(error instanceof FndError)) throw error
-      })
-      .finally(() => {
-        this.#round = undefined
-      })
+    void this.#round.run()
   }
 
   async describe(fnId: string): Promise<object[] | undefined> {
@@ -94,8 +89,8 @@ export class Coordinator {
 
   async close(): Promise<void> {
     this.#isClosed = true
-    clearInterval(this.#timer)
-    await Promise.all([this.#round, this.#supervisor.close()])
+    this.#timer[Symbol.dispose]()
+    await Promise.all([this.#round.settled(), this.#supervisor.close()])
   }
 
   async #ownReport(): Promise<NodeReport> {
@@ -175,7 +170,7 @@ export class Coordinator {
 
   /** False while a silent node may still run processes that would seem to be missing. */
   #isComplete(reports: readonly NodeReport[]): boolean {
-    const nowMs = performance.now()
+    const nowMs = this.#deps.cluster.clock.monotonicMs()
     for (const { node, isDraining, processes } of reports) {
       const isDone = isDraining && processes.length === 0
       this.#awaitedUntilMs.set(node, isDone ? 0 : nowMs + lostAfterMs)

@@ -1,7 +1,9 @@
 /** Runs the `release` commands of a deploy, one deploy of an app at a time. */
 import type { ReleaseEvent, ReleasePlan } from '../api/deploy/releases.ts'
+import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import { type LineWriter, readJsonLines, writeJsonLines } from '../base/json-lines.ts'
+import { withTimeout } from '../base/wait.ts'
 import { defaultsOf, functionSettings, readSettings } from '../model/function-settings.ts'
 import type { ServiceManifest } from '../model/service-manifest.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
@@ -119,10 +121,7 @@ async function runHere({ exec }: ProcessesDeps, route: FnRoute, writer: Writer) 
         if (!writer.isBacklogged) writer.write({ event: 'output', text })
       },
     })
-    const late = Promise.withResolvers<undefined>()
-    const timer = setTimeout(late.resolve, releaseTimeoutS * 1000)
-    const exit = await Promise.race([process.exited, late.promise])
-    clearTimeout(timer)
+    const exit = await withTimeout(systemClock, process.exited, releaseTimeoutS * 1000)
     if (exit !== undefined) return exit.code === 0 ? undefined : exitText(exit)
     await process.stop(stopTimeoutMsOf(fnSettings(route.fn.annotations)))
     return `it ran for more than ${releaseTimeoutS} s; raise --release-timeout`

@@ -1,6 +1,9 @@
 /** Keeps the processes running that were assigned to this node, each in its current version. */
+
+import { backoffMs } from '../base/backoff.ts'
+import type { TimerClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
-import { waitAtMost } from '../base/wait.ts'
+import { withTimeout } from '../base/wait.ts'
 import type { Exit } from '../exec/driver.ts'
 import type { ServiceProcess } from '../exec/service/service-process.ts'
 import { lastGraceMsMax } from '../exec/stops.ts'
@@ -41,6 +44,7 @@ export function exitText({ code, signal, outOfMemory }: Exit): string {
 
 export class Supervisor {
   readonly #deps: ProcessesDeps
+  readonly #clock: TimerClock
   readonly #formations: ReadonlyMap<string, Formation>
   readonly #all = new Map<string, Supervised>()
   readonly #stopping = new Set<ServiceProcess>()
@@ -48,6 +52,7 @@ export class Supervisor {
 
   constructor(deps: ProcessesDeps, formations: ReadonlyMap<string, Formation>) {
     this.#deps = deps
+    this.#clock = deps.cluster.clock
     this.#formations = formations
   }
 
@@ -93,7 +98,7 @@ export class Supervisor {
 
   async close(): Promise<void> {
     for (const { report } of this.#all.values()) this.stop(report)
-    await waitAtMost(Promise.all(this.#loops), lastGraceMsMax)
+    await withTimeout(this.#clock, Promise.all(this.#loops), lastGraceMsMax)
     for (const process of this.#stopping) void process.stop(0)
     await Promise.all(this.#loops)
   }
@@ -101,7 +106,8 @@ export class Supervisor {
   warnings(): Warning[] {
     return [...this.#all.values()].flatMap(({ report, crashes, startedMs }) => {
       const { app, fn } = this.#formationOf(report)?.route ?? {}
-      const isStable = report.state === 'running' && performance.now() - startedMs >= stableMs
+      const isStable =
+        report.state === 'running' && this.#clock.monotonicMs() - startedMs >= stableMs
       if (app === undefined || fn === undefined || crashes < crashLoopFrom || isStable) return []
       return {
         code: 'process-crashing',
@@ -147,19 +153,17 @@ export class Supervisor {
     if (version !== one.version) one.crashes = 0
     one.version = version
     one.interrupt = () => resolve(undefined)
-    one.startedMs = performance.now()
+    one.startedMs = this.#clock.monotonicMs()
     const reason = await this.#run(one, formation, interrupted)
     report.pid = null
     if (reason === undefined) return
-    one.crashes = performance.now() - one.startedMs < stableMs ? one.crashes + 1 : 1
+    one.crashes = this.#clock.monotonicMs() - one.startedMs < stableMs ? one.crashes + 1 : 1
     Object.assign(report, { state: 'backoff', lastExit: reason, restarts: report.restarts + 1 })
-    const delayMs = Math.min(backoffMsMin * 2 ** (one.crashes - 1), backoffMsMax)
+    const delayMs = backoffMs(one.crashes, backoffMsMin, backoffMsMax)
     const text = `${report.name} ended with ${reason}; restarting it in ${delayMs / 1000} s`
     this.#deps.log.warn({ app: app.name, fn: fn.name, fn_id: fn.id }, text)
     this.#note(report, text)
-    const timer = setTimeout(resolve, delayMs)
-    await interrupted
-    clearTimeout(timer)
+    await withTimeout(this.#clock, interrupted, delayMs)
   }
 
   /** Returns why the process ended, or undefined if fnd stopped it. */

@@ -1,5 +1,6 @@
 /** Turns an attempt's result into a log record: a retry, or the outcome and its follow-up calls. */
 
+import { backoffMs } from '../base/backoff.ts'
 import { FndError } from '../base/errors.ts'
 import { decideRetry, type Policy } from '../model/retry-policy.ts'
 import { isHttpUrl } from '../model/setting-types.ts'
@@ -121,7 +122,7 @@ export function endAfterBug({ id, attempt }: Grant, nodeId: number, nowMs: numbe
     id,
     attempt,
     outcome: 'lost',
-    dueMs: nowMs + Math.min(500 * 2 ** attempt, afterBugMsMax),
+    dueMs: nowMs + backoffMs(attempt, 1000, afterBugMsMax),
     keepMs: 0,
     startedMs: nowMs,
     endedMs: nowMs,

@@ -2,7 +2,10 @@
  * Reads and manages queued calls, on any node. Reads are linearizable, so a call that one node
  * accepted is visible on all.
  */
+
+import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
+import { withTimeout } from '../base/wait.ts'
 import type { Policy } from '../model/retry-policy.ts'
 import { ifIntact } from '../store/damage/damage.ts'
 import type { ChangeResult, ChangeResults, Content } from '../store/queue/commands.ts'
@@ -255,11 +258,9 @@ export class QueuedCalls {
     const { promise, resolve } = Promise.withResolvers<void>()
     const waiters = this.#waiters.get(id) ?? new Set()
     this.#waiters.set(id, waiters.add(resolve))
-    const timer = setTimeout(resolve, waitMs)
     this.#waiting += 1
-    await promise
+    await withTimeout(systemClock, promise, waitMs)
     this.#waiting -= 1
-    clearTimeout(timer)
     waiters.delete(resolve)
     if (waiters.size === 0) this.#waiters.delete(id)
   }

@@ -1,5 +1,6 @@
 /** Once a minute, every node removes unused bodies and watches backlogs. */
 
+import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
@@ -31,7 +32,9 @@ const retryMs = 2000
 export class Upkeep implements Disposable {
   readonly #deps: UpkeepDeps
   readonly #growth = new Growth()
-  readonly #sampleTimer = every('sampling the queue', sampleEveryMs, () => this.sample())
+  readonly #sampleTimer = every(systemClock, 'sampling the queue', sampleEveryMs, () =>
+    this.sample(),
+  )
   #collectTimer: Timer | undefined = setTimeout(() => void this.#collectBodies(), 0)
 
   constructor(deps: UpkeepDeps) {
@@ -39,7 +42,7 @@ export class Upkeep implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    clearInterval(this.#sampleTimer)
+    this.#sampleTimer[Symbol.dispose]()
     clearTimeout(this.#collectTimer)
     this.#collectTimer = undefined
   }

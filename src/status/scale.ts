@@ -4,6 +4,7 @@
  */
 
 import type { ScaleReport } from '../api/cluster/scale.ts'
+import { systemClock } from '../base/clock.ts'
 import { every } from '../base/faults.ts'
 import { broadcast } from '../cluster/broadcast.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
@@ -11,7 +12,6 @@ import type { ClusterParts } from '../cluster/parts.ts'
 import { availableCores, Cores } from '../exec/host.ts'
 import type { Runner } from '../exec/runner.ts'
 import { describeScaleFinding, scaleHint } from '../lb/autoscale/hint.ts'
-
 import {
   figuresOf,
   type NodeUsage,
@@ -49,7 +49,7 @@ export function openScale(
   const localUsage = () => ({ ...own, periods: history.periods })
   handlers.register({ calls: { [method]: async () => ({ head: localUsage() }) } })
   const report = () => reportFrom(cluster, localUsage)
-  const sampleTimer = every('sampling the load', sampleEveryMs, () =>
+  const sampleTimer = every(systemClock, 'sampling the load', sampleEveryMs, () =>
     history.sample(runner.strain(), () => cores.shares()),
   )
   let known = idsOf(store)
@@ -59,7 +59,7 @@ export function openScale(
     known = now
   })
   let stats: ScaleStats | undefined
-  const reportTimer = every('reporting the load', periodS * 1000, async () => {
+  const reportTimer = every(systemClock, 'reporting the load', periodS * 1000, async () => {
     const found = store.member.lead === store.identity.nodeId ? await report() : undefined
     stats = found && { ...found, reason: found.reasons[0]?.code ?? '' }
   })
@@ -68,8 +68,8 @@ export function openScale(
     stats: () => stats,
     cpu: () => ({ cores: own.cores, busy: history.periods.at(-1)?.cores }),
     [Symbol.dispose]: () => {
-      clearInterval(sampleTimer)
-      clearInterval(reportTimer)
+      sampleTimer[Symbol.dispose]()
+      reportTimer[Symbol.dispose]()
     },
   }
 }

@@ -1,5 +1,6 @@
 /** One order at an ACME directory (RFC 8555), validated by HTTP-01. Loaded for the first order. */
 import acme, { type Client, type Order } from 'acme-client'
+import { backoffMs } from '../base/backoff.ts'
 import type { AcmeConfig } from '../config/tls.ts'
 import { type AcmeHttp, configureHttp, waitMsMax } from './acme-http.ts'
 import { RetryLater } from './acme-plan.ts'
@@ -78,13 +79,13 @@ async function poll<T extends { readonly status: string; readonly error?: object
   waiting: string,
 ): Promise<T> {
   const deadlineMs = performance.now() + pollMsMax
-  for (let pauseMs = 500; ; pauseMs = Math.min(2 * pauseMs, waitMsMax)) {
+  for (let polls = 1; ; polls++) {
     const found = await read()
     if (found.status === 'valid' || found.status === 'ready') return found
     if (found.status !== waiting) {
       throw new Error(Object(found.error).detail ?? `the order is ${found.status}`)
     }
-    const waitMs = Math.max(http.retryAfterMs ?? pauseMs, 500)
+    const waitMs = Math.max(http.retryAfterMs ?? backoffMs(polls, 500, waitMsMax), 500)
     if (performance.now() + waitMs > deadlineMs) {
       const reason = `the order is still ${waiting}`
       throw waitMs > waitMsMax ? new RetryLater(reason, waitMs) : new Error(reason)

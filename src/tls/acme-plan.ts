@@ -1,4 +1,6 @@
 /** Which certificates to order, and when. Pure. */
+
+import { backoffMs } from '../base/backoff.ts'
 import { isWildcard, wildcardOf } from '../model/hosts.ts'
 import type { CertificateRow } from '../store/state/kinds/certificates.ts'
 import type { Certificate } from './certificate.ts'
@@ -107,6 +109,6 @@ export function retryAfterMs(header: unknown, nowMs: number): number | undefined
  * because CAs rate-limit failed validations.
  */
 export function retryDelayMs(failures: number, requestedMs?: number): number {
-  const backoffMs = (firstMs: number) => Math.min(firstMs * 2 ** (failures - 1), delayMsMax)
-  return requestedMs === undefined ? backoffMs(180_000) : Math.max(requestedMs, backoffMs(5000))
+  if (requestedMs === undefined) return backoffMs(failures, 180_000, delayMsMax)
+  return Math.max(requestedMs, backoffMs(failures, 5000, delayMsMax))
 }

@@ -10,8 +10,9 @@ import {
   type SpanExporter,
   type SpanProcessor,
 } from '@opentelemetry/sdk-trace'
+import { systemClock } from '../base/clock.ts'
 import type { Logger } from '../base/log.ts'
-import { waitAtMost } from '../base/wait.ts'
+import { withTimeout } from '../base/wait.ts'
 import type { TracingConfig } from '../config/tracing.ts'
 
 type ExportResult = Parameters<Parameters<SpanExporter['export']>[1]>[0]
@@ -68,15 +69,16 @@ export class SpanExport implements SpanProcessor {
   }
 
   /** `#export` has already reported a failure. */
-  shutdown(): Promise<void> {
-    return waitAtMost(Promise.allSettled([this.#batches.shutdown()]), lastExportMs)
+  async shutdown(): Promise<void> {
+    await withTimeout(systemClock, Promise.allSettled([this.#batches.shutdown()]), lastExportMs)
   }
 
   async #export(spans: ReadableSpan[]): Promise<ExportResult> {
     let result: ExportResult = { code: failure, error: new Error('it did not respond in time') }
     const sent = new Promise<ExportResult>(resolve => this.#exporter.export(spans, resolve))
     const settled = sent.catch((error: Error) => ({ code: failure, error }))
-    await waitAtMost(
+    await withTimeout(
+      systemClock,
       settled.then(given => {
         result = given
       }),

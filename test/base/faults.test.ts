@@ -1,4 +1,5 @@
 import { afterEach, expect, jest, test } from 'bun:test'
+import { systemClock } from '../../src/base/clock.ts'
 import { FndError } from '../../src/base/errors.ts'
 import { asFndError, contain, every, onFault } from '../../src/base/faults.ts'
 
@@ -33,7 +34,7 @@ test('a periodic task backs off while it fails, and returns to its interval', ()
   using seen = collectFaults()
   const runs: number[] = []
   let second = 0
-  using _task = every('task', 1000, () => {
+  using _task = every(systemClock, 'task', 1000, () => {
     runs.push(second)
     if (second < 200) throw new Error('bug')
   })

@@ -1,5 +1,6 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
+import { systemClock } from '../../src/base/clock.ts'
 import { FndError } from '../../src/base/errors.ts'
 import { type ForwardDeps, Forwarder, restampCommand } from '../../src/cluster/forward.ts'
 import { ReadConsistency } from '../../src/cluster/read-consistency.ts'
@@ -85,7 +86,7 @@ function forwarderOf(parts: Partial<ForwardDeps>): Forwarder {
     nodeId: 1,
     member: quiet,
     peers: { call: () => Promise.reject(new FndError('peer-unreachable')) },
-    nowMs: () => 0,
+    clock: { ...systemClock, nowMs: () => 0 },
     electionTimeoutMs: 50,
     whyLeaderless: () => new FndError('no-leader'),
     ...parts,
@@ -170,12 +171,19 @@ test('a linearizable read is retried until it is confirmed or quorum is lost', a
     },
   }
   const parts = { member, electionTimeoutMs: 20, whyLeaderless: () => new FndError('no-leader') }
-  await new ReadConsistency(parts).linearize()
+  await new ReadConsistency({ ...parts, clock: systemClock }).linearize()
   expect(requestCount).toBe(3)
   const never = { ...member, read: (done: (isConfirmed: boolean) => void) => done(false) }
   const whyLeaderless = () => new FndError('no-quorum')
   expect(
-    await codeOf(new ReadConsistency({ ...parts, member: never, whyLeaderless }).linearize()),
+    await codeOf(
+      new ReadConsistency({
+        clock: systemClock,
+        ...parts,
+        member: never,
+        whyLeaderless,
+      }).linearize(),
+    ),
   ).toBe('no-quorum')
 })
 
@@ -194,6 +202,7 @@ test('a read with a minimum index waits for that index', async () => {
   }
   const waiting = new Set<() => void>()
   const readBarrier = new ReadConsistency({
+    clock: systemClock,
     member,
     electionTimeoutMs: 100,
     whyLeaderless: () => new FndError('no-leader'),

@@ -1,5 +1,6 @@
 /** The orders in which a rotation and other changes can reach the log, on a real store. */
 import { afterEach, beforeEach, expect, test } from 'bun:test'
+import { systemClock } from '../../src/base/clock.ts'
 import { proposeSealed, resealAll, surveySealed } from '../../src/keys/reseal.ts'
 import { ownerOfLogin } from '../../src/model/objects.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
@@ -64,7 +65,9 @@ async function rotate(): Promise<void> {
 async function expectAllUnderNewKey(): Promise<void> {
   const all = sealedTables.flatMap(table => store.state.sealedPage(table, [], 1000))
   expect(all.map(({ sealed }) => sealed.slice(0, 3))).toEqual(Array(104).fill('k1.'))
-  expect(await surveySealed(store.state, box, signal)).toMatchObject({ readable: 104 })
+  expect(
+    await surveySealed({ clock: systemClock, state: store.state, secrets: box }, signal),
+  ).toMatchObject({ readable: 104 })
 }
 
 test('every encrypted column is known to the rotation', () => {
@@ -80,9 +83,15 @@ test('a pass that was interrupted is finished by the next', async () => {
   await rotate()
   const stopping = new AbortController()
   const propose = (command: Command) => store.state.propose(command).finally(() => stopping.abort())
-  await expect(resealAll({ ...store.state, propose }, box, 1, stopping.signal)).rejects.toThrow()
+  await expect(
+    resealAll(
+      { clock: systemClock, state: { ...store.state, propose }, secrets: box },
+      1,
+      stopping.signal,
+    ),
+  ).rejects.toThrow()
   expect(store.state.secretsKey()?.isComplete).toBe(false)
-  await resealAll(store.state, box, 1, signal)
+  await resealAll({ clock: systemClock, state: store.state, secrets: box }, 1, signal)
   expect(store.state.secretsKey()?.isComplete).toBe(true)
   await expectAllUnderNewKey()
 })
@@ -104,7 +113,11 @@ test('re-encrypting does not undo a change that overtakes it', async () => {
     await run({ ...setting(['A'], 'new'), unset: ['B'] } as Command)
     return store.state.propose(command)
   }
-  await resealAll({ ...store.state, propose }, box, 1, signal)
+  await resealAll(
+    { clock: systemClock, state: { ...store.state, propose }, secrets: box },
+    1,
+    signal,
+  )
   const rows = store.state.secrets(scope)
   expect(rows.map(row => box.open(row.sealed, ownerOfSecret(row, row.name)))).toEqual(['new'])
   expect(await run({ type: 'secrets-key.rotate', generation: 1, wrapped: '' })).toBe(

@@ -1,5 +1,6 @@
 /** Tests the driver on a real log, in a group of one. The simulation covers larger groups. */
 import { afterEach, describe, expect, test } from 'bun:test'
+import { systemClock } from '../../src/base/clock.ts'
 import { FndError } from '../../src/base/errors.ts'
 import { message } from '../../src/raft/core/state.ts'
 import type { Entry } from '../../src/raft/core/types.ts'
@@ -8,7 +9,6 @@ import { Group } from '../../src/raft/group.ts'
 import type { MemberLimits } from '../../src/raft/member-options.ts'
 import { noObserver } from '../../src/raft/observer.ts'
 import type { CommittedEntry, LogStore, LogWrite, StateMachine } from '../../src/raft/ports.ts'
-import { systemScheduler } from '../../src/raft/scheduler.ts'
 import { JournaledLog } from '../../src/store/log/log.ts'
 import { noNetwork } from '../../src/store/replica.ts'
 import { temporaryDir } from '../store/sample.ts'
@@ -143,7 +143,7 @@ async function openMember(dir: string, machine: Collector, limits: Partial<Membe
   const member = new Member({
     log,
     machine,
-    scheduler: systemScheduler,
+    scheduler: systemClock,
     observer: noObserver,
     random: n => Math.floor(Math.random() * n),
     onFatal: error => fatal.push(error),

@@ -1,4 +1,5 @@
 import { expect, test } from 'bun:test'
+import { systemClock } from '../../src/base/clock.ts'
 import { resealAll } from '../../src/keys/reseal.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
 import { commandVersion } from '../../src/store/state/codec.ts'
@@ -47,7 +48,8 @@ test('the served secrets outlast further changes and a rotation of the key', asy
   run({ type: 'secrets-key.rotate', generation: 1, wrapped: 'w' })
   const replicated = { ...queries, propose: async (command: Command) => run(command) }
   const { signal } = new AbortController()
-  await resealAll(replicated as never, SecretBox.of([keyOf(0), keyOf(1)]), 1, signal)
+  const secrets = SecretBox.of([keyOf(0), keyOf(1)])
+  await resealAll({ clock: systemClock, state: replicated as never, secrets }, 1, signal)
   const values = [...queries.previousSecrets('f'), ...queries.secretsFor('a', 'f')].map(
     ({ sealed }) => SecretBox.of([keyOf(1)]).open(sealed, owner),
   )

@@ -5,6 +5,7 @@
 
 import { randomBytes } from 'node:crypto'
 import type { Clock } from '../../base/clock.ts'
+import { backgroundClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
@@ -48,7 +49,7 @@ export class Tokens implements Disposable {
   readonly #sentMs = new Map<string, number>()
   readonly #watchers = new Set<() => void>()
   /** Runs only while there are tokens. */
-  #timer: ReturnType<typeof setInterval> | undefined
+  #timer: Disposable | undefined
   #isTicking = false
   #isClosed = false
 
@@ -63,16 +64,18 @@ export class Tokens implements Disposable {
     this.#byHash = new Map(tokens.map(token => [token.sha256, token]))
     for (const watcher of this.#watchers) watcher()
     if (tokens.length > 0)
-      this.#timer ??= every('recording the use of tokens', tickMs, () => this.tick()).unref()
+      this.#timer ??= every(backgroundClock, 'recording the use of tokens', tickMs, () =>
+        this.tick(),
+      )
     else {
-      clearInterval(this.#timer)
+      this.#timer?.[Symbol.dispose]()
       this.#timer = undefined
     }
   }
 
   [Symbol.dispose](): void {
     this.#isClosed = true
-    clearInterval(this.#timer)
+    this.#timer?.[Symbol.dispose]()
   }
 
   /** Finds a presented token, and notes its use. Throws `FndError` unless it is valid. */

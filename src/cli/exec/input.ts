@@ -2,7 +2,8 @@
 import { constants } from 'node:os'
 import type { ExecInput } from '../../api/functions/exec.ts'
 import { CliError } from '../../base/cli-error.ts'
-import { waitAtMost } from '../../base/wait.ts'
+import { systemClock } from '../../base/clock.ts'
+import { withTimeout } from '../../base/wait.ts'
 import type { FndClient } from '../client.ts'
 
 /** In base64 this stays below the 1 MiB that proxies accept by default. */
@@ -100,7 +101,8 @@ export class Input implements Disposable {
       this.#unsent = this.#unsent.subarray(offset - this.#offset)
       this.#offset = offset
       if (this.#unsent.length < requestBytesMax) process.stdin.resume()
-      if (this.#unsent.length === 0) await waitAtMost(this.#changed.promise, keepAliveMs)
+      if (this.#unsent.length === 0)
+        await withTimeout(systemClock, this.#changed.promise, keepAliveMs)
     }
   }
 

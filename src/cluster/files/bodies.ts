@@ -1,4 +1,6 @@
 /** Large request and response bodies of queued calls as replicated files. */
+
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { Bodies } from '../../store/queue/bodies.ts'
 import type { FileRef } from '../../store/queue/commands.ts'
@@ -44,7 +46,7 @@ export function bodyKind(queue: Queue, nameOf: (lane: string) => string): FileKi
     async dependents(hashes) {
       const found: string[] = []
       const ids = whileReadable(() => queue.callIds())
-      await forEachInSlices(ids, id => {
+      await forEachInSlices(systemClock, ids, id => {
         const row = queue.call(id)
         if (row === undefined || row.state === 'cancelled') return
         const [part, content] =

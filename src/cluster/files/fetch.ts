@@ -2,6 +2,8 @@
  * Fetches files from other nodes, by hash. Files that calls wait for go before repairs. There is
  * one fetch per file at a time, which tries node after node until the bytes verify.
  */
+
+import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { NodeId } from '../../raft/core/types.ts'
@@ -11,6 +13,7 @@ import { bytesOf, discard, fieldOf, withStallTimeout } from './stream.ts'
 import type { TreeTransfer } from './trees.ts'
 
 export interface FileFetcherDeps {
+  readonly clock: TimerClock
   readonly kind: FileKind
   readonly peers: Pick<Peers, 'download' | 'states'>
   readonly trees: TreeTransfer | undefined
@@ -90,7 +93,7 @@ export class FileFetcher {
       this.#fetches.delete(hash)
       this.#running -= 1
       // Fetches that fail at once would otherwise follow each other without a turn for I/O.
-      setImmediate(() => this.#startNext())
+      this.#deps.clock.soon(() => this.#startNext())
     }
   }
 
@@ -110,7 +113,7 @@ export class FileFetcher {
   }
 
   async #fetchFrom(id: NodeId, hash: string): Promise<FndError | undefined> {
-    const { kind, peers, trees, stallMs, closing, log } = this.#deps
+    const { clock, kind, peers, trees, stallMs, closing, log } = this.#deps
     let body: AsyncIterable<Uint8Array> | undefined
     try {
       const response = await peers.download(id, `${kind.name}.get`, { hash })
@@ -120,7 +123,7 @@ export class FileFetcher {
         bytes = await trees.fetch(id, hash)
       } else {
         bytes = bytesOf(response.head)
-        await kind.store(hash, { bytes, chunks: withStallTimeout(body, stallMs, closing) })
+        await kind.store(hash, { bytes, chunks: withStallTimeout(clock, body, stallMs, closing) })
       }
       log.debug({ kind: kind.name, hash, node: id, bytes }, 'fetched a file')
       this.stats.fetchedTotal += 1

@@ -6,13 +6,17 @@
  * voters. A change is proposed only when all files are on a majority of the next voters, and writes
  * with files wait from that check until the change is applied.
  */
+
+import type { TimerClock } from '../../base/clock.ts'
 import { assert, FndError } from '../../base/errors.ts'
+import { resolvesWithin, sleep } from '../../base/wait.ts'
 import type { ConfChange, CoreStatus, NodeId } from '../../raft/core/types.ts'
 import { affectsFiles, type Census, type Obstacle, obstacleTo } from './census.ts'
 import type { FileRef } from './kind.ts'
 import type { FileReplicator } from './replicator.ts'
 
 export interface FileGateDeps {
+  readonly clock: TimerClock
   readonly status: () => CoreStatus
   /** Resolves with false when the entry is not applied locally in time. */
   readonly whenApplied: (index: number, timeoutMs: number) => Promise<boolean>
@@ -109,7 +113,7 @@ export class FileGate {
   }
 
   async #change({ change, abandoned, propose }: GuardedChange): Promise<Obstacle | undefined> {
-    const { census, recheck, pauseMsMax = pauseMsDefault } = this.#deps
+    const { clock, census, recheck, pauseMsMax = pauseMsDefault } = this.#deps
     const { term, confState: conf } = await this.#waitForLogApplied()
     const facts = { conf, change, abandoned }
     const first = await census()
@@ -121,15 +125,15 @@ export class FileGate {
     const pause = Promise.withResolvers<void>()
     this.#pause = pause.promise
     try {
-      const deadlineMs = performance.now() + pauseMsMax
+      const deadlineMs = clock.monotonicMs() + pauseMsMax
       const writes = Promise.allSettled(this.#writes)
-      if (!(await resolvesWithin(writes, pauseMsMax))) throw new FndError('cluster-busy')
+      if (!(await resolvesWithin(clock, writes, pauseMsMax))) throw new FndError('cluster-busy')
       await this.#waitForLogApplied()
       for (;;) {
         const obstacle = obstacleTo({ ...facts, census: await recheck([...first.keys()]) })
         if (obstacle === undefined) break
-        if (performance.now() >= deadlineMs) return obstacle
-        await Bun.sleep(recheckMs)
+        if (clock.monotonicMs() >= deadlineMs) return obstacle
+        await sleep(clock, recheckMs)
       }
       this.#requireLeader(term)
       await propose()
@@ -157,14 +161,4 @@ export class FileGate {
     if (status.role !== 'leader' || status.term !== term) throw new FndError('no-leader')
     return status
   }
-}
-
-function resolvesWithin(promise: Promise<unknown>, ms: number): Promise<boolean> {
-  return new Promise(resolve => {
-    const timer = setTimeout(resolve, ms, false)
-    void promise.then(() => {
-      clearTimeout(timer)
-      resolve(true)
-    })
-  })
 }

@@ -2,7 +2,10 @@
  * A kind of content-addressed file that the replicated state refers to. Replication, repair, the
  * checks of membership changes and the status reports work on this interface alone.
  */
+
+import type { TimerClock } from '../../base/clock.ts'
 import { AssertionError, type ErrorCode, FndError } from '../../base/errors.ts'
+import { nextTurn } from '../../base/wait.ts'
 import type { Effort } from '../../store/bundles/compare.ts'
 import type { Trees } from '../../store/bundles/trees/trees.ts'
 import type { DamagedFiles } from '../../store/damaged-files.ts'
@@ -73,6 +76,7 @@ const sliceSize = 1000
 
 /** Visits many items without blocking the event loop for long. */
 export async function forEachInSlices<T>(
+  clock: TimerClock,
   items: Iterable<T>,
   visit: (item: T) => void,
 ): Promise<void> {
@@ -80,6 +84,6 @@ export async function forEachInSlices<T>(
   for (const item of items) {
     visit(item)
     count += 1
-    if (count % sliceSize === 0) await new Promise(resolve => setImmediate(resolve))
+    if (count % sliceSize === 0) await nextTurn(clock)
   }
 }

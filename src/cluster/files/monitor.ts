@@ -3,9 +3,11 @@
  * and keeps the result for `fnd status`, `fnd nodes` and the metrics.
  */
 
+import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
+import { SingleFlight } from '../../base/serial.ts'
 import type { Warning } from '../../model/health.ts'
 import type { ConfState, CoreStatus, NodeId } from '../../raft/core/types.ts'
 import { type Census, type FileId, type Obstacle, shortageOf } from './census.ts'
@@ -14,6 +16,7 @@ import type { Survey } from './survey.ts'
 import { countUnderReplicated, fileWarnings, type SurveyResult } from './warnings.ts'
 
 export interface FileMonitorDeps {
+  readonly clock: TimerClock
   readonly survey: Survey
   readonly kinds: readonly FileKind[]
   readonly status: () => CoreStatus
@@ -30,26 +33,24 @@ const pauseMsMax = 30_000
 
 export class FileMonitor implements AsyncDisposable {
   readonly #deps: FileMonitorDeps
-  readonly #timer = every('checking copies of files', busyMs, () => this.#tick())
+  readonly #timer: Disposable
   #findings: (SurveyResult & { readonly term: number }) | undefined
-  #checking: Promise<void> | undefined
+  readonly #checks = new SingleFlight(() => this.#check())
   #isComplete = false
 
   constructor(deps: FileMonitorDeps) {
     this.#deps = deps
+    this.#timer = every(deps.clock, 'checking copies of files', busyMs, () => this.#tick())
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    clearInterval(this.#timer)
+    this.#timer[Symbol.dispose]()
     await this.#deps.survey.settled()
   }
 
   /** Scans now, unless a scan is running. */
   check(): Promise<void> {
-    this.#checking ??= this.#check().finally(() => {
-      this.#checking = undefined
-    })
-    return this.#checking
+    return this.#checks.run()
   }
 
   /** The number of files that a node lacks. Only the leader knows it. */
@@ -84,7 +85,7 @@ export class FileMonitor implements AsyncDisposable {
   }
 
   #tick(): void {
-    const { survey, status } = this.#deps
+    const { clock, survey, status } = this.#deps
     const { role, confState } = status()
     const census = this.#current?.census
     const isAllKnown = role !== 'leader' || membersOf(confState).every(id => census?.has(id))
@@ -92,7 +93,7 @@ export class FileMonitor implements AsyncDisposable {
     const { endMs, durationMs } = survey.lastScan
     const pauseMsMin = this.#isComplete && isAllKnown ? idleMs : busyMs / 2
     const pauseMs = Math.min(Math.max(pauseMsMin, pausePerScanMs * durationMs), pauseMsMax)
-    if (performance.now() - endMs >= pauseMs) void this.check()
+    if (clock.monotonicMs() - endMs >= pauseMs) void this.check()
   }
 
   async #check(): Promise<void> {

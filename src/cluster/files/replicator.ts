@@ -2,8 +2,13 @@
  * Replicates the files of one kind. A new file is sent to a majority of the voters before it is
  * acknowledged, and to the other nodes afterwards. Each node fetches what it finds missing.
  */
+
+import { backoffMs } from '../../base/backoff.ts'
+import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { joinOrRun, Serial } from '../../base/serial.ts'
+import { sleep } from '../../base/wait.ts'
 import type { ConfState, NodeId } from '../../raft/core/types.ts'
 import type { PeerHandlers, Peers } from '../link/types.ts'
 import { isOnMajority, type NodeFiles } from './census.ts'
@@ -15,6 +20,7 @@ import { discard, fieldOf, withProgress } from './stream.ts'
 import { TreeTransfer } from './trees.ts'
 
 export interface ReplicationDeps {
+  readonly clock: TimerClock
   readonly nodeId: NodeId
   readonly peers: Peers
   readonly conf: () => ConfState
@@ -72,7 +78,7 @@ export class FileReplicator implements AsyncDisposable {
   /** Offers in progress, by node and hash. */
   readonly #offers = new Map<string, Promise<FndError | undefined>>()
   /** Files are pushed one after the other, because no write waits for them. */
-  #pushes: Promise<void> = Promise.resolve()
+  readonly #pushes = new Serial()
   #pushCount = 0
   #missing = new Map<string, MissingFile>()
   readonly #sent = { sentTotal: 0, sentBytesTotal: 0, sendFailuresTotal: 0 }
@@ -83,10 +89,18 @@ export class FileReplicator implements AsyncDisposable {
     this.#timing = { ...timingDefault, ...deps.timing }
     const { stallMs } = this.#timing
     const closing = this.#closing.signal
-    const { peers, log } = deps
+    const { clock, peers, log } = deps
     this.#trees = kind.trees && new TreeTransfer({ trees: kind.trees, peers, stallMs, closing })
-    this.#fetcher = new FileFetcher({ kind, peers, trees: this.#trees, log, stallMs, closing })
-    this.#server = serveFiles(kind, stallMs, closing)
+    this.#fetcher = new FileFetcher({
+      clock,
+      kind,
+      peers,
+      trees: this.#trees,
+      log,
+      stallMs,
+      closing,
+    })
+    this.#server = serveFiles(clock, kind, stallMs, closing)
   }
 
   /** Must be called while peers still respond, and before the store is closed. */
@@ -111,11 +125,7 @@ export class FileReplicator implements AsyncDisposable {
 
   /** Sends a file of this node to a majority of the voters. Rejects with `no-quorum`. */
   replicate(hash: string): Promise<void> {
-    const running = this.#rounds.get(hash)
-    if (running !== undefined) return running
-    const round = this.#runRound(hash).finally(() => this.#rounds.delete(hash))
-    this.#rounds.set(hash, round)
-    return round
+    return joinOrRun(this.#rounds, hash, () => this.#runRound(hash))
   }
 
   /** Whether a majority of the voters holds a file now. Transfers nothing. */
@@ -186,7 +196,7 @@ export class FileReplicator implements AsyncDisposable {
   push(id: NodeId, hash: string): void {
     if (this.#pushCount >= pushesMax) return
     this.#pushCount += 1
-    this.#pushes = this.#pushes.then(async () => {
+    void this.#pushes.run(async () => {
       if (!this.#closing.signal.aborted) await this.#offer(id, hash, () => undefined)
       this.#pushCount -= 1
     })
@@ -194,17 +204,18 @@ export class FileReplicator implements AsyncDisposable {
 
   /** Compares the referenced files with those on the disk, and fetches what is missing. */
   async scan(): Promise<NodeFiles> {
+    const { clock } = this.#deps
     // References are read first: a file that arrives during the scan is then not reported.
     const referenced: string[] = []
-    await forEachInSlices(this.kind.referenced(), hash => referenced.push(hash))
+    await forEachInSlices(clock, this.kind.referenced(), hash => referenced.push(hash))
     const stored = await this.kind.stored()
-    const nowMs = performance.now()
+    const nowMs = clock.monotonicMs()
     const before = this.#missing
     const absent = referenced.filter(hash => !stored.has(hash))
     this.#missing = new Map(absent.map(hash => [hash, before.get(hash) ?? { sinceMs: nowMs }]))
     const missing = new Map<string, number>()
     let problem: string | undefined
-    await forEachInSlices([...this.#missing], ([hash, { sinceMs, error }]) => {
+    await forEachInSlices(clock, [...this.#missing], ([hash, { sinceMs, error }]) => {
       missing.set(`${this.kind.name}/${hash}`, Math.round(nowMs - sinceMs))
       if (error?.code !== this.kind.notFound) problem ??= error?.message
       this.prefetch(hash)
@@ -224,7 +235,7 @@ export class FileReplicator implements AsyncDisposable {
 
   async #runRound(hash: string): Promise<void> {
     const conf = this.#deps.conf()
-    const round = new ReplicationRound(this.#deps.nodeId, conf, this.#timing)
+    const round = new ReplicationRound(this.#deps.clock, this.#deps.nodeId, conf, this.#timing)
     for (const id of round.others) void this.#sendToVoter(round, id, hash)
     await round.settled
     const learners = [...conf.learners, ...conf.learnersNext]
@@ -233,24 +244,19 @@ export class FileReplicator implements AsyncDisposable {
 
   /** Offers a file to one voter until it has it or the round is over. */
   async #sendToVoter(round: ReplicationRound, id: NodeId, hash: string): Promise<void> {
-    for (let delayMs = this.#timing.retryMs; ; delayMs = Math.min(2 * delayMs, 2000)) {
+    for (let failures = 1; ; failures++) {
       const refusal = await this.#offer(id, hash, () => round.progress())
       if (refusal === undefined) return round.confirm(id)
       round.recordRefusal(id, refusal.message)
       if (round.isOver || this.#closing.signal.aborted) return
-      await Bun.sleep(delayMs)
+      await sleep(this.#deps.clock, backoffMs(failures, this.#timing.retryMs, 2000))
       if (round.isOver) return
     }
   }
 
   /** Resolves with the error, or with undefined once the node has the file on disk. */
   #offer(id: NodeId, hash: string, onProgress: () => void): Promise<FndError | undefined> {
-    const key = `${id} ${hash}`
-    const running = this.#offers.get(key)
-    if (running !== undefined) return running
-    const offer = this.#send(id, hash, onProgress).finally(() => this.#offers.delete(key))
-    this.#offers.set(key, offer)
-    return offer
+    return joinOrRun(this.#offers, `${id} ${hash}`, () => this.#send(id, hash, onProgress))
   }
 
   async #send(id: NodeId, hash: string, onProgress: () => void): Promise<FndError | undefined> {

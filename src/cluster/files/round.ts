@@ -1,4 +1,6 @@
 /** Waits, with timeouts, until a majority of the voters has a file. */
+
+import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { ConfState, NodeId } from '../../raft/core/types.ts'
 import { isOnMajority, quorumOf } from './census.ts'
@@ -17,13 +19,16 @@ export class ReplicationRound {
   readonly #held: Set<NodeId>
   readonly #refusals = new Map<NodeId, string>()
   readonly #timing: RoundTiming
-  readonly #startedMs = performance.now()
+  readonly #clock: TimerClock
+  readonly #startedMs: number
   readonly #result = Promise.withResolvers<void>()
-  #progressMs = performance.now()
-  #timer: ReturnType<typeof setTimeout> | undefined
+  #progressMs: number
+  #cancelTimeout: (() => void) | undefined
   #isOver = false
 
-  constructor(self: NodeId, conf: ConfState, timing: RoundTiming) {
+  constructor(clock: TimerClock, self: NodeId, conf: ConfState, timing: RoundTiming) {
+    this.#clock = clock
+    this.#startedMs = this.#progressMs = clock.monotonicMs()
     this.#conf = conf
     this.#held = new Set([self])
     this.#timing = timing
@@ -44,7 +49,7 @@ export class ReplicationRound {
 
   /** Restarts the stall timeout: a voter received more bytes. */
   progress(): void {
-    this.#progressMs = performance.now()
+    this.#progressMs = this.#clock.monotonicMs()
   }
 
   confirm(id: NodeId): void {
@@ -60,16 +65,16 @@ export class ReplicationRound {
 
   #succeed(): void {
     this.#isOver = true
-    clearTimeout(this.#timer)
+    this.#cancelTimeout?.()
     this.#result.resolve()
   }
 
   #checkTimeout(): void {
-    const nowMs = performance.now()
+    const nowMs = this.#clock.monotonicMs()
     const { quorumMs, quorumMsMax } = this.#timing
     const dueMs = Math.min(this.#progressMs + quorumMs, this.#startedMs + quorumMsMax)
     if (nowMs < dueMs) {
-      this.#timer = setTimeout(() => this.#checkTimeout(), Math.ceil(dueMs - nowMs))
+      this.#cancelTimeout = this.#clock.after(Math.ceil(dueMs - nowMs), () => this.#checkTimeout())
       return
     }
     this.#isOver = true

@@ -1,4 +1,6 @@
 /** Verifies every referenced file in turn, to find damage while good copies still exist. */
+
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
 import type { Effort } from '../../store/bundles/compare.ts'
@@ -51,7 +53,9 @@ export class Scrub implements Disposable {
 
   async #pass(kind: ScrubbedKind, effort: Effort): Promise<void> {
     const hashes: string[] = []
-    await this.#attempt(() => forEachInSlices(kind.referenced(), hash => hashes.push(hash)))
+    await this.#attempt(() =>
+      forEachInSlices(systemClock, kind.referenced(), hash => hashes.push(hash)),
+    )
     for (const hash of hashes) {
       await this.#attempt(() => kind.verify(hash, effort))
       await this.#sleep(pausePerFileMs)

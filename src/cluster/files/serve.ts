@@ -1,4 +1,6 @@
 /** Peer handlers that check for a file, receive one, and send one. */
+
+import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { PeerHandlers } from '../link/types.ts'
 import { type FileKind, keepIfIntact, operationalError } from './kind.ts'
@@ -11,7 +13,12 @@ export interface FileServer {
 }
 
 /** An upload is aborted when nothing arrives for `stallMs`, or when `closing` fires. */
-export function serveFiles(kind: FileKind, stallMs: number, closing: AbortSignal): FileServer {
+export function serveFiles(
+  clock: TimerClock,
+  kind: FileKind,
+  stallMs: number,
+  closing: AbortSignal,
+): FileServer {
   const receiving = new Set<Promise<unknown>>()
   const handlers: PeerHandlers = {
     calls: {
@@ -22,7 +29,10 @@ export function serveFiles(kind: FileKind, stallMs: number, closing: AbortSignal
     },
     uploads: {
       [`${kind.name}.put`]: async ({ head }, body) => {
-        const content = { bytes: bytesOf(head), chunks: withStallTimeout(body, stallMs, closing) }
+        const content = {
+          bytes: bytesOf(head),
+          chunks: withStallTimeout(clock, body, stallMs, closing),
+        }
         const stored = kind.store(hashOf(head), content)
         receiving.add(stored)
         try {

@@ -1,4 +1,6 @@
 /** Parsing of file requests between nodes, and supervision of their transfers. */
+
+import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 
 /** The `hash` of a request. Throws `FndError`. */
@@ -32,6 +34,7 @@ export function fieldOf(head: unknown, name: string): unknown {
  * nothing arrives for `stallMs`, `shutting-down` when `closing` fires.
  */
 export async function* withStallTimeout(
+  clock: TimerClock,
   body: AsyncIterable<Uint8Array>,
   stallMs: number,
   closing: AbortSignal,
@@ -40,7 +43,7 @@ export async function* withStallTimeout(
   let isOver = false
   try {
     for (;;) {
-      const step = await nextWithin(chunks.next(), stallMs, closing)
+      const step = await nextWithin(clock, chunks.next(), stallMs, closing)
       if (step.done === true) {
         isOver = true
         return
@@ -53,12 +56,17 @@ export async function* withStallTimeout(
   }
 }
 
-async function nextWithin<T>(next: Promise<T>, ms: number, closing: AbortSignal): Promise<T> {
+async function nextWithin<T>(
+  clock: TimerClock,
+  next: Promise<T>,
+  ms: number,
+  closing: AbortSignal,
+): Promise<T> {
   const early = Promise.withResolvers<never>()
   const onClosing = () => early.reject(new FndError('shutting-down'))
-  const timer = setTimeout(() => {
+  const cancel = clock.after(ms, () => {
     early.reject(new FndError('peer-unreachable', { detail: `no data received for ${ms} ms` }))
-  }, ms)
+  })
   closing.addEventListener('abort', onClosing)
   if (closing.aborted) onClosing()
   try {
@@ -67,7 +75,7 @@ async function nextWithin<T>(next: Promise<T>, ms: number, closing: AbortSignal)
     if (cause instanceof FndError) throw cause
     throw new FndError('peer-unreachable', { detail: 'the transfer was interrupted', cause })
   } finally {
-    clearTimeout(timer)
+    cancel()
     closing.removeEventListener('abort', onClosing)
   }
 }

@@ -1,5 +1,8 @@
 /** Finds out which files this node and the other nodes lack. Each scan also starts the repair. */
+
+import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import { SingleFlight } from '../../base/serial.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { PeerHandlers, Peers } from '../link/types.ts'
 import type { Census, NodeFiles } from './census.ts'
@@ -7,6 +10,7 @@ import type { FileReplicator } from './replicator.ts'
 import { countOf } from './stream.ts'
 
 export interface SurveyDeps {
+  readonly clock: TimerClock
   readonly nodeId: NodeId
   readonly replicators: readonly FileReplicator[]
   readonly peers: Pick<Peers, 'call' | 'states'>
@@ -23,12 +27,10 @@ const responseTimeoutMs = 5000
 
 export class Survey {
   readonly #deps: SurveyDeps
-  #running: Promise<unknown> = Promise.resolve()
-  /** The scan that starts after the running one, shared by all callers until then. */
-  #next: Promise<NodeFiles> | undefined
+  readonly #scans = new SingleFlight(() => this.#scan())
   /** What nodes of older releases were found to hold, since querying them is slow. */
   readonly #heldByOlder = new Map<NodeId, ReadonlySet<string>>()
-  /** When the last scan of this node finished, by `performance.now`, and how long it took. */
+  /** When the last scan of this node finished, on the monotonic clock, and how long it took. */
   lastScan = { endMs: Number.NEGATIVE_INFINITY, durationMs: 0 }
 
   constructor(deps: SurveyDeps) {
@@ -49,24 +51,24 @@ export class Survey {
 
   /** Scans this node, starting after the call. Rejects with `FndError`. */
   scan(): Promise<NodeFiles> {
-    this.#next ??= this.#running.then(async () => {
-      this.#next = undefined
-      const startMs = performance.now()
-      const reports = await Promise.all(this.#deps.replicators.map(one => one.scan()))
-      this.lastScan = { endMs: performance.now(), durationMs: performance.now() - startMs }
-      return {
-        total: reports.reduce((sum, { total }) => sum + total, 0),
-        missing: new Map(reports.flatMap(({ missing }) => [...missing])),
-        problem: reports.find(({ problem }) => problem !== undefined)?.problem,
-      }
-    })
-    this.#running = this.#next.catch(() => undefined)
-    return this.#next
+    return this.#scans.runFresh()
+  }
+
+  async #scan(): Promise<NodeFiles> {
+    const { clock } = this.#deps
+    const startMs = clock.monotonicMs()
+    const reports = await Promise.all(this.#deps.replicators.map(one => one.scan()))
+    this.lastScan = { endMs: clock.monotonicMs(), durationMs: clock.monotonicMs() - startMs }
+    return {
+      total: reports.reduce((sum, { total }) => sum + total, 0),
+      missing: new Map(reports.flatMap(({ missing }) => [...missing])),
+      problem: reports.find(({ problem }) => problem !== undefined)?.problem,
+    }
   }
 
   /** Resolves when no scan reads the store any more. */
   async settled(): Promise<void> {
-    await this.#running
+    await this.#scans.settled()
   }
 
   /**

@@ -1,5 +1,8 @@
 /** Copies trees between nodes. In both directions only the objects that are missing travel. */
+
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { storedTreeLimits } from '../../store/bundles/bundles.ts'
 import { isObjectId } from '../../store/bundles/trees/entries.ts'
@@ -55,9 +58,9 @@ export class TreeTransfer {
     const { trees, peers } = this.#deps
     const count = { bytes: 0 }
     // No bytes move while the peer links and flushes the files, which can take many seconds.
-    const timer = setInterval(() => {
+    const timer = every(systemClock, 'sending a tree', progressEveryMs, () => {
       if (peers.states().some(({ id, isConnected }) => id === to && isConnected)) onProgress()
-    }, progressEveryMs)
+    })
     try {
       await copyTree(async ({ ids }) => {
         const head = await peers.upload(to, 'tree.put', { hash }, counted(trees.read(ids), count))
@@ -65,7 +68,7 @@ export class TreeTransfer {
       })
       return count.bytes
     } finally {
-      clearInterval(timer)
+      timer[Symbol.dispose]()
     }
   }
 
@@ -86,7 +89,11 @@ export class TreeTransfer {
 
   #receive(hash: string, body: AsyncIterable<Uint8Array>) {
     const { trees, stallMs, closing } = this.#deps
-    return trees.receive(hash, withStallTimeout(body, stallMs, closing), storedTreeLimits)
+    return trees.receive(
+      hash,
+      withStallTimeout(systemClock, body, stallMs, closing),
+      storedTreeLimits,
+    )
   }
 }
 

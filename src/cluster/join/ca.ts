@@ -9,6 +9,7 @@ import { createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { backgroundClock } from '../../base/clock.ts'
 import { StartError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import { fsyncDir, makeDir, writePrivateFile } from '../../base/fsync.ts'
@@ -98,7 +99,7 @@ export class ClusterCa {
   readonly #pair: CaKeyPair
   #certificate: string
   #key: string
-  #timer: Timer | undefined
+  #timer: Disposable | undefined
 
   private constructor(options: ClusterCaOptions, files: ClusterFiles) {
     this.#options = options
@@ -196,7 +197,7 @@ export class ClusterCa {
     }
     const everyMs = Math.min(this.#lifetimeMs / 30, renewCheckMsMax)
     let isChecking = false
-    this.#timer = every('renewing the peer certificate', everyMs, () => {
+    this.#timer = every(backgroundClock, 'renewing the peer certificate', everyMs, () => {
       if (isChecking) return
       isChecking = true
       void check()
@@ -205,11 +206,10 @@ export class ClusterCa {
           isChecking = false
         })
     })
-    this.#timer.unref()
   }
 
   stop(): void {
-    clearInterval(this.#timer)
+    this.#timer?.[Symbol.dispose]()
   }
 }
 

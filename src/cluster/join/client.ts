@@ -5,6 +5,7 @@
  * result.
  */
 import { createPublicKey, X509Certificate } from 'node:crypto'
+import { backoffMs } from '../../base/backoff.ts'
 import { FndError } from '../../base/errors.ts'
 import { parseRefusal } from '../link/connection.ts'
 import { decodeJson, type FrameKind, frameKinds, jsonFrame } from '../link/frames.ts'
@@ -130,8 +131,7 @@ class JoinAttempt {
         throw refusalError('this is not a join token; run `fnd token` on a member to get one')
       this.#pin = parsed.caHash
     }
-    let backoffMs = backoffMsMin
-    while (true) {
+    for (let round = 1; ; round++) {
       const reasons: string[] = []
       let isEveryTargetWrong = true
       for (let at = 0; at < this.#targets.length; at++) {
@@ -146,8 +146,7 @@ class JoinAttempt {
       if (performance.now() > this.#deadlineMs) {
         throw new FndError('join-unreachable', { detail: reasons.join('; ') })
       }
-      await this.#sleep(backoffMs)
-      backoffMs = Math.min(backoffMs * 2, backoffMsMax)
+      await this.#sleep(backoffMs(round, backoffMsMin, backoffMsMax))
     }
   }
 

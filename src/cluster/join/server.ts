@@ -5,6 +5,7 @@
  */
 
 import { createPublicKey } from 'node:crypto'
+import { systemClock } from '../../base/clock.ts'
 import { assert, FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import type { NodeId } from '../../raft/core/types.ts'
@@ -93,7 +94,7 @@ interface PendingConnection extends PendingJoin {
 export class JoinServer {
   readonly #options: JoinServerOptions
   readonly #waiting = new Map<string, PendingConnection>()
-  #timer: Timer | undefined
+  #timer: Disposable | undefined
 
   constructor(options: JoinServerOptions) {
     this.#options = options
@@ -234,7 +235,7 @@ export class JoinServer {
       frame: () => link.destroy('it sent a second join request'),
       closed: () => this.#forget(waiting),
     }
-    this.#timer ??= every('admitting nodes', tickMs, () => this.#tick())
+    this.#timer ??= every(systemClock, 'admitting nodes', tickMs, () => this.#tick())
     sendProgress(link, { state: 'waiting', fingerprint }, false)
     onPending(waiting)
   }
@@ -304,7 +305,7 @@ export class JoinServer {
       this.#waiting.delete(waiting.fingerprint)
     }
     if (this.#waiting.size > 0) return
-    clearInterval(this.#timer)
+    this.#timer?.[Symbol.dispose]()
     this.#timer = undefined
   }
 }

@@ -2,7 +2,11 @@
  * A persistent connection to a peer, which carries many exchanges at a time. Errors show whether a
  * request may have been received, since a retry is safe only if it was not.
  */
+
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import { SingleFlight } from '../../base/serial.ts'
+import { withTimeout } from '../../base/wait.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { dial, type LocalNode, unreachable } from './connection.ts'
 import { type Service, services } from './exchange-frames.ts'
@@ -37,7 +41,7 @@ export class CallLink {
   readonly #options: CallLinkOptions
   readonly #peerName: string
   #link: Link | undefined
-  #opening: Promise<Link> | undefined
+  readonly #opening = new SingleFlight(() => this.#open())
   #isStopped = false
   /** Undefined for a peer of protocol 1. */
   #requests: OutgoingRequests | undefined
@@ -112,16 +116,10 @@ export class CallLink {
     this.drop('this node is stopping')
   }
 
-  #openBefore(deadlineMs: number): Promise<Link> {
-    this.#opening ??= this.#open().finally(() => {
-      this.#opening = undefined
-    })
-    const opening = this.#opening
-    return new Promise((resolve, reject) => {
-      const onTimeout = () => reject(unreachable(this.#peerName, 'connection timed out'))
-      const timer = setTimeout(onTimeout, deadlineMs - performance.now())
-      opening.then(resolve, reject).finally(() => clearTimeout(timer))
-    })
+  async #openBefore(deadlineMs: number): Promise<Link> {
+    const link = await withTimeout(systemClock, this.#opening.run(), deadlineMs - performance.now())
+    if (link === undefined) throw unreachable(this.#peerName, 'connection timed out')
+    return link
   }
 
   async #open(): Promise<Link> {

@@ -3,6 +3,8 @@
  * bulk data. All messages of a turn go in one write. Messages that cannot be sent soon are dropped,
  * since Raft retransmits.
  */
+
+import { backoffMs } from '../../base/backoff.ts'
 import type { Message, NodeId } from '../../raft/core/types.ts'
 import { batchEnd, encodeMessages, messageBytes } from '../../raft/wire.ts'
 import { type DialResult, dial, type LocalNode } from './connection.ts'
@@ -166,7 +168,7 @@ export class RaftLink {
   }
 
   #retryLater(): void {
-    const fullMs = Math.min(retryMsMin * 2 ** this.#failures, retryMsMax)
+    const fullMs = backoffMs(this.#failures + 1, retryMsMin, retryMsMax)
     this.#failures = Math.min(this.#failures + 1, 10)
     const delayMs = fullMs * (0.5 + this.#options.random() / 2)
     this.#retryTimer = setTimeout(() => {

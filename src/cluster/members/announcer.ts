@@ -1,3 +1,4 @@
+import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { Node } from '../../model/objects.ts'
 import type { NodeId } from '../../raft/core/types.ts'
@@ -23,11 +24,13 @@ export class Announcer {
   readonly #nodeId: NodeId
   readonly #rows: Rows
   readonly #isVoter: () => boolean
-  #timer: Timer | undefined
+  readonly #clock: TimerClock
+  #cancelRetry: (() => void) | undefined
   #isStopped = false
 
   /** `isVoter` goes by the locally applied configuration. */
-  constructor(nodeId: NodeId, rows: Rows, isVoter: () => boolean) {
+  constructor(clock: TimerClock, nodeId: NodeId, rows: Rows, isVoter: () => boolean) {
+    this.#clock = clock
     this.#nodeId = nodeId
     this.#rows = rows
     this.#isVoter = isVoter
@@ -40,17 +43,18 @@ export class Announcer {
 
   stop(): void {
     this.#isStopped = true
-    clearTimeout(this.#timer)
+    this.#cancelRetry?.()
   }
 
   async #proposeUntilApplied(fields: SelfReportedFields): Promise<void> {
     if (this.#isStopped || this.#isUpToDate(fields)) return
     try {
-      await this.#rows.propose({ type: 'node.join', ...fields, id: this.#nodeId, atMs: Date.now() })
+      const atMs = this.#clock.nowMs()
+      await this.#rows.propose({ type: 'node.join', ...fields, id: this.#nodeId, atMs })
     } catch (error) {
       // Retried until a leader accepts the change.
       if (!(error instanceof FndError)) throw error
-      this.#timer = setTimeout(() => void this.#proposeUntilApplied(fields), retryMs)
+      this.#cancelRetry = this.#clock.after(retryMs, () => void this.#proposeUntilApplied(fields))
     }
   }
 

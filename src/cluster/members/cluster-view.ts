@@ -10,7 +10,7 @@ import { lagOf, nodeReports, type ReportFacts, statusOf } from './report.ts'
 
 type ClusterViewDeps = Pick<
   MembersDeps,
-  'nodeId' | 'name' | 'clusterId' | 'raft' | 'rows' | 'peers' | 'files' | 'config' | 'monotonicMs'
+  'nodeId' | 'name' | 'clusterId' | 'raft' | 'rows' | 'peers' | 'files' | 'config' | 'clock'
 >
 
 const lagMax = 1000
@@ -43,23 +43,23 @@ export class ClusterView {
 
   /** Samples the health of the peers. Must be called regularly. */
   sampleHealth(): void {
-    const { raft, rows, peers, nodeId, monotonicMs } = this.#deps
+    const { raft, rows, peers, nodeId, clock } = this.#deps
     const isLeader = raft.status().role === 'leader'
-    if (isLeader && !this.#isLeader) this.#health.restart(monotonicMs())
+    if (isLeader && !this.#isLeader) this.#health.restart(clock.monotonicMs())
     this.#isLeader = isLeader
     const isMixed = groupByVersion(rows.nodes()).size > 1
-    this.#mixedSinceMs = isMixed ? (this.#mixedSinceMs ?? monotonicMs()) : undefined
+    this.#mixedSinceMs = isMixed ? (this.#mixedSinceMs ?? clock.monotonicMs()) : undefined
     // A node that can send to this one but not receive from it can neither follow nor vote.
     const connected = peers.states().filter(({ isConnected }) => isConnected)
     const states = new Map(connected.map(peer => [peer.id, peer.lastReceivedMs]))
     const others = rows.nodes().filter(row => row.id !== nodeId)
-    this.#health.sample(new Map(others.map(({ id }) => [id, states.get(id)])), monotonicMs())
+    this.#health.sample(new Map(others.map(({ id }) => [id, states.get(id)])), clock.monotonicMs())
   }
 
   view(): AutopilotView {
-    const { raft, rows, files, nodeId, monotonicMs } = this.#deps
+    const { raft, rows, files, nodeId, clock } = this.#deps
     const core = raft.status()
-    const nowMs = monotonicMs()
+    const nowMs = clock.monotonicMs()
     const ids = rows.nodes().map(row => row.id)
     return {
       leaderId: nodeId,
@@ -99,8 +99,8 @@ export class ClusterView {
   }
 
   #facts(): ReportFacts {
-    const { nodeId, name, clusterId, raft, rows, peers, monotonicMs } = this.#deps
-    const nowMs = monotonicMs()
+    const { nodeId, name, clusterId, raft, rows, peers, clock } = this.#deps
+    const nowMs = clock.monotonicMs()
     return {
       selfId: nodeId,
       selfName: name,

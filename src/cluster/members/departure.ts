@@ -1,12 +1,13 @@
 /** A node leaves its cluster: it drains its calls, then polls until it has been removed. */
 import { FndError } from '../../base/errors.ts'
+import { sleep } from '../../base/wait.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { ClusterRpc } from './cluster-rpc.ts'
 import type { MembersDeps } from './ports.ts'
 
 type DepartureDeps = Pick<
   MembersDeps,
-  'nodeId' | 'rows' | 'config' | 'monotonicMs' | 'drainCalls' | 'onOut' | 'log'
+  'nodeId' | 'rows' | 'config' | 'clock' | 'drainCalls' | 'onOut' | 'log'
 >
 
 const pollEveryMs = 250
@@ -45,19 +46,19 @@ export class Departure {
   }
 
   async #leave(): Promise<void> {
-    const { drainCalls, onOut, log, monotonicMs, config } = this.#deps
+    const { drainCalls, onOut, log, clock, config } = this.#deps
     await drainCalls()
-    let lastResponseMs = monotonicMs()
+    let lastResponseMs = clock.monotonicMs()
     while (!this.#isStopped) {
       const membership = this.#isRejected ? 'removed' : await this.#pollMembership()
       // A leaving node that reaches nobody may stop: the others remove it anyway.
-      const isTimedOut = monotonicMs() - lastResponseMs > config.voterDeadAfterMs
+      const isTimedOut = clock.monotonicMs() - lastResponseMs > config.voterDeadAfterMs
       if (membership === 'removed' || isTimedOut) {
         log.info(isTimedOut ? 'no peer responds; leaving without confirmation' : 'left the cluster')
         return onOut()
       }
-      if (membership === 'member') lastResponseMs = monotonicMs()
-      await Bun.sleep(pollEveryMs)
+      if (membership === 'member') lastResponseMs = clock.monotonicMs()
+      await sleep(clock, pollEveryMs)
     }
   }
 

@@ -5,8 +5,10 @@
 
 import { X509Certificate } from 'node:crypto'
 import { type Address, formatAddress } from '../../base/address.ts'
+import { systemClock } from '../../base/clock.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
+import { SingleFlight } from '../../base/serial.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Identity } from '../../raft/ports.ts'
 import { fieldOf } from '../files/stream.ts'
@@ -42,26 +44,24 @@ const timeoutMs = 2000
  */
 export class Discovery implements Disposable {
   readonly #deps: DiscoveryDeps
-  readonly #timer: Timer
-  #isSearching = false
+  readonly #timer: Disposable
 
   constructor(deps: DiscoveryDeps) {
     this.#deps = deps
-    this.#timer = every('searching for peers', everyMs, () => this.#search())
+    const search = new SingleFlight(() => this.#search())
+    this.#timer = every(systemClock, 'searching for peers', everyMs, () => search.run())
   }
 
   [Symbol.dispose](): void {
-    clearInterval(this.#timer)
+    this.#timer[Symbol.dispose]()
   }
 
   async #search(): Promise<void> {
     const { targets, isLeaderless, peers } = this.#deps
-    if (this.#isSearching || !isLeaderless()) return
-    this.#isSearching = true
+    if (!isLeaderless()) return
     for (const target of targets) await this.#probe(target)
     const connected = peers.states().filter(({ isConnected }) => isConnected)
     await Promise.all(connected.map(({ id }) => this.#fetchAddresses(id)))
-    this.#isSearching = false
   }
 
   async #probe(target: Address): Promise<void> {

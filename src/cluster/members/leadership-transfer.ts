@@ -2,7 +2,10 @@
  * Leadership transfer. Writes are refused meanwhile, so if the target is slow to take over, because
  * its disk or network stalls, another voter is tried.
  */
+
+import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import { sleep } from '../../base/wait.ts'
 import type { CoreStatus, NodeId } from '../../raft/core/types.ts'
 
 export interface LeadershipTransferOptions {
@@ -16,7 +19,7 @@ export interface LeadershipTransferOptions {
   /** Alternative targets, best first. */
   readonly others: () => readonly NodeId[]
   readonly electionTimeoutMs: number
-  readonly monotonicMs: () => number
+  readonly clock: TimerClock
 }
 
 /** Time for each target, as a share of the election timeout: a few round trips and flushes. */
@@ -25,19 +28,19 @@ const pollEveryMs = 5
 
 /** Resolves with the new leader. Rejects with `transfer-failed` after four election timeouts. */
 export async function transferLeadership(options: LeadershipTransferOptions): Promise<NodeId> {
-  const { raft, nodeId, others, electionTimeoutMs, monotonicMs } = options
-  const startedMs = monotonicMs()
+  const { raft, nodeId, others, electionTimeoutMs, clock } = options
+  const startedMs = clock.monotonicMs()
   const tried: NodeId[] = [options.to]
   for (;;) {
     const { lead } = raft.status()
     if (lead !== 0 && lead !== nodeId) return lead
-    const waitedMs = monotonicMs() - startedMs
+    const waitedMs = clock.monotonicMs() - startedMs
     if (waitedMs > 4 * electionTimeoutMs) throw new FndError('transfer-failed')
     if (waitedMs > tried.length * timeoutSharePerTarget * electionTimeoutMs)
       tried.push(nextTarget(tried, others()))
     // Repeated, because the core aborts a transfer whose target does not catch up in time.
     raft.transfer(tried.at(-1) as NodeId)
-    await Bun.sleep(pollEveryMs)
+    await sleep(clock, pollEveryMs)
   }
 }
 

@@ -34,7 +34,7 @@ export class Members implements ClusterControl, AsyncDisposable {
   readonly #reconfigurer: Reconfigurer
   readonly #rpc: ClusterRpc
   readonly #departure: Departure
-  readonly #timer: ReturnType<typeof setInterval>
+  readonly #timer: Disposable
 
   constructor(deps: MembersDeps) {
     this.#deps = deps
@@ -42,7 +42,7 @@ export class Members implements ClusterControl, AsyncDisposable {
     this.#reconfigurer = new Reconfigurer(deps, this.#cluster)
     this.#rpc = new ClusterRpc(deps, this.#cluster, this.#reconfigurer)
     this.#departure = new Departure(deps, this.#rpc)
-    this.#timer = every('managing members', tickEveryMs, () => this.#tick())
+    this.#timer = every(deps.clock, 'managing members', tickEveryMs, () => this.#tick())
     this.#tick()
   }
 
@@ -55,7 +55,7 @@ export class Members implements ClusterControl, AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    clearInterval(this.#timer)
+    this.#timer[Symbol.dispose]()
     this.#departure.stop()
     await this.#reconfigurer.settled()
   }

@@ -1,4 +1,6 @@
 /** The dependencies of `members.ts` and the classes that it uses. */
+
+import type { TimerClock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Node, NodeState } from '../../model/objects.ts'
 import type { ConfChange, CoreStatus, NodeId } from '../../raft/core/types.ts'
@@ -62,7 +64,7 @@ export interface MembersDeps {
     readonly electionTimeoutMs: number
   }
   /** The clock of `PeerState.lastReceivedMs`. */
-  readonly monotonicMs: () => number
+  readonly clock: TimerClock
   /** Stops accepting calls; resolves when the running ones have finished or timed out. */
   readonly drainCalls: () => Promise<void>
   /** Called once when this node has left the cluster, so that the process may exit. */

@@ -17,7 +17,7 @@ import type { MembersDeps } from './ports.ts'
 
 type ReconfigurerDeps = Pick<
   MembersDeps,
-  'nodeId' | 'raft' | 'rows' | 'files' | 'config' | 'monotonicMs' | 'log'
+  'nodeId' | 'raft' | 'rows' | 'files' | 'config' | 'clock' | 'log'
 >
 
 /** Backoff of a change that waits for files; it is longer after a slow survey. */
@@ -43,7 +43,7 @@ export class Reconfigurer {
   /** Starts the autopilot's next step, if there is one and none is in progress. */
   tick(): void {
     if (this.#step !== undefined) return
-    const isWaitingForFiles = this.#deps.monotonicMs() < (this.#waiting?.untilMs ?? 0)
+    const isWaitingForFiles = this.#deps.clock.monotonicMs() < (this.#waiting?.untilMs ?? 0)
     const action = plan({ ...this.#cluster.view(), isWaitingForFiles })
     if (action !== undefined) this.#run(action)
     else if (!isWaitingForFiles) this.#waiting = undefined
@@ -74,7 +74,7 @@ export class Reconfigurer {
 
   /** Transfers leadership to `wanted`, or to the first voter that takes it. */
   async transferLeadership(wanted: NodeId | undefined): Promise<NodeId> {
-    const { raft, nodeId, monotonicMs, config } = this.#deps
+    const { raft, nodeId, clock, config } = this.#deps
     const view = this.#cluster.view()
     if (view.isBusy) throw new FndError('cluster-busy')
     const to = wanted ?? successors(view)[0]
@@ -88,7 +88,7 @@ export class Reconfigurer {
       to,
       others: () => (wanted === undefined ? successors(this.#cluster.view()) : []),
       electionTimeoutMs: config.electionTimeoutMs,
-      monotonicMs,
+      clock,
     })
   }
 
@@ -125,15 +125,15 @@ export class Reconfigurer {
   }
 
   async #changeOrWait(change: ConfChange): Promise<void> {
-    const { log, monotonicMs } = this.#deps
-    const startMs = monotonicMs()
+    const { log, clock } = this.#deps
+    const startMs = clock.monotonicMs()
     const obstacle = await this.#change(change, () => plan(this.#cluster.view()))
-    const retryMs = Math.min(Math.max(retryMsMin, 10 * (monotonicMs() - startMs)), retryMsMax)
+    const retryMs = Math.min(Math.max(retryMsMin, 10 * (clock.monotonicMs() - startMs)), retryMsMax)
     if (obstacle !== undefined && obstacle.type !== this.obstacle?.type) {
       const reason = obstacleText(obstacle, id => `node ${id}`)
       log.info({ ...obstacle }, `autopilot: membership change is waiting, because ${reason}`)
     }
-    this.#waiting = obstacle && { obstacle, untilMs: monotonicMs() + retryMs }
+    this.#waiting = obstacle && { obstacle, untilMs: clock.monotonicMs() + retryMs }
   }
 
   #run(action: Action): void {

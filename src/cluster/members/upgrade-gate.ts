@@ -3,7 +3,9 @@
  * the node that receives a request and the leader check, because either may be the older one.
  */
 
+import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import { pollUntil } from '../../base/wait.ts'
 import type { TryStart } from '../../exec/trial.ts'
 import {
   bundleFeatures,
@@ -23,6 +25,7 @@ import type { ReadConsistency } from '../read-consistency.ts'
 import { outdatedNodes, upgradeRefusal } from './upgrade.ts'
 
 export interface UpgradeGateDeps {
+  readonly clock: TimerClock
   readonly store: Store
   readonly peers: Pick<ClusterPeers, 'states'>
   readonly replicator: ReplicatedBundles
@@ -73,19 +76,13 @@ export class UpgradeGate {
 
   /** Rejects unless all members support the features. */
   async require(features: readonly Feature[]): Promise<void> {
-    const { store, readBarrier } = this.#deps
+    const { clock, store, readBarrier } = this.#deps
     const needed = features.reduce((max, { since }) => Math.max(max, since), 0)
     const isMet = () => store.state.clusterVersion() >= needed
     if (isMet()) return
     await readBarrier.linearize()
-    const deadlineMs = performance.now() + raiseMsMax
-    while (
-      !isMet() &&
-      outdatedNodes(needed, this.#nodes()).length === 0 &&
-      performance.now() < deadlineMs
-    ) {
-      await Bun.sleep(pollMs)
-    }
+    const isDecided = () => isMet() || outdatedNodes(needed, this.#nodes()).length > 0
+    await pollUntil(clock, isDecided, { pollMs, timeoutMs: raiseMsMax })
     const clusterVersion = store.state.clusterVersion()
     const refusal = upgradeRefusal(features, { clusterVersion, nodes: this.#nodes() })
     if (refusal !== undefined) throw refusal

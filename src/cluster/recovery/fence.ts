@@ -6,6 +6,7 @@
  */
 
 import { X509Certificate } from 'node:crypto'
+import { systemClock } from '../../base/clock.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
@@ -40,7 +41,7 @@ const copyWarningTtlMs = 10_000
 
 export class Fence implements Disposable {
   readonly #deps: FenceDeps
-  readonly #timer = every('probing former members', everyMs, () => this.#probeAll())
+  readonly #timer = every(systemClock, 'probing former members', everyMs, () => this.#probeAll())
   readonly #probing = new Set<string>()
   #copy: { readonly proof: RecoveryProof; readonly seenMs: number } | undefined
   #isHandlingProof = false
@@ -52,7 +53,7 @@ export class Fence implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    clearInterval(this.#timer)
+    this.#timer[Symbol.dispose]()
     this.#isDisposed = true
   }
 

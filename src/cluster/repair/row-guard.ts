@@ -1,6 +1,7 @@
 /** Wires the scrub, the comparison and the repair of rows, and their warnings. */
 
 import { resolve } from 'node:path'
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { contain, every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
@@ -75,7 +76,7 @@ export class RowGuard implements Disposable {
     const savePeers = () => this.#notes.savePeers(state.nodes(), store.identity.nodeId)
     store.onNodes(savePeers)
     savePeers()
-    this.#timer = every('scrub of rows', tickMs, () => {
+    this.#timer = every(systemClock, 'scrub of rows', tickMs, () => {
       this.#update()
       return comparison.tick()
     })

@@ -1,4 +1,6 @@
 /** Gives a snapshot to a member that repairs itself, and fetches one. */
+
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { NodeId, Snapshot } from '../../raft/core/types.ts'
 import { framesOf } from '../../store/snapshot/frames.ts'
@@ -83,7 +85,11 @@ export async function fetchSnapshot(
     const offer = { name: String(fieldOf(head, 'name')), bytes: countOf(head, 'bytes') }
     // An earlier attempt may have left a part of the same snapshot.
     await staging.discardPart(offer.name)
-    const snapshot = await staging.receive(offer, 0, withStallTimeout(body, stallMs, closing))
+    const snapshot = await staging.receive(
+      offer,
+      0,
+      withStallTimeout(systemClock, body, stallMs, closing),
+    )
     return { snapshot, leaderTerm: countOf(head, 'leaderTerm') }
   } finally {
     discard(body)

@@ -1,4 +1,6 @@
 /** Competes for the lease on the virtual IP, and holds the address while this node has it. */
+
+import { backoffMs } from '../../base/backoff.ts'
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Warning } from '../../model/health.ts'
@@ -48,9 +50,7 @@ export class Keeper implements LocalClaimant, Disposable {
   readonly #awaited = new Set<NodeId>()
   /** Exists from winning the lease until losing it. */
   #tenure: { isActive: boolean; handOver?: Promise<void> } | undefined
-  #failure:
-    | { readonly warning: Warning; readonly atMs: number; readonly pauseMs: number }
-    | undefined
+  #failure: { readonly warning: Warning; readonly atMs: number; readonly count: number } | undefined
   #isRetired = false
   readonly #firstClaimMs: number
   #heldMs: number
@@ -197,9 +197,9 @@ export class Keeper implements LocalClaimant, Disposable {
   #failIf(warning: Warning | undefined): void {
     if (warning === undefined) return
     this.#deps.log.error({ reason: warning.message }, 'this node cannot hold the virtual IP')
-    const pauseMs = Math.min(2 * (this.#failure?.pauseMs ?? retryMs.first / 2), retryMs.max)
-    this.#failure = { warning, pauseMs, atMs: performance.now() }
-    this.#release(pauseMs)
+    const count = (this.#failure?.count ?? 0) + 1
+    this.#failure = { warning, count, atMs: performance.now() }
+    this.#release(backoffMs(count, retryMs.first, retryMs.max))
   }
 
   #handOver(): Promise<void> {

@@ -1,4 +1,6 @@
 /** The health checks of `fnd lb`. */
+
+import { systemClock } from '../../base/clock.ts'
 import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Thresholds, Upstream, Upstreams } from './upstreams.ts'
@@ -14,7 +16,7 @@ export class HealthChecks implements Disposable {
   readonly #upstreams: Upstreams
   readonly #options: HealthOptions
   readonly #log: Logger
-  readonly #timer: ReturnType<typeof setInterval>
+  readonly #timer: Disposable
   /** One probe at a time for each server, so that results cannot arrive out of order. */
   readonly #probing = new Set<Upstream>()
 
@@ -22,7 +24,7 @@ export class HealthChecks implements Disposable {
     this.#upstreams = upstreams
     this.#options = options
     this.#log = log
-    this.#timer = every('checking upstreams', options.intervalMs, () => {
+    this.#timer = every(systemClock, 'checking upstreams', options.intervalMs, () => {
       for (const upstream of upstreams.all) void this.#probe(upstream)
     })
   }
@@ -47,7 +49,7 @@ export class HealthChecks implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    clearInterval(this.#timer)
+    this.#timer[Symbol.dispose]()
   }
 }
 

@@ -6,8 +6,10 @@ import { errorResponseTo } from '../../api/errors.ts'
 import { makeNoRoute } from '../../api/not-found.ts'
 import { jsonResponse } from '../../api/objects/json.ts'
 import { describeListen, formatAddress } from '../../base/address.ts'
+import { systemClock } from '../../base/clock.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { withTimeout } from '../../base/wait.ts'
 import { keepAliveMsDefault, requestHeaderBytesDefault } from '../../config/config.ts'
 import type { Handler } from '../../http/server/response.ts'
 import { listenHttp } from '../../http/server/server.ts'
@@ -74,7 +76,7 @@ export async function startLb(
   const stop = async () => {
     void managementServer?.server.stop()
     const drained = publicServer.server.stop()
-    await (options.drainMs > 0 ? Promise.race([drained, Bun.sleep(options.drainMs)]) : drained)
+    await (options.drainMs > 0 ? withTimeout(systemClock, drained, options.drainMs) : drained)
     checks[Symbol.dispose]()
     closed.resolve()
   }

@@ -6,9 +6,10 @@
  */
 import type { Socket } from 'node:net'
 import type { Container as Handle } from 'dockerode'
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
-import { waitAtMost } from '../../base/wait.ts'
+import { withTimeout } from '../../base/wait.ts'
 import type { Exit, OutputSink } from '../driver.ts'
 import { signalName } from '../process/child.ts'
 import { DockerError, type Engine } from './engine.ts'
@@ -126,13 +127,14 @@ export class Container {
         // Podman, and Docker for some images, would leave it frozen for all of its grace period.
         if (this.#isPaused) await this.resume()
         await this.#request(handle => handle.kill({ signal: 'SIGTERM' }), killTimeoutMs)
-        await waitAtMost(this.exited, graceMs)
+        await withTimeout(systemClock, this.exited, graceMs)
       } catch (cause) {
         // The container exited meanwhile, or the daemon is down: either way it is removed next.
         if (!isOperational(cause)) throw cause
         // Its exit status arrives in a moment, and is lost once it is removed.
         const isRefused = !(cause instanceof FndError) || cause.code === 'container-refused'
-        if (isRefused) await waitAtMost(this.exited, Math.min(graceMs, exitStatusWaitMs))
+        if (isRefused)
+          await withTimeout(systemClock, this.exited, Math.min(graceMs, exitStatusWaitMs))
       }
     }
     await this.remove()

@@ -8,8 +8,10 @@
 import { createHash } from 'node:crypto'
 import { closeSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
+import { backgroundClock } from '../../base/clock.ts'
 import { assert, FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
+import { Serial } from '../../base/serial.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import { Client } from '../../http/client/client.ts'
 import type { ExchangeLimits } from '../../http/client/exchange.ts'
@@ -71,9 +73,9 @@ export class DockerDriver implements Driver {
   /** The image of each instance, from its start to its exit. */
   readonly #images = new Map<string, string>()
   #dirs: Promise<SocketDirs> | undefined
-  #sweep: ReturnType<typeof setInterval> | undefined
+  #sweep: Disposable | undefined
   #lateSweep: ReturnType<typeof setTimeout> | undefined
-  #sweeping: Promise<void> = Promise.resolve()
+  readonly #sweeping = new Serial()
   #isClosed = false
   /** Whether the daemon was found to share fnd's mount namespace. */
   #isSharing = false
@@ -96,12 +98,13 @@ export class DockerDriver implements Driver {
     clearTimeout(this.#lateSweep)
     this.#lateSweep = setTimeout(() => this.#removeStrays(), lateSweepMs)
     this.#lateSweep.unref()
-    this.#sweep ??= every('removing stray containers', sweepMs, () => this.#removeStrays())
-    this.#sweep.unref()
+    this.#sweep ??= every(backgroundClock, 'removing stray containers', sweepMs, () =>
+      this.#removeStrays(),
+    )
   }
 
   #removeStrays(): void {
-    this.#sweeping = this.#sweeping.then(() => this.#launcher.removeStrays())
+    void this.#sweeping.run(() => this.#launcher.removeStrays())
   }
 
   /** Ids of the images that instances run, between their containers too. */
@@ -137,7 +140,7 @@ export class DockerDriver implements Driver {
       const { areUidsMapped } = await engine.facts()
       const image = (await images.ensure(spec)).id
       // Containers of an earlier run may still write to the directories that are removed first.
-      if (this.#dirs === undefined) await this.#sweeping
+      if (this.#dirs === undefined) await this.#sweeping.settled()
       if (this.#isClosed) throw new FndError('shutting-down')
       if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
       const dirs = await this.#socketDirs()
@@ -180,9 +183,9 @@ export class DockerDriver implements Driver {
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.#isClosed) return
     this.#isClosed = true
-    clearInterval(this.#sweep)
+    this.#sweep?.[Symbol.dispose]()
     clearTimeout(this.#lateSweep)
-    await this.#sweeping
+    await this.#sweeping.settled()
     await this.#launcher.close()
     this.#options.engine.close()
     // Where they could not be opened there is nothing to remove.

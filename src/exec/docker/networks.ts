@@ -5,6 +5,7 @@
  */
 import type { ContainerCreateOptions } from 'dockerode'
 import { assert } from '../../base/errors.ts'
+import { SingleFlight } from '../../base/serial.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import type { FnSpec } from '../driver.ts'
 import { pauseProgram } from '../pause-program.ts'
@@ -53,7 +54,7 @@ export class Networks {
   readonly known = new Set<string>()
   readonly #removals = new Set<Promise<void>>()
   #timer: ReturnType<typeof setTimeout> | undefined
-  #refilling: Promise<void> | undefined
+  readonly #refilling = new SingleFlight(() => this.#refill())
   #image: Promise<void> | undefined
   #failures = 0
   #areSparesEnabled = false
@@ -147,7 +148,7 @@ export class Networks {
   async close(): Promise<void> {
     this.#isClosed = true
     clearTimeout(this.#timer)
-    await this.#refilling
+    await this.#refilling.settled()
     for (const holder of this.#waiting.splice(0)) void this.#remove(holder)
     await Promise.all(this.#removals)
   }
@@ -171,9 +172,7 @@ export class Networks {
     const wait = this.#failures >= failuresMax ? Math.max(delayMs, retryMs) : delayMs
     this.#timer = setTimeout(() => {
       this.#timer = undefined
-      this.#refilling ??= this.#refill().finally(() => {
-        this.#refilling = undefined
-      })
+      void this.#refilling.run()
     }, wait)
     this.#timer.unref()
   }

@@ -3,6 +3,8 @@
  * weight is divided among its containers that are not paused. A parent cgroup for each app would be
  * exact, but would escape the limits of a parent that the operator has set for the daemon.
  */
+
+import { systemClock } from '../../base/clock.ts'
 import { every } from '../../base/faults.ts'
 
 export interface Weighted {
@@ -38,7 +40,7 @@ export class ContainerWeights implements Disposable {
   #isRebalancing = false
 
   add(appId: string): Weight {
-    this.#timer ??= every('container weights', rebalanceMs, () => this.rebalance())
+    this.#timer ??= every(systemClock, 'container weights', rebalanceMs, () => this.rebalance())
     const members = this.#apps.get(appId) ?? new Set()
     const member: Member = { shares: 0 }
     this.#apps.set(appId, members.add(member))

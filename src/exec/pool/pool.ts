@@ -25,7 +25,7 @@ import {
   type Strain,
 } from './inventory.ts'
 import type { Quotas } from './quotas.ts'
-import { backoffMs, backoffMsMax } from './scale.ts'
+import { backoffMsMax, startBackoffMs } from './scale.ts'
 import { Scaler } from './scaler.ts'
 import { WaitingCalls } from './waiting-calls.ts'
 
@@ -300,7 +300,7 @@ export class Pool<C extends object> {
     // Starts that fail together count as one failure.
     if (nowMs >= fleet.backoffUntilMs) {
       fleet.startFailures += 1
-      fleet.backoffUntilMs = nowMs + backoffMs(fleet.startFailures)
+      fleet.backoffUntilMs = nowMs + startBackoffMs(fleet.startFailures)
     }
     fleet.failure = { code, detail }
     if (fleet.usable === 0) this.#waiting.failAll(fleet, code, detail)
@@ -369,7 +369,7 @@ export class Pool<C extends object> {
     const { fleet } = instance
     if (instance.phase === 'ready') {
       fleet.exits = nowMs - instance.readyMs < backoffMsMax ? fleet.exits + 1 : 0
-      if (fleet.exits > 0) fleet.restartAtMs = nowMs + backoffMs(fleet.exits)
+      if (fleet.exits > 0) fleet.restartAtMs = nowMs + startBackoffMs(fleet.exits)
     }
     this.#fairness.forget(instance)
     this.#inventory.remove(instance)

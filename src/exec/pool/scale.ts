@@ -8,6 +8,7 @@
  * very short calls, and calls that got slower as instances were added, need a sustained backlog
  * before they get another instance beyond those that calls spread over (`spread.ts`).
  */
+import { backoffMs } from '../../base/backoff.ts'
 
 /** Assumed start time until one is measured; between a process (25 ms) and a container (370 ms). */
 export const startMsDefault = 100
@@ -124,9 +125,8 @@ export function wantsStart(p: Pressure): boolean {
 export const backoffMsMin = 100
 export const backoffMsMax = 5000
 
-export function backoffMs(failures: number): number {
-  // The exponent is bounded too, because 2 ** 1024 is Infinity.
-  return Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(failures - 1, 16))
+export function startBackoffMs(failures: number): number {
+  return backoffMs(failures, backoffMsMin, backoffMsMax)
 }
 
 /** A moving average of durations, seeded with the smallest of the first samples. */

@@ -5,9 +5,10 @@
 
 import { closeSync, fchownSync, mkdirSync, openSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
+import { systemClock } from '../../base/clock.ts'
 import { assert } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
-import { waitAtMost } from '../../base/wait.ts'
+import { withTimeout } from '../../base/wait.ts'
 import { Tickets, ticketsBytes } from '../../runtime/tickets.ts'
 import { cpuQuotaUs } from '../cpu-quota.ts'
 import type { Exit, FnSpec } from '../driver.ts'
@@ -390,10 +391,10 @@ export class SandboxedProcess {
     this.#graceUntilMs = this.#isShell ? performance.now() + graceMs : 0
     if (this.#isShell && !this.child.hasExited) {
       this.#signalGroup('SIGTERM')
-      await waitAtMost(this.released, graceMs)
+      await withTimeout(systemClock, this.released, graceMs)
     } else if (catchesTermination(this.child.pid)) {
       this.child.kill('SIGTERM')
-      await waitAtMost(this.released, graceMs)
+      await withTimeout(systemClock, this.released, graceMs)
     }
   }
 
@@ -438,7 +439,7 @@ export class SandboxedProcess {
       () => this.#liftCpuLimit(),
       () => this.#initPid === undefined || this.#killInit(this.#initPid),
       () => this.#killRest(),
-      () => waitAtMost(child.drained, drainMsMax),
+      () => withTimeout(systemClock, child.drained, drainMsMax),
       () => child.abandonOutput().then(() => child.drained),
       () => {
         if (this.#stdinFd >= 0) closeSync(this.#stdinFd)

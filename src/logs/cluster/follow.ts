@@ -2,7 +2,10 @@
  * Follows output on all nodes. A lost node is reported, retried, and resumed where it stopped; a
  * node that joins is followed too.
  */
+
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { type LogFilter, noticeText, sourceOf } from '../local/log-line.ts'
 import type { TailStart } from './local.ts'
@@ -42,19 +45,19 @@ export class LogFollower {
   readonly #listener: NodeLineListener
   readonly #closing = new AbortController()
   readonly #followed = new Map<NodeId, FollowedNode>()
-  readonly #timer: ReturnType<typeof setInterval>
+  readonly #timer: Disposable
   readonly #startedMs = Date.now()
 
   constructor(deps: NodesDeps, start: FollowStart, listener: NodeLineListener) {
     this.#deps = deps
     this.#start = start
     this.#listener = listener
-    this.#timer = setInterval(() => this.#poll(), pollMs)
+    this.#timer = every(systemClock, 'following logs', pollMs, () => this.#poll())
     this.#poll()
   }
 
   close(): void {
-    clearInterval(this.#timer)
+    this.#timer[Symbol.dispose]()
     this.#closing.abort()
   }
 

@@ -1,4 +1,6 @@
 /** Reads the output of any one node in the same way: this one, a peer, or one of an old release. */
+
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { broadcastTimeoutMs } from '../../cluster/broadcast.ts'
 import { countOf, fieldOf, withStallTimeout } from '../../cluster/files/stream.ts'
@@ -160,7 +162,7 @@ export async function* tailOf(
       return { ...response, matches: lineMatcher(filter) }
     },
   )
-  const chunks = withStallTimeout(body, stallMs, signal)
+  const chunks = withStallTimeout(systemClock, body, stallMs, signal)
   for await (const lines of linesFrom(chunks, olderSourceOf(deps, fnId)))
     yield lines.filter(matches)
 }

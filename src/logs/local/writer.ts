@@ -4,7 +4,9 @@
  */
 import { dirname } from 'node:path'
 import type { Clock } from '../../base/clock.ts'
+import { systemClock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
+import { withTimeout } from '../../base/wait.ts'
 import { freeBytesForLogs } from '../../health/disk.ts'
 import type { LogBuffer } from './buffer.ts'
 import { fileCostBytes, type SegmentLimits, Segments } from './segments.ts'
@@ -76,10 +78,7 @@ export class LogWriter implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isClosed = true
-    const timeout = Promise.withResolvers<void>()
-    const timer = setTimeout(timeout.resolve, closeMsMax)
-    await Promise.race([this.#drain(), timeout.promise])
-    clearTimeout(timer)
+    await withTimeout(systemClock, this.#drain(), closeMsMax)
     if (this.#hasLines) this.#warn('some function output was not written to disk')
   }
 

@@ -4,8 +4,11 @@
  * Data in the kernel's buffer when a connection fails is lost uncounted, because syslog has no
  * acknowledgements.
  */
+
+import { backoffMs } from '../../base/backoff.ts'
 import { assert } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { SingleFlight } from '../../base/serial.ts'
 import type { SyslogTarget } from '../../model/syslog-url.ts'
 import { concatBytes } from './message.ts'
 import {
@@ -80,7 +83,7 @@ export class SyslogEndpoint {
   #heldBytes = 0
   #batch: Batch | undefined
   #socket: SyslogSocket | undefined
-  #opening: Promise<void> | undefined
+  readonly #opening = new SingleFlight(() => this.#open())
   #openedMs = 0
   #usedMs: number
   #progressMs = 0
@@ -129,10 +132,7 @@ export class SyslogEndpoint {
   connect(): Promise<void> {
     this.#usedMs = this.#shared.nowMs()
     if (this.#socket !== undefined) return Promise.resolve()
-    this.#opening ??= this.#open().finally(() => {
-      this.#opening = undefined
-    })
-    return this.#opening
+    return this.#opening.run()
   }
 
   /** To be called a few times a second. Returns false when the endpoint can be discarded. */
@@ -141,7 +141,7 @@ export class SyslogEndpoint {
     const { limits } = this.#shared
     const isIdle = !this.hasMessages && nowMs - this.#usedMs > limits.idleMs
     if (this.#socket === undefined) {
-      if (isIdle && this.#opening === undefined) return false
+      if (isIdle && !this.#opening.isRunning) return false
       this.#pump()
       return true
     }
@@ -293,7 +293,7 @@ export class SyslogEndpoint {
   #fail(reason: string): void {
     const { retryMsMin, retryMsMax } = this.#shared.limits
     const nowMs = this.#shared.nowMs()
-    this.#retryAtMs = nowMs + Math.min(retryMsMin * 2 ** this.#failures, retryMsMax)
+    this.#retryAtMs = nowMs + backoffMs(this.#failures + 1, retryMsMin, retryMsMax)
     this.#failures += 1
     this.#shared.counts.failuresTotal += 1
     this.#beginOutage(reason)

@@ -5,9 +5,11 @@
  */
 
 import { hostname } from 'node:os'
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
+import { resolvesWithin } from '../../base/wait.ts'
 import type { FnSpec } from '../../exec/driver.ts'
 import { parseSyslogUrl, type SyslogTarget, syslogFormat } from '../../model/syslog-url.ts'
 import type { LineCopy } from '../local/output.ts'
@@ -54,7 +56,7 @@ export class SyslogSender implements AsyncDisposable {
   readonly #shared: SyslogShared
   readonly #endpoints = new Map<string, SyslogEndpoint>()
   readonly #hostname = hostname()
-  #sweeping: ReturnType<typeof setInterval> | undefined
+  #sweeping: Disposable | undefined
   #isClosed = false
 
   constructor(options: SyslogOptions) {
@@ -86,17 +88,16 @@ export class SyslogSender implements AsyncDisposable {
     if (!parsed.ok) throw unavailable(url, parsed.reason)
     if (this.#isClosed) throw new FndError('shutting-down')
     const { checkMs } = this.#shared.limits
-    const timeout = Promise.withResolvers<never>()
-    const timer = setTimeout(() => {
-      timeout.reject(new Error(`no connection in ${checkMs} ms`))
-    }, checkMs)
     try {
-      await Promise.race([this.#endpoint(parsed.target).connect(), timeout.promise])
+      const isConnected = await resolvesWithin(
+        systemClock,
+        this.#endpoint(parsed.target).connect(),
+        checkMs,
+      )
+      if (!isConnected) throw new Error(`no connection in ${checkMs} ms`)
     } catch (cause) {
       if (!(cause instanceof Error)) throw cause
       throw unavailable(url, cause.message, cause)
-    } finally {
-      clearTimeout(timer)
     }
   }
 
@@ -127,7 +128,7 @@ export class SyslogSender implements AsyncDisposable {
       await Bun.sleep(flushPollMs)
     }
     this.#isClosed = true
-    clearInterval(this.#sweeping)
+    this.#sweeping?.[Symbol.dispose]()
     for (const endpoint of this.#endpoints.values()) endpoint.close()
   }
 
@@ -137,7 +138,7 @@ export class SyslogSender implements AsyncDisposable {
     const endpoint = new SyslogEndpoint(target, this.#shared)
     this.#endpoints.set(target.url, endpoint)
     if (this.#isClosed) endpoint.close()
-    else this.#sweeping ??= every('sending to syslog', sweepMs, () => this.#sweep())
+    else this.#sweeping ??= every(systemClock, 'sending to syslog', sweepMs, () => this.#sweep())
     return endpoint
   }
 
@@ -149,7 +150,7 @@ export class SyslogSender implements AsyncDisposable {
     }
     if (this.#endpoints.size > 0) return
     // A node whose functions use no syslog is not woken for it.
-    clearInterval(this.#sweeping)
+    this.#sweeping?.[Symbol.dispose]()
     this.#sweeping = undefined
   }
 }

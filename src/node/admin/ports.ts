@@ -7,6 +7,7 @@ import { type Address, formatAddress, isEveryAddress, isLoopback } from '../../b
 import { FndError, StartError } from '../../base/errors.ts'
 import { writePrivateFile } from '../../base/fsync.ts'
 import type { Logger } from '../../base/log.ts'
+import { Serial } from '../../base/serial.ts'
 import { consolePortFor } from '../../config/admin.ts'
 import type { Config } from '../../config/config.ts'
 import type { OpenAddresses } from '../../health/addresses.ts'
@@ -31,8 +32,8 @@ export class AdminPorts {
   readonly #listeners: Listener[] = []
   #open: OpenSide | undefined
   #console: ConsoleListener | undefined
-  /** Settles when the console's port is neither opening nor moving. */
-  #changing: Promise<unknown> = Promise.resolve()
+  /** Opens or moves the console's port. */
+  readonly #changes = new Serial()
   #mainPort: number
   /** The admin listener's URL for clients on this machine. */
   adminUrl: string | undefined
@@ -65,7 +66,7 @@ export class AdminPorts {
 
   async stop(isForced?: boolean): Promise<void> {
     this.#open = undefined
-    await this.#changing
+    await this.#changes.settled()
     await Promise.all(this.#listeners.map(listener => listener.stop(isForced)))
   }
 
@@ -138,15 +139,13 @@ export class AdminPorts {
 
   /** Opens the port on `host`, or moves it there from loopback. Undefined if it stays closed. */
   #consoleListener(host: string | undefined): Promise<ConsoleListener | undefined> {
-    const next = this.#changing.then(async () => {
+    return this.#changes.run(async () => {
       const isMovable = this.#config.admin.console === 'on-demand' && this.#isLoopbackOnly()
       if (this.#console !== undefined && !isMovable) return this.#console
       if (host === undefined) return undefined
       if (this.#console?.host !== host) await this.#openOnDemand(host)
       return this.#console
     })
-    this.#changing = next.catch(() => undefined)
-    return next
   }
 
   #isLoopbackOnly(): boolean {

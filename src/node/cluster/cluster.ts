@@ -100,10 +100,11 @@ const peerWatchMs = 1000
 export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   const { config, log, recorder, slices, handlers, onFatal, onTakesCalls } = deps
   const { dataDir } = config
+  const clock = systemClock
   const { electionTimeoutMs, name } = config.cluster
   const stopRequest = Promise.withResolvers<StartError | undefined>()
   const drains: (() => Promise<void>)[] = []
-  const damage = new DamageReports(log, systemClock)
+  const damage = new DamageReports(log, clock)
   await using opening = new AsyncDisposableStack()
 
   // The store, and the checks that this data directory may still take part in the cluster.
@@ -194,7 +195,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   const linearize = (): Promise<void> => readBarrier.linearize()
   const joins = makeJoins({ store, ca, keys, peers, linearize, log })
   opening.defer(() => joins.stop())
-  const files = opening.use(openFiles({ dataDir, store, peers, handlers, damage, log }))
+  const files = opening.use(openFiles({ clock, dataDir, store, peers, handlers, damage, log }))
   const { bundles: replicator, bodies } = files
 
   // A full disk keeps this node from leading, and may do the same to the others.
@@ -204,7 +205,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     nodeId,
     peers,
     electionTimeoutMs,
-    nowMs: () => Date.now(),
+    clock,
     whyLeaderless,
     member: {
       propose: (command: Command) => gate.propose(command, files.propose),
@@ -241,13 +242,13 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
         return { token, expiresMs, address: peers.address }
       },
     },
-    monotonicMs: () => performance.now(),
+    clock,
     drainCalls: async () => {
       for (const drain of drains) await drain()
     },
     onOut: () => stopRequest.resolve(undefined),
   })
-  const readBarrier = new ReadConsistency({ member, electionTimeoutMs, whyLeaderless })
+  const readBarrier = new ReadConsistency({ clock, member, electionTimeoutMs, whyLeaderless })
   const snapshots = new SnapshotTransfer({
     nodeId,
     peers,
@@ -263,7 +264,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   handlers.register(snapshots.handlers())
   handlers.register({ calls: members.calls })
   handlers.register({ calls: forwarder.calls })
-  const gate: UpgradeGate = new UpgradeGate({ store, peers, replicator, readBarrier })
+  const gate: UpgradeGate = new UpgradeGate({ clock, store, peers, replicator, readBarrier })
   const forward = (command: Command) =>
     wipe.isWiped ? Promise.reject(new FndError('node-wiped')) : forwarder.propose(command)
   const state = gate.stateWith(async command => {
@@ -284,8 +285,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     rtt: (peer, ms) => recorder.rtt(peer, ms),
     forget: peer => recorder.forgetPeer(peer),
   })
-  const peerTimer = every('watching peers', peerWatchMs, () => peerWatch.poll())
-  opening.defer(() => clearInterval(peerTimer))
+  opening.use(every(systemClock, 'watching peers', peerWatchMs, () => peerWatch.poll()))
   opening.use(
     new Discovery({
       targets: config.cluster.join,
@@ -319,13 +319,14 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     sendSnapshot: (message, done) => snapshots.send(message, done),
   })
   await comparison.start(isJoining)
-  opening.use(watchUnreadable({ state, secrets, problems, damage }))
+  opening.use(watchUnreadable({ clock, state, secrets, problems, damage }))
   const isVoter = () => member.status().confState.voters.includes(nodeId)
-  const announcer = new Announcer(nodeId, state, isVoter)
+  const announcer = new Announcer(clock, nodeId, state, isVoter)
   opening.defer(() => announcer.stop())
 
   const resources = opening.move()
   return {
+    clock,
     store,
     state,
     secrets,

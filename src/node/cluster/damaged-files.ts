@@ -1,4 +1,6 @@
 /** Reports the damaged files of one kind, and fetches good copies. */
+
+import { systemClock } from '../../base/clock.ts'
 import { every } from '../../base/faults.ts'
 import type { FileReplicator } from '../../cluster/files/replicator.ts'
 import type { DamageReports } from '../../health/damage.ts'
@@ -34,7 +36,7 @@ export function watchDamage({ name, replicator, reports, remedy }: DamageWatch):
     queueMicrotask(() => kind.damaged.has(hash) && replicator.prefetch(hash))
   })
   // A warning lasts only while something needs the file.
-  return every('review of damaged files', reviewMs, () => {
+  return every(systemClock, 'review of damaged files', reviewMs, () => {
     for (const hash of reported) {
       if (kind.damaged.has(hash) && kind.isReferenced(hash)) continue
       reported.delete(hash)

@@ -1,5 +1,4 @@
-/** Wires the replication of the files that the state refers to. A new kind is registered here. */
-import { systemClock } from '../../base/clock.ts'
+import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { bodyKind, ReplicatedBodies } from '../../cluster/files/bodies.ts'
@@ -23,6 +22,7 @@ import type { Store } from '../../store/replica.ts'
 import { watchDamage } from './damaged-files.ts'
 
 export interface FilesNodeDeps {
+  readonly clock: TimerClock
   readonly dataDir: string
   readonly store: Store
   readonly peers: Peers
@@ -42,17 +42,17 @@ export interface FilesNode extends AsyncDisposable {
 }
 
 export function openFiles(deps: FilesNodeDeps): FilesNode {
-  const { dataDir, store, peers, handlers, damage: reports, log } = deps
+  const { clock, dataDir, store, peers, handlers, damage: reports, log } = deps
   const { member, queue, state } = store
   const { nodeId } = store.identity
   const opened = new AsyncDisposableStack()
   const status = () => member.status()
   const whenApplied = (index: number, timeoutMs: number) =>
-    until(member, () => member.appliedIndex >= index, timeoutMs)
-  const disk = new DiskSpace(dataDir, systemClock)
+    until(clock, member, () => member.appliedIndex >= index, timeoutMs)
+  const disk = new DiskSpace(dataDir, clock)
   const replicators: FileReplicator[] = []
   const replicate = (kind: FileKind) => {
-    const deps = { nodeId, peers, log, conf: () => status().confState }
+    const deps = { clock, nodeId, peers, log, conf: () => status().confState }
     const replicator = opened.use(new FileReplicator(withDiskCheck(kind, disk), deps))
     handlers.register(replicator.handlers)
     replicators.push(replicator)
@@ -68,6 +68,7 @@ export function openFiles(deps: FilesNodeDeps): FilesNode {
   opened.use(watchDamage({ name: 'body', replicator: bodies, reports, remedy: drop }))
 
   const survey = new Survey({
+    clock,
     nodeId,
     replicators,
     peers,
@@ -78,8 +79,9 @@ export function openFiles(deps: FilesNodeDeps): FilesNode {
   const kinds = replicators.map(({ kind }) => kind)
   opened.use(new Scrub(kinds))
   const nameOf = (id: number) => `${state.node(id)?.name ?? '?'} (node ${id})`
-  const monitor = opened.use(new FileMonitor({ survey, kinds, status, nameOf, log }))
+  const monitor = opened.use(new FileMonitor({ clock, survey, kinds, status, nameOf, log }))
   const gate = new FileGate({
+    clock,
     status,
     whenApplied,
     replicators,

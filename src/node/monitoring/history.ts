@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { systemClock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
-import { waitAtMost } from '../../base/wait.ts'
+import { withTimeout } from '../../base/wait.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import type { Config } from '../../config/config.ts'
 import { DiskSpace, freeBytesFor } from '../../health/disk.ts'
@@ -112,7 +112,7 @@ export function openHistory(deps: HistoryNodeDeps): HistoryNode {
       isOpen = false
       clearTimeout(timer)
       const flushed = local.flush().catch(err => log.error({ err }, 'failed to save the history'))
-      await waitAtMost(flushed, lastWriteMs)
+      await withTimeout(systemClock, flushed, lastWriteMs)
       thread[Symbol.dispose]()
     },
   }

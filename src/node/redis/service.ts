@@ -2,9 +2,12 @@
 import { join } from 'node:path'
 import type { RedisReport } from '../../api/functions/redis.ts'
 import { type Address, formatAddress, isLoopback } from '../../base/address.ts'
-import { FndError, StartError } from '../../base/errors.ts'
+import { systemClock } from '../../base/clock.ts'
+import { FndError, ignoreOperational, StartError } from '../../base/errors.ts'
 import { asFndError, contain, reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
+import { Serial } from '../../base/serial.ts'
+import { withTimeout } from '../../base/wait.ts'
 import { broadcast } from '../../cluster/broadcast.ts'
 import type { Config } from '../../config/config.ts'
 import { listenInNetworkOf, whyNetworksAreClosed } from '../../exec/docker/enter-network.ts'
@@ -57,7 +60,7 @@ export class RedisService implements AsyncDisposable {
   #plainPort: Port | undefined
   #tlsPort: Port | undefined
   #portError: string | undefined
-  #updating = Promise.resolve()
+  readonly #portUpdates = new Serial()
   #isClosed = false
 
   constructor(deps: RedisNodeDeps) {
@@ -124,10 +127,9 @@ export class RedisService implements AsyncDisposable {
 
   /** Opens the ports while an app uses Redis, and closes them otherwise. Retries what failed. */
   updatePorts(): Promise<void> {
-    this.#updating = this.#updating
-      .then(() => this.#updatePorts())
+    return this.#portUpdates
+      .run(() => this.#updatePorts())
       .catch(cause => void reportFault(cause, { operation: 'Redis listener' }))
-    return this.#updating
   }
 
   /** Resolves when the reachable nodes have applied what this one has. */
@@ -212,7 +214,7 @@ export class RedisService implements AsyncDisposable {
     await this.updatePorts()
     this.#pubsub[Symbol.dispose]()
     // The last messages, and the counts that are now zero.
-    await Promise.race([this.#pubsub.flushed(), Bun.sleep(500)])
+    await withTimeout(systemClock, this.#pubsub.flushed(), 500)
     await this.#keys[Symbol.asyncDispose]()
   }
 
@@ -316,9 +318,4 @@ function generationsOf(apps: readonly RedisApp[]): Map<string, string> {
 
 function isContainer({ image }: { readonly image: string }): boolean {
   return !image.startsWith('bundle:')
-}
-
-function ignoreOperational(cause: unknown): undefined {
-  if (!(cause instanceof FndError)) throw cause
-  return undefined
 }

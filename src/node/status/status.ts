@@ -1,6 +1,7 @@
 /** Wires the warnings of `fnd status`, and the metric that counts them. */
 import { systemClock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
+import { withTimeout } from '../../base/wait.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import type { ClusterStatus } from '../../cluster/members/control.ts'
 import { problemHandlers, routineAgeMs, withProblems } from '../../cluster/problems.ts'
@@ -45,7 +46,7 @@ export function openStatus(deps: NodeStatusDeps): NodeStatus {
   const { monitor } = cluster.files
   problems.addForCluster(() => monitor.warnings(members.obstacle))
   // This source only refreshes the warnings above. An unresponsive peer must not delay the status.
-  problems.addSlow(() => Promise.race([monitor.check(), Bun.sleep(surveyWaitMs)]).then(() => []))
+  problems.addSlow(() => withTimeout(systemClock, monitor.check(), surveyWaitMs).then(() => []))
   metrics.add({
     name: 'fnd_files_under_replicated',
     type: 'gauge',

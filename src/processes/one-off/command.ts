@@ -1,11 +1,12 @@
 /** One command of `fnd exec`, from its start until its processes are gone. */
 import { constants } from 'node:os'
 import type { ExecEvent, ExecInput, ExecRequest } from '../../api/functions/exec.ts'
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { asFndError, every, unitOfRoute } from '../../base/faults.ts'
 import type { LineWriter } from '../../base/json-lines.ts'
 import { shellQuote } from '../../base/text.ts'
-import { waitAtMost } from '../../base/wait.ts'
+import { withTimeout } from '../../base/wait.ts'
 import type { Exit } from '../../exec/driver.ts'
 import type { OutputReceiver } from '../../exec/process/child.ts'
 import { isSystemError } from '../../exec/process/libc.ts'
@@ -57,7 +58,7 @@ export class OneOffCommand {
 
   /** Reports every failure as an event. */
   async run(id: string, { command, terminal }: ExecRequest): Promise<void> {
-    let timer: Timer | undefined
+    let timer: Disposable | undefined
     try {
       using stdio = new Stdio(terminal)
       this.#stdio = stdio
@@ -69,7 +70,7 @@ export class OneOffCommand {
       stdio.closeChildFd()
       this.#writer.write({ event: 'started', id })
       this.#lastRequestMs = performance.now()
-      timer = every('checking a one-off command', checkMs, () => this.#check())
+      timer = every(systemClock, 'checking a one-off command', checkMs, () => this.#check())
       await this.#supervise(process, terminal !== undefined)
     } catch (cause) {
       const error = isSystemError(cause)
@@ -78,7 +79,7 @@ export class OneOffCommand {
       const message = `the command could not start: ${error.detail ?? error.message}`
       this.#writer.write({ event: 'failed', message })
     } finally {
-      clearInterval(timer)
+      timer?.[Symbol.dispose]()
       this.#finished.resolve()
     }
   }
@@ -90,7 +91,7 @@ export class OneOffCommand {
     this.#lastRequestMs = performance.now()
     if (terminal !== undefined) stdio?.resize(terminal)
     if (bytes.length > 0 && this.#writing !== undefined) {
-      await waitAtMost(this.#writing, inputWaitMs)
+      await withTimeout(systemClock, this.#writing, inputWaitMs)
     }
     if (offset === this.#inputBytes && this.#writing === undefined) {
       this.#inputBytes += bytes.length

@@ -3,6 +3,7 @@
  * has an idempotency key derived from its time, so a new leader that repeats it changes nothing.
  */
 
+import { backoffMs } from '../../base/backoff.ts'
 import { FndError } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
@@ -78,7 +79,7 @@ export class Scheduler {
     } catch (error) {
       if (!(error instanceof FndError)) {
         const { faults = 0 } = timetable
-        timetable.nextMs = nowMs + Math.min(retryMs * 2 ** faults, retryMsMax)
+        timetable.nextMs = nowMs + backoffMs(faults + 1, retryMs, retryMsMax)
         timetable.faults = faults + 1
         return void reportFault(error, { operation: 'schedule', app: this.#appOf(fn), fn: fn.name })
       }

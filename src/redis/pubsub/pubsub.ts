@@ -2,6 +2,8 @@
  * Pub/sub for the whole cluster, without the log. Every node knows how many subscribers each topic
  * has on each other node, and sends a message only to the nodes that have some.
  */
+
+import { backgroundClock } from '../../base/clock.ts'
 import { every } from '../../base/faults.ts'
 import type { Peers } from '../../cluster/link/types.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
@@ -46,9 +48,7 @@ export class PubSub implements Disposable {
     this.#peers = peers
     this.#share = share
     this.#onFault = onFault
-    const timer = every('Redis pub/sub', probeEveryMs, () => this.probe())
-    timer.unref()
-    this.#timer = timer
+    this.#timer = every(backgroundClock, 'Redis pub/sub', probeEveryMs, () => this.probe())
     this.probe()
   }
 

@@ -1,8 +1,8 @@
 /** Wires the replication of Redis keys to the store, the peers and the executor's thread. */
 import { randomInt } from 'node:crypto'
+import { systemClock } from '../../base/clock.ts'
 import { assert, FndError } from '../../base/errors.ts'
 import type { ClusterPeers } from '../../cluster/link/peers.ts'
-import { systemScheduler } from '../../raft/scheduler.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { Store } from '../../store/replica.ts'
 import type { ExecutionLimits, Session } from '../types.ts'
@@ -41,7 +41,7 @@ export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
     nodeId: store.identity.nodeId,
     member: store.member,
     db,
-    scheduler: systemScheduler,
+    scheduler: systemClock,
     limits: { appBytes, valueBytes, scriptSteps, scriptMemoryBytes },
     turnBytes: 512 * 1024,
     apps,

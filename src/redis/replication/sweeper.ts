@@ -1,4 +1,5 @@
 /** Decides which app's expired keys and abandoned rows the executor removes next. */
+import { backoffMs } from '../../base/backoff.ts'
 
 export interface SweeperPorts {
   appIds(): Iterable<string>
@@ -17,7 +18,7 @@ export class Sweeper {
   /** The apps that the current round has yet to visit. */
   #unswept: string[] = []
   #hasMore = false
-  readonly #backoffs = new Map<string, { readonly pauseMs: number; readonly untilMs: number }>()
+  readonly #backoffs = new Map<string, { readonly failures: number; readonly untilMs: number }>()
 
   constructor(ports: SweeperPorts) {
     this.#ports = ports
@@ -39,7 +40,8 @@ export class Sweeper {
     const hasMore = this.#ports.sweepApp(appId)
     this.#hasMore ||= hasMore === true
     if (hasMore !== undefined) return void this.#backoffs.delete(appId)
-    const pauseMs = Math.min(2 * (backoff?.pauseMs ?? everyMs), backoffMsMax)
-    this.#backoffs.set(appId, { pauseMs, untilMs: nowMs + pauseMs })
+    const failures = (backoff?.failures ?? 0) + 1
+    const pauseMs = backoffMs(failures, 2 * everyMs, backoffMsMax)
+    this.#backoffs.set(appId, { failures, untilMs: nowMs + pauseMs })
   }
 }

@@ -1,6 +1,7 @@
 /** Tests the leader's gate with real stores and surveys; only Raft and the network are faked. */
 
 import { expect, test } from 'bun:test'
+import { systemClock } from '../../../src/base/clock.ts'
 import { FileGate } from '../../../src/cluster/files/gate.ts'
 import { Survey } from '../../../src/cluster/files/survey.ts'
 import type { ConfChange, CoreStatus } from '../../../src/raft/core/types.ts'
@@ -19,6 +20,7 @@ function leaderOf(world: World, older: number[] = []) {
   const state = { term: 1 }
   const surveys = world.members.map(({ id, replicator }) => {
     const survey = new Survey({
+      clock: systemClock,
       nodeId: id,
       replicators: [replicator],
       peers: world.net.peersOf(id),
@@ -32,6 +34,7 @@ function leaderOf(world: World, older: number[] = []) {
     return survey
   })
   const gate = new FileGate({
+    clock: systemClock,
     status: () => ({ role: 'leader', ...state, lastIndex: 1, confState: world.conf }) as CoreStatus,
     whenApplied: async () => true,
     replicators: [world.member(1).replicator],

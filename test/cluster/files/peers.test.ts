@@ -4,6 +4,7 @@ import { afterEach, expect, test } from 'bun:test'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import pino from 'pino'
+import { systemClock } from '../../../src/base/clock.ts'
 import { FndError } from '../../../src/base/errors.ts'
 import { bundleKind, ReplicatedBundles } from '../../../src/cluster/files/bundles.ts'
 import { FileReplicator } from '../../../src/cluster/files/replicator.ts'
@@ -32,6 +33,7 @@ async function startNodes(count: number) {
       const peer = await startPeer({ authority: ca, nodeId: id, handlers })
       const kind = bundleKind(bundles, { all: () => new Set(), functionsOf: () => [] })
       const replicator = new FileReplicator(kind, {
+        clock: systemClock,
         nodeId: id,
         peers: peer.peers,
         conf: () => conf,

@@ -1,4 +1,5 @@
 import { expect, test } from 'bun:test'
+import { systemClock } from '../../../src/base/clock.ts'
 import { Announcer } from '../../../src/cluster/members/announcer.ts'
 import type { Node } from '../../../src/model/objects.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
@@ -23,7 +24,7 @@ function announcedBy(nodeId: number, nextNodeId: number, isVoter: boolean): Comm
       return { ok: true, object: null } as const
     },
   }
-  new Announcer(nodeId, rows, () => isVoter).announce(own)
+  new Announcer(systemClock, nodeId, rows, () => isVoter).announce(own)
   return proposed
 }
 

@@ -3,6 +3,7 @@
  * These tests check what `Members` requests; tests on real processes check what Raft does.
  */
 import pino from 'pino'
+import { systemClock } from '../../../src/base/clock.ts'
 import { FndError } from '../../../src/base/errors.ts'
 import { Forwarder, type ProposalPort } from '../../../src/cluster/forward.ts'
 import type { PeerHandlers, Peers } from '../../../src/cluster/link/types.ts'
@@ -96,7 +97,7 @@ export class World implements AsyncDisposable {
         mint: lifeMs => ({ token: `fnd-${id}`, expiresMs: lifeMs, address: `10.0.0.${id}:8081` }),
       },
       config,
-      monotonicMs: () => performance.now(),
+      clock: systemClock,
       drainCalls: async () => undefined,
       onOut: () => void this.out.push(id),
       log: pino({ level: 'silent' }),
@@ -105,7 +106,7 @@ export class World implements AsyncDisposable {
       nodeId: id,
       member,
       peers: this.#peers(id),
-      nowMs: () => 1_000_000 + id,
+      clock: { ...systemClock, nowMs: () => 1_000_000 + id },
       electionTimeoutMs: config.electionTimeoutMs,
       whyLeaderless: () => members.whyLeaderless(),
     })

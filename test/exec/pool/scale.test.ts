@@ -1,6 +1,11 @@
 import { describe, expect, test } from 'bun:test'
 import { chooseVictims } from '../../../src/exec/pool/eviction.ts'
-import { backoffMs, Estimate, type Pressure, wantsStart } from '../../../src/exec/pool/scale.ts'
+import {
+  Estimate,
+  type Pressure,
+  startBackoffMs,
+  wantsStart,
+} from '../../../src/exec/pool/scale.ts'
 import { Spread, shareBetween } from '../../../src/exec/pool/spread.ts'
 
 const base: Pressure = {
@@ -112,7 +117,7 @@ describe('Spread', () => {
 })
 
 test('the backoff after failures is bounded', () => {
-  expect([1, 2, 3, 6, 7, 5000].map(backoffMs)).toEqual([100, 200, 400, 3200, 5000, 5000])
+  expect([1, 2, 3, 6, 7, 5000].map(startBackoffMs)).toEqual([100, 200, 400, 3200, 5000, 5000])
 })
 
 describe('chooseVictims', () => {

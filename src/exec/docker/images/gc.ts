@@ -4,6 +4,7 @@
  */
 import { FndError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/log.ts'
+import { SingleFlight } from '../../../base/serial.ts'
 import { fullName, parseReference } from '../../../model/image-reference.ts'
 import { isSystemError } from '../../process/libc.ts'
 import { DockerError, type Engine } from '../engine.ts'
@@ -27,7 +28,7 @@ export interface ImageGcOptions {
 export class ImageGc {
   readonly #options: ImageGcOptions
   readonly #kept: ReadonlySet<string>
-  #running: Promise<void> | undefined
+  readonly #collection = new SingleFlight(() => this.#run())
   #isClosed = false
   /** Images removed since the start. */
   removed = 0
@@ -40,10 +41,7 @@ export class ImageGc {
 
   /** Errors from the daemon are only logged; the next run retries. */
   collect(): Promise<void> {
-    this.#running ??= this.#run().finally(() => {
-      this.#running = undefined
-    })
-    return this.#running
+    return this.#collection.run()
   }
 
   async #run(): Promise<void> {
@@ -69,7 +67,7 @@ export class ImageGc {
 
   async close(): Promise<void> {
     this.#isClosed = true
-    await this.#running
+    await this.#collection.settled()
   }
 
   async #collect(): Promise<void> {

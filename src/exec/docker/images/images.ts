@@ -9,6 +9,7 @@
 import { constants, createReadStream } from 'node:fs'
 import { access } from 'node:fs/promises'
 import type { Clock } from '../../../base/clock.ts'
+import { backgroundClock } from '../../../base/clock.ts'
 import { FndError } from '../../../base/errors.ts'
 import { every } from '../../../base/faults.ts'
 import type { Logger } from '../../../base/log.ts'
@@ -93,7 +94,7 @@ export class Images {
   readonly #auth: RegistryAuth
   readonly #pulls: Pulls
   readonly #gc: ImageGc
-  readonly #collecting: ReturnType<typeof setInterval>
+  readonly #collecting: Disposable
   /** Name and credential → when it was pulled last, for `always`. */
   readonly #pulledMs = new Map<string, number>()
   /** Pulls that are running, or whose result could not be inspected yet. */
@@ -123,8 +124,9 @@ export class Images {
       nowMs: () => clock.nowMs(),
       inUse: () => this.inUse(),
     })
-    this.#collecting = every('removing unused images', collectEveryMs, () => this.#gc.collect())
-    this.#collecting.unref()
+    this.#collecting = every(backgroundClock, 'removing unused images', collectEveryMs, () =>
+      this.#gc.collect(),
+    )
   }
 
   /**
@@ -211,7 +213,7 @@ export class Images {
   }
 
   async close(): Promise<void> {
-    clearInterval(this.#collecting)
+    this.#collecting[Symbol.dispose]()
     await this.#pulls.close()
     await this.#gc.close()
     this.#records.close()

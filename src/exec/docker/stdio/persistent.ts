@@ -3,7 +3,9 @@
  * Responses carry no call id, so any unexpected output stops the container.
  */
 
+import { systemClock } from '../../../base/clock.ts'
 import { FndError } from '../../../base/errors.ts'
+import { withTimeout } from '../../../base/wait.ts'
 import type { ExchangeLimits } from '../../../http/client/exchange.ts'
 import { headerOf } from '../../../http/headers.ts'
 import { chunkFrom } from '../../../http/wire.ts'
@@ -88,7 +90,7 @@ export class PersistentSession {
   /** Must precede `#markBroken`, which stops the container and so would change how it exits. */
   async #exitFailure(): Promise<FndError | undefined> {
     if (this.#exited === undefined || this.#state === 'broken') return undefined
-    const exit = await Promise.race([this.#exited, Bun.sleep(exitWaitMs)])
+    const exit = await withTimeout(systemClock, this.#exited, exitWaitMs)
     return exit ? failureOf(exit) : undefined
   }
 
