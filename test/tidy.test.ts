@@ -53,7 +53,6 @@ const folderOrder = [
 const coreFiles = [
   /^src\/model\/retry-policy\.ts$/,
   /^src\/raft\/core\//,
-  /^src\/base\/shape\.ts$/,
   /^src\/store\/state\/(apply|columns|kinds?|kinds\/[\w-]+|patch)\.ts$/,
   /^src\/store\/queue\/(apply|transaction)\.ts$/,
   /^src\/exec\/(call|pool\/[\w-]+)\.ts$/,
@@ -71,6 +70,7 @@ const coreHelpers = [
   'src/base/backoff.ts',
   'src/base/duration.ts',
   'src/base/json-text.ts',
+  'src/base/shape.ts',
   'src/base/size.ts',
   'src/base/text.ts',
   'src/model/function-settings.ts',
@@ -81,6 +81,7 @@ const coreHelpers = [
   'src/store/queue/entry.ts',
   'src/store/queue/rows.ts',
   'src/model/methods.ts',
+  'src/model/objects.ts',
   'src/model/patterns.ts',
   'src/store/state/rows.ts',
   'src/lb/load-report.ts',

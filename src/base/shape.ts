@@ -11,8 +11,8 @@ export type Shape = Readonly<Record<string, Check<unknown>>>
 
 /** The objects that fit a shape. A field whose check accepts `undefined` may be left out. */
 export type Fields<S> = Flat<
-  { readonly [K in Exclude<keyof S, OptionalKeys<S>>]: Infer<S[K]> } & {
-    readonly [K in OptionalKeys<S>]?: Infer<S[K]>
+  { readonly [K in keyof S as Exclude<K, OptionalKeys<S>>]: Infer<S[K]> } & {
+    readonly [K in keyof S as Extract<K, OptionalKeys<S>>]?: Infer<S[K]>
   }
 >
 

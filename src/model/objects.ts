@@ -1,7 +1,9 @@
 /**
  * Apps, functions, triggers and nodes as fnd stores them. Names are camelCase, with units last;
- * `api/objects/json.ts` maps them to the names in the API.
+ * `api/objects/json.ts` maps them to the names in the API. The order of a shape's fields reaches
+ * the state hash, so it must not change.
  */
+import * as is from '../base/shape.ts'
 
 /**
  * Annotation key → its value as compact JSON text. Text, because a number beyond 2^53 must come
@@ -11,45 +13,48 @@ export type Annotations = Readonly<Record<string, string>>
 
 export type Config = Readonly<Record<string, string>>
 
-export interface App {
-  readonly id: string
-  readonly name: string
-  readonly config: Config
-  readonly annotations: Annotations
+export type App = is.Fields<typeof appShape>
+export const appShape = {
+  id: is.text,
+  name: is.text,
+  config: is.record(is.text),
+  annotations: is.record(is.text),
   /** `''` when unset. */
-  readonly syslogUrl: string
+  syslogUrl: is.text,
   /** `''` when unset, otherwise one of Fn's GENERIC_* values. */
-  readonly shape: string
-  readonly createdMs: number
-  readonly updatedMs: number
+  shape: is.text,
+  createdMs: is.count,
+  updatedMs: is.count,
 }
 
-export interface Fn {
-  readonly id: string
-  readonly name: string
-  readonly appId: string
+export type Fn = is.Fields<typeof fnShape>
+export const fnShape = {
+  id: is.text,
+  name: is.text,
+  appId: is.text,
   /** A Docker reference, or `bundle:sha256-<hex>` for code deployed without an image. */
-  readonly image: string
-  readonly memoryMb: number
-  readonly timeoutS: number
-  readonly idleTimeoutS: number
-  readonly config: Config
-  readonly annotations: Annotations
-  readonly shape: string
-  readonly createdMs: number
-  readonly updatedMs: number
+  image: is.text,
+  memoryMb: is.count,
+  timeoutS: is.count,
+  idleTimeoutS: is.count,
+  config: is.record(is.text),
+  annotations: is.record(is.text),
+  shape: is.text,
+  createdMs: is.count,
+  updatedMs: is.count,
 }
 
 /** An app's credentials for one registry. */
-export interface RegistryLogin {
-  readonly appId: string
+export type RegistryLogin = is.Fields<typeof loginShape>
+export const loginShape = {
+  appId: is.text,
   /** The registry as image references name it: `docker.io`, `registry.example:5000`. */
-  readonly host: string
+  host: is.text,
   /** `''` with an identity token. */
-  readonly username: string
+  username: is.text,
   /** The secret, encrypted by `SecretBox`. Commands, rows and responses never hold plaintext. */
-  readonly sealed: string
-  readonly updatedMs: number
+  sealed: is.text,
+  updatedMs: is.count,
 }
 
 /** Returns the associated data that binds a login's encrypted secret to its app and registry. */
@@ -57,44 +62,46 @@ export function ownerOfLogin({ appId, host }: Pick<RegistryLogin, 'appId' | 'hos
   return JSON.stringify([appId, host])
 }
 
-export interface Trigger {
-  readonly id: string
-  readonly name: string
-  readonly appId: string
-  readonly fnId: string
-  readonly type: 'http'
+export type Trigger = is.Fields<typeof triggerShape>
+export const triggerShape = {
+  id: is.text,
+  name: is.text,
+  appId: is.text,
+  fnId: is.text,
+  type: is.literal('http'),
   /** Starts with `/`. */
-  readonly source: string
-  readonly annotations: Annotations
-  readonly createdMs: number
-  readonly updatedMs: number
+  source: is.text,
+  annotations: is.record(is.text),
+  createdMs: is.count,
+  updatedMs: is.count,
 }
 
 /** A member of the cluster, as recorded in the replicated state. */
-export interface Node {
+export type Node = is.Fields<typeof nodeShape>
+export const nodeShape = {
   /** The Raft id. The cluster assigns ids in sequence and never reuses one. */
-  readonly id: number
+  id: is.positive,
   /** Generated with the data directory, to distinguish a restarted node from a wiped one. */
-  readonly uuid: string
+  uuid: is.text,
   /** The display name; the host name by default. Need not be unique. */
-  readonly name: string
+  name: is.text,
   /** Where peers reach it, `host:port`. */
-  readonly peerAddress: string
+  peerAddress: is.text,
   /** The URL of its HTTP API. */
-  readonly apiUrl: string
+  apiUrl: is.text,
   /** The node's fnd version, and the newest command version that it understands. */
-  readonly version: string
-  readonly commandVersion: number
+  version: is.text,
+  commandVersion: is.positive,
   /**
    * `draining`: accepts no new calls; demoted to learner if possible. `leaving`: being removed from
    * the Raft configuration, after which its row is deleted. `replaced`: another node joined with
    * its address, so it is removed as soon as another node can become a voter instead.
    */
-  readonly state: NodeState
-  readonly joinedMs: number
+  state: is.literal('active', 'draining', 'leaving', 'replaced'),
+  joinedMs: is.count,
 }
 
-export type NodeState = 'active' | 'draining' | 'leaving' | 'replaced'
+export type NodeState = Node['state']
 
 /** The maximum number of files in a bundle. */
 export const bundleFilesMax = 20_000

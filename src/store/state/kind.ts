@@ -3,7 +3,7 @@
  * `kinds/`, listed in `kinds.ts`.
  */
 import type { ErrorCode } from '../../base/errors.ts'
-import type { Shape } from '../../base/shape.ts'
+import * as is from '../../base/shape.ts'
 import type { Applied, Change } from './applied.ts'
 import type { Rows, Tx } from './rows.ts'
 
@@ -22,7 +22,7 @@ export interface Rule<C> {
   /** The cluster version from which the command may be proposed. */
   readonly since: number
   /** Checked before a forwarded command is appended; if `apply` throws, it is rejected. */
-  readonly shape: Shape
+  readonly accepts: (command: unknown) => boolean
   /**
    * Deterministic: no clock, no randomness, no unordered SELECT. Finds every conflict before its
    * first write. The outcome's JSON goes into the state hash, field order included.
@@ -30,9 +30,21 @@ export interface Rule<C> {
   readonly apply: (tx: Tx, command: C) => Applied
 }
 
-export type Rules<C extends { readonly type: string }> = {
-  readonly [T in C['type']]: Rule<Extract<C, { readonly type: T }>>
+/** The shape has the command's fields, apart from `type`. */
+export function rule<S extends is.Shape>(
+  since: number,
+  shape: S,
+  apply: (tx: Tx, command: NoInfer<is.Fields<S>>) => Applied,
+): Rule<is.Fields<S>> {
+  return { since, accepts: is.object(shape), apply }
 }
+
+/** The commands of a table of rules, whose keys are their types. */
+export type CommandOf<Rules> = Rules extends unknown
+  ? {
+      [T in keyof Rules]: Rules[T] extends Rule<infer C> ? { readonly type: T } & C : never
+    }[keyof Rules]
+  : never
 
 export function done(changes: readonly Change[] = []): Applied {
   return { outcome: { ok: true, object: null }, changes }

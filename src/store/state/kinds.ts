@@ -1,6 +1,6 @@
 /** Every kind of row. Tables, commands and queries of the state are derived from this list. */
 
-import type { Kind, Rule } from './kind.ts'
+import type { CommandOf, Kind, Rule } from './kind.ts'
 import { adminToken } from './kinds/admin-token.ts'
 import { apps } from './kinds/apps.ts'
 import { audit } from './kinds/audit.ts'
@@ -49,12 +49,11 @@ const kinds = [
 ] as const satisfies readonly Kind[]
 
 type AnyKind = (typeof kinds)[number]
-type Values<T> = T extends unknown ? T[keyof T] : never
 type Intersection<T> = (T extends unknown ? (one: T) => void : never) extends (all: infer I) => void
   ? I
   : never
 
-export type RowCommand = Parameters<Values<AnyKind['rules']>['apply']>[1]
+export type RowCommand = CommandOf<AnyKind['rules']>
 export type Queries = Intersection<ReturnType<AnyKind['queries']>>
 
 export const tablesSql = kinds.map(kind => kind.tables).join('\n')

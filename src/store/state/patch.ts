@@ -1,10 +1,10 @@
 /**
- * What apps, functions and triggers share: their common fields, and how a patch is merged. An
- * absent field keeps its value, and `updatedMs` moves to `atMs` only when something changed.
+ * How a patch of an app, a function or a trigger is merged. An absent field keeps its value, and
+ * `updatedMs` moves to `atMs` only when something changed.
  */
 
 import * as is from '../../base/shape.ts'
-import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
+import type { App, Fn, Trigger } from '../../model/objects.ts'
 import type { Applied } from './applied.ts'
 import { sortedMap } from './rows.ts'
 
@@ -12,27 +12,14 @@ type Strings = Readonly<Record<string, string>>
 
 const annotationsMax = 100
 
-export interface MapsPatch {
-  /** A key replaces or adds; the value `''` deletes it. */
-  readonly config?: Config
-  /** Names that are set to the empty string. Since version 4. */
-  readonly emptyConfig?: readonly string[]
-  /** A key replaces or adds; the text `""` or `null` deletes it. */
-  readonly annotations?: Annotations
-}
-
+type MapsPatch = Partial<is.Fields<typeof mapsShape>>
 export const mapsShape = {
+  /** A key replaces or adds; the value `''` deletes it. */
   config: is.record(is.text),
+  /** Names that are set to the empty string. Since version 4. */
   emptyConfig: is.array(is.text),
+  /** A key replaces or adds; the text `""` or `null` deletes it. */
   annotations: is.record(is.text),
-}
-
-export const objectShape = {
-  id: is.text,
-  name: is.text,
-  annotations: is.record(is.text),
-  createdMs: is.count,
-  updatedMs: is.count,
 }
 
 export interface Update<Patch> {
@@ -41,8 +28,8 @@ export interface Update<Patch> {
   readonly patch: Patch
 }
 
-export function updateShape(patch: is.Shape): is.Shape {
-  return { id: is.text, atMs: is.count, patch: is.partial(patch) }
+export function updateShape<Patch>(patch: is.Check<Patch>) {
+  return { id: is.text, atMs: is.count, patch }
 }
 
 export function unchanged(object: App | Fn | Trigger): Applied {

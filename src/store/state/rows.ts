@@ -40,6 +40,10 @@ export function map(row: Row, column: string): Readonly<Record<string, string>> 
   return json === '{}' ? {} : JSON.parse(json)
 }
 
+export function clusterVersionOf(rows: Rows): number {
+  return Number(rows.get('SELECT cluster_version FROM meta')?.cluster_version)
+}
+
 /** Keys in order of their UTF-16 code units, so that equal maps have equal text on every node. */
 export function sortedMap(entries: Iterable<readonly [string, string]>): Record<string, string> {
   const sorted = [...entries].sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0))

@@ -2,26 +2,23 @@
  * The admin token, once it has been rotated. Its id is `admin:<cluster>:<MAC of the token>`. A row
  * with another `<cluster>` was left by the origin of a restored cluster, and has no effect.
  */
+
 import * as is from '../../../base/shape.ts'
-import { conflict, done, type Rules } from '../kind.ts'
-import { number, type Rows, text } from '../rows.ts'
+import { columnsOf } from '../columns.ts'
+import { conflict, done, rule } from '../kind.ts'
+import type { Rows } from '../rows.ts'
 import { revokeJoinTokens } from './join-tokens.ts'
 
 export const adminIdPrefix = 'admin:'
 
-export interface AdminTokenRow {
-  readonly id: string
-  readonly previousId: string
+export type AdminTokenRow = is.Fields<typeof rowShape>
+const rowShape = {
+  id: is.text,
+  previousId: is.text,
   /** The previous token is valid before this time; 0 without a grace period. */
-  readonly graceEndMs: number
+  graceEndMs: is.count,
   /** The token, and the previous one if it has a grace period, encrypted for the members. */
-  readonly wrapped: string
-}
-
-interface Rotation extends Omit<AdminTokenRow, 'graceEndMs'> {
-  readonly type: 'admin-token.rotate'
-  readonly atMs: number
-  readonly graceMs: number
+  wrapped: is.text,
 }
 
 const tables = `
@@ -30,17 +27,13 @@ CREATE TABLE IF NOT EXISTS admin_token (
   grace_end_ms INTEGER NOT NULL, wrapped TEXT NOT NULL
 ) STRICT;`
 
-const rules: Rules<Rotation> = {
-  'admin-token.rotate': {
-    since: 6,
-    shape: {
-      id: is.text,
-      previousId: is.text,
-      wrapped: is.text,
-      atMs: is.count,
-      graceMs: is.count,
-    },
-    apply: (tx, { id, previousId, wrapped, atMs, graceMs }) => {
+const columns = columnsOf('admin_token', rowShape)
+
+const rules = {
+  'admin-token.rotate': rule(
+    6,
+    { id: is.text, previousId: is.text, wrapped: is.text, atMs: is.count, graceMs: is.count },
+    (tx, { id, previousId, wrapped, atMs, graceMs }) => {
       // A node that missed a rotation must not give a replaced token a grace period.
       const currentId = rowFor(tx, previousId)?.id ?? previousId
       if (currentId !== previousId) return conflict('rotation-conflict')
@@ -50,7 +43,7 @@ const rules: Rules<Rotation> = {
       revokeJoinTokens(tx)
       return done([{ kind: 'table', id: 'admin_token' }])
     },
-  },
+  ),
 }
 
 const queries = (rows: Rows) => ({ adminToken: () => findAdminToken(rows) })
@@ -59,13 +52,7 @@ export const adminToken = { tables, rules, queries }
 
 export function findAdminToken(rows: Rows): AdminTokenRow | undefined {
   const row = rows.get('SELECT * FROM admin_token')
-  if (row === undefined) return undefined
-  return {
-    id: text(row, 'id'),
-    previousId: text(row, 'previous_id'),
-    graceEndMs: number(row, 'grace_end_ms'),
-    wrapped: text(row, 'wrapped'),
-  }
+  return row && columns.read(row)
 }
 
 export function isAdminTokenValid(rows: Rows, id: string, atMs: number): boolean {

@@ -1,43 +1,31 @@
 import * as is from '../../../base/shape.ts'
-import type { App } from '../../../model/objects.ts'
+import { type App, appShape } from '../../../model/objects.ts'
 import type { Applied, Change } from '../applied.ts'
-import { conflict, done, type Rules } from '../kind.ts'
+import { columnsOf } from '../columns.ts'
+import { type CommandOf, conflict, done, rule } from '../kind.ts'
 import {
   hasTooManyAnnotations,
   isSame,
-  type MapsPatch,
   mapsShape,
   mergeAnnotations,
   mergeConfig,
-  objectShape,
   type Update,
   unchanged,
   updateShape,
 } from '../patch.ts'
-import {
-  map,
-  number,
-  type Page,
-  pageOf,
-  type Row,
-  type Rows,
-  sortedMap,
-  type Tx,
-  text,
-} from '../rows.ts'
+import { type Page, pageOf, type Rows, sortedMap, type Tx } from '../rows.ts'
 import { recordDeletedFn } from './deleted-fns.ts'
 
-export type AppCommand =
-  | { readonly type: 'app.create'; readonly app: App }
-  | ({ readonly type: 'app.update' } & Update<AppPatch>)
-  | { readonly type: 'app.delete'; readonly id: string }
+export type AppCommand = CommandOf<typeof rules>
 
-export interface AppPatch extends MapsPatch {
+export type AppPatch = is.Infer<typeof isPatch>
+const isPatch = is.partial({
+  ...mapsShape,
   /** Only compared with the current name; a different one is the conflict `app-name-immutable`. */
-  readonly name?: string
+  name: is.text,
   /** `''` clears. */
-  readonly syslogUrl?: string
-}
+  syslogUrl: is.text,
+})
 
 const tables = `
 CREATE TABLE IF NOT EXISTS apps (
@@ -46,25 +34,14 @@ CREATE TABLE IF NOT EXISTS apps (
   created_ms INTEGER NOT NULL, updated_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;`
 
-const rules: Rules<AppCommand> = {
-  'app.create': {
-    since: 1,
-    shape: {
-      app: is.object({
-        ...objectShape,
-        config: is.record(is.text),
-        syslogUrl: is.text,
-        shape: is.text,
-      }),
-    },
-    apply: (tx, { app }) => createApp(tx, app),
-  },
-  'app.update': {
-    since: 1,
-    shape: updateShape({ ...mapsShape, name: is.text, syslogUrl: is.text }),
-    apply: updateApp,
-  },
-  'app.delete': { since: 1, shape: { id: is.text }, apply: (tx, { id }) => deleteApp(tx, id) },
+const columns = columnsOf('apps', appShape)
+const updateRow = columns.updater('config', 'annotations', 'syslogUrl', 'updatedMs')
+export const { find: findApp, read: appFrom } = columns
+
+const rules = {
+  'app.create': rule(1, { app: is.object(appShape) }, (tx, { app }) => createApp(tx, app)),
+  'app.update': rule(1, updateShape(isPatch), updateApp),
+  'app.delete': rule(1, { id: is.text }, (tx, { id }) => deleteApp(tx, id)),
 }
 
 const queries = (rows: Rows) => ({
@@ -88,18 +65,7 @@ function createApp(tx: Tx, given: App): Applied {
     return conflict('app-exists')
   }
   if (hasTooManyAnnotations(app.annotations)) return conflict('annotation-too-many')
-  tx.run(
-    `INSERT INTO apps (id, name, config, annotations, syslog_url, shape, created_ms, updated_ms)
-     VALUES (?, ?, ?, ?, ?, ?, ?, ?)`,
-    app.id,
-    app.name,
-    JSON.stringify(app.config),
-    JSON.stringify(app.annotations),
-    app.syslogUrl,
-    app.shape,
-    app.createdMs,
-    app.updatedMs,
-  )
+  columns.insert(tx, app)
   return appChanged(app)
 }
 
@@ -111,14 +77,7 @@ function updateApp(tx: Tx, { id, atMs, patch }: Update<AppPatch>): Applied {
   if (hasTooManyAnnotations(merged.annotations)) return conflict('annotation-too-many')
   if (isSame(old, merged)) return unchanged(old)
   const app = { ...merged, updatedMs: atMs }
-  tx.run(
-    'UPDATE apps SET config = ?, annotations = ?, syslog_url = ?, updated_ms = ? WHERE id = ?',
-    JSON.stringify(app.config),
-    JSON.stringify(app.annotations),
-    app.syslogUrl,
-    app.updatedMs,
-    id,
-  )
+  updateRow(tx, app)
   return appChanged(app)
 }
 
@@ -162,22 +121,4 @@ export function touchApp(tx: Tx, app: App, atMs: number): Change {
   const updatedMs = Math.max(atMs, app.updatedMs + 1)
   tx.run('UPDATE apps SET updated_ms = ? WHERE id = ?', updatedMs, app.id)
   return { kind: 'app', id: app.id, row: { ...app, updatedMs } }
-}
-
-export function findApp(rows: Rows, id: string): App | undefined {
-  const row = rows.get('SELECT * FROM apps WHERE id = ?', id)
-  return row === undefined ? undefined : appFrom(row)
-}
-
-export function appFrom(row: Row): App {
-  return {
-    id: text(row, 'id'),
-    name: text(row, 'name'),
-    config: map(row, 'config'),
-    annotations: map(row, 'annotations'),
-    syslogUrl: text(row, 'syslog_url'),
-    shape: text(row, 'shape'),
-    createdMs: number(row, 'created_ms'),
-    updatedMs: number(row, 'updated_ms'),
-  }
 }

@@ -2,8 +2,9 @@
  * Drops old audit records. Each actor has limits of its own, so that none can displace the records
  * of another. This is a part of applying an entry, so a change needs a new command version.
  */
+
 import type { Retention } from '../../../config/audit.ts'
-import { number, type Row, type Tx, text } from '../rows.ts'
+import { clusterVersionOf, number, type Row, type Tx, text } from '../rows.ts'
 
 export interface AddedRecord extends Retention {
   readonly seq: number
@@ -28,8 +29,7 @@ CREATE TABLE IF NOT EXISTS audit_counts (
 ) STRICT, WITHOUT ROWID;`
 
 export function dropOldRecords(tx: Tx, added: AddedRecord): void {
-  const version = Number(tx.get('SELECT cluster_version FROM meta')?.cluster_version)
-  if (version < perActorSince) dropFromAll(tx, added)
+  if (clusterVersionOf(tx) < perActorSince) dropFromAll(tx, added)
   else {
     dropOverLimit(tx, added, countRecord(tx, added))
     dropExpired(tx, added)

@@ -1,31 +1,37 @@
 /** The audit log. A record travels as the field `audit` of the command that it describes. */
 
 import * as is from '../../../base/shape.ts'
-import type { Retention } from '../../../config/audit.ts'
-import { done, type Rules } from '../kind.ts'
-import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
+import { columnsOf } from '../columns.ts'
+import { done, rule } from '../kind.ts'
+import type { Rows, Tx } from '../rows.ts'
 import { countsTable, dropOldRecords } from './audit-retention.ts'
 
-export interface AuditRecord {
-  readonly atMs: number
-  readonly actor: string
-  readonly address: string
+export type AuditRecord = is.Fields<typeof recordShape>
+const recordShape = {
+  atMs: is.count,
+  actor: is.text,
+  address: is.text,
   /** The node that received the request. */
-  readonly nodeId: number
-  readonly action: string
+  nodeId: is.count,
+  action: is.text,
   /** `''` if the action concerns no app. */
-  readonly app: string
-  readonly object: string
-  readonly summary: string
+  app: is.text,
+  object: is.text,
+  summary: is.text,
 }
 
 /** The retention is part of the entry, so that all replicas drop the same records. */
-export interface Audit extends AuditRecord, Retention {
+export type Audit = is.Fields<typeof auditShape>
+const auditShape = {
+  ...recordShape,
+  recordsMax: is.positive,
+  daysMax: is.positive,
   /** The change is made only if this token is still valid. */
-  readonly tokenId?: string | undefined
+  tokenId: is.optional(is.text),
   /** The git commit of the versions that the change creates. */
-  readonly commit?: string | undefined
+  commit: is.optional(is.text),
 }
+export const isAudit = is.object(auditShape)
 
 export interface AuditFilter {
   readonly actor: string
@@ -48,21 +54,6 @@ export const auditVersion = 6
 /** Records that one page examines. There is no index, because each would slow every change. */
 const scannedMax = 10_000
 
-export const isAudit = is.object({
-  atMs: is.count,
-  actor: is.text,
-  address: is.text,
-  nodeId: is.count,
-  action: is.text,
-  app: is.text,
-  object: is.text,
-  summary: is.text,
-  recordsMax: is.positive,
-  daysMax: is.positive,
-  tokenId: is.optional(is.text),
-  commit: is.optional(is.text),
-})
-
 const tables = `
 CREATE TABLE IF NOT EXISTS audit (
   seq INTEGER PRIMARY KEY, at_ms INTEGER NOT NULL, actor TEXT NOT NULL, address TEXT NOT NULL,
@@ -70,9 +61,11 @@ CREATE TABLE IF NOT EXISTS audit (
   summary TEXT NOT NULL
 ) STRICT;${countsTable}`
 
+const columns = columnsOf('audit', { seq: is.count, ...recordShape })
+
 /** Carries the record of an action that has no command of its own. */
-const rules: Rules<{ readonly type: 'audit.record' }> = {
-  'audit.record': { since: auditVersion, shape: {}, apply: () => done() },
+const rules = {
+  'audit.record': rule(auditVersion, {}, () => done()),
 }
 
 const queries = (rows: Rows) => ({
@@ -87,7 +80,7 @@ const queries = (rows: Rows) => ({
       AND ?5 IN ('', actor) AND ?6 IN ('', app) AND ?9 IN ('', object)
       AND (?7 IN ('', action) OR instr(action, ?7 || '.') = 1) ORDER BY seq DESC LIMIT ?8`
     const found = rows.all(sql, from, to, sinceMs, untilMs, actor, app, action, limit, object)
-    const records = found.map(recordFrom)
+    const records = found.map(columns.read)
     const reached = records[limit - 1]?.seq ?? from
     return { records, next: reached > bound('min') ? reached : undefined }
   },
@@ -106,18 +99,4 @@ export function addRecord(tx: Tx, record: Audit): void {
     ...texts,
   )
   dropOldRecords(tx, { ...record, actor: actor.toWellFormed(), seq: Number(added?.seq) })
-}
-
-function recordFrom(row: Row): AuditPage['records'][number] {
-  return {
-    seq: number(row, 'seq'),
-    atMs: number(row, 'at_ms'),
-    actor: text(row, 'actor'),
-    address: text(row, 'address'),
-    nodeId: number(row, 'node_id'),
-    action: text(row, 'action'),
-    app: text(row, 'app'),
-    object: text(row, 'object'),
-    summary: text(row, 'summary'),
-  }
 }

@@ -1,12 +1,15 @@
 /** What the queue needs to know about deleted functions, whose calls outlive them. */
-import type { Annotations } from '../../../model/objects.ts'
-import { map, type Rows, type Tx, text } from '../rows.ts'
 
-export interface DeletedFn {
-  readonly appName: string
-  readonly name: string
+import * as is from '../../../base/shape.ts'
+import { columnsOf } from '../columns.ts'
+import { clusterVersionOf, map, type Rows, type Tx, text } from '../rows.ts'
+
+export type DeletedFn = is.Fields<typeof rowShape>
+const rowShape = {
+  appName: is.text,
+  name: is.text,
   /** Only the settings of retention. */
-  readonly annotations: Annotations
+  annotations: is.record(is.text),
 }
 
 // These constants decide what applying a command does: changing them needs a new command version.
@@ -20,12 +23,12 @@ CREATE TABLE IF NOT EXISTS deleted_fns (
   annotations TEXT NOT NULL
 ) STRICT;`
 
+const columns = columnsOf('deleted_fns', rowShape)
+
 const queries = (rows: Rows) => ({
   deletedFn(id: string): DeletedFn | undefined {
     const row = rows.get('SELECT * FROM deleted_fns WHERE id = ?', id)
-    if (row === undefined) return undefined
-    const annotations = map(row, 'annotations')
-    return { appName: text(row, 'app_name'), name: text(row, 'name'), annotations }
+    return row && columns.read(row)
   },
 })
 
@@ -34,7 +37,7 @@ export const deletedFns = { tables, rules: {}, queries }
 /** Call it while the rows of the function and its app still exist. */
 export function recordDeletedFn(tx: Tx, id: string): void {
   // Older nodes record nothing, and all replicas must hold the same rows.
-  if (Number(tx.get('SELECT cluster_version FROM meta')?.cluster_version) < since) return
+  if (clusterVersionOf(tx) < since) return
   const row = tx.get(
     `SELECT apps.name AS app_name, fns.name, fns.annotations
      FROM fns JOIN apps ON apps.id = fns.app_id WHERE fns.id = ?`,

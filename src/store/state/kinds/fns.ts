@@ -1,48 +1,34 @@
 import * as is from '../../../base/shape.ts'
-import type { Fn } from '../../../model/objects.ts'
+import { type Fn, fnShape } from '../../../model/objects.ts'
 import type { Applied, Change } from '../applied.ts'
-import { conflict, done, type Rules } from '../kind.ts'
+import { columnsOf } from '../columns.ts'
+import { type CommandOf, conflict, done, rule } from '../kind.ts'
 import {
   hasTooManyAnnotations,
   isSame,
-  type MapsPatch,
   mapsShape,
   mergeAnnotations,
   mergeConfig,
-  objectShape,
   type Update,
   unchanged,
   updateShape,
 } from '../patch.ts'
-import {
-  map,
-  number,
-  type Page,
-  pageOf,
-  type Row,
-  type Rows,
-  sortedMap,
-  type Tx,
-  text,
-} from '../rows.ts'
+import { type Page, pageOf, type Rows, sortedMap, type Tx } from '../rows.ts'
 import { findApp } from './apps.ts'
 import { recordDeletedFn } from './deleted-fns.ts'
 
-export type FnCommand =
-  | { readonly type: 'fn.create'; readonly fn: Fn }
-  | ({ readonly type: 'fn.update' } & Update<FnPatch>)
-  | { readonly type: 'fn.delete'; readonly id: string }
+export type FnCommand = CommandOf<typeof rules>
 
-export interface FnPatch extends MapsPatch {
-  readonly image?: string
-  readonly memoryMb?: number
-  readonly timeoutS?: number
-  readonly idleTimeoutS?: number
-}
+export type FnPatch = is.Infer<typeof isPatch>
+const isPatch = is.partial({
+  ...mapsShape,
+  image: is.text,
+  memoryMb: is.count,
+  timeoutS: is.count,
+  idleTimeoutS: is.count,
+})
 
-const runShape = { image: is.text, memoryMb: is.count, timeoutS: is.count, idleTimeoutS: is.count }
-
-export const fnUpdateShape = updateShape({ ...mapsShape, ...runShape })
+export const fnUpdateShape = updateShape(isPatch)
 
 const tables = `
 CREATE TABLE IF NOT EXISTS fns (
@@ -53,22 +39,22 @@ CREATE TABLE IF NOT EXISTS fns (
   UNIQUE (app_id, name)
 ) STRICT, WITHOUT ROWID;`
 
-const rules: Rules<FnCommand> = {
-  'fn.create': {
-    since: 1,
-    shape: {
-      fn: is.object({
-        ...objectShape,
-        ...runShape,
-        appId: is.text,
-        config: is.record(is.text),
-        shape: is.text,
-      }),
-    },
-    apply: (tx, { fn }) => createFn(tx, fn),
-  },
-  'fn.update': { since: 1, shape: fnUpdateShape, apply: updateFn },
-  'fn.delete': { since: 1, shape: { id: is.text }, apply: (tx, { id }) => deleteFn(tx, id) },
+const columns = columnsOf('fns', fnShape)
+const updateRow = columns.updater(
+  'image',
+  'memoryMb',
+  'timeoutS',
+  'idleTimeoutS',
+  'config',
+  'annotations',
+  'updatedMs',
+)
+export const { find: findFn, read: fnFrom } = columns
+
+const rules = {
+  'fn.create': rule(1, { fn: is.object(fnShape) }, (tx, { fn }) => createFn(tx, fn)),
+  'fn.update': rule(1, fnUpdateShape, updateFn),
+  'fn.delete': rule(1, { id: is.text }, (tx, { id }) => deleteFn(tx, id)),
 }
 
 const queries = (rows: Rows) => ({
@@ -100,22 +86,7 @@ function createFn(tx: Tx, given: Fn): Applied {
   const taken = 'SELECT 1 FROM fns WHERE (app_id = ? AND name = ?) OR id = ?'
   if (tx.get(taken, fn.appId, fn.name, fn.id) !== undefined) return conflict('fn-exists')
   if (hasTooManyAnnotations(fn.annotations)) return conflict('annotation-too-many')
-  tx.run(
-    `INSERT INTO fns (id, name, app_id, image, memory_mb, timeout_s, idle_timeout_s, config,
-       annotations, shape, created_ms, updated_ms) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`,
-    fn.id,
-    fn.name,
-    fn.appId,
-    fn.image,
-    fn.memoryMb,
-    fn.timeoutS,
-    fn.idleTimeoutS,
-    JSON.stringify(fn.config),
-    JSON.stringify(fn.annotations),
-    fn.shape,
-    fn.createdMs,
-    fn.updatedMs,
-  )
+  columns.insert(tx, fn)
   return fnChanged(fn)
 }
 
@@ -129,18 +100,7 @@ export function updateFn(tx: Tx, { id, atMs, patch }: Update<FnPatch>): Applied 
 }
 
 export function putFn(tx: Tx, fn: Fn): Applied {
-  tx.run(
-    `UPDATE fns SET image = ?, memory_mb = ?, timeout_s = ?, idle_timeout_s = ?, config = ?,
-       annotations = ?, updated_ms = ? WHERE id = ?`,
-    fn.image,
-    fn.memoryMb,
-    fn.timeoutS,
-    fn.idleTimeoutS,
-    JSON.stringify(fn.config),
-    JSON.stringify(fn.annotations),
-    fn.updatedMs,
-    fn.id,
-  )
+  updateRow(tx, fn)
   return fnChanged(fn)
 }
 
@@ -171,26 +131,4 @@ function deleteFn(tx: Tx, id: string): Applied {
 
 function fnChanged(fn: Fn): Applied {
   return { outcome: { ok: true, object: fn }, changes: [{ kind: 'fn', id: fn.id, row: fn }] }
-}
-
-export function findFn(rows: Rows, id: string): Fn | undefined {
-  const row = rows.get('SELECT * FROM fns WHERE id = ?', id)
-  return row === undefined ? undefined : fnFrom(row)
-}
-
-export function fnFrom(row: Row): Fn {
-  return {
-    id: text(row, 'id'),
-    name: text(row, 'name'),
-    appId: text(row, 'app_id'),
-    image: text(row, 'image'),
-    memoryMb: number(row, 'memory_mb'),
-    timeoutS: number(row, 'timeout_s'),
-    idleTimeoutS: number(row, 'idle_timeout_s'),
-    config: map(row, 'config'),
-    annotations: map(row, 'annotations'),
-    shape: text(row, 'shape'),
-    createdMs: number(row, 'created_ms'),
-    updatedMs: number(row, 'updated_ms'),
-  }
 }

@@ -1,5 +1,5 @@
 /** Whether queued calls and schedules are paused in the whole cluster, as after some restores. */
-import { done, type Rules } from '../kind.ts'
+import { done, rule } from '../kind.ts'
 import type { Rows, Tx } from '../rows.ts'
 
 const since = 6
@@ -7,15 +7,11 @@ const since = 6
 const tables = `
 CREATE TABLE IF NOT EXISTS queue_pause (id INTEGER PRIMARY KEY CHECK (id = 1)) STRICT;`
 
-const rules: Rules<{ readonly type: 'queue.resume' }> = {
-  'queue.resume': {
-    since,
-    shape: {},
-    apply: tx => {
-      setQueuePaused(tx, false)
-      return done([{ kind: 'table', id: 'queue_pause' }])
-    },
-  },
+const rules = {
+  'queue.resume': rule(since, {}, tx => {
+    setQueuePaused(tx, false)
+    return done([{ kind: 'table', id: 'queue_pause' }])
+  }),
 }
 
 const queries = (rows: Rows) => ({

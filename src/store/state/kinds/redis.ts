@@ -2,23 +2,19 @@
 
 import * as is from '../../../base/shape.ts'
 import type { Applied, Change } from '../applied.ts'
-import { conflict, done, type Rules } from '../kind.ts'
-import { type Row, type Rows, type Tx, text } from '../rows.ts'
+import { columnsOf } from '../columns.ts'
+import { conflict, done, rule } from '../kind.ts'
+import type { Rows, Tx } from '../rows.ts'
 import { findApp, touchApp } from './apps.ts'
 
-export interface RedisApp {
-  readonly appId: string
+export type RedisApp = is.Fields<typeof rowShape>
+const rowShape = {
+  appId: is.text,
   /** The encrypted password. */
-  readonly sealed: string
+  sealed: is.text,
   /** Names the app's keys. Those of any other generation are invisible, and get removed. */
-  readonly generation: string
+  generation: is.text,
 }
-
-type RedisCommand =
-  | ({ readonly type: 'redis.enable'; readonly atMs: number } & RedisApp)
-  | ({ readonly type: 'redis.rotate'; readonly atMs: number } & Omit<RedisApp, 'generation'>)
-  | ({ readonly type: 'redis.flush' } & Omit<RedisApp, 'sealed'>)
-  | { readonly type: 'redis.disable'; readonly atMs: number; readonly appId: string }
 
 const tables = `
 CREATE TABLE IF NOT EXISTS redis_apps (
@@ -26,46 +22,39 @@ CREATE TABLE IF NOT EXISTS redis_apps (
   sealed TEXT NOT NULL, generation TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;`
 
+const columns = columnsOf('redis_apps', rowShape)
+export const findRedisApp = columns.find
+
 const since = 6
 const stamp = { appId: is.text, atMs: is.count }
 const tableChange: Change = { kind: 'table', id: 'redis_apps' }
 
-const rules: Rules<RedisCommand> = {
-  'redis.enable': {
+const rules = {
+  'redis.enable': rule(since, { ...stamp, ...rowShape }, (tx, command) =>
+    findRedisApp(tx, command.appId) ? done() : setLogin(tx, command, command),
+  ),
+  'redis.rotate': rule(since, { ...stamp, sealed: is.text }, (tx, command) => {
+    const old = findRedisApp(tx, command.appId)
+    if (old === undefined) return conflict('redis-not-enabled')
+    return setLogin(tx, command, { ...old, sealed: command.sealed })
+  }),
+  'redis.flush': rule(
     since,
-    shape: { ...stamp, sealed: is.text, generation: is.text },
-    apply: (tx, command) =>
-      findRedisApp(tx, command.appId) ? done() : setLogin(tx, command, command),
-  },
-  'redis.rotate': {
-    since,
-    shape: { ...stamp, sealed: is.text },
-    apply: (tx, command) => {
-      const old = findRedisApp(tx, command.appId)
-      if (old === undefined) return conflict('redis-not-enabled')
-      return setLogin(tx, command, { ...old, sealed: command.sealed })
-    },
-  },
-  'redis.flush': {
-    since,
-    shape: { appId: is.text, generation: is.text },
-    apply: (tx, { appId, generation }) => {
+    { appId: is.text, generation: is.text },
+    (tx, { appId, generation }) => {
       if (findRedisApp(tx, appId) === undefined) return conflict('redis-not-enabled')
       tx.run('UPDATE redis_apps SET generation = ? WHERE app_id = ?', generation, appId)
       return done([tableChange])
     },
-  },
-  'redis.disable': {
-    since,
-    shape: stamp,
-    apply: (tx, command) =>
-      findRedisApp(tx, command.appId) ? setLogin(tx, command, undefined) : done(),
-  },
+  ),
+  'redis.disable': rule(since, stamp, (tx, command) =>
+    findRedisApp(tx, command.appId) ? setLogin(tx, command, undefined) : done(),
+  ),
 }
 
 const queries = (rows: Rows) => ({
   redisApp: (appId: string) => findRedisApp(rows, appId),
-  redisApps: () => rows.all('SELECT * FROM redis_apps ORDER BY app_id').map(redisAppFrom),
+  redisApps: () => rows.all('SELECT * FROM redis_apps ORDER BY app_id').map(columns.read),
 })
 
 export const redis = { tables, rules, queries }
@@ -83,19 +72,6 @@ function setLogin(
   const app = findApp(tx, appId)
   if (app === undefined) return conflict('app-not-found')
   if (row === undefined) tx.run('DELETE FROM redis_apps WHERE app_id = ?', appId)
-  else tx.run('REPLACE INTO redis_apps VALUES (?, ?, ?)', appId, row.sealed, row.generation)
+  else columns.replace(tx, row)
   return done([touchApp(tx, app, atMs), tableChange])
-}
-
-export function findRedisApp(rows: Rows, appId: string): RedisApp | undefined {
-  const row = rows.get('SELECT * FROM redis_apps WHERE app_id = ?', appId)
-  return row && redisAppFrom(row)
-}
-
-function redisAppFrom(row: Row): RedisApp {
-  return {
-    appId: text(row, 'app_id'),
-    sealed: text(row, 'sealed'),
-    generation: text(row, 'generation'),
-  }
 }

@@ -1,15 +1,12 @@
 /** The logins with which apps pull images. */
 
 import * as is from '../../../base/shape.ts'
-import type { RegistryLogin } from '../../../model/objects.ts'
+import { loginShape, type RegistryLogin } from '../../../model/objects.ts'
 import type { Applied } from '../applied.ts'
-import { conflict, done, type Rules } from '../kind.ts'
-import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
+import { columnsOf } from '../columns.ts'
+import { conflict, done, rule } from '../kind.ts'
+import type { Rows, Tx } from '../rows.ts'
 import { findApp } from './apps.ts'
-
-type RegistryCommand =
-  | { readonly type: 'registry.set'; readonly login: RegistryLogin }
-  | { readonly type: 'registry.delete'; readonly appId: string; readonly host: string }
 
 const tables = `
 CREATE TABLE IF NOT EXISTS registries (
@@ -17,26 +14,20 @@ CREATE TABLE IF NOT EXISTS registries (
   sealed TEXT NOT NULL, updated_ms INTEGER NOT NULL, PRIMARY KEY (app_id, host)
 ) STRICT, WITHOUT ROWID;`
 
+const columns = columnsOf('registries', loginShape)
+
 const key = { appId: is.text, host: is.text }
 
-const rules: Rules<RegistryCommand> = {
-  'registry.set': {
-    since: 2,
-    shape: {
-      login: is.object({ ...key, username: is.text, sealed: is.text, updatedMs: is.count }),
-    },
-    apply: (tx, { login }) => setRegistry(tx, login),
-  },
-  'registry.delete': {
-    since: 2,
-    shape: key,
-    apply: (tx, { appId, host }) => deleteRegistry(tx, appId, host),
-  },
+const rules = {
+  'registry.set': rule(2, { login: is.object(loginShape) }, (tx, { login }) =>
+    setRegistry(tx, login),
+  ),
+  'registry.delete': rule(2, key, (tx, { appId, host }) => deleteRegistry(tx, appId, host)),
 }
 
 const queries = (rows: Rows) => ({
   registries: (appId: string) =>
-    rows.all('SELECT * FROM registries WHERE app_id = ? ORDER BY host', appId).map(registryFrom),
+    rows.all('SELECT * FROM registries WHERE app_id = ? ORDER BY host', appId).map(columns.read),
 })
 
 export const registries = { tables, rules, queries }
@@ -61,14 +52,4 @@ function deleteRegistry(tx: Tx, appId: string, host: string): Applied {
   if (tx.get(known, appId, host) === undefined) return conflict('registry-not-found')
   tx.run('DELETE FROM registries WHERE app_id = ? AND host = ?', appId, host)
   return done()
-}
-
-function registryFrom(row: Row): RegistryLogin {
-  return {
-    appId: text(row, 'app_id'),
-    host: text(row, 'host'),
-    username: text(row, 'username'),
-    sealed: text(row, 'sealed'),
-    updatedMs: number(row, 'updated_ms'),
-  }
 }

@@ -4,9 +4,9 @@
  */
 
 import * as is from '../../../base/shape.ts'
-import type { Previous, Rollout, RolloutFailure, RolloutStep } from '../../../model/rollout.ts'
+import type { Previous, Rollout } from '../../../model/rollout.ts'
 import type { Applied, Change } from '../applied.ts'
-import { conflict, done, type Rules } from '../kind.ts'
+import { type CommandOf, conflict, done, rule } from '../kind.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
 import { findApp, touchApp } from './apps.ts'
 import { findFn } from './fns.ts'
@@ -15,34 +15,24 @@ import { identityOfSealed } from './sealed.ts'
 import { type Secret, secretFrom, secretsFor } from './secrets.ts'
 
 /** Travels as the field `rollout` of the command that changes these functions. */
-export interface RolloutStart {
-  readonly id: string
-  readonly atMs: number
-  readonly fnIds: readonly string[]
-}
+export type RolloutStart = is.Infer<typeof isRolloutStart>
+export const isRolloutStart = is.object({ id: is.text, atMs: is.count, fnIds: is.array(is.text) })
 
 /** The decision is void if the function has changed again, and its rollout has another id. */
-interface Decided {
-  readonly fnId: string
-  readonly id: string
-}
+type Decided = is.Fields<typeof decided>
+const decided = { fnId: is.text, id: is.text }
 
-export type RolloutDecision =
-  | ({ readonly type: 'rollout.step'; readonly node: number; readonly step: RolloutStep } & Decided)
-  | ({ readonly type: 'rollout.fail'; readonly failure: RolloutFailure } & Decided)
-  | ({ readonly type: 'rollout.finish' } & Decided)
+export type RolloutDecision = CommandOf<Omit<typeof rules, 'fn.restart'>>
 
-interface Restart {
-  readonly type: 'fn.restart'
-  readonly id: string
-  readonly atMs: number
+type Restart = is.Fields<typeof restartShape>
+const restartShape = {
+  id: is.text,
+  atMs: is.count,
   /** The old instances stop at once, also those that a failed rollout has kept. */
-  readonly stopsFirst: boolean
+  stopsFirst: is.boolean,
 }
 
 export const rolloutsSince = 7
-
-export const isRolloutStart = is.object({ id: is.text, atMs: is.count, fnIds: is.array(is.text) })
 
 const tables = `
 CREATE TABLE IF NOT EXISTS rollouts (
@@ -59,25 +49,27 @@ CREATE TABLE IF NOT EXISTS restarts (
 ) STRICT, WITHOUT ROWID;`
 
 const since = rolloutsSince
-const decided = { fnId: is.text, id: is.text }
 
-const rules: Rules<RolloutDecision | Restart> = {
-  'rollout.step': {
+const rules = {
+  'rollout.step': rule(
     since,
-    shape: { ...decided, node: is.positive, step: is.literal('start', 'replace') },
-    apply: applyDecision,
-  },
-  'rollout.fail': {
+    { ...decided, node: is.positive, step: is.literal('start', 'replace') },
+    (tx, command) =>
+      applyDecision(tx, command, old => ({
+        ...old,
+        steps: { ...old.steps, [command.node]: command.step },
+      })),
+  ),
+  'rollout.fail': rule(
     since,
-    shape: { ...decided, failure: is.object({ node: is.count, reason: is.text }) },
-    apply: applyDecision,
-  },
-  'rollout.finish': { since, shape: decided, apply: applyDecision },
-  'fn.restart': {
-    since,
-    shape: { id: is.text, atMs: is.count, stopsFirst: is.boolean },
-    apply: restart,
-  },
+    { ...decided, failure: is.object({ node: is.count, reason: is.text }) },
+    (tx, command) =>
+      applyDecision(tx, command, old => ({ ...old, steps: {}, failure: command.failure })),
+  ),
+  'rollout.finish': rule(since, decided, (tx, command) =>
+    applyDecision(tx, command, () => undefined),
+  ),
+  'fn.restart': rule(since, restartShape, restart),
 }
 
 const queries = (rows: Rows) => ({
@@ -128,16 +120,16 @@ function snapshotOf(tx: Tx, fnId: string) {
   return { fnId, previous, secrets: secretsFor(tx, app.id, fnId) }
 }
 
-function applyDecision(tx: Tx, decision: RolloutDecision): Applied {
-  const { fnId } = decision
+/** `change` returns undefined to finish the rollout. */
+function applyDecision(
+  tx: Tx,
+  { fnId, id }: Decided,
+  change: (old: Rollout) => Rollout | undefined,
+): Applied {
   const old = findRollout(tx, fnId)
-  if (old?.id !== decision.id || old.failure !== undefined) return conflict('rollout-superseded')
-  if (decision.type === 'rollout.finish') return done([removeRollout(tx, fnId)])
-  const next =
-    decision.type === 'rollout.step'
-      ? { ...old, steps: { ...old.steps, [decision.node]: decision.step } }
-      : { ...old, steps: {}, failure: decision.failure }
-  return done([putRollout(tx, fnId, next)])
+  if (old?.id !== id || old.failure !== undefined) return conflict('rollout-superseded')
+  const next = change(old)
+  return done([next === undefined ? removeRollout(tx, fnId) : putRollout(tx, fnId, next)])
 }
 
 function restart(tx: Tx, { id, atMs, stopsFirst }: Restart): Applied {

@@ -1,12 +1,11 @@
 /** The secrets key, once it has been rotated, and the re-encryption of what it protects. */
 
 import * as is from '../../../base/shape.ts'
-import { conflict, done, type Rules } from '../kind.ts'
+import { conflict, done, rule } from '../kind.ts'
 import { number, type Rows, text } from '../rows.ts'
 import {
   replaceSealed,
   type SealedTable,
-  type SealedValue,
   sealedColumns,
   sealedPage,
   sealedTables,
@@ -19,15 +18,6 @@ export interface SecretsKeyRow {
   /** Whether every value has been re-encrypted. */
   readonly isComplete: boolean
 }
-
-type SecretsKeyCommand =
-  | { readonly type: 'secrets-key.rotate'; readonly generation: number; readonly wrapped: string }
-  | {
-      readonly type: 'secrets-key.reseal'
-      readonly generation: number
-      readonly values: readonly SealedValue[]
-    }
-  | { readonly type: 'secrets-key.complete'; readonly generation: number }
 
 const tables = `
 CREATE TABLE IF NOT EXISTS secrets_key (
@@ -42,35 +32,31 @@ const isSealedValue = is.where(
   ({ table, key }) => key.length === sealedColumns[table].key.length,
 )
 
-const rules: Rules<SecretsKeyCommand> = {
-  'secrets-key.rotate': {
+const rules = {
+  'secrets-key.rotate': rule(
     since,
-    shape: { generation: is.positive, wrapped: is.text },
-    apply: (tx, { generation, wrapped }) => {
+    { generation: is.positive, wrapped: is.text },
+    (tx, { generation, wrapped }) => {
       if (generation <= generationIn(tx)) return conflict('rotation-conflict')
       tx.run('REPLACE INTO secrets_key VALUES (1, ?, ?, 0)', generation, wrapped)
       return changed
     },
-  },
-  'secrets-key.reseal': {
+  ),
+  'secrets-key.reseal': rule(
     since,
-    shape: { generation: is.positive, values: is.array(isSealedValue) },
-    apply: (tx, { generation, values }) => {
+    { generation: is.positive, values: is.array(isSealedValue) },
+    (tx, { generation, values }) => {
       if (generation !== generationIn(tx)) return conflict('rotation-conflict')
       for (const value of values) replaceSealed(tx, value, generation)
       // No plaintext has changed, so nothing in memory needs to follow.
       return done()
     },
-  },
-  'secrets-key.complete': {
-    since,
-    shape: { generation: is.positive },
-    apply: (tx, { generation }) => {
-      if (generation !== generationIn(tx)) return conflict('rotation-conflict')
-      tx.run('UPDATE secrets_key SET is_complete = 1')
-      return changed
-    },
-  },
+  ),
+  'secrets-key.complete': rule(since, { generation: is.positive }, (tx, { generation }) => {
+    if (generation !== generationIn(tx)) return conflict('rotation-conflict')
+    tx.run('UPDATE secrets_key SET is_complete = 1')
+    return changed
+  }),
 }
 
 const queries = (rows: Rows) => ({

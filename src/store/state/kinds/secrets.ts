@@ -2,30 +2,35 @@
 
 import * as is from '../../../base/shape.ts'
 import type { Applied } from '../applied.ts'
-import { conflict, done, type Rules } from '../kind.ts'
-import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
+import { columnsOf } from '../columns.ts'
+import { conflict, done, rule } from '../kind.ts'
+import type { Rows, Tx } from '../rows.ts'
 import { findApp, touchApp } from './apps.ts'
 import { findFn } from './fns.ts'
 
-export interface SecretScope {
-  readonly appId: string
+export type SecretScope = is.Fields<typeof scopeShape>
+const scopeShape = {
+  appId: is.text,
   /** `''` for all functions of the app. */
-  readonly fnId: string
+  fnId: is.text,
 }
 
-export interface Secret extends SecretScope {
-  readonly name: string
+export type Secret = is.Fields<typeof rowShape>
+const rowShape = {
+  ...scopeShape,
+  name: is.text,
   /** The encrypted value. */
-  readonly sealed: string
-  readonly updatedMs: number
+  sealed: is.text,
+  updatedMs: is.count,
 }
 
-interface SecretsUpdate extends SecretScope {
-  readonly type: 'secrets.update'
-  readonly atMs: number
+type SecretsUpdate = is.Fields<typeof updateShape>
+const updateShape = {
+  ...scopeShape,
+  atMs: is.count,
   /** Name → encrypted value. */
-  readonly set: Readonly<Record<string, string>>
-  readonly unset: readonly string[]
+  set: is.record(is.text),
+  unset: is.array(is.text),
 }
 
 /** Per scope. Those of an app and a function together fit into the environment of a program. */
@@ -42,18 +47,11 @@ CREATE TRIGGER IF NOT EXISTS secrets_of_deleted_fn AFTER DELETE ON fns BEGIN
   DELETE FROM secrets WHERE app_id = old.app_id AND fn_id = old.id;
 END;`
 
-const rules: Rules<SecretsUpdate> = {
-  'secrets.update': {
-    since: 4,
-    shape: {
-      appId: is.text,
-      fnId: is.text,
-      atMs: is.count,
-      set: is.record(is.text),
-      unset: is.array(is.text),
-    },
-    apply: updateSecrets,
-  },
+const columns = columnsOf('secrets', rowShape)
+export const secretFrom = columns.read
+
+const rules = {
+  'secrets.update': rule(4, updateShape, updateSecrets),
 }
 
 const queries = (rows: Rows) => ({
@@ -82,7 +80,7 @@ function updateSecrets(tx: Tx, command: SecretsUpdate): Applied {
     tx.run('DELETE FROM secrets WHERE app_id = ? AND fn_id = ? AND name = ?', appId, fnId, name)
   }
   for (const [name, sealed] of Object.entries(set)) {
-    tx.run('REPLACE INTO secrets VALUES (?, ?, ?, ?, ?)', appId, fnId, name, sealed, atMs)
+    columns.replace(tx, { appId, fnId, name, sealed, updatedMs: atMs })
   }
   return done([touchApp(tx, app, atMs)])
 }
@@ -95,14 +93,4 @@ export function secretsFor(rows: Rows, appId: string, fnId: string): Secret[] {
 function secretsOf(rows: Rows, { appId, fnId }: SecretScope): Secret[] {
   const sql = 'SELECT * FROM secrets WHERE app_id = ? AND fn_id = ? ORDER BY name'
   return rows.all(sql, appId, fnId).map(secretFrom)
-}
-
-export function secretFrom(row: Row): Secret {
-  return {
-    appId: text(row, 'app_id'),
-    fnId: text(row, 'fn_id'),
-    name: text(row, 'name'),
-    sealed: text(row, 'sealed'),
-    updatedMs: number(row, 'updated_ms'),
-  }
 }

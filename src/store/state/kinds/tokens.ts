@@ -3,35 +3,37 @@
 import * as is from '../../../base/shape.ts'
 import type { Role } from '../../../model/access.ts'
 import type { Applied } from '../applied.ts'
-import { conflict, done, type Rules } from '../kind.ts'
-import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
+import { columnsOf } from '../columns.ts'
+import { conflict, done, rule } from '../kind.ts'
+import { type Row, type Rows, type Tx, text } from '../rows.ts'
 import { adminIdPrefix, isAdminTokenValid } from './admin-token.ts'
 
-export interface Token {
+const rowShape = {
   /** Distinguishes it from a revoked token of the same name. */
-  readonly id: string
-  readonly name: string
-  readonly sha256: string
-  readonly role: Role
+  id: is.text,
+  name: is.text,
+  sha256: is.text,
+  /** A role that this version does not know permits nothing. */
+  role: is.text as is.Check<Role>,
   /** The name of its app, which need not exist; `''` for all apps. */
-  readonly app: string
-  /** Host names and wildcards that it may give to its app. Absent if there are none. */
-  readonly hosts?: readonly string[]
-  readonly createdBy: string
-  readonly createdMs: number
+  app: is.text,
+  createdBy: is.text,
+  createdMs: is.count,
   /** 0 for never. */
-  readonly expiresMs: number
+  expiresMs: is.count,
 }
+
+export type Token = is.Infer<typeof isToken>
+const isToken = is.object({
+  ...rowShape,
+  /** Host names and wildcards that it may give to its app. Absent if there are none. */
+  hosts: is.optional(is.array(is.text)),
+})
 
 export interface StoredToken extends Token {
   /** 0 for never. */
   readonly usedMs: number
 }
-
-type TokenCommand =
-  | { readonly type: 'token.create'; readonly token: Token }
-  | { readonly type: 'token.delete'; readonly name: string }
-  | { readonly type: 'token.use'; readonly ids: readonly string[]; readonly atMs: number }
 
 // These constants decide what applying a command does: changing them needs a new command version.
 const since = 6
@@ -48,43 +50,21 @@ CREATE TABLE IF NOT EXISTS token_hosts (
   id TEXT PRIMARY KEY NOT NULL REFERENCES tokens (id) ON DELETE CASCADE, hosts TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;`
 
+const columns = columnsOf('tokens', { ...rowShape, usedMs: is.count })
+
 const changed = done([{ kind: 'table', id: 'tokens' }])
 
-const rules: Rules<TokenCommand> = {
-  'token.create': {
-    since,
-    shape: {
-      token: is.object({
-        id: is.text,
-        name: is.text,
-        sha256: is.text,
-        role: is.text,
-        app: is.text,
-        hosts: is.optional(is.array(is.text)),
-        createdBy: is.text,
-        createdMs: is.count,
-        expiresMs: is.count,
-      }),
-    },
-    apply: (tx, { token }) => createToken(tx, token),
-  },
-  'token.delete': {
-    since,
-    shape: { name: is.text },
-    apply: (tx, { name }) => {
-      if (!tx.get('SELECT 1 FROM tokens WHERE name = ?', name)) return conflict('token-not-found')
-      tx.run('DELETE FROM tokens WHERE name = ?', name)
-      return changed
-    },
-  },
-  'token.use': {
-    since,
-    shape: { ids: is.array(is.text), atMs: is.count },
-    apply: (tx, { ids, atMs }) => {
-      for (const id of ids) tx.run('UPDATE tokens SET used_ms = ? WHERE id = ?', atMs, id)
-      return done()
-    },
-  },
+const rules = {
+  'token.create': rule(since, { token: isToken }, (tx, { token }) => createToken(tx, token)),
+  'token.delete': rule(since, { name: is.text }, (tx, { name }) => {
+    if (!tx.get('SELECT 1 FROM tokens WHERE name = ?', name)) return conflict('token-not-found')
+    tx.run('DELETE FROM tokens WHERE name = ?', name)
+    return changed
+  }),
+  'token.use': rule(since, { ids: is.array(is.text), atMs: is.count }, (tx, { ids, atMs }) => {
+    for (const id of ids) tx.run('UPDATE tokens SET used_ms = ? WHERE id = ?', atMs, id)
+    return done()
+  }),
 }
 
 const queries = (rows: Rows) => ({
@@ -103,31 +83,19 @@ export function isTokenValid(rows: Rows, id: string, atMs: number): boolean {
 }
 
 function createToken(tx: Tx, token: Token): Applied {
-  const { id, name, sha256, role, app, createdBy, createdMs, expiresMs } = token
+  const { id, name } = token
   if (tx.get('SELECT 1 FROM tokens WHERE id = ? OR name = ?', id, name) !== undefined) {
     return conflict('token-exists')
   }
   if (Number(tx.get('SELECT count(*) AS count FROM tokens')?.count) >= tokensMax) {
     return conflict('tokens-too-many')
   }
-  const sql = 'INSERT INTO tokens VALUES (?, ?, ?, ?, ?, ?, ?, ?, 0)'
-  tx.run(sql, id, name, sha256, role, app, createdBy, createdMs, expiresMs)
+  columns.insert(tx, { ...token, usedMs: 0 })
   if (token.hosts) tx.run('INSERT INTO token_hosts VALUES (?, ?)', id, JSON.stringify(token.hosts))
   return changed
 }
 
 function tokenFrom(row: Row): StoredToken {
-  return {
-    id: text(row, 'id'),
-    name: text(row, 'name'),
-    sha256: text(row, 'sha256'),
-    // A role that this version does not know permits nothing.
-    role: text(row, 'role') as Role,
-    app: text(row, 'app'),
-    ...(row.hosts !== null && { hosts: JSON.parse(text(row, 'hosts')) }),
-    createdBy: text(row, 'created_by'),
-    createdMs: number(row, 'created_ms'),
-    expiresMs: number(row, 'expires_ms'),
-    usedMs: number(row, 'used_ms'),
-  }
+  const token = columns.read(row)
+  return row.hosts === null ? token : { ...token, hosts: JSON.parse(text(row, 'hosts')) }
 }

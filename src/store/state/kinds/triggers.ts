@@ -1,43 +1,39 @@
 import type { ErrorCode } from '../../../base/errors.ts'
 import * as is from '../../../base/shape.ts'
 import { methodsOverlap } from '../../../model/methods.ts'
-import type { Annotations, Trigger } from '../../../model/objects.ts'
+import { type Trigger, triggerShape } from '../../../model/objects.ts'
 import type { Applied, Change } from '../applied.ts'
-import { conflict, done, type Rules } from '../kind.ts'
+import { columnsOf } from '../columns.ts'
+import { type CommandOf, conflict, done, rule } from '../kind.ts'
 import {
   hasTooManyAnnotations,
   isSame,
   mergeAnnotations,
-  objectShape,
   type Update,
   unchanged,
   updateShape,
 } from '../patch.ts'
 import {
-  map,
-  number,
+  clusterVersionOf,
   type Page,
   pageOf,
   type Row,
   type Rows,
   sortedMap,
   type Tx,
-  text,
 } from '../rows.ts'
 import { findApp } from './apps.ts'
 import { findFn } from './fns.ts'
 
-export type TriggerCommand =
-  | { readonly type: 'trigger.create'; readonly trigger: Trigger }
-  | ({ readonly type: 'trigger.update' } & Update<TriggerPatch>)
-  | { readonly type: 'trigger.delete'; readonly id: string }
+export type TriggerCommand = CommandOf<typeof rules>
 
-export interface TriggerPatch {
-  readonly name?: string
-  readonly fnId?: string
-  readonly source?: string
-  readonly annotations?: Annotations
-}
+export type TriggerPatch = is.Infer<typeof isPatch>
+const isPatch = is.partial({
+  name: is.text,
+  fnId: is.text,
+  source: is.text,
+  annotations: is.record(is.text),
+})
 
 /** The cluster version from which triggers with different methods may have one source. */
 export const sharedSourcesSince = 5
@@ -53,35 +49,15 @@ CREATE INDEX IF NOT EXISTS triggers_by_name ON triggers (app_id, name, id);
 CREATE INDEX IF NOT EXISTS triggers_by_fn ON triggers (fn_id, name);
 CREATE INDEX IF NOT EXISTS triggers_by_source ON triggers (app_id, source, id);`
 
-const rules: Rules<TriggerCommand> = {
-  'trigger.create': {
-    since: 1,
-    shape: {
-      trigger: is.object({
-        ...objectShape,
-        appId: is.text,
-        fnId: is.text,
-        type: is.literal('http'),
-        source: is.text,
-      }),
-    },
-    apply: (tx, { trigger }) => createTrigger(tx, trigger),
-  },
-  'trigger.update': {
-    since: 1,
-    shape: updateShape({
-      annotations: is.record(is.text),
-      name: is.text,
-      fnId: is.text,
-      source: is.text,
-    }),
-    apply: updateTrigger,
-  },
-  'trigger.delete': {
-    since: 1,
-    shape: { id: is.text },
-    apply: (tx, { id }) => deleteTrigger(tx, id),
-  },
+const columns = columnsOf('triggers', { ...triggerShape, type: is.text })
+const updateRow = columns.updater('name', 'fnId', 'type', 'source', 'annotations', 'updatedMs')
+
+const rules = {
+  'trigger.create': rule(1, { trigger: is.object(triggerShape) }, (tx, { trigger }) =>
+    createTrigger(tx, trigger),
+  ),
+  'trigger.update': rule(1, updateShape(isPatch), updateTrigger),
+  'trigger.delete': rule(1, { id: is.text }, (tx, { id }) => deleteTrigger(tx, id)),
 }
 
 const queries = (rows: Rows) => ({
@@ -109,19 +85,7 @@ function createTrigger(tx: Tx, given: Trigger): Applied {
   if (clash !== undefined) return conflict(clash)
   if (findTrigger(tx, trigger.id) !== undefined) return conflict('trigger-exists')
   if (hasTooManyAnnotations(trigger.annotations)) return conflict('annotation-too-many')
-  tx.run(
-    `INSERT INTO triggers (id, name, app_id, fn_id, type, source, annotations, created_ms,
-       updated_ms) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)`,
-    trigger.id,
-    trigger.name,
-    trigger.appId,
-    trigger.fnId,
-    typeColumn(tx, trigger),
-    trigger.source,
-    JSON.stringify(trigger.annotations),
-    trigger.createdMs,
-    trigger.updatedMs,
-  )
+  columns.insert(tx, { ...trigger, type: typeColumn(tx, trigger) })
   return triggerChanged(trigger)
 }
 
@@ -135,17 +99,7 @@ function updateTrigger(tx: Tx, { id, atMs, patch }: Update<TriggerPatch>): Appli
   if (hasTooManyAnnotations(merged.annotations)) return conflict('annotation-too-many')
   if (isSame(old, merged)) return unchanged(old)
   const trigger = { ...merged, updatedMs: atMs }
-  tx.run(
-    `UPDATE triggers SET name = ?, fn_id = ?, type = ?, source = ?, annotations = ?, updated_ms = ?
-     WHERE id = ?`,
-    trigger.name,
-    trigger.fnId,
-    typeColumn(tx, trigger),
-    trigger.source,
-    JSON.stringify(trigger.annotations),
-    trigger.updatedMs,
-    id,
-  )
+  updateRow(tx, { ...trigger, type: typeColumn(tx, trigger) })
   return triggerChanged(trigger)
 }
 
@@ -185,15 +139,14 @@ function isSourceTaken(tx: Tx, trigger: Trigger): boolean {
   const others = othersAtSource(tx, trigger)
   if (others.length === 0) return false
   // Older nodes refuse a second trigger at a source, and replaying an older log must do the same.
-  const version = Number(tx.get('SELECT cluster_version FROM meta')?.cluster_version)
-  if (version < sharedSourcesSince) return true
+  if (clusterVersionOf(tx) < sharedSourcesSince) return true
   return others.some(other => methodsOverlap(other.annotations, trigger.annotations))
 }
 
 /**
  * The table keeps Fn's `UNIQUE (app_id, type, source)`, since older nodes receive it in snapshots
  * and refuse another schema. A row that shares a source satisfies the constraint by adding its id
- * to `type`, a column that is never read.
+ * to `type`, a column whose value is never used.
  */
 function typeColumn(tx: Tx, trigger: Trigger): string {
   return othersAtSource(tx, trigger).length === 0 ? trigger.type : `${trigger.type} ${trigger.id}`
@@ -219,15 +172,5 @@ function findTrigger(rows: Rows, id: string): Trigger | undefined {
 }
 
 export function triggerFrom(row: Row): Trigger {
-  return {
-    id: text(row, 'id'),
-    name: text(row, 'name'),
-    appId: text(row, 'app_id'),
-    fnId: text(row, 'fn_id'),
-    type: 'http',
-    source: text(row, 'source'),
-    annotations: map(row, 'annotations'),
-    createdMs: number(row, 'created_ms'),
-    updatedMs: number(row, 'updated_ms'),
-  }
+  return { ...columns.read(row), type: 'http' }
 }

@@ -1,15 +1,12 @@
 /** The bundles that the tokens of an app have uploaded, and that the app may therefore run. */
+
 import * as is from '../../../base/shape.ts'
-import { done, type Rules } from '../kind.ts'
+import { columnsOf } from '../columns.ts'
+import { done, rule } from '../kind.ts'
 import { type Rows, text } from '../rows.ts'
 
-interface Upload {
-  readonly type: 'bundle.upload'
-  /** The app's name. */
-  readonly app: string
-  readonly hash: string
-  readonly atMs: number
-}
+/** `app` is the app's name. */
+const rowShape = { app: is.text, hash: is.text, atMs: is.count }
 
 /** A row is needed only until the deploy. Changing this needs a new command version. */
 const keptMs = 86_400_000
@@ -20,16 +17,14 @@ CREATE TABLE IF NOT EXISTS uploads (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS uploads_by_time ON uploads (at_ms);`
 
-const rules: Rules<Upload> = {
-  'bundle.upload': {
-    since: 6,
-    shape: { app: is.text, hash: is.text, atMs: is.count },
-    apply: (tx, { app, hash, atMs }) => {
-      tx.run('DELETE FROM uploads WHERE at_ms < ?', atMs - keptMs)
-      tx.run('REPLACE INTO uploads VALUES (?, ?, ?)', app, hash, atMs)
-      return done()
-    },
-  },
+const columns = columnsOf('uploads', rowShape)
+
+const rules = {
+  'bundle.upload': rule(6, rowShape, (tx, upload) => {
+    tx.run('DELETE FROM uploads WHERE at_ms < ?', upload.atMs - keptMs)
+    columns.replace(tx, upload)
+    return done()
+  }),
 }
 
 const queries = (rows: Rows) => ({

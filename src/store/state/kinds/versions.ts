@@ -7,9 +7,9 @@ import { assert } from '../../../base/errors.ts'
 import * as is from '../../../base/shape.ts'
 import type { Fn } from '../../../model/objects.ts'
 import type { Applied } from '../applied.ts'
-import { conflict, type Rules } from '../kind.ts'
+import { type CommandOf, conflict, rule } from '../kind.ts'
 import { hasTooManyAnnotations, type Update } from '../patch.ts'
-import { number, type Rows, sortedMap, type Tx, text } from '../rows.ts'
+import { clusterVersionOf, number, type Rows, sortedMap, type Tx, text } from '../rows.ts'
 import { type FnPatch, findFn, fnUpdateShape, patchedFn, putFn, updateFn } from './fns.ts'
 import { findRollout } from './rollouts.ts'
 
@@ -30,21 +30,24 @@ export interface Version {
   readonly content: VersionContent
 }
 
-export interface Deploy extends Update<FnPatch> {
+const percent = is.where(is.count, value => value <= 100)
+
+export type Deploy = is.Fields<typeof deployShape>
+const deployShape = {
+  ...fnUpdateShape,
   /** The new version's share of the calls. Absent or 100: it becomes the current one. */
-  readonly percent?: number
+  percent: is.optional(percent),
 }
 
-export interface Traffic {
-  readonly id: string
-  readonly atMs: number
+export type Traffic = is.Fields<typeof trafficShape>
+const trafficShape = {
+  id: is.text,
+  atMs: is.count,
   /** These replace all shares. A version with 100 becomes the current one. */
-  readonly shares: readonly { readonly version: number; readonly percent: number }[]
+  shares: is.array(is.object({ version: is.count, percent })),
 }
 
-export type VersionCommand =
-  | ({ readonly type: 'fn.deploy' } & Deploy)
-  | ({ readonly type: 'fn.traffic' } & Traffic)
+export type VersionCommand = CommandOf<typeof rules>
 
 // Both constants decide what applying a command does: changing them needs a new command version.
 export const versionsKept = 10
@@ -67,23 +70,9 @@ CREATE TABLE IF NOT EXISTS versions (
 CREATE INDEX IF NOT EXISTS versions_by_image ON versions (image);
 CREATE INDEX IF NOT EXISTS versions_with_share ON versions (fn_id) WHERE percent > 0;`
 
-const percent = is.where(is.count, value => value <= 100)
-
-const rules: Rules<VersionCommand> = {
-  'fn.deploy': {
-    since,
-    shape: { ...fnUpdateShape, percent: is.optional(percent) },
-    apply: deployFn,
-  },
-  'fn.traffic': {
-    since,
-    shape: {
-      id: is.text,
-      atMs: is.count,
-      shares: is.array(is.object({ version: is.count, percent })),
-    },
-    apply: setTraffic,
-  },
+const rules = {
+  'fn.deploy': rule(since, deployShape, deployFn),
+  'fn.traffic': rule(since, trafficShape, setTraffic),
 }
 
 const queries = (rows: Rows) => ({
@@ -101,10 +90,6 @@ export function isDeploy(tx: Tx, { id, patch }: Update<FnPatch>): boolean {
   if (patch.image === undefined || patch.image === findFn(tx, id)?.image) return false
   // Older nodes store no versions, and all replicas must number them identically.
   return clusterVersionOf(tx) >= since
-}
-
-function clusterVersionOf(tx: Tx): number {
-  return Number(tx.get('SELECT cluster_version FROM meta')?.cluster_version)
 }
 
 export function mayReachRollout(tx: Tx, id: string): boolean {
