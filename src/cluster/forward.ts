@@ -14,7 +14,8 @@ import type { NodeId } from '../raft/core/types.ts'
 import type { Outcome } from '../store/state/applied.ts'
 import { mayBeCommand } from '../store/state/command-shape.ts'
 import type { Command, ObjectCommand } from '../store/state/commands.ts'
-import { decodeJson } from './link/frames.ts'
+import { inBody, inBoth } from './link/formats.ts'
+import { PeerMethod } from './link/peer-method.ts'
 import type { PeerHandlers, Peers } from './link/types.ts'
 
 /** The part of the Raft driver that forwarding needs. */
@@ -52,8 +53,17 @@ const waitingMax = 1000
 /** Each retry follows a change of leader. */
 const retriesMax = 8
 
-const encoder = new TextEncoder()
-const decoder = new TextDecoder('utf-8', { fatal: true })
+/** The object is the row that the command has changed, as the leader's release stores it. */
+const isOutcome = is.union(
+  is.object({ ok: is.literal(true), object: is.nullable(is.anyObject) }),
+  is.object({ ok: is.literal(false), code: is.text }),
+) as is.Check<Outcome>
+
+const proposeMethod = new PeerMethod('propose', {
+  request: inBody(mayBeCommand),
+  response: inBoth(is.object({ index: is.count }), isOutcome),
+  timeoutMs: responseTimeoutMs,
+})
 
 export class Forwarder {
   readonly #deps: ForwardDeps
@@ -65,25 +75,21 @@ export class Forwarder {
 
   /** Handlers for the peer port. */
   get calls(): PeerHandlers['calls'] {
-    return {
-      propose: async (_call, body) => {
-        const { member, nodeId, clock } = this.#deps
-        if (member.lead !== nodeId) {
-          throw new FndError('no-leader', { detail: `node ${nodeId} is not the leader` })
-        }
-        const received = decodeJson(body)?.value
-        // The result is checked too, since an entry that cannot be applied stops every node.
-        const command = mayBeCommand(received) && restampCommand(received, clock.nowMs())
-        // Only the leader may raise the cluster version: a node that does not know it stops.
-        if (!mayBeCommand(command) || command.type === 'cluster.version') {
-          throw new FndError('invalid-field', { field: 'command' })
-        }
-        const { index, outcome } = await member.propose(command)
-        // The forwarding node responds to its client only after it has applied the entry.
-        member.sendCommitIndex()
-        return { head: { index }, body: encoder.encode(JSON.stringify(outcome)) }
-      },
-    }
+    const refuse = () => new FndError('invalid-field', { field: 'command' })
+    return proposeMethod.serve(async received => {
+      const { member, nodeId, clock } = this.#deps
+      if (member.lead !== nodeId) {
+        throw new FndError('no-leader', { detail: `node ${nodeId} is not the leader` })
+      }
+      // The result is checked too, since an entry that cannot be applied stops every node.
+      const command = restampCommand(received, clock.nowMs())
+      // Only the leader may raise the cluster version: a node that does not know it stops.
+      if (!mayBeCommand(command) || command.type === 'cluster.version') throw refuse()
+      const { index, outcome } = await member.propose(command)
+      // The forwarding node responds to its client only after it has applied the entry.
+      member.sendCommitIndex()
+      return { head: { index }, body: outcome }
+    }, refuse)
   }
 
   propose(command: Command): Promise<Outcome> {
@@ -113,9 +119,8 @@ export class Forwarder {
     const { member, nodeId } = this.#deps
     if (lead === nodeId) return (await member.propose(command)).outcome
     const { head, body } = await this.#send(lead, command)
-    const { index } = head as { index: number }
-    await this.#waitUntilApplied(index)
-    return JSON.parse(decoder.decode(body)) as Outcome
+    await this.#waitUntilApplied(head.index)
+    return body
   }
 
   /** Returns the leader, waiting for an election in progress if there is one. */
@@ -138,14 +143,8 @@ export class Forwarder {
   }
 
   async #send(lead: NodeId, command: Command) {
-    const body = encoder.encode(JSON.stringify(command))
     try {
-      return await this.#deps.peers.call(
-        lead,
-        'propose',
-        {},
-        { body, timeoutMs: responseTimeoutMs },
-      )
+      return await proposeMethod.call(this.#deps.peers, lead, command)
     } catch (error) {
       if (!(error instanceof FndError)) throw error
       if (error.code === 'peer-unreachable') {

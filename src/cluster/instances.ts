@@ -1,81 +1,87 @@
 /** Collects a function's instances from all nodes; each node knows only its own. */
-import { FndError } from '../base/errors.ts'
+import * as is from '../base/shape.ts'
+import type { ExecParts } from '../exec/parts.ts'
 import type { NodeId } from '../raft/core/types.ts'
-import { broadcast } from './broadcast.ts'
-import { fieldOf } from './files/stream.ts'
-import type { PeerHandlers, Peers } from './link/types.ts'
+import type { Store } from '../store/replica.ts'
+import { inHead } from './link/formats.ts'
+import { type PeerEndpoint, PeerMethod } from './link/peer-method.ts'
 
-const countNames = ['waiting', 'starting', 'idle', 'busy', 'paused'] as const
-
-type Counts = Readonly<Record<(typeof countNames)[number], number>>
+const isFnInstances = is.object({
+  waiting: is.integer,
+  starting: is.integer,
+  idle: is.integer,
+  busy: is.integer,
+  paused: is.integer,
+  /** A file that a web service wrote, which looks like data and will not be kept. */
+  data_file: is.optional(is.text),
+  instances: is.array(
+    is.object({ id: is.text, pid: is.number, memory_bytes: is.nullable(is.number) }),
+  ),
+})
 
 /** One function's instances, in the shape of the API response. */
-export interface FnInstances extends Counts {
-  readonly instances: readonly object[]
-  /** A file that a web service wrote, which looks like data and will not be kept. */
-  readonly data_file?: string | undefined
-}
+export type FnInstances = is.Infer<typeof isFnInstances>
+type Counts = Omit<FnInstances, 'instances' | 'data_file'>
 
 export interface AllInstances {
-  readonly total: FnInstances
+  readonly total: Omit<FnInstances, 'instances'> & {
+    readonly instances: (FnInstances['instances'][number] & { readonly node: NodeId })[]
+  }
   readonly nodes: readonly NodeId[]
   readonly missing: readonly NodeId[]
 }
 
-interface InstanceSource {
-  readonly localInstances: (fnId: string) => FnInstances
-}
+const instancesMethod = new PeerMethod('fn.instances', {
+  request: inHead(is.object({ fnId: is.text })),
+  response: inHead(isFnInstances),
+})
 
-export interface InstancesDeps extends InstanceSource {
-  readonly nodeId: NodeId
-  readonly peers: Pick<Peers, 'call' | 'states'>
-}
-
-const method = 'fn.instances'
-
-/** Peer handlers that report this node's instances. */
-export function instanceHandlers({ localInstances }: InstanceSource): PeerHandlers['calls'] {
-  return {
-    [method]: async ({ head }) => {
-      const fnId = fieldOf(head, 'fnId')
-      if (typeof fnId !== 'string') throw new FndError('invalid-field', { field: 'fnId' })
-      return { head: localInstances(fnId) }
-    },
-  }
-}
-
-/** Counts are sums; each instance has its `node`. */
-export async function collectInstances(deps: InstancesDeps, fnId: string): Promise<AllInstances> {
-  const { nodeId, peers, localInstances } = deps
-  const remote = await broadcast(peers, { method, head: { fnId } }, ({ head }) =>
-    parseInstances(head),
-  )
-  const local = { node: nodeId, value: localInstances(fnId) }
-  const responses = [local, ...remote.responses].toSorted((a, b) => a.node - b.node)
-  const sum = (name: keyof Counts) => responses.reduce((total, { value }) => total + value[name], 0)
-  return {
-    total: {
-      waiting: sum('waiting'),
-      starting: sum('starting'),
-      idle: sum('idle'),
-      busy: sum('busy'),
-      paused: sum('paused'),
-      data_file: responses.find(({ value }) => value.data_file)?.value.data_file,
-      instances: responses.flatMap(({ node, value }) =>
+/** Serves this node's instances, and returns a function that lists those of all nodes. */
+export function shareInstances(
+  endpoint: PeerEndpoint,
+  local: (fnId: string) => FnInstances,
+): (fnId: string) => Promise<AllInstances> {
+  const gather = instancesMethod.share(endpoint, ({ fnId }) => local(fnId))
+  return async fnId => {
+    const { responses, missing } = await gather({ fnId })
+    const sorted = responses.toSorted((a, b) => a.node - b.node)
+    const total = {
+      ...sumCounts(sorted.map(({ value }) => value)),
+      data_file: sorted.find(({ value }) => value.data_file)?.value.data_file,
+      instances: sorted.flatMap(({ node, value }) =>
         value.instances.map(instance => ({ ...instance, node })),
       ),
-    },
-    nodes: responses.map(({ node }) => node),
-    missing: remote.missing,
+    }
+    return { total, nodes: sorted.map(({ node }) => node), missing }
   }
 }
 
-function parseInstances(head: unknown): FnInstances {
-  const { instances, ...counts } = (head ?? {}) as FnInstances
-  const isValid =
-    countNames.every(name => Number.isSafeInteger(counts[name])) &&
-    Array.isArray(instances) &&
-    instances.every(instance => typeof instance === 'object')
-  if (!isValid) throw new FndError('peer-outcome-unknown', { detail: 'malformed instance list' })
-  return { ...counts, instances }
+export function localInstances(
+  store: Store,
+  { runner, invocations, driver }: ExecParts,
+  fnId: string,
+): FnInstances {
+  const route = store.routes.fnById(fnId)
+  const versions = runner
+    .knownSpecs()
+    .filter(spec => spec.fnId === fnId && (spec.routeId || spec.isIsolated))
+  const keys = [...(route ? [invocations.specOf(route)] : []), ...versions].map(spec => spec.key)
+  return {
+    ...sumCounts(runner.stats().fns.filter(one => keys.includes(one.key))),
+    data_file: route && driver.dataFileOf(invocations.specOf(route)),
+    instances: keys
+      .flatMap(key => runner.instancesOf(key))
+      .map(({ id, pid, memoryBytes }) => ({ id, pid, memory_bytes: memoryBytes ?? null })),
+  }
+}
+
+function sumCounts(all: readonly Counts[]): Counts {
+  const sum = (name: keyof Counts): number => all.reduce((total, one) => total + one[name], 0)
+  return {
+    waiting: sum('waiting'),
+    starting: sum('starting'),
+    idle: sum('idle'),
+    busy: sum('busy'),
+    paused: sum('paused'),
+  }
 }

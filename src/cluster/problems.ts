@@ -1,8 +1,11 @@
 /** Collects the problems of all nodes for `fnd status`. */
 import { FndError } from '../base/errors.ts'
+import * as is from '../base/shape.ts'
 import type { Problems } from '../health/problems.ts'
 import type { Warning } from '../model/health.ts'
 import type { NodeId } from '../raft/core/types.ts'
+import { inBody, inHead } from './link/formats.ts'
+import { PeerMethod } from './link/peer-method.ts'
 import type { PeerHandlers, Peers } from './link/types.ts'
 import type { ClusterStatus } from './members/control.ts'
 
@@ -27,8 +30,20 @@ interface ProblemsResponse {
   readonly isRefreshing: boolean
 }
 
-const method = 'node.problems'
-const responseTimeoutMs = 750
+const isWarning = is.objectOf<Warning>({
+  code: is.text,
+  message: is.text,
+  hint: is.text,
+  nodes: is.optional(is.array(is.count)),
+  expected: is.optional(is.literal(true)),
+})
+
+const problemsMethod = new PeerMethod('node.problems', {
+  request: inHead(is.object({ ageMsMax: is.optional(is.number) })),
+  response: inBody(is.object({ problems: is.array(isWarning), isRefreshing: is.boolean })),
+  timeoutMs: 750,
+})
+
 /** How old the results of slow sources may be for routine requests, and for `fnd status`. */
 export const routineAgeMs = 60_000
 const freshAgeMs = 500
@@ -46,12 +61,7 @@ const unresponsive: Warning = {
 }
 
 export function problemHandlers(problems: Problems): PeerHandlers['calls'] {
-  return {
-    [method]: async ({ head }) => {
-      const response = localProblems(problems, Object(head).ageMsMax)
-      return { head: {}, body: Buffer.from(JSON.stringify(response)) }
-    },
-  }
+  return problemsMethod.serve(({ ageMsMax }) => localProblems(problems, ageMsMax))
 }
 
 /** Adds the problems of all nodes to a status. With `isFresh`, waits for their slow sources. */
@@ -102,8 +112,8 @@ function mergeProblems(reports: readonly NodeProblems[]): Warning[] {
   })
 }
 
-function localProblems(problems: Problems, ageMsMax: unknown): ProblemsResponse {
-  if (typeof ageMsMax === 'number') void problems.refresh(ageMsMax)
+function localProblems(problems: Problems, ageMsMax: number | undefined): ProblemsResponse {
+  if (ageMsMax !== undefined) void problems.refresh(ageMsMax)
   const byCode = Map.groupBy(problems.list(), ({ code }) => code)
   const listed = [...byCode].flatMap(([code, all]) => {
     if (all.length <= perCodeMax) return all
@@ -119,8 +129,7 @@ async function fetchProblems(
   ageMsMax?: number,
 ): Promise<ProblemsResponse> {
   try {
-    const { body } = await peers.call(id, method, { ageMsMax }, { timeoutMs: responseTimeoutMs })
-    return JSON.parse(Buffer.from(body).toString()) as ProblemsResponse
+    return await problemsMethod.call(peers, id, { ageMsMax })
   } catch (cause) {
     if (!(cause instanceof FndError)) throw cause
     // Older releases lack the method. The warning about mixed versions names those nodes.

@@ -4,9 +4,12 @@
  * that it got, which may be newer than the one that the leader's core requested.
  */
 
+import * as is from '../base/shape.ts'
 import type { Message, NodeId, Snapshot } from '../raft/core/types.ts'
 import type { DriverObserver } from '../raft/observer.ts'
 import { countOf, fieldOf } from './files/stream.ts'
+import { inHead } from './link/formats.ts'
+import { PeerMethod } from './link/peer-method.ts'
 import type { PeerHandlers, Peers } from './link/types.ts'
 
 /** A snapshot of this node's state. Disposing it removes the file. */
@@ -35,6 +38,11 @@ export interface SnapshotTransferDeps {
   /** A snapshot could not be sent; Raft will request another. */
   readonly onFailure: (to: NodeId, error: unknown) => void
 }
+
+const offerMethod = new PeerMethod('snapshot.offer', {
+  request: inHead(is.object({ name: is.text })),
+  response: inHead(is.object({ receivedBytes: is.count })),
+})
 
 /** Attempts to send one snapshot before a new one is taken. */
 const attemptsMax = 5
@@ -89,19 +97,14 @@ export class SnapshotTransfer {
 
   async #offer(to: NodeId, term: number, { name, bytes, path }: SnapshotFile): Promise<void> {
     const { peers, framesOf } = this.#deps
-    const { head } = await peers.call(to, 'snapshot.offer', { name })
-    const offset = Number(fieldOf(head, 'receivedBytes'))
+    const { receivedBytes: offset } = await offerMethod.call(peers, to, { name })
     await peers.upload(to, 'snapshot.put', { name, bytes, offset, term }, framesOf(path, offset))
   }
 
   handlers(): PeerHandlers {
     const { staging, receive, nodeId } = this.#deps
     return {
-      calls: {
-        'snapshot.offer': async ({ head }) => ({
-          head: { receivedBytes: staging.receivedBytes(String(fieldOf(head, 'name'))) },
-        }),
-      },
+      calls: offerMethod.serve(({ name }) => ({ receivedBytes: staging.receivedBytes(name) })),
       uploads: {
         'snapshot.put': async ({ from, head }, body) => {
           const name = String(fieldOf(head, 'name'))

@@ -1,20 +1,22 @@
-/**
- * Where socket.io sessions run. The node that relays a handshake remembers its address, and other
- * nodes request it once. Nothing is stored or replicated.
- */
-import { FndError } from '../base/errors.ts'
+import { ignoreOperational } from '../base/errors.ts'
+import * as is from '../base/shape.ts'
+import { inHead } from '../cluster/link/formats.ts'
+import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { PeerHandlers, Peers } from '../cluster/link/types.ts'
 import type { Pin } from '../exec/active-call.ts'
 
 export type InstanceAddress = Pick<Pin, 'node' | 'instance'>
 
-const method = 'session.find'
+const findMethod = new PeerMethod('session.find', {
+  request: inHead(is.text),
+  response: inHead(is.nullable(is.object({ node: is.count, instance: is.text }))),
+  timeoutMs: 3000,
+})
 /** A session is forgotten after two generations without a request. */
 const generationMs = 300_000
 const generationSizeMax = 50_000
 /** Anyone can cause a lookup, and they share a limit with the cluster's own calls. */
 const lookupsMax = 256
-const timeoutMs = 3000
 
 export class Sessions {
   readonly #peers: Pick<Peers, 'call' | 'states'>
@@ -29,7 +31,7 @@ export class Sessions {
   }
 
   get handlers(): PeerHandlers['calls'] {
-    return { [method]: async ({ head }) => ({ head: this.get(String(head)) ?? null }) }
+    return findMethod.serve(key => this.get(key) ?? null)
   }
 
   add(key: string, address: InstanceAddress): void {
@@ -54,14 +56,10 @@ export class Sessions {
     if (this.#lookups > lookupsMax) await new Promise<void>(resume => this.#queued.push(resume))
     const found = Promise.withResolvers<undefined>()
     const query = async (node: number) => {
-      try {
-        const { head } = await this.#peers.call(node, method, key, { timeoutMs })
-        if (head === null) return
-        this.add(key, head as InstanceAddress)
-        found.resolve(undefined)
-      } catch (error) {
-        if (!(error instanceof FndError)) throw error
-      }
+      const address = await findMethod.call(this.#peers, node, key).catch(ignoreOperational)
+      if (!address) return
+      this.add(key, address)
+      found.resolve(undefined)
     }
     const connected = this.#peers.states().filter(({ isConnected }) => isConnected)
     await Promise.race([found.promise, Promise.all(connected.map(({ id }) => query(id)))])

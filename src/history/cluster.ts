@@ -1,9 +1,10 @@
 /** Answers queries from the histories of all nodes, and serves this node's share to the others. */
 
 import { systemClock } from '../base/clock.ts'
-import { FndError } from '../base/errors.ts'
+import * as is from '../base/shape.ts'
 import { withTimeout } from '../base/wait.ts'
-import { broadcast } from '../cluster/broadcast.ts'
+import { inHead, withBytes } from '../cluster/link/formats.ts'
+import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { PeerHandlers, Peers } from '../cluster/link/types.ts'
 import { policyOf } from '../model/retry-policy.ts'
 import type { NodeId } from '../raft/core/types.ts'
@@ -49,7 +50,10 @@ interface Share {
   readonly running: readonly (readonly [string, number])[]
 }
 
-const method = 'history'
+const historyMethod = new PeerMethod('history', {
+  request: inHead(isQuery),
+  response: withBytes(is.object({ running: is.array(is.tuple(is.text, is.integer)) })),
+})
 
 /** A ranking reads every function in every step: 70 ms for a step with 10,000 of them. */
 function timeoutMsOf({ kind, fromMs, toMs, stepMs }: Query): number {
@@ -64,13 +68,10 @@ export class ClusterHistory {
   }
 
   get handlers(): PeerHandlers['calls'] {
-    return {
-      [method]: async ({ head }) => {
-        if (!isQuery(head)) throw new FndError('invalid-field', { field: method })
-        const { rows, running } = await this.#ownShare(head)
-        return { head: { running }, body: Buffer.from(rows) }
-      },
-    }
+    return historyMethod.serve(async query => {
+      const { rows, running } = await this.#ownShare(query)
+      return { head: { running }, body: Buffer.from(rows) }
+    })
   }
 
   async series(query: SeriesQuery): Promise<Series> {
@@ -119,10 +120,12 @@ export class ClusterHistory {
     // A stalled disk makes this node as missing as any other.
     const own = this.#ownShare(query).then(share => shares.set(nodeId, share))
     const [others] = await Promise.all([
-      broadcast(peers, { method, head: query, timeoutMs }, parseShare),
+      historyMethod.gather(peers, query, timeoutMs),
       withTimeout(systemClock, own, timeoutMs),
     ])
-    for (const { node, value } of others.responses) shares.set(node, value)
+    for (const { node, value } of others.responses) {
+      shares.set(node, { rows: new TextDecoder().decode(value.body), running: value.head.running })
+    }
     const found = new Map<string, Figures>()
     const running = new Map<string, number>()
     const nodes: NodeId[] = []
@@ -140,12 +143,4 @@ export class ClusterHistory {
     const missing = [...asked].filter(node => !nodes.includes(node)).sort((a, b) => a - b)
     return { found, running, nodes, missing }
   }
-}
-
-function parseShare({ head, body }: { head: unknown; body: Uint8Array }): Share {
-  const { running } = Object(head)
-  const isCount = (pair: unknown) => Array.isArray(pair) && Number.isSafeInteger(pair[1])
-  if (!Array.isArray(running) || !running.every(isCount))
-    throw new FndError('invalid-field', { field: method })
-  return { rows: new TextDecoder().decode(body), running }
 }

@@ -7,8 +7,10 @@ import { systemClock } from '../base/clock.ts'
 import { StartError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import { SingleFlight } from '../base/serial.ts'
+import * as is from '../base/shape.ts'
 import { pollUntil } from '../base/wait.ts'
-import { broadcast } from '../cluster/broadcast.ts'
+import { inBody, nothing } from '../cluster/link/formats.ts'
+import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterPeers } from '../cluster/link/peers.ts'
 import type { PeerHandlers } from '../cluster/link/types.ts'
 import type { DamageReports } from '../health/damage.ts'
@@ -39,16 +41,18 @@ export interface KeyComparisonDeps {
   readonly isMember: () => boolean
 }
 
-interface Offer {
-  readonly text: string | undefined
-  readonly isConfirmed: boolean
-  readonly isRotated: boolean
-}
+const isOffer = is.object({
+  text: is.optional(is.text),
+  isConfirmed: is.boolean,
+  isRotated: is.boolean,
+})
+type Offer = is.Infer<typeof isOffer>
 
-type Offers = Readonly<Record<string, Offer | undefined>>
-
-const method = 'keys.get'
-const timeoutMs = 1000
+/** Responds with an offer for each file name. */
+const keysMethod = new PeerMethod('keys.get', {
+  request: nothing(),
+  response: inBody(is.record(isOffer), null),
+})
 const retryMs = 500
 /** How long a start waits for a peer when a file is missing. */
 const waitMsMax = 10_000
@@ -74,7 +78,7 @@ export class KeyComparison implements Disposable {
       return { text, isRotated, isConfirmed: !this.#unconfirmed.has(file) && text === file.inUse() }
     }
     const offers = () => Object.fromEntries(this.#deps.files.map(one => [one.name, offerOf(one)]))
-    return { [method]: async () => ({ head: null, body: Buffer.from(JSON.stringify(offers())) }) }
+    return keysMethod.serve(offers)
   }
 
   /** Rejects with `StartError` if a file is missing and no peer supplies it. */
@@ -114,9 +118,7 @@ export class KeyComparison implements Disposable {
   /** Resolves with whether all peers responded. */
   async #compare(): Promise<boolean> {
     const { peers } = this.#deps
-    const parse = ({ body }: { body: Uint8Array }): Offers =>
-      JSON.parse(Buffer.from(body).toString())
-    const { responses } = await broadcast(peers, { method, head: null, timeoutMs }, parse)
+    const { responses } = await keysMethod.gather(peers, undefined)
     const others = peers.states().length
     const isMajority = responses.length + 1 > (others + 1) / 2
     for (const file of this.#unconfirmed) {

@@ -5,16 +5,19 @@ import { FndError, StartError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import { countOf } from '../base/text.ts'
-import { broadcast } from '../cluster/broadcast.ts'
-import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import { nothing } from '../cluster/link/formats.ts'
+import { PeerMethod, silentMembers } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import { newestKey } from '../store/key-ring.ts'
 import type { SecretBox } from '../store/secrets.ts'
 import type { NodeKeys } from './keys.ts'
 import { resealAll, surveySealed } from './reseal.ts'
 
-const method = 'keys.catch-up'
-const peersMsMax = 5000
+const catchUpMethod = new PeerMethod('keys.catch-up', {
+  request: nothing(),
+  response: nothing(),
+  timeoutMs: 5000,
+})
 const resumeEveryMs = 3000
 
 interface KeyedCluster extends ClusterParts {
@@ -30,10 +33,10 @@ export class Rotation implements Rotations, Disposable {
   #timer: Disposable | undefined
   #passes = 0
 
-  constructor(cluster: KeyedCluster, handlers: PeerHandlerRegistry, log: Logger) {
+  constructor(cluster: KeyedCluster, log: Logger) {
     this.#cluster = cluster
     this.#log = log
-    handlers.register({ calls: { [method]: () => this.#catchUp().then(() => ({ head: null })) } })
+    cluster.handlers.register({ calls: catchUpMethod.serve(() => this.#catchUp()) })
     cluster.store.onTable('secrets_key', () => this.#watch())
     this.#watch()
   }
@@ -96,12 +99,10 @@ export class Rotation implements Rotations, Disposable {
 
   /** Resolves with the nodes that have not confirmed the rotation. */
   async #spread(): Promise<number[]> {
-    const { peers, state, store } = this.#cluster
-    const request = { method, head: null, timeoutMs: peersMsMax }
-    const { responses } = await broadcast(peers, request, () => undefined)
+    const { peers, state, nodeId } = this.#cluster
+    const confirmed = await catchUpMethod.gather(peers, undefined)
     if (this.#closing.signal.aborted) throw new FndError('outcome-unknown')
-    const confirmed = new Set([store.identity.nodeId, ...responses.map(({ node }) => node)])
-    return state.nodes().flatMap(({ id }) => (confirmed.has(id) ? [] : [id]))
+    return silentMembers(confirmed, state.nodes(), nodeId)
   }
 
   async #reseal(generation: number): Promise<void> {

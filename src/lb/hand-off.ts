@@ -3,6 +3,7 @@
  * that planned work causes no cold starts.
  */
 import { FndError } from '../base/errors.ts'
+import * as is from '../base/shape.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
 
 /** A function to prewarm. Sent to peers as JSON. */
@@ -50,12 +51,7 @@ export async function handOff({ fns, failoverNodeFor, prewarm }: HandOffDeps): P
   )
 }
 
-/** Parses the list that another node sent. Undefined if malformed. */
-export function parsePrewarmTargets(head: unknown): readonly PrewarmTarget[] | undefined {
-  if (!Array.isArray(head) || head.length > targetsMax) return undefined
-  const isTarget = (each: unknown): each is PrewarmTarget => {
-    const { id, places } = (each ?? {}) as Record<string, unknown>
-    return typeof id === 'string' && Number.isSafeInteger(places) && (places as number) > 0
-  }
-  return head.every(isTarget) ? head : undefined
-}
+export const isPrewarmTargets: is.Check<readonly PrewarmTarget[]> = is.where(
+  is.array(is.object({ id: is.text, places: is.positive })),
+  targets => targets.length <= targetsMax,
+)

@@ -8,7 +8,7 @@ import { routeApi } from '../api/cluster/route.ts'
 import { scaleApi } from '../api/cluster/scale.ts'
 import { withReadConsistency } from '../api/consistency.ts'
 import { sessionsApis } from '../api/console/session-routes.ts'
-import { ownPlatform, platformsApi } from '../api/deploy/platforms.ts'
+import { platformsApi, sharePlatform } from '../api/deploy/platforms.ts'
 import { makeUnexpectedErrorHandler } from '../api/errors.ts'
 import { execApi, type OneOffs } from '../api/functions/exec.ts'
 import { logsApi } from '../api/functions/logs.ts'
@@ -172,7 +172,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
         clock: systemClock,
         onlyAppOf: request => guard.visitOf(request).appId,
       }),
-      quotaUseApi(guard, reportQuotaUse({ store, runner: exec.runner, queries, metrics })),
+      quotaUseApi(guard, reportQuotaUse({ cluster, runner: exec.runner, metrics })),
       certificatesApi(certificates, guard),
       rotationApi(deps.access.rotation, guard),
       scaleApi(scale.report),
@@ -181,7 +181,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       usageApi({ routes, guard, usage: deps.usage, redis: deps.redis }),
       testRequestApi({ gateway, baseOf: request => publicBase(config, request) }),
       execApi(deps.oneOffs, guard),
-      platformsApi(queries.gather('node.platform', () => [ownPlatform()])),
+      platformsApi(sharePlatform(cluster)),
     ],
   })
   return makeDispatcher({ config, api, gateway, store, log, adminPorts })

@@ -8,6 +8,7 @@ import type { IdSource } from '../base/ids.ts'
 import { pollUntil } from '../base/wait.ts'
 import { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
 import type { PeerStatus } from '../cluster/link/peers.ts'
+import { loadMethod, warmMethod } from '../cluster/load-methods.ts'
 import type { FinishedCall } from '../exec/active-call.ts'
 import type { Cores } from '../exec/host.ts'
 import { fitsNode, type HostNode } from '../exec/host-node.ts'
@@ -19,9 +20,8 @@ import { WebSockets } from '../gateway/websockets.ts'
 import { Balancer, balancerTickMs, type LocalExecutor } from '../lb/balancer.ts'
 import { ClusterLoad } from '../lb/cluster-load.ts'
 import { Draining, handOffTimeoutMs } from '../lb/drain.ts'
-import { handOff, type PrewarmTarget, parsePrewarmTargets } from '../lb/hand-off.ts'
+import { handOff, type PrewarmTarget } from '../lb/hand-off.ts'
 import { LoadExchange, loadExchangeTickMs } from '../lb/load-exchange.ts'
-import { isLoadReport } from '../lb/load-report.ts'
 import { PlacedCall } from '../lb/placed-call.ts'
 import { reasons, standings } from '../lb/placement.ts'
 import type { Store } from '../store/replica.ts'
@@ -74,8 +74,6 @@ export interface BalancerNodeDeps {
   readonly ids: IdSource
 }
 
-/** Long, because a timeout closes the connection, and with it the calls that run on that node. */
-export const reportTimeoutMs = 3000
 const pollMs = 20
 /** How long a hand-off waits for code, memory, or further instances of a function that is warm. */
 const roomWaitMs = 5000
@@ -95,9 +93,7 @@ export function openBalancer(
   const nowMs = () => performance.now()
   const loads = new ClusterLoad(selfId)
   const prewarmOn = (to: number, hot: readonly PrewarmTarget[]) =>
-    to === selfId
-      ? prewarm(invocations, store, hot)
-      : peers.call(to, 'warm', hot, { timeoutMs: handOffTimeoutMs })
+    to === selfId ? prewarm(invocations, store, hot) : warmMethod.call(peers, to, hot)
   const balancer = new Balancer({
     selfId,
     loads,
@@ -123,23 +119,23 @@ export function openBalancer(
       nodeVersion: balancer.isAlone ? undefined : deps.hostNode?.version,
     }),
     others: () => [...peerCalls.ready],
-    send: async (to, report) =>
-      (await peers.call(to, 'load', report, { timeoutMs: reportTimeoutMs })).head === true,
+    send: (to, report) => loadMethod.call(peers, to, report),
   })
   peerCalls.handlers.register({
     invoke: request => balancer.serve(request, request.head.toString('latin1')),
     calls: {
-      load: async ({ from, head }) => {
-        if (isLoadReport(head)) return { head: exchange.receive(from, head) }
-        peers.reject(from, 'invalid load report')
-        throw new FndError('invalid-field', { field: 'load' })
-      },
-      warm: async ({ head }) => {
-        await prewarm(invocations, store, parsePrewarmTargets(head))
+      ...loadMethod.serve(
+        (report, from) => exchange.receive(from, report),
+        ({ from }) => {
+          peers.reject(from, 'invalid load report')
+          return new FndError('invalid-field', { field: 'load' })
+        },
+      ),
+      ...warmMethod.serve(async hot => {
+        await prewarm(invocations, store, hot)
         // The other nodes must learn of the new instances before the sender stops accepting calls.
         exchange.tick()
-        return { head: null }
-      },
+      }),
     },
   })
   const draining = new Draining({
@@ -285,9 +281,8 @@ export function localExecutorOf({
 async function prewarm(
   invocations: Invocations,
   store: Store,
-  hot: readonly PrewarmTarget[] | undefined,
+  hot: readonly PrewarmTarget[],
 ): Promise<void> {
-  if (hot === undefined) throw new FndError('invalid-field', { field: 'warm' })
   const startedMs = performance.now()
   const deadlineMs = startedMs + handOffTimeoutMs
   const isMissing = ({ id, places }: PrewarmTarget) => {

@@ -4,10 +4,12 @@ import type { Guard } from '../api/access/guard.ts'
 import { withReadConsistency } from '../api/consistency.ts'
 import type { ApiDeps } from '../api/server.ts'
 import { systemClock } from '../base/clock.ts'
+import { joinLists } from '../cluster/link/peer-method.ts'
 import type { LegacyCounts } from '../compat/counts.ts'
 import { fnlbApi } from '../compat/fnlb/api.ts'
 import { hostOf, membersAsNodes } from '../compat/fnlb/members.ts'
 import type { Sample } from '../compat/fnlb/throughput.ts'
+import { lbStatsMethod, v1CallsMethod } from '../compat/peer-methods.ts'
 import { v1AppsApi } from '../compat/v1/apps.ts'
 import { CallHistory, type CallQuery, newestMatches } from '../compat/v1/call-history.ts'
 import { v1CallsApi } from '../compat/v1/calls.ts'
@@ -46,14 +48,18 @@ export function legacyApis(deps: LegacyApiDeps): AnyElysia[] {
   const { config, guard, gateway, cluster, queries, queue, counts } = deps
   const { state, store, readBarrier } = cluster
   const history = new CallHistory()
-  const recorded = queries.gather('v1.calls', (query: CallQuery) => history.find(query))
+  const recorded = v1CallsMethod.share(cluster, query => history.find(query))
   const findCalls = async (query: CallQuery) => {
     const queued = queuedRecords({ state, queue: store.queue, calls: queue.calls }, query)
-    return newestMatches((await Promise.all([recorded(query), queued])).flat(), query)
+    const found = await Promise.all([recorded(query).then(joinLists), queued])
+    return newestMatches(found.flat(), query)
   }
   const outputOf = (id: string) => queuedOutput(queue.calls, id)
-  const samples = queries.gather('lb.stats', () => localSamples(deps))
-  const nodes = { ...membersAsNodes(cluster.members, guard), samples: () => samples({}) }
+  const samples = lbStatsMethod.share(cluster, () => localSamples(deps))
+  const nodes = {
+    ...membersAsNodes(cluster.members, guard),
+    samples: () => samples().then(joinLists),
+  }
   return [
     v1GatewayApi(gateway, { dialect: config.legacy.dialect, history, clock: systemClock }),
     withReadConsistency(

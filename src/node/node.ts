@@ -203,7 +203,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     monitoring,
     redis,
     scale,
-    usage: openUsage({ cluster, handlers, runner, disk: status.disk, scale }),
+    usage: openUsage({ cluster, runner, disk: status.disk, scale }),
     processes,
     oneOffs,
     rollouts,

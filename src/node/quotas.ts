@@ -1,10 +1,12 @@
 /** Reports the use of memory quotas: in this node's metrics, and for the whole cluster. */
 import type { WireQuotaUse } from '../api/limits/quota-use.ts'
+import * as is from '../base/shape.ts'
 import { mebibyte } from '../base/size.ts'
+import { inBody, nothing } from '../cluster/link/formats.ts'
+import { joinLists, PeerMethod } from '../cluster/link/peer-method.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
 import type { Runner } from '../exec/runner.ts'
 import type { Metrics } from '../metrics/metrics.ts'
-import type { Store } from '../store/replica.ts'
-import type { ClusterQueries } from './cluster/queries.ts'
 
 /** Bounds the size of a scrape. */
 const appsMax = 250
@@ -13,13 +15,18 @@ const gauges = [
   ['fnd_app_memory_quota_bytes', 'quotaMb', 'Memory quota of an app that holds memory here'],
 ] as const
 
+const useMethod = new PeerMethod('quota.use', {
+  request: nothing(),
+  response: inBody(is.array(is.object({ app_id: is.text, node: is.count, used_mb: is.number }))),
+})
+
 export function reportQuotaUse(deps: {
-  readonly store: Store
+  readonly cluster: ClusterParts
   readonly runner: Runner
-  readonly queries: ClusterQueries
   readonly metrics: Metrics
 }): () => Promise<WireQuotaUse[]> {
-  const { store, runner, queries, metrics } = deps
+  const { cluster, runner, metrics } = deps
+  const { store, nodeId: node } = cluster
   for (const [name, figure, help] of gauges) {
     const samples = () =>
       runner.quotas
@@ -31,9 +38,8 @@ export function reportQuotaUse(deps: {
         }))
     metrics.add({ name, type: 'gauge', help, samples })
   }
-  const node = store.identity.nodeId
-  const gather = queries.gather('quota.use', () =>
+  const gather = useMethod.share(cluster, () =>
     runner.quotas.uses().map(({ appId, usedMb }) => ({ app_id: appId, node, used_mb: usedMb })),
   )
-  return () => gather(null)
+  return () => gather().then(joinLists)
 }

@@ -6,14 +6,11 @@
 import { ignoreOperational } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import { SingleFlight } from '../base/serial.ts'
-import { broadcast } from '../cluster/broadcast.ts'
+import * as is from '../base/shape.ts'
+import { inBody, nothing, openEnum } from '../cluster/link/formats.ts'
+import { PeerMethod } from '../cluster/link/peer-method.ts'
 import { fitsNode } from '../exec/host-node.ts'
-import {
-  assignProcesses,
-  type Change,
-  type ProcessHost,
-  type ProcessQuota,
-} from '../lb/process-assignment.ts'
+import { assignProcesses, type Change, type ProcessQuota } from '../lb/process-assignment.ts'
 import { functionSettings, readSettings } from '../model/function-settings.ts'
 import type { Warning } from '../model/health.ts'
 import { callsNeedOf, quotaMbOf } from '../model/memory-quota.ts'
@@ -22,15 +19,45 @@ import { fnSettings } from '../model/settings.ts'
 import { type ProcessReport, Supervisor } from './supervisor.ts'
 import type { Formation, ProcessesDeps } from './types.ts'
 
-interface NodeReport extends ProcessHost {
-  readonly processes: readonly ProcessReport[]
-  readonly isDraining: boolean
-  readonly nodeVersion: string | undefined
-}
-
 const roundMs = 1000
 /** A node that has not reported for this long is taken to have lost its processes. */
 const lostAfterMs = 10_000
+
+const isProcessReport = is.objectOf<ProcessReport>({
+  fnId: is.text,
+  name: is.text,
+  state: openEnum(),
+  pid: is.nullable(is.number),
+  restarts: is.count,
+  lastExit: is.nullable(is.text),
+})
+
+const isNodeReport = is.object({
+  node: is.count,
+  isDraining: is.boolean,
+  memoryMbAvailable: is.number,
+  quotaRoomMb: is.optional(is.record(is.number)),
+  nodeVersion: is.optional(is.text),
+  processes: is.array(isProcessReport),
+})
+type NodeReport = is.Infer<typeof isNodeReport>
+
+const isChange = is.objectOf<Change>({
+  do: is.literal('start', 'stop'),
+  node: is.count,
+  fnId: is.text,
+  name: is.text,
+})
+
+const reportMethod = new PeerMethod('processes.report', {
+  request: nothing({}),
+  response: inBody(isNodeReport),
+})
+const changeMethod = new PeerMethod('processes.change', {
+  request: inBody(is.array(isChange)),
+  response: nothing(),
+  timeoutMs: 3 * roundMs,
+})
 
 export class Coordinator {
   readonly #deps: ProcessesDeps
@@ -52,8 +79,8 @@ export class Coordinator {
     deps.cluster.problems.addForCluster(() => this.#warnings)
     deps.handlers.register({
       calls: {
-        'processes.report': async () => ({ head: {}, body: toBytes(await this.#ownReport()) }),
-        'processes.change': async (_, body) => ({ head: this.#apply(fromBytes(body)) ?? null }),
+        ...reportMethod.serve(() => this.#ownReport()),
+        ...changeMethod.serve(changes => this.#apply(changes)),
       },
     })
   }
@@ -109,10 +136,7 @@ export class Coordinator {
   }
 
   async #reports(): Promise<NodeReport[]> {
-    const request = { method: 'processes.report', head: {} }
-    const { responses } = await broadcast(this.#deps.cluster.peers, request, ({ body }) =>
-      fromBytes<NodeReport>(body),
-    )
+    const { responses } = await reportMethod.gather(this.#deps.cluster.peers, undefined)
     return [await this.#ownReport(), ...responses.map(({ value }) => value)]
   }
 
@@ -136,14 +160,7 @@ export class Coordinator {
     const sent = Array.from(
       Map.groupBy(changes, ({ node }) => node),
       async ([node, own]) =>
-        node === store.identity.nodeId
-          ? this.#apply(own)
-          : peers.call(
-              node,
-              'processes.change',
-              {},
-              { body: toBytes(own), timeoutMs: 3 * roundMs },
-            ),
+        node === store.identity.nodeId ? this.#apply(own) : changeMethod.call(peers, node, own),
     )
     await Promise.allSettled(sent)
   }
@@ -187,14 +204,6 @@ export class Coordinator {
   #apply(changes: readonly Change[]): void {
     for (const change of this.#isClosed ? [] : changes) this.#supervisor[change.do](change)
   }
-}
-
-function toBytes(value: unknown): Uint8Array {
-  return Buffer.from(JSON.stringify(value))
-}
-
-function fromBytes<T>(bytes: Uint8Array): T {
-  return JSON.parse(Buffer.from(bytes).toString())
 }
 
 function usesNode({ route }: Formation): boolean {

@@ -1,5 +1,8 @@
 /** Wires the process types of web services. Their code is loaded when a service first has one. */
 import type { RunReleases } from '../api/deploy/releases.ts'
+import * as is from '../base/shape.ts'
+import { inBody, inHead } from '../cluster/link/formats.ts'
+import { joinLists, PeerMethod } from '../cluster/link/peer-method.ts'
 import { processCountsOf } from '../model/process-types.ts'
 import { served } from '../model/rollout.ts'
 import type { Coordinator } from './coordinator.ts'
@@ -11,8 +14,14 @@ export interface Processes extends AsyncDisposable {
   describe(fnId: string): Promise<object[] | undefined>
 }
 
+/** Takes an app's name. A node that claims its turn responds with its own id. */
+const holdersMethod = new PeerMethod('release.holders', {
+  request: inHead(is.text),
+  response: inBody(is.array(is.count)),
+})
+
 export function openProcesses(deps: ProcessesDeps): Processes {
-  const { cluster, handlers, queries } = deps
+  const { cluster, handlers } = deps
   const { store } = cluster
   const formations = new Map<string, Formation>()
   /** Functions whose new code is not here yet. Their processes run on until it is. */
@@ -45,9 +54,8 @@ export function openProcesses(deps: ProcessesDeps): Processes {
   store.bundles.damaged.onChange(() => [...formations.keys()].forEach(update))
 
   const releasing = new Set<string>()
-  const holders = queries.gather('release.holders', (app: string) =>
-    releasing.has(app) ? [store.identity.nodeId] : [],
-  )
+  const claims = holdersMethod.share(cluster, app => (releasing.has(app) ? [cluster.nodeId] : []))
+  const holders = (app: string) => claims(app).then(joinLists)
   const releases = () => import('./release.ts')
   handlers.register({
     downloads: { 'release.run': async ({ head }) => (await releases()).serveRelease(deps, head) },

@@ -16,7 +16,6 @@ export interface ProcessesDeps {
     logSourceOf(fnId: string): LogSource | undefined
   }
   readonly queries: {
-    gather<Q, T>(method: string, list: (query: Q) => T[]): (query: Q) => Promise<T[]>
     nodesWithNode(range: string | undefined): Promise<readonly number[]>
   }
   readonly log: Logger

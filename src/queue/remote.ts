@@ -1,8 +1,11 @@
 /** Implements the queue's ports over the peer link. Commands are encoded as in the log. */
 
 import { FndError, StartError } from '../base/errors.ts'
+import * as is from '../base/shape.ts'
+import { inHead, nothing, openEnum, withBytes } from '../cluster/link/formats.ts'
+import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { PeerHandlers, Peers } from '../cluster/link/types.ts'
-import type { QueueCommand } from '../store/queue/commands.ts'
+import type { ChangeResult, QueueCommand, QueueLimit } from '../store/queue/commands.ts'
 import { decodeEntry, encodeEntry } from '../store/queue/entry.ts'
 import type { Grant } from './dispatch.ts'
 import type { ConsumerPort, LeaderPort, NodePressure, Receipt } from './ports.ts'
@@ -13,69 +16,110 @@ export const unstamped = {
   limits: { waitingMax: 0, bytesMax: 0, idempotencyMax: 0, doneMax: 0 },
 } as const
 
-const consumerCallOptions = { timeoutMs: 1500 }
+const consumerTimeoutMs = 1500
 const commitTimeoutMs = 4000
+
+const isGrants = is.array(
+  is.objectOf<Grant>({
+    id: is.where(is.text, id => id.length === 26),
+    attempt: is.integer,
+    token: is.where(is.number, Number.isInteger),
+    running: is.optional(is.object({ fnId: is.text, orderKey: is.text })),
+  }),
+)
+
+/** Releases up to 0.2 only say `hasCallers`, and only in a survey. */
+const pressureFields = {
+  pressure: is.optional(is.nullable(is.number)),
+  hasCallers: is.optional(is.boolean),
+}
+
+const isReceipt = is.objectOf<Receipt>({
+  index: is.count,
+  term: is.count,
+  ackedBy: is.array(is.text),
+  result: is.union(
+    is.object({
+      ok: is.literal(true),
+      calls: is.array(is.object({ id: is.text, isNew: is.boolean })),
+    }),
+    is.object({
+      ok: is.literal(false),
+      call: is.integer,
+      reason: openEnum<QueueLimit | 'key-reused'>(),
+    }),
+    is.array(openEnum<ChangeResult>()),
+  ),
+})
+
+const runMethod = new PeerMethod('queue.run', {
+  request: inHead(is.object({ term: is.count, index: is.count, grants: isGrants })),
+  response: inHead(is.nullable(is.object(pressureFields))),
+  timeoutMs: consumerTimeoutMs,
+})
+const surveyMethod = new PeerMethod('queue.survey', {
+  request: inHead(is.object({ term: is.count, revoked: isGrants })),
+  response: inHead(is.object({ grants: isGrants, ...pressureFields })),
+  timeoutMs: consumerTimeoutMs,
+})
+const runningMethod = new PeerMethod('queue.running', {
+  request: inHead(is.array(is.text)),
+  response: inHead(is.record(is.number)),
+  timeoutMs: consumerTimeoutMs,
+})
+const commitMethod = new PeerMethod('queue.commit', {
+  request: withBytes(is.unknown),
+  response: inHead(isReceipt),
+  timeoutMs: commitTimeoutMs,
+})
+const reportMethod = new PeerMethod('queue.report', {
+  request: withBytes(isGrants),
+  response: nothing(),
+  timeoutMs: commitTimeoutMs,
+})
 
 export function remoteConsumer(peers: Pick<Peers, 'call'>, node: number): ConsumerPort {
   return {
-    async run(request) {
-      return parsePressure((await peers.call(node, 'queue.run', request, consumerCallOptions)).head)
-    },
+    run: async request => pressureOf((await runMethod.call(peers, node, request)) ?? {}),
     async survey(request) {
-      const { head } = await peers.call(node, 'queue.survey', request, consumerCallOptions)
-      return { grants: parseGrants(Object(head).grants), ...parsePressure(head) }
+      const held = await surveyMethod.call(peers, node, request)
+      return { grants: held.grants, ...pressureOf(held) }
     },
-    running: async ids =>
-      Object((await peers.call(node, 'queue.running', ids, consumerCallOptions)).head),
+    running: ids => runningMethod.call(peers, node, ids),
   }
 }
 
 export function remoteLeader(peers: Pick<Peers, 'call'>, node: number): LeaderPort {
-  const send = (method: string, head: unknown, command: QueueCommand) =>
-    peers.call(node, method, head, { body: encodeEntry(command), timeoutMs: commitTimeoutMs })
   return {
-    commit: async command => (await send('queue.commit', null, command)).head as Receipt,
+    commit: command => commitMethod.call(peers, node, { head: null, body: encodeEntry(command) }),
     async report(_from, reports) {
       const ended = reports.filter(({ end }) => end !== undefined)
       const returned = reports.filter(({ end }) => end === undefined)
       const grants = [...ended, ...returned].map(({ grant }) => grant)
       const ends = ended.flatMap(({ end }) => end ?? [])
-      await send('queue.report', grants, { type: 'end', ...unstamped, ends })
+      const body = encodeEntry({ type: 'end', ...unstamped, ends })
+      await reportMethod.call(peers, node, { head: grants, body })
     },
   }
 }
 
 export function queueHandlers(consumer: ConsumerPort, leader: LeaderPort): PeerHandlers['calls'] {
   return {
-    async 'queue.run'({ head }) {
-      const { term, index, grants } = Object(head)
-      const response = await consumer.run({
-        term: parseCount(term),
-        index: parseCount(index),
-        grants: parseGrants(grants),
-      })
-      return { head: response }
-    },
-    async 'queue.survey'({ head }) {
-      const { term, revoked } = Object(head)
-      const held = await consumer.survey({ term: parseCount(term), revoked: parseGrants(revoked) })
-      return { head: { ...held, hasCallers: held.pressure !== undefined } }
-    },
-    async 'queue.running'({ head }) {
-      return { head: await consumer.running(Array.isArray(head) ? head : invalid('ids')) }
-    },
-    async 'queue.commit'(_call, body) {
-      return { head: await leader.commit(parseCommand(body)) }
-    },
-    async 'queue.report'({ from, head }, body) {
+    ...runMethod.serve(request => consumer.run(request)),
+    ...surveyMethod.serve(async request => {
+      const held = await consumer.survey(request)
+      return { ...held, hasCallers: held.pressure !== undefined }
+    }),
+    ...runningMethod.serve(ids => consumer.running(ids)),
+    ...commitMethod.serve(({ body }) => leader.commit(parseCommand(body))),
+    ...reportMethod.serve(({ head: grants, body }, from) => {
       const command = parseCommand(body)
       const ends = command.type === 'end' ? command.ends : invalid('command')
-      await leader.report(
+      return leader.report(
         from,
-        parseGrants(head).map((grant, at) => ({ grant, end: ends[at] })),
+        grants.map((grant, at) => ({ grant, end: ends[at] })),
       )
-      return { head: null }
-    },
+    }),
   }
 }
 
@@ -89,24 +133,9 @@ function parseCommand(bytes: Uint8Array): QueueCommand {
   }
 }
 
-function parseGrants(value: unknown): readonly Grant[] {
-  const isGrant = (one: Partial<Grant> | null) =>
-    one?.id?.length === 26 &&
-    Number.isInteger(one.attempt) &&
-    Number.isInteger(one.token) &&
-    (one.running === undefined || typeof one.running?.fnId === 'string')
-  return Array.isArray(value) && value.every(isGrant) ? value : invalid('grants')
-}
-
-/** Releases up to 0.2 only say `hasCallers`, and only in a survey. */
-function parsePressure(head: unknown): NodePressure {
-  const { pressure, hasCallers } = Object(head)
+function pressureOf({ pressure, hasCallers }: is.Fields<typeof pressureFields>): NodePressure {
   if (typeof pressure === 'number') return { pressure }
   return { pressure: hasCallers === true ? Number.POSITIVE_INFINITY : undefined }
-}
-
-function parseCount(value: unknown): number {
-  return Number.isSafeInteger(value) ? (value as number) : invalid('term or index')
 }
 
 function invalid(field: string): never {

@@ -1,5 +1,6 @@
-import { broadcast } from '../cluster/broadcast.ts'
-import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import * as is from '../base/shape.ts'
+import { inBody, inHead, openEnum } from '../cluster/link/formats.ts'
+import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Gathered } from './coordinator.ts'
 import type { KeptInstances } from './kept.ts'
@@ -14,11 +15,29 @@ interface OwnReport {
 /** With `appId` the result has only that app, but also what its instances have printed. */
 export type GatherReports = (appId?: string) => Promise<Gathered & OwnReport>
 
-const method = 'rollouts.report'
+const isStandbyReport = is.objectOf<StandbyReport>({
+  node: is.count,
+  fnId: is.text,
+  id: is.text,
+  state: openEnum(),
+  old: openEnum(),
+  reason: is.optional(is.text),
+  expectsRoom: is.optional(is.boolean),
+  output: is.optional(is.text),
+})
+
+const reportMethod = new PeerMethod('rollouts.report', {
+  request: inHead(is.object({ index: is.count, appId: is.optional(is.text) })),
+  response: inBody(
+    is.objectOf<OwnReport>({
+      reports: is.array(isStandbyReport),
+      warming: is.array(is.object({ node: is.count, fnId: is.text })),
+    }),
+  ),
+})
 
 export function serveReports(deps: {
   readonly cluster: ClusterParts
-  readonly handlers: PeerHandlerRegistry
   readonly standbys: Standbys
   readonly kept: KeptInstances
 }): GatherReports {
@@ -32,23 +51,13 @@ export function serveReports(deps: {
       warming: deps.kept.warming(appId).map(({ fn }) => ({ node, fnId: fn.id })),
     }
   }
-  deps.handlers.register({
-    calls: {
-      async [method]({ head }) {
-        const { index, appId } = Object(head)
-        await readBarrier.atLeast(Number(index))
-        return { head: {}, body: Buffer.from(JSON.stringify(ownReport(appId))) }
-      },
-    },
+  const gather = reportMethod.share(deps.cluster, async ({ index, appId }) => {
+    await readBarrier.atLeast(index)
+    return ownReport(appId)
   })
   return async appId => {
-    const head = { index: readBarrier.appliedIndex, appId }
-    const { responses, missing } = await broadcast(
-      peers,
-      { method, head },
-      ({ body }): OwnReport => JSON.parse(Buffer.from(body).toString()),
-    )
-    const all = [ownReport(appId), ...responses.map(({ value }) => value)]
+    const { responses, missing } = await gather({ index: readBarrier.appliedIndex, appId })
+    const all = responses.map(({ value }) => value)
     const connected = peers.states().filter(({ isConnected }) => isConnected)
     return {
       reports: all.flatMap(({ reports }) => reports),

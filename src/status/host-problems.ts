@@ -1,8 +1,10 @@
 /** Registers the problems of the host: its disk, and whether it can run and isolate functions. */
 
 import type { Logger } from '../base/log.ts'
-import { broadcast } from '../cluster/broadcast.ts'
+import * as is from '../base/shape.ts'
+import { inHead, nothing } from '../cluster/link/formats.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Config } from '../config/config.ts'
 import type { ExecParts } from '../exec/parts.ts'
@@ -21,7 +23,10 @@ export interface HostDeps {
   readonly log: Logger
 }
 
-const isolationMethod = 'node.requires-isolation'
+const isolationMethod = new PeerMethod('node.requires-isolation', {
+  request: nothing({}),
+  response: inHead(is.boolean),
+})
 
 /** Returns a function that runs the matching checks of `fnd doctor`. */
 export function watchHost(deps: HostDeps): () => Promise<Check[]> {
@@ -32,9 +37,7 @@ export function watchHost(deps: HostDeps): () => Promise<Check[]> {
   problems.add(() => dockerProblems(exec))
   problems.addSlow(async () => mountProblems(config.dataDir))
   const functions = problems.addSlow(() => functionProblems(deps))
-  handlers.register({
-    calls: { [isolationMethod]: async () => ({ head: config.exec.isIsolationRequired }) },
-  })
+  handlers.register({ calls: isolationMethod.serve(() => config.exec.isIsolationRequired) })
   if (exec.driver.isolation().level !== 'namespaces')
     problems.addSlow(() => isolationProblems(deps))
   return async () => {
@@ -91,8 +94,7 @@ function dockerProblems(exec: ExecParts): Warning[] {
 
 /** Warns if a peer requires isolation and this node lacks it, because that peer forwards calls. */
 async function isolationProblems({ cluster, exec }: HostDeps): Promise<Warning[]> {
-  const request = { method: isolationMethod, head: {} }
-  const { responses } = await broadcast(cluster.peers, request, ({ head }) => head === true)
+  const { responses } = await isolationMethod.gather(cluster.peers, undefined)
   const names = responses
     .filter(({ value }) => value)
     .map(({ node }) => cluster.state.node(node)?.name ?? `node ${node}`)

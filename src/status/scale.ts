@@ -6,16 +6,17 @@
 import type { ScaleReport } from '../api/cluster/scale.ts'
 import { systemClock } from '../base/clock.ts'
 import { every } from '../base/faults.ts'
-import { broadcast } from '../cluster/broadcast.ts'
+import { inHead, nothing } from '../cluster/link/formats.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import { availableCores, Cores } from '../exec/host.ts'
 import type { Runner } from '../exec/runner.ts'
 import { describeScaleFinding, scaleHint } from '../lb/autoscale/hint.ts'
 import {
   figuresOf,
+  isUsageReport,
   type NodeUsage,
-  parseUsage,
   periodS,
   UsageHistory,
 } from '../lb/autoscale/usage.ts'
@@ -31,7 +32,10 @@ export interface Scale extends Disposable {
   cpu(): { readonly cores: number; readonly busy: number | undefined }
 }
 
-const method = 'node.usage'
+const usageMethod = new PeerMethod('node.usage', {
+  request: nothing({}),
+  response: inHead(isUsageReport),
+})
 const sampleEveryMs = 1000
 
 type ScaleCluster = Pick<ClusterParts, 'store' | 'peers'>
@@ -47,7 +51,7 @@ export function openScale(
   const { memoryMbUsed, memoryMbAvailable } = runner.stats()
   const own = { cores: availableCores(), memoryMb: memoryMbUsed + memoryMbAvailable }
   const localUsage = () => ({ ...own, periods: history.periods })
-  handlers.register({ calls: { [method]: async () => ({ head: localUsage() }) } })
+  handlers.register({ calls: usageMethod.serve(localUsage) })
   const report = () => reportFrom(cluster, localUsage)
   const sampleTimer = every(systemClock, 'sampling the load', sampleEveryMs, () =>
     history.sample(runner.strain(), () => cores.shares()),
@@ -79,13 +83,13 @@ async function reportFrom(
   localUsage: () => Omit<NodeUsage, 'id' | 'name'>,
 ): Promise<ScaleReport> {
   const { nodeId } = store.identity
-  const results = await broadcast(peers, { method, head: {} }, ({ head }) => parseUsage(head))
+  const results = await usageMethod.gather(peers, undefined)
   const usages = new Map(results.responses.map(({ node, value }) => [node, value]))
   usages.set(nodeId, localUsage())
   const rows = activeRows(store)
   const nodes = rows.flatMap(({ id, name }) => {
     const usage = usages.get(id)
-    return usage === undefined ? [] : [{ id, name, ...usage }]
+    return usage === undefined ? [] : [{ ...usage, id, name }]
   })
   const missing = rows.filter(({ id }) => !usages.has(id)).map(({ id, name }) => ({ id, name }))
   const { voters, votersOutgoing } = store.member.status().confState

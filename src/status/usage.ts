@@ -1,32 +1,43 @@
 import type { NodeUsage, UsageApiDeps } from '../api/inspection/usage.ts'
-import { broadcast } from '../cluster/broadcast.ts'
-import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import * as is from '../base/shape.ts'
+import { inBody, nothing } from '../cluster/link/formats.ts'
+import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Runner } from '../exec/runner.ts'
 import type { DiskSpace } from '../health/disk.ts'
 import type { Scale } from './scale.ts'
 
 export interface UsageDeps {
-  readonly cluster: Pick<ClusterParts, 'store' | 'peers'>
-  readonly handlers: PeerHandlerRegistry
+  readonly cluster: ClusterParts
   readonly runner: Pick<Runner, 'stats' | 'knownSpecs'>
   readonly disk: DiskSpace
   readonly scale: Pick<Scale, 'cpu'>
 }
 
-const method = 'node.activity'
+const isLoad = is.objectOf<NodeUsage['load']>({
+  id: is.count,
+  cores: is.number,
+  cores_busy: is.nullable(is.number),
+  memory_mb: is.number,
+  memory_mb_used: is.number,
+  disk_bytes: is.number,
+  disk_bytes_free: is.number,
+  calls_running: is.number,
+  calls_waiting: is.number,
+})
+
+const activityMethod = new PeerMethod('node.activity', {
+  request: nothing({}),
+  response: inBody(
+    is.object({ load: isLoad, warm: is.array(is.tuple(is.text, is.number, is.number)) }),
+  ),
+})
 
 export function openUsage(deps: UsageDeps): UsageApiDeps['usage'] {
-  const serve = async () => ({ head: {}, body: Buffer.from(JSON.stringify(localUsage(deps))) })
-  deps.handlers.register({ calls: { [method]: serve } })
+  const gather = activityMethod.share(deps.cluster, () => localUsage(deps))
   return async () => {
-    const { responses, missing } = await broadcast(
-      deps.cluster.peers,
-      { method, head: {} },
-      ({ body }): NodeUsage => JSON.parse(Buffer.from(body).toString()),
-    )
-    const all = [localUsage(deps), ...responses.map(({ value }) => value)]
-    all.sort((a, b) => a.load.id - b.load.id)
+    const { responses, missing } = await gather()
+    const all = responses.map(({ value }) => value).sort((a, b) => a.load.id - b.load.id)
     return { all, nodes: all.map(({ load }) => load.id), missing }
   }
 }

@@ -1,6 +1,5 @@
 import { expect, test } from 'bun:test'
-import { FndError } from '../../src/base/errors.ts'
-import { parseUsage, periodsMax, UsageHistory } from '../../src/lb/autoscale/usage.ts'
+import { isUsageReport, periodsMax, UsageHistory } from '../../src/lb/autoscale/usage.ts'
 import { quiet } from './usages.ts'
 
 const sample = { calls: 0, memoryMb: 100, waitMs: 0, memoryWaitMs: 0, refusedTotal: 0 }
@@ -42,7 +41,7 @@ test('the history keeps ten minutes, and resets when the membership changes', ()
 
 test("another node's usage is accepted only if it is valid", () => {
   const reported = { cores: 2, memoryMb: 1000, periods: [quiet] }
-  expect(parseUsage({ ...reported, more: 1 })).toEqual(reported)
+  expect(isUsageReport({ ...reported, more: 1 })).toBe(true)
   const invalid = [
     null,
     'usage',
@@ -54,5 +53,5 @@ test("another node's usage is accepted only if it is valid", () => {
     { ...reported, periods: [{ ...quiet, waitMs: null }] },
     { ...reported, periods: Array.from({ length: periodsMax + 1 }, () => quiet) },
   ]
-  for (const head of invalid) expect(() => parseUsage(head)).toThrow(FndError)
+  expect(invalid.filter(isUsageReport)).toEqual([])
 })

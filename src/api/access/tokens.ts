@@ -4,8 +4,7 @@
  */
 
 import { randomBytes } from 'node:crypto'
-import type { Clock } from '../../base/clock.ts'
-import { backgroundClock } from '../../base/clock.ts'
+import { backgroundClock, type Clock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'

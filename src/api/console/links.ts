@@ -5,13 +5,20 @@
 import { randomBytes } from 'node:crypto'
 import type { Clock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
-import type { PeerHandlers, Peers } from '../../cluster/link/types.ts'
+import * as is from '../../base/shape.ts'
+import { inHead } from '../../cluster/link/formats.ts'
+import { PeerMethod } from '../../cluster/link/peer-method.ts'
+import type { Peers } from '../../cluster/link/types.ts'
 
 /** Enough to copy a link from a terminal on the server. */
 const linkLifeMs = 5 * 60_000
 /** For each token, so that none can displace the links of another. */
 const linksMax = 100
-const method = 'console.redeem'
+const redeemMethod = new PeerMethod('console.redeem', {
+  request: inHead(is.text),
+  response: inHead(is.nullable(is.object({ token: is.text, expiresMs: is.number }))),
+  timeoutMs: 5000,
+})
 
 export interface SignIn {
   readonly token: string
@@ -34,9 +41,7 @@ export class Links {
   readonly #deps: LinksDeps
   /** Oldest first. */
   readonly #pending = new Map<string, PendingLink>()
-  readonly handlers: NonNullable<PeerHandlers['calls']> = {
-    [method]: async ({ head }) => ({ head: this.#take(String(head)) ?? null }),
-  }
+  readonly handlers = redeemMethod.serve(code => this.#take(code) ?? null)
 
   constructor(deps: LinksDeps) {
     this.#deps = deps
@@ -60,9 +65,7 @@ export class Links {
   async redeem(code: string): Promise<SignIn> {
     const { peers } = this.#deps
     const owner = peers.states().find(({ id }) => code.startsWith(`${id}-`))
-    const signIn = owner
-      ? ((await peers.call(owner.id, method, code, { timeoutMs: 5000 })).head as SignIn | null)
-      : this.#take(code)
+    const signIn = owner ? await redeemMethod.call(peers, owner.id, code) : this.#take(code)
     if (signIn) return signIn
     const message = 'This link has expired or was already used; get another with: fnd console'
     throw new FndError('token-invalid', { message })

@@ -1,5 +1,8 @@
 /** Tells a deploy which native code the nodes can load. */
 import { Elysia } from 'elysia'
+import * as is from '../../base/shape.ts'
+import { inBody, nothing } from '../../cluster/link/formats.ts'
+import { joinLists, type PeerEndpoint, PeerMethod } from '../../cluster/link/peer-method.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { responses, adminSecurity as security } from '../openapi-parts.ts'
 
@@ -35,4 +38,15 @@ export function platformsApi(ofAllNodes: (query: object) => Promise<NodePlatform
       responses: responses({ 200: { description: 'The platforms, as `items`', content } }),
     },
   })
+}
+
+const platformMethod = new PeerMethod('node.platform', {
+  request: nothing({}),
+  response: inBody(is.array(is.object({ os: is.text, cpu: is.text, libc: is.text }))),
+})
+
+/** Serves this node's platform, and returns a function that lists those of all nodes. */
+export function sharePlatform(endpoint: PeerEndpoint): () => Promise<NodePlatform[]> {
+  const gather = platformMethod.share(endpoint, () => [ownPlatform()])
+  return () => gather().then(joinLists)
 }

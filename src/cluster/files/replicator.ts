@@ -15,8 +15,8 @@ import { isOnMajority, type NodeFiles } from './census.ts'
 import { FileFetcher } from './fetch.ts'
 import { type FileKind, forEachInSlices, keepIfIntact, operationalError } from './kind.ts'
 import { ReplicationRound } from './round.ts'
-import { type FileServer, serveFiles } from './serve.ts'
-import { discard, fieldOf, withProgress } from './stream.ts'
+import { type FileServer, hasFileMethod, serveFiles } from './serve.ts'
+import { discard, withProgress } from './stream.ts'
 import { TreeTransfer } from './trees.ts'
 
 export interface ReplicationDeps {
@@ -154,8 +154,7 @@ export class FileReplicator implements AsyncDisposable {
     const { name, notFound } = this.kind
     try {
       const timeoutMs = this.#timing.queryTimeoutMs
-      const { head } = await peers.call(id, `${name}.has`, { hash }, { timeoutMs })
-      return fieldOf(head, 'isHeld') === true
+      return (await hasFileMethod(this.kind).call(peers, id, { hash }, timeoutMs)).isHeld
     } catch (cause) {
       if (Object(cause).code !== 'peer-method-unknown') throw cause
     }

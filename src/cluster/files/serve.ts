@@ -2,6 +2,9 @@
 
 import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
+import { inHead } from '../link/formats.ts'
+import { PeerMethod } from '../link/peer-method.ts'
 import type { PeerHandlers } from '../link/types.ts'
 import { type FileKind, keepIfIntact, operationalError } from './kind.ts'
 import { bytesOf, hashOf, withStallTimeout } from './stream.ts'
@@ -10,6 +13,13 @@ export interface FileServer {
   readonly handlers: PeerHandlers
   /** After `closing`: resolves when nothing is written any more. */
   settled(): Promise<unknown>
+}
+
+export function hasFileMethod(kind: FileKind): PeerMethod<{ hash: string }, { isHeld: boolean }> {
+  return new PeerMethod(`${kind.name}.has`, {
+    request: inHead(is.object({ hash: is.text })),
+    response: inHead(is.object({ isHeld: is.boolean })),
+  })
 }
 
 /** An upload is aborted when nothing arrives for `stallMs`, or when `closing` fires. */
@@ -21,12 +31,11 @@ export function serveFiles(
 ): FileServer {
   const receiving = new Set<Promise<unknown>>()
   const handlers: PeerHandlers = {
-    calls: {
-      // The peer will count this copy, so it must not be garbage-collected right now.
-      [`${kind.name}.has`]: async ({ head }) => ({
-        head: { isHeld: await keepIfIntact(kind, hashOf(head)) },
-      }),
-    },
+    // The peer will count this copy, so it must not be garbage-collected right now.
+    calls: hasFileMethod(kind).serve(
+      async ({ hash }) => ({ isHeld: await keepIfIntact(kind, hash) }),
+      () => new FndError('bundle-hash-invalid'),
+    ),
     uploads: {
       [`${kind.name}.put`]: async ({ head }, body) => {
         const content = {

@@ -3,11 +3,13 @@
 import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { SingleFlight } from '../../base/serial.ts'
+import * as is from '../../base/shape.ts'
 import type { NodeId } from '../../raft/core/types.ts'
+import { inBoth, inHead } from '../link/formats.ts'
+import { PeerMethod } from '../link/peer-method.ts'
 import type { PeerHandlers, Peers } from '../link/types.ts'
 import type { Census, NodeFiles } from './census.ts'
 import type { FileReplicator } from './replicator.ts'
-import { countOf } from './stream.ts'
 
 export interface SurveyDeps {
   readonly clock: TimerClock
@@ -21,9 +23,15 @@ export interface SurveyDeps {
   readonly sendCommitIndex: () => void
 }
 
-const method = 'files.scan'
+const scanMethod = new PeerMethod('files.scan', {
+  request: inHead(is.object({ index: is.count })),
+  response: inBoth(
+    is.object({ total: is.count, problem: is.optional(is.text) }),
+    is.array(is.tuple(is.text, is.number)),
+  ),
+  timeoutMs: 5000,
+})
 const catchUpMs = 1000
-const responseTimeoutMs = 5000
 
 export class Survey {
   readonly #deps: SurveyDeps
@@ -38,15 +46,13 @@ export class Survey {
   }
 
   get calls(): PeerHandlers['calls'] {
-    return {
-      [method]: async ({ head }) => {
-        // A node that is behind would not list the files that it does not know yet.
-        const isCurrent = await this.#deps.whenApplied(countOf(head, 'index'), catchUpMs)
-        if (!isCurrent) throw new FndError('node-behind')
-        const { total, missing, problem } = await this.scan()
-        return { head: { total, problem }, body: Buffer.from(JSON.stringify([...missing])) }
-      },
-    }
+    return scanMethod.serve(async ({ index }) => {
+      // A node that is behind would not list the files that it does not know yet.
+      const isCurrent = await this.#deps.whenApplied(index, catchUpMs)
+      if (!isCurrent) throw new FndError('node-behind')
+      const { total, missing, problem } = await this.scan()
+      return { head: { total, problem }, body: [...missing] }
+    })
   }
 
   /** Scans this node, starting after the call. Rejects with `FndError`. */
@@ -96,14 +102,9 @@ export class Survey {
   }
 
   async #requestScan(id: NodeId, index: number): Promise<NodeFiles | undefined> {
-    const options = { timeoutMs: responseTimeoutMs }
     try {
-      return await this.#deps.peers.call(id, method, { index }, options).then(
-        ({ head, body }) => ({
-          total: countOf(head, 'total'),
-          missing: new Map(JSON.parse(Buffer.from(body).toString())),
-          problem: Object(head).problem,
-        }),
+      return await scanMethod.call(this.#deps.peers, id, { index }).then(
+        ({ head, body }) => ({ ...head, missing: new Map(body) }),
         cause =>
           cause.code === 'peer-method-unknown' ? this.#scanOlderNode(id) : Promise.reject(cause),
       )

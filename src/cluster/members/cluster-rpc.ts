@@ -3,19 +3,20 @@
  * any node for its connected peers and its node rows.
  */
 import { FndError } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { PeerHandlers } from '../link/types.ts'
+import {
+  type ClusterRequest,
+  type ClusterResponse,
+  callCluster,
+  clusterMethod,
+} from './cluster-method.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { NodeAddress } from './discovery.ts'
 import type { MembersDeps } from './ports.ts'
 import type { Reconfigurer } from './reconfigurer.ts'
 import type { ObservedPeer } from './report.ts'
-
-type ClusterRequest =
-  | { readonly op: 'nodes' | 'pending' | 'addresses' }
-  | { readonly op: 'approve'; readonly fingerprint: string }
-  | { readonly op: 'promote' | 'demote' | 'row' | 'abandon'; readonly id: NodeId }
-  | { readonly op: 'transfer'; readonly to?: NodeId }
 
 type ClusterRpcDeps = Pick<MembersDeps, 'nodeId' | 'raft' | 'rows' | 'peers' | 'joins'>
 
@@ -35,21 +36,29 @@ export class ClusterRpc {
 
   /** Handlers for the peer port. */
   get handlers(): PeerHandlers['calls'] {
-    return { cluster: async ({ head }) => ({ head: await this.#handle(parseRequest(head)) }) }
+    return clusterMethod(is.unknown).serve(
+      request => this.#handle(request),
+      // It may be an operation of a later release.
+      ({ head }) => new FndError('peer-method-unknown', { detail: `cluster: ${Object(head).op}` }),
+    )
   }
 
   /** Sends a request to the leader, which may be this node. Rejects with `FndError`. */
-  sendToLeader(request: ClusterRequest): Promise<unknown> {
+  sendToLeader<Q extends ClusterRequest>(request: Q): Promise<ClusterResponse<Q>> {
     const { raft, nodeId } = this.#deps
     const { lead } = raft.status()
-    if (lead === nodeId) return this.#handle(request)
+    if (lead === nodeId) return this.#handle(request) as Promise<ClusterResponse<Q>>
     if (lead === 0) return Promise.reject(this.#cluster.whyLeaderless())
     return this.send(lead, request, leaderTimeoutMs)
   }
 
   /** Sends a request to another node. Rejects with `FndError`. */
-  async send(to: NodeId, request: ClusterRequest, timeoutMs: number): Promise<unknown> {
-    return (await this.#deps.peers.call(to, 'cluster', request, { timeoutMs })).head
+  send<Q extends ClusterRequest>(
+    to: NodeId,
+    request: Q,
+    timeoutMs: number,
+  ): Promise<ClusterResponse<Q>> {
+    return callCluster(this.#deps.peers, to, request, timeoutMs)
   }
 
   async #handle(request: ClusterRequest): Promise<unknown> {
@@ -76,21 +85,6 @@ export class ClusterRpc {
         return this.#reconfigurer.transferLeadership(request.to)
     }
   }
-}
-
-/** Parses a request. Throws `FndError` if it is malformed or unknown. */
-function parseRequest(head: unknown): ClusterRequest {
-  const { op, id, to, fingerprint } = (head ?? {}) as Record<string, unknown>
-  const isValid =
-    op === 'nodes' ||
-    op === 'pending' ||
-    op === 'addresses' ||
-    (op === 'approve' && typeof fingerprint === 'string') ||
-    ((op === 'promote' || op === 'demote' || op === 'row' || op === 'abandon') &&
-      Number.isSafeInteger(id)) ||
-    (op === 'transfer' && (to === undefined || Number.isSafeInteger(to)))
-  if (!isValid) throw new FndError('peer-method-unknown', { detail: `cluster: ${String(op)}` })
-  return head as ClusterRequest
 }
 
 /** Addresses of the connected peers, for another node's discovery. */

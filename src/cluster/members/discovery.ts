@@ -11,11 +11,11 @@ import { every } from '../../base/faults.ts'
 import { SingleFlight } from '../../base/serial.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Identity } from '../../raft/ports.ts'
-import { fieldOf } from '../files/stream.ts'
 import { connectionInfoOf } from '../link/connection.ts'
 import { type PeerName, peerNameOf } from '../link/identity.ts'
 import { connectTls } from '../link/transport.ts'
 import type { Peers } from '../link/types.ts'
+import { callCluster } from './cluster-method.ts'
 
 export interface NodeAddress {
   readonly id: NodeId
@@ -73,11 +73,8 @@ export class Discovery implements Disposable {
   async #fetchAddresses(id: NodeId): Promise<void> {
     const { peers } = this.#deps
     try {
-      const { head } = await peers.call(id, 'cluster', { op: 'addresses' }, { timeoutMs })
-      for (const each of Array.isArray(head) ? head : []) {
-        const [other, address] = [fieldOf(each, 'id'), fieldOf(each, 'address')]
-        if (typeof other === 'number' && typeof address === 'string') peers.found(other, address)
-      }
+      const found = await callCluster(peers, id, { op: 'addresses' }, timeoutMs)
+      for (const other of found) peers.found(other.id, other.address)
     } catch (cause) {
       // The next search retries, for as long as there is no leader.
       if (!(cause instanceof FndError)) throw cause

@@ -4,9 +4,11 @@
  */
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import * as is from '../../base/shape.ts'
 import type { Node } from '../../model/objects.ts'
 import type { CoreStatus, NodeId } from '../../raft/core/types.ts'
-import { broadcast } from '../broadcast.ts'
+import { inHead, nothing } from '../link/formats.ts'
+import { PeerMethod } from '../link/peer-method.ts'
 import type { PeerHandlers, Peers } from '../link/types.ts'
 
 export interface DiskFailoverDeps {
@@ -26,7 +28,10 @@ export interface Candidate {
   readonly freeBytes: number
 }
 
-const method = 'node.free-bytes'
+const freeBytesMethod = new PeerMethod('node.free-bytes', {
+  request: nothing({}),
+  response: inHead(is.number),
+})
 const checkEveryMs = 1000
 /** A transfer interrupts writes, so one that failed is not repeated at once. */
 const retryMs = 10_000
@@ -58,7 +63,7 @@ export class DiskFailover implements Disposable {
 
   /** Handlers for the peer port. */
   get calls(): PeerHandlers['calls'] {
-    return { [method]: async () => ({ head: this.#deps.freeBytes() }) }
+    return freeBytesMethod.serve(() => this.#deps.freeBytes())
   }
 
   [Symbol.dispose](): void {
@@ -81,7 +86,7 @@ export class DiskFailover implements Disposable {
   async #transferIfFull(): Promise<void> {
     const { raft, nodes, peers, freeBytes, thresholds, transfer, log } = this.#deps
     if (freeBytes() >= Math.max(...thresholds)) return
-    const { responses } = await broadcast(peers, { method, head: {} }, ({ head }) => Number(head))
+    const { responses } = await freeBytesMethod.gather(peers, undefined)
     const { role, confState } = raft.status()
     if (role !== 'leader' || this.#timer === undefined) return
     const isActive = (id: NodeId) => nodes().some(row => row.id === id && row.state === 'active')

@@ -83,8 +83,7 @@ export class Members implements ClusterControl, AsyncDisposable {
     const { lead } = this.#deps.raft.status()
     if (lead !== 0 && lead !== this.#deps.nodeId) {
       try {
-        const head = await this.#rpc.send(lead, { op: 'nodes' }, reportTimeoutMs)
-        return head as NodesReport
+        return await this.#rpc.send(lead, { op: 'nodes' }, reportTimeoutMs)
       } catch (error) {
         // Without the leader, this node's own view is better than an error.
         if (!(error instanceof FndError)) throw error
@@ -149,17 +148,15 @@ export class Members implements ClusterControl, AsyncDisposable {
   }
 
   async transfer(to: NodeId | undefined): Promise<NodeId> {
-    return (await this.#rpc.sendToLeader(
-      to === undefined ? { op: 'transfer' } : { op: 'transfer', to },
-    )) as NodeId
+    return this.#rpc.sendToLeader({ op: 'transfer', to })
   }
 
   async pending(): Promise<readonly PendingJoin[]> {
-    return (await this.#rpc.sendToLeader({ op: 'pending' })) as PendingJoin[]
+    return this.#rpc.sendToLeader({ op: 'pending' })
   }
 
   async approve(fingerprint: string): Promise<NodeId> {
-    return (await this.#rpc.sendToLeader({ op: 'approve', fingerprint })) as NodeId
+    return this.#rpc.sendToLeader({ op: 'approve', fingerprint })
   }
 
   async mintToken(ttlMs: number): Promise<JoinToken> {

@@ -10,15 +10,18 @@ import { systemClock } from '../../base/clock.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
+import * as is from '../../base/shape.ts'
 import type { Warning } from '../../model/health.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Recovery, RecoveryProof } from '../../store/state/kinds/recoveries.ts'
+import { inHead, nothing } from '../link/formats.ts'
 import { decodeJson, frameKinds, jsonFrame } from '../link/frames.ts'
 import { parseEndpoint } from '../link/hello.ts'
+import { PeerMethod } from '../link/peer-method.ts'
 import { type Credentials, connectTls, type Link } from '../link/transport.ts'
 import type { PeerHandlers, Peers } from '../link/types.ts'
 import { isMarkedCopy, markCopy, markSuperseded } from './markers.ts'
-import { verifyProof } from './proof.ts'
+import { isProof, verifyProof } from './proof.ts'
 
 export interface FenceDeps {
   readonly dataDir: string
@@ -32,7 +35,10 @@ export interface FenceDeps {
   readonly log: Logger
 }
 
-const method = 'recovery.proof'
+const proofMethod = new PeerMethod('recovery.proof', {
+  request: inHead(is.nullable(isProof)),
+  response: nothing(),
+})
 const everyMs = 1000
 const timeoutMs = 2000
 /** Old addresses are eventually reassigned. Old members can still probe after this time. */
@@ -63,11 +69,7 @@ export class Fence implements Disposable {
       link.close()
       void this.#handleProof(decodeJson(payload)?.value)
     }
-    const onForwardedProof: PeerHandlers['calls'][string] = async ({ head }) => {
-      void this.#handleProof(head)
-      return { head: null }
-    }
-    return { recovery, calls: { [method]: onForwardedProof } }
+    return { recovery, calls: proofMethod.serve(proof => void this.#handleProof(proof)) }
   }
 
   problems(): Warning[] {
@@ -163,7 +165,7 @@ export class Fence implements Disposable {
   /** Returns whether the peer responded. */
   async #call(to: NodeId, proof: RecoveryProof | null): Promise<boolean> {
     try {
-      await this.#deps.peers.call(to, method, proof, { timeoutMs })
+      await proofMethod.call(this.#deps.peers, to, proof, timeoutMs)
       return true
     } catch (error) {
       if (!(error instanceof FndError)) throw error

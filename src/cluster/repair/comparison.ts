@@ -4,10 +4,11 @@
  */
 import { FndError } from '../../base/errors.ts'
 import { contain } from '../../base/faults.ts'
+import * as is from '../../base/shape.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Scrubber, ScrubResult } from '../../store/damage/scrub.ts'
-import { broadcast } from '../broadcast.ts'
-import { countOf } from '../files/stream.ts'
+import { inHead } from '../link/formats.ts'
+import { PeerMethod } from '../link/peer-method.ts'
 import type { PeerHandlers, Peers } from '../link/types.ts'
 import { type Verdict, verdictOf } from './verdict.ts'
 
@@ -24,13 +25,16 @@ export interface ComparisonDeps {
   readonly isNew: boolean
 }
 
-const method = 'state.hash'
+const hashMethod = new PeerMethod('state.hash', {
+  request: inHead(is.object({ index: is.count })),
+  response: inHead(is.nullable(is.text)),
+  timeoutMs: 120_000,
+})
 const intervalMsMin = 60_000
 /** A scrub is followed by a pause of this many times its duration. */
 const pauseFactor = 100
 /** Scrubs that are asked for are followed by a pause of this long, or of their duration. */
 const soonMsMin = 1000
-const hashTimeoutMs = 120_000
 
 export class Comparison {
   /** The last verdict that was not open. */
@@ -56,13 +60,10 @@ export class Comparison {
 
   /** Handlers for the peer port. `whenApplied` rejects with `FndError` after a timeout. */
   calls(whenApplied: (index: number) => Promise<void>): PeerHandlers['calls'] {
-    return {
-      [method]: async ({ head }) => {
-        const index = countOf(head, 'index')
-        await whenApplied(index)
-        return { head: (await this.#hashes.get(index)) ?? null }
-      },
-    }
+    return hashMethod.serve(async ({ index }) => {
+      await whenApplied(index)
+      return (await this.#hashes.get(index)) ?? null
+    })
   }
 
   /** Has the members compare their rows within seconds. */
@@ -142,10 +143,9 @@ export class Comparison {
     const { peers, memberCount, onChange } = this.#deps
     if (own === undefined) return
     const count = memberCount()
-    const request = { method, head: { index }, timeoutMs: hashTimeoutMs }
-    const { responses } = await broadcast(peers, request, ({ head }) => head)
+    const { responses } = await hashMethod.gather(peers, { index })
     const others = new Map<NodeId, string>()
-    for (const { node, value } of responses) if (typeof value === 'string') others.set(node, value)
+    for (const { node, value } of responses) if (value !== null) others.set(node, value)
     const verdict = verdictOf(own, others, Math.max(count, others.size + 1))
     const isOutdated = index <= this.#staleIndex || index < this.verdict.index
     if (verdict.kind === 'open' || isOutdated) return

@@ -2,12 +2,14 @@
 
 import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
 import type { NodeId, Snapshot } from '../../raft/core/types.ts'
 import { framesOf } from '../../store/snapshot/frames.ts'
 import type { TakenSnapshot } from '../../store/snapshot/snapshots.ts'
 import type { Staging } from '../../store/snapshot/staging.ts'
-import { broadcast } from '../broadcast.ts'
 import { countOf, discard, fieldOf, withStallTimeout } from '../files/stream.ts'
+import { inHead, nothing } from '../link/formats.ts'
+import { PeerMethod } from '../link/peer-method.ts'
 import type { PeerHandlers, Peers } from '../link/types.ts'
 
 export interface SourceDeps {
@@ -31,13 +33,16 @@ export interface SnapshotRequest {
   readonly closing: AbortSignal
 }
 
-const intactMethod = 'state.is-intact'
+const intactMethod = new PeerMethod('state.is-intact', {
+  request: nothing({}),
+  response: inHead(is.boolean),
+})
 const snapshotMethod = 'state.snapshot'
 const stallMs = 30_000
 
 export function sourceHandlers(deps: SourceDeps): Pick<PeerHandlers, 'calls' | 'downloads'> {
   return {
-    calls: { [intactMethod]: async () => ({ head: deps.isIntact() }) },
+    calls: intactMethod.serve(() => deps.isIntact()),
     downloads: {
       [snapshotMethod]: async ({ head }) => {
         await deps.whenApplied(countOf(head, 'index'))
@@ -70,8 +75,8 @@ function framesOnce(file: TakenSnapshot): AsyncIterable<Uint8Array> {
 
 /** The reachable members that can give a snapshot. */
 export async function findIntactPeers(peers: Pick<Peers, 'call' | 'states'>): Promise<NodeId[]> {
-  const { responses } = await broadcast(peers, { method: intactMethod, head: {} }, r => r.head)
-  return responses.filter(({ value }) => value === true).map(({ node }) => node)
+  const { responses } = await intactMethod.gather(peers, undefined)
+  return responses.filter(({ value }) => value).map(({ node }) => node)
 }
 
 /** Stages a snapshot of `index` or later. Rejects with `FndError`. */

@@ -1,10 +1,26 @@
-/** Serves the claims of other nodes to the virtual IP. It has no timer, so it is idle if unused. */
-import { FndError } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
 import type { NodeId } from '../../raft/core/types.ts'
+import { inHead, nothing } from '../link/formats.ts'
+import { PeerMethod } from '../link/peer-method.ts'
 import type { PeerHandlers } from '../link/types.ts'
 import type { Claim, Grantor } from './lease.ts'
 
-export const methods = { claim: 'virtual-ip.claim', release: 'virtual-ip.release' } as const
+const isClaim = is.objectOf<Claim>({
+  sentMs: is.number,
+  leaseMs: is.number,
+  isActive: is.boolean,
+  addresses: is.array(is.text),
+})
+
+// These have the usual long timeout, because a call that times out closes its connection.
+export const claimMethod = new PeerMethod('virtual-ip.claim', {
+  request: inHead(isClaim),
+  response: inHead(is.boolean),
+})
+export const releaseMethod = new PeerMethod('virtual-ip.release', {
+  request: inHead(is.number),
+  response: nothing(true),
+})
 
 export interface LocalClaimant {
   /** Called before another node's claim is granted or refused. */
@@ -19,25 +35,13 @@ export function grantCalls(
   getClaimant: () => LocalClaimant | undefined,
 ): PeerHandlers['calls'] {
   return {
-    [methods.claim]: async ({ from, head }) => {
-      if (!isClaim(head)) throw new FndError('invalid-field', { field: 'claim' })
-      getClaimant()?.onClaim(from, head)
-      return { head: grantor.claim(from, head, performance.now()) }
-    },
-    [methods.release]: async ({ from, head }) => {
-      grantor.release(from, Number(head))
+    ...claimMethod.serve((claim, from) => {
+      getClaimant()?.onClaim(from, claim)
+      return grantor.claim(from, claim, performance.now())
+    }),
+    ...releaseMethod.serve((sentMs, from) => {
+      grantor.release(from, sentMs)
       getClaimant()?.onRelease()
-      return { head: true }
-    },
+    }),
   }
-}
-
-function isClaim(value: unknown): value is Claim {
-  const { sentMs, leaseMs, isActive, addresses } = Object(value)
-  return (
-    Number.isFinite(sentMs) &&
-    Number.isFinite(leaseMs) &&
-    typeof isActive === 'boolean' &&
-    Array.isArray(addresses)
-  )
 }

@@ -1,13 +1,13 @@
 /** Competes for the lease on the virtual IP, and holds the address while this node has it. */
 
 import { backoffMs } from '../../base/backoff.ts'
-import { FndError } from '../../base/errors.ts'
+import { ignoreOperational } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Warning } from '../../model/health.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Peers } from '../link/types.ts'
 import type { AddressDriver, AwaitingPorts } from './driver.ts'
-import { type LocalClaimant, methods } from './grants.ts'
+import { claimMethod, type LocalClaimant, releaseMethod } from './grants.ts'
 import {
   type Claim,
   Claimant,
@@ -163,22 +163,15 @@ export class Keeper implements LocalClaimant, Disposable {
     for (const { id, isConnected } of peers.states()) {
       if (!isConnected || this.#awaited.has(id)) continue
       this.#awaited.add(id)
-      void this.#call(id, methods.claim, claim).then(isGranted => {
-        this.#awaited.delete(id)
-        if (isGranted === true) granted(id)
-      })
+      void claimMethod
+        .call(peers, id, claim)
+        .catch(ignoreOperational)
+        .then(isGranted => {
+          this.#awaited.delete(id)
+          if (isGranted === true) granted(id)
+        })
     }
     if (grantor.claim(nodeId, claim, sentMs)) granted(nodeId)
-  }
-
-  /** The timeout is the usual long one, because a call that times out closes its connection. */
-  async #call(to: NodeId, method: string, head: unknown): Promise<unknown> {
-    try {
-      return (await this.#deps.peers.call(to, method, head)).head
-    } catch (error) {
-      if (!(error instanceof FndError)) throw error
-      return undefined
-    }
   }
 
   async #acquire(): Promise<void> {
@@ -248,7 +241,7 @@ export class Keeper implements LocalClaimant, Disposable {
     const nowMs = performance.now()
     grantor.release(nodeId, nowMs)
     for (const { id, isConnected } of peers.states()) {
-      if (isConnected) void this.#call(id, methods.release, nowMs)
+      if (isConnected) void releaseMethod.call(peers, id, nowMs).catch(ignoreOperational)
     }
   }
 }

@@ -1,5 +1,4 @@
-/** A node's resource usage in the last minutes. Sampled, so that it adds nothing to a call. */
-import { FndError } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
 import type { Strain } from '../../exec/pool/inventory.ts'
 
 /** The figures of one period of `periodS` seconds. Sent to peers as JSON. */
@@ -108,18 +107,19 @@ export function figuresOf({ id, name, cores, memoryMb, periods }: NodeUsage): No
   }
 }
 
-const names = ['cores', 'own', 'calls', 'memoryMb', 'waitMs', 'memoryWaitMs', 'refused'] as const
+const isAmount = is.where(is.number, value => value >= 0)
+const isUsage = is.objectOf<Usage>({
+  cores: isAmount,
+  own: isAmount,
+  calls: isAmount,
+  memoryMb: isAmount,
+  waitMs: isAmount,
+  memoryWaitMs: isAmount,
+  refused: isAmount,
+})
 
-/** Parses another node's usage. Throws `FndError` if malformed. */
-export function parseUsage(head: unknown): Omit<NodeUsage, 'id' | 'name'> {
-  const { cores, memoryMb, periods } = (head ?? {}) as Partial<NodeUsage>
-  const isAmount = (value: unknown) => Number.isFinite(value) && (value as number) >= 0
-  const isValid =
-    isAmount(cores) &&
-    isAmount(memoryMb) &&
-    Array.isArray(periods) &&
-    periods.length <= periodsMax &&
-    periods.every(usage => names.every(name => isAmount(usage?.[name])))
-  if (!isValid) throw new FndError('peer-outcome-unknown', { detail: 'malformed usage report' })
-  return { cores, memoryMb, periods } as Omit<NodeUsage, 'id' | 'name'>
-}
+export const isUsageReport = is.object({
+  cores: isAmount,
+  memoryMb: isAmount,
+  periods: is.where(is.array(isUsage), periods => periods.length <= periodsMax),
+})

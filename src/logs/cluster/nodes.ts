@@ -2,8 +2,7 @@
 
 import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
-import { broadcastTimeoutMs } from '../../cluster/broadcast.ts'
-import { countOf, fieldOf, withStallTimeout } from '../../cluster/files/stream.ts'
+import { withStallTimeout } from '../../cluster/files/stream.ts'
 import type { Peers } from '../../cluster/link/types.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import {
@@ -19,6 +18,7 @@ import type { Page, PageRequest } from '../local/search.ts'
 import { decodeLines, linesFrom } from './lines.ts'
 import { logKeepaliveMs, type Output, type TailRequest, tail } from './local.ts'
 import type { Bounds } from './merge.ts'
+import { callLogsMethod, fnLogsMethod, logPageMethod, openLogsMethod } from './methods.ts'
 
 export interface NodesDeps {
   readonly nodeId: NodeId
@@ -51,8 +51,6 @@ export interface NodeReader {
   page(request: PageRequest): Promise<Page>
 }
 
-/** A page may wait for those of other searches, and for a slow disk. */
-const pageTimeoutMs = 30_000
 const stallMs = 5 * logKeepaliveMs
 const olderLinesMax = 10_000
 const olderBytesMax = 8 * 1024 * 1024
@@ -87,21 +85,17 @@ async function openPeer(
   node: NodeId,
   { filter }: LogQuery,
 ): Promise<NodeReader> {
-  const opened = await peers.call(node, 'logs.open', { filter }, { timeoutMs: broadcastTimeoutMs })
-  const lastNumber = countOf(opened.head, 'lastNumber')
+  const opened = await openLogsMethod.call(peers, node, { filter })
+  const { lastNumber, isKnown } = opened.head
   return {
     node,
     lastNumber,
     followAfter: lastNumber,
-    isKnown: fieldOf(opened.head, 'isKnown') === true,
+    isKnown,
     unfinished: decodeLines(opened.body, noSource),
     async page(request) {
-      const options = { timeoutMs: pageTimeoutMs }
-      const { head, body } = await peers.call(node, 'logs.page', request, options)
-      const lines = decodeLines(body, noSource)
-      const rest = fieldOf(head, 'rest')
-      if (rest === undefined) return { lines }
-      return { lines, rest: { after: countOf(rest, 'after'), before: countOf(rest, 'before') } }
+      const { head, body } = await logPageMethod.call(peers, node, request)
+      return { lines: decodeLines(body, noSource), rest: head.rest }
     },
   }
 }
@@ -115,12 +109,13 @@ async function openOlderPeer(deps: NodesDeps, node: NodeId, query: LogQuery): Pr
   }
   // One line more shows whether the result is cut.
   const request = { fnId, callId, lines: query.lines + 1, bytes: olderBytesMax }
-  const method = callId === undefined ? 'logs.fn' : 'logs.call'
-  const options = { timeoutMs: broadcastTimeoutMs }
-  const { head, body } = await deps.peers.call(node, method, request, options)
-  const ownerId = callId === undefined ? fnId : fieldOf(head, 'fnId')
-  const received = decodeLines(body, olderSourceOf(deps, String(ownerId ?? '')))
-  if (fieldOf(head, 'isCut') === true && received[0] !== undefined) {
+  const { head, body } =
+    callId === undefined
+      ? await fnLogsMethod.call(deps.peers, node, { ...request, fnId: fnId ?? '' })
+      : await callLogsMethod.call(deps.peers, node, { ...request, callId })
+  const ownerId = callId === undefined ? fnId : head.fnId
+  const received = decodeLines(body, olderSourceOf(deps, ownerId ?? ''))
+  if (head.isCut === true && received[0] !== undefined) {
     const text = noticeText(`earlier lines of node ${node} omitted: too large to fetch`)
     received.unshift({ ...received[0], stream: 'stderr', text })
   }
@@ -133,9 +128,9 @@ async function openOlderPeer(deps: NodesDeps, node: NodeId, query: LogQuery): Pr
   return {
     node,
     lastNumber,
-    followAfter: callId === undefined ? countOf(head, 'lastNumber') : lastNumber,
+    followAfter: head.lastNumber ?? lastNumber,
     // It does not say which app a call without output belongs to.
-    isKnown: fieldOf(head, 'isKnown') === true && query.filter.appIds === undefined,
+    isKnown: head.isKnown === true && query.filter.appIds === undefined,
     unfinished: [],
     async page({ range, isBackward }) {
       const lines = all.filter(({ number }) => number > range.after && number < range.before)

@@ -1,11 +1,19 @@
 /** Peer handlers that serve stored output, and stream new output. */
 import { FndError } from '../../base/errors.ts'
 import { countOf, fieldOf } from '../../cluster/files/stream.ts'
+import { noBytes } from '../../cluster/link/formats.ts'
 import type { PeerHandlers } from '../../cluster/link/types.ts'
 import { type LogFilter, type LogLine, noticeText } from '../local/log-line.ts'
 import { pageLinesMax } from '../local/search.ts'
 import { encodeLines, encodeNewest } from './lines.ts'
 import { type Output, pagesOf, tail } from './local.ts'
+import {
+  callLogsMethod,
+  fnLogsMethod,
+  isLogFilter,
+  logPageMethod,
+  openLogsMethod,
+} from './methods.ts'
 
 const keepalive = new TextEncoder().encode('\n')
 /** No line is encoded in fewer bytes besides its text. */
@@ -19,23 +27,18 @@ export function logHandlers(output: Output): PeerHandlers {
   }
   return {
     calls: {
-      'logs.open': async ({ head }) => {
-        const unfinished = output.unfinished(filterOf(head))
+      ...openLogsMethod.serve(({ filter }) => {
+        const unfinished = output.unfinished(filter)
         return {
           head: { lastNumber: output.store.mark(), isKnown: unfinished !== undefined },
           body: encodeLines(unfinished ?? []),
         }
-      },
-      'logs.page': async ({ head }) => {
-        const range = fieldOf(head, 'range')
-        const { lines, rest } = await output.store.page({
-          filter: filterOf(head),
-          range: { after: countOf(range, 'after'), before: countOf(range, 'before') },
-          isBackward: fieldOf(head, 'isBackward') === true,
-          linesMax: Math.min(countOf(head, 'linesMax'), pageLinesMax),
-        })
+      }),
+      ...logPageMethod.serve(async request => {
+        const linesMax = Math.min(request.linesMax, pageLinesMax)
+        const { lines, rest } = await output.store.page({ ...request, linesMax })
         return { head: { rest }, body: encodeLines(lines) }
-      },
+      }),
       ...callsOfOlderNodes(output),
     },
     uploads: {},
@@ -46,27 +49,27 @@ export function logHandlers(output: Output): PeerHandlers {
   }
 }
 
-/** Releases before 0.3.0 use these, and `logs.follow`. */
 function callsOfOlderNodes(output: Output): PeerHandlers['calls'] {
   return {
-    'logs.fn': async ({ head }) => {
-      const [filter, bytesMax] = [{ fnId: idOf(head, 'fnId') }, countOf(head, 'bytes')]
-      const { lines, lastNumber } = await newest(output, filter, countOf(head, 'lines'), bytesMax)
+    ...fnLogsMethod.serve(async ({ fnId, lines: count, bytes: bytesMax }) => {
+      const { lines, lastNumber } = await newest(output, { fnId }, count, bytesMax)
       const { bytes, isCut } = encodeNewest(lines, bytesMax)
       return { head: { isCut, lastNumber }, body: bytes }
-    },
-    'logs.call': async ({ head }) => {
-      const [filter, bytesMax] = [{ callId: idOf(head, 'callId') }, countOf(head, 'bytes')]
+    }),
+    ...callLogsMethod.serve(async ({ callId, bytes: bytesMax }) => {
+      const filter = { callId }
       const unfinished = output.unfinished(filter)
       const stored = await newest(output, filter, Infinity, bytesMax)
       const lines = [...stored.lines, ...(unfinished ?? [])]
       const [first] = lines
-      if (first === undefined) return { head: { isKnown: !!unfinished, fnId: unfinished && '' } }
+      if (first === undefined) {
+        return { head: { isKnown: !!unfinished, ...(unfinished && { fnId: '' }) }, body: noBytes }
+      }
       const { bytes, isCut } = encodeNewest(lines, bytesMax)
       const text = noticeText('earlier lines omitted: too large to fetch from another node')
       const notice = encodeLines(isCut ? [{ ...first, stream: 'stderr', text }] : [])
       return { head: { isKnown: true, fnId: first.fnId }, body: Buffer.concat([notice, bytes]) }
-    },
+    }),
   }
 }
 
@@ -91,7 +94,7 @@ async function* encodeBatches(batches: AsyncIterable<readonly LogLine[]>) {
 
 function filterOf(head: unknown): LogFilter {
   const filter = fieldOf(head, 'filter')
-  if (typeof filter === 'object' && filter !== null) return filter
+  if (isLogFilter(filter)) return filter
   throw new FndError('invalid-field', { field: 'filter' })
 }
 

@@ -3,8 +3,7 @@
  * the disk is full or slow, lines stay in the buffer, which drops them when it is full.
  */
 import { dirname } from 'node:path'
-import type { Clock } from '../../base/clock.ts'
-import { systemClock } from '../../base/clock.ts'
+import { type Clock, systemClock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
 import { withTimeout } from '../../base/wait.ts'
 import { freeBytesForLogs } from '../../health/disk.ts'

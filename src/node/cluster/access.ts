@@ -8,8 +8,9 @@ import { serviceOf } from '../../api/objects/deployed-hosts.ts'
 import { systemClock as clock } from '../../base/clock.ts'
 import { idForm } from '../../base/ids.ts'
 import type { Logger } from '../../base/log.ts'
-import { broadcast } from '../../cluster/broadcast.ts'
+import { nothing } from '../../cluster/link/formats.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
+import { PeerMethod, silentMembers } from '../../cluster/link/peer-method.ts'
 import type { Config } from '../../config/config.ts'
 import { Rotation } from '../../keys/rotation.ts'
 import { fnIdOf } from '../../queue/envelope.ts'
@@ -25,7 +26,7 @@ export interface AccessNode extends Disposable {
   readonly rotation: Rotation
 }
 
-const method = 'tokens.catch-up'
+const catchUpMethod = new PeerMethod('tokens.catch-up', { request: nothing(), response: nothing() })
 
 export function openAccess(deps: {
   readonly config: Config
@@ -46,15 +47,12 @@ export function openAccess(deps: {
     linearize: () => readBarrier.linearize(),
     isAlone: () => catchUp.isSingle,
     async waitForPeers() {
-      const { responses } = await broadcast(peers, { method, head: null }, () => undefined)
-      const confirmed = new Set([nodeId, ...responses.map(({ node }) => node)])
-      return state.nodes().every(({ id }) => confirmed.has(id))
+      const confirmed = await catchUpMethod.gather(peers, undefined)
+      return silentMembers(confirmed, state.nodes(), nodeId).length === 0
     },
   })
   store.onTable('tokens', () => tokens.reload())
-  handlers.register({
-    calls: { [method]: () => readBarrier.linearize().then(() => ({ head: null })) },
-  })
+  handlers.register({ calls: catchUpMethod.serve(() => readBarrier.linearize()) })
   const authorizer = new Authorizer({
     adminToken: config.isAuthOff ? undefined : keys.adminTokens,
     tokens,
@@ -85,7 +83,7 @@ export function openAccess(deps: {
     () => keys.caughtUp(),
     () => undefined,
   )
-  const rotation = new Rotation(cluster, handlers, log)
+  const rotation = new Rotation(cluster, log)
   const close = () => {
     rotation[Symbol.dispose]()
     tokens[Symbol.dispose]()

@@ -327,6 +327,8 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   const resources = opening.move()
   return {
     clock,
+    nodeId,
+    handlers,
     store,
     state,
     secrets,

@@ -1,13 +1,14 @@
 /** Runs the trial start of a web service on a node whose runtime fits it. */
 
-import { type ErrorCode, FndError, type StartFailure } from '../../base/errors.ts'
-import { broadcast } from '../../cluster/broadcast.ts'
-import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
+import { FndError, isErrorCode, type StartFailure } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
+import { inBody, inHead, nothing, openEnum } from '../../cluster/link/formats.ts'
+import { PeerMethod } from '../../cluster/link/peer-method.ts'
+import type { ClusterParts } from '../../cluster/parts.ts'
 import { fitsNode, noNodeError } from '../../exec/host-node.ts'
+import type { ExecParts } from '../../exec/parts.ts'
 import type { Trial, TryStart } from '../../exec/trial.ts'
 import { functionSettings, readSettings } from '../../model/function-settings.ts'
-import type { ExecNode } from '../exec.ts'
-import type { ClusterNode } from './cluster.ts'
 
 export interface Trials {
   readonly tryStart: TryStart
@@ -15,28 +16,77 @@ export interface Trials {
   nodesWithNode(range: string | undefined): Promise<readonly number[]>
 }
 
-/** A failure is a response, because an error between nodes has only a code and a detail. */
-type Outcome = { trial: Trial } | { code: ErrorCode; detail: string; failure: StartFailure }
+const runtimeFields = {
+  status: is.optional(is.number),
+  runtime: is.optional(is.text),
+  node: is.optional(is.text),
+}
 
-/** The longest start timeout, and time to fetch the bundle. */
-const trialMsMax = 900_000
+const isFailure = is.objectOf<StartFailure>({
+  ...runtimeFields,
+  cause: openEnum(),
+  reason: is.text,
+  output: is.text,
+  exit_code: is.optional(is.number),
+})
+
+/** A failure is a response, because an error between nodes has only a code and a detail. */
+const isOutcome = is.union(
+  is.object({ trial: is.objectOf<Trial>({ ...runtimeFields, isApp: is.boolean }) }),
+  is.object({ code: isErrorCode, detail: is.text, failure: isFailure }),
+)
+type Outcome = is.Infer<typeof isOutcome>
+
+const objectShape = {
+  id: is.text,
+  name: is.text,
+  config: is.record(is.text),
+  annotations: is.record(is.text),
+  shape: is.text,
+  createdMs: is.count,
+  updatedMs: is.count,
+}
+const appShape = { ...objectShape, syslogUrl: is.text }
+const fnShape = {
+  ...objectShape,
+  appId: is.text,
+  image: is.text,
+  memoryMb: is.count,
+  timeoutS: is.count,
+  idleTimeoutS: is.count,
+}
+
+const trialMethod = new PeerMethod('fn.trial', {
+  request: inBody(
+    is.object({
+      app: is.object(appShape),
+      fn: is.object(fnShape),
+      hosts: is.optional(is.array(is.text)),
+    }),
+  ),
+  response: inHead(isOutcome),
+  // The longest start timeout, and time to fetch the bundle.
+  timeoutMs: 900_000,
+})
+
+const nodeVersionMethod = new PeerMethod('node.version', {
+  request: nothing({}),
+  response: inHead(is.nullable(is.text)),
+  timeoutMs: 15_000,
+})
 
 export function openTrials(
-  { store, peers, replicator }: ClusterNode,
-  handlers: PeerHandlerRegistry,
-  exec: ExecNode,
+  cluster: ClusterParts,
+  exec: ExecParts & { readonly tryStart: TryStart },
 ): Trials {
-  const selfId = store.identity.nodeId
-  const ownVersion = async () => (await exec.driver.hostNode.find())?.version
-  const versions = async () => {
-    const [own, { responses }] = await Promise.all([
-      ownVersion(),
-      broadcast(peers, { method: 'node.version', head: {}, timeoutMs: 15_000 }, ({ head }) =>
-        typeof head === 'string' ? head : undefined,
-      ),
-    ])
-    return [{ node: selfId, value: own }, ...responses]
-  }
+  const { nodeId: selfId, peers, handlers, replicator } = cluster
+  const ownVersion = async () => (await exec.driver.hostNode.find())?.version ?? null
+  const gatherVersions = nodeVersionMethod.share(cluster, ownVersion)
+  const versions = async () =>
+    (await gatherVersions()).responses.map(({ node, value }) => ({
+      node,
+      value: value ?? undefined,
+    }))
   const nodesWithNode = async (range: string | undefined) => {
     const all = await versions()
     const fitting = all.filter(({ value }) => fitsNode(value, range)).map(({ node }) => node)
@@ -56,19 +106,11 @@ export function openTrials(
   }
   const tryAt = async (node: number, ...[app, fn, hosts]: Parameters<TryStart>) => {
     if (node === selfId) return tryHere(app, fn, hosts)
-    const options = { body: Buffer.from(JSON.stringify({ app, fn, hosts })), timeoutMs: trialMsMax }
-    return (await peers.call(node, 'fn.trial', {}, options)).head as Outcome
+    return trialMethod.call(peers, node, { app, fn, hosts })
   }
   handlers.register({
-    calls: {
-      'node.version': async () => ({ head: (await ownVersion()) ?? null }),
-      'fn.trial': async (_, body) => {
-        const { app, fn, hosts } = JSON.parse(Buffer.from(body).toString())
-        return { head: await tryHere(app, fn, hosts) }
-      },
-    },
+    calls: trialMethod.serve(({ app, fn, hosts }) => tryHere(app, fn, hosts?.slice())),
   })
-
   const tryStart: TryStart = async (app, fn, hosts) => {
     const hash = /^bundle:(.*)/.exec(fn.image)?.[1]
     const manifest = hash === undefined ? undefined : (await replicator.ensure(hash)).manifest

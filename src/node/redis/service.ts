@@ -7,8 +7,10 @@ import { FndError, ignoreOperational, StartError } from '../../base/errors.ts'
 import { asFndError, contain, reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import { Serial } from '../../base/serial.ts'
+import * as is from '../../base/shape.ts'
 import { withTimeout } from '../../base/wait.ts'
-import { broadcast } from '../../cluster/broadcast.ts'
+import { inHead, nothing } from '../../cluster/link/formats.ts'
+import { PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { Config } from '../../config/config.ts'
 import { listenInNetworkOf, whyNetworksAreClosed } from '../../exec/docker/enter-network.ts'
 import type { FnSpec } from '../../exec/driver.ts'
@@ -20,7 +22,7 @@ import type { Warning } from '../../model/health.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { fnSettings } from '../../model/settings.ts'
 import { openRedis } from '../../redis/open.ts'
-import { type BatchHead, pubSubMethod } from '../../redis/pubsub/peer-stream.ts'
+import { pubSubMethod } from '../../redis/pubsub/peer-stream.ts'
 import type { PubSub } from '../../redis/pubsub/pubsub.ts'
 import type { RedisKeys } from '../../redis/replication/open.ts'
 import {
@@ -29,7 +31,7 @@ import {
   openTlsPort,
   type Port,
 } from '../../redis/server/ports.ts'
-import { type ClientsQuery, clientsMethod, type RedisServer } from '../../redis/server/server.ts'
+import { clientsMethod, type RedisServer } from '../../redis/server/server.ts'
 import { ownerOfRedisPassword, type RedisApp } from '../../store/state/kinds/redis.ts'
 import type { PeerCalls } from '../balancer.ts'
 import type { ClusterNode } from '../cluster/cluster.ts'
@@ -46,8 +48,11 @@ export interface RedisNodeDeps {
   readonly tls: TlsTerminator | undefined
 }
 
-const catchUpMethod = 'redis.catch-up'
-const peersMsMax = 3000
+const catchUpMethod = new PeerMethod('redis.catch-up', {
+  request: inHead(is.count),
+  response: nothing({}),
+  timeoutMs: 3000,
+})
 
 export class RedisService implements AsyncDisposable {
   readonly #deps: RedisNodeDeps
@@ -91,18 +96,13 @@ export class RedisService implements AsyncDisposable {
     peerCalls.onChange(() => contain(unit, () => this.#isClosed || pubsub.probe()))
     peerCalls.handlers.register({
       calls: {
-        [pubSubMethod]: ({ from, head }, body) =>
-          Promise.try(() => pubsub.receive(from, head as BatchHead, body)).catch(cause => {
+        ...pubSubMethod.serve(({ head, body }, from) =>
+          Promise.try(() => pubsub.receive(from, head, body)).catch(cause => {
             throw asFndError(cause, unit)
           }),
-        [clientsMethod]: async ({ head }) => {
-          const lines = await this.#server.findLocalClients(head as ClientsQuery)
-          return { head: {}, body: Buffer.from(JSON.stringify(lines)) }
-        },
-        [catchUpMethod]: async ({ head }) => {
-          await readBarrier.atLeast(Number(head))
-          return { head: {} }
-        },
+        ),
+        ...clientsMethod.serve(query => server.findLocalClients(query)),
+        ...catchUpMethod.serve(index => readBarrier.atLeast(index)),
       },
     })
     registerRedisMetrics(metrics, this.#server, () => this.#enabledApps())
@@ -135,8 +135,7 @@ export class RedisService implements AsyncDisposable {
   /** Resolves when the reachable nodes have applied what this one has. */
   async waitForPeers(): Promise<void> {
     const { peers, readBarrier } = this.#deps.cluster
-    const request = { method: catchUpMethod, head: readBarrier.appliedIndex, timeoutMs: peersMsMax }
-    await broadcast(peers, request, () => undefined)
+    await catchUpMethod.gather(peers, readBarrier.appliedIndex)
   }
 
   connect(spec: FnSpec): FnSpec {

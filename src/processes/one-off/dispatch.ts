@@ -7,6 +7,7 @@ import { quotaMbOf } from '../../model/memory-quota.ts'
 import { withoutRollout } from '../../model/rollout.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import { type CommandDeps, inputWaitMs, OneOffCommand } from './command.ts'
+import { execInputMethod } from './input-method.ts'
 
 export interface OneOffDeps extends CommandDeps {
   /** The commands on this node, by id. */
@@ -80,8 +81,8 @@ export async function send(
 ): Promise<number> {
   const node = Number.parseInt(id, 10)
   if (cluster.peers.states().some(peer => peer.id === node)) {
-    const options = { body: Buffer.from(JSON.stringify(input)), timeoutMs: 2 * inputWaitMs }
-    return Number((await cluster.peers.call(node, 'exec.input', { fnId, id }, options)).head)
+    const request = { head: { fnId, id }, body: input }
+    return execInputMethod.call(cluster.peers, node, request, 2 * inputWaitMs)
   }
   const command = running.get(id)
   if (command?.route.fn.id !== fnId) throw new FndError('exec-not-found')

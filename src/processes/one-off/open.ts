@@ -3,6 +3,7 @@ import type { ExecRequest, OneOffs } from '../../api/functions/exec.ts'
 import type { StoppableListener } from '../../http/server/server.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { OneOffDeps } from './dispatch.ts'
+import { execInputMethod } from './input-method.ts'
 import { Pace } from './pace.ts'
 
 /** It stops with the listeners, so that callers still learn why their commands end. */
@@ -17,12 +18,7 @@ export function openOneOffs(
     downloads: {
       'exec.start': async ({ head }) => (await load()).servePeer(deps, head as ExecRequest),
     },
-    calls: {
-      'exec.input': async ({ head }, body) => {
-        const { fnId, id } = Object(head)
-        return { head: await send(fnId, id, JSON.parse(Buffer.from(body).toString())) }
-      },
-    },
+    calls: execInputMethod.serve(({ head, body }) => send(head.fnId, head.id, body)),
   })
   metrics.add({
     name: 'fnd_exec_commands',

@@ -4,11 +4,12 @@
  * nodes exchange all their counts again.
  */
 import { FndError } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
+import { withBytes } from '../../cluster/link/formats.ts'
+import { PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { Peers } from '../../cluster/link/types.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import { MessageBacklog } from './backlog.ts'
-
-export const pubSubMethod = 'redis.pubsub'
 
 export interface BatchHead {
   /** The sender's counts in the body replace all known ones. */
@@ -38,8 +39,21 @@ interface Batch {
 }
 
 const batchBytesMax = 512 * 1024
-/** A node that is silent loses its connection sooner, which also fails the call. */
-const timeoutMs = 10_000
+
+const batchFormat = withBytes(
+  is.objectOf<BatchHead>({
+    isReset: is.optional(is.boolean),
+    wantsReset: is.optional(is.boolean),
+    busyApps: is.optional(is.array(is.text)),
+  }),
+)
+
+export const pubSubMethod = new PeerMethod('redis.pubsub', {
+  request: batchFormat,
+  response: batchFormat,
+  // A node that is silent loses its connection sooner, which also fails the call.
+  timeoutMs: 10_000,
+})
 
 export class PeerStream {
   /** The last call failed. Nothing is queued for the peer, and nothing waits for it. */
@@ -146,11 +160,11 @@ export class PeerStream {
     const head: BatchHead = { isReset: this.#mustReset, wantsReset: !this.hasCounts }
     const wasDown = this.isDown
     const body = Buffer.from(head.isReset ? records + localCounts() : records, 'latin1')
-    const response = await peers.call(nodeId, pubSubMethod, head, { body, timeoutMs })
+    const response = await pubSubMethod.call(peers, nodeId, { head, body })
     this.isDown = false
-    this.#busyApps = (response.head as BatchHead).busyApps ?? []
+    this.#busyApps = response.head.busyApps ?? []
     // Changes were not queued while the peer was down, so it needs the counts once more.
-    this.#mustReset = wasDown || (response.head as BatchHead).wantsReset === true
+    this.#mustReset = wasDown || response.head.wantsReset === true
     if (head.wantsReset && !this.hasCounts) this.#reset(response.body)
   }
 }

@@ -1,6 +1,8 @@
 /** The connections of this node, by app, and the passwords that admit them. */
 import { FndError } from '../../base/errors.ts'
-import { broadcast } from '../../cluster/broadcast.ts'
+import * as is from '../../base/shape.ts'
+import { inBody, inHead } from '../../cluster/link/formats.ts'
+import { joinLists, PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { Peers } from '../../cluster/link/types.ts'
 import type { RedisConfig } from '../../config/redis.ts'
 import type { Transport } from '../../http/server/transport.ts'
@@ -20,7 +22,18 @@ import {
 import { describeClient, matchesFilter, wrongPassword } from './client-commands.ts'
 import { Connection } from './connection.ts'
 
-export const clientsMethod = 'redis.clients'
+const isClientFilter = is.objectOf<ClientFilter>({
+  ids: is.optional(is.array(is.number)),
+  address: is.optional(is.text),
+  type: is.optional(is.text),
+  exceptId: is.optional(is.number),
+})
+
+export const clientsMethod = new PeerMethod('redis.clients', {
+  request: inHead(is.object({ appId: is.text, filter: isClientFilter, isKill: is.boolean })),
+  response: inBody(is.array(is.text)),
+  timeoutMs: 3000,
+})
 
 export interface ClientsQuery {
   readonly appId: string
@@ -144,12 +157,9 @@ export class RedisServer implements ServerContext {
   }
 
   async findClients(appId: string, filter: ClientFilter, isKill: boolean): Promise<string[]> {
-    const head: ClientsQuery = { appId, filter, isKill }
-    const request = { method: clientsMethod, head, timeoutMs: 3000 }
-    const { responses } = await broadcast(this.#deps.peers, request, ({ body }): string[] =>
-      JSON.parse(Buffer.from(body).toString()),
-    )
-    return [...(await this.findLocalClients(head)), ...responses.flatMap(({ value }) => value)]
+    const query: ClientsQuery = { appId, filter, isKill }
+    const others = await clientsMethod.gather(this.#deps.peers, query)
+    return [...(await this.findLocalClients(query)), ...joinLists(others)]
   }
 
   findLocalClients(query: ClientsQuery): string[] | Promise<string[]> {

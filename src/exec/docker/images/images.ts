@@ -8,8 +8,7 @@
 
 import { constants, createReadStream } from 'node:fs'
 import { access } from 'node:fs/promises'
-import type { Clock } from '../../../base/clock.ts'
-import { backgroundClock } from '../../../base/clock.ts'
+import { backgroundClock, type Clock } from '../../../base/clock.ts'
 import { FndError } from '../../../base/errors.ts'
 import { every } from '../../../base/faults.ts'
 import type { Logger } from '../../../base/log.ts'
