@@ -16,6 +16,7 @@ const folderOrder = [
   'base',
   'model',
   'config',
+  'wire',
   'http',
   'raft',
   'store',

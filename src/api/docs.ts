@@ -50,16 +50,20 @@ function text(body: string | Blob, type: string): Response {
 const hidden = { detail: { hide: true } }
 
 /** `document` is first called on the first request, when all routes are registered. */
-export function docsApi(document: () => object) {
+export function docsApi(document: () => Promise<object>) {
   return new Elysia()
-    .get('/fnd/openapi.json', () => text(`${JSON.stringify(document())}\n`, 'application/json'), {
-      detail: {
-        tags: ['Node'],
-        summary: 'Get the OpenAPI document',
-        description: 'OpenAPI 3.1, generated from the schemas that validate requests.',
-        responses: { 200: { description: 'The document' } },
+    .get(
+      '/fnd/openapi.json',
+      async () => text(`${JSON.stringify(await document())}\n`, 'application/json'),
+      {
+        detail: {
+          tags: ['Node'],
+          summary: 'Get the OpenAPI document',
+          description: 'OpenAPI 3.1, generated from the schemas that validate requests.',
+          responses: { 200: { description: 'The document' } },
+        },
       },
-    })
+    )
     .get('/fnd/docs', () => text(page, 'text/html'), {
       detail: {
         tags: ['Node'],

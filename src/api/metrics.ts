@@ -1,5 +1,5 @@
-import { Elysia } from 'elysia'
 import type { Metrics } from '../metrics/metrics.ts'
+import type { RouteHandlers } from './handlers.ts'
 
 export type MetricsReader = Pick<Metrics, 'scrape' | 'contentType'>
 
@@ -7,19 +7,14 @@ export type MetricsReader = Pick<Metrics, 'scrape' | 'contentType'>
 export type MetricsView = (request: Request, text: string) => string
 
 /** Unauthenticated, as in Fn. Metrics name functions but never contain their data. */
-export function metricsApi(metrics: MetricsReader, view: MetricsView = (_, text) => text) {
-  return new Elysia({ name: 'api/metrics' }).get(
-    '/metrics',
-    async ({ request }) =>
+export function metricsApi(
+  metrics: MetricsReader,
+  view: MetricsView = (_, text) => text,
+): RouteHandlers {
+  return {
+    'GET /metrics': async ({ request }) =>
       new Response(view(request, await metrics.scrape()), {
         headers: { 'content-type': metrics.contentType, 'cache-control': 'no-store' },
       }),
-    {
-      detail: {
-        tags: ['Monitoring'],
-        summary: 'Get metrics in the Prometheus text format',
-        security: [],
-      },
-    },
-  )
+  }
 }

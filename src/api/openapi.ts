@@ -1,186 +1,61 @@
-/** The OpenAPI document of a server, generated from the schemas and details of its routes. */
-
+/** The OpenAPI document of a server, generated from the definitions of its routes. */
 import { toOpenAPISchema } from '@elysiajs/openapi/openapi'
-import { type AnyElysia, t } from 'elysia'
-import { auditSchema } from './access/audit-routes.ts'
-import { storedJoinTokenSchema, tokenBody, tokenSchema } from './access/join-token-routes.ts'
-import {
-  adminRotationBody,
-  adminRotationSchema,
-  keyRotationBody,
-  keyRotationSchema,
-} from './access/rotation-routes.ts'
-import { accessTokenBody, accessTokenSchema, identitySchema } from './access/token-routes.ts'
-import { leavingSchema } from './cluster/leave.ts'
-import { statusSchema } from './cluster/node.ts'
-import {
-  approveBody,
-  joinedSchema,
-  leaderSchema,
-  nodeListSchema,
-  nodeSchema,
-  pendingSchema,
-  transferBody,
-} from './cluster/nodes.ts'
-import { routeSchema } from './cluster/route.ts'
-import { scaleSchema } from './cluster/scale.ts'
-import { linkSchema, sessionSchema } from './console/session-routes.ts'
-import { bundleSchema } from './deploy/bundles.ts'
-import { deployBody, deploySchema } from './deploy/deploys.ts'
-import { imagesSchema, prepareBody } from './deploy/images.ts'
-import { registryBody, registrySchema } from './deploy/registries.ts'
-import { missingObjectsSchema, treeLimitsSchema } from './deploy/trees.ts'
-import { trialSchema } from './deploy/trials.ts'
-import { execBody, execInputBody, execOffsetSchema } from './functions/exec.ts'
-import { redisSchema, redisUrlSchema } from './functions/redis.ts'
-import { restartBody } from './functions/rollouts.ts'
-import { secretSchema, secretsBody } from './functions/secrets.ts'
-import { trafficBody, versionSchema } from './functions/versions.ts'
-import { historySchema, topSchema } from './history/wire.ts'
-import { fnMatchesSchema } from './inspection/search.ts'
-import { testRequestBody, testResponseSchema } from './inspection/test-request.ts'
-import { redisUsageSchema, usageSchema } from './inspection/usage.ts'
-import { appSchema, fnSchema, triggerSchema } from './objects/schemas.ts'
-import { json, type SchemaName } from './openapi-parts.ts'
-import { projectBody, projectSchema } from './projects/schema.ts'
-import { rolloutSchema } from './request-rollouts.ts'
-
-const errorSchema = t.Object(
-  {
-    message: t.String({ description: 'A human-readable message, which may change.' }),
-    code: t.String({ description: 'A stable code for programs.' }),
-    field: t.Optional(t.String({ description: 'The invalid part of the request.' })),
-    requestId: t.Optional(
-      t.String({ description: 'Identifies the log line of an internal error.' }),
-    ),
-  },
-  { description: 'An error.' },
-)
-
-function listOf(name: SchemaName): object {
-  return {
-    type: 'object',
-    required: ['items'],
-    properties: {
-      next_cursor: { type: 'string', description: 'Absent on the last page.' },
-      items: { type: 'array', items: { $ref: `#/components/schemas/${name}` } },
-    },
-  }
-}
-
-const schemas: Readonly<Record<SchemaName, object>> = {
-  App: appSchema,
-  AppList: listOf('App'),
-  Fn: fnSchema,
-  FnList: listOf('Fn'),
-  Trigger: triggerSchema,
-  TriggerList: listOf('Trigger'),
-  Error: errorSchema,
-  V1Error: t.Object({ error: t.Object({ message: t.String() }) }),
-  Bundle: bundleSchema,
-  TreeLimits: treeLimitsSchema,
-  MissingObjects: missingObjectsSchema,
-  Registry: registrySchema,
-  RegistryList: listOf('Registry'),
-  Images: imagesSchema,
-  Node: nodeSchema,
-  NodeList: nodeListSchema,
-  Leader: leaderSchema,
-  PendingJoin: pendingSchema,
-  PendingJoinList: listOf('PendingJoin'),
-  Joined: joinedSchema,
-  JoinToken: tokenSchema,
-  StoredJoinToken: storedJoinTokenSchema,
-  StoredJoinTokenList: listOf('StoredJoinToken'),
-  AdminTokenRotation: adminRotationSchema,
-  SecretsKeyRotation: keyRotationSchema,
-  Leaving: leavingSchema,
-  Status: statusSchema,
-  Trial: trialSchema,
-  Deploy: deploySchema,
-  Project: projectSchema,
-  Version: versionSchema,
-  VersionList: listOf('Version'),
-  Rollout: rolloutSchema,
-  RolloutList: listOf('Rollout'),
-  Secret: secretSchema,
-  SecretList: listOf('Secret'),
-  Redis: redisSchema,
-  RedisUrl: redisUrlSchema,
-  RedisUsage: redisUsageSchema,
-  FnMatches: fnMatchesSchema,
-  TestResponse: testResponseSchema,
-  ExecOffset: execOffsetSchema,
-  Usage: usageSchema,
-  Route: routeSchema,
-  Scale: scaleSchema,
-  History: historySchema,
-  Top: topSchema,
-  Identity: identitySchema,
-  ConsoleLink: linkSchema,
-  Session: sessionSchema,
-  AccessToken: accessTokenSchema,
-  AccessTokenList: listOf('AccessToken'),
-  AuditRecord: auditSchema,
-  AuditRecordList: listOf('AuditRecord'),
-}
+import type { AnyElysia } from 'elysia'
+import { v1ErrorSchema } from '../wire/compat.ts'
+import { errorSchema } from '../wire/fields.ts'
+import { type RouteDefinition, statusesOf } from '../wire/route.ts'
+import { definitionOf } from '../wire/routes.ts'
+import { accessTable, isOpen } from './access/table.ts'
 
 type Operation = Record<string, unknown>
 type PathItem = Record<string, Operation>
 
-/** The documented request body for each schema that routes check. */
-const bodyNames = new Map<unknown, SchemaName | object>([
-  [appSchema, 'App'],
-  [fnSchema, 'Fn'],
-  [triggerSchema, 'Trigger'],
-  [registryBody, registryBody],
-  [prepareBody, prepareBody],
-  [transferBody, transferBody],
-  [approveBody, approveBody],
-  [deployBody, deployBody],
-  [projectBody, projectBody],
-  [trafficBody, trafficBody],
-  [restartBody, restartBody],
-  [secretsBody, secretsBody],
-  [testRequestBody, testRequestBody],
-  [execBody, execBody],
-  [execInputBody, execInputBody],
-  [tokenBody, tokenBody],
-  [adminRotationBody, adminRotationBody],
-  [keyRotationBody, keyRotationBody],
-  [accessTokenBody, accessTokenBody],
-])
-
-/** `METHOD path` → the request body, which the generator leaves empty where we parse ourselves. */
-function requestBodies(app: AnyElysia): ReadonlyMap<string, object> {
-  const bodies = new Map<string, object>()
-  for (const { method, path, hooks } of app.routes) {
-    const name = bodyNames.get(hooks.body)
-    if (name === undefined) continue
-    const schema = typeof name === 'string' ? { $ref: `#/components/schemas/${name}` } : name
-    const key = `${method.toLowerCase()} ${path.replace(/:([^/]+)/g, '{$1}')}`
-    bodies.set(key, { required: true, content: { 'application/json': { schema } } })
-  }
-  return bodies
+const errorTexts: Readonly<Record<number, string>> = {
+  400: 'The request is invalid; `field` names the invalid part',
+  401: 'A valid bearer token is required',
+  403: 'Forbidden',
+  404: 'Not found',
+  409: 'Conflicts with the current state',
+  413: 'The request is too large',
+  503: 'Temporarily unavailable; retry after `Retry-After`',
 }
 
-function withId(operation: Operation, method: string, path: string): Operation {
-  const words = path.match(/[A-Za-z0-9]+/g) ?? ['root']
-  const operationId = [method, ...words].join('_')
-  const isAdmin = Array.isArray(operation.security) && operation.security.length > 0
-  const responses = {
-    ...(isAdmin ? { 401: json('Error', 'A valid bearer token is required') } : {}),
-    ...(isAdmin ? { 403: json('Error', 'The token lacks the role or the app') } : {}),
-    ...((operation.responses as object | undefined) ?? {
-      default: { description: 'The response' },
-    }),
-  }
-  return { ...operation, operationId, responses }
+function failure(description: string, schema: object = errorSchema()): object {
+  return { description, content: { 'application/json': { schema } } }
 }
 
-/** The paths whose operations document the consistency options. */
-const replicated =
-  /^\/(v2\/|fnd\/v1\/apps\/|fnd\/v1\/fns\/\{fn_id\}(\/(versions|traffic|secrets))?$)/
+function responsesOf(route: RouteDefinition, needsToken: boolean): object {
+  const { response, otherType, errors = [] } = route
+  const { type, schema, description = route.summary } = response
+  const text = { schema: { type: 'string' } }
+  const content = type && {
+    [type]: schema ? { schema: schema() } : text,
+    ...(otherType && { [otherType]: text }),
+  }
+  const responses: Record<string, object> = {}
+  for (const status of statusesOf(route)) responses[status] = { description, content }
+  if (needsToken) responses[403] = failure('The token lacks the role or the app')
+  for (const status of needsToken ? [401, ...errors] : errors) {
+    responses[status] = failure(errorTexts[status] ?? 'Error')
+  }
+  if (needsToken && route.tag === 'API v1') {
+    responses[401] = failure('A token or a JWT is required', v1ErrorSchema())
+    responses.default = failure('Error', v1ErrorSchema())
+  } else if (route.isReplicated) {
+    responses[503] = failure('No leader or no quorum; retry after `Retry-After`')
+  }
+  return responses
+}
+
+function requestBodyOf({ body, rawBody }: RouteDefinition): object | undefined {
+  if (body) return { required: true, content: { 'application/json': { schema: body } } }
+  return (
+    rawBody && {
+      required: !rawBody.isOptional,
+      content: { [rawBody.type]: { schema: rawBody.schema() } },
+    }
+  )
+}
 
 const consistencyParameters = [
   {
@@ -201,17 +76,6 @@ const consistencyParameters = [
   },
 ]
 
-/** Adds the consistency parameters and the 503 to an operation on replicated rows. */
-function withConsistencyOptions(operation: Operation, method: string, path: string): Operation {
-  if (!replicated.test(path)) return operation
-  const own = Array.isArray(operation.parameters) ? operation.parameters : []
-  const responses = { ...(operation.responses as object), 503: unavailable }
-  if (method !== 'get') return { ...operation, responses }
-  return { ...operation, responses, parameters: [...own, ...consistencyParameters] }
-}
-
-const unavailable = json('Error', 'No leader or no quorum; retry after `Retry-After`')
-
 /** Elysia's wildcard is `*`; OpenAPI requires a name. */
 function namedWildcard(operation: Operation): Operation {
   const parameters = Array.isArray(operation.parameters) ? operation.parameters : []
@@ -227,26 +91,57 @@ function namedWildcard(operation: Operation): Operation {
   return { ...operation, parameters: [...others, rest] }
 }
 
-function pathItem(
-  path: string,
-  item: PathItem,
-  bodies: ReadonlyMap<string, object>,
-): [string, PathItem] {
-  const isWild = path.endsWith('*')
-  const name = isWild ? path.replace(/\*$/, '{path}') : path
+/** Adds a route's definition to the parameters that the generator has found. */
+function describe(generated: Operation, key: string): Operation {
+  const route = definitionOf(key)
+  if (route === undefined)
+    return { responses: { default: { description: 'The response' } }, ...generated }
+  const { tag, summary, description, rawQuery = [], isReplicated } = route
+  const needsToken = !isOpen(accessTable[key])
+  const parameters = [
+    ...(Array.isArray(generated.parameters) ? generated.parameters : []),
+    ...rawQuery.map(name => ({ name, in: 'query', schema: { type: 'string' } })),
+    ...(isReplicated && key.startsWith('GET ') ? consistencyParameters : []),
+  ]
+  return {
+    tags: [tag],
+    summary,
+    description,
+    security: needsToken ? [{ adminToken: [] }] : [],
+    ...(parameters.length > 0 && { parameters }),
+    requestBody: requestBodyOf(route),
+    responses: responsesOf(route, needsToken),
+  }
+}
+
+function pathItem(path: string, item: PathItem): [string, PathItem] {
+  const name = path.replace(/\*$/, '{path}')
+  const words = name.match(/[A-Za-z0-9]+/g) ?? ['root']
   const operations: PathItem = {}
-  for (const [method, operation] of Object.entries(item)) {
-    const requestBody = bodies.get(`${method} ${path}`)
-    const named = withId(isWild ? namedWildcard(operation) : operation, method, name)
-    const described = withConsistencyOptions(named, method, name)
-    operations[method] = requestBody === undefined ? described : { ...described, requestBody }
+  for (const [method, generated] of Object.entries(item)) {
+    const key = `${method.toUpperCase()} ${path.replace(/\{(\w+)\}/g, ':$1')}`
+    const operation = describe(name === path ? generated : namedWildcard(generated), key)
+    operations[method] = { ...operation, operationId: [method, ...words].join('_') }
   }
   return [name, operations]
 }
 
+/** Moves each schema that has a title into `components`, and leaves a reference in its place. */
+function extractComponents(value: unknown, components: Record<string, object>): unknown {
+  if (Array.isArray(value)) return value.map(each => extractComponents(each, components))
+  if (typeof value !== 'object' || value === null) return value
+  const copy = Object.fromEntries(
+    Object.entries(value).map(([key, each]) => [key, extractComponents(each, components)]),
+  )
+  const { title, ...schema } = copy
+  if (typeof title !== 'string') return copy
+  components[title] = schema
+  return { $ref: `#/components/schemas/${title}` }
+}
+
 export function openApiDocument(app: AnyElysia, version: string): object {
   const generated = toOpenAPISchema(app, { methods: [], staticFile: false })
-  const bodies = requestBodies(app)
+  const schemas: Record<string, object> = {}
   const paths = Object.entries(generated.paths) as unknown as [string, PathItem][]
   return {
     openapi: '3.1.0',
@@ -273,7 +168,10 @@ export function openApiDocument(app: AnyElysia, version: string): object {
       { name: 'API v1', description: 'For clients of Fn 0.3 and IronFunctions.' },
       { name: 'fnlb', description: 'The management API of fnlb.' },
     ],
-    paths: Object.fromEntries(paths.map(([path, item]) => pathItem(path, item, bodies))),
+    paths: extractComponents(
+      Object.fromEntries(paths.map(([path, item]) => pathItem(path, item))),
+      schemas,
+    ),
     components: {
       schemas,
       securitySchemes: {

@@ -1,32 +1,10 @@
 /** The rollouts that one admin request starts. It waits for them unless it prefers not to. */
-
-import { t } from 'elysia'
 import { holdConnection } from '../http/server/request.ts'
 import type { Fn } from '../model/objects.ts'
 import type { RolloutService } from '../rollout/service.ts'
 import type { Outcome } from '../store/state/applied.ts'
 import type { Command } from '../store/state/commands.ts'
 import type { State } from '../store/state/state.ts'
-
-export const rolloutSchema = t.Object(
-  {
-    app: t.String(),
-    fn: t.String(),
-    fn_id: t.String(),
-    state: t.UnionEnum(['running', 'failed', 'warming'], {
-      description: '`warming`: the new version serves, and its kept instances are still starting.',
-    }),
-    has_pause: t.Boolean({ description: 'Calls wait, because both versions do not fit at once.' }),
-    nodes: t.Array(t.Object({ id: t.Number(), state: t.String() })),
-    failure: t.Optional(
-      t.Object({
-        reason: t.String(),
-        output: t.String({ description: 'Empty once the node that failed has restarted.' }),
-      }),
-    ),
-  },
-  { description: 'The replacement of the instances of a function after a change.' },
-)
 
 export class RequestRollouts {
   readonly #service: RolloutService

@@ -7,8 +7,6 @@ export interface TimeParameters {
   readonly until?: string | undefined
 }
 
-export const timeForms = 'a time or date (UTC without an offset), or a duration ago such as `2h`'
-
 /** An end that is not given is undefined. Throws `FndError`. */
 export function timeRangeFrom(given: TimeParameters, nowMs: number) {
   const [sinceMs, untilMs] = [timeFrom(given, 'since', nowMs), timeFrom(given, 'until', nowMs)]

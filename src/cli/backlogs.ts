@@ -1,7 +1,7 @@
 /** The queued calls of functions, including those of deleted functions. */
-import type { WireBacklog } from '../api/queue/backlogs.ts'
 import { CliError } from '../base/cli-error.ts'
 import { countOf } from '../base/text.ts'
+import type { WireBacklog } from '../wire/calls.ts'
 import type { FndClient } from './client.ts'
 import { requireFn } from './objects.ts'
 

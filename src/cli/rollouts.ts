@@ -1,7 +1,6 @@
 /** Follows the rollouts that a change has started, until the new instances serve. */
-
 import { CliError } from '../base/cli-error.ts'
-import type { RolloutStatus } from '../rollout/service.ts'
+import type { RolloutStatus } from '../wire/versions.ts'
 import type { FndClient } from './client.ts'
 import { reportOf } from './deploy/start-failure.ts'
 import type { Terminal } from './terminal.ts'

@@ -1,17 +1,33 @@
-/** Wires everything that a node serves over HTTP. A new resource is registered here. */
-
+/** Wires everything that a node serves over HTTP. A new feature is listed here. */
+import { auditApi } from '../api/access/audit-routes.ts'
+import { joinTokensApi } from '../api/access/join-token-routes.ts'
 import { rotationApi } from '../api/access/rotation-routes.ts'
+import { tokensApi } from '../api/access/token-routes.ts'
 import { publicBase } from '../api/admin.ts'
+import { backupApi } from '../api/cluster/backup.ts'
 import { type Certificates, certificatesApi } from '../api/cluster/certificates.ts'
-import type { NodeReports } from '../api/cluster/node.ts'
+import { leaveApi } from '../api/cluster/leave.ts'
+import { fnReportApi, type NodeReports, nodeApi } from '../api/cluster/node.ts'
+import { nodeActionsApi, nodesApi } from '../api/cluster/nodes.ts'
 import { routeApi } from '../api/cluster/route.ts'
 import { scaleApi } from '../api/cluster/scale.ts'
-import { withReadConsistency } from '../api/consistency.ts'
-import { sessionsApis } from '../api/console/session-routes.ts'
+import { sessionsApi } from '../api/console/session-routes.ts'
+import { bundlesApi } from '../api/deploy/bundles.ts'
+import { deploysApi } from '../api/deploy/deploys.ts'
+import { imagesApi } from '../api/deploy/images.ts'
+import { noteApi } from '../api/deploy/note.ts'
 import { platformsApi, sharePlatform } from '../api/deploy/platforms.ts'
+import { registriesApi } from '../api/deploy/registries.ts'
+import { releasesApi } from '../api/deploy/releases.ts'
+import { treesApi } from '../api/deploy/trees.ts'
+import { trialsApi } from '../api/deploy/trials.ts'
 import { makeUnexpectedErrorHandler } from '../api/errors.ts'
 import { execApi, type OneOffs } from '../api/functions/exec.ts'
 import { logsApi } from '../api/functions/logs.ts'
+import { redisApi } from '../api/functions/redis.ts'
+import { rolloutsApi } from '../api/functions/rollouts.ts'
+import { secretsApi } from '../api/functions/secrets.ts'
+import { versionsApi } from '../api/functions/versions.ts'
 import { healthApi } from '../api/health.ts'
 import { historyApi } from '../api/history/routes.ts'
 import { searchApi } from '../api/inspection/search.ts'
@@ -21,11 +37,18 @@ import { endpointsApi } from '../api/limits/endpoints.ts'
 import { hidingPrivateIds } from '../api/limits/private-ids.ts'
 import { quotaUseApi } from '../api/limits/quota-use.ts'
 import { metricsApi } from '../api/metrics.ts'
+import { projectsApi } from '../api/projects/routes.ts'
 import { makeApi } from '../api/server.ts'
+import { appsApi } from '../api/v2/apps.ts'
+import { fnsApi } from '../api/v2/fns.ts'
+import { triggersApi } from '../api/v2/triggers.ts'
 import { systemClock } from '../base/clock.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
-import { commit, version } from '../base/version.ts'
+import { commandVersionGiven, commit, version } from '../base/version.ts'
+import { v1AppsApi } from '../compat/v1/apps.ts'
+import { v1NotFound } from '../compat/v1/not-found.ts'
+import { v1RoutesApi } from '../compat/v1/routes.ts'
 import type { Config } from '../config/config.ts'
 import type { CatchUp } from '../gateway/catch-up.ts'
 import type { Callers } from '../gateway/forwarded.ts'
@@ -44,7 +67,7 @@ import type { BalancerNode } from './balancer.ts'
 import type { AccessNode } from './cluster/access.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { ClusterQueries } from './cluster/queries.ts'
-import { legacyApis, v1Admin } from './compat.ts'
+import { legacyApis } from './compat.ts'
 import { type DispatchDeps, type Handlers, makeDispatcher } from './dispatch.ts'
 import type { ExecNode } from './exec.ts'
 import type { Monitoring } from './monitoring/monitoring.ts'
@@ -113,12 +136,11 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     counterOf,
     unexpected: makeUnexpectedErrorHandler({ ids }),
   }
-  const api = makeApi({
+  const admin = {
     config,
     state: cluster.state,
     clock: systemClock,
     ids,
-    log,
     bundles: cluster.gate.bundles,
     images: exec.docker.images,
     secrets,
@@ -132,23 +154,53 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     backups: cluster.backups,
     guard,
     tokens,
+  }
+  const legacy = legacyApis({
+    config,
+    guard,
+    gateway,
+    cluster,
+    queries,
+    queue,
+    counts: exec.legacyCounts,
+  })
+  const api = makeApi({
+    ...admin,
     version,
     counterOf,
-    v1: v1Admin(config),
-    extra: [
-      invokeApi(gateway),
-      triggerCallsApi(gateway),
-      ...legacyApis({
-        config,
-        guard,
-        gateway,
-        cluster,
-        queries,
-        queue,
-        counts: exec.legacyCounts,
-      }),
-      ...queued.resources,
-      ...sessionsApis({
+    notFound: request => v1NotFound(request, config.legacy.dialect),
+    gateways: [invokeApi(gateway), triggerCallsApi(gateway), legacy.gateway],
+    features: [
+      v1AppsApi(admin),
+      v1RoutesApi(admin),
+      appsApi(admin),
+      fnsApi(admin),
+      triggersApi(admin),
+      deploysApi(admin),
+      projectsApi(admin),
+      versionsApi(admin),
+      rolloutsApi(admin),
+      secretsApi(admin),
+      redisApi(admin),
+      registriesApi(admin),
+      fnReportApi(admin),
+      auditApi(admin),
+      bundlesApi(admin),
+      treesApi(admin),
+      imagesApi(admin),
+      nodeApi(admin),
+      trialsApi(admin),
+      releasesApi(admin),
+      nodesApi(admin),
+      nodeActionsApi(admin),
+      joinTokensApi(admin),
+      leaveApi(admin),
+      tokensApi(admin),
+      backupApi(admin),
+      noteApi(admin, commandVersionGiven),
+      ...legacy.features,
+      ...queued.features,
+      sessionsApi({
         guard,
         authorizer,
         links,
@@ -177,7 +229,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       rotationApi(deps.access.rotation, guard),
       scaleApi(scale.report),
       routeApi(balancing.route),
-      withReadConsistency(cluster.readBarrier, cluster.state, searchApi({ routes, guard })),
+      searchApi({ routes, guard }),
       usageApi({ routes, guard, usage: deps.usage, redis: deps.redis }),
       testRequestApi({ gateway, baseOf: request => publicBase(config, request) }),
       execApi(deps.oneOffs, guard),

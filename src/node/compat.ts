@@ -1,8 +1,7 @@
 /** Wires what a node serves to clients of Fn 0.3, IronFunctions and fnlb. */
 import type { AnyElysia } from 'elysia'
 import type { Guard } from '../api/access/guard.ts'
-import { withReadConsistency } from '../api/consistency.ts'
-import type { ApiDeps } from '../api/server.ts'
+import type { RouteHandlers } from '../api/handlers.ts'
 import { systemClock } from '../base/clock.ts'
 import { joinLists } from '../cluster/link/peer-method.ts'
 import type { LegacyCounts } from '../compat/counts.ts'
@@ -10,14 +9,11 @@ import { fnlbApi } from '../compat/fnlb/api.ts'
 import { hostOf, membersAsNodes } from '../compat/fnlb/members.ts'
 import type { Sample } from '../compat/fnlb/throughput.ts'
 import { lbStatsMethod, v1CallsMethod } from '../compat/peer-methods.ts'
-import { v1AppsApi } from '../compat/v1/apps.ts'
 import { CallHistory, type CallQuery, newestMatches } from '../compat/v1/call-history.ts'
 import { v1CallsApi } from '../compat/v1/calls.ts'
 import { v1GatewayApi } from '../compat/v1/gateway.ts'
 import { ironTasks } from '../compat/v1/iron-tasks.ts'
-import { v1NotFound } from '../compat/v1/not-found.ts'
 import { queuedOutput, queuedRecords } from '../compat/v1/queued-calls.ts'
-import { v1RoutesApi } from '../compat/v1/routes.ts'
 import { statsApi, tasksApi } from '../compat/v1/tasks.ts'
 import type { Config } from '../config/config.ts'
 import type { GatewayDeps } from '../gateway/invoke.ts'
@@ -26,13 +22,6 @@ import { routeSettings } from '../model/settings.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { ClusterQueries } from './cluster/queries.ts'
 import type { QueueNode } from './queue.ts'
-
-export function v1Admin(config: Config): ApiDeps['v1'] {
-  return {
-    resources: [v1AppsApi, v1RoutesApi],
-    notFound: request => v1NotFound(request, config.legacy.dialect),
-  }
-}
 
 interface LegacyApiDeps {
   readonly config: Config
@@ -44,7 +33,7 @@ interface LegacyApiDeps {
   readonly counts: LegacyCounts
 }
 
-export function legacyApis(deps: LegacyApiDeps): AnyElysia[] {
+export function legacyApis(deps: LegacyApiDeps): { gateway: AnyElysia; features: RouteHandlers[] } {
   const { config, guard, gateway, cluster, queries, queue, counts } = deps
   const { state, store, readBarrier } = cluster
   const history = new CallHistory()
@@ -60,17 +49,16 @@ export function legacyApis(deps: LegacyApiDeps): AnyElysia[] {
     ...membersAsNodes(cluster.members, guard),
     samples: () => samples().then(joinLists),
   }
-  return [
-    v1GatewayApi(gateway, { dialect: config.legacy.dialect, history, clock: systemClock }),
-    withReadConsistency(
-      readBarrier,
-      state,
+
+  return {
+    gateway: v1GatewayApi(gateway, { dialect: config.legacy.dialect, history, clock: systemClock }),
+    features: [
       v1CallsApi({ guard, state, findCalls, outputOf, logs: queries.logs }),
-    ),
-    tasksApi({ config }, ironTasks({ store, readBarrier, leader: queue.leader })),
-    statsApi(() => ({ ...counts.stats, Queue: counts.stats.Queue + backlogOf(cluster) })),
-    fnlbApi(nodes),
-  ]
+      tasksApi({ config }, ironTasks({ store, readBarrier, leader: queue.leader })),
+      statsApi(() => ({ ...counts.stats, Queue: counts.stats.Queue + backlogOf(cluster) })),
+      fnlbApi(nodes),
+    ],
+  }
 }
 
 /** Counts queued calls, except those leased to nodes, which the nodes' pools count. */

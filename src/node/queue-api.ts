@@ -54,7 +54,7 @@ export function queueApi(deps: QueueApiDeps) {
   }
   return {
     enqueue: acceptor.enqueue.bind(acceptor),
-    resources: [
+    features: [
       callApi(apiDeps),
       batchApi(apiDeps, catchUp),
       callsAdminApi(apiDeps),

@@ -1,5 +1,4 @@
 /** Reports the use of memory quotas: in this node's metrics, and for the whole cluster. */
-import type { WireQuotaUse } from '../api/limits/quota-use.ts'
 import * as is from '../base/shape.ts'
 import { mebibyte } from '../base/size.ts'
 import { inBody, nothing } from '../cluster/link/formats.ts'
@@ -7,6 +6,7 @@ import { joinLists, PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Runner } from '../exec/runner.ts'
 import type { Metrics } from '../metrics/metrics.ts'
+import type { WireQuotaUse } from '../wire/status.ts'
 
 /** Bounds the size of a scrape. */
 const appsMax = 250

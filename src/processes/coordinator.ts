@@ -2,7 +2,6 @@
  * Every second, the leader asks all nodes which processes they run, and has the missing ones
  * started. The reports are the only record, so a new leader needs no handover.
  */
-
 import { ignoreOperational } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import { SingleFlight } from '../base/serial.ts'
@@ -16,6 +15,7 @@ import type { Warning } from '../model/health.ts'
 import { callsNeedOf, quotaMbOf } from '../model/memory-quota.ts'
 import { givenCountsOf } from '../model/process-types.ts'
 import { fnSettings } from '../model/settings.ts'
+import type { WireProcessType } from '../wire/functions.ts'
 import { type ProcessReport, Supervisor } from './supervisor.ts'
 import type { Formation, ProcessesDeps } from './types.ts'
 
@@ -97,7 +97,7 @@ export class Coordinator {
     void this.#round.run()
   }
 
-  async describe(fnId: string): Promise<object[] | undefined> {
+  async describe(fnId: string): Promise<WireProcessType[] | undefined> {
     const formation = this.#formations.get(fnId)
     if (formation === undefined) return undefined
     const all = (await this.#reports())

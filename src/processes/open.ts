@@ -5,13 +5,14 @@ import { inBody, inHead } from '../cluster/link/formats.ts'
 import { joinLists, PeerMethod } from '../cluster/link/peer-method.ts'
 import { processCountsOf } from '../model/process-types.ts'
 import { served } from '../model/rollout.ts'
+import type { WireProcessType } from '../wire/functions.ts'
 import type { Coordinator } from './coordinator.ts'
 import type { Formation, ProcessesDeps } from './types.ts'
 
 export interface Processes extends AsyncDisposable {
   readonly runReleases: RunReleases
   /** The function's process types with their processes on all nodes; undefined if it has none. */
-  describe(fnId: string): Promise<object[] | undefined>
+  describe(fnId: string): Promise<WireProcessType[] | undefined>
 }
 
 /** Takes an app's name. A node that claims its turn responds with its own id. */

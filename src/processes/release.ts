@@ -1,5 +1,5 @@
 /** Runs the `release` commands of a deploy, one deploy of an app at a time. */
-import type { ReleaseEvent, ReleasePlan } from '../api/deploy/releases.ts'
+import type { ReleasePlan } from '../api/deploy/releases.ts'
 import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import { type LineWriter, readJsonLines, writeJsonLines } from '../base/json-lines.ts'
@@ -8,6 +8,7 @@ import { defaultsOf, functionSettings, readSettings } from '../model/function-se
 import type { ServiceManifest } from '../model/service-manifest.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import type { ReleaseEvent } from '../wire/deploys.ts'
 import { exitText } from './supervisor.ts'
 import type { ProcessesDeps } from './types.ts'
 

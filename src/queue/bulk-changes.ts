@@ -1,7 +1,8 @@
 /** Cancels, redrives or drops all calls that match a filter, a page at a time. */
+import type { ShownState } from '../model/call-states.ts'
 import { callsMax } from '../store/queue/entry.ts'
 import type { QueueReads } from '../store/queue/reads.ts'
-import { type CallFilter, indexFor, needsNodes, rowTestOf, type ShownState } from './call-filter.ts'
+import { type CallFilter, indexFor, needsNodes, rowTestOf } from './call-filter.ts'
 import type { ChangeOptions, ChangeType, QueuedCalls } from './calls.ts'
 import { isDelivery } from './envelope.ts'
 import type { QueueFunctions } from './functions.ts'

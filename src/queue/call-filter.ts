@@ -1,12 +1,7 @@
 /** Selects queued calls by function, state and key. */
+import type { ShownState } from '../model/call-states.ts'
 import type { CallRow } from '../store/queue/rows.ts'
 import { digest } from './intake.ts'
-
-export const unfinishedStates = ['waiting', 'delayed', 'running'] as const
-export const finishedStates = ['done', 'failed', 'cancelled'] as const
-
-/** The states that users see. */
-export type ShownState = (typeof unfinishedStates | typeof finishedStates)[number]
 
 export interface CallFilter {
   /** Undefined: all functions. */

@@ -2,10 +2,10 @@
  * Reads and manages queued calls, on any node. Reads are linearizable, so a call that one node
  * accepted is visible on all.
  */
-
 import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import { withTimeout } from '../base/wait.ts'
+import type { ShownState } from '../model/call-states.ts'
 import type { Policy } from '../model/retry-policy.ts'
 import { ifIntact } from '../store/damage/damage.ts'
 import type { ChangeResult, ChangeResults, Content } from '../store/queue/commands.ts'
@@ -14,7 +14,7 @@ import type { Queue } from '../store/queue/queue.ts'
 import { type CallRow, isFinished } from '../store/queue/rows.ts'
 import type { Feature } from '../store/state/features.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
-import { type CallFilter, indexFor, needsNodes, rowTestOf, type ShownState } from './call-filter.ts'
+import { type CallFilter, indexFor, needsNodes, rowTestOf } from './call-filter.ts'
 import type { Contents } from './contents.ts'
 import {
   decodeHead,

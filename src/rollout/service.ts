@@ -1,5 +1,4 @@
 /** Rollouts as the API sees them: which changes get one, and how far they are. */
-
 import type { IdSource } from '../base/ids.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { ExecParts } from '../exec/parts.ts'
@@ -7,21 +6,12 @@ import type { Fn } from '../model/objects.ts'
 import type { Command } from '../store/state/commands.ts'
 import { rolloutsSince } from '../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import type { RolloutStatus } from '../wire/versions.ts'
 import { affectedBy } from './affected.ts'
 import { isKeptWarm } from './kept.ts'
 import type { GatherReports } from './reports.ts'
 
 const pollMs = 20
-
-export interface RolloutStatus {
-  readonly app: string
-  readonly fn: string
-  readonly fn_id: string
-  readonly state: 'running' | 'failed' | 'warming'
-  readonly has_pause: boolean
-  readonly nodes: { id: number; state: string }[]
-  readonly failure?: { reason: string; output: string }
-}
 
 export interface RolloutService {
   /** Adds the rollouts to a change. `fns` are the functions that start instances because of it. */

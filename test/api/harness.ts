@@ -1,28 +1,54 @@
 /** A whole API over a real store in a fresh directory, called without a socket. */
-
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type AnyElysia, Elysia } from 'elysia'
 import pino from 'pino'
+import { auditApi } from '../../src/api/access/audit-routes.ts'
 import { Guard } from '../../src/api/access/guard.ts'
+import { joinTokensApi } from '../../src/api/access/join-token-routes.ts'
 import { type AccessTable, accessTable } from '../../src/api/access/table.ts'
+import { tokensApi } from '../../src/api/access/token-routes.ts'
 import { Tokens } from '../../src/api/access/tokens.ts'
 import { Authorizer } from '../../src/api/auth.ts'
-import type { Backups } from '../../src/api/cluster/backup.ts'
+import { type Backups, backupApi } from '../../src/api/cluster/backup.ts'
+import { leaveApi } from '../../src/api/cluster/leave.ts'
+import { fnReportApi, type NodeReports, nodeApi } from '../../src/api/cluster/node.ts'
+import { nodeActionsApi, nodesApi } from '../../src/api/cluster/nodes.ts'
 import type { ReadBarrier } from '../../src/api/consistency.ts'
-import type { Images } from '../../src/api/deploy/images.ts'
-import { type ApiDeps, makeApi } from '../../src/api/server.ts'
+import { bundlesApi } from '../../src/api/deploy/bundles.ts'
+import { deploysApi } from '../../src/api/deploy/deploys.ts'
+import { type Images, imagesApi } from '../../src/api/deploy/images.ts'
+import { noteApi } from '../../src/api/deploy/note.ts'
+import { registriesApi } from '../../src/api/deploy/registries.ts'
+import { releasesApi } from '../../src/api/deploy/releases.ts'
+import { treesApi } from '../../src/api/deploy/trees.ts'
+import { trialsApi } from '../../src/api/deploy/trials.ts'
+import { redisApi } from '../../src/api/functions/redis.ts'
+import { rolloutsApi } from '../../src/api/functions/rollouts.ts'
+import { secretsApi } from '../../src/api/functions/secrets.ts'
+import { versionsApi } from '../../src/api/functions/versions.ts'
+import type { RouteHandlers } from '../../src/api/handlers.ts'
+import { projectsApi } from '../../src/api/projects/routes.ts'
+import { makeApi } from '../../src/api/server.ts'
+import { appsApi } from '../../src/api/v2/apps.ts'
+import { fnsApi } from '../../src/api/v2/fns.ts'
+import { triggersApi } from '../../src/api/v2/triggers.ts'
 import { systemClock } from '../../src/base/clock.ts'
 import { FndError } from '../../src/base/errors.ts'
 import { IdSource } from '../../src/base/ids.ts'
+import { commandVersionGiven } from '../../src/base/version.ts'
 import type { ClusterControl } from '../../src/cluster/members/control.ts'
+import { v1AppsApi } from '../../src/compat/v1/apps.ts'
+import { v1NotFound } from '../../src/compat/v1/not-found.ts'
+import { v1RoutesApi } from '../../src/compat/v1/routes.ts'
 import { type Config, readConfig } from '../../src/config/config.ts'
+import type { TryStart } from '../../src/exec/trial.ts'
 import { Metrics } from '../../src/metrics/metrics.ts'
-import { v1Admin } from '../../src/node/compat.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
 import { type LoneStore, openAlone } from '../store/sample.ts'
 import { loneCluster } from './lone.ts'
+import { checkResponse } from './responses.ts'
 
 /** Without instances, no change needs a rollout. */
 const noRollouts = {
@@ -83,17 +109,90 @@ const noImages: Images = {
   stats: { images: 0, bytes: 0, removed: 0 },
 }
 
+/** The features that work without the rest of a node. */
+const storeFeatures = [
+  v1AppsApi,
+  v1RoutesApi,
+  appsApi,
+  fnsApi,
+  triggersApi,
+  deploysApi,
+  projectsApi,
+  versionsApi,
+  rolloutsApi,
+  secretsApi,
+  redisApi,
+  registriesApi,
+  fnReportApi,
+  auditApi,
+  bundlesApi,
+  treesApi,
+  imagesApi,
+  nodeApi,
+  trialsApi,
+  releasesApi,
+  nodesApi,
+  nodeActionsApi,
+  joinTokensApi,
+  leaveApi,
+  tokensApi,
+  backupApi,
+]
+
+/** The reports of a node on which nothing runs. */
+const reports: NodeReports = {
+  describeFn: async fnId => ({
+    report: {
+      concurrency: 1,
+      min_instances: 0,
+      network: 'host',
+      isolation: { level: 'process', measures: [] },
+      waiting: 0,
+      starting: 0,
+      idle: 0,
+      busy: 0,
+      paused: 0,
+      instances: [],
+      data_file: `${fnId}.db`,
+      is_service: false,
+    },
+    nodes: [1],
+    missing: [],
+  }),
+  status: () => ({
+    version: '0.0.0-test',
+    commit: 'none',
+    data: '/data',
+    bundle_bytes_max: 2 ** 31,
+    role: 'leader',
+    node_id: 1,
+    cluster_id: 'test',
+    term: 1,
+    applied_index: 0,
+    last_index: 0,
+    state_hash: '',
+    isolation: 'namespaces',
+    memory_mb_used: 0,
+    memory_mb_available: 1024,
+    calls_waiting: 0,
+    calls_running: 0,
+    instances_starting: 0,
+    instances: 0,
+  }),
+  doctor: async () => ({ checks: [] }),
+}
+
 export interface HarnessOptions {
   readonly env?: Record<string, string>
   readonly extra?: readonly AnyElysia[]
-  readonly tryStart?: ApiDeps['tryStart']
+  readonly tryStart?: TryStart
   readonly images?: Images
   readonly cluster?: ClusterControl
   readonly readBarrier?: ReadBarrier
   readonly backups?: Backups
   /** Rows for routes that only a test has. */
   readonly rules?: AccessTable
-  readonly extraAdmin?: readonly AnyElysia[]
+  readonly features?: readonly RouteHandlers[]
 }
 
 export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
@@ -139,11 +238,10 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     rollouts: noRollouts,
     table: { ...accessTable, ...options.rules },
   })
-  const app = makeApi({
+  const deps = {
     ...common,
     config: read.config,
     rollouts: noRollouts,
-    v1: v1Admin(read.config),
     cluster: options.cluster ?? lone.cluster,
     readBarrier: options.readBarrier ?? lone.readBarrier,
     backups: options.backups ?? lone.backups,
@@ -152,22 +250,23 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     images: options.images ?? noImages,
     secrets: new SecretBox(dataDir),
     redis: { report: noRedis, urls: noRedis, waitForPeers: noRedis },
-    reports: {
-      describeFn: async fnId => ({
-        report: { instances: [], described: fnId },
-        nodes: [1],
-        missing: [],
-      }),
-      status: () => ({ role: 'leader' }),
-      doctor: () => ({ checks: [] }),
-    },
+    reports,
     tryStart: options.tryStart ?? (() => Promise.resolve({ isApp: false })),
     runReleases: () => Promise.resolve(),
     guard,
     tokens,
+  }
+  const app = makeApi({
+    ...deps,
     version: '0.0.0-test',
+    notFound: request => v1NotFound(request, read.config.legacy.dialect),
     counterOf: (method, path) => metrics.route(method, path),
-    extra: [...(options.extra ?? [openRoutes()]), ...(options.extraAdmin ?? [])],
+    gateways: options.extra ?? [openRoutes()],
+    features: [
+      ...storeFeatures.map(feature => feature(deps)),
+      noteApi(deps, commandVersionGiven),
+      ...(options.features ?? []),
+    ],
   })
   return {
     app,
@@ -187,6 +286,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
       )
       const response = await app.handle(request)
       const text = await response.text()
+      checkResponse(method, path, response, text)
       return { status: response.status, headers: response.headers, text, body: jsonOf(text) }
     },
     [Symbol.asyncDispose]: async () => {

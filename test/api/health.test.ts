@@ -1,9 +1,10 @@
 import { expect, test } from 'bun:test'
+import { routerOf } from '../../src/api/handlers.ts'
 import { healthApi } from '../../src/api/health.ts'
 import type { ReadyCheck } from '../../src/model/health.ts'
 
 function ask(path: string, checks: readonly ReadyCheck[] = []): Promise<Response> {
-  const api = healthApi({ version: '1.2.3', commit: 'abc', readyChecks: () => checks })
+  const api = routerOf(healthApi({ version: '1.2.3', commit: 'abc', readyChecks: () => checks }))
   return api.handle(new Request(`http://localhost${path}`))
 }
 

@@ -2,6 +2,7 @@ import { afterAll, describe, expect, test } from 'bun:test'
 import { connect } from 'node:net'
 import { Elysia } from 'elysia'
 import { logsApi } from '../../src/api/functions/logs.ts'
+import { routerOf } from '../../src/api/handlers.ts'
 import { systemClock } from '../../src/base/clock.ts'
 import { FndError } from '../../src/base/errors.ts'
 import { CallOutput } from '../../src/logs/local/output.ts'
@@ -21,12 +22,14 @@ const api = new Elysia()
     return { message: String(error) }
   })
   .use(
-    logsApi({
-      logs: loneLogs(output),
-      hasFn: fnId => fnId.startsWith('f'),
-      readableApps: request => request.headers.get('apps')?.split(','),
-      heartbeatMs: 20,
-    }),
+    routerOf(
+      logsApi({
+        logs: loneLogs(output),
+        hasFn: fnId => fnId.startsWith('f'),
+        readableApps: request => request.headers.get('apps')?.split(','),
+        heartbeatMs: 20,
+      }),
+    ),
   )
   .listen({ port: 0, hostname: '127.0.0.1' })
 const port = api.server?.port ?? 0

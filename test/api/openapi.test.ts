@@ -57,13 +57,10 @@ function allInstances() {
     clock: systemClock,
   })
   return {
-    extra: [
-      invokeApi(parts),
-      triggerCallsApi(parts),
+    extra: [invokeApi(parts), triggerCallsApi(parts)],
+    features: [
       healthApi({ ...stamp, readyChecks: () => [] }),
       metricsApi(new Metrics({ clock: systemClock, ...stamp })),
-    ],
-    extraAdmin: [
       logsApi({ logs: loneLogs(output), hasFn: () => false, readableApps: () => undefined }),
       certificatesApi(undefined, { visitOf: () => expect.unreachable() }),
       scaleApi(() => Promise.reject(new FndError('busy'))),

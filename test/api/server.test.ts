@@ -1,8 +1,21 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { Elysia } from 'elysia'
+import { jsonLinesHeaders } from '../../src/api/objects/json.ts'
 import { AssertionError, FndError } from '../../src/base/errors.ts'
 import { collectFaults } from '../faults.ts'
 import { type Harness, openApi, openRoutes } from './harness.ts'
+
+const line = JSON.stringify({
+  app: 'a',
+  app_id: '1',
+  fn: 'f',
+  fn_id: '2',
+  call_id: 'x',
+  node: 1,
+  time: '',
+  stream: 'stdout',
+  text: 'line',
+})
 
 const faults = new Elysia()
   .get('/fault/unknown', () => {
@@ -20,7 +33,7 @@ const faults = new Elysia()
   })
 const logs = new Elysia({ prefix: '/fnd/v1' }).get(
   '/calls/:call_id/log',
-  () => new Response('line'),
+  () => new Response(line, { headers: jsonLinesHeaders }),
 )
 
 let api: Harness
@@ -28,7 +41,7 @@ beforeAll(async () => {
   const rules = Object.fromEntries(
     faults.routes.map(({ path }) => [`GET ${path}`, { need: 'anyone', scope: [] } as const]),
   )
-  api = await openApi({ extra: [openRoutes(), faults], extraAdmin: [logs], rules })
+  api = await openApi({ extra: [openRoutes(), faults, logs], rules })
 })
 afterAll(() => api[Symbol.asyncDispose]())
 
@@ -122,7 +135,7 @@ describe('the admin token', () => {
   }
 
   test('logs are served with it', async () => {
-    expect((await api.call('GET', '/fnd/v1/calls/x/log')).text).toBe('line')
+    expect((await api.call('GET', '/fnd/v1/calls/x/log')).text).toBe(line)
   })
 
   test('without authorization, pages of other origins may not write', async () => {
@@ -232,7 +245,7 @@ describe('/fnd/v1', () => {
     const fn = { app_id: app.body.id, name: 'f', image: 'i' }
     const { id } = (await api.call('POST', '/v2/fns', fn)).body
     const { body } = await api.call('GET', `/fnd/v1/fns/${id}`)
-    expect(body).toMatchObject({ id, app_name: 'described', described: id, instances: [] })
+    expect(body).toMatchObject({ id, app_name: 'described', data_file: `${id}.db`, instances: [] })
     expect((await api.call('GET', '/fnd/v1/fns/unknown')).status).toBe(404)
   })
 

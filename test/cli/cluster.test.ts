@@ -68,7 +68,7 @@ beforeAll(async () => {
     atLeast: async () => undefined,
     appliedIndex: 7,
   }
-  api = await openApi({ cluster, backups, readBarrier, extraAdmin: [scaleApi(async () => scale)] })
+  api = await openApi({ cluster, backups, readBarrier, features: [scaleApi(async () => scale)] })
   await api.call('POST', '/v2/apps', { name: 'shop' })
   listener = serve()
 })

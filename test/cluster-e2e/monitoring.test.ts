@@ -1,6 +1,6 @@
 /** The history and the spans of calls, on three nodes that export to a mock collector. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import type { WireHistory, WireTop } from '../../src/api/history/wire.ts'
+import type { WireHistory, WireTop } from '../../src/wire/history.ts'
 import { binary, type Deployed, type Fnd, type FnFields } from '../e2e/fnd.ts'
 import { detach, enqueue, waitForResult } from '../e2e/queued.ts'
 import { until } from '../until.ts'

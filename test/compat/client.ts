@@ -1,5 +1,6 @@
 /** Requests as clients of API v1 and fnlb make them. */
 import { createHmac } from 'node:crypto'
+import { checkedFetch } from '../api/responses.ts'
 import { binary, type Fnd } from '../e2e/fnd.ts'
 
 export interface Answer {
@@ -17,7 +18,7 @@ export function clientOf(server: () => { url: string; token: string }, always: o
   return async (line: string, body?: unknown, own: object = {}): Promise<Answer> => {
     const [method = '', path] = line.split(' ')
     const { url, token } = server()
-    const response = await fetch(url + path, {
+    const response = await checkedFetch(url + path, {
       method,
       headers: { authorization: `Bearer ${token}`, ...always, ...own },
       body: typeof body === 'string' ? body : JSON.stringify(body),

@@ -1,14 +1,4 @@
 import { expect, test } from 'bun:test'
-import type { WireAuditRecord } from '../../src/api/access/audit-routes.ts'
-import type { WireAccessToken } from '../../src/api/access/token-routes.ts'
-import type { WireHistory, WireTop } from '../../src/api/history/wire.ts'
-import type { WireFnMatches } from '../../src/api/inspection/search.ts'
-import type { WireTestResponse } from '../../src/api/inspection/test-request.ts'
-import type { WireRedisUsage, WireUsage } from '../../src/api/inspection/usage.ts'
-import type { WireBacklog } from '../../src/api/queue/backlogs.ts'
-import type { WirePreview } from '../../src/api/queue/input.ts'
-import type { WireScheduleDetails } from '../../src/api/queue/schedules.ts'
-import type { WireProcessType } from '../../src/cli/commands/processes.ts'
 import { makeProgram } from '../../src/cli/program.ts'
 import { Terminal } from '../../src/cli/terminal.ts'
 import { commands } from '../../src/console/lib/commands.ts'
@@ -24,27 +14,7 @@ import {
 import { LineBuffer, linesMax, segmentsOf } from '../../src/console/lib/log-lines.ts'
 import { problemOf } from '../../src/console/lib/problems.ts'
 import { fnHref, parseRoute } from '../../src/console/lib/route.ts'
-import type * as wire from '../../src/console/lib/wire.ts'
-
-/** Compiles only while the server's responses have the fields that the console reads. */
-export const readable = (
-  ...sent: [
-    ...[WireAuditRecord, WireAccessToken, WireHistory, WireTop, WireFnMatches, WireTestResponse],
-    ...[WireRedisUsage, WireUsage, WireBacklog, WirePreview, WireScheduleDetails],
-    WireProcessType,
-  ]
-): [
-  ...[
-    wire.AuditRecord,
-    wire.Token,
-    wire.History,
-    wire.Page<wire.RankedFn>,
-    wire.Page<wire.FnMatch>,
-  ],
-  ...[wire.TestResponse, wire.Page<wire.RedisUsage>, wire.Usage, wire.Backlog, wire.Preview],
-  wire.Schedule,
-  wire.ProcessType,
-] => sent
+import type { WireRankedFn } from '../../src/wire/history.ts'
 
 const terminal = new Terminal()
 
@@ -147,7 +117,7 @@ test('figures are short, and never round a share to none or all', () => {
 test('rare errors need no attention, unless the queue is behind too', () => {
   const fn = { problem: 'failing', calls: 1000, errors: 9, queue_failures: 0, queue_oldest_ms: 0 }
   const changes = [{}, { errors: 10 }, { queue_failures: 1 }, { queue_oldest_ms: 60_000 }]
-  const problems = changes.map(change => problemOf({ ...fn, ...change } as wire.RankedFn))
+  const problems = changes.map(change => problemOf({ ...fn, ...change } as WireRankedFn))
   expect(problems).toEqual([undefined, 'failing', 'failing', 'behind'])
 })
 

@@ -2,7 +2,6 @@
  * End-to-end helpers: run the compiled fnd, deploy through its API, inspect its processes, and send
  * raw HTTP.
  */
-
 import { createHash } from 'node:crypto'
 import {
   existsSync,
@@ -18,6 +17,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { BundleContent } from '../../src/bundler/bundle.ts'
 import { packBundle } from '../../src/bundler/pack.ts'
+import { checkedFetch } from '../api/responses.ts'
 import { Launcher } from '../launcher.ts'
 import { isAlive } from '../processes.ts'
 import { until } from '../until.ts'
@@ -124,7 +124,7 @@ export class Fnd extends Launcher implements AsyncDisposable {
   }
 
   request(method: string, path: string, body?: unknown): Promise<Response> {
-    return fetch(this.url + path, {
+    return checkedFetch(this.url + path, {
       method,
       headers: { authorization: `Bearer ${this.token}`, 'content-type': 'application/json' },
       ...(body === undefined ? {} : { body: JSON.stringify(body) }),

@@ -1,6 +1,6 @@
 /** Pausing, limiting, searching and moving queued calls, through the compiled command line. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import type { WireCall } from '../../src/api/queue/wire.ts'
+import type { WireCall } from '../../src/wire/calls.ts'
 import { respondsWith, Workspace } from '../deploy/workspace.ts'
 import { until } from '../until.ts'
 import { binary, Fnd } from './fnd.ts'

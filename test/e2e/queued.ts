@@ -2,9 +2,8 @@
  * Queue test helpers: a function that its request body controls, and a server that records each of
  * its attempts.
  */
-
 import { expect } from 'bun:test'
-import type { WireCall } from '../../src/api/queue/wire.ts'
+import type { WireCall } from '../../src/wire/calls.ts'
 import { until } from '../until.ts'
 import { binary, type Deployed, type Fnd, type FnFields } from './fnd.ts'
 

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { WireCall } from '../../src/api/queue/wire.ts'
+import type { WireCall } from '../../src/wire/calls.ts'
 import { Workspace } from '../deploy/workspace.ts'
 import { until } from '../until.ts'
 import { type Deployed, Fnd } from './fnd.ts'

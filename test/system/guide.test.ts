@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
-import type { WireCall } from '../../src/api/queue/wire.ts'
+import type { WireCall } from '../../src/wire/calls.ts'
 import { bareEnv } from '../cli/run-cli.ts'
 import { Workspace } from '../deploy/workspace.ts'
 import { binary, Fnd } from '../e2e/fnd.ts'

@@ -1,61 +1,20 @@
 /** Lists the audit log. */
-import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { invalidField } from '../../gateway/queued/options.ts'
 import type { AuditPage } from '../../store/state/kinds/audit.ts'
 import { dayMs } from '../../store/state/kinds/audit-retention.ts'
+import type { WireAuditRecord } from '../../wire/access.ts'
 import type { AdminDeps } from '../admin.ts'
+import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import { pageFrom } from '../objects/page.ts'
-import { pageQuery } from '../objects/schemas.ts'
-import { json, responses } from '../openapi-parts.ts'
-import { optional } from '../queue/filter.ts'
 import { cursorOf } from '../queue/page.ts'
-import { timeForms, timeRangeFrom } from '../time-range.ts'
+import { timeRangeFrom } from '../time-range.ts'
 import { accessTable } from './table.ts'
 
-export const auditSchema = t.Object(
-  {
-    id: t.Number({ description: 'Counts the records, without gaps.' }),
-    time: t.String({ description: 'RFC 3339, UTC.' }),
-    actor: t.String({ description: "A token's name, `fnd:admin`, `fnd:jwt` or `fnd:local`." }),
-    address: t.String({ description: "The client's IP address." }),
-    node: t.Number({ description: 'The id of the node that received the request.' }),
-    action: t.String(),
-    app: t.Nullable(t.String()),
-    object: t.Nullable(t.String()),
-    summary: t.String({ description: 'Readable text, without config or secret values.' }),
-  },
-  { description: 'A record of the audit log.' },
-)
-
-export type WireAuditRecord = typeof auditSchema.static
-
-const route = {
-  query: t.Object(
-    {
-      ...pageQuery,
-      actor: optional('Only records of this actor.'),
-      app: optional('Only records of the app with this name.'),
-      object: optional('Only records of the function or other object with this name.'),
-      action: optional('An action such as `fn.delete`, or a group such as `fn`.'),
-      since: optional(`From ${timeForms}.`),
-      until: optional('Before this time, given like `since`.'),
-    },
-    { additionalProperties: true },
-  ),
-  detail: {
-    tags: ['Access'],
-    summary: 'List the audit log, newest first',
-    description: 'A filtered page may be short or empty, and still have a `next_cursor`.',
-    responses: responses({ 200: json('AuditRecordList', 'A page of records') }, 400, 503),
-  },
-}
-
-export function auditApi({ state, clock, config }: AdminDeps) {
-  return new Elysia().get(
-    '/fnd/v1/audit',
-    ({ query }) => {
+export function auditApi({ state, clock, config }: AdminDeps): RouteHandlers {
+  return {
+    'GET /fnd/v1/audit': ({ query }) => {
       const { actor = '', app = '', object = '', action = '' } = query
       checkAction(action)
       const { after, limit } = pageFrom(query)
@@ -71,8 +30,7 @@ export function auditApi({ state, clock, config }: AdminDeps) {
       const items = page.records.map(recordToWire)
       return jsonResponse({ next_cursor: cursorOf(page.next?.toString()), items })
     },
-    route,
-  )
+  }
 }
 
 /** A misspelt action would look as if nothing had happened. */

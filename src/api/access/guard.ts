@@ -9,7 +9,6 @@ import { includesRole } from '../../model/access.ts'
 import type { Authorizer, Identity } from '../auth.ts'
 import { adminBodyBytesMax, readObject } from '../body.ts'
 import { jsonResponse } from '../objects/json.ts'
-import { adminSecurity } from '../openapi-parts.ts'
 import { Auditor, type AuditorDeps } from './auditor.ts'
 import { redact } from './redact.ts'
 import { type Owners, type RequestParts, referencesOf } from './scope.ts'
@@ -66,7 +65,7 @@ export class Guard implements CallTokens {
     const withBody = routes.filter(takesJson)
     const parsed = new Set(withBody.map(({ method, path }) => `${method} ${path}`))
     const bytesMax = adminBodyBytesMax(this.#deps.config)
-    return new Elysia({ detail: { security: adminSecurity } })
+    return new Elysia()
       .onParse(async ({ request, route, params }) => {
         await this.#admit({ request, route, params })
         // Fn's API refuses a missing body, and fnd's own takes it for an empty object.

@@ -3,6 +3,7 @@
  * `GET` unless it has its own.
  */
 import type { Role } from '../../model/access.ts'
+import type { RouteKey } from '../../wire/routes.ts'
 import {
   allApps,
   inBody,
@@ -55,13 +56,8 @@ const fnQuery = inQuery('fn_id', 'fn')
 const target = inQuery('to', 'fn')
 const someFns = [...fnQuery, ...limitedByHandler]
 
-export const accessTable: AccessTable = {
-  'GET /': anyone,
-  'GET /healthz': anyone,
-  'GET /readyz': anyone,
-  'GET /version': anyone,
-  'GET /metrics': anyone,
-  'GET /stats': anyone,
+/** The documentation pages and the calls, which are not defined in `wire/`. */
+const otherRules: AccessTable = {
   'GET /fnd/openapi.json': anyone,
   'GET /fnd/docs': anyone,
   'GET /fnd/docs/start.js': anyone,
@@ -69,11 +65,20 @@ export const accessTable: AccessTable = {
   'GET /fnd/docs/swagger-ui.css': anyone,
 
   'POST /invoke/:fn_id': caller,
-  'POST /invoke/:fn_id/batch': caller,
   'ALL /t/:app': caller,
   'ALL /t/:app/*': caller,
   'ALL /r/:app': caller,
   'ALL /r/:app/*': caller,
+}
+
+const adminRules: Readonly<Record<RouteKey, Rule>> = {
+  'GET /': anyone,
+  'GET /healthz': anyone,
+  'GET /readyz': anyone,
+  'GET /version': anyone,
+  'GET /metrics': anyone,
+  'GET /stats': anyone,
+  'POST /invoke/:fn_id/batch': caller,
 
   // Fn's API v2.
   'GET /v2/apps': read([...inQuery('name', 'name'), ...limitedByHandler]),
@@ -237,6 +242,8 @@ export const accessTable: AccessTable = {
   'GET /1/lb/stats': read(allApps),
   'GET /1/lb/dash': read(allApps),
 }
+
+export const accessTable: AccessTable = { ...otherRules, ...adminRules }
 
 export function ruleOf(table: AccessTable, method: string, route: string): Rule | undefined {
   const ofGet = method === 'HEAD' ? table[`GET ${route}`] : undefined

@@ -1,17 +1,16 @@
 /** Creates, lists and revokes access tokens, and tells a caller what its own may do. */
-import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { invalidField } from '../../gateway/queued/options.ts'
 import { type Role, roles } from '../../model/access.ts'
 import { hostAddresses } from '../../model/hosts.ts'
 import type { StoredToken } from '../../store/state/kinds/tokens.ts'
+import { accessTokenBody, type WireAccessToken } from '../../wire/access.ts'
 import { type AdminDeps, deletedResponse, stampFrom } from '../admin.ts'
 import type { NodeReports } from '../cluster/node.ts'
 import type { ReadBarrier } from '../consistency.ts'
-import { jsonResponse, timeText } from '../objects/json.ts'
-import { idParameter, wireObject } from '../objects/schemas.ts'
+import type { RouteHandlers } from '../handlers.ts'
+import { jsonResponse, noStore, timeText, withHeaders } from '../objects/json.ts'
 import { newApp } from '../objects/validate.ts'
-import { json, noContent, responses } from '../openapi-parts.ts'
 import { hashOfToken, newTokenText, type Tokens } from './tokens.ts'
 
 export interface TokensApiDeps extends AdminDeps {
@@ -21,121 +20,27 @@ export interface TokensApiDeps extends AdminDeps {
 }
 
 const ttlSMax = 3650 * 86_400
-const time = (description: string) => t.Nullable(t.String({ description }))
 
-const hosts = t.Optional(
-  t.Array(t.String(), { description: 'Host names and wildcards that it may give to its app.' }),
-)
-
-const rights = {
-  name: t.String(),
-  role: t.String({ description: roles.join(', ') }),
-  app: t.Nullable(t.String({ description: 'The name of its app; null for all apps.' })),
-  expires_at: time('Null if it does not expire.'),
-}
-
-export const identitySchema = t.Object(rights, { description: 'What a token may do.' })
-
-export const accessTokenSchema = t.Object(
-  {
-    ...rights,
-    hosts,
-    created_at: t.String(),
-    created_by: t.String(),
-    last_used_at: time('Accurate to a minute. Null if it was never used.'),
-    token: t.Optional(
-      t.String({ description: 'The secret, only in the response that creates it.' }),
-    ),
-    warning: t.Optional(t.String({ description: 'Why this node cannot enforce its limits.' })),
-  },
-  { description: 'An access token.' },
-)
-
-export const accessTokenBody = wireObject(
-  {
-    name: t.String({ description: 'Up to 64 letters, digits, `_`, `-`, `.` and `@`.' }),
-    role: rights.role,
-    app: t.Optional(t.String({ description: 'Limits it to this app, which need not exist yet.' })),
-    hosts,
-    ttl_s: t.Optional(t.Number({ description: 'Lifetime in seconds. Default: unlimited.' })),
-  },
-  'The token to create.',
-)
-
-export type WireAccessToken = typeof accessTokenSchema.static
-
-const tags = ['Access']
-const path = '/fnd/v1/tokens'
-
-const whoamiRoute = {
-  detail: {
-    tags,
-    summary: 'Describe the token of this request',
-    description: 'Works with every role.',
-    responses: responses({ 200: json('Identity', 'Its name and rights') }),
-  },
-}
-
-const listRoute = {
-  detail: {
-    tags,
-    summary: 'List the access tokens',
-    description: 'Includes expired ones. Secrets are not stored.',
-    responses: responses({ 200: json('AccessTokenList', 'Sorted by name') }, 503),
-  },
-}
-
-const createRoute = {
-  body: accessTokenBody,
-  detail: {
-    tags,
-    summary: 'Create an access token',
-    description: 'Only this response has the secret.',
-    responses: responses({ 200: json('AccessToken', 'The token') }, 400, 409, 503),
-  },
-}
-
-const revokeRoute = {
-  params: t.Object({ name: idParameter('Name of the token') }),
-  detail: {
-    tags,
-    summary: 'Revoke an access token',
-    description: 'Responds when no node accepts it, which takes 5 s if one is unreachable.',
-    responses: responses(noContent, 404, 409, 503),
-  },
-}
-
-export function tokensApi(deps: TokensApiDeps) {
+export function tokensApi(deps: TokensApiDeps): RouteHandlers {
   const { guard, tokens, readBarrier } = deps
-  return new Elysia()
-    .get(
-      '/fnd/v1/whoami',
-      ({ request }) => {
-        const { name, role, token } = guard.visitOf(request).identity
-        const expires_at = timeOrNull(token?.expiresMs ?? 0)
-        return jsonResponse({ name, role, app: token?.app || null, expires_at })
-      },
-      whoamiRoute,
-    )
-    .get(
-      path,
-      async () => {
-        await readBarrier.linearize()
-        return jsonResponse({ items: tokens.list().map(tokenToWire) })
-      },
-      listRoute,
-    )
-    .post(path, ({ request, body }) => create(deps, request, body), createRoute)
-    .delete(
-      `${path}/:name`,
-      async ({ request, params }) => {
-        const command = { type: 'token.delete', name: String(params.name ?? '') } as const
-        const response = deletedResponse(await guard.visitOf(request).propose(command))
-        await tokens.spreadRevocation()
-        return response
-      },
-      revokeRoute,
-    )
+  return {
+    'GET /fnd/v1/whoami': ({ request }) => {
+      const { name, role, token } = guard.visitOf(request).identity
+      const expires_at = timeOrNull(token?.expiresMs ?? 0)
+      return jsonResponse({ name, role, app: token?.app || null, expires_at })
+    },
+    'GET /fnd/v1/tokens': async () => {
+      await readBarrier.linearize()
+      return jsonResponse({ items: tokens.list().map(tokenToWire) })
+    },
+    'POST /fnd/v1/tokens': ({ request, body }) => create(deps, request, body),
+    'DELETE /fnd/v1/tokens/:name': async ({ request, params }) => {
+      const command = { type: 'token.delete', name: String(params.name ?? '') } as const
+      const response = deletedResponse(await guard.visitOf(request).propose(command))
+      await tokens.spreadRevocation()
+      return response
+    },
+  }
 }
 
 async function create(deps: TokensApiDeps, request: Request, body: typeof accessTokenBody.static) {
@@ -157,10 +62,11 @@ async function create(deps: TokensApiDeps, request: Request, body: typeof access
   const outcome = await visit.propose({ type: 'token.create', token })
   if (!outcome.ok) throw new FndError(outcome.code)
   await deps.tokens.spreadCreation()
-  const warning = await warningFor(deps, token.role)
-  const response = jsonResponse({ ...tokenToWire({ ...token, usedMs: 0 }), token: text, warning })
-  response.headers.set('cache-control', 'no-store')
-  return response
+  const warning = warningFor(deps, token.role)
+  return withHeaders(
+    jsonResponse({ ...tokenToWire({ ...token, usedMs: 0 }), token: text, warning }),
+    noStore,
+  )
 }
 
 function validate(body: typeof accessTokenBody.static): Role {
@@ -199,11 +105,11 @@ function hostsOf({ hosts, app, role }: typeof accessTokenBody.static): Pick<Stor
   return { hosts }
 }
 
-async function warningFor({ config, reports }: TokensApiDeps, role: Role) {
+function warningFor({ config, reports }: TokensApiDeps, role: Role) {
   if (role === 'admin') return undefined
   if (config.isAuthOff)
     return 'this node runs with --no-auth, so requests without a token may do all'
-  if (role !== 'deploy' || Object(await reports.status()).isolation !== 'process') return undefined
+  if (role !== 'deploy' || reports.status().isolation !== 'process') return undefined
   return (
     'this node does not isolate functions, so code that this token deploys can read the admin ' +
     'token and all apps; see fnd doctor'

@@ -1,9 +1,7 @@
 /** Downloads a backup from a running node. */
-
-import { Elysia } from 'elysia'
 import { holdConnection } from '../../http/server/request.ts'
 import type { AdminDeps } from '../admin.ts'
-import { responses, adminSecurity as security } from '../openapi-parts.ts'
+import type { RouteHandlers } from '../handlers.ts'
 import { type DownloadStream, downloadResponse } from './download.ts'
 
 export interface Backup extends DownloadStream {
@@ -24,32 +22,9 @@ const damagedHeader = 'fnd-damaged-files'
 const damagedNamedMax = 5
 const damagedLengthMax = 1000
 
-const backupRoute = {
-  detail: {
-    tags: ['Cluster'],
-    security,
-    summary: 'Download a backup',
-    description:
-      "Contains this node's state, bundles and keys, which is all that a new cluster needs. Keep " +
-      'it secret. `Fnd-Applied-Index` is the last change in it, and `Fnd-Missing-Bundles` counts ' +
-      'the bundles that no node had. `Fnd-Damaged-Files` names, URL-encoded, the first ' +
-      'damaged files that were left out. `fnd restore` verifies its integrity.',
-    responses: responses(
-      {
-        200: {
-          description: 'The backup',
-          content: { 'application/octet-stream': { schema: { type: 'string' } } },
-        },
-      },
-      503,
-    ),
-  },
-}
-
-export function backupApi(deps: AdminDeps & { readonly backups: Backups }) {
-  return new Elysia().get(
-    '/fnd/v1/backup',
-    async ({ request }) => {
+export function backupApi(deps: AdminDeps & { readonly backups: Backups }): RouteHandlers {
+  return {
+    'GET /fnd/v1/backup': async ({ request }) => {
       // A large backup on a slow link outlasts the idle timeout.
       holdConnection(request)
       const backup = await deps.backups.open()
@@ -63,6 +38,5 @@ export function backupApi(deps: AdminDeps & { readonly backups: Backups }) {
       if (damaged) response.headers.set(damagedHeader, encodeURIComponent(damaged.toWellFormed()))
       return response
     },
-    backupRoute,
-  )
+  }
 }

@@ -1,12 +1,11 @@
 /** The certificates of the TLS listener. Keys never leave the nodes. */
-
-import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'
 import type { CertificateStatus } from '../../tls/health.ts'
+import type { WireCertificate } from '../../wire/cluster.ts'
 import type { AdminDeps } from '../admin.ts'
+import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
-import { responses, adminSecurity as security } from '../openapi-parts.ts'
 
 export interface Certificates {
   list(): readonly CertificateStatus[]
@@ -14,19 +13,7 @@ export interface Certificates {
   renew(name: string, audit?: Audit): Promise<void>
 }
 
-const schema = t.Object({
-  items: t.Array(
-    t.Object({
-      names: t.Array(t.String()),
-      source: t.String({ description: '`file` or `acme`.' }),
-      expires_at: t.Optional(t.String({ description: 'Absent until it is issued.' })),
-      next_order_at: t.Optional(t.String({ description: 'The next renewal or retry.' })),
-      error: t.Optional(t.String({ description: 'Why the last order or reload failed.' })),
-    }),
-  ),
-})
-
-function toWire({ names, source, notAfterMs, dueMs, error }: CertificateStatus): object {
+function toWire({ names, source, notAfterMs, dueMs, error }: CertificateStatus): WireCertificate {
   return {
     names,
     source,
@@ -37,36 +24,17 @@ function toWire({ names, source, notAfterMs, dueMs, error }: CertificateStatus):
 }
 
 /** `certificates` is undefined without TLS. */
-export function certificatesApi(certificates: Certificates | undefined, guard: AdminDeps['guard']) {
-  const detail = { tags: ['Cluster'], security }
-  const listed = { description: 'The certificates', content: { 'application/json': { schema } } }
-  return new Elysia()
-    .get(
-      '/fnd/v1/certificates',
-      () => jsonResponse({ items: certificates?.list().map(toWire) ?? [] }),
-      {
-        detail: {
-          ...detail,
-          summary: 'List TLS certificates',
-          responses: responses({ 200: listed }),
-        },
-      },
-    )
-    .post(
-      '/fnd/v1/certificates/:name/renew',
-      async ({ params, request }) => {
-        if (certificates === undefined) throw new FndError('certificate-not-found')
-        await certificates.renew(params.name.toLowerCase(), guard.visitOf(request).audit())
-        return new Response(null, { status: 204 })
-      },
-      {
-        parse: 'none',
-        params: t.Object({ name: t.String() }),
-        detail: {
-          ...detail,
-          summary: 'Renew an ACME certificate now',
-          responses: responses({ 204: { description: 'The renewal is scheduled' } }, 404, 503),
-        },
-      },
-    )
+export function certificatesApi(
+  certificates: Certificates | undefined,
+  guard: AdminDeps['guard'],
+): RouteHandlers {
+  return {
+    'GET /fnd/v1/certificates': () =>
+      jsonResponse({ items: certificates?.list().map(toWire) ?? [] }),
+    'POST /fnd/v1/certificates/:name/renew': async ({ params, request }) => {
+      if (certificates === undefined) throw new FndError('certificate-not-found')
+      await certificates.renew(params.name.toLowerCase(), guard.visitOf(request).audit())
+      return new Response(null, { status: 204 })
+    },
+  }
 }

@@ -1,5 +1,4 @@
 /** Creates or updates a function, its app and its trigger in one atomic change. */
-import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import type { HostFields } from '../../model/hosts.ts'
 import type { FnInput } from '../../model/inputs.ts'
@@ -13,8 +12,10 @@ import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
 import { contentOf, currentOf } from '../../store/state/kinds/versions.ts'
 import type { Reads } from '../../store/state/state.ts'
+import type { WireDeploy } from '../../wire/deploys.ts'
 import { type AdminDeps, publicBase, stampFrom, type WithVisit, withVisit } from '../admin.ts'
-import { type VersionDeps, versionSchema, versionToWire } from '../functions/versions.ts'
+import { type VersionDeps, versionToWire } from '../functions/versions.ts'
+import type { RouteHandlers } from '../handlers.ts'
 import { deployedHosts, serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
 import {
   checkFnStarts,
@@ -23,7 +24,6 @@ import {
   fetchBundles,
 } from '../objects/environment.ts'
 import { appToWire, fnToWire, jsonResponse, triggerToWire } from '../objects/json.ts'
-import { fnSchema, triggerSchema, wireObject } from '../objects/schemas.ts'
 import {
   checkAddress,
   fnPatch,
@@ -32,75 +32,6 @@ import {
   newTrigger,
   triggerPatch,
 } from '../objects/validate.ts'
-import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
-
-export const percentSchema = t.Number({
-  multipleOf: 1,
-  minimum: 0,
-  maximum: 100,
-  description: 'The share of calls that a new version gets. Default 100: it becomes current.',
-})
-
-export const hostSchemas = {
-  host: t.Optional(
-    t.Union([t.String(), t.Array(t.String())], {
-      description: "The trigger's `fnd.io/host`. An empty list removes it. Default: unchanged.",
-    }),
-  ),
-  share_host: t.Optional(
-    t.Boolean({ description: '`host` may be a path under a host name of another app.' }),
-  ),
-  redirect_www: t.Optional(
-    t.Boolean({ description: "The trigger's `fnd.io/redirect-www`. Default: unchanged." }),
-  ),
-}
-
-export const deployBody = wireObject(
-  {
-    ...fnSchema.properties,
-    app: t.String({ description: 'Name of the app, which is created if it does not exist.' }),
-    has_trigger: t.Optional(
-      t.Boolean({ description: 'Create or update a trigger. Otherwise triggers are unchanged.' }),
-    ),
-    source: t.Optional(
-      t.String({ description: "The trigger's path. Default: unchanged, or the function's name." }),
-    ),
-    ...hostSchemas,
-    percent: t.Optional(percentSchema),
-    is_app: t.Optional(
-      t.Boolean({ description: 'The code has its own routes, so `/*` is appended to the source.' }),
-    ),
-  },
-  'A function, its app and its trigger, identified by name.',
-)
-
-export const deploySchema = t.Object(
-  {
-    app: t.Any(),
-    fn: fnSchema,
-    trigger: t.Nullable(triggerSchema),
-    version: versionSchema,
-    processes: t.Optional(
-      t.Record(t.String(), t.Number(), { description: "Counts of a Procfile's other types." }),
-    ),
-    has_web: t.Optional(t.Boolean({ description: 'False for a service without `web`.' })),
-    widened_from: t.Optional(
-      t.String({ description: 'The former exact source, which is now a prefix for all versions.' }),
-    ),
-  },
-  { description: 'The objects after the deploy.' },
-)
-
-const deployRoute = {
-  body: deployBody,
-  detail: {
-    tags: ['Functions'],
-    security,
-    summary: 'Deploy a function and its trigger',
-    description: 'Atomic: if the path is already in use, nothing changes.',
-    responses: responses({ 200: json('Deploy', 'The deployed objects') }, 400, 409, 413, 503),
-  },
-}
 
 interface DeployInput extends FnInput, HostFields {
   readonly app: string
@@ -123,11 +54,10 @@ interface Plan {
 const one = { after: '', limit: 1 }
 const all = { after: '', limit: 2 ** 31 - 1 }
 
-export function deploysApi(deps: DeployDeps) {
+export function deploysApi(deps: DeployDeps): RouteHandlers {
   const { state } = deps
-  return new Elysia().post(
-    '/fnd/v1/deploys',
-    async ({ body, request }) => {
+  return {
+    'POST /fnd/v1/deploys': async ({ body, request }) => {
       await fetchBundles(deps, [body])
       // The plan depends on the triggers that exist, which applying it does not check again.
       if (body.has_trigger === true) await deps.readBarrier.linearize()
@@ -136,8 +66,7 @@ export function deploysApi(deps: DeployDeps) {
       const now = { fn: state.fn(plan.wanted.id), trigger: state.trigger(triggerId ?? ''), ...plan }
       return jsonResponse(deployedToWire(deps, request, now))
     },
-    deployRoute,
-  )
+  }
 }
 
 interface Deployed {
@@ -153,7 +82,7 @@ export function deployedToWire(
   deps: DeployDeps,
   request: Request,
   { fn, trigger, wanted, formerSource }: Deployed,
-) {
+): WireDeploy {
   const app = fn && deps.state.app(fn.appId)
   // A concurrent request may have deleted them.
   if (app === undefined || fn === undefined) throw new FndError('fn-not-found')

@@ -1,16 +1,10 @@
 /** Tells a deploy which native code the nodes can load. */
-import { Elysia } from 'elysia'
 import * as is from '../../base/shape.ts'
 import { inBody, nothing } from '../../cluster/link/formats.ts'
 import { joinLists, type PeerEndpoint, PeerMethod } from '../../cluster/link/peer-method.ts'
+import type { NodePlatform } from '../../wire/bundles.ts'
+import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
-import { responses, adminSecurity as security } from '../openapi-parts.ts'
-
-interface NodePlatform {
-  readonly os: string
-  readonly cpu: string
-  readonly libc: string
-}
 
 let own: NodePlatform | undefined
 
@@ -23,21 +17,16 @@ export function ownPlatform(): NodePlatform {
   return own
 }
 
-export function platformsApi(ofAllNodes: (query: object) => Promise<NodePlatform[]>) {
+export function platformsApi(
+  ofAllNodes: (query: object) => Promise<NodePlatform[]>,
+): RouteHandlers {
   const list = async () => {
     const byText = new Map((await ofAllNodes({})).map(one => [JSON.stringify(one), one]))
     return jsonResponse({ items: [...byText.values()] })
   }
-  const content = { 'application/json': { schema: { type: 'object' as const } } }
-  return new Elysia().get('/fnd/v1/platforms', list, {
-    detail: {
-      tags: ['Bundles'],
-      security,
-      summary: 'List the platforms of the nodes',
-      description: 'Each distinct `os`, `cpu` and `libc` of the nodes that respond.',
-      responses: responses({ 200: { description: 'The platforms, as `items`', content } }),
-    },
-  })
+  return {
+    'GET /fnd/v1/platforms': list,
+  }
 }
 
 const platformMethod = new PeerMethod('node.platform', {

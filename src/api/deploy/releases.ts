@@ -1,29 +1,16 @@
 /** Runs the `release` commands that a deploy needs, before the deploy itself is sent. */
-import { Elysia } from 'elysia'
 import { type LineWriter, writeJsonLines } from '../../base/json-lines.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import type { App, Fn } from '../../model/objects.ts'
+import type { ReleaseEvent } from '../../wire/deploys.ts'
 import { withVisit } from '../admin.ts'
+import type { RouteHandlers } from '../handlers.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import { fetchBundles } from '../objects/environment.ts'
-import {
-  jsonLinesHeaders as headers,
-  jsonLines,
-  responses,
-  adminSecurity as security,
-} from '../openapi-parts.ts'
+import { jsonLinesHeaders } from '../objects/json.ts'
 import { Plan } from '../projects/plan.ts'
 import { checkPlan, enableRedis, type ProjectsApiDeps } from '../projects/routes.ts'
-import { projectBody } from '../projects/schema.ts'
-import { deployBody, planOf } from './deploys.ts'
-
-export type ReleaseEvent =
-  /** Another deploy of the app has its turn. */
-  | { readonly event: 'waiting' }
-  | { readonly event: 'started'; readonly fn: string; readonly command: string }
-  | { readonly event: 'output'; readonly text: string }
-  | { readonly event: 'failed'; readonly fn?: string | undefined; readonly message: string }
-  | { readonly event: 'done' }
+import { planOf } from './deploys.ts'
 
 /** The app and its services with a `release` command, as the deploy would leave them. */
 export interface ReleasePlan {
@@ -37,58 +24,41 @@ export type RunReleases = (
   writer: LineWriter<ReleaseEvent>,
 ) => Promise<void>
 
-function detailOf(what: string) {
-  return {
-    tags: ['Functions'],
-    security,
-    summary: `Run the release commands of ${what}`,
-    description:
-      'Takes the body of the deploy, validates it, and changes nothing. `event` is `waiting`, ' +
-      '`started`, `output`, and finally `failed` or `done`. After `done`, keep the response open ' +
-      'until the deploy is finished: other release commands of the app wait until then.',
-    responses: responses({ 200: jsonLines }, 400, 409, 413, 503),
-  }
-}
-
-export function releasesApi(deps: ProjectsApiDeps & { readonly runReleases: RunReleases }) {
+export function releasesApi(
+  deps: ProjectsApiDeps & { readonly runReleases: RunReleases },
+): RouteHandlers {
   const hasRelease = (fn: Fn) => serviceOf(deps, fn)?.processes.release !== undefined
   const respond = (request: Request, makePlan: () => ReleasePlan) => {
     // This throws for a deploy that would be refused, which must not migrate anything.
-    if (makePlan().fns.length === 0) return new Response('{"event":"done"}\n', { headers })
+    if (makePlan().fns.length === 0)
+      return new Response('{"event":"done"}\n', { headers: jsonLinesHeaders })
     holdConnection(request)
     const events = writeJsonLines<ReleaseEvent>(writer => deps.runReleases(makePlan, writer))
-    return new Response(events, { headers })
+    return new Response(events, { headers: jsonLinesHeaders })
   }
-  return new Elysia()
-    .post(
-      '/fnd/v1/deploys/release',
-      async ({ body, request }) => {
-        const own = withVisit(deps, request)
-        await deps.readBarrier.linearize()
-        await fetchBundles(deps, [body])
-        return respond(request, () => {
-          const { app, wanted, commands } = planOf(own, body)
-          own.visit.check({ type: 'batch', commands })
-          return { app, fns: [wanted].filter(hasRelease) }
-        })
-      },
-      { body: deployBody, detail: detailOf('a deploy') },
-    )
-    .post(
-      '/fnd/v1/projects/release',
-      async ({ body, request }) => {
-        const own = withVisit(deps, request)
-        await deps.readBarrier.linearize()
-        await fetchBundles(deps, body.functions)
-        const draft = new Plan(own, body, new Map())
-        checkPlan(own, body, draft)
-        const names = (body.dry_run ? [] : draft.changedFns.filter(hasRelease)).map(fn => fn.name)
-        if (names.length > 0 && draft.redis === 'enable') await enableRedis(own, draft.app)
-        return respond(request, () => {
-          const { app, fns } = new Plan(own, body, new Map())
-          return { app, fns: fns.filter(({ name }) => names.includes(name)) }
-        })
-      },
-      { body: projectBody, detail: detailOf("a project's changed functions") },
-    )
+  return {
+    'POST /fnd/v1/deploys/release': async ({ body, request }) => {
+      const own = withVisit(deps, request)
+      await deps.readBarrier.linearize()
+      await fetchBundles(deps, [body])
+      return respond(request, () => {
+        const { app, wanted, commands } = planOf(own, body)
+        own.visit.check({ type: 'batch', commands })
+        return { app, fns: [wanted].filter(hasRelease) }
+      })
+    },
+    'POST /fnd/v1/projects/release': async ({ body, request }) => {
+      const own = withVisit(deps, request)
+      await deps.readBarrier.linearize()
+      await fetchBundles(deps, body.functions)
+      const draft = new Plan(own, body, new Map())
+      checkPlan(own, body, draft)
+      const names = (body.dry_run ? [] : draft.changedFns.filter(hasRelease)).map(fn => fn.name)
+      if (names.length > 0 && draft.redis === 'enable') await enableRedis(own, draft.app)
+      return respond(request, () => {
+        const { app, fns } = new Plan(own, body, new Map())
+        return { app, fns: fns.filter(({ name }) => names.includes(name)) }
+      })
+    },
+  }
 }

@@ -1,41 +1,10 @@
 /** Parses the query parameters of the log routes. Pure. */
-import { t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import type { Cursor } from '../../logs/cluster/merge.ts'
 import type { LogQuery } from '../../logs/cluster/nodes.ts'
 import type { Stream } from '../../logs/local/log-line.ts'
-import { timeForms, timeRangeFrom } from '../time-range.ts'
-
-const linesMax = 100_000
-const linesDefault = 100
-const grepLengthMax = 256
-
-const optional = (description: string) => t.Optional(t.String({ description }))
-
-export const newestParameters = {
-  lines: optional(
-    `Number of recent lines, 0 to ${linesMax} or \`all\`; ${linesDefault} by default`,
-  ),
-  follow: optional('`1` streams new lines until the client disconnects'),
-}
-
-export const searchParameters = {
-  app_id: optional('Only this app, including its deleted functions'),
-  fn_id: optional('Only this function'),
-  call_id: optional('Only this call; `lines` then defaults to `all`'),
-  since: optional(`From ${timeForms}; \`lines\` then defaults to \`all\``),
-  until: optional('Before this time, given like `since`'),
-  grep: optional(`Only lines that contain this text, of up to ${grepLengthMax} characters`),
-  ignore_case: optional('`1` makes `grep` ignore case'),
-  stream: optional('Only `stdout` or `stderr`'),
-  before: optional('Only lines before the one with this `cursor`'),
-  after: optional('Only lines after the one with this `cursor`'),
-  ...newestParameters,
-}
-
-export type LogParameters = {
-  readonly [Name in keyof typeof searchParameters]?: string | undefined
-}
+import { grepLengthMax, type LogParameters, linesDefault, linesMax } from '../../wire/logs.ts'
+import { timeRangeFrom } from '../time-range.ts'
 
 export interface LogRequest extends LogQuery {
   readonly isFollowed: boolean

@@ -1,18 +1,13 @@
 /** Routes that search or follow the output of functions, on all nodes. */
-import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { errorResponse } from '../../http/error-response.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import type { ClusterLogs, FoundLines } from '../../logs/cluster/logs.ts'
 import type { NodeLine } from '../../logs/cluster/merge.ts'
+import type { WireLogLine } from '../../wire/logs.ts'
 import { queriedNodesHeaders } from '../cluster/queried-nodes.ts'
-import {
-  cursorText,
-  type LogRequest,
-  logRequestFrom,
-  newestParameters,
-  searchParameters,
-} from './logs-query.ts'
+import type { RouteHandlers } from '../handlers.ts'
+import { cursorText, type LogRequest, logRequestFrom } from './logs-query.ts'
 
 export interface LogsOptions {
   readonly logs: Pick<ClusterLogs, 'search' | 'checkCanFollow' | 'follow'>
@@ -24,50 +19,29 @@ export interface LogsOptions {
 }
 
 const heartbeatMsDefault = 15_000
-const description =
-  'Covers all nodes. Each line is a JSON object with app, app_id, fn, fn_id, call_id (empty ' +
-  'before the first call of an instance), node, time, stream (stdout or stderr), text and ' +
-  'cursor. Ignore blank lines. `Fnd-Truncated` is set if `lines` left out older lines, and ' +
-  '`Fnd-Missing-Nodes` lists the nodes that did not respond.'
 
-export function logsApi(options: LogsOptions) {
-  const detail = (summary: string) => ({ tags: ['Logs'], summary, description })
-  return new Elysia({ name: 'api/logs', prefix: '/fnd/v1' })
-    .get(
-      '/logs',
-      async ({ query, request }) => {
-        const wanted = logRequestFrom(query, Date.now())
-        return respond(options, request, wanted, await search(options, request, wanted))
-      },
-      { query: t.Object(searchParameters), detail: detail('Search the output of functions') },
-    )
-    .get(
-      '/fns/:fn_id/logs',
-      async ({ params, query: { lines, follow }, request }) => {
-        if (!options.hasFn(params.fn_id)) throw new FndError('fn-not-found')
-        const newest = logRequestFrom({ lines, follow }, Date.now())
-        const wanted = { ...newest, filter: { fnId: params.fn_id } }
-        return respond(options, request, wanted, await search(options, request, wanted))
-      },
-      {
-        params: t.Object({ fn_id: t.String() }),
-        query: t.Object(newestParameters),
-        detail: detail('Get the output of a function'),
-      },
-    )
-    .get(
-      '/calls/:call_id/log',
-      async ({ params, request }) => {
-        const all = logRequestFrom({ lines: 'all' }, Date.now())
-        const wanted = { ...all, filter: { callId: params.call_id } }
-        const found = await search(options, request, wanted)
-        if (found.isKnown) return respond(options, request, wanted, found)
-        found[Symbol.dispose]()
-        const headers = Object.entries(queriedNodesHeaders(found))
-        return errorResponse(unknownCall(found.missing), { headers })
-      },
-      { params: t.Object({ call_id: t.String() }), detail: detail('Get the output of a call') },
-    )
+export function logsApi(options: LogsOptions): RouteHandlers {
+  return {
+    'GET /fnd/v1/logs': async ({ query, request }) => {
+      const wanted = logRequestFrom(query, Date.now())
+      return respond(options, request, wanted, await search(options, request, wanted))
+    },
+    'GET /fnd/v1/fns/:fn_id/logs': async ({ params, query: { lines, follow }, request }) => {
+      if (!options.hasFn(params.fn_id)) throw new FndError('fn-not-found')
+      const newest = logRequestFrom({ lines, follow }, Date.now())
+      const wanted = { ...newest, filter: { fnId: params.fn_id } }
+      return respond(options, request, wanted, await search(options, request, wanted))
+    },
+    'GET /fnd/v1/calls/:call_id/log': async ({ params, request }) => {
+      const all = logRequestFrom({ lines: 'all' }, Date.now())
+      const wanted = { ...all, filter: { callId: params.call_id } }
+      const found = await search(options, request, wanted)
+      if (found.isKnown) return respond(options, request, wanted, found)
+      found[Symbol.dispose]()
+      const headers = Object.entries(queriedNodesHeaders(found))
+      return errorResponse(unknownCall(found.missing), { headers })
+    },
+  }
 }
 
 /** Every route reads through this function, which limits it to the apps of the caller. */
@@ -107,7 +81,7 @@ function unknownCall(missing: readonly number[]): FndError {
 }
 
 function jsonOf(line: NodeLine): string {
-  const fields = {
+  const fields: WireLogLine = {
     app: line.appName,
     app_id: line.appId,
     fn: line.fnName,

@@ -1,60 +1,16 @@
 /** Secrets of apps and functions. They can be set and removed; responses hold only their names. */
-import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { idFrom } from '../../http/url.ts'
 import { ownerOfSecret, type SecretScope } from '../../store/state/kinds/secrets.ts'
+import type { SecretsInput } from '../../wire/secrets.ts'
 import type { AdminDeps } from '../admin.ts'
 import type { Encrypter } from '../deploy/registries.ts'
+import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
-import * as wire from '../objects/schemas.ts'
-import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
 
 const valueBytesMax = 64 * 1024
 
-export const secretSchema = t.Object(
-  { name: t.String(), updated_at: wire.updatedAtSchema },
-  { description: 'The name of a secret. Its value is never returned.' },
-)
-
-export const secretsBody = wire.wireObject(
-  {
-    set: t.Optional(t.Record(t.String(), t.String(), { description: 'Values by name.' })),
-    unset: t.Optional(t.Array(t.String(), { description: 'Names to remove.' })),
-  },
-  'Secrets that are not named are unchanged.',
-)
-
-function routesOf(owner: string, tag: string) {
-  const common = { tags: [tag], security }
-  const listed = { 200: json('SecretList', 'The secrets, sorted by name') }
-  const list = {
-    detail: {
-      ...common,
-      summary: `List the secrets of ${owner}`,
-      description: 'Returns their names and when they were set.',
-      responses: responses(listed, 404),
-    },
-  }
-  const update = {
-    body: secretsBody,
-    detail: {
-      ...common,
-      summary: `Set and remove secrets of ${owner}`,
-      description: 'Atomic. Secrets are stored encrypted, and running instances are replaced.',
-      responses: responses(listed, 400, 404, 409, 413, 503),
-    },
-  }
-  return { list, update }
-}
-
-const ofApp = routesOf('an app', 'Apps')
-const ofFn = routesOf('a function', 'Functions')
-const appParams = { params: t.Object({ app_id: wire.idParameter('Id of the app') }) }
-const fnParams = { params: t.Object({ fn_id: wire.idParameter('Id of the function') }) }
-const appPath = '/fnd/v1/apps/:app_id/secrets'
-const fnPath = '/fnd/v1/fns/:fn_id/secrets'
-
-export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }) {
+export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }): RouteHandlers {
   const { state, secrets, clock } = deps
   const appScope = (parameter: unknown): SecretScope => {
     const app = state.app(idFrom(parameter))
@@ -75,7 +31,7 @@ export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }) {
   const update = async (
     request: Request,
     scope: SecretScope,
-    { set = {}, unset = [] }: typeof secretsBody.static,
+    { set = {}, unset = [] }: SecretsInput,
   ) => {
     const sealed = Object.entries(set).map(([name, value]) => {
       checkSecret(name, value)
@@ -87,17 +43,14 @@ export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }) {
     if (!outcome.ok) throw new FndError(outcome.code)
     return list(scope)
   }
-  return new Elysia()
-    .get(appPath, ({ params }) => list(appScope(params.app_id)), { ...ofApp.list, ...appParams })
-    .get(fnPath, ({ params }) => list(fnScope(params.fn_id)), { ...ofFn.list, ...fnParams })
-    .put(appPath, ({ params, body, request }) => update(request, appScope(params.app_id), body), {
-      ...ofApp.update,
-      ...appParams,
-    })
-    .put(fnPath, ({ params, body, request }) => update(request, fnScope(params.fn_id), body), {
-      ...ofFn.update,
-      ...fnParams,
-    })
+  return {
+    'GET /fnd/v1/apps/:app_id/secrets': ({ params }) => list(appScope(params.app_id)),
+    'GET /fnd/v1/fns/:fn_id/secrets': ({ params }) => list(fnScope(params.fn_id)),
+    'PUT /fnd/v1/apps/:app_id/secrets': ({ params, body, request }) =>
+      update(request, appScope(params.app_id), body),
+    'PUT /fnd/v1/fns/:fn_id/secrets': ({ params, body, request }) =>
+      update(request, fnScope(params.fn_id), body),
+  }
 }
 
 function invalid(message: string): FndError {

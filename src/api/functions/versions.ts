@@ -1,76 +1,21 @@
 /** The retained versions of a function, and the traffic split between them. */
-import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { type Signer, versionSuffix } from '../../gateway/version-url.ts'
 import { idFrom } from '../../http/url.ts'
 import type { Fn } from '../../model/objects.ts'
 import { currentOf, type Traffic, type Version } from '../../store/state/kinds/versions.ts'
+import type { WireVersion } from '../../wire/versions.ts'
 import { type AdminDeps, fnOf, publicBase } from '../admin.ts'
 import type { ReadBarrier } from '../consistency.ts'
+import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, shownPath, timeText } from '../objects/json.ts'
-import * as wire from '../objects/schemas.ts'
-import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
 
 export type VersionDeps = AdminDeps & {
   readonly secrets: Signer
   readonly readBarrier: ReadBarrier
 }
 
-export const versionSchema = t.Object(
-  {
-    version: t.Number(),
-    current: t.Boolean({ description: 'Whether reads and updates of the function use it.' }),
-    percent: t.Number({ description: 'Its share of the calls.' }),
-    previous: t.Nullable(t.Number({ description: 'The version that it replaced.' })),
-    image: t.String(),
-    memory: t.Number(),
-    timeout: t.Number(),
-    idle_timeout: t.Number(),
-    config: wire.configSchema,
-    url: t.Nullable(t.String({ description: 'The URL of the first trigger, for this version.' })),
-    invoke_url: t.String(),
-    created_at: wire.updatedAtSchema,
-    author: t.Nullable(t.String({ description: 'The actor that deployed it.' })),
-    commit: t.Nullable(t.String({ description: 'The `Fnd-Git-Commit` header of that request.' })),
-  },
-  { description: 'The code, config and limits of one deploy.' },
-)
-
-export const trafficBody = wire.wireObject(
-  {
-    shares: t.Record(t.String(), t.Number(), {
-      description: 'Whole percentages by version number: `{"7": 10}`.',
-    }),
-  },
-  'Replaces all shares. The current version gets the rest; a version with 100 becomes current.',
-)
-
-const params = t.Object({ fn_id: wire.idParameter('Id of the function') })
-const common = { tags: ['Functions'], security }
-const listed = { 200: json('VersionList', 'Newest first') }
-
-const listRoute = {
-  params,
-  detail: {
-    ...common,
-    summary: 'List the versions of a function',
-    description: 'Each version has its share of the calls and its own URL.',
-    responses: responses(listed, 404),
-  },
-}
-
-const trafficRoute = {
-  params,
-  body: trafficBody,
-  detail: {
-    ...common,
-    summary: 'Split traffic between the versions of a function',
-    description: 'To roll back, give 100 to an earlier version.',
-    responses: responses(listed, 400, 404, 409, 503),
-  },
-}
-
-export function versionsApi(deps: VersionDeps) {
+export function versionsApi(deps: VersionDeps): RouteHandlers {
   const { state, clock, config, readBarrier } = deps
   const mustFind = (parameter: unknown): Fn => {
     const fn = state.fn(idFrom(parameter))
@@ -83,27 +28,21 @@ export function versionsApi(deps: VersionDeps) {
       items: state.versions(fn).map(one => versionToWire(deps, fn, one, base)),
     })
   }
-  return new Elysia()
-    .get(
-      '/fnd/v1/fns/:fn_id/versions',
-      ({ params, request }) => list(mustFind(params.fn_id), request),
-      listRoute,
-    )
-    .put(
-      '/fnd/v1/fns/:fn_id/traffic',
-      async ({ params, body, request }) => {
-        await readBarrier.linearize()
-        const fn = mustFind(params.fn_id)
-        const shares = sharesFrom(body.shares, currentOf(state.versions(fn)).number)
-        fnOf(
-          await deps.guard
-            .visitOf(request)
-            .propose({ type: 'fn.traffic', id: fn.id, atMs: clock.nowMs(), shares }),
-        )
-        return list(mustFind(fn.id), request)
-      },
-      trafficRoute,
-    )
+  return {
+    'GET /fnd/v1/fns/:fn_id/versions': ({ params, request }) =>
+      list(mustFind(params.fn_id), request),
+    'PUT /fnd/v1/fns/:fn_id/traffic': async ({ params, body, request }) => {
+      await readBarrier.linearize()
+      const fn = mustFind(params.fn_id)
+      const shares = sharesFrom(body.shares, currentOf(state.versions(fn)).number)
+      fnOf(
+        await deps.guard
+          .visitOf(request)
+          .propose({ type: 'fn.traffic', id: fn.id, atMs: clock.nowMs(), shares }),
+      )
+      return list(mustFind(fn.id), request)
+    },
+  }
 }
 
 function sharesFrom(given: Readonly<Record<string, number>>, current: number): Traffic['shares'] {
@@ -130,7 +69,7 @@ export function versionToWire(
   fn: Fn,
   version: Version,
   base: string,
-): typeof versionSchema.static {
+): WireVersion {
   const { image, memoryMb, timeoutS, idleTimeoutS, config } = version.content
   const origin = state.authorOf(fn.id, version.number)
   const suffix = versionSuffix(secrets, fn.id, version.number, version.createdMs)

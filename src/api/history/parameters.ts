@@ -2,12 +2,10 @@
 import { parseDuration } from '../../base/duration.ts'
 import { FndError } from '../../base/errors.ts'
 import { dayMs, hourMs, keptMs, minuteMs, rangeOf } from '../../history/query.ts'
+import { limitDefault, limitMax } from '../../wire/fields.ts'
 import { type TimeParameters, timeRangeFrom } from '../time-range.ts'
 
 type Text = string | undefined
-
-export const limitMax = 1000
-const limitDefault = 50
 
 function invalid(field: string, rule: string): FndError {
   return new FndError('invalid-field', { field, detail: `${field} ${rule}` })

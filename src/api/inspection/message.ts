@@ -1,25 +1,10 @@
 /** Puts a function's request or response into JSON, where a browser acts on none of it. */
-import { t } from 'elysia'
+import type { WireBody } from '../../wire/exec.ts'
 
 export const bodyBytesMax = 2 ** 20
 /** A stream of events may never end. */
 export const bodyWaitMs = 10_000
 
-export const bodyFields = {
-  body: t.Optional(t.String({ description: 'The body, if it is UTF-8.' })),
-  body_base64: t.Optional(t.String({ description: 'Any other body.' })),
-  truncated: t.Boolean({ description: 'The body is over 1 MiB, took over 10 s, or broke off.' }),
-}
-
-const bodySchema = t.Object(bodyFields)
-
-export const responseFields = {
-  status: t.Number(),
-  headers: t.Array(t.Array(t.String()), { description: 'Pairs of name and value.' }),
-  ...bodyFields,
-}
-
-export type WireBody = typeof bodySchema.static
 type Body = Uint8Array | ReadableStream<Uint8Array> | null
 
 export async function bodyToWire(body: Body, waitMs = bodyWaitMs): Promise<WireBody> {

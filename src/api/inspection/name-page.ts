@@ -1,18 +1,6 @@
 /** Searches and pages lists that are sorted by name. Pure. */
-
 import { invalidField } from '../../gateway/queued/options.ts'
-import { optional } from '../queue/filter.ts'
-
-const limitDefault = 50
-const limitMax = 1000
-
-export const namePageQuery = {
-  search: optional('Only names that contain each of these words, ignoring case'),
-  offset: optional('Matches to skip'),
-  limit: optional(`Matches to return, up to ${limitMax}; ${limitDefault} by default`),
-}
-
-export type NamePageQuery = { readonly [Name in keyof typeof namePageQuery]?: string | undefined }
+import { limitDefault, limitMax, type NamePageQuery } from '../../wire/fields.ts'
 
 function wholeNumber(field: string, text: string, min: number, max: number): number {
   if (/^\d+$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text)

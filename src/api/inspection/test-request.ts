@@ -1,5 +1,4 @@
 /** Sends a request to a function for an admin client, and returns the response as JSON. */
-import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { handleRoutedCall } from '../../gateway/call-handler.ts'
 import { type CatchUp, catchUpOnFn } from '../../gateway/catch-up.ts'
@@ -11,38 +10,14 @@ import { idFrom } from '../../http/url.ts'
 import { knownMethods } from '../../model/methods.ts'
 import { decodeSegment } from '../../model/patterns.ts'
 import type { FnRoute, FoundRoute, Routes } from '../../store/state/state.ts'
+import type { TestRequest } from '../../wire/exec.ts'
+import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
-import { idParameter, wireObject } from '../objects/schemas.ts'
-import { json, responses } from '../openapi-parts.ts'
-import { bodyFields, bodyToWire, responseFields } from './message.ts'
+import { bodyToWire } from './message.ts'
 
 const headBytesMax = 16 * 1024
 /** The caller that rate limits count. No token has this name. */
 const testCaller = 'fnd:test'
-
-export const testRequestBody = wireObject(
-  {
-    method: t.Optional(t.String({ description: 'Default: `POST`.' })),
-    path: t.Optional(t.String({ description: 'The path and query. Default: `/`.' })),
-    headers: t.Optional(t.Record(t.String(), t.String())),
-    body: bodyFields.body,
-    body_base64: bodyFields.body_base64,
-  },
-  'A request for the function.',
-)
-
-export const testResponseSchema = t.Object(
-  {
-    call_id: t.Nullable(t.String()),
-    route: t.Nullable(t.String({ description: 'Where the call ran and why, as in `Fnd-Route`.' })),
-    duration_ms: t.Number({ description: 'The time until the end of the body.' }),
-    ...responseFields,
-  },
-  { description: 'What a caller would have received, including errors of fnd.' },
-)
-
-export type TestRequest = typeof testRequestBody.static
-export type WireTestResponse = typeof testResponseSchema.static
 
 export interface TestRequestDeps {
   readonly gateway: GatewayDeps & { readonly catchUp: CatchUp }
@@ -50,10 +25,9 @@ export interface TestRequestDeps {
   readonly baseOf: (request: Request) => string
 }
 
-export function testRequestApi({ gateway, baseOf }: TestRequestDeps) {
-  return new Elysia().post(
-    '/fnd/v1/fns/:fn_id/test',
-    async ({ params, body, request }) => {
+export function testRequestApi({ gateway, baseOf }: TestRequestDeps): RouteHandlers {
+  return {
+    'POST /fnd/v1/fns/:fn_id/test': async ({ params, body, request }) => {
       const fnId = idFrom(params.fn_id)
       await catchUpOnFn(gateway.catchUp, gateway.routes, fnId)
       const route = gateway.routes.fnById(fnId)
@@ -69,19 +43,9 @@ export function testRequestApi({ gateway, baseOf }: TestRequestDeps) {
         status: response.status,
         headers: [...response.headers].filter(([name]) => name !== 'fnd-route'),
         ...content,
-      } satisfies WireTestResponse)
+      })
     },
-    {
-      params: t.Object({ fn_id: idParameter('Id of the function') }),
-      body: testRequestBody,
-      detail: {
-        tags: ['Functions'],
-        summary: 'Send a test request to a function',
-        description: "An ordinary call, for which the token replaces the app's invoke key.",
-        responses: responses({ 200: json('TestResponse', 'The response') }, 400, 404, 413),
-      },
-    },
-  )
+  }
 }
 
 function call(

@@ -1,12 +1,11 @@
 /** Finds the URL of a function by its name. It is all that the role `invoke` can look up. */
-import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import type { Config } from '../../config/config.ts'
 import type { CatchUp } from '../../gateway/catch-up.ts'
 import type { Reads } from '../../store/state/state.ts'
 import { publicBase } from '../admin.ts'
+import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
-import { responses, adminSecurity as security } from '../openapi-parts.ts'
 
 export interface EndpointsDeps {
   readonly config: Config
@@ -16,14 +15,13 @@ export interface EndpointsDeps {
 
 const one = { after: '', limit: 1 }
 
-export function endpointsApi({ config, state, catchUp }: EndpointsDeps) {
+export function endpointsApi({ config, state, catchUp }: EndpointsDeps): RouteHandlers {
   const find = (names: { readonly app: string; readonly fn: string }) => {
     const [app] = state.apps({ name: String(names.app) }, one)
     return app && state.fns({ appId: app.id, name: String(names.fn) }, one)[0]
   }
-  return new Elysia().get(
-    '/fnd/v1/endpoints/:app/:fn',
-    async ({ params, request }) => {
+  return {
+    'GET /fnd/v1/endpoints/:app/:fn': async ({ params, request }) => {
       if (find(params) === undefined) await catchUp.confirm()
       const fn = find(params)
       if (fn === undefined) {
@@ -31,15 +29,5 @@ export function endpointsApi({ config, state, catchUp }: EndpointsDeps) {
       }
       return jsonResponse({ invoke_url: `${publicBase(config, request)}/invoke/${fn.id}` })
     },
-    {
-      params: t.Object({ app: t.String(), fn: t.String() }),
-      detail: {
-        tags: ['Invocation'],
-        security,
-        summary: 'Get the URL at which a function is called by its id',
-        description: 'Takes the names of the app and the function, and the role `invoke`.',
-        responses: responses({ 200: { description: 'An object with `invoke_url`' } }, 404, 503),
-      },
-    },
-  )
+  }
 }

@@ -1,9 +1,10 @@
 /** Converts apps, functions and triggers to the JSON of Fn's API, and parses Fn's timestamps. */
-
 import { parseExact, stringifyExact } from '../../base/json-text.ts'
 import { textResponse } from '../../http/server/response.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { hiddenValue, invokeKeySetting } from '../../model/settings.ts'
+import type { WireApp, WireFn, WireTrigger } from '../../wire/objects.ts'
+import type { JsonResponse } from '../../wire/route.ts'
 
 export const invokeEndpointKey = 'fnproject.io/fn/invokeEndpoint'
 export const httpEndpointKey = 'fnproject.io/trigger/httpEndpoint'
@@ -48,7 +49,7 @@ function unlessEmpty(text: string): string | undefined {
   return text === '' ? undefined : text
 }
 
-export function appToWire(app: App): object {
+export function appToWire(app: App): WireApp {
   return {
     id: app.id,
     name: app.name,
@@ -62,7 +63,7 @@ export function appToWire(app: App): object {
 }
 
 /** `base` is the server's address for the derived annotation, or undefined to leave it out. */
-export function fnToWire(fn: Fn, base: string | undefined): object {
+export function fnToWire(fn: Fn, base: string | undefined): WireFn {
   const derived = base === undefined ? {} : { [invokeEndpointKey]: `${base}/invoke/${fn.id}` }
   return {
     id: fn.id,
@@ -84,7 +85,7 @@ export function fnToWire(fn: Fn, base: string | undefined): object {
 export function triggerToWire(
   trigger: Trigger,
   endpoint: { readonly base: string; readonly appName: string } | undefined,
-): object {
+): WireTrigger {
   const derived =
     endpoint === undefined
       ? {}
@@ -115,6 +116,32 @@ export function shownPath({ source }: Trigger): string {
 const jsonHeaders = new Headers({ 'content-type': 'application/json; charset=utf-8' })
 
 /** Builds a successful response in Fn's format. */
-export function jsonResponse(body: object, status = 200): Response {
-  return textResponse(`${stringifyExact(body)}\n`, { status, headers: jsonHeaders })
+export function jsonResponse<const Body extends object>(
+  body: Body,
+  status = 200,
+): JsonResponse<Body> {
+  const text = `${stringifyExact(body)}\n`
+  return textResponse(text, { status, headers: jsonHeaders }) as JsonResponse<Body>
+}
+
+/** Leaves out the line break at the end, for the routes that never had one. */
+export function bareJsonResponse<const Body>(body: Body, init?: ResponseInit): JsonResponse<Body> {
+  return Response.json(body, init) as JsonResponse<Body>
+}
+
+export function withHeaders<R extends Response>(
+  response: R,
+  headers: Readonly<Record<string, string>>,
+): R {
+  for (const [name, value] of Object.entries(headers)) response.headers.set(name, value)
+  return response
+}
+
+export const noStore = { 'cache-control': 'no-store' }
+
+/** The last one keeps nginx from holding lines back. */
+export const jsonLinesHeaders = {
+  'content-type': 'application/x-ndjson',
+  'cache-control': 'no-store',
+  'x-accel-buffering': 'no',
 }

@@ -33,11 +33,11 @@ export function pageFrom(query: { readonly cursor?: string; readonly per_page?: 
 }
 
 /** Builds a list response. A full page always has a cursor, so the last page may be empty. */
-export function listBody<T extends { readonly name: string }>(
+export function listBody<T extends { readonly name: string }, Item>(
   items: readonly T[],
   page: Page,
-  toWire: (item: T) => object,
-): object {
+  toWire: (item: T) => Item,
+): { next_cursor?: string; items: Item[] } {
   const last = items.length < page.limit ? undefined : items.at(-1)
   return {
     ...(last === undefined ? {} : { next_cursor: Buffer.from(last.name).toString('base64url') }),

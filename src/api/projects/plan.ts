@@ -9,6 +9,7 @@ import type { ObjectCommand } from '../../store/state/commands.ts'
 import { patchedApp } from '../../store/state/kinds/apps.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
+import type { ProjectChange, ProjectFn, ProjectInput, ProjectTrigger } from '../../wire/deploys.ts'
 import { type AdminDeps, stampFrom, type WithVisit } from '../admin.ts'
 import { deployCommand, newDeployedFn, triggerNameOf, widenToPrefix } from '../deploy/deploys.ts'
 import {
@@ -26,7 +27,6 @@ import {
 import { checkHostClaim, hostClashMessage } from '../objects/host-claim.ts'
 import { appPatch, newApp, newTrigger, triggerPatch, withDefaults } from '../objects/validate.ts'
 import { differences, withRemovals } from './compare.ts'
-import type { ProjectChange, ProjectFn, ProjectInput, ProjectTrigger } from './schema.ts'
 
 type PlanDeps = WithVisit<AdminDeps & EnvironmentDeps>
 

@@ -1,44 +1,30 @@
 /** Deploys an app with all its functions in one log entry, or reports what that would change. */
-
-import { Elysia } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import type { TryStart } from '../../exec/trial.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { hostsOf } from '../../model/hosts.ts'
 import type { App } from '../../model/objects.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
+import type { ProjectChange, ProjectInput } from '../../wire/deploys.ts'
 import { appOf, type WithVisit, withVisit } from '../admin.ts'
 import { type DeployDeps, deployedToWire, proposePlan } from '../deploy/deploys.ts'
 import { changeRedis, type RedisDeps, redisCommand } from '../functions/redis.ts'
+import type { RouteHandlers } from '../handlers.ts'
 import { fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
-import { json, responses, adminSecurity as security } from '../openapi-parts.ts'
 import { invalid, Plan, withFnName } from './plan.ts'
-import { type ProjectChange, type ProjectInput, projectBody } from './schema.ts'
 
 export type ProjectsApiDeps = DeployDeps & RedisDeps & { readonly tryStart: TryStart }
 
 type Deps = WithVisit<ProjectsApiDeps>
 
-const route = {
-  body: projectBody,
-  detail: {
-    tags: ['Apps'],
-    security,
-    summary: 'Deploy an app with its functions and triggers',
-    description: 'Applies all changes atomically.',
-    responses: responses({ 200: json('Project', 'The changes') }, 400, 409, 413, 502, 503),
-  },
-}
-
 const one = { after: '', limit: 1 }
 const all = { after: '', limit: 2 ** 31 - 1 }
 
-export function projectsApi(shared: ProjectsApiDeps) {
+export function projectsApi(shared: ProjectsApiDeps): RouteHandlers {
   const { state, readBarrier } = shared
-  return new Elysia().post(
-    '/fnd/v1/projects',
-    async ({ body, request }) => {
+  return {
+    'POST /fnd/v1/projects': async ({ body, request }) => {
       const deps = withVisit(shared, request)
       await readBarrier.linearize()
       await fetchBundles(deps, body.functions)
@@ -71,8 +57,7 @@ export function projectsApi(shared: ProjectsApiDeps) {
       })
       return jsonResponse({ changes: [...changes, ...kept], functions })
     },
-    route,
-  )
+  }
 }
 
 export function checkPlan(deps: Deps, body: ProjectInput, draft: Plan): void {

@@ -1,31 +1,9 @@
 /** Parses the query parameters that select calls. Pure. */
-import { t } from 'elysia'
 import { invalidField } from '../../gateway/queued/options.ts'
-import {
-  type CallFilter,
-  finishedStates,
-  type ShownState,
-  unfinishedStates,
-} from '../../queue/call-filter.ts'
+import { finishedStates, type ShownState, unfinishedStates } from '../../model/call-states.ts'
+import type { CallFilter } from '../../queue/call-filter.ts'
 import type { ChangeType } from '../../queue/calls.ts'
-
-const allStates: readonly ShownState[] = [...unfinishedStates, ...finishedStates]
-const stateNames = new Map<string, readonly ShownState[]>([
-  ...allStates.map(state => [state, [state]] as const),
-  ['unfinished', unfinishedStates],
-  ['all', allStates],
-])
-const stateList = [...stateNames.keys()].join(', ')
-
-export const optional = (description: string) => t.Optional(t.String({ description }))
-
-export const filterQuery = {
-  fn_id: optional('Only calls of these functions, separated by commas'),
-  state: optional(`Only calls in these states, separated by commas: ${stateList}`),
-  key: optional('Only calls with this `Fnd-Key`'),
-}
-
-export type FilterQuery = { readonly [Name in keyof typeof filterQuery]?: string | undefined }
+import { type FilterQuery, stateList, stateNames } from '../../wire/calls.ts'
 
 export function filterFrom({ fn_id, state = 'all', key }: FilterQuery): CallFilter {
   if (key === '') throw invalidField('key', 'must not be empty')

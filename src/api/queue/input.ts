@@ -1,5 +1,4 @@
 /** Shows what a queued call received and returned, and runs it again with another body. */
-import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { type BodyLimits, incomingBody } from '../../gateway/call-handler.ts'
 import { invalidField } from '../../gateway/queued/options.ts'
@@ -9,63 +8,45 @@ import type { CallView, QueuedCalls } from '../../queue/calls.ts'
 import { withBodyLength } from '../../queue/envelope.ts'
 import type { Intake } from '../../queue/intake.ts'
 import { isFinished } from '../../store/queue/rows.ts'
+import type { WirePreview } from '../../wire/calls.ts'
+import type { RouteHandlers } from '../handlers.ts'
 import { bodyToWire } from '../inspection/message.ts'
 import { jsonResponse } from '../objects/json.ts'
-import {
-  type CallsApiDeps,
-  callRouteOptions,
-  mustRoute,
-  redriveTarget,
-  targetQuery,
-} from './routes.ts'
+import { type CallsApiDeps, mustRoute, redriveTarget } from './routes.ts'
 
 export interface InputApiDeps extends CallsApiDeps {
   readonly intake: Pick<Intake, 'submitAudited'>
   readonly limits: BodyLimits
 }
 
-export type WirePreview = Awaited<ReturnType<typeof previewOf>>
-
-const params = t.Object({ call_id: t.String() })
-
-export function inputApi(deps: InputApiDeps) {
+export function inputApi(deps: InputApiDeps): RouteHandlers {
   const { calls, intake, acceptor, guard } = deps
-  return new Elysia({ prefix: '/fnd/v1/calls' })
-    .get(
-      '/:call_id/preview',
-      async ({ params }) => jsonResponse(await previewOf(calls, await calls.get(params.call_id))),
-      { params, ...callRouteOptions("Get a call's request and response as JSON", 200) },
-    )
-    .post(
-      '/:call_id/replay',
-      async ({ params, query, request }) => {
-        const view = await calls.get(params.call_id)
-        if (!isFinished(view.row)) throw new FndError('call-not-ended')
-        if (view.url !== undefined) throw invalidField('body', 'of a delivery cannot be replaced')
-        const { fn } = mustRoute(deps, redriveTarget(deps, view, query.to))
-        const head = new IncomingHead(request.headers)
-        const body = (await incomingBody(request, head, deps.limits)).body ?? new Uint8Array()
-        const { lines, ...instructions } = calls.envelopeOf(view)
-        const submission = {
-          fn,
-          lines: withBodyLength(lines, head.length),
-          body: body instanceof Uint8Array ? body : bodyChunks({ body }),
-          options: { orderDigest: view.row.orderKey },
-          instructions,
-        }
-        const audit = guard.visitOf(request).audit({ summary: `call ${view.id} with a new input` })
-        return acceptor.respond(request, await intake.submitAudited(submission, audit))
-      },
-      {
-        params,
-        query: t.Object(targetQuery),
-        ...callRouteOptions('Queue a copy of a finished call, with this body', 202, 409, 413, 429),
-      },
-    )
+  return {
+    'GET /fnd/v1/calls/:call_id/preview': async ({ params }) =>
+      jsonResponse(await previewOf(calls, await calls.get(params.call_id))),
+    'POST /fnd/v1/calls/:call_id/replay': async ({ params, query, request }) => {
+      const view = await calls.get(params.call_id)
+      if (!isFinished(view.row)) throw new FndError('call-not-ended')
+      if (view.url !== undefined) throw invalidField('body', 'of a delivery cannot be replaced')
+      const { fn } = mustRoute(deps, redriveTarget(deps, view, query.to))
+      const head = new IncomingHead(request.headers)
+      const body = (await incomingBody(request, head, deps.limits)).body ?? new Uint8Array()
+      const { lines, ...instructions } = calls.envelopeOf(view)
+      const submission = {
+        fn,
+        lines: withBodyLength(lines, head.length),
+        body: body instanceof Uint8Array ? body : bodyChunks({ body }),
+        options: { orderDigest: view.row.orderKey },
+        instructions,
+      }
+      const audit = guard.visitOf(request).audit({ summary: `call ${view.id} with a new input` })
+      return acceptor.respond(request, await intake.submitAudited(submission, audit))
+    },
+  }
 }
 
 /** Like the route for the request's body, it leaves out the caller's other headers. */
-async function previewOf(calls: QueuedCalls, view: CallView) {
+async function previewOf(calls: QueuedCalls, view: CallView): Promise<WirePreview> {
   const request = await calls.request(view)
   const header = (name: string) => request.headers.find(([own]) => own === name)?.[1] ?? null
   const response = await calls.response(view).catch(error => {

@@ -1,6 +1,4 @@
 /** /fnd/v1/calls: inspects and manages queued calls. */
-
-import { Elysia, t } from 'elysia'
 import { parseDuration } from '../../base/duration.ts'
 import { FndError } from '../../base/errors.ts'
 import { type CatchUp, catchUpOnFn } from '../../gateway/catch-up.ts'
@@ -14,9 +12,9 @@ import type { CallView, ChangeOptions, QueuedCalls } from '../../queue/calls.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { Guard } from '../access/guard.ts'
 import type { Visit } from '../access/visit.ts'
-import { jsonResponse } from '../objects/json.ts'
-import { responses } from '../openapi-parts.ts'
-import { filterFrom, filterQuery, optional } from './filter.ts'
+import type { RouteHandlers } from '../handlers.ts'
+import { jsonResponse, noStore, withHeaders } from '../objects/json.ts'
+import { filterFrom } from './filter.ts'
 import { callPageFrom, cursorOf } from './page.ts'
 import { callToWire, type NameLookups } from './wire.ts'
 
@@ -28,21 +26,6 @@ export interface CallsApiDeps extends NameLookups {
 }
 
 const waitMsMax = 300_000
-const params = t.Object({
-  call_id: t.String({
-    description: 'The id, or `<id>.<MAC>` from `Location`, which needs no token',
-  }),
-})
-const query = t.Object({ wait: optional('Seconds to wait for the call to finish, up to 300') })
-export const targetQuery = { to: optional('The id of the function to run instead') }
-
-export function callRouteOptions(summary: string, status: number, ...errors: number[]) {
-  const documented = responses({ [status]: { description: summary } }, 404, ...errors, 503)
-  return {
-    parse: 'none' as const,
-    detail: { tags: ['Calls'], summary, responses: documented },
-  }
-}
 
 export function mustRoute({ routes }: Pick<NameLookups, 'routes'>, fnId: string): FnRoute {
   const route = routes.fnById(fnId)
@@ -82,84 +65,46 @@ export function changeBy(
 }
 
 /** Routes for tokens, and for anyone who has a call's signed URL. */
-export function callApi(deps: CallsApiDeps) {
+export function callApi(deps: CallsApiDeps): RouteHandlers {
   const { calls, acceptor, guard } = deps
   const find = (name: string, wait?: string) =>
     calls.get(name.includes('.') ? acceptor.verify(name) : name, waitMsFrom(wait))
   const show = (view: CallView, status = 200, more = {}) => {
-    const response = jsonResponse({ ...callToWire(deps, view), ...more }, status)
-    response.headers.set('Cache-Control', 'no-store')
-    return response
+    return withHeaders(jsonResponse({ ...callToWire(deps, view), ...more }, status), noStore)
   }
-  return new Elysia({ prefix: '/fnd/v1/calls' })
-    .get(
-      '/:call_id',
-      async ({ request, params, query }) => {
-        if (query.wait !== undefined) holdConnection(request)
-        return show(await find(params.call_id, query.wait))
-      },
-      {
-        params,
-        query,
-        ...callRouteOptions('Get the state and attempts of a queued call', 200, 400),
-      },
-    )
-    .get(
-      '/:call_id/response',
-      async ({ request, params, query }) => {
-        if (query.wait !== undefined) holdConnection(request)
-        return responseOf(calls, await find(params.call_id, query.wait))
-      },
-      {
-        params,
-        query,
-        ...callRouteOptions("Get the function's response to a call", 200, 400, 409),
-      },
-    )
-    .delete(
-      '/:call_id',
-      async ({ request, params }) => {
-        const view = await find(params.call_id)
-        if (view.state === 'cancelled') return show(view)
-        return show(await calls.change('cancel', view, changeBy(deps, guard.findVisit(request))))
-      },
-      { params, ...callRouteOptions('Cancel a waiting or running call', 200, 409) },
-    )
-    .post(
-      '/:call_id/redrive',
-      async ({ request, params, query }) => {
-        const view = await find(params.call_id)
-        // A call's URL gives no access to other functions.
-        if (query.to !== undefined) await guard.requireToken(request)
-        const toFnId = redriveTarget(deps, view, query.to)
-        if (toFnId !== view.row.fnId) await guard.requireToken(request)
-        // Otherwise a caller could repeat one accepted call without limit.
-        const route = guard.findVisit(request) ? undefined : deps.routes.fnById(toFnId)
-        if (route !== undefined) deps.rateLimits.take(route, request, undefined)
-        const more = calls.losesDelay(view.row, toFnId) ? { early: 1 } : {}
-        const options = changeBy(deps, guard.findVisit(request), toFnId)
-        return show(await calls.change('redrive', view, options), 202, more)
-      },
-      {
-        params,
-        query: t.Object(targetQuery, { additionalProperties: true }),
-        ...callRouteOptions('Run a finished call again', 202, 409, 429),
-      },
-    )
+  return {
+    'GET /fnd/v1/calls/:call_id': async ({ request, params, query }) => {
+      if (query.wait !== undefined) holdConnection(request)
+      return show(await find(params.call_id, query.wait))
+    },
+    'GET /fnd/v1/calls/:call_id/response': async ({ request, params, query }) => {
+      if (query.wait !== undefined) holdConnection(request)
+      return responseOf(calls, await find(params.call_id, query.wait))
+    },
+    'DELETE /fnd/v1/calls/:call_id': async ({ request, params }) => {
+      const view = await find(params.call_id)
+      if (view.state === 'cancelled') return show(view)
+      return show(await calls.change('cancel', view, changeBy(deps, guard.findVisit(request))))
+    },
+    'POST /fnd/v1/calls/:call_id/redrive': async ({ request, params, query }) => {
+      const view = await find(params.call_id)
+      // A call's URL gives no access to other functions.
+      if (query.to !== undefined) await guard.requireToken(request)
+      const toFnId = redriveTarget(deps, view, query.to)
+      if (toFnId !== view.row.fnId) await guard.requireToken(request)
+      // Otherwise a caller could repeat one accepted call without limit.
+      const route = guard.findVisit(request) ? undefined : deps.routes.fnById(toFnId)
+      if (route !== undefined) deps.rateLimits.take(route, request, undefined)
+      const more = calls.losesDelay(view.row, toFnId) ? { early: 1 } : {}
+      const options = changeBy(deps, guard.findVisit(request), toFnId)
+      return show(await calls.change('redrive', view, options), 202, more)
+    },
+  }
 }
 
-export function batchApi(deps: CallsApiDeps, catchUp: CatchUp) {
-  const { parse, detail } = callRouteOptions(
-    'Enqueue up to 1,000 calls atomically',
-    202,
-    400,
-    413,
-    429,
-  )
-  const description = 'NDJSON, one call a line: `{"body": …, "key": "a", "delay": "90s"}`.'
-  return new Elysia().post(
-    '/invoke/:fn_id/batch',
-    async ({ request, params }) => {
+export function batchApi(deps: CallsApiDeps, catchUp: CatchUp): RouteHandlers {
+  return {
+    'POST /invoke/:fn_id/batch': async ({ request, params }) => {
       await catchUpOnFn(catchUp, deps.routes, params.fn_id)
       const route = mustRoute(deps, params.fn_id)
       noteCallee(request, route)
@@ -169,49 +114,29 @@ export function batchApi(deps: CallsApiDeps, catchUp: CatchUp) {
         deps.rateLimits.take(route, request, credential, calls),
       )
     },
-    {
-      parse,
-      params: t.Object({ fn_id: t.String() }),
-      detail: { ...detail, description, security: [] },
-    },
-  )
+  }
 }
 
-export function callsAdminApi(deps: CallsApiDeps) {
+export function callsAdminApi(deps: CallsApiDeps): RouteHandlers {
   const { calls } = deps
-  const listQuery = t.Object({
-    ...filterQuery,
-    cursor: optional('`next_cursor` of the previous page'),
-    per_page: optional('1 to 100'),
-  })
-  return new Elysia({ prefix: '/fnd/v1' })
-    .get(
-      '/calls',
-      async ({ query, request }) => {
-        const { after, limit } = callPageFrom(query)
-        const filter = withinApp(deps, deps.guard.visitOf(request), filterFrom(query))
-        const { views, next } = await calls.list(filter, limit, after)
-        return jsonResponse({
-          next_cursor: cursorOf(next),
-          items: views.map(view => callToWire(deps, view)),
-        })
-      },
-      { query: listQuery, ...callRouteOptions('List queued calls, newest first', 200, 400) },
-    )
-    .get(
-      '/calls/:call_id/request',
-      async ({ params }) => requestOf(calls, await calls.get(params.call_id)),
-      { params, ...callRouteOptions('Get the request body of a call', 200) },
-    )
-    .post(
-      '/calls/:call_id/drop',
-      async ({ params, request }) => {
-        const options = changeBy(deps, deps.guard.visitOf(request))
-        await calls.change('drop', await calls.get(params.call_id), options)
-        return new Response(null, { status: 204 })
-      },
-      { params, ...callRouteOptions('Delete a finished call', 204, 409) },
-    )
+  return {
+    'GET /fnd/v1/calls': async ({ query, request }) => {
+      const { after, limit } = callPageFrom(query)
+      const filter = withinApp(deps, deps.guard.visitOf(request), filterFrom(query))
+      const { views, next } = await calls.list(filter, limit, after)
+      return jsonResponse({
+        next_cursor: cursorOf(next),
+        items: views.map(view => callToWire(deps, view)),
+      })
+    },
+    'GET /fnd/v1/calls/:call_id/request': async ({ params }) =>
+      requestOf(calls, await calls.get(params.call_id)),
+    'POST /fnd/v1/calls/:call_id/drop': async ({ params, request }) => {
+      const options = changeBy(deps, deps.guard.visitOf(request))
+      await calls.change('drop', await calls.get(params.call_id), options)
+      return new Response(null, { status: 204 })
+    },
+  }
 }
 
 /** Returns the function in which a call is to run again. */

@@ -1,5 +1,4 @@
 /** Lists, runs, pauses and removes schedules. They are set as annotations of their function. */
-import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { nextStart, nextStarts } from '../../model/cron.ts'
 import { meaningOf } from '../../model/cron-meaning.ts'
@@ -7,11 +6,13 @@ import { policyOf } from '../../model/retry-policy.ts'
 import { type Schedule, schedulePrefix, schedulesOf, withPause } from '../../model/schedule.ts'
 import type { ScheduledStarts } from '../../queue/schedules/scheduled-starts.ts'
 import type { FnRoute } from '../../store/state/state.ts'
+import type { NamePageQuery } from '../../wire/fields.ts'
+import type { ScheduleParams, WireSchedule } from '../../wire/schedules.ts'
 import { fnOf } from '../admin.ts'
-import { type NamePageQuery, namePage, namePageQuery } from '../inspection/name-page.ts'
+import type { RouteHandlers } from '../handlers.ts'
+import { namePage } from '../inspection/name-page.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
-import { optional } from './filter.ts'
-import { type CallsApiDeps, callRouteOptions, mustRoute } from './routes.ts'
+import { type CallsApiDeps, mustRoute } from './routes.ts'
 import { callToWire } from './wire.ts'
 
 export interface SchedulesApiDeps extends CallsApiDeps {
@@ -20,9 +21,7 @@ export interface SchedulesApiDeps extends CallsApiDeps {
   readonly linearize: () => Promise<void>
 }
 
-export type WireSchedule = ReturnType<typeof scheduleToWire>
-
-function scheduleToWire({ app, fn }: FnRoute, schedule: Schedule) {
+function scheduleToWire({ app, fn }: FnRoute, schedule: Schedule): WireSchedule {
   const nextMs = nextStart(schedule, Date.now())
   const next = Number.isFinite(nextMs) && !schedule.paused ? timeText(nextMs) : null
   return {
@@ -33,8 +32,6 @@ function scheduleToWire({ app, fn }: FnRoute, schedule: Schedule) {
     queue_paused: policyOf(fn.annotations).isPaused || undefined,
   }
 }
-
-export type WireScheduleDetails = Awaited<ReturnType<typeof listDetails>>['items'][number]
 
 const lastCallsMax = 5
 
@@ -62,86 +59,55 @@ async function listDetails(deps: SchedulesApiDeps, routes: FnRoute[], query: Nam
   return { count, items }
 }
 
-const listQuery = t.Object({
-  fn_id: t.Optional(t.String()),
-  details: optional('`true` returns one page, with `meaning`, `next_starts` and `last_calls`'),
-  ...namePageQuery,
-})
-const params = t.Object({ fn_id: t.String(), name: t.String() })
-type Params = typeof params.static
-
-export function schedulesApi(deps: SchedulesApiDeps) {
+export function schedulesApi(deps: SchedulesApiDeps): RouteHandlers {
   const { starts, acceptor, linearize, guard } = deps
-  const find = async ({ fn_id: fnId, name }: Params) => {
+  const find = async ({ fn_id: fnId, name }: ScheduleParams) => {
     await linearize()
     const route = mustRoute(deps, fnId)
     const schedule = schedulesOf(route.fn.annotations).find(one => one.name === name)
     if (schedule === undefined) throw new FndError('schedule-not-found')
     return { route, schedule, text: route.fn.annotations[schedulePrefix + name] as string }
   }
-  const store = async (request: Request, { fn_id: id, name }: Params, text: string) => {
+  const store = async (request: Request, { fn_id: id, name }: ScheduleParams, text: string) => {
     const patch = { annotations: { [schedulePrefix + name]: text } }
     fnOf(await guard.visitOf(request).propose({ type: 'fn.update', id, atMs: Date.now(), patch }))
   }
-  const setPause = async (request: Request, params: Params, isPaused: boolean) => {
+  const setPause = async (request: Request, params: ScheduleParams, isPaused: boolean) => {
     const { route, schedule, text } = await find(params)
     await store(request, params, withPause(text, isPaused))
     const { length } = await starts.unfinished(params.fn_id, params.name)
     const wire = scheduleToWire(route, { ...schedule, paused: isPaused })
     return jsonResponse({ ...wire, unfinished: length })
   }
-  return new Elysia({ prefix: '/fnd/v1' })
-    .get(
-      '/schedules',
-      async ({ query, request }) => {
-        await linearize()
-        const routes = query.fn_id === undefined ? deps.allRoutes() : [mustRoute(deps, query.fn_id)]
-        const visit = guard.visitOf(request)
-        const shown = [...routes].filter(({ app }) => visit.sees(app.name))
-        if (query.details === 'true') return jsonResponse(await listDetails(deps, shown, query))
-        const items = shown.flatMap(route =>
-          schedulesOf(route.fn.annotations).map(schedule => scheduleToWire(route, schedule)),
-        )
-        return jsonResponse({ items })
-      },
-      { query: listQuery, ...callRouteOptions('List schedules and their next starts', 200, 400) },
-    )
-    .post(
-      '/fns/:fn_id/schedules/:name/run',
-      async ({ request, params }) => {
-        const { route, schedule } = await find(params)
-        const audit = guard.visitOf(request).audit({ summary: `schedule ${schedule.name}` })
-        return acceptor.respond(request, await starts.startNow(route.fn, schedule, audit))
-      },
-      { params, ...callRouteOptions('Enqueue the call of a schedule now', 202, 429) },
-    )
-    .post(
-      '/fns/:fn_id/schedules/:name/pause',
-      ({ params, request }) => setPause(request, params, true),
-      {
-        params,
-        ...callRouteOptions('Pause a schedule', 200, 409),
-      },
-    )
-    .post(
-      '/fns/:fn_id/schedules/:name/resume',
-      ({ params, request }) => setPause(request, params, false),
-      {
-        params,
-        ...callRouteOptions('Resume a paused schedule', 200),
-      },
-    )
-    .delete(
-      '/fns/:fn_id/schedules/:name',
-      async ({ params, request }) => {
-        const { fn_id: fnId, name } = params
-        await find(params)
-        const ids = await starts.unfinished(fnId, name)
-        await store(request, params, 'null')
-        // The leader cancels them too, but the response must not come before that is done.
-        await starts.cancel(fnId, name)
-        return jsonResponse({ deleted: name, ...(await starts.count(ids)) })
-      },
-      { params, ...callRouteOptions('Remove a schedule, and cancel its waiting calls', 200) },
-    )
+  return {
+    'GET /fnd/v1/schedules': async ({ query, request }) => {
+      await linearize()
+      const routes = query.fn_id === undefined ? deps.allRoutes() : [mustRoute(deps, query.fn_id)]
+      const visit = guard.visitOf(request)
+      const shown = [...routes].filter(({ app }) => visit.sees(app.name))
+      if (query.details === 'true') return jsonResponse(await listDetails(deps, shown, query))
+      const items = shown.flatMap(route =>
+        schedulesOf(route.fn.annotations).map(schedule => scheduleToWire(route, schedule)),
+      )
+      return jsonResponse({ items })
+    },
+    'POST /fnd/v1/fns/:fn_id/schedules/:name/run': async ({ request, params }) => {
+      const { route, schedule } = await find(params)
+      const audit = guard.visitOf(request).audit({ summary: `schedule ${schedule.name}` })
+      return acceptor.respond(request, await starts.startNow(route.fn, schedule, audit))
+    },
+    'POST /fnd/v1/fns/:fn_id/schedules/:name/pause': ({ params, request }) =>
+      setPause(request, params, true),
+    'POST /fnd/v1/fns/:fn_id/schedules/:name/resume': ({ params, request }) =>
+      setPause(request, params, false),
+    'DELETE /fnd/v1/fns/:fn_id/schedules/:name': async ({ params, request }) => {
+      const { fn_id: fnId, name } = params
+      await find(params)
+      const ids = await starts.unfinished(fnId, name)
+      await store(request, params, 'null')
+      // The leader cancels them too, but the response must not come before that is done.
+      await starts.cancel(fnId, name)
+      return jsonResponse({ deleted: name, ...(await starts.count(ids)) })
+    },
+  }
 }

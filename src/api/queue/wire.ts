@@ -2,6 +2,7 @@
 import type { CallView } from '../../queue/calls.ts'
 import type { QueueFunctions } from '../../queue/functions.ts'
 import type { Routes } from '../../store/state/state.ts'
+import type { WireCall } from '../../wire/calls.ts'
 import { timeText } from '../objects/json.ts'
 
 export interface NameLookups {
@@ -10,9 +11,7 @@ export interface NameLookups {
   readonly nodeName: (id: number) => string
 }
 
-export type WireCall = ReturnType<typeof callToWire>
-
-export function callToWire({ functions, nodeName }: NameLookups, view: CallView) {
+export function callToWire({ functions, nodeName }: NameLookups, view: CallView): WireCall {
   const { id, fnId, state, row, running, url } = view
   const hasEnded = row.endedMs > 0
   return {

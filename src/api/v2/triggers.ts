@@ -1,10 +1,10 @@
-import { Elysia, t } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { decodePath, idFrom } from '../../http/url.ts'
 import type { TriggerInput } from '../../model/inputs.ts'
 import type { Trigger } from '../../model/objects.ts'
 import type { Page } from '../../store/state/rows.ts'
 import type { Reads } from '../../store/state/state.ts'
+import type { WireTrigger } from '../../wire/objects.ts'
 import {
   type AdminDeps,
   deletedResponse,
@@ -15,9 +15,9 @@ import {
   withVisit,
 } from '../admin.ts'
 import type { ReadBarrier } from '../consistency.ts'
+import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, triggerToWire } from '../objects/json.ts'
 import { listBody, listQuery, pageFrom } from '../objects/page.ts'
-import * as wire from '../objects/schemas.ts'
 import {
   checkAddress,
   checkSameId,
@@ -25,91 +25,6 @@ import {
   newTrigger,
   triggerPatch,
 } from '../objects/validate.ts'
-import { json, noContent, responses, adminSecurity as security } from '../openapi-parts.ts'
-
-const params = t.Object({ trigger_id: wire.idParameter('Id of the trigger') })
-const sourceParams = t.Object({
-  app_id: wire.idParameter('Id of the app'),
-  type: wire.idParameter('`http`'),
-  '*': wire.idParameter('The source, with its leading slash'),
-})
-const tags = ['Triggers']
-
-const listRoute = {
-  query: t.Object(
-    {
-      ...wire.pageQuery,
-      app_id: t.Optional(t.String({ description: 'Id of the app. Required.' })),
-      fn_id: t.Optional(t.String({ description: 'Id of the function.' })),
-      name: wire.nameQuery,
-    },
-    { additionalProperties: true },
-  ),
-  detail: {
-    tags,
-    security,
-    summary: 'List the triggers of an app',
-    description: 'Sorted by name and paginated.',
-    responses: responses({ 200: json('TriggerList', 'A page of triggers') }, 400),
-  },
-}
-
-const createRoute = {
-  body: wire.triggerSchema,
-  detail: {
-    tags,
-    security,
-    summary: 'Create a trigger',
-    description: 'Triggers may share a source if their `fnd.io/methods` do not overlap.',
-    responses: responses({ 200: json('Trigger', 'The created trigger') }, 400, 404, 409, 413),
-  },
-}
-
-const getRoute = {
-  params,
-  detail: {
-    tags,
-    security,
-    summary: 'Get a trigger',
-    description: 'The annotation `fnproject.io/trigger/httpEndpoint` is its URL.',
-    responses: responses({ 200: json('Trigger', 'The trigger') }, 404),
-  },
-}
-
-const updateRoute = {
-  params,
-  body: wire.triggerSchema,
-  detail: {
-    tags,
-    security,
-    summary: 'Update a trigger',
-    description: 'Name, function, source and annotations may change.',
-    responses: responses({ 200: json('Trigger', 'The updated trigger') }, 400, 404, 409, 413),
-  },
-}
-
-const deleteRoute = {
-  params,
-  detail: {
-    tags,
-    security,
-    summary: 'Delete a trigger',
-    description: 'Its function is not deleted.',
-    responses: responses(noContent, 404),
-  },
-}
-
-const sourceRoute = {
-  params: sourceParams,
-  detail: {
-    tags,
-    security,
-    summary: 'Find a trigger by its source',
-    description:
-      "For Fn's load balancer nodes: the source keeps its slash, so two slashes follow the type.",
-    responses: responses({ 200: json('Trigger', 'The trigger') }, 404),
-  },
-}
 
 type TriggerFilter = Parameters<Reads['triggers']>[0]
 
@@ -156,10 +71,10 @@ function mustFind(state: Reads, id: string): Trigger {
   return trigger
 }
 
-export function triggersApi(deps: Deps) {
+export function triggersApi(deps: Deps): RouteHandlers {
   const { state } = deps
 
-  const toWireWithUrl = (trigger: Trigger, request: Request): object => {
+  const toWireWithUrl = (trigger: Trigger, request: Request): WireTrigger => {
     const app = state.app(trigger.appId)
     // The app and its triggers may have been deleted since the create was applied.
     if (app === undefined) return triggerToWire(trigger, undefined)
@@ -167,61 +82,38 @@ export function triggersApi(deps: Deps) {
     return triggerToWire(trigger, { base, appName: app.name })
   }
 
-  return new Elysia()
-    .get(
-      '/v2/triggers',
-      ({ request }) => {
-        const query = listQuery(request)
-        if (!query.app_id) throw new FndError('trigger-app-id-missing', { field: 'app_id' })
-        const page = pageFrom(query)
-        const triggers = wholePage(state, { appId: query.app_id, ...filterOf(query) }, page)
-        return jsonResponse(listBody(triggers, page, trigger => toWireWithUrl(trigger, request)))
-      },
-      listRoute,
-    )
-    .post(
-      '/v2/triggers',
-      async ({ body, request }) => {
-        const trigger = await create(withVisit(deps, request), body)
-        return jsonResponse(toWireWithUrl(trigger, request))
-      },
-      createRoute,
-    )
-    .get(
-      '/v2/triggers/:trigger_id',
-      ({ params, request }) =>
-        jsonResponse(toWireWithUrl(mustFind(state, idFrom(params.trigger_id)), request)),
-      getRoute,
-    )
-    .put(
-      '/v2/triggers/:trigger_id',
-      async ({ params, body, request }) => {
-        const id = idFrom(params.trigger_id)
-        checkSameId(body, id, 'trigger')
-        const trigger = await update(withVisit(deps, request), id, body)
-        return jsonResponse(triggerToWire(trigger, undefined))
-      },
-      updateRoute,
-    )
-    .delete(
-      '/v2/triggers/:trigger_id',
-      async ({ params, request }) => {
-        const { id } = mustFind(state, idFrom(params.trigger_id))
-        return deletedResponse(
-          await deps.guard.visitOf(request).propose({ type: 'trigger.delete', id }),
-        )
-      },
-      deleteRoute,
-    )
-    .get(
-      '/v2/runner/apps/:app_id/triggerBySource/:type/*',
-      ({ params }) => {
-        const source = typeof params['*'] === 'string' ? decodePath(params['*']) : ''
-        const isHttp = params.type === 'http'
-        const [trigger] = isHttp ? state.triggersAt(idFrom(params.app_id), source) : []
-        if (trigger === undefined) throw new FndError('trigger-not-found')
-        return jsonResponse(triggerToWire(trigger, undefined))
-      },
-      sourceRoute,
-    )
+  return {
+    'GET /v2/triggers': ({ request }) => {
+      const query = listQuery(request)
+      if (!query.app_id) throw new FndError('trigger-app-id-missing', { field: 'app_id' })
+      const page = pageFrom(query)
+      const triggers = wholePage(state, { appId: query.app_id, ...filterOf(query) }, page)
+      return jsonResponse(listBody(triggers, page, trigger => toWireWithUrl(trigger, request)))
+    },
+    'POST /v2/triggers': async ({ body, request }) => {
+      const trigger = await create(withVisit(deps, request), body)
+      return jsonResponse(toWireWithUrl(trigger, request))
+    },
+    'GET /v2/triggers/:trigger_id': ({ params, request }) =>
+      jsonResponse(toWireWithUrl(mustFind(state, idFrom(params.trigger_id)), request)),
+    'PUT /v2/triggers/:trigger_id': async ({ params, body, request }) => {
+      const id = idFrom(params.trigger_id)
+      checkSameId(body, id, 'trigger')
+      const trigger = await update(withVisit(deps, request), id, body)
+      return jsonResponse(triggerToWire(trigger, undefined))
+    },
+    'DELETE /v2/triggers/:trigger_id': async ({ params, request }) => {
+      const { id } = mustFind(state, idFrom(params.trigger_id))
+      return deletedResponse(
+        await deps.guard.visitOf(request).propose({ type: 'trigger.delete', id }),
+      )
+    },
+    'GET /v2/runner/apps/:app_id/triggerBySource/:type/*': ({ params }) => {
+      const source = typeof params['*'] === 'string' ? decodePath(params['*']) : ''
+      const isHttp = params.type === 'http'
+      const [trigger] = isHttp ? state.triggersAt(idFrom(params.app_id), source) : []
+      if (trigger === undefined) throw new FndError('trigger-not-found')
+      return jsonResponse(triggerToWire(trigger, undefined))
+    },
+  }
 }

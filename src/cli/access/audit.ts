@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import type { WireAuditRecord } from '../../api/access/audit-routes.ts'
 import { CliError } from '../../base/cli-error.ts'
+import type { WireAuditRecord } from '../../wire/access.ts'
 import { addExamples, addTimeOptions, wholeNumber } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'

@@ -2,12 +2,12 @@ import { randomBytes } from 'node:crypto'
 import { mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
-import type { WireAdminRotation, WireKeyRotation } from '../../api/access/rotation-routes.ts'
-import type { WireAccessToken } from '../../api/access/token-routes.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { writePrivateFile } from '../../base/fsync.ts'
 import { countOf } from '../../base/text.ts'
 import { readContexts, writeContexts } from '../../config/contexts.ts'
+import type { WireAccessToken, WireAdminRotation } from '../../wire/access.ts'
+import type { ResultOf } from '../../wire/routes.ts'
 import type { FndClient } from '../client.ts'
 import { addExamples, wholeSeconds } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
@@ -61,7 +61,9 @@ export function addRotate(program: Command, host: Host): void {
 
 async function rotateSecretsKey(session: Session, { force }: { force?: boolean }): Promise<void> {
   const path = '/fnd/v1/rotate/secrets-key'
-  const done = (await session.client.json('POST', path, { force })) as WireKeyRotation
+  const done = (await session.client.json('POST', path, {
+    force,
+  })) as ResultOf<'POST /fnd/v1/rotate/secrets-key'>
   await session.print(done, () => `re-encrypted ${countOf(done.values, 'value')} with a new key`)
   const { terminal } = session
   if (done.unreadable > 0) {

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import type { WireAccessToken } from '../../api/access/token-routes.ts'
 import { roles } from '../../model/access.ts'
+import type { WireAccessToken } from '../../wire/access.ts'
 import { addExamples, joinValues, wholeSeconds } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import type { WireCall } from '../../api/queue/wire.ts'
 import { CliError } from '../../base/cli-error.ts'
+import type { WireCall } from '../../wire/calls.ts'
 import { idPattern } from '../backlogs.ts'
 import { collect } from '../objects.ts'
 import { addExamples, wholeNumber } from '../options.ts'

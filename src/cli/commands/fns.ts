@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
-import type { WireFnMatches } from '../../api/inspection/search.ts'
 import { rolloutText, type ShownRollout } from '../../model/rollout-text.ts'
 import { dataWarning } from '../../model/service-manifest.ts'
+import type { ResultOf } from '../../wire/routes.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { noteCanaries } from '../canaries.ts'
 import type { FndClient } from '../client.ts'
@@ -108,7 +108,7 @@ function addSearch(fns: Command, host: Host): void {
       withSession(host, async (session, words: string[]) => {
         const query = new URLSearchParams({ search: words.join(' '), limit: '1000' })
         const found = await session.client.json('GET', `/fnd/v1/fns/search?${query}`)
-        const { count, items } = found as WireFnMatches
+        const { count, items } = found as ResultOf<'GET /fnd/v1/fns/search'>
         const rows = items.map(fn => [fn.function, shortImage(fn.image), fn.updated_at])
         await session.print(items, () =>
           count === 0 ? 'no function matches' : formatTable(['FUNCTION', 'IMAGE', 'UPDATED'], rows),

@@ -1,10 +1,10 @@
 /** The subcommands of `fnd calls` that change calls, or pause and resume them. */
 import { type Command, Option } from 'commander'
-import type { WireCall } from '../../api/queue/wire.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { FndError } from '../../base/errors.ts'
 import { countOf } from '../../base/text.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
+import type { WireCall } from '../../wire/calls.ts'
 import { listBacklogs } from '../backlogs.ts'
 import { bodyFrom } from '../body.ts'
 import { requireFn } from '../objects.ts'

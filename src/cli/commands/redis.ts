@@ -1,7 +1,6 @@
 import type { Command } from 'commander'
-import type { RedisReport } from '../../api/functions/redis.ts'
-import type { WireRedisUsage } from '../../api/inspection/usage.ts'
 import { isLoopback } from '../../base/address.ts'
+import type { RedisReport, WireRedisUsage } from '../../wire/redis.ts'
 import { requireApp } from '../objects.ts'
 import { addExamples, noWaitOption } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'

@@ -1,9 +1,9 @@
 import { type Command, Option } from 'commander'
-import type { WireSchedule, WireScheduleDetails } from '../../api/queue/schedules.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { parseExact } from '../../base/json-text.ts'
 import { meaningOf } from '../../model/cron-meaning.ts'
 import { overlapPolicies, type ScheduleFields, schedulePrefix } from '../../model/schedule.ts'
+import type { WireSchedule } from '../../wire/schedules.ts'
 import { idPattern } from '../backlogs.ts'
 import { readTextFile } from '../env-file.ts'
 import { requireFn } from '../objects.ts'
@@ -222,7 +222,7 @@ async function show(session: Session, path: string, given: string | undefined): 
   const schedule = await requireSchedule(session, path, given)
   const query = `fn_id=${schedule.fn_id}&details=true&limit=1000`
   const found = await session.client.json('GET', `/fnd/v1/schedules?${query}`)
-  const { items } = found as { items: Partial<WireScheduleDetails>[] }
+  const { items } = found as { items: WireSchedule[] }
   const details = items.find(one => one.name === schedule.name)
   const rows = (details?.last_calls ?? []).map(call => [
     call.call_id,

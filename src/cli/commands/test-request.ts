@@ -1,6 +1,6 @@
 /** `fnd call` with a method or a path, which goes through the admin API. */
-import type { WireTestResponse } from '../../api/inspection/test-request.ts'
 import { CliError } from '../../base/cli-error.ts'
+import type { WireTestResponse } from '../../wire/exec.ts'
 import { detectContentType } from '../body.ts'
 import { requireFn } from '../objects.ts'
 import type { Session } from '../session.ts'

@@ -1,8 +1,8 @@
 /** Has the server run a Procfile's `release` command, and shows its output. */
-import type { ReleaseEvent } from '../../api/deploy/releases.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { readJsonLines } from '../../base/json-lines.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
+import type { ReleaseEvent } from '../../wire/deploys.ts'
 import type { Session } from '../session.ts'
 import { printable } from '../terminal-text.ts'
 

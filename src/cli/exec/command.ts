@@ -1,8 +1,8 @@
 /** `fnd exec`: runs a one-off command on the server, connected to this process's streams. */
 import type { Command } from 'commander'
-import type { ExecEvent } from '../../api/functions/exec.ts'
 import { CliError, CommandExit } from '../../base/cli-error.ts'
 import { readJsonLines } from '../../base/json-lines.ts'
+import type { ExecEvent } from '../../wire/exec.ts'
 import { requireFn } from '../objects.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'

@@ -1,9 +1,9 @@
 /** Sends standard input and the window size to a one-off command, and so keeps it running. */
 import { constants } from 'node:os'
-import type { ExecInput } from '../../api/functions/exec.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { systemClock } from '../../base/clock.ts'
 import { withTimeout } from '../../base/wait.ts'
+import type { ExecInput } from '../../wire/exec.ts'
 import type { FndClient } from '../client.ts'
 
 /** In base64 this stays below the 1 MiB that proxies accept by default. */

@@ -1,5 +1,5 @@
 /** A function's recent history, for `fnd fns show`. */
-import type { WireFigures, WireHistory } from '../../api/history/wire.ts'
+import type { WireFigures, WireHistory } from '../../wire/history.ts'
 import type { FndClient } from '../client.ts'
 import { lastErrorFields, summaryFields } from './text.ts'
 

@@ -1,6 +1,6 @@
 /** Formats the history for a terminal. Pure. */
-import type { WireFigures, WireRankedFn, WireTop } from '../../api/history/wire.ts'
 import { countOf } from '../../base/text.ts'
+import type { WireFigures, WireRankedFn, WireTop } from '../../wire/history.ts'
 import { formatTable } from '../table.ts'
 
 export function durationText(ms: number | null): string {

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import type { WireTop } from '../../api/history/wire.ts'
 import { CliError } from '../../base/cli-error.ts'
+import type { WireTop } from '../../wire/history.ts'
 import type { FndClient } from '../client.ts'
 import { requireApp } from '../objects.ts'
 import { addExamples, wholeNumber } from '../options.ts'

@@ -1,7 +1,7 @@
 /** The memory quota in `fnd apps`: its flag, and its use. */
 import { InvalidArgumentError } from 'commander'
-import type { WireQuotaUse } from '../../api/limits/quota-use.ts'
 import { memoryQuotaSetting, parseQuota, quotaSyntax } from '../../model/memory-quota.ts'
+import type { WireQuotaUse } from '../../wire/status.ts'
 import type { FndClient } from '../client.ts'
 import type { WireApp } from '../objects.ts'
 

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/text.ts'
-import type { WireVirtualIp } from '../../node/cluster/virtual-ip.ts'
+import type { WireVirtualIp } from '../../wire/status.ts'
 import type { FndClient } from '../client.ts'
 import { mebibytes } from '../commands/redis.ts'
 import { addExamples, collectValues } from '../options.ts'

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
-import type { WireJoinToken } from '../../api/access/join-token-routes.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { joinTokenKeyOf } from '../../model/access.ts'
+import type { WireJoinToken } from '../../wire/cluster.ts'
 import { addExamples, wholeSeconds } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { WireUsage } from '../../api/inspection/usage.ts'
+import type { WireUsage } from '../../wire/status.ts'
 import { addExamples } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'

@@ -1,8 +1,8 @@
 /** `fnd deploy` and `fnd diff` of projects. */
 import { resolve } from 'node:path'
-import type { ProjectChange } from '../../api/projects/schema.ts'
-import type { WireBacklog } from '../../api/queue/backlogs.ts'
 import { CliError } from '../../base/cli-error.ts'
+import type { WireBacklog } from '../../wire/calls.ts'
+import type { ProjectChange } from '../../wire/deploys.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { processNotes } from '../commands/processes.ts'
 import { pathWarning } from '../deploy/address-check.ts'

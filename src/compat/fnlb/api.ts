@@ -1,7 +1,6 @@
 /** /1/lb: the management API of fnlb, served by every node and by `fnd lb`. */
-
-import { Elysia } from 'elysia'
 import { readJson } from '../../api/body.ts'
+import type { RouteHandlers } from '../../api/handlers.ts'
 import { jsonResponse } from '../../api/objects/json.ts'
 import { isHostPort } from '../../base/address.ts'
 import { FndError } from '../../base/errors.ts'
@@ -19,11 +18,7 @@ export interface BalancedNodes {
   samples(): Eventually<readonly Sample[]>
 }
 
-export function fnlbApi(nodes: BalancedNodes) {
-  const about = (summary: string) => ({
-    parse: 'none' as const,
-    detail: { tags: ['fnlb'], summary },
-  })
+export function fnlbApi(nodes: BalancedNodes): RouteHandlers {
   const change = async (request: Request, verb: 'add' | 'remove', msg: string) => {
     const { node } = structOf(await readJson(request, 4096))
     if (typeof node !== 'string' || !isHostPort(node)) {
@@ -36,15 +31,11 @@ export function fnlbApi(nodes: BalancedNodes) {
     const all = (await nodes.samples()).toSorted((a, b) => (a.timestamp < b.timestamp ? -1 : 1))
     return jsonResponse({ stats: all.length === 0 ? null : all })
   }
-  const path = '/1/lb/nodes'
-  return new Elysia()
-    .get(path, async () => jsonResponse({ nodes: await nodes.list() }), about('List the nodes'))
-    .put(path, ({ request }) => change(request, 'add', 'node added'), about('Add a node'))
-    .delete(
-      path,
-      ({ request }) => change(request, 'remove', 'node deleted'),
-      about('Remove a node'),
-    )
-    .get('/1/lb/stats', stats, about('Get calls and wait times for each second of the last minute'))
-    .get('/1/lb/dash', dashResponse, about('Get a dashboard page with charts of the stats'))
+  return {
+    'GET /1/lb/nodes': async () => jsonResponse({ nodes: await nodes.list() }),
+    'PUT /1/lb/nodes': ({ request }) => change(request, 'add', 'node added'),
+    'DELETE /1/lb/nodes': ({ request }) => change(request, 'remove', 'node deleted'),
+    'GET /1/lb/stats': stats,
+    'GET /1/lb/dash': dashResponse,
+  }
 }

@@ -1,8 +1,8 @@
 /** Builds `fnd lb`: a load balancer in front of plain servers, without a data directory. */
-
 import { Elysia } from 'elysia'
 import { Authorizer } from '../../api/auth.ts'
 import { errorResponseTo } from '../../api/errors.ts'
+import { routerOf } from '../../api/handlers.ts'
 import { makeNoRoute } from '../../api/not-found.ts'
 import { jsonResponse } from '../../api/objects/json.ts'
 import { describeListen, formatAddress } from '../../base/address.ts'
@@ -111,7 +111,7 @@ function makeManagementHandler(token: string | undefined, nodes: BalancedNodes):
     publicUrl: '',
     corsOrigins: [],
   })
-  const api = fnlbApi(nodes)
+  const api = routerOf(fnlbApi(nodes))
   const noRoute = makeNoRoute(api, () => jsonResponse({ msg: 'unknown command' }, 404))
   const app = new Elysia({ handler: { standardHostname: false } })
     .onError(({ error, code, request }) => {

@@ -1,10 +1,9 @@
-/** What the resources of API v1 share: apps by name, paging, OpenAPI details. */
+/** What the resources of API v1 share: apps by name and paging. */
 import type { AdminDeps } from '../../api/admin.ts'
 import { adminBodyBytesMax, readJson } from '../../api/body.ts'
 import type { ReadBarrier } from '../../api/consistency.ts'
 import type { EnvironmentDeps } from '../../api/objects/environment.ts'
 import { pageFrom } from '../../api/objects/page.ts'
-import { json } from '../../api/openapi-parts.ts'
 import { FndError } from '../../base/errors.ts'
 import { queryOf } from '../../http/url.ts'
 import type { App } from '../../model/objects.ts'
@@ -57,32 +56,11 @@ export function pageOf(request: Request, dialect: Dialect): Page {
 }
 
 /** Fn always sends `next_cursor`, empty on the last page. `keys` are those of the page's items. */
-export function cursorOf(keys: readonly string[], page: Page, dialect: Dialect): object {
+export function cursorOf(
+  keys: readonly string[],
+  page: Page,
+  dialect: Dialect,
+): { next_cursor?: string } {
   if (dialect === 'iron' && page === unpaged) return {}
   return { next_cursor: Buffer.from(keys[page.limit - 1] ?? '').toString('base64url') }
-}
-
-interface OperationOptions {
-  readonly body?: { readonly requestBody: { readonly content: Record<string, object> } }
-  readonly query?: readonly string[]
-  readonly status?: number
-}
-
-/** Builds the options of a route. Handlers read the body themselves, after the guard. */
-export function operation(
-  summary: string,
-  { body, query = [], status = 200 }: OperationOptions = {},
-) {
-  const schema = { type: 'string' } as const
-  const responses = {
-    [status]: { description: 'Success' },
-    401: json('V1Error', 'A token or a JWT is required'),
-    default: json('V1Error', 'Error'),
-  }
-  const parameters = query.map(name => ({ name, in: 'query', schema }))
-  const detail = { tags: ['API v1'], summary, responses, parameters }
-  return {
-    parse: 'none' as const,
-    detail: body === undefined ? detail : { ...detail, requestBody: body.requestBody },
-  }
 }

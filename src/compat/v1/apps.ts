@@ -1,6 +1,6 @@
 /** /v1/apps: the apps of API v2, by name. */
-import { Elysia } from 'elysia'
 import { appOf, stampFrom } from '../../api/admin.ts'
+import type { RouteHandlers } from '../../api/handlers.ts'
 import { checkAppStarts } from '../../api/objects/environment.ts'
 import { jsonResponse } from '../../api/objects/json.ts'
 import { appPatch } from '../../api/objects/validate.ts'
@@ -12,7 +12,6 @@ import {
   dialectOfApp,
   firstOnly,
   mustApp,
-  operation,
   pageOf,
   readV1Body,
   type V1Deps,
@@ -22,33 +21,17 @@ import { appToV1 } from './json.ts'
 import { appEnvelope } from './schemas.ts'
 import { newV1App, refuseIf } from './validate.ts'
 
-export function v1AppsApi(deps: V1Deps) {
-  const body = appEnvelope
-  return new Elysia()
-    .get(
-      '/v1/apps',
-      ({ request }) => list(deps, request),
-      operation('List apps', { query: ['cursor', 'per_page'] }),
-    )
-    .post('/v1/apps', ({ request }) => create(deps, request), operation('Create an app', { body }))
-    .get(
-      '/v1/apps/:app',
-      ({ request, params }) => show(deps, request, params.app),
-      operation('Get an app'),
-    )
-    .patch(
-      '/v1/apps/:app',
-      ({ request, params }) => update(deps, request, params.app),
-      operation('Update an app', { body }),
-    )
-    .delete(
-      '/v1/apps/:app',
-      ({ request, params }) => remove(deps, request, params.app),
-      operation('Delete an app'),
-    )
+export function v1AppsApi(deps: V1Deps): RouteHandlers {
+  return {
+    'GET /v1/apps': ({ request }) => list(deps, request),
+    'POST /v1/apps': ({ request }) => create(deps, request),
+    'GET /v1/apps/:app': ({ request, params }) => show(deps, request, params.app),
+    'PATCH /v1/apps/:app': ({ request, params }) => update(deps, request, params.app),
+    'DELETE /v1/apps/:app': ({ request, params }) => remove(deps, request, params.app),
+  }
 }
 
-function list(deps: V1Deps, request: Request): Response {
+function list(deps: V1Deps, request: Request) {
   const dialect = dialectFor(deps, { request })
   const page = pageOf(request, dialect)
   const { app: name } = deps.guard.visitOf(request)
@@ -61,7 +44,7 @@ function list(deps: V1Deps, request: Request): Response {
   })
 }
 
-async function create(deps: V1Deps, request: Request): Promise<Response> {
+async function create(deps: V1Deps, request: Request) {
   const body = appEnvelope.open(await readV1Body(deps, request))
   const dialect = dialectFor(deps, { request, body })
   const app = newV1App(body, dialect, stampFrom(deps))
@@ -69,13 +52,13 @@ async function create(deps: V1Deps, request: Request): Promise<Response> {
   return jsonResponse({ message: 'App successfully created', app: appToV1(created, dialect) })
 }
 
-function show(deps: V1Deps, request: Request, name: string): Response {
+function show(deps: V1Deps, request: Request, name: string) {
   const app = mustApp(deps.state, name)
   const dialect = dialectFor(deps, { request, stored: storedDialect(app) })
   return jsonResponse({ message: 'Successfully loaded app', app: appToV1(app, dialect) })
 }
 
-async function update(deps: V1Deps, request: Request, name: string): Promise<Response> {
+async function update(deps: V1Deps, request: Request, name: string) {
   const body = appEnvelope.open(await readV1Body(deps, request))
   await deps.readBarrier.linearize()
   const old = mustApp(deps.state, name)
@@ -91,7 +74,7 @@ async function update(deps: V1Deps, request: Request, name: string): Promise<Res
   return jsonResponse({ message: texts[dialect].appUpdated, app: appToV1(app, dialect) })
 }
 
-async function remove(deps: V1Deps, request: Request, name: string): Promise<Response> {
+async function remove(deps: V1Deps, request: Request, name: string) {
   const { state } = deps
   await deps.readBarrier.linearize()
   const app = mustApp(state, name)

@@ -1,12 +1,13 @@
 /** /v1/apps/:app/calls: the call records and logs of Fn 0.3. */
-import { Elysia } from 'elysia'
+import type { RouteHandlers } from '../../api/handlers.ts'
 import { jsonResponse, timeText } from '../../api/objects/json.ts'
 import { pageFrom } from '../../api/objects/page.ts'
 import { boundFrom } from '../../api/queue/records.ts'
 import { FndError } from '../../base/errors.ts'
 import type { ClusterLogs } from '../../logs/cluster/logs.ts'
 import type { App } from '../../model/objects.ts'
-import { mustApp, operation, queryIn, type V1Deps } from './admin.ts'
+import type { V1Call } from '../../wire/compat.ts'
+import { mustApp, queryIn, type V1Deps } from './admin.ts'
 import type { CallQuery, CallRecord } from './call-history.ts'
 
 interface V1CallsDeps extends Pick<V1Deps, 'guard' | 'state'> {
@@ -19,23 +20,15 @@ interface V1CallsDeps extends Pick<V1Deps, 'guard' | 'state'> {
 
 type Params = Readonly<Record<'app' | 'call', string>>
 
-export function v1CallsApi(deps: V1CallsDeps) {
-  const query = ['path', 'from_time', 'to_time', 'cursor', 'per_page']
-  return new Elysia()
-    .get(
-      '/v1/apps/:app/calls',
-      ({ request, params }) => list(deps, request, params.app),
-      operation('List calls, newest first', { query }),
-    )
-    .get('/v1/apps/:app/calls/:call', ({ params }) => show(deps, params), operation('Get a call'))
-    .get(
-      '/v1/apps/:app/calls/:call/log',
-      ({ request, params }) => showLog(deps, request, params),
-      operation('Get the log of a call'),
-    )
+export function v1CallsApi(deps: V1CallsDeps): RouteHandlers {
+  return {
+    'GET /v1/apps/:app/calls': ({ request, params }) => list(deps, request, params.app),
+    'GET /v1/apps/:app/calls/:call': ({ params }) => show(deps, params),
+    'GET /v1/apps/:app/calls/:call/log': ({ request, params }) => showLog(deps, request, params),
+  }
 }
 
-async function list(deps: V1CallsDeps, request: Request, appName: string): Promise<Response> {
+async function list(deps: V1CallsDeps, request: Request, appName: string) {
   const app = mustApp(deps.state, appName)
   const { cursor: before, path, ...query } = queryIn(request)
   const { limit } = pageFrom(query)
@@ -48,13 +41,13 @@ async function list(deps: V1CallsDeps, request: Request, appName: string): Promi
   })
 }
 
-async function findCall(deps: V1CallsDeps, params: Params): Promise<object | undefined> {
+async function findCall(deps: V1CallsDeps, params: Params): Promise<V1Call | undefined> {
   const app = mustApp(deps.state, params.app)
   const [call] = await deps.findCalls({ appId: app.id, id: params.call ?? '', limit: 1 })
   return call && callToV1(app, call)
 }
 
-async function show(deps: V1CallsDeps, params: Params): Promise<Response> {
+async function show(deps: V1CallsDeps, params: Params) {
   const call = await findCall(deps, params)
   if (call === undefined) throw new FndError('call-not-found')
   return jsonResponse({ message: 'Successfully loaded call', call })
@@ -79,7 +72,7 @@ async function showLog(deps: V1CallsDeps, request: Request, params: Params): Pro
   return jsonResponse({ message: 'Successfully loaded log', log: { call_id: params.call, log } })
 }
 
-function callToV1(app: App, call: CallRecord): object {
+function callToV1(app: App, call: CallRecord): V1Call {
   return {
     id: call.id,
     status: call.status,

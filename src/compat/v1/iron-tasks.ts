@@ -18,6 +18,7 @@ import type { ChangeResults, Content } from '../../store/queue/commands.ts'
 import type { CallRow } from '../../store/queue/rows.ts'
 import type { Store } from '../../store/replica.ts'
 import type { FnRoute } from '../../store/state/state.ts'
+import type { V1Task } from '../../wire/compat.ts'
 import type { Tasks } from './tasks.ts'
 
 const reservationMs = 60_000
@@ -95,7 +96,7 @@ function fitsInJson({ file, body }: Content): boolean {
   return file === undefined && isUtf8(body)
 }
 
-function taskOf({ app, fn }: FnRoute, id: string, { head, body }: Content): object {
+function taskOf({ app, fn }: FnRoute, id: string, { head, body }: Content): V1Task {
   const call = readCall(`POST /call\r\n${decodeHead(head).lines}fn-call-id: ${id}`, fn.id)
   const spec = {
     env: { ...app.config, ...fn.config },

@@ -1,9 +1,9 @@
 /** Apps and routes as each dialect of API v1 shows them. */
-
 import { annotationsToWire, appToWire, timeText } from '../../api/objects/json.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
 import { type Dialect, fnSettings, routeSettings } from '../../model/settings.ts'
 import { sourceOf } from '../../model/v1-route.ts'
+import type { V1App, V1Route } from '../../wire/compat.ts'
 
 export interface Route {
   readonly app: App
@@ -11,9 +11,10 @@ export interface Route {
   readonly trigger: Trigger
 }
 
-export function appToV1(app: App, dialect: Dialect): object {
-  if (dialect === 'fn') return { ...appToWire(app), shape: undefined }
-  return { name: app.name, config: unlessEmpty(app.config) ?? null }
+export function appToV1(app: App, dialect: Dialect): V1App {
+  if (dialect === 'iron') return { name: app.name, config: unlessEmpty(app.config) ?? null }
+  const { shape: _, ...fields } = appToWire(app)
+  return fields
 }
 
 /** The trigger's source, with the name that the route gave its wildcard. */
@@ -26,7 +27,7 @@ export function typeOf(fn: Fn): 'sync' | 'async' {
   return fn.annotations['fnd.io/async'] === 'true' ? 'async' : 'sync'
 }
 
-export function routeToV1(route: Route, dialect: Dialect): object {
+export function routeToV1(route: Route, dialect: Dialect): V1Route {
   const { app, fn, trigger } = route
   const { headers, jwtKey, hotInstancesMax, tmpMb } = routeSettings(fn.annotations)
   const { milliCpus } = fnSettings(fn.annotations)
@@ -59,6 +60,6 @@ export function routeToV1(route: Route, dialect: Dialect): object {
   }
 }
 
-function unlessEmpty(map: object): object | undefined {
+function unlessEmpty<T extends object>(map: T): T | undefined {
   return Object.keys(map).length === 0 ? undefined : map
 }

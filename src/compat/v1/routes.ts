@@ -1,6 +1,6 @@
 /** /v1/apps/:app/routes: each HTTP trigger with its function. */
-import { Elysia } from 'elysia'
 import { stampFrom, type WithVisit, withVisit } from '../../api/admin.ts'
+import type { RouteHandlers } from '../../api/handlers.ts'
 import { jsonResponse } from '../../api/objects/json.ts'
 import { FndError } from '../../base/errors.ts'
 import { decodePath, pathOf } from '../../http/url.ts'
@@ -15,7 +15,6 @@ import {
   dialectOfApp,
   findApp,
   mustApp,
-  operation,
   pageOf,
   queryIn,
   readV1Body,
@@ -28,27 +27,16 @@ import { findRoute, planCreate, planDelete, planUpdate, routesOf } from './route
 import { routeEnvelope } from './schemas.ts'
 import { checkNewPath, checkRoute, checkSamePath, newV1App, refuseIf } from './validate.ts'
 
-export function v1RoutesApi(deps: V1Deps) {
-  const all = '/v1/apps/:app/routes'
-  const one = `${all}/*`
-  const body = routeEnvelope
-  const query = ['image', 'cursor', 'per_page']
-  return new Elysia()
-    .get(
-      '/v1/routes',
-      ({ request }) => listAll(deps, request),
-      operation('List the routes of all apps', { query: ['image'] }),
-    )
-    .get(all, ({ request }) => list(deps, request), operation('List routes', { query }))
-    .post(all, ({ request }) => write(deps, request), operation('Create a route', { body }))
-    .get(one, ({ request }) => show(deps, request), operation('Get a route'))
-    .put(
-      one,
-      ({ request }) => write(deps, request),
-      operation('Create or update a route', { body }),
-    )
-    .patch(one, ({ request }) => write(deps, request), operation('Update a route', { body }))
-    .delete(one, ({ request }) => remove(deps, request), operation('Delete a route'))
+export function v1RoutesApi(deps: V1Deps): RouteHandlers {
+  return {
+    'GET /v1/routes': ({ request }) => listAll(deps, request),
+    'GET /v1/apps/:app/routes': ({ request }) => list(deps, request),
+    'POST /v1/apps/:app/routes': ({ request }) => write(deps, request),
+    'GET /v1/apps/:app/routes/*': ({ request }) => show(deps, request),
+    'PUT /v1/apps/:app/routes/*': ({ request }) => write(deps, request),
+    'PATCH /v1/apps/:app/routes/*': ({ request }) => write(deps, request),
+    'DELETE /v1/apps/:app/routes/*': ({ request }) => remove(deps, request),
+  }
 }
 
 interface Address {
@@ -76,7 +64,7 @@ function filterRoutes(state: Reads, app: App, request: Request) {
 }
 
 /** Only IronFunctions has this list. */
-function listAll({ state, guard }: V1Deps, request: Request): Response {
+function listAll({ state, guard }: V1Deps, request: Request) {
   const visit = guard.visitOf(request)
   const apps = state.apps({}, unpaged).filter(({ name }) => visit.sees(name))
   const found = apps.flatMap(app => filterRoutes(state, app, request))
@@ -84,7 +72,7 @@ function listAll({ state, guard }: V1Deps, request: Request): Response {
   return jsonResponse({ message: texts.iron.routesListed, routes })
 }
 
-function list(deps: V1Deps, request: Request): Response {
+function list(deps: V1Deps, request: Request) {
   const app = findApp(deps.state, addressOf(request).appName)
   const dialect = dialectFor(deps, { request, stored: storedDialect(app) })
   if (app === undefined && dialect === 'fn') throw new FndError('app-not-found')
@@ -108,14 +96,14 @@ function findRequestedRoute(deps: V1Deps, request: Request): Route {
   return mustRoute(deps.state, address)
 }
 
-function show(deps: V1Deps, request: Request): Response {
+function show(deps: V1Deps, request: Request) {
   const route = findRequestedRoute(deps, request)
   const stored = storedDialect(route.fn) ?? storedDialect(route.app)
   const dialect = dialectFor(deps, { request, stored })
   return jsonResponse({ message: 'Successfully loaded route', route: routeToV1(route, dialect) })
 }
 
-async function remove(deps: V1Deps, request: Request): Promise<Response> {
+async function remove(deps: V1Deps, request: Request) {
   await deps.readBarrier.linearize()
   const outcome = await deps.guard
     .visitOf(request)
@@ -127,7 +115,7 @@ async function remove(deps: V1Deps, request: Request): Promise<Response> {
 const triesMax = 5
 
 /** A conflict means that a concurrent request changed the app, so the write is planned again. */
-async function write(deps: V1Deps, request: Request): Promise<Response> {
+async function write(deps: V1Deps, request: Request) {
   const body = routeEnvelope.open(await readV1Body(deps, request))
   const inUrl = addressOf(request)
   const address = request.method === 'POST' ? { ...inUrl, path: body.path ?? '' } : inUrl

@@ -1,38 +1,11 @@
-/** The request bodies of API v1, and how Go's JSON decoder reads them. */
-import { type Static, type TSchema, t } from 'elysia'
+/** Reads the request bodies of API v1 as Go's JSON decoder does. */
+import type { Static, TSchema } from 'elysia'
 import { TypeCompiler } from 'elysia/type-system'
 import { isPlainObject } from '../../api/body.ts'
 import { parseTime } from '../../api/objects/json.ts'
-import * as wire from '../../api/objects/schemas.ts'
 import { checkStrayFields } from '../../api/objects/validate.ts'
 import { FndError } from '../../base/errors.ts'
-
-const common = {
-  config: { ...wire.configSchema, additionalProperties: t.String() },
-  annotations: wire.annotationsSchema,
-  created_at: wire.createdAtSchema,
-  updated_at: wire.updatedAtSchema,
-}
-
-const appSchema = t.Partial(t.Object({ name: t.String(), syslog_url: t.String(), ...common }))
-
-const routeSchema = t.Partial(
-  t.Object({
-    path: t.String({ description: 'The path under `/r/<app>`, starting with `/`. Immutable.' }),
-    image: t.String(),
-    memory: wire.integer({ minimum: 0, description: 'MB. Default 128.' }),
-    type: t.String({ description: '`sync` or `async`.' }),
-    format: t.String({ description: '`default`, `http`, `json`, `cloudevent` or `http-stream`.' }),
-    timeout: wire.integer({ description: 'Seconds a call may take. Default 30.' }),
-    idle_timeout: wire.integer({ description: 'Seconds an idle container is kept. Default 30.' }),
-    headers: t.Object({}, { additionalProperties: t.Array(t.String()) }),
-    cpus: t.String({ description: 'CPU limit: `100m` or `0.1`.' }),
-    tmpfs_size: wire.integer({ minimum: 0, description: 'Size of `/tmp` in MB.' }),
-    max_concurrency: wire.integer({ description: 'Maximum hot containers on each node.' }),
-    jwt_key: t.String({ description: 'Calls need a JWT signed with this key.' }),
-    ...common,
-  }),
-)
+import { v1AppFields, v1RouteFields } from '../../wire/compat.ts'
 
 /** An object that is nested under one key of the body, as in `{"app": {…}}`. */
 export class Envelope<S extends TSchema> {
@@ -45,11 +18,6 @@ export class Envelope<S extends TSchema> {
     this.#key = key
     this.#schema = schema
     this.#missing = missing
-  }
-
-  get requestBody() {
-    const schema: object = t.Object({ [this.#key]: this.#schema })
-    return { required: true, content: { 'application/json': { schema } } }
   }
 
   open(body: Readonly<Record<string, unknown>>): Static<S> {
@@ -70,8 +38,8 @@ export class Envelope<S extends TSchema> {
   }
 }
 
-export const appEnvelope = new Envelope('app', appSchema, 'Missing new application')
-export const routeEnvelope = new Envelope('route', routeSchema, 'Missing new route')
+export const appEnvelope = new Envelope('app', v1AppFields, 'Missing new application')
+export const routeEnvelope = new Envelope('route', v1RouteFields, 'Missing new route')
 
 /** Go matches field names in any case, and skips a null. */
 export function structOf(object: object): Record<string, unknown> {

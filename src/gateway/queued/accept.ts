@@ -1,5 +1,4 @@
 /** Turns a request into a queued call, and responds 202. */
-
 import { timingSafeEqual } from 'node:crypto'
 import { FndError } from '../../base/errors.ts'
 import { timeOfId } from '../../base/ids.ts'
@@ -12,6 +11,8 @@ import { policyOf } from '../../model/retry-policy.ts'
 import { type Contents, noBytes } from '../../queue/contents.ts'
 import type { Accepted, Intake } from '../../queue/intake.ts'
 import type { FnRoute } from '../../store/state/state.ts'
+import type { WireAccepted, WireBatch } from '../../wire/calls.ts'
+import type { JsonResponse } from '../../wire/route.ts'
 import { type CallPlan, incomingBody, linesOf } from '../call-handler.ts'
 import type { Callers } from '../forwarded.ts'
 import { IncomingHead } from '../request-headers.ts'
@@ -74,7 +75,7 @@ export class Acceptor {
     request: HttpRequest,
     fn: Fn,
     admit: (calls: number) => void,
-  ): Promise<Response> {
+  ): Promise<JsonResponse<WireBatch>> {
     const { intake, callbackHosts, requestBytesMax } = this.#deps
     const { headers } = request
     const text = await readText(request, Math.min(batchBytesMax, requestBytesMax || batchBytesMax))
@@ -85,14 +86,17 @@ export class Acceptor {
     const base = this.#baseOf(request, new IncomingHead(headers))
     const calls = all.map(({ id }) => ({ call_id: id, location: this.#locationOf(base, id) }))
     const { index, term, ackedBy } = (all[0] as Accepted).receipt
-    const body = JSON.stringify({ calls, index, term, acked_by: ackedBy })
-    return new Response(`${body}\n`, { status: 202, headers: { 'Content-Type': jsonType } })
+    const body = JSON.stringify({ calls, index, term, acked_by: ackedBy } satisfies WireBatch)
+    return new Response(`${body}\n`, {
+      status: 202,
+      headers: { 'Content-Type': jsonType },
+    }) as JsonResponse<WireBatch>
   }
 
-  respond(request: HttpRequest, accepted: Accepted): Response {
+  respond(request: HttpRequest, accepted: Accepted): JsonResponse<WireAccepted> {
     return toWebResponse(
       this.#acceptedResponse(request, accepted, new IncomingHead(request.headers)),
-    )
+    ) as JsonResponse<WireAccepted>
   }
 
   #acceptedResponse(
@@ -102,7 +106,12 @@ export class Acceptor {
     status = 202,
   ): RawResponse {
     const { index, term, ackedBy } = receipt
-    const body = JSON.stringify({ call_id: id, index, term, acked_by: ackedBy })
+    const body = JSON.stringify({
+      call_id: id,
+      index,
+      term,
+      acked_by: ackedBy,
+    } satisfies WireAccepted)
     const location = this.#locationOf(this.#baseOf(request, head), id)
     const lines = `Fn-Call-Id: ${id}\r\nLocation: ${location}\r\n`
     // Some senders show the body of a 200 to their user, or read it as instructions.

@@ -1,5 +1,4 @@
 /** Wires the virtual IP. Every node grants its lease; only those configured for it compete. */
-
 import type { Logger } from '../../base/log.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import type { AddressDriver } from '../../cluster/virtual-ip/driver.ts'
@@ -12,14 +11,8 @@ import type { ServerRequest } from '../../http/server/request.ts'
 import type { Handler } from '../../http/server/response.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { ReadyCheck } from '../../model/health.ts'
+import type { WireVirtualIp } from '../../wire/status.ts'
 import type { ClusterNode } from './cluster.ts'
-
-/** `virtual_ip` in the status of a node. */
-export interface WireVirtualIp {
-  readonly addresses: readonly string[]
-  readonly holder_id: number | null
-  readonly holder_name: string | null
-}
 
 export class VirtualIp implements Disposable {
   readonly #config: Config

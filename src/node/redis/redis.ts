@@ -1,7 +1,9 @@
 /** Loads the Redis service when an app first uses it, and gives instances their `REDIS_URL`. */
-import type { RedisReport, RedisReports } from '../../api/functions/redis.ts'
+import type { RedisReports } from '../../api/functions/redis.ts'
 import { FndError } from '../../base/errors.ts'
 import type { FnSpec } from '../../exec/driver.ts'
+import type { RedisReport } from '../../wire/redis.ts'
+import type { WireRedisStatus } from '../../wire/status.ts'
 import type { RedisNodeDeps, RedisService } from './service.ts'
 
 export class RedisNode implements RedisReports, AsyncDisposable {
@@ -45,7 +47,7 @@ export class RedisNode implements RedisReports, AsyncDisposable {
   }
 
   /** Undefined unless an app uses Redis. */
-  status(): object | undefined {
+  status(): WireRedisStatus | undefined {
     return this.#service?.status()
   }
 

@@ -1,6 +1,5 @@
 /** Wires the Redis service: the replicated keys, pub/sub, the connections and their ports. */
 import { join } from 'node:path'
-import type { RedisReport } from '../../api/functions/redis.ts'
 import { type Address, formatAddress, isLoopback } from '../../base/address.ts'
 import { systemClock } from '../../base/clock.ts'
 import { FndError, ignoreOperational, StartError } from '../../base/errors.ts'
@@ -33,6 +32,8 @@ import {
 } from '../../redis/server/ports.ts'
 import { clientsMethod, type RedisServer } from '../../redis/server/server.ts'
 import { ownerOfRedisPassword, type RedisApp } from '../../store/state/kinds/redis.ts'
+import type { RedisReport } from '../../wire/redis.ts'
+import type { WireRedisStatus } from '../../wire/status.ts'
 import type { PeerCalls } from '../balancer.ts'
 import type { ClusterNode } from '../cluster/cluster.ts'
 import { fullnessWarnings, registerRedisMetrics } from './monitoring.ts'
@@ -194,7 +195,7 @@ export class RedisService implements AsyncDisposable {
     return new Map(Array.from(this.#generations.keys(), id => [id, this.#keys.usedBytes(id)]))
   }
 
-  status(): object | undefined {
+  status(): WireRedisStatus | undefined {
     if (this.#apps.length === 0) return undefined
     const sum = (of: (appId: string) => number) =>
       this.#apps.reduce((total, { appId }) => total + of(appId), 0)

@@ -12,6 +12,8 @@ import type { Processes } from '../../processes/open.ts'
 import { doctorChecks } from '../../status/doctor.ts'
 import type { Scale } from '../../status/scale.ts'
 import type { Store } from '../../store/replica.ts'
+import type { FnRuntime } from '../../wire/functions.ts'
+import type { WireStatus } from '../../wire/status.ts'
 import type { BalancerNode } from '../balancer.ts'
 import type { ClusterNode } from '../cluster/cluster.ts'
 import type { ClusterQueries } from '../cluster/queries.ts'
@@ -56,10 +58,10 @@ async function describeFn(deps: ReportDeps, fnId: string): ReturnType<NodeReport
   const { docker, invocations } = exec
   const { total, nodes, missing } = await queries.allInstances(fnId)
   const route = store.routes.fnById(fnId)
-  if (route === undefined) return { report: {}, nodes, missing }
+  if (route === undefined) return { report: undefined, nodes, missing }
   const spec = invocations.specOf(route)
   const image = await docker.images.describe(spec)
-  const report = {
+  const report: FnRuntime = {
     concurrency: spec.concurrency,
     min_instances: spec.instancesMin,
     max_instances: spec.instancesMax,
@@ -78,7 +80,13 @@ async function describeFn(deps: ReportDeps, fnId: string): ReturnType<NodeReport
   return { report, nodes, missing }
 }
 
-function describeNode({ config, store, exec, virtualIp, redis }: ReportDeps): object {
+function describeNode({
+  config,
+  store,
+  exec,
+  virtualIp,
+  redis,
+}: ReportDeps): Omit<WireStatus, 'cluster'> {
   const { runner, driver } = exec
   const { memoryMbUsed, memoryMbAvailable, waiting, starting, fns } = runner.stats()
   const raft = store.status()

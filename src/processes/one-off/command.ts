@@ -1,6 +1,5 @@
 /** One command of `fnd exec`, from its start until its processes are gone. */
 import { constants } from 'node:os'
-import type { ExecEvent, ExecInput, ExecRequest } from '../../api/functions/exec.ts'
 import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { asFndError, every, unitOfRoute } from '../../base/faults.ts'
@@ -15,6 +14,7 @@ import type { ServiceProcess } from '../../exec/service/service-process.ts'
 import { lastGraceMsMax } from '../../exec/stops.ts'
 import { fnSettings, stopTimeoutMsOf } from '../../model/settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
+import type { ExecEvent, ExecInput, ExecRequest } from '../../wire/exec.ts'
 import type { ProcessesDeps } from '../types.ts'
 import type { Pace } from './pace.ts'
 

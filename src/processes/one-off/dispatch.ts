@@ -1,11 +1,10 @@
 /** Finds a node for a one-off command, admits it there, and passes its input to that node. */
-
-import type { ExecEvent, ExecInput, ExecRequest } from '../../api/functions/exec.ts'
 import { assert, FndError } from '../../base/errors.ts'
 import { writeJsonLines } from '../../base/json-lines.ts'
 import { quotaMbOf } from '../../model/memory-quota.ts'
 import { withoutRollout } from '../../model/rollout.ts'
 import type { FnRoute } from '../../store/state/state.ts'
+import type { ExecEvent, ExecInput, ExecRequest } from '../../wire/exec.ts'
 import { type CommandDeps, inputWaitMs, OneOffCommand } from './command.ts'
 import { execInputMethod } from './input-method.ts'
 

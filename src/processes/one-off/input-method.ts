@@ -1,7 +1,7 @@
-import type { ExecInput } from '../../api/functions/exec.ts'
 import * as is from '../../base/shape.ts'
 import { inBoth, inHead } from '../../cluster/link/formats.ts'
 import { PeerMethod } from '../../cluster/link/peer-method.ts'
+import type { ExecInput } from '../../wire/exec.ts'
 
 const isInput = is.objectOf<ExecInput>({
   offset: is.number,

@@ -1,7 +1,8 @@
 /** Wires `fnd exec`. Its code is loaded when this node first gets such a request. */
-import type { ExecRequest, OneOffs } from '../../api/functions/exec.ts'
+import type { OneOffs } from '../../api/functions/exec.ts'
 import type { StoppableListener } from '../../http/server/server.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
+import type { ExecRequest } from '../../wire/exec.ts'
 import type { OneOffDeps } from './dispatch.ts'
 import { execInputMethod } from './input-method.ts'
 import { Pace } from './pace.ts'

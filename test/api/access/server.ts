@@ -3,14 +3,15 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import pino from 'pino'
-import type { WireAuditRecord } from '../../../src/api/access/audit-routes.ts'
 import { packBundle } from '../../../src/bundler/pack.ts'
 import { readConfig } from '../../../src/config/config.ts'
 import { startNode } from '../../../src/node/node.ts'
 import { buildIndex, completeEntries } from '../../../src/store/bundles/trees/entries.ts'
 import { frameOf, packBlock } from '../../../src/store/bundles/trees/frames.ts'
+import type { WireAuditRecord } from '../../../src/wire/access.ts'
 import { content } from '../../e2e/fnd.ts'
 import type { ApiResponse } from '../harness.ts'
+import { checkResponse } from '../responses.ts'
 
 export type Server = Awaited<ReturnType<typeof openServer>>
 
@@ -54,7 +55,7 @@ export function clientOf(url: string, root: string) {
     body?: unknown,
     headers = {},
   ): Promise<ApiResponse> {
-    const [method = '', path] = line.split(' ')
+    const [method = '', path = ''] = line.split(' ')
     const payload = body instanceof Uint8Array ? body : JSON.stringify(body)
     const response = await fetch(url + path, {
       method,
@@ -62,6 +63,7 @@ export function clientOf(url: string, root: string) {
       ...(body !== undefined && { body: payload }),
     })
     const text = await response.text()
+    checkResponse(method, path, response, text)
     const isJson = response.headers.get('content-type')?.includes('/json') && text !== ''
     return {
       status: response.status,

@@ -1,6 +1,7 @@
 /** Every route, with every role, inside and outside the token's app. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { Elysia } from 'elysia'
+import { adminRoutes } from '../../../src/wire/routes.ts'
 import { openApi } from '../harness.ts'
 import { type Sample, samples } from './routes.ts'
 import { createSampleApps, type SampleApps, usesUp } from './sample-apps.ts'
@@ -61,6 +62,18 @@ test('there is a sample for every route that the node serves', async () => {
   })
   expect(Object.keys(paths).length).toBeGreaterThan(60)
   expect(missing).toEqual([])
+})
+
+test('the node serves every route that is defined', async () => {
+  const { paths } = await server.ok('GET /fnd/openapi.json')
+  const unserved = Object.keys(adminRoutes).filter(key => {
+    const [method = '', path = ''] = key
+      .replace(/:(\w+)/g, '{$1}')
+      .replace('*', '{path}')
+      .split(' ')
+    return paths[path]?.[method.toLowerCase()] === undefined
+  })
+  expect(unserved).toEqual(['POST /fnd/v1/cluster/note'])
 })
 
 test('a route that is missing from the table is refused, even for the admin token', async () => {

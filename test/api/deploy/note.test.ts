@@ -1,6 +1,7 @@
 import { expect, test } from 'bun:test'
 import type { Visit } from '../../../src/api/access/visit.ts'
 import { noteApi } from '../../../src/api/deploy/note.ts'
+import { routerOf } from '../../../src/api/handlers.ts'
 import { systemClock } from '../../../src/base/clock.ts'
 import { IdSource } from '../../../src/base/ids.ts'
 import type { Outcome } from '../../../src/store/state/applied.ts'
@@ -21,13 +22,18 @@ test('only the text is proposed', async () => {
     proposed.push(command)
     return { ok: true, object: null }
   }
-  const app = noteApi({
-    config: api.config,
-    clock: systemClock,
-    ids: new IdSource(systemClock, { machine: 1n, counter: 0 }),
-    guard: { visitOf: () => ({ propose }) as Visit },
-    state: api.store.state,
-  })
+  const app = routerOf(
+    noteApi(
+      {
+        config: api.config,
+        clock: systemClock,
+        ids: new IdSource(systemClock, { machine: 1n, counter: 0 }),
+        guard: { visitOf: () => ({ propose }) as Visit },
+        state: api.store.state,
+      },
+      255,
+    ),
+  )
   const answerTo = (body: object) =>
     app.handle(
       new Request(`http://fnd.test${path}`, {

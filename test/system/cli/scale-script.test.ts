@@ -34,7 +34,7 @@ test('the script adds and removes nodes as the autoscaling hint says', async () 
     reasons: [{ code: 'missing', message: 'n3 did not respond' }],
     missing: [{ id: 3, name: 'n3' }],
   }
-  await using api = await openApi({ cluster, extraAdmin: [scaleApi(async () => scale)] })
+  await using api = await openApi({ cluster, features: [scaleApi(async () => scale)] })
   await using listener = Bun.serve({
     port: 0,
     hostname: '127.0.0.1',

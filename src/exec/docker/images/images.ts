@@ -5,7 +5,6 @@
  * tags without notice; calls to running instances do not. The container is then created from the
  * image's id, so that the image that was checked is the one that runs.
  */
-
 import { constants, createReadStream } from 'node:fs'
 import { access } from 'node:fs/promises'
 import { backgroundClock, type Clock } from '../../../base/clock.ts'
@@ -14,6 +13,7 @@ import { every } from '../../../base/faults.ts'
 import type { Logger } from '../../../base/log.ts'
 import type { DockerConfig } from '../../../config/docker.ts'
 import { fullName, parseReference, type Reference } from '../../../model/image-reference.ts'
+import type { ImageStatus } from '../../../wire/functions.ts'
 import type { FnSpec } from '../../driver.ts'
 import { isSystemError } from '../../process/libc.ts'
 import type { Engine } from '../engine.ts'
@@ -48,16 +48,6 @@ export interface ImagesOptions {
   readonly credentials: (appId: string) => AppCredentials
   /** An image is kept this long after its last use, since a container may be about to start. */
   readonly removalGraceMs?: number
-}
-
-/** The status of a function's image, for its JSON. */
-export interface ImageStatus {
-  /** `sha256:…` that all starts use, or null when they follow the tag. */
-  readonly pinned: string | null
-  /** What the tag resolves to; null if the daemon has no such tag or is unreachable. */
-  readonly tag: string | null
-  /** The tag now resolves to a different image than the pinned one. */
-  readonly has_moved: boolean
 }
 
 export interface ImageStats {

@@ -1,0 +1,232 @@
+/** Deploys of a function or a project, with their trial starts and release commands. */
+import { t } from 'elysia'
+import { annotationsSchema, recent, wireObject } from './fields.ts'
+import {
+  appSchema,
+  fnSchema,
+  storedAppSchema,
+  storedFnSchema,
+  storedTriggerSchema,
+} from './objects.ts'
+import { group, type Json, json, jsonLines } from './route.ts'
+import { versionSchema } from './versions.ts'
+
+const percentSchema = t.Number({
+  multipleOf: 1,
+  minimum: 0,
+  maximum: 100,
+  description: 'The share of calls that a new version gets. Default 100: it becomes current.',
+})
+
+const hostSchemas = {
+  host: t.Optional(
+    t.Union([t.String(), t.Array(t.String())], {
+      description: "The trigger's `fnd.io/host`. An empty list removes it. Default: unchanged.",
+    }),
+  ),
+  share_host: t.Optional(
+    t.Boolean({ description: '`host` may be a path under a host name of another app.' }),
+  ),
+  redirect_www: t.Optional(
+    t.Boolean({ description: "The trigger's `fnd.io/redirect-www`. Default: unchanged." }),
+  ),
+}
+
+const deployBody = wireObject(
+  {
+    ...fnSchema.properties,
+    app: t.String({ description: 'Name of the app, which is created if it does not exist.' }),
+    has_trigger: t.Optional(
+      t.Boolean({ description: 'Create or update a trigger. Otherwise triggers are unchanged.' }),
+    ),
+    source: t.Optional(
+      t.String({ description: "The trigger's path. Default: unchanged, or the function's name." }),
+    ),
+    ...hostSchemas,
+    percent: t.Optional(percentSchema),
+    is_app: t.Optional(
+      t.Boolean({ description: 'The code has its own routes, so `/*` is appended to the source.' }),
+    ),
+  },
+  'A function, its app and its trigger, identified by name.',
+)
+
+const deploySchema = () =>
+  t.Object(
+    {
+      app: storedAppSchema(),
+      fn: storedFnSchema(),
+      trigger: t.Nullable(storedTriggerSchema()),
+      version: versionSchema(),
+      processes: t.Optional(
+        t.Record(t.String(), t.Number(), { description: "Counts of a Procfile's other types." }),
+      ),
+      has_web: t.Optional(t.Boolean({ description: 'False for a service without `web`.' })),
+      widened_from: t.Optional(
+        t.String({
+          description: 'The former exact source, which is now a prefix for all versions.',
+        }),
+      ),
+    },
+    { title: 'Deploy', description: 'The objects after the deploy.' },
+  )
+export type WireDeploy = Json<typeof deploySchema>
+
+const trigger = t.Object({
+  name: t.String(),
+  source: t.String(),
+  annotations: t.Optional(annotationsSchema),
+})
+export type ProjectTrigger = typeof trigger.static
+
+const fn = wireObject(
+  {
+    ...t.Omit(fnSchema, ['name']).properties,
+    name: t.String(),
+    triggers: t.Optional(
+      t.Array(trigger, { description: 'Default: one trigger, built from `source` and `host`.' }),
+    ),
+    source: t.Optional(
+      t.String({ description: '`/*` is appended if the code has its own routes.' }),
+    ),
+    is_app: t.Optional(
+      t.Boolean({ description: 'The code has its own routes. Default: as `check` finds.' }),
+    ),
+    ...hostSchemas,
+    requires: t.Optional(
+      t.Array(t.String(), { description: 'Variables that must be set in config or as secrets.' }),
+    ),
+  },
+  'A function, identified by its name.',
+)
+export type ProjectFn = typeof fn.static
+
+const flag = (description: string) => t.Optional(t.Boolean({ description }))
+
+const projectBody = wireObject(
+  {
+    ...t.Omit(appSchema, ['name']).properties,
+    name: t.String({ description: 'Name of the app, which is created if it does not exist.' }),
+    functions: t.Array(fn),
+    redis: flag('Enable or disable Redis. Disabling deletes its keys.'),
+    is_whole: flag('The request describes the whole app, not only some of its functions.'),
+    prune: flag('Remove everything that the request does not mention.'),
+    check: flag('Start each changed bundle once before anything is changed.'),
+    dry_run: flag('Only report the changes.'),
+    percent: t.Optional(percentSchema),
+  },
+  'An app with its functions and their triggers.',
+)
+export type ProjectInput = typeof projectBody.static
+
+const changeSchema = () =>
+  t.Object({
+    action: t.UnionEnum(['create', 'update', 'delete', 'keep'], {
+      description: '`keep` marks something that `prune` would remove or reset.',
+    }),
+    kind: t.UnionEnum(['app', 'function', 'trigger']),
+    name: t.String({ description: '`app`, `app/function` or `app/function/trigger`.' }),
+    details: t.Array(t.String(), { description: 'Readable text. Never contains config values.' }),
+  })
+export type ProjectChange = ReturnType<typeof changeSchema>['static']
+
+const projectSchema = () =>
+  t.Object(
+    {
+      changes: t.Array(changeSchema()),
+      functions: t.Array(deploySchema(), {
+        description: 'A `Deploy` for each function; none in a dry run.',
+      }),
+    },
+    { title: 'Project', description: 'What a deploy changed, or would change.' },
+  )
+
+const trialSchema = () =>
+  t.Object(
+    {
+      took_ms: t.Number({ description: 'How long the start took.' }),
+      is_app: recent(
+        t.Boolean({
+          description: 'The code has its own routes, so its trigger should be a prefix: `/shop/*`.',
+        }),
+      ),
+      status: t.Optional(t.Number({ description: "The status of a web service's response." })),
+      runtime: t.Optional(t.String({ description: 'The runtime of a web service.' })),
+      node: t.Optional(
+        t.String({ description: 'After a 5xx on the embedded runtime: a version of Node to try.' }),
+      ),
+    },
+    { title: 'Trial', description: 'A successful trial start.' },
+  )
+
+/** `waiting` means that another deploy of the app has its turn. */
+const releaseEventSchema = () =>
+  t.Union([
+    t.Object({ event: t.Literal('waiting') }),
+    t.Object({ event: t.Literal('started'), fn: t.String(), command: t.String() }),
+    t.Object({ event: t.Literal('output'), text: t.String() }),
+    t.Object({ event: t.Literal('failed'), fn: t.Optional(t.String()), message: t.String() }),
+    t.Object({ event: t.Literal('done') }),
+  ])
+export type ReleaseEvent = Json<typeof releaseEventSchema>
+
+const releaseDescription =
+  'Takes the body of the deploy, validates it, and changes nothing. `event` is `waiting`, ' +
+  '`started`, `output`, and finally `failed` or `done`. After `done`, keep the response ' +
+  'open until the deploy is finished: other release commands of the app wait until then.'
+
+export const deployRoutes = {
+  ...group({ tag: 'Functions', isReplicated: true })({
+    'POST /fnd/v1/deploys': {
+      summary: 'Deploy a function and its trigger',
+      description: 'Atomic: if the path is already in use, nothing changes.',
+      body: deployBody,
+      response: json(deploySchema, 'The deployed objects'),
+      errors: [400, 409, 413],
+    },
+  }),
+  ...group({ tag: 'Apps', isReplicated: true })({
+    'POST /fnd/v1/projects': {
+      summary: 'Deploy an app with its functions and triggers',
+      description: 'Applies all changes atomically.',
+      body: projectBody,
+      response: json(projectSchema, 'The changes'),
+      errors: [400, 409, 413, 502],
+    },
+  }),
+  ...group({ tag: 'Functions' })({
+    'POST /fnd/v1/trials': {
+      summary: 'Test that code starts, without deploying it',
+      description:
+        'Uses the config that the function would have. `fnd deploy` does this before it changes ' +
+        'the function. A failure returns the error that callers would get; for a web service, ' +
+        'its field `failure` has the cause and the output.',
+      body: fnSchema,
+      query: t.Object({
+        app: t.String({ description: 'Name of its app, which need not exist yet.' }),
+        host: t.Optional(
+          t.String({
+            description:
+              'The `Host` of the health check, if the deploy changes it. Commas separate several.',
+          }),
+        ),
+      }),
+      response: json(trialSchema, 'The code started'),
+      errors: [400, 404, 502, 503, 504],
+    },
+    'POST /fnd/v1/deploys/release': {
+      summary: 'Run the release commands of a deploy',
+      description: releaseDescription,
+      body: deployBody,
+      response: jsonLines(releaseEventSchema),
+      errors: [400, 409, 413, 503],
+    },
+    'POST /fnd/v1/projects/release': {
+      summary: "Run the release commands of a project's changed functions",
+      description: releaseDescription,
+      body: projectBody,
+      response: jsonLines(releaseEventSchema),
+      errors: [400, 409, 413, 503],
+    },
+  }),
+}

@@ -1,0 +1,133 @@
+/** One-off commands and test requests. */
+import { t } from 'elysia'
+import { fnParams, idParameter, oneOf, wireObject } from './fields.ts'
+import { group, type Json, json, jsonLines } from './route.ts'
+
+const cells = t.Number({ minimum: 0, maximum: 65_535, multipleOf: 1 })
+
+const windowSize = { rows: cells, columns: cells }
+
+const execBody = wireObject(
+  {
+    command: t.Array(t.String({ pattern: '^[^\\x00]*$' }), {
+      minItems: 1,
+      description: 'A program and its arguments, or a single shell command line.',
+    }),
+    terminal: t.Optional(
+      wireObject(
+        { ...windowSize, type: t.Optional(t.String({ maxLength: 100, description: '`TERM`' })) },
+        'Gives the command a terminal. All its output is then `stdout`.',
+      ),
+    ),
+  },
+  'A one-off command.',
+)
+
+export type ExecRequest = typeof execBody.static & { readonly fnId: string }
+
+const execInputBody = wireObject(
+  {
+    offset: t.Number({ description: 'The position of `data` in the input.' }),
+    data: t.Optional(t.String({ maxLength: 2 ** 20, description: 'In base64.' })),
+    end: t.Optional(t.Boolean({ description: 'The input ends after `data`.' })),
+    terminal: t.Optional(wireObject(windowSize, 'Its current size.')),
+  },
+  'Input for a one-off command. It is safe to repeat.',
+)
+export type ExecInput = typeof execInputBody.static
+
+const execOffsetSchema = () =>
+  t.Object(
+    { offset: t.Number() },
+    {
+      title: 'ExecOffset',
+      description: 'How much input was accepted so far. Send the rest again.',
+    },
+  )
+
+const execEventSchema = () =>
+  t.Union([
+    t.Object({ event: t.Literal('started'), id: t.String() }),
+    t.Object({ event: oneOf(['stdout', 'stderr']), data: t.String() }),
+    t.Object({ event: t.Literal('exit'), code: t.Number(), out_of_memory: t.Boolean() }),
+    t.Object({ event: t.Literal('failed'), message: t.String() }),
+  ])
+export type ExecEvent = Json<typeof execEventSchema>
+
+const bodyFields = {
+  body: t.Optional(t.String({ description: 'The body, if it is UTF-8.' })),
+  body_base64: t.Optional(t.String({ description: 'Any other body.' })),
+  truncated: t.Boolean({ description: 'The body is over 1 MiB, took over 10 s, or broke off.' }),
+}
+
+export const bodySchema = () => t.Object(bodyFields)
+export type WireBody = Json<typeof bodySchema>
+
+export const fnResponseSchema = () =>
+  t.Object({
+    status: t.Number(),
+    headers: t.Array(t.Array(t.String()), { description: 'Pairs of name and value.' }),
+    ...bodyFields,
+  })
+export type WireFnResponse = Json<typeof fnResponseSchema>
+
+const testRequestBody = wireObject(
+  {
+    method: t.Optional(t.String({ description: 'Default: `POST`.' })),
+    path: t.Optional(t.String({ description: 'The path and query. Default: `/`.' })),
+    headers: t.Optional(t.Record(t.String(), t.String())),
+    body: bodyFields.body,
+    body_base64: bodyFields.body_base64,
+  },
+  'A request for the function.',
+)
+export type TestRequest = typeof testRequestBody.static
+
+const testResponseSchema = () =>
+  t.Object(
+    {
+      call_id: t.Nullable(t.String()),
+      route: t.Nullable(
+        t.String({ description: 'Where the call ran and why, as in `Fnd-Route`.' }),
+      ),
+      duration_ms: t.Number({ description: 'The time until the end of the body.' }),
+      ...fnResponseSchema().properties,
+    },
+    {
+      title: 'TestResponse',
+      description: 'What a caller would have received, including errors of fnd.',
+    },
+  )
+export type WireTestResponse = Json<typeof testResponseSchema>
+
+export const execRoutes = group({ tag: 'Functions', isCounted: false })({
+  'POST /fnd/v1/fns/:fn_id/exec': {
+    summary: 'Run a one-off command',
+    description:
+      '`event` is `started` with `id`, `stdout` or `stderr` with `data` in base64, and ' +
+      'finally `exit` with `code` or `failed` with `message`. The command is stopped when the ' +
+      'response is closed, and after 60 s without a request to its `/input`.',
+    params: fnParams,
+    body: execBody,
+    response: jsonLines(execEventSchema),
+    errors: [400, 403, 404, 503],
+  },
+  'POST /fnd/v1/fns/:fn_id/exec/:exec_id/input': {
+    summary: 'Send input to a one-off command, and keep it running',
+    params: t.Object({
+      ...fnParams.properties,
+      exec_id: idParameter('`id` of the event `started`'),
+    }),
+    body: execInputBody,
+    response: json(execOffsetSchema, 'The position'),
+    errors: [400, 403, 404, 503],
+  },
+  'POST /fnd/v1/fns/:fn_id/test': {
+    summary: 'Send a test request to a function',
+    description: "An ordinary call, for which the token replaces the app's invoke key.",
+    params: fnParams,
+    body: testRequestBody,
+    response: json(testResponseSchema, 'The response'),
+    errors: [400, 404, 413],
+  },
+})

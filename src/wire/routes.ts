@@ -1,0 +1,71 @@
+/** Every route of the admin API, and the types that handlers and clients derive from them. */
+import type { TSchema } from 'elysia'
+import { accessRoutes } from './access.ts'
+import { bundleRoutes } from './bundles.ts'
+import { callRoutes } from './calls.ts'
+import { clusterRoutes } from './cluster.ts'
+import { compatRoutes } from './compat.ts'
+import { deployRoutes } from './deploys.ts'
+import { execRoutes } from './exec.ts'
+import { functionRoutes } from './functions.ts'
+import { historyRoutes } from './history.ts'
+import { imageRoutes } from './images.ts'
+import { logRoutes } from './logs.ts'
+import { objectRoutes } from './objects.ts'
+import { redisRoutes } from './redis.ts'
+import type { Json, RouteDefinition } from './route.ts'
+import { scheduleRoutes } from './schedules.ts'
+import { secretRoutes } from './secrets.ts'
+import { statusRoutes } from './status.ts'
+import { versionRoutes } from './versions.ts'
+
+export const adminRoutes = {
+  ...objectRoutes,
+  ...deployRoutes,
+  ...bundleRoutes,
+  ...imageRoutes,
+  ...functionRoutes,
+  ...versionRoutes,
+  ...secretRoutes,
+  ...execRoutes,
+  ...logRoutes,
+  ...redisRoutes,
+  ...callRoutes,
+  ...scheduleRoutes,
+  ...accessRoutes,
+  ...clusterRoutes,
+  ...statusRoutes,
+  ...historyRoutes,
+  ...compatRoutes,
+}
+
+export type AdminRoutes = typeof adminRoutes
+/** A method and a path, such as `GET /v2/apps/:app_id`. */
+export type RouteKey = keyof AdminRoutes
+
+export function definitionOf(key: string): RouteDefinition | undefined {
+  return adminRoutes[key as RouteKey]
+}
+
+export type ParameterNames<Path> = Path extends `${string}/:${infer Rest}`
+  ? Rest extends `${infer Name}/${infer Tail}`
+    ? Name | ParameterNames<`/${Tail}`>
+    : Rest
+  : never
+
+/** The type of a validated part of a request, or `Otherwise` if the route has no schema for it. */
+export type PartOf<Key extends RouteKey, Part extends string, Otherwise> =
+  AdminRoutes[Key] extends Record<Part, { static: infer Value }> ? Value : Otherwise
+
+type ContentOf<Content, Type> = Content extends {
+  type: Type
+  schema: infer Schema extends () => TSchema
+}
+  ? Json<Schema>
+  : undefined
+
+/** The body of a successful response; undefined if it is not JSON. */
+export type ResultOf<Key extends RouteKey> = ContentOf<
+  AdminRoutes[Key]['response'],
+  'application/json'
+>

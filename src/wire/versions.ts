@@ -1,0 +1,122 @@
+/** The versions of a function, and the rollouts that replace one with the next. */
+import { t } from 'elysia'
+import {
+  appParams,
+  configSchema,
+  fnParams,
+  listOf,
+  recent,
+  updatedAtSchema,
+  wireObject,
+} from './fields.ts'
+import { group, type Json, json, noBody } from './route.ts'
+
+export const versionSchema = () =>
+  t.Object(
+    {
+      version: t.Number(),
+      current: t.Boolean({ description: 'Whether reads and updates of the function use it.' }),
+      percent: t.Number({ description: 'Its share of the calls.' }),
+      previous: t.Nullable(t.Number({ description: 'The version that it replaced.' })),
+      image: t.String(),
+      memory: t.Number(),
+      timeout: t.Number(),
+      idle_timeout: t.Number(),
+      config: configSchema,
+      url: t.Nullable(t.String({ description: 'The URL of the first trigger, for this version.' })),
+      invoke_url: t.String(),
+      created_at: updatedAtSchema,
+      author: recent(t.Nullable(t.String({ description: 'The actor that deployed it.' }))),
+      commit: recent(
+        t.Nullable(t.String({ description: 'The `Fnd-Git-Commit` header of that request.' })),
+      ),
+    },
+    { title: 'Version', description: 'The code, config and limits of one deploy.' },
+  )
+export type WireVersion = Json<typeof versionSchema>
+
+const trafficBody = wireObject(
+  {
+    shares: t.Record(t.String(), t.Number(), {
+      description: 'Whole percentages by version number: `{"7": 10}`.',
+    }),
+  },
+  'Replaces all shares. The current version gets the rest; a version with 100 becomes current.',
+)
+
+const rolloutSchema = () =>
+  t.Object(
+    {
+      app: t.String(),
+      fn: t.String(),
+      fn_id: t.String(),
+      state: t.UnionEnum(['running', 'failed', 'warming'], {
+        description:
+          '`warming`: the new version serves, and its kept instances are still starting.',
+      }),
+      has_pause: t.Boolean({
+        description: 'Calls wait, because both versions do not fit at once.',
+      }),
+      nodes: t.Array(t.Object({ id: t.Number(), state: t.String() })),
+      failure: t.Optional(
+        t.Object({
+          reason: t.String(),
+          output: t.String({ description: 'Empty once the node that failed has restarted.' }),
+        }),
+      ),
+    },
+    {
+      title: 'Rollout',
+      description: 'The replacement of the instances of a function after a change.',
+    },
+  )
+export type RolloutStatus = Json<typeof rolloutSchema>
+
+const restartBody = wireObject(
+  {
+    stop_first: t.Optional(
+      t.Boolean({ description: 'Stop the old instances at once, without a rollout.' }),
+    ),
+  },
+  'How to restart.',
+)
+
+export const versionRoutes = group({ tag: 'Functions', isReplicated: true })({
+  'GET /fnd/v1/fns/:fn_id/versions': {
+    summary: 'List the versions of a function',
+    description: 'Each version has its share of the calls and its own URL.',
+    params: fnParams,
+    response: json(listOf(versionSchema), 'Newest first'),
+    errors: [404],
+  },
+  'PUT /fnd/v1/fns/:fn_id/traffic': {
+    summary: 'Split traffic between the versions of a function',
+    description: 'To roll back, give 100 to an earlier version.',
+    params: fnParams,
+    body: trafficBody,
+    response: json(listOf(versionSchema), 'Newest first'),
+    errors: [400, 404, 409],
+  },
+  'GET /fnd/v1/apps/:app_id/rollouts': {
+    summary: "List the rollouts of an app's functions",
+    description: 'The list is empty when every function serves as it is stored.',
+    params: appParams,
+    response: json(listOf(rolloutSchema), 'Those that run or have failed'),
+    errors: [404],
+  },
+  'GET /fnd/v1/fns/:fn_id/rollouts': {
+    summary: 'Show the rollout of a function',
+    description: 'The list is empty when every function serves as it is stored.',
+    params: fnParams,
+    response: json(listOf(rolloutSchema), 'Those that run or have failed'),
+    errors: [404],
+  },
+  'POST /fnd/v1/fns/:fn_id/restart': {
+    summary: 'Restart a function',
+    description: 'Replaces its instances and processes by a rollout of what is stored.',
+    params: fnParams,
+    body: restartBody,
+    response: noBody('The restart has begun or finished; see `Fnd-Rollout`'),
+    errors: [404, 409],
+  },
+})
