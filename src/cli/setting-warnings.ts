@@ -2,8 +2,12 @@
 import { CliError } from '../base/cli-error.ts'
 import { nearNames } from '../base/near.ts'
 import type { BundleContent } from '../bundler/bundle.ts'
-import { annotationKeyOf, functionSettings } from '../model/function-settings.ts'
-import { type FnFacts, ineffectiveSettings } from '../model/setting-effects.ts'
+import {
+  annotationKeyOf,
+  type FnFacts,
+  functionSettings,
+  ineffectiveSettings,
+} from '../model/function-settings.ts'
 import { isHttpUrl } from '../model/setting-types.ts'
 import type { FndClient } from './client.ts'
 import { findApp, listFns } from './objects.ts'

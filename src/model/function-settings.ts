@@ -2,10 +2,10 @@
  * The table of function settings. Flags, YAML fields, validation, the instance spec, the retry
  * policy and docs/reference/function-settings.md derive from it. Pure.
  *
- * To add a setting, add a row to its section, give it a command version in store/state/features.ts
- * so that mixed clusters refuse it, and regenerate the docs by running the tests with
+ * To add a setting, add a row to its section, and regenerate the docs by running the tests with
  * FND_UPDATE_DOCS=1.
  */
+// biome-ignore-all lint/style/noExcessiveLinesPerFile: one table describes every setting
 
 import type { Annotations } from './objects.ts'
 import {
@@ -31,6 +31,10 @@ import {
 export interface Setting {
   /** `max-running` gives `--max-running`, `max_running` in YAML, and `fnd.io/max-running`. */
   readonly name: string
+  /** The command version that introduced it. A cluster with an older node refuses it. */
+  readonly since: number
+  /** The same for values that were added later. */
+  readonly valuesSince?: Readonly<Record<string, number>>
   readonly type: SettingType<unknown>
   /** The default, in its stored form. */
   readonly default?: string | number | boolean
@@ -43,6 +47,21 @@ export interface Setting {
   readonly restarts: boolean
   /** Set if the setting has no flag, and no YAML field derives from this row. */
   readonly isAnnotationOnly?: true
+  /** Finds out whether the function's code or its other settings leave it without effect. */
+  readonly ignoredWhen?: (facts: FnFacts) => Reason
+}
+
+/** Why a setting has no effect, or a false value if it has one. */
+type Reason = string | false | undefined
+
+/** `directory` is a program that was deployed with its directory. */
+export type CodeKind = 'image' | 'function' | 'directory' | 'service'
+
+export interface FnFacts {
+  readonly kind: CodeKind
+  readonly annotations: Annotations
+  /** The process types of a web service. */
+  readonly processTypes: readonly string[]
 }
 
 /** The key of a row is the property under which the server reads the setting. */
@@ -55,6 +74,7 @@ export const milliCpusMax = 1_024_000
 const limits = {
   memoryMb: {
     name: 'memory',
+    since: 1,
     type: mebibytes(1, 8192),
     default: 128,
     help: 'memory limit of an instance, in MiB or with a unit',
@@ -63,6 +83,7 @@ const limits = {
   },
   timeoutS: {
     name: 'timeout',
+    since: 1,
     type: seconds(1, 300),
     default: 30,
     help: 'time limit of a call, in seconds or with a unit',
@@ -71,6 +92,7 @@ const limits = {
   },
   idleTimeoutS: {
     name: 'idle-timeout',
+    since: 1,
     type: seconds(1, 3600),
     default: 30,
     help: 'stop an instance that has been idle this long, in seconds or with a unit',
@@ -82,14 +104,17 @@ const limits = {
 const instance = {
   concurrency: {
     name: 'concurrency',
+    since: 3,
     type: integer(1, 1000),
     defaultText: '100 for web services and for fetch and handler modules, otherwise 1',
     help: 'calls that one instance handles at a time',
     note: "The default comes from the bundle's `fnd.json`. Formats other than `http-stream` use 1. A web service may [exceed its default](web-services.md#open-requests).",
     restarts: true,
+    ignoredWhen: formatIsSerial,
   },
   instancesMin: {
     name: 'min-instances',
+    since: 3,
     type: integer(0, 1000),
     default: 0,
     help: 'instances to keep running even without calls',
@@ -98,6 +123,7 @@ const instance = {
   },
   isAlwaysOn: {
     name: 'always-on',
+    since: 7,
     type: boolean,
     default: false,
     help: 'keep one instance running in the cluster, even without calls',
@@ -106,6 +132,7 @@ const instance = {
   },
   instancesMax: {
     name: 'max-instances',
+    since: 3,
     type: integer(1, 1000),
     defaultText: 'no limit',
     help: 'maximum number of instances; further calls wait',
@@ -113,6 +140,7 @@ const instance = {
   },
   milliCpus: {
     name: 'cpus',
+    since: 5,
     type: milliCores(milliCpusMax),
     defaultText: 'no limit',
     help: 'CPU limit of an instance, in cores, such as 0.5',
@@ -121,6 +149,7 @@ const instance = {
   },
   stopTimeoutS: {
     name: 'stop-timeout',
+    since: 6,
     type: seconds(1, 600),
     default: 10,
     help: 'time between SIGTERM and SIGKILL, in seconds or with a unit',
@@ -129,6 +158,7 @@ const instance = {
   },
   isSticky: {
     name: 'sticky',
+    since: 6,
     type: boolean,
     default: false,
     help: 'send each visitor to the same instance and version, by a cookie',
@@ -137,6 +167,7 @@ const instance = {
   },
   network: {
     name: 'network',
+    since: 3,
     type: oneOf('mode', ['host', 'none']),
     default: 'host',
     help: 'network access of an instance',
@@ -145,14 +176,18 @@ const instance = {
   },
   format: {
     name: 'format',
+    since: 3,
+    valuesSince: { cloudevent: 5 },
     type: oneOf('format', formats),
     default: 'http-stream',
     help: 'protocol between fnd and a container',
     note: 'Code that a project deploys without an image is stored as `http-stream`.',
     restarts: true,
+    ignoredWhen: formatNeedsImage,
   },
   dialect: {
     name: 'dialect',
+    since: 3,
     type: oneOf('dialect', ['fn', 'iron']),
     default: 'fn',
     help: 'follow Fn or IronFunctions where their older formats differ',
@@ -160,21 +195,26 @@ const instance = {
   },
   pull: {
     name: 'pull',
+    since: 3,
     type: oneOf('policy', ['missing', 'always', 'never']),
     default: 'missing',
     help: 'when to pull the image from its registry',
     note: 'See [Pull policies](#pull-policies).',
     restarts: true,
+    ignoredWhen: isNotImage,
   },
   pauseAfterMs: {
     name: 'pause-after-ms',
+    since: 3,
     type: millisecondsOrNever(3_600_000),
     defaultText: "the server's FND_FREEZE_IDLE_MSECS",
     help: 'pause a container that has been idle this long, in ms or with a unit; -1 means never',
     restarts: false,
+    ignoredWhen: isNeverPaused,
   },
   digest: {
     name: 'digest',
+    since: 3,
     type: string('digest', '"sha256:" and 64 hex digits', text =>
       /^sha256:[0-9a-f]{64}$/.test(text),
     ),
@@ -183,6 +223,7 @@ const instance = {
     note: 'Changing `image` without changing the digest removes the digest.',
     restarts: true,
     isAnnotationOnly: true,
+    ignoredWhen: isNotImage,
   },
 } as const satisfies Section
 
@@ -190,6 +231,7 @@ const instance = {
 const access = {
   isPrivate: {
     name: 'private',
+    since: 6,
     type: boolean,
     default: false,
     help: "require a token or the app's invoke key for every call",
@@ -198,6 +240,7 @@ const access = {
   },
   rateLimit: {
     name: 'rate-limit',
+    since: 6,
     type: countPerPeriod,
     defaultText: 'no limit',
     help: 'requests to accept, such as 100/s or 600/m; further ones get 429',
@@ -205,10 +248,12 @@ const access = {
   },
   rateLimitBy: {
     name: 'rate-limit-by',
+    since: 6,
     type: callerKind,
     defaultText: 'all callers share it',
     help: 'give each address, token or header:<name> its own --rate-limit',
     restarts: false,
+    ignoredWhen: hasNoRateLimit,
   },
 } as const satisfies Section
 
@@ -216,55 +261,68 @@ const access = {
 const service = {
   runtime: {
     name: 'runtime',
+    since: 6,
     type: oneOf('runtime', ['embedded', 'node']),
     default: 'embedded',
     help: "what runs a web service's JavaScript: fnd's own runtime, or the host's Node",
     note: "In the YAML of a function or an image, the field names Fn's language instead.",
     restarts: true,
+    ignoredWhen: isNotService,
   },
   healthPath: {
     name: 'health-path',
+    since: 6,
     type: string('path', 'a path such as /healthz', text => /^\/[!-~]{0,255}$/.test(text)),
     help: 'path at which a web service must respond with 2xx, at its start and from then on',
     restarts: true,
+    ignoredWhen: isNotService,
   },
   startTimeoutS: {
     name: 'start-timeout',
+    since: 6,
     type: seconds(1, 600),
     default: 60,
     help: 'time that a web service has for its first response, in seconds or with a unit',
     restarts: false,
+    ignoredWhen: isNotService,
   },
   diskMb: {
     name: 'disk',
+    since: 6,
     type: mebibytes(1, 2 ** 20),
     default: 256,
     help: 'size limit of what an instance of a web service writes, in MiB or with a unit',
     restarts: true,
+    ignoredWhen: hasNoDirectory,
   },
 } as const satisfies Section
 
 const processes = {
   counts: {
     name: 'processes',
+    since: 6,
     type: processCounts,
     defaultText: '1 of each type',
     help: "how many processes of a Procfile's other types run in the cluster",
     note: '`fnd fns scale` changes single counts. In YAML, it can be a map.',
     restarts: false,
+    ignoredWhen: lacksProcessType,
   },
   releaseTimeoutS: {
     name: 'release-timeout',
+    since: 6,
     type: seconds(1, 86_400),
     default: 600,
     help: "time limit of a Procfile's release command, in seconds or with a unit",
     restarts: false,
+    ignoredWhen: isNotService,
   },
 } as const satisfies Section
 
 const queue = {
   isAsync: {
     name: 'async',
+    since: 5,
     type: boolean,
     default: false,
     help: 'queue every call that arrives at a trigger, and respond with 202',
@@ -274,20 +332,25 @@ const queue = {
   },
   asyncMethods: {
     name: 'async-methods',
+    since: 6,
     type: methodNames,
     defaultText: 'all',
     help: 'with --async, queue only these methods; others reach the function directly',
     restarts: false,
+    ignoredWhen: isNotAsync,
   },
   asyncStatus: {
     name: 'async-status',
+    since: 6,
     type: { ...integer(200, 204), placeholder: 'status' },
     default: 202,
     help: 'with --async, the status that acknowledges a call; only 202 has a body',
     restarts: false,
+    ignoredWhen: isNotAsync,
   },
   attempts: {
     name: 'attempts',
+    since: 5,
     type: integer(1, 100),
     default: 3,
     help: 'attempts before a queued call counts as failed',
@@ -295,22 +358,27 @@ const queue = {
   },
   retryDelayMs: {
     name: 'retry-delay',
+    since: 5,
     type: duration('0s', '1d'),
     default: '1s',
     help: 'delay before the first retry; it doubles with each retry',
     note: 'Jitter shortens each delay by up to a quarter.',
     restarts: false,
+    ignoredWhen: delayIsNeverUsed,
   },
   retryDelayMsMax: {
     name: 'max-retry-delay',
+    since: 5,
     type: duration('0s', '1d'),
     default: '10m',
     help: 'maximum delay between retries',
     note: 'If it is not set and `retry_delay` is longer than the default, that is the maximum.',
     restarts: false,
+    ignoredWhen: hasNoRetries,
   },
   runningMax: {
     name: 'max-running',
+    since: 5,
     type: integer(1, 1000),
     default: 100,
     help: 'queued calls that may run at once in the cluster',
@@ -318,6 +386,7 @@ const queue = {
   },
   startIntervalMs: {
     name: 'max-rate',
+    since: 6,
     type: rate,
     defaultText: 'no limit',
     help: 'pace at which queued calls start in the cluster, such as 10/s; the others wait',
@@ -326,6 +395,7 @@ const queue = {
   },
   isPaused: {
     name: 'paused',
+    since: 6,
     type: boolean,
     default: false,
     help: 'accept queued calls, but start none',
@@ -335,6 +405,7 @@ const queue = {
   },
   waitingMax: {
     name: 'max-waiting',
+    since: 5,
     type: integer(1, 1_000_000_000),
     default: 1_000_000,
     help: 'unfinished calls that the queue holds; further calls get 429',
@@ -342,6 +413,7 @@ const queue = {
   },
   timeoutMs: {
     name: 'async-timeout',
+    since: 5,
     type: duration('1s', '6h'),
     defaultText: "the function's timeout",
     help: 'time limit of one attempt, up to 6h',
@@ -349,6 +421,7 @@ const queue = {
   },
   keepResultsMs: {
     name: 'keep-results',
+    since: 5,
     type: duration('0s', '365d'),
     default: '1d',
     help: 'how long to keep successful and cancelled calls',
@@ -357,6 +430,7 @@ const queue = {
   },
   keepFailedMs: {
     name: 'keep-failed',
+    since: 5,
     type: duration('0s', '365d'),
     default: '14d',
     help: 'how long to keep failed calls',
@@ -365,12 +439,14 @@ const queue = {
   },
   onSuccess: {
     name: 'on-success',
+    since: 5,
     type: destination,
     help: 'send the response body of each successful call to this function or URL',
     restarts: false,
   },
   onFailure: {
     name: 'on-failure',
+    since: 5,
     type: destination,
     help: 'send the request body of each failed call to this function or URL',
     restarts: false,
@@ -381,6 +457,7 @@ const queue = {
 const route = {
   path: {
     name: 'route',
+    since: 5,
     type: string('path', 'a path of at most 4096 characters', text =>
       /^\/\P{Cc}{0,4095}$/u.test(text),
     ),
@@ -391,6 +468,7 @@ const route = {
   },
   headers: {
     name: 'headers',
+    since: 5,
     type: headerMap,
     help: 'headers to add to responses under `/r/`',
     restarts: false,
@@ -398,6 +476,7 @@ const route = {
   },
   jwtKey: {
     name: 'jwt-key',
+    since: 5,
     type: string('key', 'a string of at most 4096 characters', text => text.length <= 4096),
     help: 'every call needs a JWT signed with this key',
     restarts: false,
@@ -405,13 +484,17 @@ const route = {
   },
   tmpMb: {
     name: 'tmpfs-size',
+    since: 5,
     type: mebibytes(1, 2 ** 20),
     help: "size of a container's `/tmp`",
     restarts: true,
     isAnnotationOnly: true,
+    ignoredWhen: isNotImage,
   },
+  // It has no `ignoredWhen`, because every route of IronFunctions sets it, whatever its format.
   hotInstancesMax: {
     name: 'max-concurrency',
+    since: 5,
     type: integer(1, 2 ** 31 - 1),
     help: 'maximum number of instances on one node, as in IronFunctions',
     note: 'It is ignored if the format is `default` or `max_instances` is set.',
@@ -481,4 +564,67 @@ export function defaultsOf<S extends Section>(section: S): SettingsWithDefaults<
     setting.default === undefined ? undefined : setting.type.read(setting.default),
   ])
   return Object.fromEntries(entries)
+}
+
+export function ineffectiveSettings(facts: FnFacts): { setting: Setting; reason: string }[] {
+  return allSettings.flatMap(setting => {
+    if (facts.annotations[annotationKeyOf(setting)] === undefined) return []
+    const reason = setting.ignoredWhen?.(facts)
+    return reason ? [{ setting, reason }] : []
+  })
+}
+
+function isNotImage({ kind }: FnFacts): Reason {
+  return kind !== 'image' && 'it applies only to images'
+}
+
+function isNotService({ kind }: FnFacts): Reason {
+  return kind !== 'service' && 'it applies only to web services'
+}
+
+function hasNoDirectory({ kind }: FnFacts): Reason {
+  if (kind === 'service' || kind === 'directory') return false
+  return 'it applies only to web services, and to programs that are deployed with their directory'
+}
+
+function formatIsSerial({ kind, annotations }: FnFacts): Reason {
+  const { format = 'http-stream', concurrency } = readSettings(instance, annotations)
+  // A deploy stores a script in the format `default` as `http-stream`.
+  const isAdapted = format === 'default' && kind !== 'image'
+  const isIgnored = format !== 'http-stream' && !isAdapted && concurrency !== 1
+  return isIgnored && `the format ${format} carries one call at a time`
+}
+
+function formatNeedsImage(facts: FnFacts): Reason {
+  const { format = '' } = readSettings(instance, facts.annotations)
+  return ['http', 'json', 'cloudevent'].includes(format) && isNotImage(facts)
+}
+
+function isNeverPaused(facts: FnFacts): Reason {
+  const { isSticky } = readSettings(instance, facts.annotations)
+  return isNotImage(facts) || (isSticky && 'sticky containers are not paused')
+}
+
+function hasNoRateLimit({ annotations }: FnFacts): Reason {
+  return !readSettings(access, annotations).rateLimit && 'it needs rate-limit'
+}
+
+function lacksProcessType(facts: FnFacts): Reason {
+  const { counts = [] } = readSettings(processes, facts.annotations)
+  const [type] =
+    [...counts].find(([one, count]) => count > 0 && !facts.processTypes.includes(one)) ?? []
+  return isNotService(facts) || (type && `the Procfile has no type ${type}`)
+}
+
+function isNotAsync({ annotations }: FnFacts): Reason {
+  return !readSettings(queue, annotations).isAsync && 'it needs async'
+}
+
+function hasNoRetries({ annotations }: FnFacts): Reason {
+  return readSettings(queue, annotations).attempts === 1 && 'with attempts 1 there are no retries'
+}
+
+function delayIsNeverUsed(facts: FnFacts): Reason {
+  const { retryDelayMs = 0, retryDelayMsMax = Infinity } = readSettings(queue, facts.annotations)
+  return hasNoRetries(facts) || (retryDelayMs > retryDelayMsMax && 'max-retry-delay is shorter')
 }

@@ -12,6 +12,7 @@ import {
   functionSettings,
   isApiField,
   readSettings,
+  type Setting,
   type SettingValues,
 } from './function-settings.ts'
 import {
@@ -83,37 +84,56 @@ const methodList: Check = value =>
     ? undefined
     : 'must be a list of methods, as ["GET", "POST"]'
 
-const checks: Readonly<Record<'app' | 'fn' | 'trigger', ReadonlyMap<string, Check>>> = {
+export type ObjectKind = 'app' | 'fn' | 'trigger'
+
+interface Rule extends Pick<Setting, 'since' | 'valuesSince'> {
+  readonly check: Check
+}
+
+const rules: Readonly<Record<ObjectKind, ReadonlyMap<string, Rule>>> = {
   app: new Map([
-    [invokeKeySetting, invokeKey],
-    [dialectSetting, instance.dialect.type.check],
-    [memoryQuotaSetting, memoryQuotaType.check],
+    [invokeKeySetting, { since: 3, check: invokeKey }],
+    [dialectSetting, { since: 5, check: instance.dialect.type.check }],
+    [memoryQuotaSetting, { since: 6, check: memoryQuotaType.check }],
   ]),
   fn: new Map(
     allSettings
       .filter(setting => !isApiField(setting))
-      .map(setting => [annotationKeyOf(setting), setting.type.check]),
+      .map(setting => [annotationKeyOf(setting), { ...setting, check: setting.type.check }]),
   ),
   trigger: new Map([
-    [methodsSetting, methodList],
-    [hostSetting, hostAddresses],
-    [defaultHostSetting, hostAddress],
-    [redirectWwwSetting, boolean.check],
-    [shareHostSetting, boolean.check],
+    [methodsSetting, { since: 5, check: methodList }],
+    [hostSetting, { since: 5, check: hostAddresses }],
+    [defaultHostSetting, { since: 6, check: hostAddress }],
+    [redirectWwwSetting, { since: 6, check: boolean.check }],
+    [shareHostSetting, { since: 6, check: boolean.check }],
   ]),
 }
 
+/** Keys omit `fnd.io/`. `name=value` stands for a value that was added after its setting. */
+export const settingVersions: Readonly<Record<ObjectKind, Readonly<Record<string, number>>>> = {
+  app: versionsOf('app'),
+  fn: { ...versionsOf('fn'), 'schedule.': 5 },
+  trigger: versionsOf('trigger'),
+}
+
+function versionsOf(kind: ObjectKind): Record<string, number> {
+  const versions: Record<string, number> = {}
+  for (const [key, { since, valuesSince = {} }] of rules[kind]) {
+    const name = key.slice(settingPrefix.length)
+    versions[name] = since
+    for (const [value, later] of Object.entries(valuesSince)) versions[`${name}="${value}"`] = later
+  }
+  return versions
+}
+
 /** Returns why an annotation is invalid, or undefined. `text` is its value as JSON. */
-export function settingError(
-  kind: 'app' | 'fn' | 'trigger',
-  key: string,
-  text: string,
-): string | undefined {
+export function settingError(kind: ObjectKind, key: string, text: string): string | undefined {
   if (!key.startsWith(settingPrefix)) return undefined
   if (kind === 'fn' && isScheduleKey(key)) return scheduleError(key, JSON.parse(text))
-  const check = checks[kind].get(key)
+  const check = rules[kind].get(key)?.check
   if (check === undefined) {
-    const known = [...checks[kind].keys()].join(', ')
+    const known = [...rules[kind].keys()].join(', ')
     return `is not a setting of this kind of object (known: ${known === '' ? 'none' : known})`
   }
   return check(JSON.parse(text))

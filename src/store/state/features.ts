@@ -1,13 +1,13 @@
 /**
  * Finds what a command uses that an older fnd would misread, each with the command version from
- * which it is understood. Pure. A setting that is not listed here needs the newest version.
+ * which it is understood. Pure. An unknown setting needs the newest version.
  */
 
 import { hostSetting } from '../../model/hosts.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { patternOf } from '../../model/patterns.ts'
 import { isExtendedSchedule, isScheduleKey, schedulePrefix } from '../../model/schedule.ts'
-import { settingPrefix } from '../../model/settings.ts'
+import { type ObjectKind, settingPrefix, settingVersions } from '../../model/settings.ts'
 import { ownCommandVersion, versionOfKind } from './codec.ts'
 import type { AppPatch, Command, FnPatch, TriggerPatch } from './commands.ts'
 import { tokenHostsSince } from './kinds/tokens.ts'
@@ -18,61 +18,6 @@ export interface Feature {
   readonly name: string
   /** The first command version that understands it. */
   readonly since: number
-}
-
-export type ObjectKind = 'app' | 'fn' | 'trigger'
-type Versions = Readonly<Record<string, number>>
-
-/** Keys omit `fnd.io/`. `name=value` stands for a value that was added after its setting. */
-export const settingVersions: Readonly<Record<ObjectKind, Versions>> = {
-  app: { 'invoke-key': 3, dialect: 5, 'memory-quota': 6 },
-  fn: {
-    concurrency: 3,
-    'min-instances': 3,
-    'max-instances': 3,
-    network: 3,
-    format: 3,
-    'format="cloudevent"': 5,
-    dialect: 3,
-    pull: 3,
-    'pause-after-ms': 3,
-    digest: 3,
-    route: 5,
-    'jwt-key': 5,
-    headers: 5,
-    cpus: 5,
-    'tmpfs-size': 5,
-    'max-concurrency': 5,
-    async: 5,
-    attempts: 5,
-    'retry-delay': 5,
-    'max-retry-delay': 5,
-    'max-running': 5,
-    'max-waiting': 5,
-    'keep-results': 5,
-    'keep-failed': 5,
-    'async-timeout': 5,
-    'on-success': 5,
-    'on-failure': 5,
-    'schedule.': 5,
-    'async-methods': 6,
-    'async-status': 6,
-    'max-rate': 6,
-    paused: 6,
-    sticky: 6,
-    'stop-timeout': 6,
-    processes: 6,
-    'release-timeout': 6,
-    runtime: 6,
-    'health-path': 6,
-    'start-timeout': 6,
-    disk: 6,
-    private: 6,
-    'rate-limit': 6,
-    'rate-limit-by': 6,
-    'always-on': 7,
-  },
-  trigger: { methods: 5, host: 5, 'share-host': 6, 'default-host': 6, 'redirect-www': 6 },
 }
 
 type Field = keyof (App & AppPatch & Fn & FnPatch & Trigger & TriggerPatch)

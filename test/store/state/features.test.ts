@@ -1,9 +1,9 @@
 import { expect, test } from 'bun:test'
 import type { Annotations } from '../../../src/model/objects.ts'
-import { settingError } from '../../../src/model/settings.ts'
+import { settingError, settingVersions } from '../../../src/model/settings.ts'
 import { ownCommandVersion } from '../../../src/store/state/codec.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
-import { featuresOf, newImagesOf, settingVersions } from '../../../src/store/state/features.ts'
+import { featuresOf, newImagesOf } from '../../../src/store/state/features.ts'
 import { aFn, aTrigger } from '../sample.ts'
 
 const kinds = ['app', 'fn', 'trigger'] as const
@@ -30,13 +30,11 @@ function settingsOf(kind: (typeof kinds)[number]): string[] {
   return [...error.matchAll(/fnd\.io\/([\w-]+)/g)].map(([, name = '']) => name)
 }
 
-test.each([...kinds])('every setting of %s has a version in features.ts', kind => {
-  const listed = Object.keys(settingVersions[kind]).filter(name => !/[=.]/.test(name))
-  expect(listed.sort()).toEqual(settingsOf(kind).sort())
+test.each([...kinds])('no setting of %s needs a later version than ours', kind => {
   expect(Math.max(...Object.values(settingVersions[kind]))).toBeLessThanOrEqual(ownCommandVersion)
 })
 
-test('every value that a setting gained later has a version in features.ts', () => {
+test('every value that a setting gained later has a version of its own', () => {
   const unlisted = kinds.flatMap(kind =>
     settingsOf(kind).flatMap(name => {
       const error = settingError(kind, `fnd.io/${name}`, '{}') ?? ''
