@@ -8,7 +8,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { isLoopback } from '../base/address.ts'
 import { FndError, StartError } from '../base/errors.ts'
-import { createOnce, replacePrivateFile, writePrivateFile } from '../base/fsync.ts'
+import { createOnce, replaceFile, writePrivateFile } from '../base/fsync.ts'
 import { jwtError } from '../gateway/jwt.ts'
 import { basicPasswordOf } from '../gateway/request-headers.ts'
 import type { HttpRequest } from '../http/server/request.ts'
@@ -77,7 +77,7 @@ export async function adoptAdminToken(dataDir: string, token: string): Promise<v
 export function saveAdminToken(dataDir: string, token: string): boolean {
   const path = join(dataDir, tokenFile)
   if (existsSync(path) && readFileSync(path, 'utf8').trim() === token) return false
-  replacePrivateFile(path, `${token}\n`)
+  replaceFile(path, `${token}\n`)
   return true
 }
 

@@ -64,7 +64,7 @@ export async function writeAll(file: FileHandle, chunk: Uint8Array): Promise<voi
   while (at < chunk.length) at += (await file.write(chunk, at)).bytesWritten
 }
 
-/** Writes a private file atomically. The caller must still fsync the directory. */
+/** Like `replaceFile` with `sync: 'content'`, but it does not block the event loop. */
 export async function writePrivateFile(path: string, text: string | Uint8Array): Promise<void> {
   const draft = `${path}.${process.pid}.partial`
   const handle = await open(draft, 'w', 0o600)
@@ -77,17 +77,35 @@ export async function writePrivateFile(path: string, text: string | Uint8Array):
   await rename(draft, path)
 }
 
-/** Replaces a small private file, atomically and durably. */
-export function replacePrivateFile(path: string, text: string): void {
-  const draft = `${path}.partial`
+interface ReplaceOptions {
+  /** By default only the owner has access. */
+  readonly mode?: number
+  /**
+   * After a power loss, the default `all` leaves the new file, `content` the old or the new one,
+   * and `none` perhaps an incomplete one.
+   */
+  readonly sync?: 'all' | 'content' | 'none'
+  /** Whether other processes may replace the file at the same time. */
+  readonly isShared?: boolean
+}
+
+/** Replaces a file atomically. A function as `content` creates the file at the path it is given. */
+export function replaceFile(
+  path: string,
+  content: string | Uint8Array | ((draft: string) => void),
+  { mode = 0o600, sync = 'all', isShared = false }: ReplaceOptions = {},
+): void {
+  // With a fixed name, the next write removes what a crash has left.
+  const draft = isShared ? `${path}.${process.pid}.partial` : `${path}.partial`
   try {
-    writeFileSync(draft, text, { mode: 0o600 })
-    fsyncFile(draft)
+    if (typeof content === 'function') content(draft)
+    else writeFileSync(draft, content, { mode })
+    if (sync !== 'none') fsyncFile(draft)
     renameSync(draft, path)
   } finally {
     rmSync(draft, { force: true })
   }
-  fsyncDirSync(dirname(path))
+  if (sync === 'all') fsyncDirSync(dirname(path))
 }
 
 /** Creates a private file unless it exists. A crash leaves the whole file or none. */

@@ -3,6 +3,7 @@
  * URL and data directory. The record holds no secret: the token stays in the data directory. The
  * modes 0700 and 0600 keep other users from planting a record.
  */
+
 import {
   accessSync,
   chmodSync,
@@ -10,14 +11,13 @@ import {
   mkdirSync,
   readdirSync,
   readFileSync,
-  renameSync,
   rmSync,
   statSync,
-  writeFileSync,
 } from 'node:fs'
 import { hostname, networkInterfaces } from 'node:os'
 import { join } from 'node:path'
 import { isLoopback } from '../base/address.ts'
+import { replaceFile } from '../base/fsync.ts'
 
 export interface ServerRecord {
   readonly url: string
@@ -40,9 +40,7 @@ export function announceServer(
   const hash = new Bun.CryptoHasher('sha256').update(server.dataDir).digest('hex')
   const path = join(dir, `${hash.slice(0, 16)}.json`)
   const record: ServerRecord = { ...server, startedAt: processStart(server.pid) ?? '' }
-  const temporary = `${path}.${server.pid}`
-  writeFileSync(temporary, `${JSON.stringify(record)}\n`, { mode: 0o600 })
-  renameSync(temporary, path)
+  replaceFile(path, `${JSON.stringify(record)}\n`, { sync: 'none', isShared: true })
   return () => {
     // Another server may have taken over the data directory, and the record with it.
     if (readRecord(path)?.pid === server.pid) rmSync(path, { force: true })

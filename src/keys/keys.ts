@@ -13,7 +13,7 @@ import {
   tokenFile,
 } from '../api/auth.ts'
 import { FndError } from '../base/errors.ts'
-import { replacePrivateFile } from '../base/fsync.ts'
+import { replaceFile } from '../base/fsync.ts'
 import type { Logger } from '../base/log.ts'
 import { isSystemError } from '../exec/process/libc.ts'
 import type { Warning } from '../model/health.ts'
@@ -145,8 +145,8 @@ export class NodeKeys implements Disposable {
         this.#save(secretsKeyFile, () => {
           // Some values may have been encrypted with it.
           const old = read()
-          if (old !== undefined) replacePrivateFile(`${path}.replaced`, old)
-          replacePrivateFile(path, text)
+          if (old !== undefined) replaceFile(`${path}.replaced`, old)
+          replaceFile(path, text)
         }),
       setInDoubt(isInDoubt) {
         secrets.isInDoubt = isInDoubt

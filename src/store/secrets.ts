@@ -8,7 +8,7 @@ import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:cr
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { FndError, StartError } from '../base/errors.ts'
-import { createOnce, replacePrivateFile } from '../base/fsync.ts'
+import { createOnce, replaceFile } from '../base/fsync.ts'
 import {
   formatRing,
   isContinuationOf,
@@ -123,7 +123,7 @@ export class SecretBox {
     const stored = this.readRing()
     const isStored = stored !== undefined && isContinuationOf(stored, ring)
     this.#ring = isStored ? stored : ring
-    if (!isStored) replacePrivateFile(this.#path, formatRing(ring))
+    if (!isStored) replaceFile(this.#path, formatRing(ring))
   }
 
   #seal(secret: string, owner: string, nonce: Uint8Array): string {

@@ -3,8 +3,10 @@
  * or are not issued yet. The node also serves a self-issued certificate under a reserved name, and
  * writes that certificate's CA beside the admin token.
  */
-import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+
+import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { replaceFile } from '../base/fsync.ts'
 
 export interface LocalTrust {
   readonly url: string
@@ -16,9 +18,7 @@ export interface LocalTrust {
 const fileName = 'local-tls.json'
 
 export function writeLocalTrust(dataDir: string, trust: LocalTrust): void {
-  const path = join(dataDir, fileName)
-  writeFileSync(`${path}.new`, JSON.stringify(trust), { mode: 0o600 })
-  renameSync(`${path}.new`, path)
+  replaceFile(join(dataDir, fileName), JSON.stringify(trust), { sync: 'none' })
 }
 
 export function removeLocalTrust(dataDir: string): void {

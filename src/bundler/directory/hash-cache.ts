@@ -1,15 +1,8 @@
 /** Remembers the hashes of a project's files between deploys, by what `stat` says about them. */
-import {
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  type Stats,
-  statSync,
-  writeFileSync,
-} from 'node:fs'
+
+import { mkdirSync, readdirSync, readFileSync, rmSync, type Stats, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { replaceFile } from '../../base/fsync.ts'
 
 /** Device, inode, size, and the times of modification and change, as doubles; then the SHA-256. */
 const stampBytes = 40
@@ -72,8 +65,8 @@ export class HashCache {
     ifPossible(() => {
       const dir = dirname(path)
       mkdirSync(dir, { recursive: true, mode: 0o700 })
-      writeFileSync(`${path}.${process.pid}`, Buffer.concat([checksum, records]))
-      renameSync(`${path}.${process.pid}`, path)
+      const content = Buffer.concat([checksum, records])
+      replaceFile(path, content, { mode: 0o666, sync: 'none', isShared: true })
       for (const other of readdirSync(dir).map(name => join(dir, name))) {
         if (Date.now() - statSync(other).mtimeMs > unusedMsMax) rmSync(other)
       }

@@ -2,8 +2,10 @@
  * The apps that `fnd dev` has created, with the names of the secrets that it took from env files.
  * A later run undoes these, and leaves alone what the user has added with other commands.
  */
-import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { replaceFile } from '../../base/fsync.ts'
 
 export class DevApps {
   readonly #path: string
@@ -35,7 +37,6 @@ export class DevApps {
   }
 
   #save(): void {
-    writeFileSync(`${this.#path}.new`, JSON.stringify([...this.#secrets]), { flush: true })
-    renameSync(`${this.#path}.new`, this.#path)
+    replaceFile(this.#path, JSON.stringify([...this.#secrets]), { mode: 0o666, sync: 'content' })
   }
 }

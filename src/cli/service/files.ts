@@ -1,16 +1,16 @@
 /** Reads, writes and removes the files of the installed service. */
+
 import {
   chmodSync,
   copyFileSync,
   existsSync,
   readFileSync,
   realpathSync,
-  renameSync,
   rmSync,
   writeFileSync,
 } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { fsyncFile, makeDir } from '../../base/fsync.ts'
+import { makeDir, replaceFile } from '../../base/fsync.ts'
 import { servicePaths } from '../../config/service.ts'
 import { unitsFor } from './units.ts'
 
@@ -53,14 +53,9 @@ export function removeProgram(): void {
 
 async function replace(path: string, mode: number, write: (draft: string) => void): Promise<void> {
   await makeDir(dirname(path), 0o755)
-  const draft = `${path}.${process.pid}.partial`
-  try {
+  const create = (draft: string): void => {
     write(draft)
     chmodSync(draft, mode)
-    fsyncFile(draft)
-    renameSync(draft, path)
-    fsyncFile(dirname(path))
-  } finally {
-    rmSync(draft, { force: true })
   }
+  replaceFile(path, create, { isShared: true })
 }

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { StartError } from '../../base/errors.ts'
-import { replacePrivateFile } from '../../base/fsync.ts'
+import { replaceFile } from '../../base/fsync.ts'
 import { type ClusterCa, clusterDir, startsName } from '../../cluster/join/ca.ts'
 import { connectionInfoOf } from '../../cluster/link/connection.ts'
 import { parseEndpoint } from '../../cluster/link/hello.ts'
@@ -26,7 +26,7 @@ export function countStart(dataDir: string): number | undefined {
   const stored = /^(\d{1,15}) \1\n$/.exec(text ?? '')?.[1]
   const starts = stored === undefined ? Date.now() : Number(stored) + 1
   try {
-    replacePrivateFile(path, `${starts} ${starts}\n`)
+    replaceFile(path, `${starts} ${starts}\n`)
     return starts
   } catch (cause) {
     if (!isSystemError(cause)) throw cause

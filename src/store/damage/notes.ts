@@ -4,7 +4,7 @@
  * discovery of damage to its repair.
  */
 import { existsSync, readFileSync } from 'node:fs'
-import { rename, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { writePrivateFile } from '../../base/fsync.ts'
 import type { Node } from '../../model/objects.ts'
@@ -64,12 +64,8 @@ export class RepairNotes {
   }
 
   #save(path: string, text: string | undefined): void {
-    const write = async (): Promise<void> => {
-      if (text === undefined) return rm(path, { force: true })
-      await rm(`${path}.new`, { force: true })
-      await writePrivateFile(`${path}.new`, text)
-      await rename(`${path}.new`, path)
-    }
+    const write = () =>
+      text === undefined ? rm(path, { force: true }) : writePrivateFile(path, text)
     // A full or failing disk has its own warning. Without a note, a start only reports the damage.
     this.#saved = this.#saved.then(write).catch(() => undefined)
   }

@@ -5,9 +5,11 @@
  * A pull is recorded before it begins, so that a crash cannot make an image that an app pulled with
  * its own credentials available to all apps.
  */
-import { closeSync, fsyncSync, openSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { StartError } from '../../../base/errors.ts'
+import { replaceFile } from '../../../base/fsync.ts'
 import { isSystemError } from '../../process/libc.ts'
 
 export interface ImageRecord {
@@ -162,16 +164,7 @@ export class ImageRecords {
       images: Object.fromEntries(this.#images),
       pending: this.#pending,
     }
-    const temporary = `${this.#path}.new`
-    const fd = openSync(temporary, 'w', 0o600)
-    try {
-      // Unlike `writeSync`, this throws if a nearly full disk accepts only a part.
-      writeFileSync(fd, JSON.stringify(file))
-      fsyncSync(fd)
-    } finally {
-      closeSync(fd)
-    }
-    renameSync(temporary, this.#path)
+    replaceFile(this.#path, JSON.stringify(file), { sync: 'content' })
   }
 }
 
