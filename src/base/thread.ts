@@ -1,7 +1,7 @@
 import { closeSync, openSync } from 'node:fs'
 
-/** A thread needs two, and connections may take some while it starts. */
-const spareFilesMin = 32
+/** A thread needs two, and connections may take some while it starts. Windows has no such limit. */
+const spareFilesMin = process.platform === 'win32' ? 0 : 32
 
 /** Bun ends the whole process if a new thread gets no file descriptor, so this throws instead. */
 export function startThread(url: string, options?: WorkerOptions): Worker {

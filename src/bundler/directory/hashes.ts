@@ -1,6 +1,8 @@
 /** Hashes the files of a project: those that changed, and on several threads if they are many. */
+
 import { availableParallelism } from 'node:os'
 import { hashUnchanged } from '../../base/hash-file.ts'
+import { TaskThread } from '../../base/task-thread.ts'
 import type { FileOnDisk } from '../bundle.ts'
 import type { HashCache } from './hash-cache.ts'
 import { hashThreadUrl } from './hash-thread-source.ts'
@@ -32,10 +34,9 @@ export async function hashAll(
   const batches = batchesOf(unknown)
   const threads = Math.min(batches.length, availableParallelism(), threadsMax)
   const work = async (): Promise<void> => {
-    const thread = threads > 1 ? new Worker(hashThreadUrl()) : undefined
-    using _ = { [Symbol.dispose]: () => thread?.terminate() }
+    using thread: HashThread = new TaskThread({ url: hashThreadUrl, idleMs: 1000 })
     for (let batch = batches.pop(); batch !== undefined; batch = batches.pop()) {
-      const found = thread ? await hashIn(thread, batch) : batch.map(hashUnchanged)
+      const found = threads > 1 ? await hashIn(thread, batch) : batch.map(hashUnchanged)
       batch.forEach((file, at) => {
         const sha256 = found[at] ?? ''
         hashes.set(file, sha256)
@@ -62,11 +63,11 @@ function batchesOf(files: readonly FileOnDisk[]): FileOnDisk[][] {
   return batches
 }
 
-function hashIn(thread: Worker, batch: readonly FileOnDisk[]): Promise<string[]> {
-  return new Promise((resolve, reject) => {
-    thread.onmessage = ({ data }: MessageEvent<string[] | string>) =>
-      typeof data === 'string' ? reject(new Error(data)) : resolve(data)
-    thread.onerror = ({ message }) => reject(new Error(message))
-    thread.postMessage(batch.map(({ file, bytes }) => ({ file, bytes })))
-  })
+/** The thread responds with the hashes, or with the message of an error. */
+type HashThread = TaskThread<Pick<FileOnDisk, 'file' | 'bytes'>[], string[] | string>
+
+async function hashIn(thread: HashThread, batch: readonly FileOnDisk[]): Promise<string[]> {
+  const response = await thread.run(batch.map(({ file, bytes }) => ({ file, bytes })))
+  if (typeof response === 'string') throw new Error(response)
+  return response
 }

@@ -1,21 +1,18 @@
 /** The event loop's client for the search thread (thread.ts). */
+
 import { FndError } from '../../base/errors.ts'
-import { startThread } from '../../base/thread.ts'
+import { Serial } from '../../base/serial.ts'
+import { TaskThread } from '../../base/task-thread.ts'
 import type { ScanRequest, ScanResponse } from './thread.ts'
 import { searchThreadUrl } from './thread-source.ts'
 
-/** An idle thread is stopped after this time, to save its memory. */
-const idleMs = 5000
-
-function searchFailure(reason: string): FndError {
-  return new FndError('internal', { detail: `the search of the logs failed: ${reason}` })
-}
-
 export class SearchThread implements Disposable {
-  #thread: Worker | undefined
-  #turn: Promise<unknown> = Promise.resolve()
-  #pending: PromiseWithResolvers<ScanResponse> | undefined
-  #idleTimer: Timer | undefined
+  readonly #thread = new TaskThread<ScanRequest, ScanResponse>({
+    url: searchThreadUrl,
+    idleMs: 5000,
+    smol: true,
+  })
+  readonly #scans = new Serial()
   #isClosed = false
 
   /**
@@ -23,51 +20,20 @@ export class SearchThread implements Disposable {
    * hold no blocks. Rejects with `FndError`.
    */
   scan(plan: () => ScanRequest): Promise<ScanResponse> {
-    const response = this.#turn.then(() => this.#run(plan()))
-    this.#turn = response.catch(() => undefined)
-    return response
+    return this.#scans.run(() => this.#run(plan()))
   }
 
   async #run(request: ScanRequest): Promise<ScanResponse> {
     if (this.#isClosed) throw new FndError('shutting-down')
     if (request.parts.length === 0) return { lines: [], done: request.range, damaged: [] }
-    clearTimeout(this.#idleTimer)
-    this.#thread ??= this.#start()
-    this.#pending = Promise.withResolvers()
-    this.#thread.postMessage(request)
-    try {
-      return await this.#pending.promise
-    } finally {
-      this.#pending = undefined
-      this.#idleTimer = setTimeout(() => this.#stop(), idleMs).unref()
-    }
-  }
-
-  #start(): Worker {
-    let thread: Worker
-    try {
-      // `smol` collects garbage sooner, which keeps the heap of a long search small.
-      thread = startThread(searchThreadUrl(), { smol: true })
-    } catch (cause) {
-      throw searchFailure((cause as Error).message)
-    }
-    thread.onmessage = (event: MessageEvent<ScanResponse>) => this.#pending?.resolve(event.data)
-    thread.onerror = ({ message }) => {
-      this.#stop()
-      this.#pending?.reject(searchFailure(message))
-    }
-    return thread
-  }
-
-  #stop(): void {
-    clearTimeout(this.#idleTimer)
-    this.#thread?.terminate()
-    this.#thread = undefined
+    return await this.#thread.run(request).catch(({ message }: Error) => {
+      if (this.#isClosed) throw new FndError('shutting-down')
+      throw new FndError('internal', { detail: `the search of the logs failed: ${message}` })
+    })
   }
 
   [Symbol.dispose](): void {
     this.#isClosed = true
-    this.#stop()
-    this.#pending?.reject(new FndError('shutting-down'))
+    this.#thread.stop()
   }
 }

@@ -1,7 +1,8 @@
 /** The event loop's client for the disk thread (thread.ts). */
 
 import { critical } from '../../base/faults.ts'
-import { isOutOfFiles, startThread } from '../../base/thread.ts'
+import { TaskThread } from '../../base/task-thread.ts'
+import { isOutOfFiles } from '../../base/thread.ts'
 import type { DiskRequest, DiskResponse } from './tasks.ts'
 import { diskThreadUrl } from './thread-source.ts'
 
@@ -12,26 +13,19 @@ export interface DiskWork {
   submit(request: DiskRequest, done: DiskDone): void
 }
 
-/** An idle thread is stopped after this time, to save its memory. */
-const idleMs = 5000
 const retryMs = 100
 
 export class DiskThread implements DiskWork, Disposable {
-  #thread: Worker | undefined
-  readonly #waiting: DiskDone[] = []
-  readonly #unsent: DiskRequest[] = []
+  readonly #thread = new TaskThread<DiskRequest, DiskResponse>({ url: diskThreadUrl, idleMs: 5000 })
+  readonly #unsent: { readonly request: DiskRequest; readonly done: DiskDone }[] = []
   #retryTimer: Timer | undefined
-  #idleTimer: Timer | undefined
-  #isPinned = false
 
   /** Calls `done` in a later turn, or during disposal. */
   submit(request: DiskRequest, done: DiskDone): void {
-    clearTimeout(this.#idleTimer)
     // Between `swap` and `release` the thread holds the replaced file open, and must not stop.
-    if (request.kind === 'swap') this.#isPinned = true
-    if (request.kind === 'release') this.#isPinned = false
-    this.#waiting.push(done)
-    this.#unsent.push(request)
+    if (request.kind === 'swap') this.#thread.isPinned = true
+    if (request.kind === 'release') this.#thread.isPinned = false
+    this.#unsent.push({ request, done: critical(done) })
     this.#send()
   }
 
@@ -39,55 +33,31 @@ export class DiskThread implements DiskWork, Disposable {
   #send(): void {
     clearTimeout(this.#retryTimer)
     try {
-      this.#thread ??= this.#start()
+      for (const { request, done } of [...this.#unsent]) {
+        this.#thread.submit(request, { resolve: done, reject: cause => done(failureOf(cause)) })
+        this.#unsent.shift()
+      }
     } catch (cause) {
       if (!isOutOfFiles(cause)) throw cause
       this.#retryTimer = setTimeout(
         critical(() => this.#send()),
         retryMs,
       )
-      return
     }
-    for (const request of this.#unsent.splice(0)) this.#thread.postMessage(request)
   }
 
   run(request: DiskRequest): Promise<DiskResponse> {
     return new Promise(resolve => this.submit(request, resolve))
   }
 
-  #start(): Worker {
-    const thread = startThread(diskThreadUrl())
-    thread.onmessage = critical((event: MessageEvent<DiskResponse>) =>
-      this.#handleResponse(event.data),
-    )
-    // The thread catches the errors of its tasks, so this means that the thread itself broke.
-    thread.onerror = critical(({ message }: ErrorEvent) => {
-      this.#stop()
-      for (const done of this.#waiting.splice(0)) done({ ok: false, code: undefined, message })
-    })
-    return thread
-  }
-
-  #handleResponse(response: DiskResponse): void {
-    this.#waiting.shift()?.(response)
-    if (this.#waiting.length > 0 || this.#isPinned) return
-    clearTimeout(this.#idleTimer)
-    this.#idleTimer = setTimeout(() => this.#stop(), idleMs)
-    this.#idleTimer.unref()
-  }
-
-  #stop(): void {
-    clearTimeout(this.#idleTimer)
-    const thread = this.#thread
-    this.#thread = undefined
-    thread?.terminate()
-  }
-
   [Symbol.dispose](): void {
     clearTimeout(this.#retryTimer)
-    this.#unsent.length = 0
-    this.#stop()
-    const response = { ok: false, code: undefined, message: 'the store is being closed' } as const
-    for (const done of this.#waiting.splice(0)) done(response)
+    const cause = new Error('the store is being closed')
+    this.#thread.stop(cause)
+    for (const { done } of this.#unsent.splice(0)) done(failureOf(cause))
   }
+}
+
+function failureOf({ message }: Error): DiskResponse {
+  return { ok: false, code: undefined, message }
 }
