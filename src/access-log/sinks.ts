@@ -1,9 +1,10 @@
 /** The destinations of the access log. Neither blocks the event loop. */
+
 import { write } from 'node:fs'
 import { appendFile, mkdir, rename, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
-import { StartError } from '../base/errors.ts'
+import { ignoreMissing, StartError } from '../base/errors.ts'
 import { freeBytesForLogs } from '../health/disk.ts'
 
 /** Writes whole lines; rejects if they are lost. */
@@ -54,8 +55,4 @@ async function rotate(path: string): Promise<void> {
   for (let age = olderFilesMax; age > 0; age -= 1) {
     await rename(age === 1 ? path : `${path}.${age - 1}`, `${path}.${age}`).catch(ignoreMissing)
   }
-}
-
-function ignoreMissing(error: NodeJS.ErrnoException): undefined {
-  if (error.code !== 'ENOENT') throw error
 }

@@ -100,3 +100,8 @@ export function ignoreOperational(cause: unknown): undefined {
   if (!(cause instanceof FndError)) throw cause
   return undefined
 }
+
+/** For `catch` after an operation on a file that need not exist. */
+export function ignoreMissing(error: { readonly code?: unknown }): undefined {
+  if (error.code !== 'ENOENT') throw error
+}

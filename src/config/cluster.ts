@@ -31,7 +31,7 @@ export interface ClusterFlags {
   readonly name?: string
 }
 
-export const peerPortDefault = 8081
+const peerPortDefault = 8081
 /** The default and maximum TTL of a join token. */
 export const joinTokenTtlMsDefault = 24 * 3_600_000
 export const joinTokenTtlMsMax = 30 * 24 * 3_600_000

@@ -29,7 +29,7 @@ export interface Contexts {
 /** Stands for no context: the server on this machine. */
 export const localContext = 'local'
 
-export function contextsPath(env: Env): string {
+function contextsPath(env: Env): string {
   return join(userDir('config', env), 'contexts.json')
 }
 

@@ -142,7 +142,7 @@ function elementOf(text: string): ForwardedElement {
 }
 
 /** An address without port, brackets or the prefix of IPv4-mapped IPv6. */
-export function bareAddress(text: string): string {
+function bareAddress(text: string): string {
   const address = text.trim()
   const match = /^\[([^\]]+)\](?::\d+)?$|^(\d+\.\d+\.\d+\.\d+):\d+$/.exec(address)
   return (match?.[1] ?? match?.[2] ?? address).replace(/^::ffff:(?=\d+\.)/i, '')

@@ -65,7 +65,7 @@ export function diskUsage(directory: string): DiskUsage {
   }
 }
 
-export function isOutOfInodes({ freeInodes, totalInodes }: DiskUsage): boolean {
+function isOutOfInodes({ freeInodes, totalInodes }: DiskUsage): boolean {
   return totalInodes > 0 && freeInodes === 0
 }
 

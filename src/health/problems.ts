@@ -5,7 +5,7 @@ import type { Warning } from '../model/health.ts'
 export type ProblemSource = () => readonly Warning[]
 
 /** An expensive source, which runs on demand and caches its result. */
-export class SlowSource {
+class SlowSource {
   readonly #find: () => Promise<readonly Warning[]>
   #running: Promise<readonly Warning[]> | undefined
   #finishedMs = Number.NEGATIVE_INFINITY

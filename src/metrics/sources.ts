@@ -86,8 +86,10 @@ export interface LogStats {
 
 /** Figures from `SyslogSender`. */
 export interface SyslogStats {
+  /** Messages that the kernel took; syslog has no acknowledgements. */
   readonly sentTotal: number
   readonly droppedTotal: number
+  /** Connections that failed or broke. */
   readonly failuresTotal: number
   readonly heldBytes: number
   readonly connections: number

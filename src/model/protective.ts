@@ -26,7 +26,7 @@ function lettersOf(text: string): string {
 }
 
 /** The setting that `key` names, in any case and punctuation, and with up to `typosMax` typos. */
-export function protectiveNameOf(key: string, typosMax = 2): ProtectiveName | undefined {
+function protectiveNameOf(key: string, typosMax = 2): ProtectiveName | undefined {
   const given = lettersOf(key).replace(/^(?:fndio|fnd|is)/, '')
   if (given.length > 20 || given === 'include') return undefined
   const distances = names.map(name => editDistance(given, lettersOf(name)))

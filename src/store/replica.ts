@@ -261,7 +261,7 @@ function startMember(
 }
 
 /** The first node of a new cluster. */
-export function firstIdentity(): Identity {
+function firstIdentity(): Identity {
   return { clusterId: randomUUID(), nodeId: 1, uuid: randomUUID() }
 }
 

@@ -46,7 +46,7 @@ export interface ContainerPlan {
 
 const mib = 1024 * 1024
 
-export function containerName(containerId: string): string {
+function containerName(containerId: string): string {
   return `fnd-${containerId.toLowerCase()}`
 }
 

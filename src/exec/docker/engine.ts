@@ -47,7 +47,7 @@ export interface EngineOptions {
 }
 
 /** Long enough for a daemon on a busy host, short enough for a caller. */
-export const requestTimeoutMs = 30_000
+const requestTimeoutMs = 30_000
 /** A daemon that does not respond to a ping in this time counts as down. */
 const pingTimeoutMs = 3000
 const probeDownMs = 1000
@@ -328,7 +328,7 @@ async function fetchFacts(docker: Docker): Promise<EngineFacts> {
 }
 
 /** The daemon's own message, without the text that dockerode adds. */
-export function dockerText(cause: unknown): string {
+function dockerText(cause: unknown): string {
   const { json, reason, message } = cause as {
     json?: { message?: string } | null
     reason?: string

@@ -76,7 +76,7 @@ export class Waiter<C extends object> {
 }
 
 /** After a pause that failed, the next one is tried no sooner than this. */
-export const pauseRetryMs = 1000
+const pauseRetryMs = 1000
 
 export class Fleet<C extends object> {
   demand: Demand

@@ -18,7 +18,7 @@ export interface Holding {
 /** Instances that are kept beyond `instancesMin`. */
 export type Keep = Partial<Pick<Fleet<object>, 'floor' | 'keepsOne'>>
 
-export const noHolding: Holding = {
+const noHolding: Holding = {
   ready: 0,
   busy: 0,
   starting: 0,

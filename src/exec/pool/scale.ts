@@ -14,7 +14,7 @@ import { backoffMs } from '../../base/backoff.ts'
 export const startMsDefault = 100
 
 /** Weight of a new sample: about the last ten count, so a changed function is noticed soon. */
-export const sampleWeight = 0.1
+const sampleWeight = 0.1
 
 /**
  * Samples before run time counts as known; the smallest of them is the first estimate, because the
@@ -35,16 +35,16 @@ export const stalledMs = 200
 export const quickMs = 10
 
 /** How long calls must have waited without a break before that alone is worth an instance. */
-export const lastingMs = 1000
+const lastingMs = 1000
 
 /**
  * How long a backlog of quick or slowed calls must last, or be expected to last. A burst of a
  * thousand calls of 1 ms finishes sooner, even on one core; real overload does not.
  */
-export const backlogMsMin = 2000
+const backlogMsMin = 2000
 
 /** Run time above this multiple of what it was on one instance per core: the cores are full. */
-export const slowdownMax = 1.5
+const slowdownMax = 1.5
 
 /**
  * A call must have waited this long before its function gets more instances than its `width`.
@@ -56,12 +56,12 @@ export const settleMs = 100
  * Replaces `backlogMsMin` while the host's cores are saturated: another instance takes CPU time
  * from the others, and helps only if its calls mostly wait for I/O.
  */
-export const saturatedBacklogMsMin = 10_000
+const saturatedBacklogMsMin = 10_000
 /**
  * The shortest wait that counts while saturated. Many callers of a quick function always wait a
  * little for fnd itself, which more instances do not change.
  */
-export const saturatedWaitMs = 1000
+const saturatedWaitMs = 1000
 
 export interface Pressure {
   readonly waiting: number

@@ -11,7 +11,7 @@
 /** From this share of a core on, an instance has no time left for more calls. */
 export const fullShare = 0.85
 /** With one instance fewer, each must stay below this share, or the instance is added again. */
-export const shrinkShare = 0.65
+const shrinkShare = 0.65
 /** Consecutive samples that must agree: the JIT compiler of a new instance fills cores too. */
 export const samplesMin = 3
 

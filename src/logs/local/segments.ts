@@ -3,8 +3,10 @@
  * sequence of blocks. At the size limit, the function that has the most loses its oldest segment.
  * A file of an earlier run is never appended to, since its tail may be torn.
  */
+
 import { mkdir, open, readdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { ignoreMissing } from '../../base/errors.ts'
 import type { Block } from './block.ts'
 import { largestOf } from './buffer.ts'
 import { type LogSource, numbersPerMs } from './log-line.ts'
@@ -165,8 +167,4 @@ async function appendWhole(path: string, pieces: Buffer[], length: number, lengt
   } finally {
     await file.close()
   }
-}
-
-function ignoreMissing(error: NodeJS.ErrnoException): undefined {
-  if (error.code !== 'ENOENT') throw error
 }

@@ -11,6 +11,7 @@ import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import { resolvesWithin } from '../../base/wait.ts'
 import type { FnSpec } from '../../exec/driver.ts'
+import type { SyslogStats } from '../../metrics/sources.ts'
 import { parseSyslogUrl, type SyslogTarget, syslogFormat } from '../../model/syslog-url.ts'
 import type { LineCopy } from '../local/output.ts'
 import { SyslogEndpoint, type SyslogLimits, type SyslogShared } from './endpoint.ts'
@@ -22,16 +23,6 @@ export interface SyslogOptions {
   readonly limits?: Partial<SyslogLimits>
   /** The CA certificates to trust; by default this machine's and Bun's. */
   readonly caCertificates?: readonly string[]
-}
-
-export interface SyslogStats {
-  /** Messages that the kernel took; syslog has no acknowledgements. */
-  readonly sentTotal: number
-  readonly droppedTotal: number
-  /** Connections that failed or broke. */
-  readonly failuresTotal: number
-  readonly heldBytes: number
-  readonly connections: number
 }
 
 const mib = 1024 * 1024

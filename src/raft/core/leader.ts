@@ -205,7 +205,7 @@ function sendSnapshot(state: RaftState, member: Progress): boolean {
 }
 
 /** The commit index in a heartbeat never exceeds the member's match index. */
-export function broadcastHeartbeat(state: RaftState): void {
+function broadcastHeartbeat(state: RaftState): void {
   const { context } = state.reads
   for (const member of state.progress.values()) {
     if (member.id === state.id) continue

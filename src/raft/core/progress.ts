@@ -8,7 +8,7 @@ import type { CoreConfig, NodeId, ProgressState, ProgressStatus } from './types.
 export type WindowLimits = Pick<CoreConfig, 'inflightMax' | 'inflightBytesMax'>
 
 /** Append messages in flight, oldest first: the last index and the size of each. */
-export class Inflights {
+class Inflights {
   readonly #limits: WindowLimits
   readonly #indexes: number[] = []
   readonly #sizes: number[] = []

@@ -58,10 +58,7 @@ export interface ValueRecord extends Base {
   readonly bytes: Uint8Array
 }
 
-export function encodeRecord(
-  { index, term, bytes }: ValueRecord,
-  version = recordVersion,
-): Uint8Array {
+function encodeRecord({ index, term, bytes }: ValueRecord, version = recordVersion): Uint8Array {
   const record = new Uint8Array(headerBytes + bytes.length)
   const view = new DataView(record.buffer)
   view.setUint8(0, version)

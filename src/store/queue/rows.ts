@@ -255,7 +255,7 @@ export const tables: readonly Table<unknown>[] = [
 const digits = 10
 
 /** A fixed-width number, so that keys sort numerically. */
-export function numberKey(value: number): string {
+function numberKey(value: number): string {
   return value.toString(36).padStart(digits, '0')
 }
 

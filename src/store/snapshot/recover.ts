@@ -144,7 +144,7 @@ export async function resumeMachines(
 }
 
 /** Completes a snapshot install that the log has not recorded as finished. */
-export async function finishInstall(
+async function finishInstall(
   log: JournaledLog,
   machine: Pick<StateMachine, 'install'>,
 ): Promise<void> {

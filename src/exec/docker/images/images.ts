@@ -5,6 +5,7 @@
  * tags without notice; calls to running instances do not. The container is then created from the
  * image's id, so that the image that was checked is the one that runs.
  */
+
 import { constants, createReadStream } from 'node:fs'
 import { access } from 'node:fs/promises'
 import { backgroundClock, type Clock } from '../../../base/clock.ts'
@@ -12,6 +13,7 @@ import { FndError } from '../../../base/errors.ts'
 import { every } from '../../../base/faults.ts'
 import type { Logger } from '../../../base/log.ts'
 import type { DockerConfig } from '../../../config/docker.ts'
+import type { ImageStats } from '../../../metrics/sources.ts'
 import { fullName, parseReference, type Reference } from '../../../model/image-reference.ts'
 import type { ImageStatus } from '../../../wire/functions.ts'
 import type { FnSpec } from '../../driver.ts'
@@ -25,15 +27,7 @@ import { MessageLines, progressText, pullErrorOf } from './pull-progress.ts'
 import { type PullStatus, Pulls } from './pulls.ts'
 import { ImageRecords, type PendingPull } from './records.ts'
 
-export interface ImageInfo {
-  readonly id: string
-  /** The manifest's digest in a registry; undefined for a local-only image. */
-  readonly digest: string | undefined
-  readonly env: readonly string[]
-  readonly entrypoint: readonly string[]
-  readonly cmd: readonly string[]
-  readonly user: string
-}
+export type ImageInfo = Pick<FoundImage, 'id' | 'digest' | 'env' | 'entrypoint' | 'cmd' | 'user'>
 
 /** The fields of a spec that select the image. */
 export type ImageSpec = Pick<FnSpec, 'appId' | 'fnId' | 'image' | 'pull' | 'digest'>
@@ -48,14 +42,6 @@ export interface ImagesOptions {
   readonly credentials: (appId: string) => AppCredentials
   /** An image is kept this long after its last use, since a container may be about to start. */
   readonly removalGraceMs?: number
-}
-
-export interface ImageStats {
-  readonly images: number
-  readonly bytes: number
-  readonly removed: number
-  readonly pulls: number
-  readonly pullFailures: number
 }
 
 interface PullState {

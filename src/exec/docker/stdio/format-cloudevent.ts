@@ -1,8 +1,10 @@
 /** The format `cloudevent` of Fn 0.3: like `json`, with events of CloudEvents 0.1. Pure. */
+
 import { FndError } from '../../../base/errors.ts'
 import { isExactNumber, parseExact } from '../../../base/json-text.ts'
+import * as is from '../../../base/shape.ts'
 import { type FormatCall, utf8From } from './format-call.ts'
-import { bodyText, isRecord, protocolOf, toJsonResponse } from './format-json.ts'
+import { bodyText, protocolOf, toJsonResponse } from './format-json.ts'
 
 /** A caller that sends an event gets an event back; any other sends and gets the data alone. */
 function isEvent(call: FormatCall): boolean {
@@ -12,10 +14,10 @@ function isEvent(call: FormatCall): boolean {
 export function eventText(call: FormatCall, body: Uint8Array): string {
   const text = bodyText(call, body).replace(/^\ufeff/, '')
   const event = isEvent(call) ? parseJsonOrText(text) : wrapInEvent(call, text)
-  if (!isRecord(event) || isExactNumber(event)) {
+  if (!is.anyObject(event) || isExactNumber(event)) {
     throw new FndError('invalid-json', { detail: 'an event is an object' })
   }
-  const own = isRecord(event.extensions) ? event.extensions : {}
+  const own = is.anyObject(event.extensions) ? event.extensions : {}
   const extensions = { ...own, protocol: protocolOf(call), deadline: call.deadline }
   return `${JSON.stringify({ ...event, extensions })}\n`
 }
@@ -36,7 +38,7 @@ export function parseEventResponse(
   text: string,
 ): ReturnType<typeof toJsonResponse> {
   const event = parseJsonOrText(text)
-  if (!isRecord(event)) return { error: 'it must be an object' }
+  if (!is.anyObject(event)) return { error: 'it must be an object' }
   const { data, contentType, extensions } = event
   const isText = typeof data === 'string' && !/json/.test(JSON.stringify(contentType ?? ''))
   const payload = isText ? data : JSON.stringify(data)
@@ -44,7 +46,9 @@ export function parseEventResponse(
     body: isEvent(call) ? text : payload,
     content_type: contentType,
     // A status may be written as `200.0`.
-    protocol: isRecord(extensions) ? JSON.parse(JSON.stringify(extensions)).protocol : undefined,
+    protocol: is.anyObject(extensions)
+      ? JSON.parse(JSON.stringify(extensions)).protocol
+      : undefined,
   })
 }
 

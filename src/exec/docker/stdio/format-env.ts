@@ -67,7 +67,7 @@ export function callEnv(spec: EnvSpec, call: FormatCall): Env {
 }
 
 /** IronFunctions' variables for a call; with the config, also the headers of its format `http`. */
-export function ironCallEnv(call: FormatCall): Env {
+function ironCallEnv(call: FormatCall): Env {
   const env: Env = {
     METHOD: call.method,
     REQUEST_URL: call.url,

@@ -2,7 +2,9 @@
  * The format `json`: one object on stdin per request, one object on stdout per response. Pure.
  * Neither can be streamed, so both have a size limit.
  */
+
 import { FndError } from '../../../base/errors.ts'
+import * as is from '../../../base/shape.ts'
 import { likelyTextOf, strictTextOf } from '../../../base/text.ts'
 import { type FormatCall, latin1From, utf8From } from './format-call.ts'
 import type { FormatResponse } from './format-response.ts'
@@ -140,14 +142,14 @@ export function parseJsonResponse(text: string): JsonResponse | { readonly error
 }
 
 export function toJsonResponse(object: unknown): JsonResponse | { readonly error: string } {
-  if (!isRecord(object)) return { error: 'it must be an object' }
+  if (!is.anyObject(object)) return { error: 'it must be an object' }
   const { body = '', content_type: type = '', protocol } = object
   if (typeof body !== 'string') return { error: '"body" must be a string' }
   if (typeof type !== 'string' || !isHeaderValue(type)) {
     return { error: '"content_type" must be a string without control characters' }
   }
   const fields = protocol ?? {}
-  if (!isRecord(fields)) return { error: '"protocol" must be an object' }
+  if (!is.anyObject(fields)) return { error: '"protocol" must be an object' }
   const status = statusOf(fields.status_code)
   if (status === undefined) {
     return { error: '"protocol.status_code" must be a whole number from 100 to 999' }
@@ -170,7 +172,7 @@ function statusOf(value: unknown): number | undefined {
 }
 
 function headersOf(value: unknown): string[] | undefined {
-  if (!isRecord(value)) return undefined
+  if (!is.anyObject(value)) return undefined
   const headers: string[] = []
   for (const [name, entry] of Object.entries(value)) {
     if (!/^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/.test(name)) return undefined
@@ -186,10 +188,6 @@ function headersOf(value: unknown): string[] | undefined {
 function isHeaderValue(text: string): boolean {
   // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what it refuses.
   return !/[\u0000-\u0008\u000a-\u001f\u007f]/.test(text)
-}
-
-export function isRecord(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
 function isSpace(byte: number | undefined): boolean {
