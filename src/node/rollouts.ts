@@ -14,7 +14,7 @@ import { serveReports } from '../rollout/reports.ts'
 import { type RolloutService, rolloutService } from '../rollout/service.ts'
 import { Standbys } from '../rollout/standbys.ts'
 import { WarmUp } from '../rollout/warm-up.ts'
-import { failedWarning } from '../rollout/warnings.ts'
+import { failedWarning, noRoomWarnings } from '../rollout/warnings.ts'
 import type { RolloutDecision } from '../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { BalancerNode } from './balancer.ts'
@@ -75,6 +75,7 @@ export function openRollouts(deps: RolloutsDeps): RolloutsNode {
   }
   exec.instanceWatch.onStartFailed = (spec, error) => standbys.onStartFailed(spec, error)
   cluster.problems.add(() => warmUp.warnings())
+  cluster.problems.add(() => noRoomWarnings(kept.withoutRoom()))
   cluster.problems.addForCluster(() => Array.from(failed.values(), failedWarning))
   const resources = new DisposableStack()
   resources.defer(() => {

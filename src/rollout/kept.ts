@@ -117,6 +117,18 @@ export class KeptInstances {
     return ready < wanted && starting > 0 && !hasFailed
   }
 
+  /** The functions that lack a kept instance here, because the node or the quota has no room. */
+  withoutRoom(): FnRoute[] {
+    const { specOf, runner } = this.#deps
+    return [...this.#all.values()].flatMap(({ route, isKeeper }) => {
+      const spec = specOf(route)
+      if (spec === undefined || route.rollout !== undefined) return []
+      const { ready, starting, roomMb } = runner.holdingOf(spec.key)
+      const wanted = Math.min(Math.max(spec.instancesMin, isKeeper ? 1 : 0), spec.instancesMax)
+      return ready + starting < wanted && roomMb < spec.memoryMb ? route : []
+    })
+  }
+
   isWarmElsewhere(route: FnRoute): boolean {
     return this.#deps
       .nodesOf(route)

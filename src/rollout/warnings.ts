@@ -17,9 +17,21 @@ export function failedWarning(route: FnRoute): Warning {
   }
 }
 
-export function warmingText(routes: readonly FnRoute[]): string {
+function listOf(routes: readonly FnRoute[]): string {
   const more = routes.length > 3 ? ` and ${routes.length - 3} more` : ''
-  return `the instances of ${routes.slice(0, 3).map(pathOf).join(', ')}${more} are still starting`
+  return routes.slice(0, 3).map(pathOf).join(', ') + more
+}
+
+/** Expected, for the same reason as a failed rollout. */
+export function noRoomWarnings(routes: readonly FnRoute[]): Warning[] {
+  if (routes.length === 0) return []
+  const message = `there is no memory for all instances that ${listOf(routes)} should keep running`
+  const hint = 'lower --memory or --min-instances, or set memory quotas for the apps'
+  return [{ code: 'instances-missing', message, hint, expected: true }]
+}
+
+export function warmingText(routes: readonly FnRoute[]): string {
+  return `the instances of ${listOf(routes)} are still starting`
 }
 
 export function warmingWarning(routes: readonly FnRoute[]): Warning {

@@ -122,3 +122,17 @@ test('a restarted node is not healthy until its instances are ready', async () =
   gate.isOpen = true
   await until(async () => (await work.run('status')).code === 0, 'the node is healthy', 30_000)
 })
+
+test("one app's kept instances do not shut out another app, and status names them", async () => {
+  await using full = await Fnd.start({
+    FND_MAX_TOTAL_MEMORY_BYTES: '400MiB',
+    FND_SPARE_WORKERS: '0',
+  })
+  const code = { source: respondsWith('here') }
+  await full.deploy('all', code, { app: 'large', settings: { 'min-instances': 4 } })
+  const { url } = await full.deploy('one', code, { app: 'small' })
+  using work = new Workspace(full)
+  const warning = /no memory for all instances that large\/all should keep/
+  await until(async () => warning.test((await work.run('status')).stdout), 'status warns')
+  expect(await work.get(url)).toBe('here')
+})

@@ -5,6 +5,7 @@
  * Instances of apps that hold more memory then yield: once a call finishes there, they take no new
  * one, and are stopped after their last. Memory moves only towards an even split, so it does not
  * move back and forth. Where there is too little for an instance of each app, they take turns.
+ * `instancesMin` protects from this, unless its app holds most of the node and locks another out.
  */
 import type { Fleet, PoolInstance } from './fleet.ts'
 import type { Inventory } from './inventory.ts'
@@ -47,9 +48,35 @@ export class Fairness<C extends object> {
   makeRoom(fleet: Fleet<C>, nowMs: number): boolean {
     if (this.isReservedAgainst(fleet)) return false
     if (this.#inventory.hasFreeMemory(fleet)) return true
-    if (!this.#inventory.canMakeRoom(fleet)) return false
+    if (!this.canMakeRoom(fleet)) return false
     const { memoryMb, appId } = fleet.demand
     return this.#inventory.evict(this.#evictableFor(fleet, nowMs), memoryMb, appId)
+  }
+
+  canMakeRoom(fleet: Fleet<C>): boolean {
+    if (this.#inventory.canMakeRoom(fleet)) return true
+    if (!hasNoInstance(fleet) || !this.#inventory.quotas.fits(fleet)) return false
+    return this.#fitsWithout(this.#idleFor(fleet), fleet)
+  }
+
+  #fitsWithout(victims: readonly PoolInstance<C>[], { demand }: Fleet<C>): boolean {
+    return demand.memoryMb <= this.#inventory.freeMb + memoryOf(victims)
+  }
+
+  /** The idle instances of other functions. Kept ones are a last resort. */
+  #idleFor(fleet: Fleet<C>): PoolInstance<C>[] {
+    const surplus = this.#inventory.evictableFor(fleet)
+    if (!hasNoInstance(fleet) || this.#fitsWithout(surplus, fleet)) return surplus
+    const donors = this.#inventory.fleets.values().filter(one => this.#locksOut(one, fleet))
+    return [...new Set([...surplus, ...donors.flatMap(one => one.unused())])]
+  }
+
+  /** `donor` keeps instances for an app with over half the node, and `claimant` needs less. */
+  #locksOut(donor: Fleet<C>, claimant: Fleet<C>): boolean {
+    if (donor.demand.instancesMin === 0 || donor.floor > 0 || !hasNoInstance(claimant)) return false
+    const halfMb = this.#inventory.memoryMbMax / 2
+    const askedMb = this.#heldMb(claimant) + claimant.demand.memoryMb
+    return this.#heldMb(donor) > halfMb && askedMb <= halfMb
   }
 
   /** Whether running calls of other apps hold enough memory that the function is entitled to. */
@@ -111,10 +138,10 @@ export class Fairness<C extends object> {
     const { appId } = fleet.demand
     // One that is idle now is better than those that still drain, which can then stay.
     const draining = instance.running === 0 ? [] : this.#drainingFor(claim)
-    if (memoryOf(draining) >= this.#missingMb(claim.fleet, nowMs)) return
+    if (memoryOf(draining) >= this.#missingMb(claim.fleet, nowMs, instance)) return
     const ofApp = draining.filter(other => other.fleet.demand.appId === appId)
     if (!this.#mayTake(claim.fleet, instance, this.#heldMb(fleet) - memoryOf(ofApp))) return
-    if (fleet.usable <= this.#keptCount(fleet, claim.takesLast)) return
+    if (fleet.usable <= this.#keptCount(fleet, claim.fleet, claim.takesLast)) return
     const lifetimeMsMin = Math.max(turnMs, turnStarts * (instance.readyMs - instance.startedMs))
     if (fleet.usable === 1 && nowMs - instance.readyMs < Math.min(lifetimeMsMin, this.#drainMsMax))
       return
@@ -149,8 +176,9 @@ export class Fairness<C extends object> {
     return this.#inventory.quotas.instancesMbOf(fleet.demand.appId)
   }
 
-  #missingMb(fleet: Fleet<C>, nowMs: number): number {
-    const idleMb = memoryOf(this.#evictableFor(fleet, nowMs))
+  /** `justUsed` does not count as idle, because it is about to take its next call. */
+  #missingMb(fleet: Fleet<C>, nowMs: number, justUsed?: PoolInstance<C>): number {
+    const idleMb = memoryOf(this.#evictableFor(fleet, nowMs).filter(one => one !== justUsed))
     return fleet.demand.memoryMb - this.#inventory.freeMb - idleMb
   }
 
@@ -160,7 +188,7 @@ export class Fairness<C extends object> {
    */
   #evictableFor(fleet: Fleet<C>, nowMs: number): PoolInstance<C>[] {
     const { appId, memoryMb } = fleet.demand
-    const all = this.#inventory.evictableFor(fleet)
+    const all = this.#idleFor(fleet)
     const unneeded = all.filter(
       one =>
         one.fleet.demand.appId === appId ||
@@ -174,7 +202,8 @@ export class Fairness<C extends object> {
     return canWait && roomMb >= memoryMb ? unneeded : all
   }
 
-  #keptCount(fleet: Fleet<C>, takesLast: boolean): number {
+  #keptCount(fleet: Fleet<C>, claimant: Fleet<C>, takesLast: boolean): number {
+    if (takesLast && this.#locksOut(fleet, claimant)) return 0
     return Math.max(this.#inventory.instancesMin(fleet), takesLast ? 0 : 1)
   }
 
@@ -194,7 +223,7 @@ export class Fairness<C extends object> {
     for (const fleet of this.#inventory.fleets.values()) {
       const { appId } = fleet.demand
       if (appId === claimant.demand.appId) continue
-      let surplus = fleet.instances.size - this.#keptCount(fleet, takesLast)
+      let surplus = fleet.instances.size - this.#keptCount(fleet, claimant, takesLast)
       for (const instance of fleet.instances) {
         if (surplus <= 0) break
         if (instance.running === 0 && instance.phase !== 'starting') continue

@@ -212,7 +212,7 @@ export class Pool<C extends object> {
   }
 
   #canGetInstance(fleet: Fleet<C>, nowMs: number): boolean {
-    if (fleet.instances.size > 0 || this.#inventory.canMakeRoom(fleet)) return true
+    if (fleet.instances.size > 0 || this.#fairness.canMakeRoom(fleet)) return true
     const { quotas } = this.#inventory
     if (!quotas.mayGrow(fleet)) return quotas.mayEverFit(fleet)
     if (this.#fairness.canClaim(fleet, nowMs)) return true

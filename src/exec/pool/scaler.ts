@@ -21,8 +21,8 @@ export class Scaler<C extends object> {
   readonly #deferred = new Set<Fleet<C>>()
   /** A lower bound on the memory that any deferred function needs, to skip useless searches. */
   #deferredMbMin = Number.POSITIVE_INFINITY
-  /** Functions with fewer instances than `instancesMin`. */
-  readonly #belowMin = new Set<Fleet<C>>()
+  /** Functions that keep instances. All are watched, because evictions are not reported. */
+  readonly #keeping = new Set<Fleet<C>>()
   /**
    * Apps whose quota has denied a start since the last tick. Their functions are not deferred, or
    * every call of another app would search for memory on their behalf.
@@ -68,7 +68,7 @@ export class Scaler<C extends object> {
     this.#atQuota.clear()
     this.#share(waiting, nowMs)
     this.#fairness.choose(this.#deferred, nowMs)
-    for (const fleet of this.#belowMin) this.keepMin(fleet, nowMs)
+    for (const fleet of this.#keeping) this.keepMin(fleet, nowMs)
   }
 
   observe(cpuMsOf: ReadonlyMap<InstanceId, number | undefined>, nowMs: number): void {
@@ -172,8 +172,8 @@ export class Scaler<C extends object> {
       // Calls that began together finish together, so the next claim cannot wait for a tick.
       if (claimant !== this.#fairness.claimant) this.#fairness.choose(this.#deferred, nowMs)
     }
-    if (this.#belowMin.size === 0) return
-    for (const fleet of this.#belowMin) if (this.#inventory.freeMb > 0) this.keepMin(fleet, nowMs)
+    if (this.#keeping.size === 0) return
+    for (const fleet of this.#keeping) if (this.#inventory.freeMb > 0) this.keepMin(fleet, nowMs)
   }
 
   /** Gives each function one start in turn until none wants or gets more. */
@@ -204,9 +204,7 @@ export class Scaler<C extends object> {
       if (!this.#inventory.hasFreeMemory(fleet) || this.#fairness.isReservedAgainst(fleet)) break
       this.#inventory.start(fleet, nowMs)
     }
-    // An eviction does not come by here, so an instance that may be evicted is always watched.
-    const isWatched = min > this.#inventory.instancesMin(fleet)
-    if (fleet.usable + fleet.paused >= min && !isWatched) this.#belowMin.delete(fleet)
-    else this.#belowMin.add(fleet)
+    if (min === 0) this.#keeping.delete(fleet)
+    else this.#keeping.add(fleet)
   }
 }

@@ -229,9 +229,19 @@ test('apps take turns where only one instance fits', () => {
   expect(node.starts).toBeLessThanOrEqual(61_000 / turnMs + 1)
 })
 
-test('minimum instances and instances with WebSockets do not yield', () => {
-  const pinned = new Node({ greedy: { instancesMin: 4 }, other: {} }).load('greedy', 8, 1000)
-  expect(pinned.run(3000).call('other', 10).outcome).toBe('busy')
+test.each([0, 4, 8])('minimum instances cannot lock another app out, with %d callers', callers => {
+  const node = new Node({ greedy: { instancesMin: 4 }, other: { idleTimeoutMs: 30_000 } })
+  node.load('greedy', callers, 1000)
+  for (let each = 0; each < 10; each++) node.run(3000).call('other', 10)
+  expect([node.count('greedy'), node.count('other'), node.starts]).toEqual([3, 1, 5])
+  expect([node.run(31_000).count('greedy'), node.refused]).toEqual([4, []])
+})
+
+test('minimum instances within half the node, and instances with WebSockets, do not yield', () => {
+  const pinned = new Node({ a: { instancesMin: 2 }, b: { instancesMin: 2 }, other: {} })
+  expect(pinned.load('a', 8, 1000).run(3000).call('other', 10).outcome).toBe('busy')
+  const large = new Node({ a: { instancesMin: 4 }, 'a/own': {}, other: { memoryMb: 384 } })
+  for (const key of ['a/own', 'other']) expect(large.run(3000).call(key, 10).outcome).toBe('busy')
   const open = new Node({ greedy: {}, other: {} }).load('greedy', 8, 100_000).run(3000)
   for (const id of open.instances.keys()) open.pool.countStream(id, 1)
   expect(open.call('other', 10).outcome).toBe('busy')
