@@ -27,7 +27,9 @@ function lettersOf(text: string): string {
 
 /** The setting that `key` names, in any case and punctuation, and with up to `typosMax` typos. */
 function protectiveNameOf(key: string, typosMax = 2): ProtectiveName | undefined {
-  const given = lettersOf(key).replace(/^(?:fndio|fnd|is)/, '')
+  const given = lettersOf(key)
+    .replace(/^(?:fndio|fnd|is)/, '')
+    .replace(/secret$/, 'key')
   if (given.length > 20 || given === 'include') return undefined
   const distances = names.map(name => editDistance(given, lettersOf(name)))
   const least = Math.min(...distances)

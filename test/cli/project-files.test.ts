@@ -1,10 +1,12 @@
 /** Project files as people write them, from the text to the request of a deploy. */
+
 import { afterAll, expect, test } from 'bun:test'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { loadProject } from '../../src/cli/project/load.ts'
 import { fnRequest } from '../../src/cli/project/request.ts'
+import { unreadProtectionWarnings } from '../../src/cli/project/unread.ts'
 import { expandVariables } from '../../src/cli/project/variables.ts'
 import { projectWarnings } from '../../src/cli/project/warnings.ts'
 
@@ -213,6 +215,7 @@ test.each([
   `${listed}    fnd.io/private: true`,
   `${listed}    rate-limit: 10/s`,
   `${listed}    jwtKey: secret`,
+  `${listed}    jwt_secret: abc`,
   `${listed}    netwrok: none`,
   `${listed}    excludes: [keys]`,
   `${listed}    methods: [GET]`,
@@ -245,4 +248,20 @@ test.each([
 test('a protective setting may come from an anchor in an unknown field', () => {
   const { fns } = project(`x-closed: &closed\n  private: true\n${listed}    <<: *closed`)
   expect(fns.f?.annotations).toEqual({ 'fnd.io/private': true })
+})
+
+test('a protective setting without a value gets a warning', () => {
+  expect(project(`${listed}    private:`).warnings.join()).toContain('private has no value')
+})
+
+test.each([
+  ['func.yaml', 'private: true', 'f.ts', 1],
+  ['Func.yaml', 'name: f\r\njwt_key: k', '', 1],
+  ['func.json', '{ "private": true }', 'f.ts', 1],
+  ['fn.yaml', 'private: false', '', 0],
+  ['package.json', '{ "private": true }', '', 0],
+])('protection in a file that is not read: %s with %j', (name, text, deployed, count) => {
+  const dir = mkdtempSync(join(root, 'p'))
+  for (const file of [name, 'f.ts']) writeFileSync(join(dir, file), text)
+  expect(unreadProtectionWarnings(join(dir, deployed))).toHaveLength(count)
 })

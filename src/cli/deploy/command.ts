@@ -141,6 +141,10 @@ export async function planDeploy(
   const dirs = await projectsToDeploy(path, options)
   if (dirs.length === 0) checkSingleUse(path, options)
   const source = options.image === undefined ? (path ?? '.') : undefined
+  if (source !== undefined && dirs.length === 0) {
+    const { unreadProtectionWarnings } = await import('../project/unread.ts')
+    for (const text of unreadProtectionWarnings(source)) session.terminal.note(text)
+  }
   // The output of a build would make the directory dirty, so the first deploy looks before it.
   const commits = [await gitCommitOf(source, session.host.env)]
   if (options.build && dirs.length === 0) {

@@ -257,7 +257,10 @@ export function fields<R extends Readers, Main extends keyof R & string = never>
       main !== undefined && isScalar(yaml.node) ? [[main, yaml] as const] : entries(yaml)
     for (const [key, one] of given) {
       const removal = key === main ? undefined : removalOf(one, key)
-      if (removal === undefined && isEmpty(one)) continue
+      if (removal === undefined && isEmpty(one)) {
+        if (key === 'private' || key === 'jwt_key') warn(one, 'has no value, and protects nothing')
+        continue
+      }
       if (Object.hasOwn(readers, key)) values[key] = removal ?? readers[key]?.(one)
       else {
         refuseProtective(key, one)
