@@ -62,6 +62,12 @@ test('it has the code, config and secrets, separate streams, and the exit code',
   expect(await work.ok('logs shop/web')).not.toContain('hidden')
 })
 
+test('node runs a script from its input', async () => {
+  const stdin = `console.log(require('fs').readFileSync('note.txt', 'utf8'), process.argv[2])`
+  expect((await runCli(argsOf('node'), { server, stdin })).stdout).toBe('first undefined\n')
+  expect((await runCli(argsOf('node', '-', 'one'), { server, stdin })).stdout).toBe('first one\n')
+})
+
 test('the audit log names the program and no argument', async () => {
   await exec('echo', 'password1')
   await exec('PASSWORD=password2 true')

@@ -32,6 +32,10 @@ export function writeCommands(dir: string, seenDir: string, fndPath: string): vo
     'embedded/node': `#!/bin/sh
 case $1 in
 -v | --version) echo ${process.version}; exit ;;
+'' | -) [ -t 0 ] || {
+  [ $# -eq 0 ] || shift
+  BUN_BE_BUN=1 FND_AS_NODE=1 exec ${quote(fndPath)} run --no-env-file - "$@"
+} ;;
 --run) shift; ${runScript('node run')} ;;
 esac
 BUN_BE_BUN=1 FND_AS_NODE=1 exec ${quote(`${seenDir}/node`)} $NODE_OPTIONS "$@"
@@ -91,7 +95,7 @@ export function serviceEnv(facts: EnvironmentFacts): Env {
   path.push(join(commandsDir, 'any'), ...nodeDirs, baseEnv.PATH)
   const preload = join(commandsDir, 'preload.js').replace(/[^\w/.-]/g, '\\$&')
   // These also reach the processes that are started by `process.execPath`.
-  const embedded = { BUN_BE_BUN: '1', BUN_OPTIONS: `--no-install --preload ${preload}` }
+  const embedded = { BUN_BE_BUN: '1', BUN_OPTIONS: `--no-install --preload=${preload}` }
   return {
     ...baseEnv,
     ...runtimeEnv,
