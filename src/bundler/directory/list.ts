@@ -55,7 +55,9 @@ export function listDirectory(dir: string, options: DirectoryOptions = {}): Dire
     const { code, path } = cause as NodeJS.ErrnoException
     if (path === undefined) throw cause
     throw new CliError('failed', `cannot read ${path} (${code})`, {
-      hint: 'make it readable, or name it in .fndignore',
+      hint: path.includes('\ufffd')
+        ? 'rename it; its name is not valid UTF-8'
+        : 'make it readable, or name it in .fndignore',
       cause,
     })
   }
