@@ -26,7 +26,7 @@ function setUp() {
     leader: { commit },
     gate: { require: linearize },
     reachable: () => [1],
-    worker: () => ({ running: async () => ({ [idOf(1)]: 1, [idOf(2)]: 1, [idOf(3)]: 1 }) }),
+    consumer: () => ({ running: async () => ({ [idOf(1)]: 1, [idOf(2)]: 1, [idOf(3)]: 1 }) }),
     policyOf: () => ({ keepResultsMs: 1000 }),
   } as unknown as QueuedCallsDeps)
   const functions = { successorOf: () => undefined, limitsOf: () => ({ runningMax: 1 }) }
