@@ -3,10 +3,19 @@
 import { FndError } from '../base/errors.ts'
 import { SingleFlight } from '../base/serial.ts'
 import { pollUntil, resolvesWithin, withTimeout } from '../base/wait.ts'
+import type { WipeDetector } from '../cluster/members/wipe-detector.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
 import type { CatchUp } from '../gateway/catch-up.ts'
 import { isOnlyVoter } from '../raft/core/voters.ts'
-import type { BalancerNode } from './balancer.ts'
-import type { ClusterNode } from './cluster/cluster.ts'
+
+interface CatchUpCluster extends ClusterParts {
+  readonly wipe: WipeDetector
+  readonly wasMember: boolean
+}
+
+interface LoadReports {
+  waitForLoadReports(): Promise<void>
+}
 
 /** The longest that a call is held, after a start or because its function is not found. */
 const holdMsMax = 3000
@@ -21,13 +30,13 @@ export class NodeCatchUp implements CatchUp {
   starting: Promise<void> | undefined
   /** Resolves when this node has caught up after its start, and knows its peers' instances. */
   readonly current: Promise<void>
-  readonly #cluster: ClusterNode
-  readonly #balancing: BalancerNode
+  readonly #cluster: CatchUpCluster
+  readonly #balancing: LoadReports
   #isCurrent = false
   /** One read at a time serves all waiting calls, but only those that arrived before it began. */
   readonly #reads = new SingleFlight(() => this.#read())
 
-  constructor(cluster: ClusterNode, balancing: BalancerNode) {
+  constructor(cluster: CatchUpCluster, balancing: LoadReports) {
     this.#cluster = cluster
     this.#balancing = balancing
     this.current = this.#start(connectMsMax.ready).then(() => {

@@ -1,26 +1,31 @@
-/** All certificates of a node: those in files, and those that the cluster obtains by ACME. */
-import type { Certificates } from '../api/cluster/certificates.ts'
 import { FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
 import type { TlsConfig } from '../config/tls.ts'
-import { proposeSealed } from '../keys/reseal.ts'
-import type { Command } from '../store/state/commands.ts'
+import type { Store } from '../store/replica.ts'
+import type { SecretBox } from '../store/secrets.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
+import type { State } from '../store/state/state.ts'
 import { AcmeIssuer } from '../tls/acme-issuer.ts'
 import { wantedNames } from '../tls/acme-plan.ts'
 import type { Certificate } from '../tls/certificate.ts'
 import type { CertificateFile } from '../tls/files.ts'
 import type { CertificateStatus } from '../tls/health.ts'
 import { StoredCertificates } from '../tls/stored.ts'
-import type { ClusterNode } from './cluster/cluster.ts'
 
-export class NodeCertificates implements Certificates {
+interface CertificateCluster {
+  readonly store: Store
+  readonly state: State
+  readonly secrets: SecretBox
+  readonly readBarrier: { linearize(): Promise<void> }
+}
+
+export class NodeCertificates {
   readonly #tls: TlsConfig
   readonly #files: readonly CertificateFile[]
-  readonly #cluster: ClusterNode
+  readonly #cluster: CertificateCluster
   readonly #stored: StoredCertificates
 
-  constructor(tls: TlsConfig, files: readonly CertificateFile[], cluster: ClusterNode) {
+  constructor(tls: TlsConfig, files: readonly CertificateFile[], cluster: CertificateCluster) {
     this.#tls = tls
     this.#files = files
     this.#cluster = cluster
@@ -28,13 +33,13 @@ export class NodeCertificates implements Certificates {
     cluster.store.onTable('certificates', () => this.#stored.invalidate())
   }
 
-  startIssuer(log: Logger): AcmeIssuer | undefined {
+  /** `propose` must fail unless this node is the leader. */
+  startIssuer(log: Logger, propose: State['propose']): AcmeIssuer | undefined {
     if (this.#tls.acme === undefined) return undefined
     const { store, secrets } = this.#cluster
-    const propose = async (command: Command) => (await store.state.proposeLocally(command)).outcome
     return new AcmeIssuer({
       config: this.#tls.acme,
-      state: { ...store.state, propose: command => proposeSealed(secrets, command, propose) },
+      state: { ...store.state, propose },
       stored: this.#stored,
       secrets,
       log,

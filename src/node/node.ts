@@ -9,6 +9,7 @@ import { every, onFatalFault, onFault } from '../base/faults.ts'
 import { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { commit, version } from '../base/version.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
 import type { Config } from '../config/config.ts'
 import { announceServer } from '../config/local-servers.ts'
 import { Slices } from '../exec/process/slices.ts'
@@ -29,7 +30,7 @@ import { makeHandlers } from './api.ts'
 import { openBalancer, PeerCalls } from './balancer.ts'
 import { NodeCatchUp } from './catch-up.ts'
 import { openAccess } from './cluster/access.ts'
-import { type ClusterNode, openCluster } from './cluster/cluster.ts'
+import { openCluster } from './cluster/cluster.ts'
 import { openClusterQueries } from './cluster/queries.ts'
 import { VirtualIp } from './cluster/virtual-ip.ts'
 import { openExec } from './exec.ts'
@@ -295,7 +296,7 @@ function newIdSource(): IdSource {
 }
 
 /** Removes bundles that no function or retained version refers to. */
-async function collectBundles({ store, readBarrier }: ClusterNode, log: Logger): Promise<void> {
+async function collectBundles({ store, readBarrier }: ClusterParts, log: Logger): Promise<void> {
   try {
     // A lagging node does not know the newest functions, and other nodes rely on its replicas.
     await readBarrier.linearize()

@@ -10,7 +10,9 @@ import type { HttpRequest } from '../http/server/request.ts'
 import type { Handler } from '../http/server/response.ts'
 import type { ServerOptions } from '../http/server/server.ts'
 import { TlsTerminator } from '../http/server/tls.ts'
+import { proposeSealed } from '../keys/reseal.ts'
 import type { Metrics } from '../metrics/metrics.ts'
+import type { Command } from '../store/state/commands.ts'
 import { CertificateFile } from '../tls/files.ts'
 import { certificateProblems } from '../tls/health.ts'
 import { removeLocalTrust, writeLocalTrust } from '../tls/local-trust.ts'
@@ -71,7 +73,11 @@ export async function openTls({ config, tls, cluster, metrics, log }: TlsDeps): 
       listener.stop(true).then(() => Promise.reject(cause)),
     )
     writeLocalTrust(config.dataDir, { url: listener.url, serverName: tlsName, ca: local.ca })
-    const issuer = certificates.startIssuer(log)
+    const { store, secrets } = cluster
+    const propose = async (command: Command) => (await store.state.proposeLocally(command)).outcome
+    const issuer = certificates.startIssuer(log, command =>
+      proposeSealed(secrets, command, propose),
+    )
     watchCertificates(certificates, cluster, metrics)
     const timer = setTimeout(() => reload().then(() => timer.refresh()), refreshMs)
     return {

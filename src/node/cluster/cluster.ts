@@ -7,6 +7,7 @@ import { resolve } from 'node:path'
 import type { Backups } from '../../api/cluster/backup.ts'
 import { makeBackups } from '../../backup/backup.ts'
 import { formatAddress } from '../../base/address.ts'
+import type { Clock } from '../../base/clock.ts'
 import { systemClock } from '../../base/clock.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import { every, reportFault } from '../../base/faults.ts'
@@ -231,7 +232,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
       transfer: to => member.transfer(to),
       proposeConf: change => store.group.proposeConf(change),
     },
-    rows: makeNodeRows(store, forwarder),
+    rows: makeNodeRows(store, forwarder, clock),
     files: files.forMembers,
     joins: {
       pending: () => joins.pending(),
@@ -383,7 +384,7 @@ function makeWipeDetector(config: Config, store: Store, log: Logger): WipeDetect
   return new WipeDetector({ isUnused, dataDir, log, monotonicMs: () => performance.now() })
 }
 
-function makeNodeRows(store: Store, forwarder: Forwarder): NodeRows {
+function makeNodeRows(store: Store, forwarder: Forwarder, clock: Clock): NodeRows {
   const { state } = store
   let cached: readonly Node[] | undefined
   store.onNodes(() => {
@@ -402,7 +403,7 @@ function makeNodeRows(store: Store, forwarder: Forwarder): NodeRows {
       return state.clusterVersion()
     },
     setState: (id, wanted, audit) =>
-      change({ type: 'node.update', id, atMs: Date.now(), patch: { state: wanted }, audit }),
+      change({ type: 'node.update', id, atMs: clock.nowMs(), patch: { state: wanted }, audit }),
     removeRow: id => change({ type: 'node.remove', id }),
     raiseVersion: to => change({ type: 'cluster.version', version: to }),
   }

@@ -9,6 +9,7 @@ import { fitsNode, noNodeError } from '../../exec/host-node.ts'
 import type { ExecParts } from '../../exec/parts.ts'
 import type { Trial, TryStart } from '../../exec/trial.ts'
 import { functionSettings, readSettings } from '../../model/function-settings.ts'
+import { appShape, fnShape } from '../../model/objects.ts'
 
 export interface Trials {
   readonly tryStart: TryStart
@@ -36,25 +37,6 @@ const isOutcome = is.union(
   is.object({ code: isErrorCode, detail: is.text, failure: isFailure }),
 )
 type Outcome = is.Infer<typeof isOutcome>
-
-const objectShape = {
-  id: is.text,
-  name: is.text,
-  config: is.record(is.text),
-  annotations: is.record(is.text),
-  shape: is.text,
-  createdMs: is.count,
-  updatedMs: is.count,
-}
-const appShape = { ...objectShape, syslogUrl: is.text }
-const fnShape = {
-  ...objectShape,
-  appId: is.text,
-  image: is.text,
-  memoryMb: is.count,
-  timeoutS: is.count,
-  idleTimeoutS: is.count,
-}
 
 const trialMethod = new PeerMethod('fn.trial', {
   request: inBody(

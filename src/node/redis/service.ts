@@ -1,4 +1,4 @@
-/** Wires the Redis service: the replicated keys, pub/sub, the connections and their ports. */
+/** The Redis service: the replicated keys, pub/sub, the connections and their ports. */
 import { join } from 'node:path'
 import { type Address, formatAddress, isLoopback } from '../../base/address.ts'
 import { systemClock } from '../../base/clock.ts'
@@ -10,11 +10,13 @@ import * as is from '../../base/shape.ts'
 import { withTimeout } from '../../base/wait.ts'
 import { inHead, nothing } from '../../cluster/link/formats.ts'
 import { PeerMethod } from '../../cluster/link/peer-method.ts'
+import type { ClusterParts } from '../../cluster/parts.ts'
 import type { Config } from '../../config/config.ts'
 import { listenInNetworkOf, whyNetworksAreClosed } from '../../exec/docker/enter-network.ts'
 import type { FnSpec } from '../../exec/driver.ts'
 import { hasOwnRedisUrl } from '../../exec/specs/secrets.ts'
 import type { OpenAddresses } from '../../health/addresses.ts'
+import type { SafeMode } from '../../health/safe-mode.ts'
 import type { TlsTerminator } from '../../http/server/tls.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { Warning } from '../../model/health.ts'
@@ -31,17 +33,17 @@ import {
   type Port,
 } from '../../redis/server/ports.ts'
 import { clientsMethod, type RedisServer } from '../../redis/server/server.ts'
+import type { SecretBox } from '../../store/secrets.ts'
 import { ownerOfRedisPassword, type RedisApp } from '../../store/state/kinds/redis.ts'
 import type { RedisReport } from '../../wire/redis.ts'
 import type { WireRedisStatus } from '../../wire/status.ts'
 import type { PeerCalls } from '../balancer.ts'
-import type { ClusterNode } from '../cluster/cluster.ts'
 import { fullnessWarnings, registerRedisMetrics } from './monitoring.ts'
 
 export interface RedisNodeDeps {
   readonly config: Config
   readonly log: Logger
-  readonly cluster: ClusterNode
+  readonly cluster: ClusterParts & { readonly secrets: SecretBox; readonly safeMode: SafeMode }
   readonly peerCalls: PeerCalls
   readonly metrics: Metrics
   readonly addresses: OpenAddresses
