@@ -1,12 +1,12 @@
 /** Wires the balancer to this node's runner, the load exchange and the peer connections. */
 
-import type { RouteReport } from '../api/cluster/route.ts'
+import { type RouteReport, routeReport } from '../api/cluster/route.ts'
 import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import type { IdSource } from '../base/ids.ts'
 import { pollUntil } from '../base/wait.ts'
-import { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import type { PeerCalls } from '../cluster/link/handlers.ts'
 import type { PeerStatus } from '../cluster/link/peers.ts'
 import { loadMethod, warmMethod } from '../cluster/load-methods.ts'
 import type { FinishedCall } from '../exec/active-call.ts'
@@ -19,32 +19,14 @@ import { Sessions } from '../gateway/sessions.ts'
 import { WebSockets } from '../gateway/websockets.ts'
 import { Balancer, balancerTickMs, type LocalExecutor } from '../lb/balancer.ts'
 import { ClusterLoad } from '../lb/cluster-load.ts'
-import { Draining, handOffTimeoutMs } from '../lb/drain.ts'
+import { Draining } from '../lb/drain.ts'
 import { handOff, type PrewarmTarget } from '../lb/hand-off.ts'
 import { LoadExchange, loadExchangeTickMs } from '../lb/load-exchange.ts'
 import { PlacedCall } from '../lb/placed-call.ts'
-import { reasons, standings } from '../lb/placement.ts'
-import type { Store } from '../store/replica.ts'
+import { prewarm } from '../lb/prewarm.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { Placement } from '../tracing/traced-call.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
-
-/** The peer handlers, and which peers accept calls. Both are needed before the balancer exists. */
-export class PeerCalls {
-  readonly handlers = new PeerHandlerRegistry()
-  readonly ready = new Set<number>()
-  readonly #listeners: ((nodeId: number, isReady: boolean) => void)[] = []
-
-  onChange(listener: (nodeId: number, isReady: boolean) => void): void {
-    this.#listeners.push(listener)
-  }
-
-  takesCalls(nodeId: number, isReady: boolean): void {
-    if (isReady) this.ready.add(nodeId)
-    else this.ready.delete(nodeId)
-    for (const listener of this.#listeners) listener(nodeId, isReady)
-  }
-}
 
 export interface BalancerNode extends Disposable {
   readonly balancer: Balancer
@@ -75,8 +57,6 @@ export interface BalancerNodeDeps {
 }
 
 const pollMs = 20
-/** How long a hand-off waits for code, memory, or further instances of a function that is warm. */
-const roomWaitMs = 5000
 /** Bounds the wait for load reports, because an unresponsive node never sends one. */
 const firstReportsTimeoutMs = 3000
 /** Nodes with an older command version send no load reports. */
@@ -236,30 +216,6 @@ function decisionOf(call: FinishedCall, selfId: number) {
   return { to: selfId, why: call.phases(call.respondedMs).startMs > 0 ? 'home' : 'warm-here' }
 }
 
-function routeReport(
-  balancer: Balancer,
-  route: FnRoute | undefined,
-  nameOf: (id: number) => { readonly id: number; readonly name: string },
-): RouteReport | undefined {
-  if (route === undefined) return undefined
-  const { decision, seen } = balancer.explain(route)
-  return {
-    to: decision === undefined ? undefined : nameOf(decision.to),
-    why: decision?.why ?? 'none',
-    reason: decision === undefined ? 'no node accepts calls' : reasons[decision.why],
-    seenBy: nameOf(balancer.selfId),
-    nodes: seen.map(candidate => ({
-      ...nameOf(candidate.node),
-      standing: standings[candidate.standing],
-      free: candidate.free,
-      running: candidate.running,
-      waitMs: candidate.waitMs,
-      busy: candidate.busy,
-      hasMemory: candidate.hasMemory,
-    })),
-  }
-}
-
 export function localExecutorOf({
   invocations,
   runner,
@@ -274,26 +230,5 @@ export function localExecutorOf({
       if (nodeRange === undefined) return size
       return { ...size, fitsNode: version => fitsNode(version, nodeRange) }
     },
-  }
-}
-
-/** Starts instances for the functions that a draining node hands off. */
-async function prewarm(
-  invocations: Invocations,
-  store: Store,
-  hot: readonly PrewarmTarget[],
-): Promise<void> {
-  const startedMs = performance.now()
-  const deadlineMs = startedMs + handOffTimeoutMs
-  const isMissing = ({ id, places }: PrewarmTarget) => {
-    const route = store.versions.byId(id)
-    if (route === undefined || invocations.prewarm(route, places)) return false
-    const { starting = 0, free = 0, running = 0 } = invocations.loadOf(route) ?? {}
-    const isFirstStarting = starting > 0 && free + running === 0
-    return isFirstStarting || performance.now() - startedMs < roomWaitMs
-  }
-  for (let left = hot.filter(isMissing); left.length > 0; left = left.filter(isMissing)) {
-    if (performance.now() > deadlineMs) return
-    await Bun.sleep(pollMs)
   }
 }

@@ -1,6 +1,8 @@
 /** Tries the handlers of a request in order: function hosts, CORS, the fast path, the router. */
 import type { AnyElysia } from 'elysia'
 import { withCors } from '../api/cors.ts'
+import { adminHandler, type Fetch, mainRouter } from '../api/listeners/handlers.ts'
+import type { AdminPorts, AdminSide } from '../api/listeners/ports.ts'
 import { ownHosts } from '../api/own-hosts.ts'
 import { isCallPath } from '../api/sides.ts'
 import { withHostCatchUp } from '../api/unknown-host.ts'
@@ -14,8 +16,6 @@ import type { Handler } from '../http/server/response.ts'
 import { pathOf } from '../http/url.ts'
 import { clusterVersionHeader, damageHeader } from '../model/access.ts'
 import type { Store } from '../store/replica.ts'
-import { adminHandler, type Fetch, mainRouter } from './admin/handlers.ts'
-import type { AdminPorts, AdminSide } from './admin/ports.ts'
 
 export interface DispatchDeps {
   readonly config: Config

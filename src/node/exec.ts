@@ -22,8 +22,7 @@ import { Runner } from '../exec/runner.ts'
 import { addSecrets, credentialsOf, withSecrets } from '../exec/specs/secrets.ts'
 import { siteOf } from '../exec/specs/site.ts'
 import { bundleHashOf, Specs } from '../exec/specs/specs.ts'
-import type { TryStart } from '../exec/trial.ts'
-import { tryStart } from '../exec/trial.ts'
+import { type TryStart, tryStart } from '../exec/trial.ts'
 import { InstanceWatch } from '../logs/instance-watch.ts'
 import type { LogSource } from '../logs/local/log-line.ts'
 import { CallOutput } from '../logs/local/output.ts'
@@ -34,7 +33,7 @@ import { withoutRollout } from '../model/rollout.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { OwnUrls } from './own-url.ts'
-import type { RedisNode } from './redis/redis.ts'
+import type { RedisNode } from './redis.ts'
 
 export interface ExecNodeDeps {
   readonly config: Config

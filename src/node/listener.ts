@@ -4,16 +4,16 @@
  */
 
 import type { AccessLog } from '../access-log/access-log.ts'
+import type { AdminPorts } from '../api/listeners/ports.ts'
 import { isLoopback } from '../base/address.ts'
 import { reportFault } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
 import type { OpenAddresses } from '../health/addresses.ts'
-import { listenHttp, type ServerOptions } from '../http/server/server.ts'
+import { type Listener, listenHttp, type ServerOptions } from '../http/server/server.ts'
 import { removeLocalTrust } from '../tls/local-trust.ts'
-import type { AdminPorts } from './admin/ports.ts'
 import type { Handlers } from './dispatch.ts'
-import { type Listener, type OpenPort, openPort } from './port.ts'
+import { type OpenPort, openPort } from './port.ts'
 import type { NodeTls } from './tls.ts'
 
 /** Replaces `listenHttp` when sockets outlive the process, as they do under systemd. */

@@ -2,18 +2,20 @@
 
 import { randomBytes } from 'node:crypto'
 import { openAccessLog } from '../access-log/open.ts'
+import { AdminPorts } from '../api/listeners/ports.ts'
 import { isEveryAddress } from '../base/address.ts'
 import { systemClock } from '../base/clock.ts'
-import { FndError } from '../base/errors.ts'
 import { every, onFatalFault, onFault } from '../base/faults.ts'
 import { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { commit, version } from '../base/version.ts'
-import type { ClusterParts } from '../cluster/parts.ts'
+import { collectBundles } from '../cluster/files/collect.ts'
+import { PeerCalls } from '../cluster/link/handlers.ts'
 import type { Config } from '../config/config.ts'
 import { announceServer } from '../config/local-servers.ts'
 import { Slices } from '../exec/process/slices.ts'
 import { Callers } from '../gateway/forwarded.ts'
+import { NodeCatchUp } from '../gateway/node-catch-up.ts'
 import { OpenAddresses } from '../health/addresses.ts'
 import { FaultLog } from '../health/fault-log.ts'
 import { clientAddress } from '../http/server/request.ts'
@@ -25,10 +27,8 @@ import { diskCheck, dockerCheck, membershipCheck } from '../status/ready-checks.
 import { openScale } from '../status/scale.ts'
 import { openUsage } from '../status/usage.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
-import { AdminPorts } from './admin/ports.ts'
 import { makeHandlers } from './api.ts'
-import { openBalancer, PeerCalls } from './balancer.ts'
-import { NodeCatchUp } from './catch-up.ts'
+import { openBalancer } from './balancer.ts'
 import { openAccess } from './cluster/access.ts'
 import { openCluster } from './cluster/cluster.ts'
 import { openClusterQueries } from './cluster/queries.ts'
@@ -41,7 +41,7 @@ import { openMonitoring } from './monitoring/monitoring.ts'
 import { type OwnUrls, ownUrlsOf } from './own-url.ts'
 import { openQueue } from './queue.ts'
 import { openRateLimits } from './rate-limits.ts'
-import { RedisNode } from './redis/redis.ts'
+import { RedisNode } from './redis.ts'
 import { openRollouts } from './rollouts.ts'
 import { makeReports, metricSources } from './status/reports.ts'
 import { openStatus } from './status/status.ts'
@@ -60,7 +60,6 @@ export interface FndNode extends AsyncDisposable {
   reloadCertificates(): Promise<void>
 }
 
-const bundleGraceMs = 3_600_000
 /** Short enough that deleting functions relieves a full disk. */
 const collectEveryMs = 60_000
 
@@ -293,22 +292,4 @@ function newIdSource(): IdSource {
     machine: random.readBigUInt64BE(0) >> 16n,
     counter: random.readUInt32BE(6),
   })
-}
-
-/** Removes bundles that no function or retained version refers to. */
-async function collectBundles({ store, readBarrier }: ClusterParts, log: Logger): Promise<void> {
-  try {
-    // A lagging node does not know the newest functions, and other nodes rely on its replicas.
-    await readBarrier.linearize()
-  } catch (error) {
-    if (error instanceof FndError) return
-    throw error
-  }
-  try {
-    const removed = await store.bundles.collect(store.referencedBundles(), bundleGraceMs)
-    if (removed.length > 0) log.info({ bundles: removed }, 'removed unreferenced bundles')
-  } catch (error) {
-    if (!(error instanceof FndError)) throw error
-    log.warn({ reason: error.message }, 'cannot remove unreferenced bundles')
-  }
 }

@@ -1,13 +1,9 @@
 /** Opens one TCP port for HTTP clients. */
+
 import { formatAddress } from '../base/address.ts'
 import { StartError } from '../base/errors.ts'
 import type { ListenerName } from '../health/addresses.ts'
-import type { HttpServer, listenHttp, ServerOptions } from '../http/server/server.ts'
-
-export interface Listener extends HttpServer {
-  /** The node's URL for clients on this machine. */
-  readonly url: string
-}
+import type { Listener, listenHttp, ServerOptions } from '../http/server/server.ts'
 
 export type OpenPort = (name: ListenerName, options: ServerOptions) => Promise<Listener>
 

@@ -1,10 +1,10 @@
 import { ignoreOperational } from '../base/errors.ts'
+import type { PeerCalls } from '../cluster/link/handlers.ts'
 import { rateCountsMethod } from '../cluster/load-methods.ts'
 import type { Callers } from '../gateway/forwarded.ts'
 import { RateLimits } from '../gateway/rate-limits.ts'
 import type { Recorder } from '../history/recorder.ts'
 import type { Metrics } from '../metrics/metrics.ts'
-import type { PeerCalls } from './balancer.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 
 export function openRateLimits(deps: {

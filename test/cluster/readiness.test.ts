@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
+import { NodeCatchUp } from '../../src/gateway/node-catch-up.ts'
 import type { BalancerNode } from '../../src/node/balancer.ts'
-import { NodeCatchUp } from '../../src/node/catch-up.ts'
 import type { ClusterNode } from '../../src/node/cluster/cluster.ts'
 import { trackReadiness } from '../../src/node/lifecycle.ts'
 

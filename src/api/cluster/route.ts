@@ -1,6 +1,10 @@
 /** Explains on which node the next call of a function would run. */
+
 import { FndError } from '../../base/errors.ts'
 import { idFrom } from '../../http/url.ts'
+import type { Balancer } from '../../lb/balancer.ts'
+import { reasons, standings } from '../../lb/placement.ts'
+import type { FnRoute } from '../../store/state/state.ts'
 import type { WireRoute } from '../../wire/functions.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
@@ -46,5 +50,29 @@ export function routeApi(report: (fnId: string) => RouteReport | undefined): Rou
       if (found === undefined) throw new FndError('fn-not-found')
       return jsonResponse(routeToWire(found))
     },
+  }
+}
+
+export function routeReport(
+  balancer: Balancer,
+  route: FnRoute | undefined,
+  nameOf: (id: number) => { readonly id: number; readonly name: string },
+): RouteReport | undefined {
+  if (route === undefined) return undefined
+  const { decision, seen } = balancer.explain(route)
+  return {
+    to: decision === undefined ? undefined : nameOf(decision.to),
+    why: decision?.why ?? 'none',
+    reason: decision === undefined ? 'no node accepts calls' : reasons[decision.why],
+    seenBy: nameOf(balancer.selfId),
+    nodes: seen.map(candidate => ({
+      ...nameOf(candidate.node),
+      standing: standings[candidate.standing],
+      free: candidate.free,
+      running: candidate.running,
+      waitMs: candidate.waitMs,
+      busy: candidate.busy,
+      hasMemory: candidate.hasMemory,
+    })),
   }
 }

@@ -35,3 +35,20 @@ function addAll<T>(table: Record<string, T>, added: Readonly<Record<string, T>> 
     table[name] = handler
   }
 }
+
+/** The peer handlers, and which peers accept calls. Both are needed before the balancer exists. */
+export class PeerCalls {
+  readonly handlers = new PeerHandlerRegistry()
+  readonly ready = new Set<number>()
+  readonly #listeners: ((nodeId: number, isReady: boolean) => void)[] = []
+
+  onChange(listener: (nodeId: number, isReady: boolean) => void): void {
+    this.#listeners.push(listener)
+  }
+
+  takesCalls(nodeId: number, isReady: boolean): void {
+    if (isReady) this.ready.add(nodeId)
+    else this.ready.delete(nodeId)
+    for (const listener of this.#listeners) listener(nodeId, isReady)
+  }
+}

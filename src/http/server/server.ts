@@ -25,6 +25,11 @@ export interface StoppableListener {
   stop(isForced?: boolean): Promise<void>
 }
 
+export interface Listener extends HttpServer {
+  /** The node's URL for clients on this machine. */
+  readonly url: string
+}
+
 /** Rejects if the address cannot be bound. */
 export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
   const server: ServerContext = { ...options, connections: new Set(), isStopping: false }

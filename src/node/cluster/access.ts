@@ -12,10 +12,10 @@ import { nothing } from '../../cluster/link/formats.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import { PeerMethod, silentMembers } from '../../cluster/link/peer-method.ts'
 import type { Config } from '../../config/config.ts'
+import type { NodeCatchUp } from '../../gateway/node-catch-up.ts'
 import { Rotation } from '../../keys/rotation.ts'
 import { fnIdOf } from '../../queue/envelope.ts'
 import type { RolloutService } from '../../rollout/service.ts'
-import type { NodeCatchUp } from '../catch-up.ts'
 import type { ClusterNode } from './cluster.ts'
 
 export interface AccessNode extends Disposable {

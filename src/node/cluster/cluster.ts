@@ -7,7 +7,6 @@ import { resolve } from 'node:path'
 import type { Backups } from '../../api/cluster/backup.ts'
 import { makeBackups } from '../../backup/backup.ts'
 import { formatAddress } from '../../base/address.ts'
-import type { Clock } from '../../base/clock.ts'
 import { systemClock } from '../../base/clock.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import { every, reportFault } from '../../base/faults.ts'
@@ -28,11 +27,13 @@ import {
 } from '../../cluster/members/copied-directory.ts'
 import { checkJoinTargetCluster, Discovery } from '../../cluster/members/discovery.ts'
 import { Members } from '../../cluster/members/members.ts'
+import { makeNodeRows } from '../../cluster/members/node-rows.ts'
+import { markRolledBack, throwIfRunningElsewhere } from '../../cluster/members/own-directory.ts'
 import { PeerDirectory } from '../../cluster/members/peer-directory.ts'
-import type { NodeRows } from '../../cluster/members/ports.ts'
 import { UpgradeGate } from '../../cluster/members/upgrade-gate.ts'
 import { WipeDetector } from '../../cluster/members/wipe-detector.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
+import { listenToPeers } from '../../cluster/peer-port.ts'
 import { ReadConsistency } from '../../cluster/read-consistency.ts'
 import { throwIfSuperseded } from '../../cluster/recovery/markers.ts'
 import { RowGuard } from '../../cluster/repair/row-guard.ts'
@@ -55,8 +56,6 @@ import type { Command } from '../../store/state/commands.ts'
 import { type FilesNode, openFiles } from './files.ts'
 import { makeJoins } from './joins.ts'
 import { apiUrlOf, makeRaftObserver, openMember, ownBuild } from './member.ts'
-import { markRolledBack, throwIfRunningElsewhere } from './own-directory.ts'
-import { listenToPeers } from './peers.ts'
 import { openFence } from './recovery.ts'
 
 export interface ClusterNodeDeps {
@@ -382,31 +381,6 @@ function makeWipeDetector(config: Config, store: Store, log: Logger): WipeDetect
     state.apps({}, { after: '', limit: 1 }).length === 0
   const dataDir = resolve(config.dataDir)
   return new WipeDetector({ isUnused, dataDir, log, monotonicMs: () => performance.now() })
-}
-
-function makeNodeRows(store: Store, forwarder: Forwarder, clock: Clock): NodeRows {
-  const { state } = store
-  let cached: readonly Node[] | undefined
-  store.onNodes(() => {
-    cached = undefined
-  })
-  const change = async (command: Command): Promise<void> => {
-    const outcome = await forwarder.propose(command)
-    if (!outcome.ok) throw new FndError(outcome.code)
-  }
-  return {
-    nodes: () => {
-      cached ??= state.nodes()
-      return cached
-    },
-    get commandVersion() {
-      return state.clusterVersion()
-    },
-    setState: (id, wanted, audit) =>
-      change({ type: 'node.update', id, atMs: clock.nowMs(), patch: { state: wanted }, audit }),
-    removeRow: id => change({ type: 'node.remove', id }),
-    raiseVersion: to => change({ type: 'cluster.version', version: to }),
-  }
 }
 
 async function transferLeadership(store: Store, members: Members): Promise<void> {

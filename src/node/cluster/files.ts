@@ -3,6 +3,7 @@ import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { bodyKind, ReplicatedBodies } from '../../cluster/files/bodies.ts'
 import { bundleKind, ReplicatedBundles } from '../../cluster/files/bundles.ts'
+import { watchDamage } from '../../cluster/files/damage.ts'
 import { FileGate } from '../../cluster/files/gate.ts'
 import type { FileKind } from '../../cluster/files/kind.ts'
 import { FileMonitor } from '../../cluster/files/monitor.ts'
@@ -19,7 +20,6 @@ import { DiskSpace } from '../../health/disk.ts'
 import { fnIdOf } from '../../queue/envelope.ts'
 import { freeBytesMin } from '../../store/bundles/trees/trees.ts'
 import type { Store } from '../../store/replica.ts'
-import { watchDamage } from './damaged-files.ts'
 
 export interface FilesNodeDeps {
   readonly clock: TimerClock

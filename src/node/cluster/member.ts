@@ -14,6 +14,7 @@ import {
 } from '../../cluster/join/bootstrap.ts'
 import { rowVersion } from '../../cluster/members/build.ts'
 import { RaftLogger } from '../../cluster/raft-logger.ts'
+import { openOrRepair } from '../../cluster/repair/at-start.ts'
 import type { Config } from '../../config/config.ts'
 import type { Slices } from '../../exec/process/slices.ts'
 import type { DamageReports } from '../../health/damage.ts'
@@ -22,7 +23,6 @@ import type { RaftRecorder } from '../../metrics/raft-recorder.ts'
 import { combineObservers, noObserver } from '../../raft/observer.ts'
 import type { Store, StoreOptions } from '../../store/replica.ts'
 import { commandVersion } from '../../store/state/codec.ts'
-import { openOrRepair } from './start-repair.ts'
 
 /** The shortest election timeout and the heartbeat interval, in ticks. */
 const electionTick = 20

@@ -1,9 +1,9 @@
 import { type AllInstances, localInstances, shareInstances } from '../../cluster/instances.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
+import { openTrials, type Trials } from '../../cluster/trials.ts'
 import { ClusterLogs } from '../../logs/cluster/logs.ts'
 import type { ExecNode } from '../exec.ts'
 import type { ClusterNode } from './cluster.ts'
-import { openTrials, type Trials } from './trials.ts'
 
 export interface ClusterQueries extends Trials {
   readonly logs: ClusterLogs

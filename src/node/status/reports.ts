@@ -19,7 +19,7 @@ import type { ClusterNode } from '../cluster/cluster.ts'
 import type { ClusterQueries } from '../cluster/queries.ts'
 import type { VirtualIp } from '../cluster/virtual-ip.ts'
 import type { ExecNode } from '../exec.ts'
-import type { RedisNode } from '../redis/redis.ts'
+import type { RedisNode } from '../redis.ts'
 import type { NodeStatus } from './status.ts'
 
 export interface ReportDeps {

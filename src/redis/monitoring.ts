@@ -1,10 +1,10 @@
 /** The metrics of the Redis service, and the warning that an app is running out of space. */
 
-import type { Metrics } from '../../metrics/metrics.ts'
-import type { Sample } from '../../metrics/series.ts'
-import type { Warning } from '../../model/health.ts'
-import type { App } from '../../model/objects.ts'
-import type { RedisServer } from '../../redis/server/server.ts'
+import type { Metrics } from '../metrics/metrics.ts'
+import type { Sample } from '../metrics/series.ts'
+import type { Warning } from '../model/health.ts'
+import type { App } from '../model/objects.ts'
+import type { RedisServer } from './server/server.ts'
 
 const fullShare = 0.9
 

@@ -1,17 +1,18 @@
 /** What a node does about its own data directory being a clone or an older copy. */
+
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { StartError } from '../../base/errors.ts'
 import { replaceFile } from '../../base/fsync.ts'
-import { type ClusterCa, clusterDir, startsName } from '../../cluster/join/ca.ts'
-import { connectionInfoOf } from '../../cluster/link/connection.ts'
-import { parseEndpoint } from '../../cluster/link/hello.ts'
-import { connectTls } from '../../cluster/link/transport.ts'
-import { clonedMessage } from '../../cluster/members/copied-directory.ts'
-import { markSuperseded } from '../../cluster/recovery/markers.ts'
 import { isSystemError } from '../../exec/process/libc.ts'
 import { unlessDamaged } from '../../store/bundles/compare.ts'
 import type { Store } from '../../store/replica.ts'
+import { type ClusterCa, clusterDir, startsName } from '../join/ca.ts'
+import { connectionInfoOf } from '../link/connection.ts'
+import { parseEndpoint } from '../link/hello.ts'
+import { connectTls } from '../link/transport.ts'
+import { markSuperseded } from '../recovery/markers.ts'
+import { clonedMessage } from './copied-directory.ts'
 
 const probeMsMax = 1000
 

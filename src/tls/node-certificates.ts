@@ -5,12 +5,12 @@ import type { Store } from '../store/replica.ts'
 import type { SecretBox } from '../store/secrets.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import type { State } from '../store/state/state.ts'
-import { AcmeIssuer } from '../tls/acme-issuer.ts'
-import { wantedNames } from '../tls/acme-plan.ts'
-import type { Certificate } from '../tls/certificate.ts'
-import type { CertificateFile } from '../tls/files.ts'
-import type { CertificateStatus } from '../tls/health.ts'
-import { StoredCertificates } from '../tls/stored.ts'
+import { AcmeIssuer } from './acme-issuer.ts'
+import { wantedNames } from './acme-plan.ts'
+import type { Certificate } from './certificate.ts'
+import type { CertificateFile } from './files.ts'
+import type { CertificateStatus } from './health.ts'
+import { StoredCertificates } from './stored.ts'
 
 interface CertificateCluster {
   readonly store: Store

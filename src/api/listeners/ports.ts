@@ -1,8 +1,6 @@
 /** The listeners for the admin API and the console, and where a browser finds the console. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ConsoleAddress } from '../../api/console/session-routes.ts'
-import type { Side } from '../../api/sides.ts'
 import { type Address, formatAddress, isEveryAddress, isLoopback } from '../../base/address.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import { writePrivateFile } from '../../base/fsync.ts'
@@ -12,8 +10,10 @@ import { consolePortFor } from '../../config/admin.ts'
 import type { Config } from '../../config/config.ts'
 import type { OpenAddresses } from '../../health/addresses.ts'
 import { callsBaseOf, clientAddress, type HttpRequest } from '../../http/server/request.ts'
+import type { Listener } from '../../http/server/server.ts'
 import { baseOf } from '../../http/url.ts'
-import type { Listener } from '../port.ts'
+import type { ConsoleAddress } from '../console/session-routes.ts'
+import type { Side } from '../sides.ts'
 
 export type AdminSide = Exclude<Side, 'calls'>
 export type OpenSide = (side: AdminSide, address: Address) => Promise<Listener>

@@ -5,8 +5,8 @@ import { SingleFlight } from '../base/serial.ts'
 import { pollUntil, resolvesWithin, withTimeout } from '../base/wait.ts'
 import type { WipeDetector } from '../cluster/members/wipe-detector.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
-import type { CatchUp } from '../gateway/catch-up.ts'
 import { isOnlyVoter } from '../raft/core/voters.ts'
+import type { CatchUp } from './catch-up.ts'
 
 interface CatchUpCluster extends ClusterParts {
   readonly wipe: WipeDetector

@@ -1,15 +1,15 @@
 /** Runs the trial start of a web service on a node whose runtime fits it. */
 
-import { FndError, isErrorCode, type StartFailure } from '../../base/errors.ts'
-import * as is from '../../base/shape.ts'
-import { inBody, inHead, nothing, openEnum } from '../../cluster/link/formats.ts'
-import { PeerMethod } from '../../cluster/link/peer-method.ts'
-import type { ClusterParts } from '../../cluster/parts.ts'
-import { fitsNode, noNodeError } from '../../exec/host-node.ts'
-import type { ExecParts } from '../../exec/parts.ts'
-import type { Trial, TryStart } from '../../exec/trial.ts'
-import { functionSettings, readSettings } from '../../model/function-settings.ts'
-import { appShape, fnShape } from '../../model/objects.ts'
+import { FndError, isErrorCode, type StartFailure } from '../base/errors.ts'
+import * as is from '../base/shape.ts'
+import { fitsNode, noNodeError } from '../exec/host-node.ts'
+import type { ExecParts } from '../exec/parts.ts'
+import type { Trial, TryStart } from '../exec/trial.ts'
+import { functionSettings, readSettings } from '../model/function-settings.ts'
+import { appShape, fnShape } from '../model/objects.ts'
+import { inBody, inHead, nothing, openEnum } from './link/formats.ts'
+import { PeerMethod } from './link/peer-method.ts'
+import type { ClusterParts } from './parts.ts'
 
 export interface Trials {
   readonly tryStart: TryStart

@@ -1,11 +1,12 @@
 /** Keeps functions and the console on separate origins, and leads browsers to the console. */
-import { errorResponseTo } from '../../api/errors.ts'
-import { serves, wantsPage } from '../../api/sides.ts'
+
 import { FndError } from '../../base/errors.ts'
 import type { Config } from '../../config/config.ts'
 import type { ServerRequest } from '../../http/server/request.ts'
 import { type Handler, toRawResponse } from '../../http/server/response.ts'
 import { pathOf } from '../../http/url.ts'
+import { errorResponseTo } from '../errors.ts'
+import { serves, wantsPage } from '../sides.ts'
 import { type AdminPorts, type AdminSide, consolePath } from './ports.ts'
 
 export type Fetch = (request: Request) => Response | Promise<Response>
@@ -75,7 +76,7 @@ async function consoleResponse(request: ServerRequest, path: string) {
   if (path === '/' && wantsPage(request.headers.get('accept'))) return redirect('fnd/console/')
   if (path === '/fnd/console') return redirect('console/')
   if (!path.startsWith(consolePath)) return undefined
-  const { consoleAsset } = await import('../../api/console/assets.ts')
+  const { consoleAsset } = await import('../console/assets.ts')
   return await consoleAsset(path.slice(consolePath.length), request.toWeb())
 }
 

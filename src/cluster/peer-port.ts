@@ -1,14 +1,14 @@
 /** Opens the peer port. */
-import { type Address, formatAddress } from '../../base/address.ts'
-import { StartError } from '../../base/errors.ts'
-import { version } from '../../base/version.ts'
-import type { ClusterCa } from '../../cluster/join/ca.ts'
-import { ClusterPeers, type PeerEvents } from '../../cluster/link/peers.ts'
-import type { PeerHandlers } from '../../cluster/link/types.ts'
-import type { Config } from '../../config/config.ts'
-import type { Store } from '../../store/replica.ts'
-import { commandVersion } from '../../store/state/codec.ts'
-import { countStart } from './own-directory.ts'
+import { type Address, formatAddress } from '../base/address.ts'
+import { StartError } from '../base/errors.ts'
+import { version } from '../base/version.ts'
+import type { Config } from '../config/config.ts'
+import type { Store } from '../store/replica.ts'
+import { commandVersion } from '../store/state/codec.ts'
+import type { ClusterCa } from './join/ca.ts'
+import { ClusterPeers, type PeerEvents } from './link/peers.ts'
+import type { PeerHandlers } from './link/types.ts'
+import { countStart } from './members/own-directory.ts'
 
 export function listenToPeers(deps: {
   readonly config: Config

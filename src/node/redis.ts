@@ -1,10 +1,10 @@
 /** Loads the Redis service when an app first uses it, and gives instances their `REDIS_URL`. */
-import type { RedisReports } from '../../api/functions/redis.ts'
-import { FndError } from '../../base/errors.ts'
-import type { FnSpec } from '../../exec/driver.ts'
-import type { RedisReport } from '../../wire/redis.ts'
-import type { WireRedisStatus } from '../../wire/status.ts'
-import type { RedisNodeDeps, RedisService } from './service.ts'
+import type { RedisReports } from '../api/functions/redis.ts'
+import { FndError } from '../base/errors.ts'
+import type { FnSpec } from '../exec/driver.ts'
+import type { RedisNodeDeps, RedisService } from '../redis/service.ts'
+import type { RedisReport } from '../wire/redis.ts'
+import type { WireRedisStatus } from '../wire/status.ts'
 
 export class RedisNode implements RedisReports, AsyncDisposable {
   readonly #deps: RedisNodeDeps
@@ -64,7 +64,7 @@ export class RedisNode implements RedisReports, AsyncDisposable {
   }
 
   #load(): Promise<RedisService> {
-    this.#loading ??= import('./service.ts').then(({ RedisService }) => {
+    this.#loading ??= import('../redis/service.ts').then(({ RedisService }) => {
       this.#service = new RedisService(this.#deps)
       return this.#service
     })

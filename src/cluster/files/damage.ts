@@ -2,9 +2,9 @@
 
 import { systemClock } from '../../base/clock.ts'
 import { every } from '../../base/faults.ts'
-import type { FileReplicator } from '../../cluster/files/replicator.ts'
 import type { DamageReports } from '../../health/damage.ts'
 import type { FileDamage } from '../../store/damaged-files.ts'
+import type { FileReplicator } from './replicator.ts'
 
 export interface DamageWatch {
   readonly name: 'bundle' | 'body'
