@@ -125,7 +125,11 @@ const entryFiles = [
 ]
 
 /** What the console, which runs in a browser, may import from the rest of src. */
-const consoleHelpers = ['src/cli/terminal-text.ts', 'src/model/rollout-text.ts']
+const consoleHelpers = [
+  'src/cli/terminal-text.ts',
+  'src/model/rollout-text.ts',
+  'src/wire/client.ts',
+]
 
 /** The only readers of the environment. The runtime's is part of the function contract. */
 const environmentReaders = [
@@ -205,12 +209,14 @@ describe('imports', () => {
     expect(violations).toEqual([])
   })
 
-  test('the console imports only pure helpers from the rest of src', () => {
+  test('the console imports only pure helpers and the types of routes from the rest of src', () => {
     const isOwn = (path: string) => path.startsWith('src/console/')
-    const used = sources.filter(isOwn).flatMap(path => importsOf(path).map(({ from }) => from))
+    const isWireType = ({ from, isTypeOnly }: Import) => isTypeOnly && from.startsWith('src/wire/')
+    const usedBy = (path: string) => importsOf(path).filter(one => !isWireType(one))
+    const used = sources.filter(isOwn).flatMap(path => usedBy(path).map(({ from }) => from))
     const foreign = new Set(used.filter(from => from.startsWith('src/') && !isOwn(from)))
     expect([...foreign].sort()).toEqual(consoleHelpers.toSorted())
-    expect(consoleHelpers.flatMap(importsOf)).toEqual([])
+    expect(consoleHelpers.flatMap(usedBy)).toEqual([])
   })
 
   test('pure cores import only each other, errors.ts and types', () => {
@@ -257,6 +263,38 @@ describe('imports', () => {
         .filter(({ from }) => /^(test|bench|scripts|build\.ts)/.test(from))
         .map(({ from }) => `${path} uses ${from}`),
     )
+    expect(violations).toEqual([])
+  })
+})
+
+describe('clients of the admin API', () => {
+  const transports = ['src/cli/client.ts', 'src/console/state/api.ts']
+  const clients = sources.filter(path => /^src\/(cli|console)\//.test(path))
+
+  test('load no schema', () => {
+    const isSchema = ({ from, isTypeOnly }: Import) =>
+      !isTypeOnly && /^src\/wire\/(?!client\.ts)/.test(from)
+    expect(clients.filter(path => importsOf(path).some(isSchema))).toEqual([])
+  })
+
+  test('take the type of a response from its route, without a cast', () => {
+    const wireTypes = filesOf('src/wire/*.ts').flatMap(
+      path => textOf(path).match(/(?<=^export type )\w+/gm) ?? [],
+    )
+    const inParentheses = (depth: number): string =>
+      `\\((?:[^()]${depth === 0 ? '' : `|${inParentheses(depth - 1)}`})*\\)`
+    const patterns = [
+      `\\b(json|request|open|items|lines|useQuery|catch)${inParentheses(4)}[\\w.\\s)]* as (?!const)`,
+      `\\bas (readonly |\\w+<|\\{ \\w+: )?(${wireTypes.join('|')})\\b`,
+      '\\b(useQuery|readJsonLines)<(?!Key extends)',
+      '\\binterface Wire',
+      // A path in place of a route gives a response without a type.
+      '\\.send\\(\\s*.\\/(fnd|v2)\\/',
+    ]
+    const cast = new RegExp(patterns.join('|'), 'g')
+    const violations = clients
+      .filter(path => !transports.includes(path))
+      .flatMap(path => (textOf(path).match(cast) ?? []).map(text => `${path}: ${text}`))
     expect(violations).toEqual([])
   })
 })

@@ -1,30 +1,32 @@
 /** Tells which versions an update of a function reached, while more than one is in use. */
 import { CliError } from '../base/cli-error.ts'
-import type { WireVersion } from './commands/versions.ts'
+import type { BodyOf } from '../wire/client.ts'
+import type { WireVersion } from '../wire/versions.ts'
 import type { Session } from './session.ts'
-
-/** The fields that were sent to `PUT /v2/fns/{id}`. */
-interface Update {
-  readonly config?: Readonly<Record<string, string>>
-  readonly memory?: number
-  readonly timeout?: number
-  readonly idle_timeout?: number
-}
 
 const limits = ['memory', 'timeout', 'idle_timeout'] as const
 
-export async function noteCanaries(session: Session, fnId: string, update: Update): Promise<void> {
+export async function noteCanaries(
+  session: Session,
+  fnId: string,
+  update: BodyOf<'PUT /v2/fns/:fn_id'>,
+): Promise<void> {
   if (update.config === undefined && limits.every(name => update[name] === undefined)) return
   const versions = await versionsOf(session, fnId)
   for (const note of canaryNotes(versions, update)) session.terminal.note(note)
 }
 
 /** Empty if the request fails: an older server has no versions. */
-export async function versionsOf({ client }: Session, fnId: string): Promise<WireVersion[]> {
-  const found = await client.json('GET', `/fnd/v1/fns/${fnId}/versions`).catch(error => {
-    if (!(error instanceof CliError)) throw error
-  })
-  return ((found ?? {}) as { items?: WireVersion[] }).items ?? []
+export async function versionsOf(
+  { client }: Session,
+  fnId: string,
+): Promise<readonly WireVersion[]> {
+  const found = await client
+    .request('GET /fnd/v1/fns/:fn_id/versions', { fn_id: fnId })
+    .catch(error => {
+      if (!(error instanceof CliError)) throw error
+    })
+  return found?.items ?? []
 }
 
 /** The versions besides the current one that have a share or await their promotion. */
@@ -35,7 +37,10 @@ export function canariesOf(versions: readonly WireVersion[]): WireVersion[] {
   return versions.filter(one => !one.current && (one.percent > 0 || isStaged(one)))
 }
 
-export function canaryNotes(versions: readonly WireVersion[], update: Update): string[] {
+export function canaryNotes(
+  versions: readonly WireVersion[],
+  update: BodyOf<'PUT /v2/fns/:fn_id'>,
+): string[] {
   const current = versions.find(one => one.current)
   if (current === undefined) return []
   return canariesOf(versions).map(one => {

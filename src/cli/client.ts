@@ -1,19 +1,40 @@
 import { CliError, type ExitReason } from '../base/cli-error.ts'
 import { withTrueBounds } from '../base/errors.ts'
+import { readJsonLines } from '../base/json-lines.ts'
 import { parseExact } from '../base/json-text.ts'
 import type { ClientConfig } from '../config/config.ts'
 import { commitHeader, damageHeader, tokenPrefix } from '../model/access.ts'
+import {
+  type InputArguments,
+  type ItemOf,
+  type QueryOf,
+  type RouteInput,
+  type RouteTarget,
+  targetOf,
+} from '../wire/client.ts'
+import type { LineOf, ResultOf, RouteKey } from '../wire/routes.ts'
 import type { LocalServers } from './machine.ts'
 import { lacksMark, notFndError, probePath, versionOfProbe, versionShownBy } from './provenance.ts'
 import { tlsFailure, tlsOptions } from './trust.ts'
 
 export interface Request {
   readonly method?: string
-  readonly body?: Bun.BodyInit
+  readonly body?: Bun.BodyInit | undefined
   readonly headers?: Headers | Record<string, string>
-  readonly signal?: AbortSignal
+  readonly signal?: AbortSignal | undefined
   /** A call of a function. It omits the admin token, and any response is accepted. */
   readonly isPublic?: boolean
+}
+
+/** The response of a route. Its body has the route's type only if the status is a success. */
+export interface RouteResponse<Key extends RouteKey> extends Response {
+  readonly json: () => Promise<ResultOf<Key>>
+  readonly lines: (chunks?: AsyncIterable<Uint8Array>) => AsyncGenerator<LineOf<Key>, undefined>
+}
+
+interface OpenOptions extends Pick<Request, 'signal' | 'headers'> {
+  /** A body that is sent as it is. */
+  readonly bytes?: Bun.BodyInit | undefined
 }
 
 /** What the user should hear of. */
@@ -152,16 +173,50 @@ export class FndClient {
     }
   }
 
-  /** Returns the parsed body of a successful response; `undefined` for 204. */
-  async json(method: string, path: string, body?: unknown): Promise<unknown> {
-    const response = await this.send(path, {
-      method,
-      headers: {
-        accept: 'application/json',
-        ...(body === undefined ? {} : { 'content-type': 'application/json' }),
-      },
-      ...(body === undefined ? {} : { body: JSON.stringify(body) }),
-    })
+  /** Returns the response of a route, whatever its status. */
+  open<Key extends RouteKey>(
+    key: Key,
+    ...[input]: InputArguments<Key, OpenOptions>
+  ): Promise<RouteResponse<Key>> {
+    return this.#open(targetOf(key, input), input)
+  }
+
+  /** Reads the rollouts at the path that the response to a change has named. */
+  openRollouts(path: string): Promise<RouteResponse<'GET /fnd/v1/fns/:fn_id/rollouts'>> {
+    return this.#open({ method: 'GET', path })
+  }
+
+  async #open<Key extends RouteKey>(
+    { method, path }: RouteTarget,
+    input: RouteInput & OpenOptions = {},
+  ): Promise<RouteResponse<Key>> {
+    const headers = new Headers(input.headers)
+    if (input.body !== undefined) headers.set('content-type', 'application/json')
+    const body = input.bytes ?? JSON.stringify(input.body)
+    const response = await this.send(path, { method, headers, body, signal: input.signal })
+    const lines = (chunks?: AsyncIterable<Uint8Array>) => this.#lines(chunks ?? response.body)
+    return Object.assign(response, { lines }) as RouteResponse<Key>
+  }
+
+  /** A line that a closed connection has cut short is dropped. */
+  async *#lines(chunks: AsyncIterable<Uint8Array> | null): AsyncGenerator<unknown> {
+    try {
+      if (chunks !== null) yield* readJsonLines(chunks)
+    } catch (cause) {
+      throw cause instanceof SyntaxError ? this.#notJson(cause) : cause
+    }
+  }
+
+  /** Returns the body of a route's successful response, and throws `CliError` for any other. */
+  request<Key extends RouteKey>(key: Key, ...[input]: InputArguments<Key>): Promise<ResultOf<Key>> {
+    return this.#json(targetOf(key, input), input?.body) as Promise<ResultOf<Key>>
+  }
+
+  async #json({ method, path }: RouteTarget, body?: unknown): Promise<unknown> {
+    const response = await this.#open(
+      { method, path },
+      { body, headers: { accept: 'application/json' } },
+    )
     if (response.status === 503 && method === 'GET' && !path.includes('consistency=')) {
       return this.#readStale(path, await this.failure(response))
     }
@@ -171,38 +226,41 @@ export class FndClient {
       // A number in an annotation may have more digits than a double.
       return parseExact(await response.text())
     } catch (cause) {
-      throw new CliError('failed', `${this.url} did not respond with JSON`, {
-        hint: 'is this an fnd server? check --url',
-        cause,
-      })
+      throw this.#notJson(cause)
     }
+  }
+
+  #notJson(cause: unknown): CliError {
+    return new CliError('failed', `${this.url} did not respond with JSON`, {
+      hint: 'is this an fnd server? check --url',
+      cause,
+    })
   }
 
   /** If there is no leader, retries a read against the node's local state, with a warning. */
   async #readStale(path: string, failure: CliError): Promise<unknown> {
     if (!/^\/(v2\/|fnd\/v1\/(apps|fns)[/?])/.test(path)) throw failure
     const separator = path.includes('?') ? '&' : '?'
-    const found = await this.json('GET', `${path}${separator}consistency=local`)
+    const found = await this.#json({ method: 'GET', path: `${path}${separator}consistency=local` })
     this.#events?.stale(failure.message)
     return found
   }
 
   /** Yields the items of a list, fetching pages as needed. */
-  async *items(path: string): AsyncGenerator<unknown> {
-    const separator = path.includes('?') ? '&' : '?'
+  async *items<Key extends RouteKey>(
+    key: Key,
+    filter: QueryOf<Key> = {},
+  ): AsyncGenerator<ItemOf<Key>> {
     let cursor = ''
     do {
-      const from = cursor === '' ? '' : `&cursor=${encodeURIComponent(cursor)}`
-      const page = (await this.json('GET', `${path}${separator}per_page=100${from}`)) as {
-        items?: unknown
-        next_cursor?: unknown
-      }
+      const query = { ...filter, per_page: 100, cursor: cursor || undefined }
+      const page = Object(await this.#json(targetOf(key, { query })))
       if (!Array.isArray(page.items)) {
         throw new CliError('failed', `${this.url} returned a list without "items"`, {
           hint: 'is this an fnd server? check --url',
         })
       }
-      yield* page.items as unknown[]
+      yield* page.items
       cursor = typeof page.next_cursor === 'string' ? page.next_cursor : ''
     } while (cursor !== '')
   }

@@ -1,8 +1,8 @@
 /** The flags for function settings, shared by `fnd deploy`, `diff`, `run` and `fns update`. */
-
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { flagSettings, functionSettings, type Setting } from '../model/function-settings.ts'
 import { expectedSyntax, parseSetting, toApiSettings } from '../model/setting-texts.ts'
+import type { FnFields } from '../wire/objects.ts'
 import { envFile } from './env-file.ts'
 import { overriddenKeys, spacedNameWarnings, unprotectedWarnings } from './input-warnings.ts'
 import { type FnOptions, joinValues, keyJson, keyValue } from './options.ts'
@@ -81,10 +81,7 @@ export function flagWarnings(options: FnOptions): string[] {
  * Converts the given flags to the fields of a function in API v2. `--config KEY=` sets an empty
  * variable, or with `emptyRemoves` removes it.
  */
-export function fnFieldsFrom(
-  options: FnOptions,
-  { emptyRemoves = false } = {},
-): Record<string, unknown> {
+export function fnFieldsFrom(options: FnOptions, { emptyRemoves = false } = {}): FnFields {
   const settings = settingsOf(options)
   const annotations = { ...options.annotation, ...settings.annotations }
   const config = options.envFile ? { ...options.envFile.values, ...options.config } : options.config

@@ -1,67 +1,23 @@
 /** Looks up apps, functions and triggers by name, in the JSON form of the API. */
-
 import { CliError } from '../base/cli-error.ts'
 import { nearNames } from '../base/near.ts'
+import type { RunningFn } from '../wire/functions.ts'
+import type { WireApp, WireFn, WireTrigger } from '../wire/objects.ts'
+import type { WireSecret } from '../wire/secrets.ts'
 import type { FndClient } from './client.ts'
-
-export interface WireApp {
-  readonly id: string
-  readonly name: string
-  readonly config?: Readonly<Record<string, string>>
-  readonly annotations?: Readonly<Record<string, unknown>>
-  readonly syslog_url?: string
-  readonly created_at?: string
-  readonly updated_at?: string
-}
-
-export interface WireFn {
-  readonly id: string
-  readonly name: string
-  readonly app_id: string
-  readonly image: string
-  readonly memory: number
-  readonly timeout: number
-  readonly idle_timeout: number
-  readonly config?: Readonly<Record<string, string>> | null
-  readonly annotations?: Readonly<Record<string, unknown>>
-  readonly created_at?: string
-  readonly updated_at?: string
-}
-
-export interface WireTrigger {
-  readonly id: string
-  readonly name: string
-  readonly app_id: string
-  readonly fn_id: string
-  readonly type: string
-  readonly source: string
-  readonly annotations?: Readonly<Record<string, unknown>>
-  readonly created_at?: string
-  readonly updated_at?: string
-}
 
 export const invokeEndpoint = 'fnproject.io/fn/invokeEndpoint'
 export const httpEndpoint = 'fnproject.io/trigger/httpEndpoint'
 
-const query = encodeURIComponent
-
-export async function collect<T>(items: AsyncIterable<unknown>): Promise<T[]> {
-  const all: T[] = []
-  for await (const item of items) all.push(item as T)
-  return all
-}
-
 export function listApps(client: FndClient): Promise<WireApp[]> {
-  return collect(client.items('/v2/apps'))
+  return Array.fromAsync(client.items('GET /v2/apps'))
 }
 
 /** The functions of one app, or of all, ordered by name. */
 export async function listFns(client: FndClient, appId?: string): Promise<WireFn[]> {
-  const ofApp = appId === undefined ? '' : `app_id=${query(appId)}&`
   const fns: WireFn[] = []
   for (let after = ''; ; ) {
-    const path = `/fnd/v1/fns?${ofApp}after=${query(after)}`
-    const page = (await client.json('GET', path)) as { items: WireFn[]; next?: string }
+    const page = await client.request('GET /fnd/v1/fns', { query: { app_id: appId, after } })
     for (const fn of page.items) fns.push(fn)
     if (page.next === undefined) return fns.sort(byName)
     after = page.next
@@ -77,13 +33,11 @@ export function listTriggers(
   appId: string,
   fnId?: string,
 ): Promise<WireTrigger[]> {
-  const ofFn = fnId === undefined ? '' : `&fn_id=${query(fnId)}`
-  return collect(client.items(`/v2/triggers?app_id=${query(appId)}${ofFn}`))
+  return Array.fromAsync(client.items('GET /v2/triggers', { app_id: appId, fn_id: fnId }))
 }
 
 export async function findApp(client: FndClient, name: string): Promise<WireApp | undefined> {
-  const found = await collect<WireApp>(client.items(`/v2/apps?name=${query(name)}`))
-  return found[0]
+  return (await Array.fromAsync(client.items('GET /v2/apps', { name })))[0]
 }
 
 export async function findFn(
@@ -91,8 +45,24 @@ export async function findFn(
   appId: string,
   name: string,
 ): Promise<WireFn | undefined> {
-  const path = `/v2/fns?app_id=${query(appId)}&name=${query(name)}`
-  return (await collect<WireFn>(client.items(path)))[0]
+  return (await Array.fromAsync(client.items('GET /v2/fns', { app_id: appId, name })))[0]
+}
+
+export async function fetchRunningFn(client: FndClient, { id, name }: WireFn): Promise<RunningFn> {
+  const fn = await client.request('GET /fnd/v1/fns/:fn_id', { fn_id: id })
+  if ('instances' in fn) return fn
+  throw new CliError('not-found', `the function ${name} was just deleted`)
+}
+
+/** The app or function that secrets belong to. */
+export type Owner = { readonly app_id: string } | { readonly fn_id: string }
+
+export async function listSecrets(client: FndClient, owner: Owner): Promise<readonly WireSecret[]> {
+  const { items } =
+    'fn_id' in owner
+      ? await client.request('GET /fnd/v1/fns/:fn_id/secrets', owner)
+      : await client.request('GET /fnd/v1/apps/:app_id/secrets', owner)
+  return items
 }
 
 /** The annotations of a function, or none if it does not exist yet. */
@@ -205,10 +175,7 @@ function notFoundError(
 }
 
 /** Returns a derived annotation, which the server adds to its responses. */
-export function endpointOf(
-  object: { readonly annotations?: Readonly<Record<string, unknown>> },
-  key: string,
-): string | undefined {
+export function endpointOf(object: Pick<WireFn, 'annotations'>, key: string): string | undefined {
   const value = object.annotations?.[key]
   return typeof value === 'string' ? value : undefined
 }

@@ -40,14 +40,14 @@ export async function followRollouts(
   }
 }
 
-async function poll(client: FndClient, path: string): Promise<RolloutStatus[]> {
+async function poll(client: FndClient, path: string): Promise<readonly RolloutStatus[]> {
   for (const untilMs = performance.now() + outageMsMax; ; await Bun.sleep(pollMsMax)) {
-    const response = await client.send(path).catch(error => {
+    const response = await client.openRollouts(path).catch(error => {
       if (!(error instanceof CliError)) throw error
       return error
     })
     if (!(response instanceof CliError) && response.ok) {
-      return ((await response.json()) as { items: RolloutStatus[] }).items
+      return (await response.json()).items
     }
     const error = response instanceof CliError ? response : await client.failure(response)
     const mayPass = response instanceof CliError || response.status >= 500

@@ -11,7 +11,7 @@ import {
 } from '../model/schedule.ts'
 import { printable } from './terminal-text.ts'
 
-export type WireAnnotations = Readonly<Record<string, unknown>>
+export type ShownAnnotations = Readonly<Record<string, unknown>>
 
 const overlapTexts = {
   allow: [],
@@ -70,9 +70,9 @@ export async function describeSchedule(
 
 export interface ScheduleWrite {
   /** The function's annotations before the write. */
-  readonly stored: WireAnnotations | undefined
+  readonly stored: ShownAnnotations | undefined
   /** The annotations that the server has accepted. */
-  readonly sent: WireAnnotations | undefined
+  readonly sent: ShownAnnotations | undefined
   readonly isPruned?: boolean | undefined
   readonly omitsUnchanged?: boolean
 }

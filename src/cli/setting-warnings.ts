@@ -11,7 +11,7 @@ import {
 import { isHttpUrl } from '../model/setting-types.ts'
 import type { FndClient } from './client.ts'
 import { findApp, listFns } from './objects.ts'
-import type { WireAnnotations } from './schedule-text.ts'
+import type { ShownAnnotations } from './schedule-text.ts'
 import type { Session } from './session.ts'
 
 type Manifest = BundleContent['manifest']
@@ -20,8 +20,8 @@ export interface SettingsWrite {
   readonly app: string
   readonly name: string
   /** The function's annotations before the write. */
-  readonly stored: WireAnnotations | undefined
-  readonly sent: WireAnnotations | undefined
+  readonly stored: ShownAnnotations | undefined
+  readonly sent: ShownAnnotations | undefined
   /** The manifest of the function's code; undefined for an image. */
   readonly manifest: Manifest | undefined
   /** The `app/name` of the functions that the same command deploys. */
@@ -42,8 +42,10 @@ export async function warnOfUpdate(
   if (write.sent === undefined) return
   const hash = /^bundle:(.*)/.exec(image)?.[1]
   try {
-    const bundle = hash && (await session.client.json('GET', `/fnd/v1/bundles/${hash}`))
-    await warnOfSettings(session, { ...write, manifest: Object(bundle).manifest })
+    const bundle = hash
+      ? await session.client.request('GET /fnd/v1/bundles/:hash', { hash })
+      : undefined
+    await warnOfSettings(session, { ...write, manifest: bundle?.manifest })
   } catch (error) {
     // The update has succeeded, and may name a bundle that is uploaded later.
     if (!(error instanceof CliError)) throw error
@@ -58,7 +60,7 @@ function codeFacts(manifest: Manifest | undefined): Omit<FnFacts, 'annotations'>
   return { kind: manifest.writable ? 'directory' : 'function', processTypes: [] }
 }
 
-function factsOf(manifest: Manifest | undefined, values: WireAnnotations): FnFacts {
+function factsOf(manifest: Manifest | undefined, values: ShownAnnotations): FnFacts {
   const texts = Object.entries(values)
     .filter(([, value]) => (value ?? '') !== '')
     .map(([key, value]) => [key, JSON.stringify(value)])

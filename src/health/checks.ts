@@ -6,7 +6,7 @@ export interface Check {
   readonly status: 'ok' | 'warn' | 'fail'
   readonly note: string
   /** The suggested remedy. */
-  readonly hint?: string
+  readonly hint?: string | undefined
 }
 
 /** Problems that still leave time to act. All others fail their check. */

@@ -1,7 +1,7 @@
 /** A function's rollout as the API shows it, and in words for the command line and the console. */
 export interface ShownRollout {
   readonly state: 'running' | 'failed'
-  readonly reason?: string
+  readonly reason?: string | undefined
 }
 
 export function rolloutText({ state, reason }: ShownRollout): string {

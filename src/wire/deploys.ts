@@ -128,7 +128,7 @@ const changeSchema = () =>
     name: t.String({ description: '`app`, `app/function` or `app/function/trigger`.' }),
     details: t.Array(t.String(), { description: 'Readable text. Never contains config values.' }),
   })
-export type ProjectChange = ReturnType<typeof changeSchema>['static']
+export type ProjectChange = Json<typeof changeSchema>
 
 const projectSchema = () =>
   t.Object(

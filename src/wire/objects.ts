@@ -1,5 +1,5 @@
 /** Apps, functions and triggers in Fn's API v2. Unknown fields of a request are ignored. */
-import { type TSchema, t } from 'elysia'
+import { t } from 'elysia'
 import { idForm } from '../base/ids.ts'
 import { functionSettings, type Setting } from '../model/function-settings.ts'
 import {
@@ -31,108 +31,99 @@ const idSchema = t.String({ description: 'Assigned by the server.' })
 
 const nameQuery = t.Optional(t.String({ description: 'Filter by exact name.' }))
 
+const appFields = t.Object({
+  id: idSchema,
+  name: t.String({
+    description: 'Up to 255 bytes of letters, digits, `_` and `-`. Never changes.',
+  }),
+  config: t.Optional(configSchema),
+  empty_config: emptyConfigSchema,
+  annotations: t.Optional(annotationsSchema),
+  syslog_url: t.Optional(
+    t.String({ description: 'Syslog URL for logs: tcp, udp, unix, unixgram or tcp+tls.' }),
+  ),
+  shape: t.Optional(
+    t.String({ description: '`GENERIC_X86`, `GENERIC_ARM`, `GENERIC_X86_ARM` or empty.' }),
+  ),
+  created_at: createdAtSchema,
+  updated_at: updatedAtSchema,
+})
+
 export const appSchema = wireObject(
-  {
-    id: t.Optional(idSchema),
-    name: t.Optional(
-      t.String({ description: 'Up to 255 bytes of letters, digits, `_` and `-`. Never changes.' }),
-    ),
-    config: t.Optional(configSchema),
-    empty_config: t.Optional(emptyConfigSchema),
-    annotations: t.Optional(annotationsSchema),
-    syslog_url: t.Optional(
-      t.String({ description: 'Syslog URL for logs: tcp, udp, unix, unixgram or tcp+tls.' }),
-    ),
-    shape: t.Optional(
-      t.String({ description: '`GENERIC_X86`, `GENERIC_ARM`, `GENERIC_X86_ARM` or empty.' }),
-    ),
-    created_at: t.Optional(createdAtSchema),
-    updated_at: t.Optional(updatedAtSchema),
-  },
+  t.Partial(appFields).properties,
   'A group of functions that share configuration and a URL prefix.',
   'App',
 )
 
+const fnFields = t.Object({
+  id: idSchema,
+  name: t.String({ description: 'Up to 255 bytes, safe in a URL path. Unique in its app.' }),
+  app_id: t.String({ description: 'The app it belongs to. Never changes.' }),
+  image: t.String({
+    description: 'A Docker reference, or `bundle:sha256-<hex>` of an uploaded bundle.',
+  }),
+  memory: integer({ minimum: 0, description: describeLimit('Memory limit', limits.memoryMb) }),
+  timeout: integer({ description: describeLimit('Time limit of a call', limits.timeoutS) }),
+  idle_timeout: integer({
+    description: describeLimit('Lifetime of an idle instance', limits.idleTimeoutS),
+  }),
+  config: configSchema,
+  empty_config: emptyConfigSchema,
+  annotations: t.Optional(annotationsSchema),
+  shape: t.Optional(t.String({ description: "The app's shape when the function was created." })),
+  created_at: createdAtSchema,
+  updated_at: updatedAtSchema,
+})
+
 export const fnSchema = wireObject(
-  {
-    id: t.Optional(idSchema),
-    name: t.Optional(
-      t.String({ description: 'Up to 255 bytes, safe in a URL path. Unique in its app.' }),
-    ),
-    app_id: t.Optional(t.String({ description: 'The app it belongs to. Never changes.' })),
-    image: t.Optional(
-      t.String({
-        description: 'A Docker reference, or `bundle:sha256-<hex>` of an uploaded bundle.',
-      }),
-    ),
-    memory: t.Optional(
-      integer({ minimum: 0, description: describeLimit('Memory limit', limits.memoryMb) }),
-    ),
-    timeout: t.Optional(
-      integer({ description: describeLimit('Time limit of a call', limits.timeoutS) }),
-    ),
-    idle_timeout: t.Optional(
-      integer({ description: describeLimit('Lifetime of an idle instance', limits.idleTimeoutS) }),
-    ),
-    config: t.Optional(configSchema),
-    empty_config: t.Optional(emptyConfigSchema),
-    annotations: t.Optional(annotationsSchema),
-    shape: t.Optional(t.String({ description: "The app's shape when the function was created." })),
-    created_at: t.Optional(createdAtSchema),
-    updated_at: t.Optional(updatedAtSchema),
-  },
+  t.Partial(fnFields).properties,
   'Code and its settings. The settings that Fn lacks are `fnd.io/*` annotations, such as ' +
     '`fnd.io/concurrency`.',
   'Fn',
 )
 
+const triggerFields = t.Object({
+  id: idSchema,
+  name: t.String({
+    description: 'Up to 255 bytes of letters, digits, `_` and `-`. Unique in its function.',
+  }),
+  app_id: t.String({ description: 'The app it belongs to. Never changes.' }),
+  fn_id: t.String({ description: 'The function to call, in the same app.' }),
+  type: t.String({ description: '`http`.' }),
+  source: t.String({
+    description:
+      'Path under `/t/<app>`, with a leading slash. Unique in its app. `/api/*` matches ' +
+      '`/api` and everything below it; `/users/:id` has a parameter.',
+  }),
+  annotations: t.Optional(annotationsSchema),
+  created_at: createdAtSchema,
+  updated_at: updatedAtSchema,
+})
+
 export const triggerSchema = wireObject(
-  {
-    id: t.Optional(idSchema),
-    name: t.Optional(
-      t.String({
-        description: 'Up to 255 bytes of letters, digits, `_` and `-`. Unique in its function.',
-      }),
-    ),
-    app_id: t.Optional(t.String({ description: 'The app it belongs to. Never changes.' })),
-    fn_id: t.Optional(t.String({ description: 'The function to call, in the same app.' })),
-    type: t.Optional(t.String({ description: '`http`.' })),
-    source: t.Optional(
-      t.String({
-        description:
-          'Path under `/t/<app>`, with a leading slash. Unique in its app. `/api/*` matches ' +
-          '`/api` and everything below it; `/users/:id` has a parameter.',
-      }),
-    ),
-    annotations: t.Optional(annotationsSchema),
-    created_at: t.Optional(createdAtSchema),
-    updated_at: t.Optional(updatedAtSchema),
-  },
+  t.Partial(triggerFields).properties,
   'A URL that calls a function.',
   'Trigger',
 )
 
-/** An object as responses show it: only the fields in `omittable` may be absent. */
-function stored<S extends TSchema, const Names extends string[]>(
-  title: string,
-  schema: S,
-  omittable: Names,
-) {
-  const always = t.Required(t.Omit(t.Omit(schema, ['empty_config']), omittable))
-  return t.Composite([always, t.Pick(schema, omittable)], {
-    title,
-    description: schema.description ?? '',
-  })
-}
+export type FnFields = typeof fnSchema.static
 
 export const storedAppSchema = () =>
-  stored('StoredApp', appSchema, ['config', 'annotations', 'syslog_url', 'shape'])
+  t.Omit(appFields, ['empty_config'], {
+    title: 'StoredApp',
+    description: appSchema.description ?? '',
+  })
 export type WireApp = Json<typeof storedAppSchema>
 
-export const storedFnSchema = () => stored('StoredFn', fnSchema, ['annotations', 'shape'])
+export const storedFnSchema = () =>
+  t.Omit(fnFields, ['empty_config'], { title: 'StoredFn', description: fnSchema.description ?? '' })
 export type WireFn = Json<typeof storedFnSchema>
 
-export const storedTriggerSchema = () => stored('StoredTrigger', triggerSchema, ['annotations'])
+export const storedTriggerSchema = () =>
+  t.Object(triggerFields.properties, {
+    title: 'StoredTrigger',
+    description: triggerSchema.description ?? '',
+  })
 export type WireTrigger = Json<typeof storedTriggerSchema>
 
 const triggerParams = t.Object({ trigger_id: idParameter('Id of the trigger') })

@@ -3,6 +3,7 @@
  * document and the tests call. A schema with a `title` becomes a component of the document.
  */
 import type { TSchema } from 'elysia'
+import type { BundleManifest } from '../model/manifest.ts'
 
 /** The settings that the routes of a group share. */
 interface RouteSettings {
@@ -75,16 +76,21 @@ export function statusesOf({ statuses, response }: RouteDefinition): readonly nu
   return statuses ?? [response.type === undefined ? 204 : 200]
 }
 
-/** Makes a value read-only, and lets an optional field be undefined, which JSON leaves out. */
-export type JsonValue<T> = T extends readonly (infer Item)[]
-  ? readonly JsonValue<Item>[]
-  : T extends object
-    ? {
-        readonly [Key in keyof T]:
-          | JsonValue<T[Key]>
-          | (undefined extends T[Key] ? undefined : never)
-      }
-    : T
+/**
+ * Makes a value read-only, and lets an optional field be undefined, which JSON leaves out. A
+ * manifest keeps its type, because clients pass it to the model.
+ */
+export type JsonValue<T> = T extends BundleManifest
+  ? T
+  : T extends readonly (infer Item)[]
+    ? readonly JsonValue<Item>[]
+    : T extends object
+      ? {
+          readonly [Key in keyof T]:
+            | JsonValue<T[Key]>
+            | (undefined extends T[Key] ? undefined : never)
+        }
+      : T
 
 /** The type that a response schema describes. */
 export type Json<Schema extends () => TSchema> = JsonValue<ReturnType<Schema>['static']>

@@ -69,3 +69,9 @@ export type ResultOf<Key extends RouteKey> = ContentOf<
   AdminRoutes[Key]['response'],
   'application/json'
 >
+
+/** One line of a streamed response. */
+export type LineOf<Key extends RouteKey> = ContentOf<
+  AdminRoutes[Key]['response'],
+  'application/x-ndjson'
+>

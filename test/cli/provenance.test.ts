@@ -58,8 +58,10 @@ test('a command fails, and reports no success', async () => {
 test('a proxy may not respond in place of fnd to a part of the requests', async () => {
   using proxy = serve(request => (request.method === 'GET' ? forward(request) : Response.json({})))
   const client = clientAt(proxy)
-  expect(await client.json('GET', '/v2/apps')).toEqual({ items: [] })
-  await expect(client.json('DELETE', '/fnd/v1/tokens/ci')).rejects.toThrow('like an fnd server')
+  expect(await client.request('GET /v2/apps')).toEqual({ items: [] })
+  await expect(client.request('DELETE /fnd/v1/tokens/:name', { name: 'ci' })).rejects.toThrow(
+    'like an fnd server',
+  )
 })
 
 test('a function that has the host name cannot pass for fnd', async () => {
@@ -70,7 +72,9 @@ test('a function that has the host name cannot pass for fnd', async () => {
   await fnd.api('POST', '/fnd/v1/deploys', deploy)
   using proxy = serve(request => forward(request, { host: 'fn.example' }))
   for (const method of ['GET', 'DELETE']) {
-    await expect(clientAt(proxy).json(method, '/v2/apps')).rejects.toThrow('a function responded')
+    await expect(clientAt(proxy).send('/v2/apps', { method })).rejects.toThrow(
+      'a function responded',
+    )
   }
 })
 
@@ -82,7 +86,7 @@ test('a release that marks no response is recognised, with one more request', as
     return new Response(await response.text(), { status: response.status })
   })
   const client = clientAt(old)
-  expect(await client.json('GET', '/fnd/v1/tokens')).toEqual({ items: [] })
+  expect(await client.request('GET /fnd/v1/tokens')).toEqual({ items: [] })
   expect((await client.send('/fnd/v1/tokens/ci', { method: 'DELETE' })).status).toBe(404)
   expect(paths).toEqual(['/fnd/v1/tokens', probePath, '/fnd/v1/tokens/ci'])
 })

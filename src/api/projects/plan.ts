@@ -34,7 +34,7 @@ const all = { after: '', limit: 2 ** 31 - 1 }
 
 /** Only reads the state. Throws an `FndError` that names the invalid function. */
 export class Plan {
-  readonly changes: ProjectChange[] = []
+  readonly changes: (ProjectChange & { details: string[] })[] = []
   /** The app as it will be. */
   readonly app: App
   /** The functions of the request, as they will be. */

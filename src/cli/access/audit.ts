@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import type { WireAuditRecord } from '../../wire/access.ts'
+import type { QueryOf } from '../../wire/client.ts'
 import { addExamples, addTimeOptions, wholeNumber } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
@@ -29,25 +30,22 @@ export function addAudit(program: Command, host: Host): void {
   ])
 }
 
-function queryOf(target: string | undefined, options: AuditOptions): URLSearchParams {
-  const query = new URLSearchParams()
-  for (const name of filters) if (options[name] !== undefined) query.set(name, options[name])
+function queryOf(target: string | undefined, options: AuditOptions): QueryOf<'GET /fnd/v1/audit'> {
+  const query = Object.fromEntries(filters.map(name => [name, options[name]]))
   if (target === undefined) return query
   const [, app, object = ''] = /^([^/]+)(?:\/(.*))?$/.exec(target) ?? []
   if (app === undefined) throw new CliError('usage', `"${target}" is not an app or app/function`)
   if ((options.app ?? app) !== app) {
     throw new CliError('usage', `${target} is not in the app ${options.app}; leave out --app`)
   }
-  query.set('app', app)
-  query.set('object', object)
-  return query
+  return { ...query, app, object }
 }
 
 async function list(session: Session, target: string | undefined, options: AuditOptions) {
   const query = queryOf(target, options)
   const found: WireAuditRecord[] = []
-  for await (const record of session.client.items(`/fnd/v1/audit?${query}`)) {
-    if (found.push(record as WireAuditRecord) > options.limit) break
+  for await (const record of session.client.items('GET /fnd/v1/audit', query)) {
+    if (found.push(record) > options.limit) break
   }
   const shown = found.slice(0, options.limit)
   const rows = shown.map(({ time, actor, address, action, app, object, summary }) => [

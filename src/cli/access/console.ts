@@ -6,13 +6,6 @@ import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { printable } from '../terminal-text.ts'
 
-interface Link {
-  readonly url: string
-  readonly expires_at: string | null
-  readonly listen?: string
-  readonly warning?: string
-}
-
 export function addConsole(program: Command, host: Host): void {
   const command = program
     .command('console')
@@ -27,11 +20,11 @@ export function addConsole(program: Command, host: Host): void {
 
 async function openConsole(session: Session, options: { readonly open: boolean }): Promise<void> {
   const { client, terminal, host } = session
-  const link = (await client.json('POST', '/fnd/v1/sessions/links').catch(error => {
+  const link = await client.request('POST /fnd/v1/sessions/links').catch(error => {
     const isOld = error instanceof CliError && error.message.includes('/sessions/links')
     if (!isOld) throw error
     throw new CliError('failed', `${client.url} has no console`, { hint: 'upgrade the server' })
-  })) as Link
+  })
   // The opener would also run a file or another program that a server names.
   const url = /^https?:\/\//.test(link.url) ? URL.parse(link.url)?.href : undefined
   if (url === undefined) throw new CliError('failed', `${client.url} returned no link`)

@@ -7,7 +7,6 @@ import { writePrivateFile } from '../../base/fsync.ts'
 import { countOf } from '../../base/text.ts'
 import { readContexts, writeContexts } from '../../config/contexts.ts'
 import type { WireAccessToken, WireAdminRotation } from '../../wire/access.ts'
-import type { ResultOf } from '../../wire/routes.ts'
 import type { FndClient } from '../client.ts'
 import { addExamples, wholeSeconds } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
@@ -60,10 +59,7 @@ export function addRotate(program: Command, host: Host): void {
 }
 
 async function rotateSecretsKey(session: Session, { force }: { force?: boolean }): Promise<void> {
-  const path = '/fnd/v1/rotate/secrets-key'
-  const done = (await session.client.json('POST', path, {
-    force,
-  })) as ResultOf<'POST /fnd/v1/rotate/secrets-key'>
+  const done = await session.client.request('POST /fnd/v1/rotate/secrets-key', { body: { force } })
   await session.print(done, () => `re-encrypted ${countOf(done.values, 'value')} with a new key`)
   const { terminal } = session
   if (done.unreadable > 0) {
@@ -109,8 +105,8 @@ async function rotateAdminToken(session: Session, { grace }: { grace?: number })
 /** The operator may have to stop these machines, and a name such as n3 need not match its id. */
 async function nodeNames(client: FndClient, ids: readonly number[]): Promise<string[]> {
   if (ids.length === 0) return []
-  const [listed] = await Promise.allSettled([client.json('GET', '/fnd/v1/nodes')])
-  const nodes: { id: number; name: string }[] = Object(listed).value?.items ?? []
+  const [listed] = await Promise.allSettled([client.request('GET /fnd/v1/nodes')])
+  const nodes = listed.status === 'fulfilled' ? listed.value.items : []
   return ids.map(id => {
     const name = nodes.find(node => node.id === id)?.name
     return name === undefined ? `node ${id}` : `node ${id} (${printable(name)})`
@@ -124,12 +120,10 @@ async function send(
   grace: number | undefined,
 ): Promise<AdminRotation | { failure: CliError; isRefused: boolean }> {
   try {
-    const response = await client.send('/fnd/v1/rotate/admin-token', {
-      method: 'POST',
-      headers: { 'content-type': 'application/json' },
-      body: JSON.stringify({ token, grace_s: grace }),
+    const response = await client.open('POST /fnd/v1/rotate/admin-token', {
+      body: { token, grace_s: grace },
     })
-    if (response.ok) return (await response.json()) as WireAdminRotation
+    if (response.ok) return await response.json()
     const isRefused = response.status < 500 || response.status === 507
     return { failure: await client.failure(response), isRefused }
   } catch (cause) {
@@ -147,7 +141,7 @@ async function becomesValid(renewed: FndClient): Promise<boolean> {
     if (probe > 0) await Bun.sleep(probeEveryMs)
     try {
       // With --no-auth, any token gets a response.
-      if (Object(await renewed.json('GET', '/fnd/v1/whoami')).name === 'fnd:admin') return true
+      if ((await renewed.request('GET /fnd/v1/whoami')).name === 'fnd:admin') return true
     } catch (error) {
       if (!(error instanceof CliError)) throw error
     }
@@ -179,7 +173,7 @@ async function saveDraft(stateDir: string, token: string): Promise<string | unde
 /** Null after a failure, which must not hide the new token. */
 async function listTokens({ terminal }: Session, client: FndClient) {
   try {
-    return ((await client.json('GET', '/fnd/v1/tokens')) as { items: WireAccessToken[] }).items
+    return (await client.request('GET /fnd/v1/tokens')).items
   } catch (error) {
     if (!(error instanceof CliError)) throw error
     terminal.note(`warning: cannot list the tokens (${error.message}); run fnd tokens list`)
@@ -203,7 +197,10 @@ async function updateContexts({ client, host, terminal }: Session, token: string
   }
 }
 
-function report({ grace_ends_at: end }: AdminRotation, tokens: WireAccessToken[] | null): string {
+function report(
+  { grace_ends_at: end }: AdminRotation,
+  tokens: readonly WireAccessToken[] | null,
+): string {
   const grace = end === null ? '' : ` The old token keeps all its rights until ${end}.`
   const listed = tokens?.length ? `\n${tokensTable(tokens)}` : ' none'
   return [

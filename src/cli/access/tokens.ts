@@ -12,8 +12,6 @@ interface CreateOptions {
   readonly ttl?: number
 }
 
-const path = '/fnd/v1/tokens'
-
 export function addTokens(program: Command, host: Host): void {
   const tokens = program.command('tokens').description('manage access tokens for people and CI')
   addExamples(tokens, [
@@ -55,7 +53,7 @@ export function addTokens(program: Command, host: Host): void {
     .argument('<name>', 'name of the token')
     .action(
       withSession(host, async (session, name: string) => {
-        await session.client.json('DELETE', `${path}/${encodeURIComponent(name)}`)
+        await session.client.request('DELETE /fnd/v1/tokens/:name', { name })
         await session.print({ revoked: name }, () => `revoked ${name}`)
       }),
     )
@@ -72,7 +70,7 @@ function lifetime(text: string): number {
 async function createToken(session: Session, name: string, options: CreateOptions): Promise<void> {
   const hosts = options.host?.toLowerCase().split(',')
   const body = { name, role: options.role, app: options.app, hosts, ttl_s: options.ttl }
-  const created = (await session.client.json('POST', path, body)) as WireAccessToken
+  const created = await session.client.request('POST /fnd/v1/tokens', { body })
   await session.print(created, () => created.token ?? '')
   const { terminal } = session
   if (created.warning !== undefined) terminal.note(`warning: ${created.warning}`)
@@ -82,7 +80,7 @@ async function createToken(session: Session, name: string, options: CreateOption
 }
 
 async function listTokens(session: Session): Promise<void> {
-  const { items } = (await session.client.json('GET', path)) as { items: WireAccessToken[] }
+  const { items } = await session.client.request('GET /fnd/v1/tokens')
   await session.print(items, () => (items.length === 0 ? 'no tokens' : tokensTable(items)))
 }
 

@@ -1,9 +1,10 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
+import type { BodyOf } from '../../wire/client.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { type AppWithUse, quotaFields, quotaFlag, withQuotaUse } from '../limits/quota.ts'
-import { listApps, listFns, requireApp, type WireApp } from '../objects.ts'
+import { listApps, listFns, requireApp } from '../objects.ts'
 import { addExamples, keyJson, keyValue, noWaitOption } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
 import { formatFields, formatTable } from '../table.ts'
@@ -86,7 +87,7 @@ function addCreate(apps: Command, host: Host): void {
     .action(
       withSession(host, async (session, name: string, options: AppOptions) => {
         const body = { name, ...appFieldsFrom(options) }
-        const app = (await session.client.json('POST', '/v2/apps', body)) as WireApp
+        const app = await session.client.request('POST /v2/apps', { body })
         await session.print(app, () => `created app ${app.name}`)
       }),
     )
@@ -103,7 +104,10 @@ function addUpdate(apps: Command, host: Host): void {
     .action(
       withSession(host, async (session, name: string, options: AppOptions) => {
         const { id } = await requireApp(session.client, name)
-        const app = await session.client.json('PUT', `/v2/apps/${id}`, appFieldsFrom(options))
+        const app = await session.client.request('PUT /v2/apps/:app_id', {
+          app_id: id,
+          body: appFieldsFrom(options),
+        })
         await session.print(app, () => `updated app ${name}`)
       }),
     )
@@ -134,7 +138,7 @@ function addRemove(apps: Command, host: Host): void {
         const queues = (await listBacklogs(session.client)).filter(
           one => !one.deleted && one.function?.startsWith(`${app.name}/`),
         )
-        await session.client.json('DELETE', `/v2/apps/${app.id}`)
+        await session.client.request('DELETE /v2/apps/:app_id', { app_id: app.id })
         await session.print({ deleted: app.id, ...(queues.length > 0 && { queues }) }, () =>
           [`deleted app ${name}`, ...queues.flatMap(describeRemoval)].join('\n'),
         )
@@ -158,7 +162,7 @@ function withAppOptions(command: Command): Command {
     )
 }
 
-function appFieldsFrom(options: AppOptions): Record<string, unknown> {
+function appFieldsFrom(options: AppOptions): BodyOf<'PUT /v2/apps/:app_id'> {
   const { annotation, memoryQuota } = options
   const annotations =
     memoryQuota === undefined ? annotation : { ...annotation, [memoryQuotaSetting]: memoryQuota }

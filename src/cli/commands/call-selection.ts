@@ -1,6 +1,7 @@
 /** How the subcommands of `fnd calls` name one call, or all that match. */
 import { type Command, Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import type { FilterQuery } from '../../wire/calls.ts'
 import { fnIdsNamed, idPattern } from '../backlogs.ts'
 import { joinValues } from '../options.ts'
 import type { Session } from '../session.ts'
@@ -13,10 +14,10 @@ export interface FilterOptions {
   readonly key?: string
 }
 
-/** Returns the API path of a call, given its id or its `Location`. */
-export function pathOf(call: string): string {
+/** Returns the id of a call, given that id or its `Location`. */
+export function callIdOf(call: string): string {
   const id = call.replace(/^.*\/calls\/(\w+)\..*$/, '$1')
-  if (idPattern.test(id)) return `/fnd/v1/calls/${id}`
+  if (idPattern.test(id)) return id
   const hint = 'list ids with: fnd calls; to select the calls of a function, add --state or --key'
   throw new CliError('usage', `${call} is not the id of a call`, { hint })
 }
@@ -40,18 +41,15 @@ export async function filterQuery(
   { client }: Session,
   path: string | undefined,
   { failed, state, key }: FilterOptions,
-): Promise<URLSearchParams> {
+): Promise<FilterQuery> {
   if (path !== undefined && idPattern.test(path)) await refuseCallId(client, path)
-  const query = new URLSearchParams()
-  if (path !== undefined) query.set('fn_id', (await fnIdsNamed(client, path)).join())
-  if (failed || state !== undefined) query.set('state', state ?? 'failed')
-  if (key !== undefined) query.set('key', key)
-  return query
+  const fn_id = path === undefined ? undefined : (await fnIdsNamed(client, path)).join()
+  return { fn_id, state: state ?? (failed && 'failed'), key }
 }
 
 /** The id of a function, which may have been deleted, looks the same. */
 async function refuseCallId(client: Session['client'], id: string): Promise<void> {
-  const response = await client.send(pathOf(id))
+  const response = await client.open('GET /fnd/v1/calls/:call_id', { call_id: callIdOf(id) })
   await response.body?.cancel()
   if (!response.ok) return
   throw new CliError('usage', `${id} is one call, but --failed, --state and --key select many`, {

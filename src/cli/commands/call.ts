@@ -151,8 +151,11 @@ export async function printResponse(session: Session, response: Response): Promi
 
 /** Only the id goes to standard output, for `id=$(fnd call --async …)`. */
 export async function printAccepted(session: Session, response: Response): Promise<void> {
-  const accepted = (await response.json()) as { call_id: string }
-  const id = accepted.call_id
+  // This may be the response to a call, which no admin route describes.
+  const accepted: unknown = await response.json()
+  if (!(accepted instanceof Object && 'call_id' in accepted))
+    throw new CliError('failed', `${session.client.url} did not respond with the id of a call`)
+  const id = String(accepted.call_id)
   const location = response.headers.get('location')
   await session.print({ ...accepted, location }, () => id)
   if (session.isJson) return

@@ -2,7 +2,6 @@ import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import type { WireCall } from '../../wire/calls.ts'
 import { idPattern } from '../backlogs.ts'
-import { collect } from '../objects.ts'
 import { addExamples, wholeNumber } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatFields, formatTable } from '../table.ts'
@@ -10,13 +9,12 @@ import { explainUnknownCommands } from '../unknown-command.ts'
 import { notePause, printResponse } from './call.ts'
 import {
   addFilterOptions,
+  callIdOf,
   exampleId,
   type FilterOptions,
   filterQuery,
   hasFilter,
-  pathOf,
 } from './call-selection.ts'
-import { jsonLines, type LogLine } from './logs.ts'
 import { addQueueControls } from './queue-controls.ts'
 
 const previewBytesMax = 400
@@ -72,8 +70,8 @@ async function list(
   if (path !== undefined && idPattern.test(path) && !isFiltered) return show(session, path)
   const query = await filterQuery(session, path, options)
   const found: WireCall[] = []
-  for await (const call of session.client.items(`/fnd/v1/calls?${query}`)) {
-    if (found.push(call as WireCall) > options.limit) break
+  for await (const call of session.client.items('GET /fnd/v1/calls', query)) {
+    if (found.push(call) > options.limit) break
   }
   const shown = found.slice(0, options.limit)
   const rows = shown.map(call => [
@@ -98,7 +96,7 @@ function targetOf(call: WireCall): string {
 }
 
 async function show(session: Session, id: string): Promise<void> {
-  const call = (await session.client.json('GET', pathOf(id))) as WireCall
+  const call = await session.client.request('GET /fnd/v1/calls/:call_id', { call_id: callIdOf(id) })
   const request = await requestOf(session, id).catch(error => {
     // The role `read` sees the call, but not its input.
     if (error instanceof CliError && error.reason === 'unauthorized') return new Response()
@@ -134,7 +132,9 @@ async function show(session: Session, id: string): Promise<void> {
 }
 
 async function requestOf({ client }: Session, id: string): Promise<Response> {
-  const response = await client.send(`${pathOf(id)}/request`)
+  const response = await client.open('GET /fnd/v1/calls/:call_id/request', {
+    call_id: callIdOf(id),
+  })
   if (!response.ok) throw await client.failure(response)
   return response
 }
@@ -146,7 +146,10 @@ async function input(session: Session, id: string): Promise<void> {
 async function finishedCall(session: Session, id: string): Promise<WireCall> {
   let wasPaused = false
   for (let waitS = 0; ; waitS = 30) {
-    const call = (await session.client.json('GET', `${pathOf(id)}?wait=${waitS}`)) as WireCall
+    const call = await session.client.request('GET /fnd/v1/calls/:call_id', {
+      call_id: callIdOf(id),
+      query: { wait: waitS },
+    })
     if (call.ended_at !== undefined) return call
     if (call.queue_paused && !wasPaused) notePause(session, targetOf(call))
     wasPaused = call.queue_paused === true
@@ -156,7 +159,9 @@ async function finishedCall(session: Session, id: string): Promise<WireCall> {
 async function result(session: Session, id: string): Promise<void> {
   const { client } = session
   const call = await finishedCall(session, id)
-  const response = await client.send(`${pathOf(id)}/response`)
+  const response = await client.open('GET /fnd/v1/calls/:call_id/response', {
+    call_id: callIdOf(id),
+  })
   const refusal = response.headers.has('fnd-call-state') ? null : await client.failure(response)
   if (refusal === null) await printResponse(session, response)
   const attempt = call.attempts.at(-1)
@@ -173,8 +178,8 @@ async function result(session: Session, id: string): Promise<void> {
 
 /** What a function throws is only in its log. */
 async function showErrorOutput({ client, terminal }: Session, id: string): Promise<void> {
-  const response = await client.send(`/fnd/v1/calls/${id}/log`)
+  const response = await client.open('GET /fnd/v1/calls/:call_id/log', { call_id: id })
   if (!response.ok) return
-  const lines = (await collect<LogLine>(jsonLines(response))).filter(one => one.stream === 'stderr')
+  const lines = (await Array.fromAsync(response.lines())).filter(one => one.stream === 'stderr')
   for (const { text } of lines.slice(-errorLinesMax)) terminal.note(text.replace(/\n$/, ''))
 }

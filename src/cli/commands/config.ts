@@ -3,11 +3,10 @@ import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
 import { canariesOf, noteCanaries, versionsOf } from '../canaries.ts'
 import { spacedNameWarnings } from '../input-warnings.ts'
-import { requireFn, requireOwnerApp } from '../objects.ts'
+import { listSecrets, requireFn, requireOwnerApp } from '../objects.ts'
 import { addExamples, keyValue, noWaitOption } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
-import type { WireSecrets } from './secrets.ts'
 
 type Values = Readonly<Record<string, string>>
 
@@ -116,17 +115,19 @@ async function targetOf(session: Session, path: string): Promise<Target> {
   const { app, fn } = path.includes('/')
     ? await requireFn(client, path)
     : { app: await requireOwnerApp(client, path), fn: undefined }
-  const object = fn ? { at: '/v2/fns', ...fn } : { at: '/v2/apps', ...app }
+  const object = fn ?? app
   return {
     appId: app.id,
     fnId: fn?.id,
     values: object.config ?? {},
     put: async (config, empty = []) => {
       const body = { config, ...(empty.length === 0 ? {} : { empty_config: empty }) }
-      const changed = await client.json('PUT', `${object.at}/${object.id}`, body)
+      const changed = fn
+        ? await client.request('PUT /v2/fns/:fn_id', { fn_id: fn.id, body })
+        : await client.request('PUT /v2/apps/:app_id', { app_id: app.id, body })
       const all = { ...config, ...Object.fromEntries(empty.map(name => [name, ''])) }
       if (path.includes('/')) await noteCanaries(session, object.id, { config: all })
-      return (changed as { config?: Values | null }).config ?? {}
+      return changed.config ?? {}
     },
   }
 }
@@ -139,12 +140,13 @@ async function secretWarnings(
   const warnings: string[] = []
   for (const [owner, id] of Object.entries(ids)) {
     if (id === undefined) continue
-    const path = `/fnd/v1/${owner === 'app' ? 'apps' : 'fns'}/${id}/secrets`
-    const found = await client.json('GET', path).catch(error => {
-      // The update has succeeded, and an older server has no secrets.
-      if (!(error instanceof CliError)) throw error
-    })
-    for (const { name } of (found as Partial<WireSecrets> | undefined)?.items ?? []) {
+    const found = await listSecrets(client, owner === 'app' ? { app_id: id } : { fn_id: id }).catch(
+      error => {
+        // The update has succeeded, and an older server has no secrets.
+        if (!(error instanceof CliError)) throw error
+      },
+    )
+    for (const { name } of found ?? []) {
       if (!names.includes(name)) continue
       warnings.push(`warning: a secret of the ${owner} overrides ${name}; see: fnd secrets --help`)
     }

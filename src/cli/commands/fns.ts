@@ -1,7 +1,8 @@
 import type { Command } from 'commander'
-import { rolloutText, type ShownRollout } from '../../model/rollout-text.ts'
+import { rolloutText } from '../../model/rollout-text.ts'
 import { dataWarning } from '../../model/service-manifest.ts'
-import type { ResultOf } from '../../wire/routes.ts'
+import type { RunningFn } from '../../wire/functions.ts'
+import type { WireApp, WireFn } from '../../wire/objects.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { noteCanaries } from '../canaries.ts'
 import type { FndClient } from '../client.ts'
@@ -10,13 +11,12 @@ import { fetchSummary, historyFields, type Summary } from '../history/summary.ts
 import { accessFields } from '../limits/text.ts'
 import {
   endpointOf,
+  fetchRunningFn,
   invokeEndpoint,
   listApps,
   listFns,
   requireApp,
   requireFn,
-  type WireApp,
-  type WireFn,
 } from '../objects.ts'
 import { addExamples, type FnOptions, noWaitOption } from '../options.ts'
 import { describeScheduleWrite } from '../schedule-text.ts'
@@ -24,7 +24,7 @@ import { type Host, withSession } from '../session.ts'
 import { warnOfUpdate } from '../setting-warnings.ts'
 import { formatFields, formatTable } from '../table.ts'
 import { entries } from './apps.ts'
-import { addScale, processFields, type WireProcessType } from './processes.ts'
+import { addScale, processFields } from './processes.ts'
 
 export function addFns(program: Command, host: Host): void {
   const fns = program.command('fns').alias('fn').description('manage functions and their settings')
@@ -38,28 +38,6 @@ export function addFns(program: Command, host: Host): void {
   addUpdate(fns, host)
   addScale(fns, host)
   addRemove(fns, host)
-}
-
-/** A function with its runtime state, as `GET /fnd/v1/fns/{id}` returns it. */
-interface RunningFn extends WireFn {
-  readonly concurrency: number
-  readonly idle: number
-  readonly busy: number
-  readonly paused: number
-  readonly instances: readonly { readonly node?: number }[]
-  readonly data_file?: string
-  readonly rollout?: ShownRollout
-  readonly process_types?: readonly WireProcessType[]
-  /** Only for functions from Docker images. */
-  readonly image_status?: {
-    readonly pinned: string | null
-    readonly tag: string | null
-    readonly has_moved: boolean
-  }
-  readonly isolation: {
-    readonly level: string
-    readonly measures: readonly { name: string; enforced: boolean; note: string }[]
-  }
 }
 
 function addList(fns: Command, host: Host): void {
@@ -106,9 +84,8 @@ function addSearch(fns: Command, host: Host): void {
     .argument('<words...>', 'parts of the name')
     .action(
       withSession(host, async (session, words: string[]) => {
-        const query = new URLSearchParams({ search: words.join(' '), limit: '1000' })
-        const found = await session.client.json('GET', `/fnd/v1/fns/search?${query}`)
-        const { count, items } = found as ResultOf<'GET /fnd/v1/fns/search'>
+        const query = { search: words.join(' '), limit: 1000 }
+        const { count, items } = await session.client.request('GET /fnd/v1/fns/search', { query })
         const rows = items.map(fn => [fn.function, shortImage(fn.image), fn.updated_at])
         await session.print(items, () =>
           count === 0 ? 'no function matches' : formatTable(['FUNCTION', 'IMAGE', 'UPDATED'], rows),
@@ -129,7 +106,7 @@ function addShow(fns: Command, host: Host): void {
       withSession(host, async (session, path: string) => {
         const { app, fn } = await requireFn(session.client, path)
         const [running, history] = await Promise.all([
-          session.client.json('GET', `/fnd/v1/fns/${fn.id}`) as Promise<RunningFn>,
+          fetchRunningFn(session.client, fn),
           fetchSummary(session.client, fn.id),
         ])
         await session.print({ ...running, history }, () => describeFn(app, running, history))
@@ -147,16 +124,17 @@ function addUpdate(fns: Command, host: Host): void {
     .action(
       withSession(host, async (session, path: string, options: FnOptions & { image?: string }) => {
         const { app, fn } = await requireFn(session.client, path)
-        const fields = fnFieldsFrom(options, { emptyRemoves: true })
-        if (options.image !== undefined) {
-          fields.image = await expandImage(session.client, fn, options.image)
-        }
-        const changed = await session.client.json('PUT', `/v2/fns/${fn.id}`, fields)
-        await warnOfUpdate(session, (changed as WireFn).image, {
+        const image = options.image && (await expandImage(session.client, fn, options.image))
+        const fields = { ...fnFieldsFrom(options, { emptyRemoves: true }), image }
+        const changed = await session.client.request('PUT /v2/fns/:fn_id', {
+          fn_id: fn.id,
+          body: fields,
+        })
+        await warnOfUpdate(session, changed.image, {
           app: app.name,
           name: fn.name,
           stored: fn.annotations,
-          sent: fields.annotations as WireFn['annotations'],
+          sent: fields.annotations,
         })
         if (options.image === undefined) await noteCanaries(session, fn.id, fields)
         const write = { stored: fn.annotations, sent: options.annotation }
@@ -176,8 +154,8 @@ async function expandImage(client: FndClient, fn: WireFn, image: string): Promis
   const isMeant = (one: { readonly image: string }) => one.image.startsWith(image)
   const current = (await listFns(client)).find(isMeant)
   if (current !== undefined) return current.image
-  const kept = await client.json('GET', `/fnd/v1/fns/${fn.id}/versions`)
-  return (kept as { items: { image: string }[] }).items.find(isMeant)?.image ?? image
+  const kept = await client.request('GET /fnd/v1/fns/:fn_id/versions', { fn_id: fn.id })
+  return kept.items.find(isMeant)?.image ?? image
 }
 
 function addRemove(fns: Command, host: Host): void {
@@ -190,7 +168,7 @@ function addRemove(fns: Command, host: Host): void {
       withSession(host, async (session, path: string) => {
         const { fn } = await requireFn(session.client, path)
         const queues = (await listBacklogs(session.client)).filter(one => one.fn_id === fn.id)
-        await session.client.json('DELETE', `/v2/fns/${fn.id}`)
+        await session.client.request('DELETE /v2/fns/:fn_id', { fn_id: fn.id })
         await session.print({ deleted: fn.id, ...(queues.length > 0 && { queues }) }, () =>
           [`deleted function ${path}`, ...queues.flatMap(describeRemoval)].join('\n'),
         )

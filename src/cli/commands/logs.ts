@@ -1,22 +1,10 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import type { WireLogLine } from '../../wire/logs.ts'
 import { findApp, findBareFn, requireApp, requireFn } from '../objects.ts'
 import { addExamples, addTimeOptions } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { plainText } from '../terminal-text.ts'
-
-/** One line that a function printed, as the server sends it. */
-export interface LogLine {
-  readonly app?: string
-  readonly fn?: string
-  readonly call_id?: string
-  readonly fn_id?: string
-  /** Id of the node that ran the call. */
-  readonly node?: number
-  readonly time: string
-  readonly stream: string
-  readonly text: string
-}
 
 interface LogsOptions {
   readonly follow?: true
@@ -73,9 +61,8 @@ async function showLogs(session: Session, target: string | undefined, options: L
       ? withDeletedHint(error, target)
       : error
   })
-  const path = pathOf(selection, options)
-  const response = await session.client.send(path)
-  if (response.status === 404 && path.startsWith(searchPath)) {
+  const { response, isSearch } = await openLogs(session, selection, options)
+  if (response.status === 404 && isSearch) {
     throw new CliError('failed', `${session.client.url} is too old to search logs`, {
       hint: 'upgrade it, or name one function or call, without filters',
     })
@@ -88,7 +75,7 @@ async function showLogs(session: Session, target: string | undefined, options: L
   if (options.follow) return
   if (response.headers.has('fnd-truncated')) {
     session.terminal.note(`these are the last ${shown} lines; for more, use --lines or --since`)
-  } else if (shown === 0 && path.startsWith(searchPath)) {
+  } else if (shown === 0 && isSearch) {
     session.terminal.note('no stored output matches')
   } else if (shown === 0 && selection.call_id !== undefined) {
     session.terminal.note('no output is stored for this call')
@@ -104,13 +91,12 @@ function withDeletedHint({ reason, message, hint }: CliError, target = ''): CliE
 
 /** The server cuts the stream of a token that is revoked or has expired. */
 async function whyCut({ client }: Session): Promise<CliError> {
-  const response = await client.send('/fnd/v1/whoami')
+  const response = await client.open('GET /fnd/v1/whoami')
   if (response.status === 401) return client.failure(response)
   return new CliError('failed', `${client.url} closed the connection`)
 }
 
 const callId = /^[0-9A-Za-z]{26}$/
-const searchPath = '/fnd/v1/logs'
 
 /** A bare name is a function's before it is an app's; `name/` is always an app. */
 async function select({ client, terminal }: Session, target?: string): Promise<Selection> {
@@ -133,44 +119,34 @@ async function select({ client, terminal }: Session, target?: string): Promise<S
 }
 
 /** Servers before 0.3.0 have only the routes of a function and of a call, which take no filters. */
-function pathOf(selection: Selection, options: LogsOptions): string {
+async function openLogs({ client }: Session, selection: Selection, options: LogsOptions) {
   const { lines, since, until, grep } = options
   const newest = { lines, follow: options.follow && '1' }
   const filters = { since, until, grep, stream: options.stderr && 'stderr' }
-  const withQuery = (path: string, values: Record<string, string | undefined>) => {
-    const given = Object.entries(values).filter(([, value]) => value !== undefined)
-    return given.length === 0 ? path : `${path}?${new URLSearchParams(given as [string, string][])}`
-  }
   const isPlain = Object.values(filters).every(value => value === undefined)
   if (isPlain && selection.fn_id !== undefined) {
-    return withQuery(`/fnd/v1/fns/${selection.fn_id}/logs`, newest)
+    const input = { fn_id: selection.fn_id, query: newest }
+    return { response: await client.open('GET /fnd/v1/fns/:fn_id/logs', input), isSearch: false }
   }
   if (isPlain && selection.call_id !== undefined && (lines ?? options.follow) === undefined) {
-    return `/fnd/v1/calls/${selection.call_id}/log`
+    const input = { call_id: selection.call_id }
+    return { response: await client.open('GET /fnd/v1/calls/:call_id/log', input), isSearch: false }
   }
   const ignore_case = options.ignoreCase && '1'
-  return withQuery(searchPath, { ...selection, ...filters, ignore_case, ...newest })
-}
-
-/** Parses newline-delimited JSON. A line truncated by a closed connection is dropped. */
-export async function* jsonLines(response: Response): AsyncGenerator<unknown> {
-  const decoder = new TextDecoder()
-  let rest = ''
-  for await (const chunk of response.body ?? []) {
-    const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n')
-    rest = lines.pop() ?? ''
-    for (const line of lines) if (line.trim() !== '') yield JSON.parse(line)
-  }
-  if (rest.trim().endsWith('}')) yield JSON.parse(rest)
+  const query = { ...selection, ...filters, ignore_case, ...newest }
+  return { response: await client.open('GET /fnd/v1/logs', { query }), isSearch: true }
 }
 
 /** Prints the lines and returns their number. */
-async function showAll(session: Session, response: Response, namesFns: boolean): Promise<number> {
+async function showAll(
+  session: Session,
+  response: Response & { lines(): AsyncIterable<WireLogLine> },
+  namesFns: boolean,
+): Promise<number> {
   const nodes = (response.headers.get('fnd-nodes') ?? '').split(', ')
   let isAlone = nodes.length === 1 && !response.headers.has('fnd-missing-nodes')
   let count = 0
-  for await (const each of jsonLines(response)) {
-    const line = each as LogLine
+  for await (const line of response.lines()) {
     // A node may join the cluster while the log is being followed.
     isAlone &&= line.node === undefined || nodes.includes(String(line.node))
     const fn = namesFns && line.fn ? plainText(` ${line.app}/${line.fn}`) : ''
@@ -180,7 +156,7 @@ async function showAll(session: Session, response: Response, namesFns: boolean):
   return count
 }
 
-async function show(session: Session, line: LogLine, origin: string): Promise<void> {
+async function show(session: Session, line: WireLogLine, origin: string): Promise<void> {
   if (session.isJson) return session.terminal.line(JSON.stringify(line))
   const call = line.call_id ? ` ${line.call_id}` : ''
   const { terminal, host } = session

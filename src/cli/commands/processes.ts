@@ -2,23 +2,11 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
+import type { WireProcessType } from '../../wire/functions.ts'
 import type { Deployed } from '../deploy/types.ts'
-import { requireFn } from '../objects.ts'
+import { fetchRunningFn, requireFn } from '../objects.ts'
 import { addExamples } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
-
-export interface WireProcessType {
-  readonly type: string
-  readonly command: string
-  readonly count: number
-  readonly processes: readonly {
-    readonly name: string
-    readonly node: number
-    readonly state: string
-    readonly restarts: number
-    readonly last_exit: string | null
-  }[]
-}
 
 const setting = functionSettings.processes.counts
 
@@ -33,10 +21,7 @@ export function addScale(fns: Command, host: Host): void {
         const given = setting.type.read(pairs.join())
         if (given === undefined) throw new CliError('usage', `expected ${setting.type.syntax}`)
         const { fn } = await requireFn(session.client, path)
-        const { process_types: types = [] } = (await session.client.json(
-          'GET',
-          `/fnd/v1/fns/${fn.id}`,
-        )) as { process_types?: WireProcessType[] }
+        const { process_types: types = [] } = await fetchRunningFn(session.client, fn)
         const counts = new Map(types.map(({ type, count }) => [type, given.get(type) ?? count]))
         for (const [type, count] of given) {
           if (counts.has(type) || count === 0) continue
@@ -49,7 +34,7 @@ export function addScale(fns: Command, host: Host): void {
         }
         const text = Array.from(counts, pair => pair.join('=')).join()
         const annotations = { [annotationKeyOf(setting)]: text }
-        await session.client.json('PUT', `/v2/fns/${fn.id}`, { annotations })
+        await session.client.request('PUT /v2/fns/:fn_id', { fn_id: fn.id, body: { annotations } })
         await session.print(
           Object.fromEntries(counts),
           () => `${path} is set to run ${text || 'no processes'}`,

@@ -4,7 +4,7 @@ import { CliError } from '../../base/cli-error.ts'
 import { FndError } from '../../base/errors.ts'
 import { countOf } from '../../base/text.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
-import type { WireCall } from '../../wire/calls.ts'
+import type { InputOf } from '../../wire/client.ts'
 import { listBacklogs } from '../backlogs.ts'
 import { bodyFrom } from '../body.ts'
 import { requireFn } from '../objects.ts'
@@ -13,11 +13,11 @@ import { type Host, type Session, withSession } from '../session.ts'
 import { printAccepted } from './call.ts'
 import {
   addFilterOptions,
+  callIdOf,
   exampleId,
   type FilterOptions,
   filterQuery,
   hasFilter,
-  pathOf,
 } from './call-selection.ts'
 
 const changes = {
@@ -91,7 +91,7 @@ export function addQueueControls(calls: Command, host: Host): void {
 
 async function targetIdOf({ client }: Session, to: string): Promise<string> {
   // An older server would ignore the parameter, and run the call in its own function.
-  const response = await client.send('/fnd/v1/queues')
+  const response = await client.open('GET /fnd/v1/queues')
   await response.body?.cancel()
   if (response.status === 404) {
     throw new CliError('failed', `the server at ${client.url} is too old for --to`, {
@@ -113,30 +113,41 @@ async function changeOne(
     throw new CliError('usage', `pass a call id, or select calls with ${flags}`)
   }
   if (verb === 'cancel') {
-    return session.print(await client.json('DELETE', pathOf(id)), () => `cancelled ${id}`)
+    return session.print(
+      await client.request('DELETE /fnd/v1/calls/:call_id', { call_id: callIdOf(id) }),
+      () => `cancelled ${id}`,
+    )
   }
-  const query = to === undefined ? '' : `?to=${await targetIdOf(session, to)}`
-  if (data !== undefined) return replay(session, `${pathOf(id)}/replay${query}`, data)
-  const result = await client.json('POST', `${pathOf(id)}/${verb}${query}`).catch(async error => {
-    const isUnfinished = error instanceof CliError && error.message === notEnded
-    throw isUnfinished ? await unfinishedError(session, id) : error
-  })
-  const { early } = Object(result) as { early?: number }
+  const query = { to: to === undefined ? undefined : await targetIdOf(session, to) }
+  const input = { call_id: callIdOf(id), query }
+  if (data !== undefined) return replay(session, input, data)
+  const result = await client
+    .request(`POST /fnd/v1/calls/:call_id/${verb}`, input)
+    .catch(async error => {
+      const isUnfinished = error instanceof CliError && error.message === notEnded
+      throw isUnfinished ? await unfinishedError(session, id) : error
+    })
+  const early = result?.early
   await session.print({ count: 1, early }, () => `${id} ${changes[verb].done}`)
   noteEarly(session, early)
 }
 
-async function replay(session: Session, path: string, data: string): Promise<void> {
-  const response = await session.client.send(path, {
-    method: 'POST',
-    body: bodyFrom(session, data) ?? '',
+async function replay(
+  session: Session,
+  input: InputOf<'POST /fnd/v1/calls/:call_id/replay'>,
+  data: string,
+): Promise<void> {
+  const bytes = bodyFrom(session, data) ?? ''
+  const response = await session.client.open('POST /fnd/v1/calls/:call_id/replay', {
+    ...input,
+    bytes,
   })
   if (!response.ok) throw await session.client.failure(response)
   await printAccepted(session, response)
 }
 
 async function unfinishedError({ client }: Session, id: string): Promise<CliError> {
-  const call = (await client.json('GET', pathOf(id))) as WireCall
+  const call = await client.request('GET /fnd/v1/calls/:call_id', { call_id: callIdOf(id) })
   const until = call.not_before === undefined ? '' : ` until ${call.not_before}`
   return new CliError('failed', `${notEnded}: it is ${call.state}${until}`, {
     hint: `wait for it, or cancel it first: fnd calls cancel ${call.call_id}`,
@@ -161,11 +172,14 @@ async function changeMatching(
     })
   }
   // Servers of older releases have only the first of these routes.
-  const route = (state ?? key ?? to) === undefined ? 'failed-calls' : 'matching-calls'
-  const query = await filterQuery(session, path, route === 'failed-calls' ? {} : options)
-  if (to !== undefined) query.set('to', await targetIdOf(session, to))
-  const result = await session.client.json('POST', `/fnd/v1/${route}/${verb}?${query}`)
-  const { count, skipped, early } = result as { count: number; skipped?: number; early?: number }
+  const isAllFailed = verb !== 'cancel' && (state ?? key ?? to) === undefined
+  const route = isAllFailed
+    ? (`failed-calls/${verb}` as const)
+    : (`matching-calls/${verb}` as const)
+  const filter = await filterQuery(session, path, isAllFailed ? {} : options)
+  const query = { ...filter, to: to === undefined ? undefined : await targetIdOf(session, to) }
+  const result = await session.client.request(`POST /fnd/v1/${route}`, { query })
+  const { count, skipped, early } = result
   await session.print(result, () => `${countOf(count, 'call')} ${changes[verb].done}`)
   noteEarly(session, early)
   if (skipped === undefined) return
@@ -180,7 +194,10 @@ async function setPause(session: Session, path: string, isPaused: boolean): Prom
   const { client } = session
   const { app, fn } = await requireFn(client, path)
   const wasPaused = fn.annotations?.[pausedSetting] === true
-  await client.json('PUT', `/v2/fns/${fn.id}`, { annotations: { [pausedSetting]: isPaused || '' } })
+  await client.request('PUT /v2/fns/:fn_id', {
+    fn_id: fn.id,
+    body: { annotations: { [pausedSetting]: isPaused || '' } },
+  })
   const unfinished = (await listBacklogs(client)).find(one => one.fn_id === fn.id)?.unfinished ?? 0
   const state = isPaused ? 'is paused' : wasPaused ? 'is resumed' : 'was not paused'
   await session.print(
@@ -192,7 +209,7 @@ async function setPause(session: Session, path: string, isPaused: boolean): Prom
 
 async function resumeCluster(session: Session): Promise<void> {
   const { client, terminal } = session
-  const done = (await client.json('POST', '/fnd/v1/queue/resume')) as { was_paused: boolean }
+  const done = await client.request('POST /fnd/v1/queue/resume')
   const state = done.was_paused ? 'are resumed' : 'were not paused'
   await session.print(done, () => `queued calls and schedules ${state} at ${client.url}`)
   for (const { function: name, paused } of await listBacklogs(client)) {

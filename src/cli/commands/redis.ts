@@ -1,51 +1,38 @@
 import type { Command } from 'commander'
 import { isLoopback } from '../../base/address.ts'
-import type { RedisReport, WireRedisUsage } from '../../wire/redis.ts'
+import type { WireRedis } from '../../wire/redis.ts'
 import { requireApp } from '../objects.ts'
 import { addExamples, noWaitOption } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatFields, formatTable } from '../table.ts'
 
-export type WireRedis = { readonly enabled: false } | ({ readonly enabled: true } & RedisReport)
-
-interface Change {
-  readonly name: string
-  readonly description: string
-  readonly method: string
-  readonly path: string
-  readonly done: (app: string) => string
-}
-
-const changes: readonly Change[] = [
+const changes = [
   {
     name: 'enable',
     description: "give an app's functions REDIS_URL; running instances are replaced",
-    method: 'PUT',
-    path: '',
-    done: app => `Redis is enabled for ${app}; its instances get REDIS_URL`,
+    route: 'PUT /fnd/v1/apps/:app_id/redis',
+    done: (app: string) => `Redis is enabled for ${app}; its instances get REDIS_URL`,
   },
   {
     name: 'flush',
     description: 'delete all keys of an app',
-    method: 'POST',
-    path: '/flush',
-    done: app => `deleted all keys of ${app}`,
+    route: 'POST /fnd/v1/apps/:app_id/redis/flush',
+    done: (app: string) => `deleted all keys of ${app}`,
   },
   {
     name: 'rotate',
     description: 'replace the password; connections are closed, and instances are replaced',
-    method: 'POST',
-    path: '/rotate',
-    done: app => `replaced the password; outside programs need the new URL: fnd redis url ${app}`,
+    route: 'POST /fnd/v1/apps/:app_id/redis/rotate',
+    done: (app: string) =>
+      `replaced the password; outside programs need the new URL: fnd redis url ${app}`,
   },
   {
     name: 'disable',
     description: 'delete all keys of an app, and remove its REDIS_URL',
-    method: 'DELETE',
-    path: '',
-    done: app => `Redis is disabled for ${app}, and its keys are deleted`,
+    route: 'DELETE /fnd/v1/apps/:app_id/redis',
+    done: (app: string) => `Redis is disabled for ${app}, and its keys are deleted`,
   },
-]
+] as const
 
 export function addRedis(program: Command, host: Host): void {
   const redis = program
@@ -65,9 +52,9 @@ export function addRedis(program: Command, host: Host): void {
     addExamples(command, [[`fnd redis ${name} shop`, 'for the app shop']])
     return command
   }
-  for (const { name, description, method, path, done } of changes) {
+  for (const { name, description, route, done } of changes) {
     const command = add(name, description, async (session, app) => {
-      const state = (await request(session, app, method, path)) as WireRedis
+      const state = await session.client.request(route, await appInput(session, app))
       const notes = name === 'enable' ? notConnected(state).map(text => `note: ${text}`) : []
       await session.print(state, () => [done(app), ...notes].join('\n'))
     })
@@ -75,7 +62,10 @@ export function addRedis(program: Command, host: Host): void {
   }
   add('url', "print a URL of the node that is asked, with the app's password", printUrl)
   add('info', "show an app's keys, size and connections", async (session, app) => {
-    const state = (await request(session, app, 'GET', '')) as WireRedis
+    const state = await session.client.request(
+      'GET /fnd/v1/apps/:app_id/redis',
+      await appInput(session, app),
+    )
     await session.print(state, () => describe(app, state))
   })
   const list = redis
@@ -87,7 +77,7 @@ export function addRedis(program: Command, host: Host): void {
 }
 
 async function listUsage(session: Session): Promise<void> {
-  const usage = (await session.client.json('GET', '/fnd/v1/redis?limit=1000')) as WireRedisUsage
+  const usage = await session.client.request('GET /fnd/v1/redis', { query: { limit: 1000 } })
   const rows = usage.items.map(one => [
     one.app,
     String(one.keys ?? '-'),
@@ -101,12 +91,15 @@ async function listUsage(session: Session): Promise<void> {
   if (usage.count > rows.length) session.terminal.note(`${usage.count} apps have Redis`)
 }
 
-async function request({ client }: Session, app: string, method: string, path: string) {
-  return client.json(method, `/fnd/v1/apps/${(await requireApp(client, app)).id}/redis${path}`)
+async function appInput({ client }: Session, name: string): Promise<{ app_id: string }> {
+  return { app_id: (await requireApp(client, name)).id }
 }
 
 async function printUrl(session: Session, app: string): Promise<void> {
-  const urls = (await request(session, app, 'GET', '/url')) as { url: string; local_url: string }
+  const urls = await session.client.request(
+    'GET /fnd/v1/apps/:app_id/redis/url',
+    await appInput(session, app),
+  )
   const { hostname } = new URL(session.client.url)
   if (urls.url === urls.local_url && !isLoopback(hostname.replace(/^\[|\]$/g, ''))) {
     session.terminal.note(

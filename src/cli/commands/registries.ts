@@ -6,20 +6,11 @@ import { addExamples } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
 
-interface WireRegistry {
-  readonly host: string
-  readonly username: string
-  readonly updated_at: string
-}
-
 interface SetOptions {
   readonly username?: string
   readonly passwordStdin?: boolean
   readonly identityTokenStdin?: boolean
 }
-
-const pathOf = (appId: string, registry: string) =>
-  `/fnd/v1/apps/${appId}/registries/${encodeURIComponent(registry)}`
 
 export function addRegistries(program: Command, host: Host): void {
   const registries = program
@@ -57,11 +48,11 @@ function addSet(registries: Command, host: Host): void {
         const body = isToken
           ? { identity_token: secret }
           : { username: options.username ?? '', password: secret }
-        const set = (await session.client.json(
-          'PUT',
-          pathOf(app.id, registry),
+        const set = await session.client.request('PUT /fnd/v1/apps/:app_id/registries/:host', {
+          app_id: app.id,
+          host: registry,
           body,
-        )) as WireRegistry
+        })
         await session.print(set, () => `set credentials of app ${name} for ${set.host}`)
       }),
     )
@@ -79,8 +70,9 @@ function addList(registries: Command, host: Host): void {
     .action(
       withSession(host, async (session, name: string) => {
         const app = await requireApp(session.client, name)
-        const path = `/fnd/v1/apps/${app.id}/registries`
-        const { items } = (await session.client.json('GET', path)) as { items: WireRegistry[] }
+        const { items } = await session.client.request('GET /fnd/v1/apps/:app_id/registries', {
+          app_id: app.id,
+        })
         await session.print(items, () =>
           items.length === 0
             ? `app ${name} has no registry credentials`
@@ -104,7 +96,10 @@ function addRemove(registries: Command, host: Host): void {
     .action(
       withSession(host, async (session, name: string, registry: string) => {
         const app = await requireApp(session.client, name)
-        await session.client.json('DELETE', pathOf(app.id, registry))
+        await session.client.request('DELETE /fnd/v1/apps/:app_id/registries/:host', {
+          app_id: app.id,
+          host: registry,
+        })
         const text = `removed credentials of app ${name} for ${registry}`
         await session.print({ deleted: registry }, () => text)
       }),

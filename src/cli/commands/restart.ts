@@ -25,7 +25,7 @@ export function addRestart(program: Command, host: Host): void {
         const { client } = session
         const { app, fn } = await requireFn(client, given)
         const body = { stop_first: options.stopFirst === true }
-        await client.json('POST', `/fnd/v1/fns/${fn.id}/restart`, body)
+        await client.request('POST /fnd/v1/fns/:fn_id/restart', { fn_id: fn.id, body })
         const result = { app: app.name, fn: fn.name, fn_id: fn.id }
         await session.print(result, () => resultOf(`${app.name}/${fn.name}`, options))
       }),

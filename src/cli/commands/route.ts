@@ -1,22 +1,9 @@
 import type { Command } from 'commander'
+import type { WireRoute } from '../../wire/functions.ts'
 import { requireFn } from '../objects.ts'
 import { addExamples } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
-
-interface WireRoute {
-  readonly node: { readonly name: string } | null
-  readonly reason: string
-  readonly seen_by: { readonly name: string }
-  readonly items: readonly {
-    readonly name: string
-    readonly standing: string
-    readonly free: number
-    readonly running: number
-    readonly wait_ms: number
-    readonly cores_busy: number
-  }[]
-}
 
 export function addRoute(program: Command, host: Host): void {
   const command = program
@@ -27,7 +14,7 @@ export function addRoute(program: Command, host: Host): void {
       withSession(host, async (session, path: string) => {
         const { client } = session
         const { fn } = await requireFn(client, path)
-        const route = (await client.json('GET', `/fnd/v1/fns/${fn.id}/route`)) as WireRoute
+        const route = await client.request('GET /fnd/v1/fns/:fn_id/route', { fn_id: fn.id })
         await session.print(route, () => textOf(path, route))
       }),
     )

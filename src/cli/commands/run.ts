@@ -3,6 +3,7 @@ import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { buildBundleContent, type CodeOptions, configOf } from '../../bundler/content.ts'
+import type { QueryOf } from '../../wire/client.ts'
 import { bodyFrom } from '../body.ts'
 import { addCodeOptions } from '../deploy/code-options.ts'
 import { namesOf } from '../deploy/command.ts'
@@ -93,7 +94,7 @@ async function callOnce(
     // Drop the hint to run `fnd logs`: the output is printed below, and the server then exits.
     throw error instanceof CliError ? new CliError(error.reason, error.message) : error
   } finally {
-    await showOutput(own, deployed.fn_id, 'lines=10000')
+    await showOutput(own, deployed.fn_id, { lines: 10_000 })
   }
 }
 
@@ -112,7 +113,7 @@ async function serve(own: Session, served: ServedFunction, options: RunOptions):
   const header = served.deployed.private ? ` -H "Authorization: Bearer ${own.client.token}"` : ''
   await own.print(served.deployed, () => `${url}\ncall it with:\n  curl${header} ${url}`)
   // The stream closes when the server stops, which the caller awaits.
-  const output = showOutput(own, fn_id, 'lines=1000&follow=1')
+  const output = showOutput(own, fn_id, { lines: 1000, follow: 1 })
   const closed = Promise.all([served.closed, output.catch(() => undefined)])
   if (options.watch !== true) {
     await closed
@@ -134,7 +135,11 @@ async function serve(own: Session, served: ServedFunction, options: RunOptions):
 }
 
 /** Copies the function's output to standard error. */
-async function showOutput(own: Session, fnId: string, query: string): Promise<void> {
+async function showOutput(
+  own: Session,
+  fnId: string,
+  query: QueryOf<'GET /fnd/v1/fns/:fn_id/logs'>,
+): Promise<void> {
   for await (const { text } of outputOf(own, fnId, query)) {
     own.terminal.note(text.replace(/\n$/, ''), { keepsColours: !own.host.env.NO_COLOR })
   }

@@ -108,12 +108,14 @@ function checkQuoted(args: readonly string[]): void {
   })
 }
 
-async function fetchAll(session: Session, path: string | undefined): Promise<WireSchedule[]> {
-  const found = await session.client.json(
-    'GET',
-    `/fnd/v1/schedules?${await fnQuery(session, path)}`,
-  )
-  return (found as { items: WireSchedule[] }).items
+async function fetchAll(
+  session: Session,
+  path: string | undefined,
+): Promise<readonly WireSchedule[]> {
+  const { client } = session
+  const fn_id =
+    path === undefined || idPattern.test(path) ? path : (await requireFn(client, path)).fn.id
+  return (await client.request('GET /fnd/v1/schedules', { query: { fn_id } })).items
 }
 
 async function requireSchedule(
@@ -137,8 +139,11 @@ async function store(
   name: string,
   value: object | null,
 ): Promise<void> {
-  await client.json('PUT', `/v2/fns/${fnId}`, {
-    annotations: { [schedulePrefix + name]: value },
+  await client.request('PUT /v2/fns/:fn_id', {
+    fn_id: fnId,
+    body: {
+      annotations: { [schedulePrefix + name]: value },
+    },
   })
 }
 
@@ -220,9 +225,8 @@ async function list(session: Session, path: string | undefined): Promise<void> {
 
 async function show(session: Session, path: string, given: string | undefined): Promise<void> {
   const schedule = await requireSchedule(session, path, given)
-  const query = `fn_id=${schedule.fn_id}&details=true&limit=1000`
-  const found = await session.client.json('GET', `/fnd/v1/schedules?${query}`)
-  const { items } = found as { items: WireSchedule[] }
+  const query = { fn_id: schedule.fn_id, details: 'true', limit: 1000 }
+  const { items } = await session.client.request('GET /fnd/v1/schedules', { query })
   const details = items.find(one => one.name === schedule.name)
   const rows = (details?.last_calls ?? []).map(call => [
     call.call_id,
@@ -232,10 +236,6 @@ async function show(session: Session, path: string, given: string | undefined): 
   ])
   const table = ['', formatTable(['CALL', 'STATE', 'CREATED', 'ERROR'], rows)]
   await printSchedule(session, { ...schedule, ...details }, rows.length > 0 ? table : [])
-}
-
-function urlOf({ fn_id: fnId, name }: WireSchedule): string {
-  return `/fnd/v1/fns/${fnId}/schedules/${name}`
 }
 
 /** An older server lacks the route. */
@@ -249,14 +249,16 @@ function counted(count: number, kind: string): string {
 
 async function remove(session: Session, path: string, given: string | undefined): Promise<void> {
   const schedule = await requireSchedule(session, path, given)
-  const { name } = schedule
-  const result = await session.client.json('DELETE', urlOf(schedule)).catch(async error => {
-    if (!isUnknownRoute(error)) throw error
-    await store(session, schedule.fn_id, name, null)
-    session.terminal.note(`this server still runs the queued calls; see: fnd calls ${path}`)
-    return { deleted: name }
-  })
-  const { cancelled = 0, running = 0 } = result as { cancelled?: number; running?: number }
+  const { fn_id, name } = schedule
+  const result = await session.client
+    .request('DELETE /fnd/v1/fns/:fn_id/schedules/:name', { fn_id, name })
+    .catch(async error => {
+      if (!isUnknownRoute(error)) throw error
+      await store(session, schedule.fn_id, name, null)
+      session.terminal.note(`this server still runs the queued calls; see: fnd calls ${path}`)
+      return { deleted: name }
+    })
+  const { cancelled, running } = { cancelled: 0, running: 0, ...result }
   const lines = [
     `removed schedule ${name} of ${path}`,
     ...(cancelled > 0 ? [`cancelled ${counted(cancelled, 'waiting')}`] : []),
@@ -268,14 +270,20 @@ async function remove(session: Session, path: string, given: string | undefined)
 function pauseOrResume(verb: 'pause' | 'resume') {
   return async (session: Session, path: string, given: string | undefined): Promise<void> => {
     const { client } = session
-    const url = `${urlOf(await requireSchedule(session, path, given))}/${verb}`
-    const schedule = (await client.json('POST', url).catch(error => {
-      if (!isUnknownRoute(error)) throw error
-      throw new CliError('failed', `the server at ${client.url} is too old to ${verb} a schedule`, {
-        hint: 'upgrade fnd on every node and retry',
+    const { fn_id, name } = await requireSchedule(session, path, given)
+    const schedule = await client
+      .request(`POST /fnd/v1/fns/:fn_id/schedules/:name/${verb}`, { fn_id, name })
+      .catch(error => {
+        if (!isUnknownRoute(error)) throw error
+        throw new CliError(
+          'failed',
+          `the server at ${client.url} is too old to ${verb} a schedule`,
+          {
+            hint: 'upgrade fnd on every node and retry',
+          },
+        )
       })
-    })) as WireSchedule & { unfinished: number }
-    const { unfinished } = schedule
+    const { unfinished = 0 } = schedule
     const note = `${counted(unfinished, 'queued')} will still run; see: fnd calls ${path}`
     await printSchedule(session, schedule, unfinished > 0 ? [note] : [])
   }
@@ -283,13 +291,11 @@ function pauseOrResume(verb: 'pause' | 'resume') {
 
 async function run(session: Session, path: string, given: string | undefined): Promise<void> {
   const schedule = await requireSchedule(session, path, given)
-  const response = await session.client.send(`${urlOf(schedule)}/run`, { method: 'POST' })
+  const response = await session.client.open('POST /fnd/v1/fns/:fn_id/schedules/:name/run', {
+    fn_id: schedule.fn_id,
+    name: schedule.name,
+  })
   if (!response.ok) throw await session.client.failure(response)
   await printAccepted(session, response)
   if (schedule.queue_paused) notePause(session, schedule.function)
-}
-
-async function fnQuery({ client }: Session, path: string | undefined): Promise<string> {
-  if (path === undefined) return ''
-  return `fn_id=${idPattern.test(path) ? path : (await requireFn(client, path)).fn.id}`
 }

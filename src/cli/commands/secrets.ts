@@ -1,15 +1,12 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/text.ts'
+import type { SecretsInput } from '../../wire/secrets.ts'
 import { type EnvFiles, envFile, readTextFile } from '../env-file.ts'
-import { requireFn, requireOwnerApp } from '../objects.ts'
+import { listSecrets, type Owner, requireFn, requireOwnerApp } from '../objects.ts'
 import { addExamples, noWaitOption } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
-
-export interface WireSecrets {
-  readonly items: readonly { readonly name: string; readonly updated_at: string }[]
-}
 
 interface SetOptions {
   readonly envFile?: EnvFiles
@@ -43,10 +40,7 @@ export function addSecrets(program: Command, host: Host): void {
     .argument('<app|app/fn>', 'an app, or a function as app/name')
     .action(
       withSession(host, async (session, owner: string) => {
-        const { items } = (await session.client.json(
-          'GET',
-          await pathOf(session, owner),
-        )) as WireSecrets
+        const items = await listSecrets(session.client, await requireOwner(session, owner))
         const rows = items.map(one => [one.name, one.updated_at])
         await session.print(items, () =>
           rows.length === 0 ? 'no secrets' : formatTable(['NAME', 'UPDATED'], rows),
@@ -63,18 +57,24 @@ export function addSecrets(program: Command, host: Host): void {
     .addOption(noWaitOption())
     .action(
       withSession(host, async (session, owner: string, names: string[]) => {
-        const path = await pathOf(session, owner)
-        const { items } = (await session.client.json('PUT', path, { unset: names })) as WireSecrets
+        const found = await requireOwner(session, owner)
+        const { items } = await update(session, found, { unset: names })
         await session.print(items, () => `removed ${names.join(', ')}`)
       }),
     )
   addExamples(unset, [['fnd secrets unset shop DB_PASSWORD', 'remove a secret']])
 }
 
-async function pathOf({ client }: Session, owner: string): Promise<string> {
-  return owner.includes('/')
-    ? `/fnd/v1/fns/${(await requireFn(client, owner)).fn.id}/secrets`
-    : `/fnd/v1/apps/${(await requireOwnerApp(client, owner)).id}/secrets`
+async function requireOwner({ client }: Session, name: string): Promise<Owner> {
+  return name.includes('/')
+    ? { fn_id: (await requireFn(client, name)).fn.id }
+    : { app_id: (await requireOwnerApp(client, name)).id }
+}
+
+function update({ client }: Session, owner: Owner, body: SecretsInput) {
+  return 'fn_id' in owner
+    ? client.request('PUT /fnd/v1/fns/:fn_id/secrets', { ...owner, body })
+    : client.request('PUT /fnd/v1/apps/:app_id/secrets', { ...owner, body })
 }
 
 async function setSecrets(
@@ -89,7 +89,7 @@ async function setSecrets(
     })
   }
   const set = { ...options.envFile?.values }
-  const path = await pathOf(session, owner)
+  const found = await requireOwner(session, owner)
   for (const word of words) {
     const at = word.indexOf('=')
     if (at < 0) set[word] = await readValue(session, word)
@@ -97,7 +97,7 @@ async function setSecrets(
   }
   const names = Object.keys(set)
   if (names.length === 0) throw new CliError('usage', 'name a secret, or pass --env-file')
-  const { items } = (await session.client.json('PUT', path, { set })) as WireSecrets
+  const { items } = await update(session, found, { set })
   // In a file that may have been misread, a name can be a piece of a value.
   const shown = options.envFile?.warnings.length
     ? countOf(names.length, 'secret')

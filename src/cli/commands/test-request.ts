@@ -1,6 +1,5 @@
 /** `fnd call` with a method or a path, which goes through the admin API. */
 import { CliError } from '../../base/cli-error.ts'
-import type { WireTestResponse } from '../../wire/exec.ts'
 import { detectContentType } from '../body.ts'
 import { requireFn } from '../objects.ts'
 import type { Session } from '../session.ts'
@@ -32,15 +31,17 @@ export async function sendTestRequest(
     headers: Object.fromEntries(headers),
     body_base64: bytes.toString('base64'),
   }
-  const result = (await client.json('POST', `/fnd/v1/fns/${fn.id}/test`, request).catch(error => {
-    if (!(error instanceof CliError && error.message.startsWith('Path not found'))) throw error
-    const message = `the server at ${client.url} is too old for --method and --path`
-    throw new CliError('failed', message, {
-      hint: "upgrade it, or use curl with the trigger's URL",
+  const result = await client
+    .request('POST /fnd/v1/fns/:fn_id/test', { fn_id: fn.id, body: request })
+    .catch(error => {
+      if (!(error instanceof CliError && error.message.startsWith('Path not found'))) throw error
+      const message = `the server at ${client.url} is too old for --method and --path`
+      throw new CliError('failed', message, {
+        hint: "upgrade it, or use curl with the trigger's URL",
+      })
     })
-  })) as WireTestResponse
   if (session.isJson) {
-    const pairs = result.headers as [string, string][]
+    const pairs = result.headers.map(([name = '', value = '']): [string, string] => [name, value])
     await session.print({ ...result, headers: Object.fromEntries(new Headers(pairs)) }, () => '')
   } else {
     await terminal.write(result.body ?? Buffer.from(result.body_base64 ?? '', 'base64'))

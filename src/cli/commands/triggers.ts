@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import { hostAnnotations } from '../../model/hosts.ts'
 import { methodsSetting } from '../../model/methods.ts'
+import type { WireTrigger } from '../../wire/objects.ts'
 import { checkPathFlag } from '../deploy/address-check.ts'
 import { addHostOptions, hostFieldsFrom } from '../deploy/hosts.ts'
 import type { HostOptions } from '../deploy/types.ts'
@@ -12,7 +13,6 @@ import {
   requireApp,
   requireFn,
   requireTrigger,
-  type WireTrigger,
 } from '../objects.ts'
 import { addExamples, collectValues } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
@@ -114,14 +114,16 @@ function addCreate(triggers: Command, host: Host): void {
     withSession(host, async (session, path: string, name: string, options: TriggerOptions) => {
       checkPathFlag(session, options.path)
       const { app, fn } = await requireFn(session.client, path)
-      const trigger = (await session.client.json('POST', '/v2/triggers', {
-        name,
-        app_id: app.id,
-        fn_id: fn.id,
-        type: 'http',
-        source: options.path ?? `/${name}`,
-        annotations: triggerAnnotations(options),
-      })) as WireTrigger
+      const trigger = await session.client.request('POST /v2/triggers', {
+        body: {
+          name,
+          app_id: app.id,
+          fn_id: fn.id,
+          type: 'http',
+          source: options.path ?? `/${name}`,
+          annotations: triggerAnnotations(options),
+        },
+      })
       await session.print(trigger, () => endpointOf(trigger, httpEndpoint) ?? `created ${name}`)
     }),
   )
@@ -140,7 +142,7 @@ function addRemove(triggers: Command, host: Host): void {
     .action(
       withSession(host, async (session, path: string) => {
         const { trigger } = await requireTrigger(session.client, path)
-        await session.client.json('DELETE', `/v2/triggers/${trigger.id}`)
+        await session.client.request('DELETE /v2/triggers/:trigger_id', { trigger_id: trigger.id })
         await session.print({ deleted: trigger.id }, () => `deleted trigger ${path}`)
       }),
     )

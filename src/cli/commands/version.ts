@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { commit, version } from '../../base/version.ts'
+import type { FndClient } from '../client.ts'
 import { addExamples } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
 
@@ -26,11 +27,9 @@ export function addVersion(program: Command, host: Host): void {
   ])
 }
 
-async function serverVersion(client: {
-  json(method: string, path: string): Promise<unknown>
-}): Promise<string | undefined> {
+async function serverVersion(client: FndClient): Promise<string | undefined> {
   try {
-    const body = (await client.json('GET', '/version')) as { version?: unknown }
+    const body = await client.request('GET /version')
     return String(body.version ?? 'unknown')
   } catch (error) {
     // An unreachable server is reported, and is not an error here.

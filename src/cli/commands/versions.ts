@@ -1,27 +1,11 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { assert } from '../../base/errors.ts'
+import type { WireVersion } from '../../wire/versions.ts'
 import { requireFn } from '../objects.ts'
 import { addExamples, noWaitOption } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
-
-export interface WireVersion {
-  readonly version: number
-  readonly current: boolean
-  readonly percent: number
-  readonly previous: number | null
-  readonly image: string
-  readonly memory: number
-  readonly timeout: number
-  readonly idle_timeout: number
-  readonly config: Readonly<Record<string, string>>
-  readonly url: string | null
-  readonly invoke_url: string
-  readonly created_at: string
-  /** Absent if the server is too old to know them. */
-  readonly author?: string | null
-  readonly commit?: string | null
-}
 
 type Shares = Readonly<Record<number, number>>
 
@@ -113,12 +97,13 @@ function share(text: string, before: Shares = {}): Shares {
 async function historyOf({ client }: Session, given: string): Promise<History> {
   const { app, fn } = await requireFn(client, given)
   const path = `${app.name}/${fn.name}`
-  const response = await client.json('GET', `/fnd/v1/fns/${fn.id}/versions`)
-  return { path, fnId: fn.id, versions: (response as { items: WireVersion[] }).items }
+  const response = await client.request('GET /fnd/v1/fns/:fn_id/versions', { fn_id: fn.id })
+  return { path, fnId: fn.id, versions: response.items }
 }
 
 function rollbackTarget({ path, versions }: History): number {
-  const current = versions.find(one => one.current) as WireVersion
+  const current = versions.find(one => one.current)
+  assert(current !== undefined, 'a function has a current version')
   const hasCanary = versions.some(one => one.version > current.version && one.percent > 0)
   const target = hasCanary ? current.version : current.previous
   if (target !== null) return target
@@ -135,10 +120,13 @@ async function setShares(session: Session, history: History, shares: Shares): Pr
       hint: `there are: ${kept.join(', ')}`,
     })
   }
-  const response = await session.client.json('PUT', `/fnd/v1/fns/${history.fnId}/traffic`, {
-    shares,
+  const response = await session.client.request('PUT /fnd/v1/fns/:fn_id/traffic', {
+    fn_id: history.fnId,
+    body: {
+      shares,
+    },
   })
-  await printShares(session, { ...history, versions: (response as { items: WireVersion[] }).items })
+  await printShares(session, { ...history, versions: response.items })
 }
 
 function printShares(session: Session, { path, versions }: History): Promise<void> {

@@ -1,5 +1,4 @@
 /** Verifies a token with its server, and stores it. */
-
 import { isLoopback } from '../../base/address.ts'
 import { CliError } from '../../base/cli-error.ts'
 import {
@@ -10,7 +9,8 @@ import {
   readContexts,
   writeContexts,
 } from '../../config/contexts.ts'
-import { FndClient } from '../client.ts'
+import type { RouteKey } from '../../wire/routes.ts'
+import { FndClient, type RouteResponse } from '../client.ts'
 import { readSecret } from '../commands/secrets.ts'
 import { readTextFile } from '../env-file.ts'
 import type { Session } from '../session.ts'
@@ -98,8 +98,7 @@ async function identify(client: FndClient): Promise<Identity> {
   const notFnd = new CliError('failed', `${client.url} does not respond like an fnd server`, {
     hint: 'check the URL; if the admin API has an address of its own, log in there',
   })
-  const get = async (path: string): Promise<Record<string, unknown> | undefined> => {
-    const response = await client.send(path)
+  const read = async <Key extends RouteKey>(response: RouteResponse<Key>) => {
     if (response.status === 404) return undefined
     if (response.status === 401) {
       const { message } = await client.failure(response)
@@ -108,12 +107,13 @@ async function identify(client: FndClient): Promise<Identity> {
       })
     }
     if (!response.ok) throw await client.failure(response)
-    return Object(await response.json().catch(() => undefined))
+    return response.json().catch(() => Promise.reject(notFnd))
   }
-  const found = await get('/fnd/v1/whoami')
+  const found = await read(await client.open('GET /fnd/v1/whoami'))
   // An older server lacks that route, and has only the admin token.
-  if (found === undefined && Array.isArray((await get('/v2/apps?per_page=1'))?.items)) {
-    return { role: 'admin' }
+  if (found === undefined) {
+    const apps = await read(await client.open('GET /v2/apps', { query: { per_page: 1 } }))
+    if (Array.isArray(apps?.items)) return { role: 'admin' }
   }
   if (typeof found?.role !== 'string') throw notFnd
   const textOf = (value: unknown) => (typeof value === 'string' && value !== '' ? value : undefined)

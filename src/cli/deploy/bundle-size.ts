@@ -11,7 +11,7 @@ export async function checkBundleSize(
   files: readonly BundleFile[],
 ): Promise<void> {
   if (totalOf(files) < checkedBytesMin) return
-  const status = (await client.json('GET', '/fnd/v1/status')) as { bundle_bytes_max?: number }
+  const status = await client.request('GET /fnd/v1/status')
   checkBytes(files, status.bundle_bytes_max ?? Number.POSITIVE_INFINITY)
 }
 

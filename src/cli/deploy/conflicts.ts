@@ -1,5 +1,4 @@
 /** Checks, before a deploy changes anything, that its name and path are available. */
-
 import { existsSync, realpathSync } from 'node:fs'
 import { basename, dirname, isAbsolute, join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
@@ -85,8 +84,8 @@ export async function checkStaysService(
 ): Promise<void> {
   const fn = appId && functionReason !== undefined ? await findFn(client, appId, name) : undefined
   if (fn === undefined) return
-  const described = await client.json('GET', `/fnd/v1/fns/${fn.id}`)
-  if (Object(described).is_service !== true) return
+  const described = await client.request('GET /fnd/v1/fns/:fn_id', { fn_id: fn.id })
+  if (!('is_service' in described && described.is_service)) return
   const message = `${name} is a web service, and would become a function: ${functionReason}`
   throw new CliError('failed', message, {
     hint: 'correct the start command or pass --build; to deploy a function, pass --mode function',

@@ -7,7 +7,8 @@ import {
   hostSetting,
   isWildcard,
 } from '../../model/hosts.ts'
-import { endpointOf, httpEndpoint, type WireTrigger } from '../objects.ts'
+import type { WireTrigger } from '../../wire/objects.ts'
+import { endpointOf, httpEndpoint } from '../objects.ts'
 import type { Deployed, HostOptions } from './types.ts'
 
 export function addHostOptions(command: Command): Command {

@@ -1,7 +1,6 @@
 /** Deploys a Docker image: the server pulls it, and the function is pinned to its digest. */
-
 import { CliError } from '../../base/cli-error.ts'
-import type { FndClient } from '../client.ts'
+import type { PullEvent } from '../../wire/images.ts'
 import { findApp } from '../objects.ts'
 import type { Session } from '../session.ts'
 import { releaseCode } from './release.ts'
@@ -12,16 +11,6 @@ export interface DeployedImage extends Deployed {
   readonly image: string
   /** The pinned digest; null with `--pull always`, which follows the tag. */
   readonly digest: string | null
-}
-
-interface Progress {
-  readonly status: 'pulling' | 'ready' | 'failed'
-  readonly layers?: number
-  readonly layers_done?: number
-  readonly bytes?: number
-  readonly bytes_done?: number
-  readonly digest?: string
-  readonly message?: string
 }
 
 export async function deployImage(
@@ -46,18 +35,16 @@ export async function prepareImage(
   pull: string | undefined,
 ): Promise<string> {
   const { client, terminal } = session
-  const response = await client.send('/fnd/v1/images/prepare', {
-    method: 'POST',
-    headers: { 'content-type': 'application/json' },
-    body: JSON.stringify({ app_id: appId, image, ...(pull === undefined ? {} : { pull }) }),
+  const response = await client.open('POST /fnd/v1/images/prepare', {
+    body: { app_id: appId, image, pull },
   })
   if (!response.ok) throw await client.failure(response)
-  for await (const progress of linesOf(client, response)) {
+  for await (const progress of response.lines()) {
     if (progress.status === 'pulling') terminal.progress(`pulling ${image}: ${textOf(progress)}`)
-    if (progress.status === 'failed') throw new CliError('failed', progress.message ?? '')
+    if (progress.status === 'failed') throw new CliError('failed', progress.message)
     if (progress.status === 'ready') {
       terminal.clearProgress()
-      return progress.digest ?? ''
+      return progress.digest
     }
   }
   throw new CliError('failed', `${client.url} closed the connection while pulling ${image}`, {
@@ -65,25 +52,13 @@ export async function prepareImage(
   })
 }
 
-function textOf({ layers = 0, layers_done: done = 0, bytes = 0, bytes_done: got = 0 }: Progress) {
+function textOf({
+  layers = 0,
+  layers_done: done = 0,
+  bytes = 0,
+  bytes_done: got = 0,
+}: Extract<PullEvent, { status: 'pulling' }>) {
   const mb = (count: number) => (count / 1e6).toFixed(1)
   const size = got > bytes ? '' : ` of ${mb(bytes)}`
   return `${mb(got)}${size} MB, ${done} of ${layers} layers`
-}
-
-async function* linesOf(client: FndClient, response: Response): AsyncGenerator<Progress> {
-  const decoder = new TextDecoder()
-  let rest = ''
-  for await (const chunk of response.body ?? []) {
-    const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n')
-    rest = lines.pop() ?? ''
-    for (const line of lines.filter(one => one.trim() !== '')) {
-      try {
-        yield JSON.parse(line) as Progress
-      } catch (cause) {
-        if (!(cause instanceof SyntaxError)) throw cause
-        throw new CliError('failed', `${client.url} did not respond with JSON`, { cause })
-      }
-    }
-  }
 }

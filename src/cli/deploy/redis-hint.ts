@@ -1,8 +1,7 @@
 /** Suggests `fnd redis enable` for a project that depends on a Redis client and has no URL. */
 import { readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import type { WireSecrets } from '../commands/secrets.ts'
-import { findApp, listFns } from '../objects.ts'
+import { findApp, listFns, listSecrets } from '../objects.ts'
 import type { Session } from '../session.ts'
 
 type Config = Readonly<Record<string, string>> | null | undefined
@@ -48,12 +47,12 @@ export async function hintAtRedis(
   if (isFile && !textOf(path).includes(library)) return
   const app = await findApp(client, target.app)
   if (app !== undefined) {
-    const response = await client.send(`/fnd/v1/apps/${app.id}/redis`)
-    if (!response.ok || ((await response.json()) as { enabled: boolean }).enabled) return
+    const response = await client.open('GET /fnd/v1/apps/:app_id/redis', { app_id: app.id })
+    if (!response.ok || (await response.json()).enabled) return
     const fn = (await listFns(client, app.id)).find(({ name }) => name === target.name)
     if (namesRedis(app.config) || namesRedis(fn?.config)) return
-    for (const owner of [`apps/${app.id}`, ...(fn ? [`fns/${fn.id}`] : [])]) {
-      const { items } = (await client.json('GET', `/fnd/v1/${owner}/secrets`)) as WireSecrets
+    for (const owner of [{ app_id: app.id }, ...(fn ? [{ fn_id: fn.id }] : [])]) {
+      const items = await listSecrets(client, owner)
       if (items.some(({ name }) => namesRedis({ [name]: '' }))) return
     }
   }

@@ -1,7 +1,7 @@
 /** Has the server run a Procfile's `release` command, and shows its output. */
 import { CliError } from '../../base/cli-error.ts'
-import { readJsonLines } from '../../base/json-lines.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
+import type { BodyOf } from '../../wire/client.ts'
 import type { ReleaseEvent } from '../../wire/deploys.ts'
 import type { Session } from '../session.ts'
 import { printable } from '../terminal-text.ts'
@@ -10,30 +10,26 @@ export function hasRelease(content: BundleContent | undefined): boolean {
   return content?.manifest.kind === 'service' && content.manifest.processes.release !== undefined
 }
 
+type DeployRoute = 'POST /fnd/v1/deploys' | 'POST /fnd/v1/projects'
+
 /**
  * Runs `deploy` only if the commands succeed. The response stays open until then, which makes other
- * deploys of the app wait. `body` is the request that `deploy` will send to `path`.
+ * deploys of the app wait. `body` is the request that `deploy` will send to `route`.
  */
 export async function afterRelease<T>(
   { client, terminal }: Pick<Session, 'client' | 'terminal'>,
-  { path, body }: { readonly path: string; readonly body: object },
+  { route, body }: { readonly route: DeployRoute; readonly body: BodyOf<DeployRoute> },
   deploy: () => Promise<T>,
 ): Promise<T> {
   const turn = new AbortController()
   using _ = { [Symbol.dispose]: () => turn.abort() }
-  const response = await client.send(`${path}/release`, {
-    method: 'POST',
-    headers: { 'content-type': 'application/json' },
-    body: JSON.stringify(body),
-    signal: turn.signal,
-  })
+  const response = await client.open(`${route}/release`, { body, signal: turn.signal })
   if (!response.ok || response.body === null) throw await client.failure(response)
-  const events = readJsonLines<ReleaseEvent>(response.body)
+  const events = response.lines()
   let unfinished = ''
   let hasRun = false
   for (;;) {
-    const { value: next } = await events.next().catch(() => ({ value: undefined }))
-    const line = next as ReleaseEvent | undefined
+    const { value: line } = await events.next().catch(() => ({ value: undefined }))
     const text = line?.event === 'output' ? line.text : unfinished && '\n'
     const lines = (unfinished + text).split(/\r\n?|\n/)
     unfinished = lines.pop() ?? ''

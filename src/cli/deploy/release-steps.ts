@@ -2,8 +2,8 @@
  * Deploys with one request per object, for older servers that cannot change a function and its
  * trigger atomically.
  */
-
 import { CliError } from '../../base/cli-error.ts'
+import type { WireApp, WireFn, WireTrigger } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
 import { fnFieldsFrom } from '../function-options.ts'
 import {
@@ -13,9 +13,6 @@ import {
   httpEndpoint,
   invokeEndpoint,
   listTriggers,
-  type WireApp,
-  type WireFn,
-  type WireTrigger,
 } from '../objects.ts'
 import { annotationsOf, digestKey, pathConflictError, sourceKey } from './conflicts.ts'
 import type { Code, Deployed, ReleaseOptions } from './types.ts'
@@ -47,16 +44,12 @@ export async function releaseInSteps(
 
 async function ensureApp(client: FndClient, name: string): Promise<WireApp> {
   const find = () => findApp(client, name)
-  const create = () =>
-    createOrFind(client.json('POST', '/v2/apps', { name }), find) as Promise<WireApp>
+  const create = () => createOrFind(client.request('POST /v2/apps', { body: { name } }), find)
   return (await find()) ?? create()
 }
 
 /** If a concurrent deploy has created the same object, returns that object instead. */
-async function createOrFind(
-  create: Promise<unknown>,
-  find: () => Promise<unknown>,
-): Promise<unknown> {
+async function createOrFind<T>(create: Promise<T>, find: () => Promise<T | undefined>): Promise<T> {
   try {
     return await create
   } catch (error) {
@@ -84,22 +77,22 @@ async function putFn(
     // An empty value removes the digest of the previous image.
     const isStale = digest === null && annotations?.[digestKey] !== undefined
     const own = isStale ? { annotations: { [digestKey]: '', ...annotationsOf(fields) } } : {}
-    return client.json('PUT', `/v2/fns/${id}`, { ...fields, ...own })
+    return client.request('PUT /v2/fns/:fn_id', { fn_id: id, body: { ...fields, ...own } })
   }
   const find = () => findFn(client, app.id, options.name)
   const old = await find()
   const whole = { app_id: app.id, name: options.name, ...fields }
   const fn =
     old === undefined
-      ? await createOrFind(client.json('POST', '/v2/fns', whole), async () => {
+      ? await createOrFind(client.request('POST /v2/fns', { body: whole }), async () => {
           const other = await find()
           return other === undefined ? undefined : put(other)
         })
       : await put(old)
   // As in Fn, the response to PUT has no derived annotations.
-  const shown = old ?? (fn as WireFn)
+  const shown = old ?? fn
   const invokeUrl = endpointOf(shown, invokeEndpoint) ?? `${client.url}/invoke/${shown.id}`
-  return { fn: fn as WireFn, invokeUrl }
+  return { fn, invokeUrl }
 }
 
 /** If the code has its own routes, the trigger also covers every path below its source. */
@@ -121,13 +114,16 @@ async function putTrigger(
     if (named === undefined) {
       const fields = { app_id: app.id, fn_id: fn.id, type: 'http', name: options.name }
       const body = { ...fields, source: source ?? `/${options.name}${below}` }
-      return (await createOrFind(client.json('POST', '/v2/triggers', body), async () => {
+      return await createOrFind(client.request('POST /v2/triggers', { body }), async () => {
         return (await listTriggers(client, app.id, fn.id)).find(isWanted)
-      })) as WireTrigger
+      })
     }
     const moved = source ?? named.source + below
-    await client.json('PUT', `/v2/triggers/${named.id}`, { source: moved })
-    return (await client.json('GET', `/v2/triggers/${named.id}`)) as WireTrigger
+    await client.request('PUT /v2/triggers/:trigger_id', {
+      trigger_id: named.id,
+      body: { source: moved },
+    })
+    return await client.request('GET /v2/triggers/:trigger_id', { trigger_id: named.id })
   } catch (error) {
     if (!(error instanceof CliError) || !error.message.includes('same type and source')) throw error
     throw pathConflictError(app.name, error)

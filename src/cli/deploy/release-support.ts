@@ -47,8 +47,8 @@ function textOf({ content }: BundleFile): string {
 
 /** An older server does not say more than that it runs on Linux. */
 export async function platformsOf(client: FndClient): Promise<readonly Platform[]> {
-  const response = await client.send('/fnd/v1/platforms')
-  return response.ok ? ((await response.json()) as { items: Platform[] }).items : [{ os: 'linux' }]
+  const response = await client.open('GET /fnd/v1/platforms')
+  return response.ok ? (await response.json()).items : [{ os: 'linux' }]
 }
 
 /** Whether every node of the cluster runs web services. */
@@ -57,7 +57,6 @@ export function hasServices(client: FndClient): Promise<boolean> {
 }
 
 export async function hasCommandVersion(client: FndClient, version: number): Promise<boolean> {
-  const nodes = await client.json('GET', '/fnd/v1/nodes')
-  const { items } = nodes as { items: { command_version: number }[] }
+  const { items } = await client.request('GET /fnd/v1/nodes')
   return items.every(node => node.command_version >= version)
 }

@@ -1,18 +1,11 @@
 /** Uploads a bundle, and creates or updates its app, function and trigger on the server. */
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { privateSetting } from '../../model/settings.ts'
+import type { BodyOf } from '../../wire/client.ts'
+import type { WireDeploy } from '../../wire/deploys.ts'
 import type { FndClient } from '../client.ts'
-import type { WireVersion } from '../commands/versions.ts'
 import { fnFieldsFrom } from '../function-options.ts'
-import {
-  endpointOf,
-  findApp,
-  httpEndpoint,
-  invokeEndpoint,
-  type WireApp,
-  type WireFn,
-  type WireTrigger,
-} from '../objects.ts'
+import { endpointOf, findApp, httpEndpoint, invokeEndpoint } from '../objects.ts'
 import { isHandler, withStdioAdapter } from '../project/stdio-adapter.ts'
 import type { Session } from '../session.ts'
 import {
@@ -51,7 +44,7 @@ export async function release(
   const deploy = () => checkAndRelease(session, { image, digest: null, content }, options)
   if (!hasRelease(content)) return deploy()
   const body = deployOf({ image, digest: null }, options)
-  return afterRelease(session, { path: '/fnd/v1/deploys', body }, deploy)
+  return afterRelease(session, { route: 'POST /fnd/v1/deploys', body }, deploy)
 }
 
 async function checkAndRelease(
@@ -71,11 +64,7 @@ export async function releaseCode(
   code: Code,
   options: ReleaseOptions,
 ): Promise<Deployed> {
-  const response = await client.send('/fnd/v1/deploys', {
-    method: 'POST',
-    headers: { 'content-type': 'application/json' },
-    body: JSON.stringify(deployOf(code, options)),
-  })
+  const response = await client.open('POST /fnd/v1/deploys', { body: deployOf(code, options) })
   if (response.status === 404) {
     const { checkFirstReleaseRuns } = await import('./release-support.ts')
     checkFirstReleaseRuns(client.url, code.content, options)
@@ -87,14 +76,14 @@ export async function releaseCode(
     if (!failure.message.includes('same type and source')) throw failure
     throw pathConflictError(options.app, failure)
   }
-  return deployedFrom(client, (await response.json()) as DeployResponse)
+  return deployedFrom(client, await response.json())
 }
 
 export function percentOf({ traffic }: Pick<ReleaseOptions, 'traffic'>): number | undefined {
   return traffic === false ? 0 : traffic
 }
 
-export function deployedFrom(client: FndClient, released: DeployResponse): Deployed {
+export function deployedFrom(client: FndClient, released: WireDeploy): Deployed {
   const { app, fn, trigger, version, widened_from } = released
   const staged = { url: version.url ?? version.invoke_url, percent: version.percent }
   return {
@@ -114,7 +103,7 @@ export function deployedFrom(client: FndClient, released: DeployResponse): Deplo
   }
 }
 
-function widenedNote({ app, fn, trigger, version, widened_from: former }: DeployResponse): string {
+function widenedNote({ app, fn, trigger, version, widened_from: former }: WireDeploy): string {
   const others = version.current ? 'an earlier version' : 'the current version'
   return (
     `${app.name}/${fn.name}: ${former} became ${trigger?.source} for all versions, ` +
@@ -124,15 +113,10 @@ function widenedNote({ app, fn, trigger, version, widened_from: former }: Deploy
   )
 }
 
-export interface DeployResponse extends Pick<Deployed, 'processes' | 'has_web'> {
-  readonly version: WireVersion
-  readonly app: WireApp
-  readonly fn: WireFn
-  readonly trigger: WireTrigger | null
-  readonly widened_from?: string
-}
-
-function deployOf({ image, digest, isApp = false }: Code, options: ReleaseOptions): object {
+function deployOf(
+  { image, digest, isApp = false }: Code,
+  options: ReleaseOptions,
+): BodyOf<'POST /fnd/v1/deploys'> {
   const { app, name, path, source } = options
   const fields = fnFieldsFrom(options)
   const annotations = {

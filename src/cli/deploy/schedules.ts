@@ -7,7 +7,7 @@ import {
   scheduleError,
   schedulePrefix,
 } from '../../model/schedule.ts'
-import type { WireAnnotations } from '../schedule-text.ts'
+import type { ShownAnnotations } from '../schedule-text.ts'
 import type { Session } from '../session.ts'
 import { printable } from '../terminal-text.ts'
 import { percentOf } from './release.ts'
@@ -16,7 +16,7 @@ import type { DeployOptions } from './types.ts'
 export interface Adoption {
   readonly declared: readonly DeclaredSchedule[]
   /** The function's annotations before the deploy. */
-  readonly stored: WireAnnotations
+  readonly stored: ShownAnnotations
   readonly isPruned?: boolean | undefined
   /** The version does not get all calls. Schedules are shared by all versions, so they stay. */
   readonly isStaged?: boolean
@@ -75,7 +75,7 @@ export async function adoptSchedules(
   adoption: Adoption,
   options: DeployOptions,
   label = '',
-): Promise<WireAnnotations> {
+): Promise<ShownAnnotations> {
   const isStaged = (percentOf(options) ?? 100) < 100
   let { obstacle } = adoption
   if (obstacle === undefined && adoption.declared.length > 0) {

@@ -1,9 +1,7 @@
 /** Sends the requests for trial starts, and repeats them on Node for a service that needs it. */
-
 import type { CliError } from '../../base/cli-error.ts'
 import type { StartFailure } from '../../base/errors.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
-import type { FndClient } from '../client.ts'
 import { fnFieldsFrom } from '../function-options.ts'
 import type { Session } from '../session.ts'
 import { annotationsOf } from './conflicts.ts'
@@ -18,22 +16,21 @@ export interface Candidate {
   readonly annotations: Record<string, unknown>
 }
 
-export interface TrialRequest {
-  readonly path: string
+export interface TrialRequest<Sent extends Response> {
   /** Called for each attempt. */
-  readonly body: () => object
+  readonly send: () => Promise<Sent>
   /** Finds the code that an error is about, and what to call it. */
   readonly blame: (message: string) => (Candidate & { readonly subject: string }) | undefined
 }
 
 /** Throws `CliError` if code does not start or the server fails. Returns any other response. */
-export async function sendTrial(
+export async function sendTrial<Sent extends Response>(
   { client, terminal }: Pick<Session, 'client' | 'terminal'>,
-  request: TrialRequest,
-): Promise<Response> {
+  request: TrialRequest<Sent>,
+): Promise<Sent> {
   const onEmbedded = new Map<string, StartFailure>()
   for (;;) {
-    const response = await post(client, request.path, request.body())
+    const response = await request.send()
     if (response.status < 500) {
       for (const [subject, { node }] of response.ok ? onEmbedded : []) {
         terminal.note(switchNote(subject, node))
@@ -59,14 +56,6 @@ export async function sendTrial(
   }
 }
 
-interface Trial {
-  readonly is_app?: boolean
-  /** The status of a service's response. */
-  readonly status?: number
-  /** A version of Node that is worth a try. */
-  readonly node?: string
-}
-
 /**
  * Runs the trial start, and throws if the first call would fail to start. Returns whether the
  * code has its own routes, and the runtime to set. Older servers have no trial starts.
@@ -81,18 +70,19 @@ export async function tryStart(
   const subject = content?.manifest.kind === 'service' ? 'the service' : 'the code'
   const names = (options.host || []).map(host => host.toLowerCase().replace(/\/.*/s, ''))
   const query = { app: options.app, ...(names.length > 0 && { host: names.join() }) }
-  const path = `/fnd/v1/trials?${new URLSearchParams(query)}`
-  const body = () => ({ name: options.name, image, ...fields, annotations })
+  const send = (more = {}) => {
+    const body = { name: options.name, image, ...fields, annotations: { ...annotations, ...more } }
+    return session.client.open('POST /fnd/v1/trials', { query, body })
+  }
   const blame = () => ({ subject, content, annotations })
-  const response = await sendTrial(session, { path, body, blame })
+  const response = await sendTrial(session, { send, blame })
   if (response.status === 404) return {}
   if (!response.ok) throw await session.client.failure(response)
-  const { is_app: isApp = false, status = 0, node } = (await response.json()) as Trial
+  const { is_app: isApp = false, status = 0, node } = await response.json()
   // Frameworks catch what the runtime lacks, and respond with 500.
   if (status >= 500 && node !== undefined && mayUseNode(blame())) {
-    const onNode = { ...body(), annotations: { ...annotations, [runtimeKey]: 'node' } }
-    const second = await post(session.client, path, onNode)
-    if (second.ok && (((await second.json()) as Trial).status ?? 0) < 500) {
+    const second = await send({ [runtimeKey]: 'node' })
+    if (second.ok && ((await second.json()).status ?? 0) < 500) {
       session.terminal.note(`${subject} responds with ${status} on the embedded runtime`)
       session.terminal.note(switchNote(subject, node))
       return { isApp, runtime: 'node' }
@@ -105,11 +95,6 @@ export async function tryStart(
     )
   }
   return { isApp, ...(annotations[runtimeKey] === 'node' && { runtime: 'node' }) }
-}
-
-function post(client: FndClient, path: string, body: object): Promise<Response> {
-  const headers = { 'content-type': 'application/json' }
-  return client.send(path, { method: 'POST', headers, body: JSON.stringify(body) })
 }
 
 function switchNote(subject: string, node = ''): string {

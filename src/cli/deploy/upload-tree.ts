@@ -65,14 +65,14 @@ export async function uploadTree(
 }
 
 async function checkLimits(client: FndClient, content: BundleContent): Promise<void> {
-  const response = await client.send('/fnd/v1/trees')
+  const response = await client.open('GET /fnd/v1/trees')
   if (response.status === 404) {
     throw new CliError('failed', `the server at ${client.url} is too old for web services`, {
       hint: 'upgrade fnd on every node and retry',
     })
   }
   if (!response.ok) throw await client.failure(response)
-  const limits = (await response.json()) as { bytes_max: number; files_max: number }
+  const limits = await response.json()
   const { files, links = [], dirs = [] } = content
   checkBytes(files, limits.bytes_max)
   const count = Math.max(files.length + links.length + 1, dirs.length)
@@ -122,14 +122,14 @@ async function send(
     }
     stream.close()
   }
-  const response = await client.send(`/fnd/v1/trees/${tree.hash}`, {
-    method: 'POST',
+  const response = await client.open('POST /fnd/v1/trees/:hash', {
+    hash: tree.hash,
     headers: { 'content-type': 'application/octet-stream' },
-    ...(missing.ids.length > 0 && { body: new ReadableStream({ pull }) }),
+    ...(missing.ids.length > 0 && { bytes: new ReadableStream({ pull }) }),
   })
   if (readError !== undefined) throw readError
   if (response.ok) {
-    const body = (await response.json()) as { missing: string[]; missing_bytes: number }
+    const body = await response.json()
     return { ids: body.missing, bytes: body.missing_bytes }
   }
   const failure = await client.failure(response)

@@ -37,12 +37,11 @@ function checkFileCount({ files, links = [] }: BundleContent): void {
 }
 
 async function uploadTar({ client, terminal }: Target, packed: PackedBundle): Promise<void> {
-  const path = `/fnd/v1/bundles/${packed.id}`
-  const head = await client.send(path, { method: 'HEAD' })
+  const head = await client.open('HEAD /fnd/v1/bundles/:hash', { hash: packed.id })
   if (head.ok) return
   if (head.status !== 404) {
     // A response to HEAD has no body, so the reason is fetched with GET.
-    const refusal = await client.send(path)
+    const refusal = await client.open('GET /fnd/v1/bundles/:hash', { hash: packed.id })
     if (!refusal.ok) throw await client.failure(refusal)
     await refusal.body?.cancel()
     throw new CliError('failed', `looking up bundle ${packed.id} failed with status ${head.status}`)
@@ -55,10 +54,10 @@ async function uploadTar({ client, terminal }: Target, packed: PackedBundle): Pr
       yield chunk
     }
   }
-  const response = await client.send(path, {
-    method: 'PUT',
+  const response = await client.open('PUT /fnd/v1/bundles/:hash', {
+    hash: packed.id,
     headers: { 'content-type': 'application/x-tar' },
-    body: Readable.toWeb(Readable.from(chunks())) as unknown as ReadableStream,
+    bytes: Readable.toWeb(Readable.from(chunks())) as unknown as ReadableStream,
   })
   terminal.clearProgress()
   if (!response.ok) throw await client.failure(response)

@@ -1,8 +1,6 @@
 /** `fnd exec`: runs a one-off command on the server, connected to this process's streams. */
 import type { Command } from 'commander'
 import { CliError, CommandExit } from '../../base/cli-error.ts'
-import { readJsonLines } from '../../base/json-lines.ts'
-import type { ExecEvent } from '../../wire/exec.ts'
 import { requireFn } from '../objects.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
@@ -29,13 +27,11 @@ export function addExec(program: Command, host: Host): void {
 async function run(session: Session, name: string, command: readonly string[]): Promise<void> {
   const { client, terminal, host } = session
   const { fn } = await requireFn(client, name)
-  const path = `/fnd/v1/fns/${fn.id}/exec`
   const hasTerminal = terminal.isInTty && terminal.isOutTty && terminal.isErrTty
   const wanted = hasTerminal ? { ...windowSize(), type: host.env.TERM } : undefined
-  const response = await client.send(path, {
-    method: 'POST',
-    headers: { 'content-type': 'application/json' },
-    body: JSON.stringify({ command, terminal: wanted }),
+  const response = await client.open('POST /fnd/v1/fns/:fn_id/exec', {
+    fn_id: fn.id,
+    body: { command, terminal: wanted },
   })
   if (!response.ok || response.body === null) {
     const failure = await client.failure(response)
@@ -45,8 +41,8 @@ async function run(session: Session, name: string, command: readonly string[]): 
     })
   }
   using input = new Input(client, hasTerminal)
-  for await (const line of readJsonLines<ExecEvent>(untilLost(response.body, input.refused))) {
-    if (line.event === 'started') input.sendTo(`${path}/${line.id}/input`)
+  for await (const line of response.lines(untilLost(response.body, input.refused))) {
+    if (line.event === 'started') input.sendTo({ fn_id: fn.id, exec_id: line.id })
     else if (line.event === 'failed') throw new CliError('failed', line.message)
     else if (line.event === 'exit') {
       const note = "the command ran out of memory; raise the service's --memory"

@@ -6,6 +6,8 @@ import { withTimeout } from '../../base/wait.ts'
 import type { ExecInput } from '../../wire/exec.ts'
 import type { FndClient } from '../client.ts'
 
+type CommandIds = Readonly<Record<'fn_id' | 'exec_id', string>>
+
 /** In base64 this stays below the 1 MiB that proxies accept by default. */
 const requestBytesMax = 512 * 1024
 const keepAliveMs = 5000
@@ -25,7 +27,7 @@ export class Input implements Disposable {
   /** Aborted with the server's refusal, or at disposal. */
   readonly #over = new AbortController()
   readonly refused = this.#over.signal
-  #path: string | undefined
+  #command: CommandIds | undefined
   #unsent = Buffer.alloc(0)
   #offset = 0
   #hasEnded = false
@@ -36,8 +38,8 @@ export class Input implements Disposable {
     this.#hasTerminal = hasTerminal
   }
 
-  sendTo(path: string): void {
-    this.#path = path
+  sendTo(command: CommandIds): void {
+    this.#command = command
     if (this.#hasTerminal) this.#takeTerminal()
     const end = () => {
       this.#hasEnded = true
@@ -108,15 +110,14 @@ export class Input implements Disposable {
 
   /** Returns how much input the server has accepted, or undefined if the request failed. */
   async #send(input: ExecInput): Promise<number | undefined> {
-    if (this.#path === undefined) return undefined
+    if (this.#command === undefined) return undefined
     try {
-      const response = await this.#client.send(this.#path, {
-        method: 'POST',
-        headers: { 'content-type': 'application/json' },
-        body: JSON.stringify(input),
+      const response = await this.#client.open('POST /fnd/v1/fns/:fn_id/exec/:exec_id/input', {
+        ...this.#command,
+        body: input,
         signal: AbortSignal.timeout(requestMsMax),
       })
-      if (response.ok) return ((await response.json()) as { offset: number }).offset
+      if (response.ok) return (await response.json()).offset
       const failure = await this.#client.failure(response)
       if (refusalStatuses.includes(response.status)) this.#over.abort(failure)
     } catch {

@@ -1,5 +1,5 @@
 /** A function's recent history, for `fnd fns show`. */
-import type { WireFigures, WireHistory } from '../../wire/history.ts'
+import type { WireFigures } from '../../wire/history.ts'
 import type { FndClient } from '../client.ts'
 import { lastErrorFields, summaryFields } from './text.ts'
 
@@ -11,13 +11,15 @@ export interface Summary {
 
 /** Undefined if the server is of an older release, or the token may not read the history. */
 export async function fetchSummary(client: FndClient, fnId: string): Promise<Summary | undefined> {
-  const read = async (range: string) => {
-    const response = await client.send(`/fnd/v1/history?fn_id=${fnId}&${range}`)
+  const read = async (since: string, step?: string) => {
+    const response = await client.open('GET /fnd/v1/history', {
+      query: { fn_id: fnId, since, step },
+    })
     if (response.status === 404 || response.status === 403) return undefined
     if (!response.ok) throw await client.failure(response)
-    return (await response.json()) as WireHistory
+    return await response.json()
   }
-  const [hour, day] = await Promise.all([read('since=1h'), read('since=24h&step=1h')])
+  const [hour, day] = await Promise.all([read('1h'), read('24h', '1h')])
   return hour && day && { last_hour: hour.total, last_day: day.total, until: day.until }
 }
 

@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import type { QueryOf } from '../../wire/client.ts'
 import type { WireTop } from '../../wire/history.ts'
 import type { FndClient } from '../client.ts'
 import { requireApp } from '../objects.ts'
@@ -27,8 +28,8 @@ export function addTop(program: Command, host: Host): void {
     .action(
       withSession(host, async (session, name: string | undefined, options: TopOptions) => {
         const { client, terminal, isJson } = session
-        const query = new URLSearchParams({ window: options.window, limit: `${options.limit}` })
-        if (name !== undefined) query.set('app_id', (await requireApp(client, name)).id)
+        const app_id = name === undefined ? undefined : (await requireApp(client, name)).id
+        const query = { window: options.window, limit: options.limit, app_id }
         const read = () => fetchTop(client, query)
         const top = await read()
         const isLive = terminal.isOutTty && !isJson && !options.once && host.env.TERM !== 'dumb'
@@ -43,9 +44,9 @@ export function addTop(program: Command, host: Host): void {
   ])
 }
 
-async function fetchTop(client: FndClient, query: URLSearchParams): Promise<WireTop> {
+async function fetchTop(client: FndClient, query: QueryOf<'GET /fnd/v1/top'>): Promise<WireTop> {
   try {
-    return (await client.json('GET', `/fnd/v1/top?${query}`)) as WireTop
+    return await client.request('GET /fnd/v1/top', { query })
   } catch (cause) {
     const isOld = cause instanceof CliError && cause.reason === 'not-found'
     if (!isOld || cause.message === 'App not found') throw cause

@@ -1,13 +1,13 @@
 /** Brings an app in fnd up to date with its source, through API v2. It deletes no object. */
-
 import { CliError } from '../../base/cli-error.ts'
 import { FndError } from '../../base/errors.ts'
 import { idForm } from '../../base/ids.ts'
 import { methodsOverlap, methodsSetting } from '../../model/methods.ts'
 import type { Dialect } from '../../model/settings.ts'
 import { appFieldsOf, cleanPath, fnFieldsOf, nameOf, sourceOf } from '../../model/v1-route.ts'
+import type { WireFn, WireTrigger } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
-import { findApp, listFns, listTriggers, type WireFn, type WireTrigger } from '../objects.ts'
+import { findApp, listFns, listTriggers } from '../objects.ts'
 import { differenceOf } from './difference.ts'
 import type { SourceApp } from './source.ts'
 
@@ -185,8 +185,11 @@ export class AppCopy {
   async #create(step: Step): Promise<string> {
     const body = { ...differenceOf(step.wanted(), {}).patch, ...step.fixed }
     const isIdKept = idForm.test(step.id ?? '')
-    const path = `/v2/${step.kind}s${isIdKept ? `?id=${step.id}` : ''}`
-    const created = (await this.#write('POST', path, body)) as { id: string } | undefined
+    const { client, isDryRun } = this.#options
+    const query = { id: isIdKept ? step.id : undefined }
+    const created = isDryRun
+      ? undefined
+      : await client.request(`POST /v2/${step.kind}s`, { query, body })
     this.#report(
       step,
       'created',
@@ -197,13 +200,16 @@ export class AppCopy {
 
   async #update(step: Step, present: { readonly id: string }): Promise<void> {
     const { patch, changed, extra } = differenceOf(step.wanted(), present)
-    if (changed.length > 0) await this.#write('PUT', `/v2/${step.kind}s/${present.id}`, patch)
+    if (changed.length > 0 && !this.#options.isDryRun) await this.#put(step, present.id, patch)
     const why = [...changed, ...extra.map(key => `config ${key} is only in fnd and was kept`)]
     this.#report(step, changed.length > 0 ? 'updated' : 'unchanged', why.join(', '))
   }
 
-  async #write(method: string, path: string, body: object): Promise<unknown> {
-    return this.#options.isDryRun ? undefined : await this.#options.client.json(method, path, body)
+  #put({ kind }: Step, id: string, body: object): Promise<unknown> {
+    const { client } = this.#options
+    if (kind === 'app') return client.request('PUT /v2/apps/:app_id', { app_id: id, body })
+    if (kind === 'fn') return client.request('PUT /v2/fns/:fn_id', { fn_id: id, body })
+    return client.request('PUT /v2/triggers/:trigger_id', { trigger_id: id, body })
   }
 
   #report({ kind, name }: Pick<Step, 'kind' | 'name'>, outcome: Result['outcome'], why: string) {

@@ -21,10 +21,13 @@ export async function findCallee(
 ): Promise<Callee> {
   if (client.accessToken !== undefined) {
     // Without a leader this fails, and the lookups below say why or read the node's own state.
-    const response = await client.send('/fnd/v1/whoami')
-    const { role, app } = Object(response.ok && (await response.json()))
-    if (role === 'invoke') {
-      return findByEndpoint(client, path.includes('/') ? path : `${app ?? 'default'}/${path}`)
+    const response = await client.open('GET /fnd/v1/whoami')
+    const identity = response.ok ? await response.json() : undefined
+    if (identity?.role === 'invoke') {
+      return findByEndpoint(
+        client,
+        path.includes('/') ? path : `${identity.app ?? 'default'}/${path}`,
+      )
     }
   }
   const { app, fn } = await requireFn(client, path)
@@ -41,13 +44,12 @@ export async function findCallee(
 
 /** An older server would pass the admin token on to the function. */
 async function hidesTokens(client: FndClient): Promise<boolean> {
-  return client.accessToken !== undefined || (await client.send('/fnd/v1/whoami')).ok
+  return client.accessToken !== undefined || (await client.open('GET /fnd/v1/whoami')).ok
 }
 
 async function findByEndpoint(client: FndClient, path: string): Promise<Callee> {
   const { appName, fnName } = fnPathFrom(path)
-  const names = [appName, fnName].map(encodeURIComponent).join('/')
-  const found = (await client.json('GET', `/fnd/v1/endpoints/${names}`)) as { invoke_url: string }
+  const found = await client.request('GET /fnd/v1/endpoints/:app/:fn', { app: appName, fn: fnName })
   return { path, url: found.invoke_url, token: client.accessToken, isPaused: false }
 }
 

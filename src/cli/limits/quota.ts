@@ -1,9 +1,9 @@
 /** The memory quota in `fnd apps`: its flag, and its use. */
 import { InvalidArgumentError } from 'commander'
 import { memoryQuotaSetting, parseQuota, quotaSyntax } from '../../model/memory-quota.ts'
+import type { WireApp } from '../../wire/objects.ts'
 import type { WireQuotaUse } from '../../wire/status.ts'
 import type { FndClient } from '../client.ts'
-import type { WireApp } from '../objects.ts'
 
 export interface AppWithUse extends WireApp {
   /** Present if the app has a quota. */
@@ -24,7 +24,7 @@ export function quotaFlag(text: string): number | '' {
 export async function withQuotaUse(client: FndClient, apps: WireApp[]): Promise<AppWithUse[]> {
   const quotaOf = (app: WireApp) => app.annotations?.[memoryQuotaSetting] as number | undefined
   if (!apps.some(quotaOf)) return apps
-  const { items } = (await client.json('GET', '/fnd/v1/quota-use')) as { items: WireQuotaUse[] }
+  const { items } = await client.request('GET /fnd/v1/quota-use')
   const byApp = Map.groupBy(items, one => one.app_id)
   return apps.map(app => {
     const quota_mb = quotaOf(app)

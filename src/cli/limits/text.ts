@@ -1,7 +1,7 @@
 /** Says that a function is private or has a rate limit, and how to call it. Pure. */
 import { privateSetting, rateLimitBySetting, rateLimitSetting } from '../../model/settings.ts'
+import type { WireFn } from '../../wire/objects.ts'
 import type { Deployed } from '../deploy/types.ts'
-import type { WireFn } from '../objects.ts'
 
 export function curlOf({ private: isPrivate }: Pick<Deployed, 'private'>): string {
   return isPrivate ? 'curl -H "Authorization: Bearer $TOKEN"' : 'curl'

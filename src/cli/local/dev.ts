@@ -3,11 +3,12 @@ import { existsSync, statSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/text.ts'
+import type { SecretsInput } from '../../wire/secrets.ts'
 import { namesOf, planDeploy } from '../deploy/command.ts'
 import type { DeployOptions } from '../deploy/types.ts'
 import { deployOnChange, type Sources } from '../deploy/watch.ts'
 import { type EnvFiles, envFile } from '../env-file.ts'
-import { findApp, type WireApp } from '../objects.ts'
+import { findApp, listSecrets } from '../objects.ts'
 import { loadProject } from '../project/load.ts'
 import { Session } from '../session.ts'
 import { DevApps } from './dev-apps.ts'
@@ -143,7 +144,7 @@ class DevRun {
     const { client, terminal } = this.#session
     const app = await findApp(client, name)
     if (app !== undefined) {
-      await client.json('DELETE', `/v2/apps/${app.id}`)
+      await client.request('DELETE /v2/apps/:app_id', { app_id: app.id })
       terminal.note(`removed the app ${name}, which is no longer in the project`)
     }
     this.#apps.delete(name)
@@ -153,24 +154,24 @@ class DevRun {
   async #prepareApp(name: string, hasRedis: boolean, env: EnvFiles): Promise<void> {
     const { client, terminal } = this.#session
     const { id } =
-      (await findApp(client, name)) ??
-      ((await client.json('POST', '/v2/apps', { name })) as WireApp)
+      (await findApp(client, name)) ?? (await client.request('POST /v2/apps', { body: { name } }))
     const before = this.#apps.secretsOf(name)
     this.#apps.set(name, before)
-    if (hasRedis) await client.json('PUT', `/fnd/v1/apps/${id}/redis`)
+    if (hasRedis) await client.request('PUT /fnd/v1/apps/:app_id/redis', { app_id: id })
     const isUnchanged = Bun.deepEquals(this.#secrets.get(id) ?? {}, env.values)
     const skipped = Object.keys(env.values).filter(one => notForCode.test(one))
     const set = Object.entries(env.values).filter(([one]) => !skipped.includes(one))
-    const path = `/fnd/v1/apps/${id}/secrets`
-    const { items } = (await client.json('GET', path)) as { items: { name: string }[] }
+    const update = (body: SecretsInput) =>
+      client.request('PUT /fnd/v1/apps/:app_id/secrets', { app_id: id, body })
+    const items = await listSecrets(client, { app_id: id })
     const unset = items
       .map(one => one.name)
       .filter(one => before.includes(one) && !Object.hasOwn(env.values, one))
     if (isUnchanged && unset.length === 0) return
-    if (unset.length > 0) await client.json('PUT', path, { unset })
+    if (unset.length > 0) await update({ unset })
     const names = set.map(([one]) => one)
     this.#apps.set(name, names)
-    if (set.length > 0) await client.json('PUT', path, { set: Object.fromEntries(set) })
+    if (set.length > 0) await update({ set: Object.fromEntries(set) })
     this.#secrets.set(id, env.values)
     const from = env.paths.join(' and ') || 'env files'
     const notes = [

@@ -1,6 +1,6 @@
 /** Prints the output of all functions of a node, each line after its function's name. */
 import { CliError } from '../../base/cli-error.ts'
-import { jsonLines, type LogLine } from '../commands/logs.ts'
+import type { WireLogLine } from '../../wire/logs.ts'
 import type { Session } from '../session.ts'
 import { plainText } from '../terminal-text.ts'
 
@@ -16,19 +16,21 @@ export async function printMergedLogs(session: Session, options: MergedLogsOptio
   const { client, terminal, host } = session
   const { since, onlyApp, signal } = options
   let width = 0
-  const textOf = ({ app, fn, text }: LogLine) => {
+  const textOf = ({ app, fn, text }: WireLogLine) => {
     const name = !fn ? 'fnd' : app === onlyApp() ? fn : `${app}/${fn}`
     width = Math.max(width, name.length)
     const plain = plainText(text.replace(/\n$/, ''), terminal.isOutTty && !host.env.NO_COLOR)
     return `${name.padEnd(width)} | ${plain}\n`
   }
   try {
-    const path = `/fnd/v1/logs?follow=1&since=${since.toISOString()}`
-    const response = await client.send(path, { signal })
+    const response = await client.open('GET /fnd/v1/logs', {
+      query: { follow: 1, since: since.toISOString() },
+      signal,
+    })
     if (!response.ok) throw await client.failure(response)
-    for await (const line of jsonLines(response)) {
+    for await (const line of response.lines()) {
       if (session.isJson) await terminal.line(JSON.stringify(line))
-      else await terminal.write(textOf(line as LogLine))
+      else await terminal.write(textOf(line))
     }
   } catch (error) {
     // Any other error means that the node or the terminal is gone.

@@ -17,7 +17,8 @@ import { join, resolve } from 'node:path'
 import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { type Config, readConfig } from '../../config/config.ts'
-import { jsonLines, type LogLine } from '../commands/logs.ts'
+import type { QueryOf } from '../../wire/client.ts'
+import type { WireLogLine } from '../../wire/logs.ts'
 import { openNode, stopOnSignals } from '../operations/serve.ts'
 import type { Host, Session } from '../session.ts'
 
@@ -115,13 +116,13 @@ function privateConfig(host: Host, dataDir: string, options: PrivateNodeOptions)
   }
 }
 
-/** Yields a function's output. With `follow=1` in the query, it ends when the node stops. */
+/** Yields a function's output. With `follow` in the query, it ends when the node stops. */
 export async function* outputOf(
   { client }: Session,
   fnId: string,
-  query: string,
-): AsyncGenerator<LogLine> {
-  const response = await client.send(`/fnd/v1/fns/${fnId}/logs?${query}`)
+  query: QueryOf<'GET /fnd/v1/fns/:fn_id/logs'>,
+): AsyncGenerator<WireLogLine> {
+  const response = await client.open('GET /fnd/v1/fns/:fn_id/logs', { fn_id: fnId, query })
   if (!response.ok) throw await client.failure(response)
-  yield* jsonLines(response) as AsyncGenerator<LogLine>
+  yield* response.lines()
 }

@@ -17,7 +17,7 @@ export function addBackup(program: Command, host: Host): void {
     .option('--force', 'overwrite an existing file')
     .action(
       withSession(host, async (session, file: string | undefined, options: { force?: boolean }) => {
-        const response = await session.client.send('/fnd/v1/backup')
+        const response = await session.client.open('GET /fnd/v1/backup')
         if (!response.ok || response.body === null) throw await session.client.failure(response)
         const path = file ?? nameFrom(response)
         warnOfMissing(session, response)

@@ -1,17 +1,8 @@
 import type { Command } from 'commander'
+import type { WireCertificate } from '../../wire/cluster.ts'
 import { addExamples } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
-
-interface WireCertificate {
-  readonly names: readonly string[]
-  readonly source: string
-  readonly expires_at?: string
-  readonly next_order_at?: string
-  readonly error?: string
-}
-
-const path = '/fnd/v1/certificates'
 
 export function addCerts(program: Command, host: Host): void {
   const certs = program
@@ -24,7 +15,7 @@ export function addCerts(program: Command, host: Host): void {
     .description('list certificates with their expiry dates and ACME errors')
     .action(
       withSession(host, async session => {
-        const { items } = (await session.client.json('GET', path)) as { items: WireCertificate[] }
+        const { items } = await session.client.request('GET /fnd/v1/certificates')
         await session.print(items, () => textOf(items))
       }),
     )
@@ -35,7 +26,7 @@ export function addCerts(program: Command, host: Host): void {
     .argument('<host>', 'host name of the certificate')
     .action(
       withSession(host, async (session, name: string) => {
-        await session.client.json('POST', `${path}/${encodeURIComponent(name)}/renew`)
+        await session.client.request('POST /fnd/v1/certificates/:name/renew', { name })
         await session.print({ name }, () => `ordering a certificate for ${name}; see: fnd certs`)
       }),
     )

@@ -43,7 +43,7 @@ function withoutAmbientContext(session: Session): Session {
 async function reportOf(session: Session): Promise<Report> {
   const { client, host } = session
   try {
-    const body = (await client.json('GET', '/fnd/v1/doctor')) as { checks?: unknown }
+    const body = await client.request('GET /fnd/v1/doctor')
     return { server: client.url, checks: Array.isArray(body.checks) ? body.checks : [] }
   } catch (error) {
     if (!(error instanceof CliError) || error.reason !== 'unreachable') throw error

@@ -2,7 +2,6 @@ import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
-import type { WireStatus } from './status.ts'
 
 export function addLeave(program: Command, host: Host): void {
   const command = program
@@ -21,7 +20,7 @@ export function addLeave(program: Command, host: Host): void {
             },
           )
         }
-        const response = await client.json('POST', '/fnd/v1/leave')
+        const response = await client.request('POST /fnd/v1/leave')
         if (options.wait === false) {
           return session.print(response, () => `the node at ${client.url} is leaving the cluster`)
         }
@@ -44,7 +43,7 @@ export function addLeave(program: Command, host: Host): void {
 async function waitForExit({ client, terminal }: Session): Promise<void> {
   for (;;) {
     try {
-      const { cluster } = (await client.json('GET', '/fnd/v1/status')) as WireStatus
+      const { cluster } = await client.request('GET /fnd/v1/status')
       terminal.progress(`${cluster.role}, ${cluster.state}`)
     } catch (error) {
       if (!(error instanceof CliError)) throw error

@@ -89,7 +89,7 @@ async function checkFunction(session: Session, { exec }: Config): Promise<Check[
     await using node = (await openNode(config, { portHint: 'try again' })).node
     const token = await readFile(join(data, 'admin.token'), 'utf8')
     const { client } = session.at(node.url, token.trim())
-    const { checks } = (await client.json('GET', '/fnd/v1/doctor')) as { checks: Check[] }
+    const { checks } = await client.request('GET /fnd/v1/doctor')
     return checks.filter(({ name }) => name === 'function' || name.startsWith('isolation'))
   } finally {
     await rm(data, { recursive: true, force: true })

@@ -1,43 +1,13 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
+import type { WireNode, WireNodes } from '../../wire/cluster.ts'
 import type { FndClient } from '../client.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
 import { printable } from '../terminal-text.ts'
-import type { WireStatus } from './status.ts'
 import { addUsage } from './usage.ts'
-
-export interface WireNode {
-  readonly id: number
-  readonly name: string
-  readonly role: string
-  readonly state: string
-  readonly health: string
-  readonly address: string
-  readonly version: string
-  readonly commit?: string | null
-  readonly lag: number | null
-  readonly rtt_ms: number | null
-  readonly files_missing?: number | null
-  readonly lost?: readonly string[]
-}
-
-export interface WireNodes {
-  readonly seen_by: number
-  readonly leader_id: number | null
-  readonly items: readonly WireNode[]
-}
-
-interface WirePending {
-  readonly fingerprint: string
-  readonly name: string
-  readonly address: string
-  readonly remote_address: string
-  readonly version: string
-  readonly asked_at: string
-}
 
 export function addNodes(program: Command, host: Host): void {
   const nodes = program
@@ -70,7 +40,7 @@ export function addNodes(program: Command, host: Host): void {
 }
 
 export async function listNodes(client: FndClient): Promise<WireNodes> {
-  return (await client.json('GET', '/fnd/v1/nodes')) as WireNodes
+  return await client.request('GET /fnd/v1/nodes')
 }
 
 function addList(nodes: Command, host: Host): void {
@@ -156,7 +126,7 @@ export async function requireNode(client: FndClient, word: string): Promise<Wire
 function addNodeAction(
   nodes: Command,
   host: Host,
-  [name, description, done]: readonly [string, string, string],
+  [name, description, done]: readonly ['drain' | 'undrain' | 'promote' | 'demote', string, string],
 ): void {
   const command = nodes
     .command(name)
@@ -165,7 +135,9 @@ function addNodeAction(
     .action(
       withSession(host, async (session, word: string) => {
         const { id } = await requireNode(session.client, word)
-        const node = (await session.client.json('POST', `/fnd/v1/nodes/${id}/${name}`)) as WireNode
+        const node = await session.client.request(`POST /fnd/v1/nodes/:node_id/${name}`, {
+          node_id: id,
+        })
         await session.print(node, () => `node ${node.name} (${id}) ${done}`)
       }),
     )
@@ -189,9 +161,9 @@ function addRemove(nodes: Command, host: Host): void {
       withSession(host, async (session, word: string, options: RemoveOptions) => {
         const { client } = session
         const { id, name } = await requireNode(client, word)
-        const { cluster } = (await client.json('GET', '/fnd/v1/status')) as WireStatus
-        const query = options.force === true ? '?force=true' : ''
-        const node = (await client.json('DELETE', `/fnd/v1/nodes/${id}${query}`)) as WireNode
+        const { cluster } = await client.request('GET /fnd/v1/status')
+        const query = options.force === true ? { force: 'true' } : {}
+        const node = await client.request('DELETE /fnd/v1/nodes/:node_id', { node_id: id, query })
         const { lost = [] } = node
         const loss = lost
           .map(what => `\nlost, since no other node has it: ${printable(what)}`)
@@ -250,8 +222,7 @@ function addTransfer(nodes: Command, host: Host): void {
       withSession(host, async (session, word: string | undefined) => {
         const { client } = session
         const body = word === undefined ? {} : { to: (await requireNode(client, word)).id }
-        const path = '/fnd/v1/nodes/transfer'
-        const response = (await client.json('POST', path, body)) as { leader_id: number }
+        const response = await client.request('POST /fnd/v1/nodes/transfer', { body })
         await session.print(response, () => `node ${response.leader_id} is the leader`)
       }),
     )
@@ -267,8 +238,7 @@ function addPending(nodes: Command, host: Host): void {
     .description('list the nodes that are waiting for approval to join')
     .action(
       withSession(host, async session => {
-        const path = '/fnd/v1/nodes/pending'
-        const { items } = (await session.client.json('GET', path)) as { items: WirePending[] }
+        const { items } = await session.client.request('GET /fnd/v1/nodes/pending')
         await session.print(items, () =>
           items.length === 0
             ? 'no node is waiting to join; a node with a token from `fnd token` needs no approval'
@@ -296,10 +266,9 @@ function addApprove(nodes: Command, host: Host): void {
     .argument('<fingerprint>', 'the fingerprint that the joining node prints')
     .action(
       withSession(host, async (session, fingerprint: string) => {
-        const path = '/fnd/v1/nodes/approve'
-        const response = (await session.client.json('POST', path, { fingerprint })) as {
-          node_id: number
-        }
+        const response = await session.client.request('POST /fnd/v1/nodes/approve', {
+          body: { fingerprint },
+        })
         await session.print(response, () => `node ${response.node_id} is joining`)
       }),
     )

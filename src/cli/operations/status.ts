@@ -1,67 +1,13 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/text.ts'
-import type { WireVirtualIp } from '../../wire/status.ts'
+import type { WireRedisStatus, WireScale, WireStatus, WireVirtualIp } from '../../wire/status.ts'
 import type { FndClient } from '../client.ts'
 import { mebibytes } from '../commands/redis.ts'
 import { addExamples, collectValues } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
 import { formatFields } from '../table.ts'
 import { printable } from '../terminal-text.ts'
-
-interface WireWarning {
-  readonly code: string
-  readonly message: string
-  readonly hint: string
-  readonly expected?: boolean
-}
-
-interface WireCluster {
-  readonly health: 'healthy' | 'degraded' | 'no-quorum'
-  readonly id: string
-  readonly node_id: number
-  readonly name: string
-  readonly role: string
-  readonly state: string
-  readonly term: number
-  readonly leader_id: number | null
-  readonly leader_name: string | null
-  readonly voters: readonly number[]
-  readonly learners: readonly number[]
-  readonly is_joint: boolean
-  readonly voters_alive: number
-  readonly quorum: number
-  readonly commit_index: number
-  readonly applied_index: number
-  readonly last_index: number
-  readonly warnings: readonly WireWarning[]
-}
-
-interface WireRedisStatus {
-  readonly apps: number
-  readonly bytes: number
-  readonly connections: number
-  readonly addresses: readonly string[]
-}
-
-export interface WireStatus {
-  readonly version?: string
-  readonly calls_running?: number
-  readonly calls_waiting?: number
-  readonly instances?: number
-  readonly memory_mb_used?: number
-  readonly memory_mb_available?: number
-  readonly virtual_ip?: WireVirtualIp
-  readonly redis?: WireRedisStatus
-  readonly cluster: WireCluster
-}
-
-/** The autoscaling hint: whether to add or remove nodes. */
-interface WireScale {
-  readonly hint: 'out' | 'in' | 'steady'
-  readonly nodes: number
-  readonly reasons: readonly { readonly message: string }[]
-}
 
 export function addStatus(program: Command, host: Host): void {
   const command = program
@@ -76,7 +22,7 @@ export function addStatus(program: Command, host: Host): void {
       withSession(host, async (session, options: { readonly ignore?: readonly string[] }) => {
         const { client } = session
         const [status, scale] = await Promise.all([
-          client.json('GET', '/fnd/v1/status?check=true') as Promise<WireStatus>,
+          client.request('GET /fnd/v1/status', { query: { check: 'true' } }),
           scaleFrom(client),
         ])
         await session.print({ ...status, scale }, () => statusText(status, scale, client.url))
@@ -109,8 +55,8 @@ export function addStatus(program: Command, host: Host): void {
 
 /** Returns undefined if the server gives no hint. */
 async function scaleFrom(client: FndClient): Promise<WireScale | undefined> {
-  const response = await client.send('/fnd/v1/scale')
-  return response.ok ? ((await response.json()) as WireScale) : undefined
+  const response = await client.open('GET /fnd/v1/scale')
+  return response.ok ? await response.json() : undefined
 }
 
 function scaleText({ hint, nodes, reasons }: WireScale): string {

@@ -1,18 +1,9 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { joinTokenKeyOf } from '../../model/access.ts'
-import type { WireJoinToken } from '../../wire/cluster.ts'
 import { addExamples, wholeSeconds } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
-
-interface WireToken {
-  readonly token: string
-  readonly expires_at: string
-  readonly address: string
-}
-
-const path = '/fnd/v1/join-tokens'
 
 export function addToken(program: Command, host: Host): void {
   const command = program
@@ -27,7 +18,7 @@ export function addToken(program: Command, host: Host): void {
     .action(
       withSession(host, async (session, options: { ttl?: number }) => {
         const body = options.ttl === undefined ? {} : { ttl_s: options.ttl }
-        const created = (await session.client.json('POST', '/fnd/v1/token', body)) as WireToken
+        const created = await session.client.request('POST /fnd/v1/token', { body })
         await session.print(created, () => created.token)
         if (!session.isJson && session.terminal.isOutTty) {
           session.terminal.note(
@@ -62,7 +53,7 @@ export function addToken(program: Command, host: Host): void {
 }
 
 async function listJoinTokens(session: Session): Promise<void> {
-  const { items } = (await session.client.json('GET', path)) as { items: WireJoinToken[] }
+  const { items } = await session.client.request('GET /fnd/v1/join-tokens')
   const time = (text: string) => text.replace(/\.\d+/, '')
   const rows = items.map(one => [
     one.id,
@@ -94,6 +85,7 @@ async function revokeJoinToken(
       hint: 'see fnd token list; to revoke an access token, run: fnd tokens revoke <name>',
     })
   }
-  await session.client.json('DELETE', id === undefined ? path : `${path}/${id}`)
+  if (id === undefined) await session.client.request('DELETE /fnd/v1/join-tokens')
+  else await session.client.request('DELETE /fnd/v1/join-tokens/:id', { id })
   await session.print({ revoked: id ?? 'all' }, () => `revoked ${id ?? 'all join tokens'}`)
 }

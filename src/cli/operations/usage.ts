@@ -11,8 +11,8 @@ export function addUsage(nodes: Command, host: Host): void {
     .option('--search <words>', 'only functions whose app/name contains these words')
     .action(
       withSession(host, async (session, { search = '' }: { search?: string }) => {
-        const query = new URLSearchParams({ search, limit: '1000' })
-        const usage = (await session.client.json('GET', `/fnd/v1/usage?${query}`)) as WireUsage
+        const query = { search, limit: 1000 }
+        const usage = await session.client.request('GET /fnd/v1/usage', { query })
         await session.print(usage, () => `${loadText(usage)}\n\n${warmText(usage)}`)
         if (usage.count > usage.items.length) session.terminal.note('there are more; use --search')
       }),

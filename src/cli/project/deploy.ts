@@ -2,13 +2,14 @@
 import { resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import type { WireBacklog } from '../../wire/calls.ts'
+import type { BodyOf } from '../../wire/client.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { processNotes } from '../commands/processes.ts'
 import { pathWarning } from '../deploy/address-check.ts'
 import { hostNotes } from '../deploy/hosts.ts'
 import { hintAtRedis } from '../deploy/redis-hint.ts'
-import { type DeployResponse, deployedFrom, percentOf } from '../deploy/release.ts'
+import { deployedFrom, percentOf } from '../deploy/release.ts'
 import { afterRelease, hasRelease } from '../deploy/release-command.ts'
 import { adoptSchedules } from '../deploy/schedules.ts'
 import { type Candidate, sendTrial } from '../deploy/trial.ts'
@@ -32,7 +33,7 @@ interface Result {
 }
 
 interface Prepared {
-  readonly body: object
+  readonly body: BodyOf<'POST /fnd/v1/projects'>
   readonly candidates: ReadonlyMap<string, Candidate>
   /** By `app/function`. */
   readonly writes: ReadonlyMap<string, ScheduleWrite>
@@ -61,8 +62,8 @@ export async function deployProjects(
     const deploy = () => send(session, request)
     const { body, candidates } = request
     const needsRelease = !options.isDry && candidates.values().some(one => hasRelease(one.content))
-    const path = '/fnd/v1/projects'
-    const result = await (needsRelease ? afterRelease(session, { path, body }, deploy) : deploy())
+    const route = 'POST /fnd/v1/projects'
+    const result = await (needsRelease ? afterRelease(session, { route, body }, deploy) : deploy())
     for (const write of request.settings) await warnOfSettings(session, { ...write, deployed })
     const removed = backlogs.filter(one => isRemoved(one, result))
     queues.push(...removed)
@@ -159,7 +160,7 @@ async function prepareRequest(
   const storedFns = appId === '' ? [] : await listFns(session.client, appId)
   const writes = new Map<string, ScheduleWrite>()
   const settings: SettingsWrite[] = []
-  const functions: object[] = []
+  const functions: BodyOf<'POST /fnd/v1/projects'>['functions'][number][] = []
   const candidates = new Map<string, Candidate>()
   if (project.file !== undefined) sources.push({ inputs: [resolve(project.file)], files: [] })
   for (const fn of project.fns.map(one => withFlags(one, options))) {
@@ -216,8 +217,7 @@ function sourcesOf(fn: ProjectFn, { inputs, content }: FnCode): Sources {
 async function send(session: Session, { body, candidates }: Prepared): Promise<Result> {
   const { client } = session
   const response = await sendTrial(session, {
-    path: '/fnd/v1/projects',
-    body: () => body,
+    send: () => client.open('POST /fnd/v1/projects', { body }),
     blame: message => {
       const subject = /^function \S+(?=: )/.exec(message)?.[0] ?? ''
       const candidate = candidates.get(subject)
@@ -231,11 +231,8 @@ async function send(session: Session, { body, candidates }: Prepared): Promise<R
       hint: 'upgrade it, or name the file of a function',
     })
   }
-  const { changes, functions } = (await response.json()) as {
-    changes: ProjectChange[]
-    functions: DeployResponse[]
-  }
-  return { changes, functions: functions.map(one => deployedFrom(client, one)) }
+  const { changes, functions } = await response.json()
+  return { changes: [...changes], functions: functions.map(one => deployedFrom(client, one)) }
 }
 
 async function describeSchedules({ writes }: Prepared): Promise<string[]> {

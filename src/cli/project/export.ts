@@ -1,5 +1,4 @@
 /** Writes apps as projects: `<app>/app.yaml`, `<app>/<function>/func.yaml`, code in `code/`. */
-
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type ScalarTag, stringify } from 'yaml'
@@ -11,18 +10,18 @@ import { pausedSetting } from '../../model/retry-policy.ts'
 import { isScheduleKey, type ScheduleFields, schedulePrefix } from '../../model/schedule.ts'
 import { parseSetting } from '../../model/setting-texts.ts'
 import { invokeKeySetting } from '../../model/settings.ts'
-import type { WireRedis } from '../commands/redis.ts'
+import type { WireRegistry } from '../../wire/images.ts'
+import type { WireApp, WireFn, WireTrigger } from '../../wire/objects.ts'
+import type { WireSecret } from '../../wire/secrets.ts'
 import { digestKey } from '../deploy/conflicts.ts'
 import {
   httpEndpoint,
   invokeEndpoint,
   listApps,
   listFns,
+  listSecrets,
   listTriggers,
   requireApp,
-  type WireApp,
-  type WireFn,
-  type WireTrigger,
 } from '../objects.ts'
 import type { Session } from '../session.ts'
 import { mapTexts } from './request.ts'
@@ -38,8 +37,8 @@ export async function exportApps(
   if (existsSync(dir) && readdirSync(dir).some(name => !name.startsWith('.'))) {
     throw new CliError('usage', `${dir} is not empty`, { hint: 'name a new directory' })
   }
-  const identity = client.accessToken && (await client.json('GET', '/fnd/v1/whoami'))
-  if (Object(identity).role === 'read') {
+  const identity = client.accessToken && (await client.request('GET /fnd/v1/whoami'))
+  if (identity && identity.role === 'read') {
     throw new CliError('unauthorized', 'an export has config and code, so it needs the role deploy')
   }
   const apps = only === undefined ? await listApps(client) : [await requireApp(client, only)]
@@ -71,11 +70,7 @@ function dirNames(parent: string): (name: string) => string {
   }
 }
 
-async function exportApp(
-  session: Session,
-  app: WireApp & { readonly shape?: string },
-  dir: string,
-): Promise<number> {
+async function exportApp(session: Session, app: WireApp, dir: string): Promise<number> {
   const { client, terminal } = session
   const fns = await listFns(client, app.id)
   const dirOf = dirNames(dir)
@@ -83,7 +78,11 @@ async function exportApp(
     const own = dirOf(fn.name)
     const code = await exportCode(session, fn, own)
     writeYaml(own, 'func.yaml', funcFileOf(fn, code, await listTriggers(client, app.id, fn.id)))
-    await warnOfEncrypted(session, `fns/${fn.id}/secrets`, `secrets of ${app.name}/${fn.name}`)
+    warnOfEncrypted(
+      session,
+      await listSecrets(client, { fn_id: fn.id }),
+      `secrets of ${app.name}/${fn.name}`,
+    )
   }
   // app.yaml is written last: without it, `--prune` of an interrupted export removes no function.
   const { name, syslog_url, shape } = app
@@ -93,10 +92,10 @@ async function exportApp(
     config: escapeTexts(app.config),
     annotations: escapeTexts(annotations),
   }
-  const redis = await client.send(`/fnd/v1/apps/${app.id}/redis`)
+  const redis = await client.open('GET /fnd/v1/apps/:app_id/redis', { app_id: app.id })
   // A server of an older release has no such route.
   if (!redis.ok && redis.status !== 404) throw await client.failure(redis)
-  const hasRedis = redis.ok && ((await redis.json()) as WireRedis).enabled
+  const hasRedis = redis.ok && (await redis.json()).enabled
   writeYaml(dir, 'app.yaml', {
     name,
     syslog_url,
@@ -105,23 +104,21 @@ async function exportApp(
     ...maps,
     ...(fns.length === 0 && { functions: {} }),
   })
-  await warnOfEncrypted(session, `apps/${app.id}/secrets`, `secrets of ${name}`)
-  await warnOfEncrypted(session, `apps/${app.id}/registries`, `registry logins of ${name}`)
+  warnOfEncrypted(session, await listSecrets(client, { app_id: app.id }), `secrets of ${name}`)
+  const logins = await client.request('GET /fnd/v1/apps/:app_id/registries', { app_id: app.id })
+  warnOfEncrypted(session, logins.items, `registry logins of ${name}`)
   if (app.annotations?.[invokeKeySetting]) terminal.note(`not exported: the invoke key of ${name}`)
   if (hasRedis) terminal.note(`not exported: the Redis keys of ${name}`)
   return fns.length
 }
 
-async function warnOfEncrypted(
-  { client, terminal }: Session,
-  path: string,
+function warnOfEncrypted(
+  { terminal }: Session,
+  items: readonly (WireSecret | WireRegistry)[],
   what: string,
-): Promise<void> {
-  const { items } = (await client.json('GET', `/fnd/v1/${path}`)) as {
-    items: { name?: string; host?: string }[]
-  }
-  if (items.length > 0)
-    terminal.note(`not exported: ${what}: ${items.map(one => one.name ?? one.host).join(', ')}`)
+): void {
+  const names = items.map(one => ('name' in one ? one.name : one.host))
+  if (names.length > 0) terminal.note(`not exported: ${what}: ${names.join(', ')}`)
 }
 
 /** Returns the fields of func.yaml that name the code. */
@@ -132,7 +129,7 @@ async function exportCode({ client, terminal }: Session, fn: WireFn, dir: string
     ...(fn.annotations?.[digestKey] === undefined && { pin: false }),
   }
   if (hash === undefined) return byName
-  const response = await client.send(`/fnd/v1/bundles/${hash}/archive`)
+  const response = await client.open('GET /fnd/v1/bundles/:hash/archive', { hash })
   if (response.status === 404) {
     terminal.note(`not exported: the code of ${fn.name}, because the server has no archive of it`)
     return byName

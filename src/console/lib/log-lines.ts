@@ -1,7 +1,7 @@
 /** Parses, bounds and colours log lines. Pure. */
 import Anser from 'anser'
 import { plainText } from '../../cli/terminal-text.ts'
-import type { LogLine } from './wire.ts'
+import type { WireLogLine } from '../../wire/logs.ts'
 
 export const linesMax = 100_000
 const charactersMax = 50_000_000
@@ -29,7 +29,7 @@ export function segmentsOf(text: string, search = ''): Segment[] {
 }
 
 /** Yields the complete lines of each chunk. */
-export async function* readLines(body: ReadableStream<Uint8Array>): AsyncGenerator<LogLine[]> {
+export async function* readLines(body: ReadableStream<Uint8Array>): AsyncGenerator<WireLogLine[]> {
   const reader = body.getReader()
   const decoder = new TextDecoder()
   let rest = ''
@@ -44,11 +44,11 @@ export async function* readLines(body: ReadableStream<Uint8Array>): AsyncGenerat
   }
 }
 
-export function sourceOf({ app, fn }: LogLine): string {
+export function sourceOf({ app, fn }: WireLogLine): string {
   return fn ? `${app}/${fn}` : ''
 }
 
-export function fileLine(line: LogLine): string {
+export function fileLine(line: WireLogLine): string {
   const { time, node, call_id: call, stream, text } = line
   const head = [time, node && `node ${node}`, sourceOf(line), call, stream].filter(Boolean)
   return `${head.join(' ')} ${plainText(text.replace(/\n$/, ''))}\n`
@@ -62,13 +62,13 @@ function isAfter(cursor: string, other: string): boolean {
 
 /** The newest lines. A line's number, `dropped` plus its index, never changes. */
 export class LineBuffer {
-  readonly lines: LogLine[] = []
+  readonly lines: WireLogLine[] = []
   dropped = 0
   /** The position after which a new stream goes on. */
   cursor: string | undefined
   #characters = 0
 
-  add(lines: readonly LogLine[]): void {
+  add(lines: readonly WireLogLine[]): void {
     for (const line of lines) {
       this.lines.push(line)
       this.#characters += line.text.length

@@ -1,6 +1,7 @@
 /** Requests to the public API. URLs are relative, so a proxy may add a prefix. */
 import { signal } from '@preact/signals'
-import { type Params, queryText } from '../lib/route.ts'
+import { type InputArguments, type RouteTarget, targetOf } from '../../wire/client.ts'
+import type { ResultOf, RouteKey } from '../../wire/routes.ts'
 
 export const token = signal<string | undefined>(undefined)
 /** Set when the server no longer accepts the token. */
@@ -24,24 +25,32 @@ export function errorOf(cause: unknown): ApiError {
   return new ApiError(0, 'unreachable', 'The server does not respond.')
 }
 
-/** `path` is below `/fnd/v1/`, or begins with `/v2/`. */
-export function url(path: string, params: Params = {}): string {
-  return (path.startsWith('/') ? `../..${path}` : `../v1/${path}`) + queryText(params)
+/** A request to a route, whose key gives the type of the response. */
+export interface ApiRequest<Key extends RouteKey = RouteKey> extends RouteTarget {
+  readonly key: Key
+  /** A string is sent as it is, and anything else as JSON. */
+  readonly body: unknown
 }
 
-export interface Sending {
-  readonly method?: string
-  /** A string is sent as it is, and anything else as JSON. */
-  readonly body?: unknown
-  readonly signal?: AbortSignal
+/** Leaves out the empty values of the query, which come from filters that are not set. */
+export function api<Key extends RouteKey>(
+  key: Key,
+  ...[input]: InputArguments<Key>
+): ApiRequest<Key> {
+  const query = Object.fromEntries(
+    Object.entries(input?.query ?? {}).filter(([, value]) => value !== ''),
+  )
+  return { key, ...targetOf(key, { ...input, query }), body: input?.body }
 }
 
 /** Reads are local to the node, so that they work without a quorum. Rejects with `ApiError`. */
-export async function send(target: string, sending: Sending = {}): Promise<Response> {
-  const { method = 'GET', body, signal = null } = sending
+export async function send(
+  { method, path, body }: ApiRequest,
+  signal: AbortSignal | null = null,
+): Promise<Response> {
   const sent = token.peek()
   const isJson = typeof body === 'object'
-  const response = await fetch(target, {
+  const response = await fetch(`../..${path}`, {
     method,
     signal,
     headers: {
@@ -63,9 +72,12 @@ export async function send(target: string, sending: Sending = {}): Promise<Respo
   throw error
 }
 
-export async function request<T = unknown>(method: string, target: string, body?: unknown) {
-  const response = await send(target, { method, body })
-  return (response.status === 204 ? undefined : await response.json()) as T
+export async function request<Key extends RouteKey>(
+  key: Key,
+  ...input: InputArguments<Key>
+): Promise<ResultOf<Key>> {
+  const response = await send(api(key, ...input))
+  return (response.status === 204 ? undefined : await response.json()) as ResultOf<Key>
 }
 
 export function missingNodesOf(response: Response): number[] {

@@ -1,13 +1,15 @@
 /** The cluster's status and nodes, which the shell loads for all views. */
 import { createContext } from 'preact'
 import { useContext } from 'preact/hooks'
-import type { ClusterNode, FnMatch, List, Page, Status } from '../lib/wire.ts'
-import { ApiError, url } from './api.ts'
+import type { WireNodes } from '../../wire/cluster.ts'
+import type { WireFnMatch } from '../../wire/functions.ts'
+import type { WireStatus } from '../../wire/status.ts'
+import { ApiError, api } from './api.ts'
 import { type Query, useQuery } from './query.ts'
 
 export interface Cluster {
-  readonly status: Query<Status>
-  readonly nodes: Query<List<ClusterNode>>
+  readonly status: Query<WireStatus>
+  readonly nodes: Query<WireNodes>
 }
 
 export const ClusterContext = createContext<Cluster>({ status: {}, nodes: {} })
@@ -24,8 +26,10 @@ export function useCluster() {
 }
 
 /** Looks up `app/function`. A name that does not exist is a 404. */
-export function useFnNamed(name: string | undefined): Query<FnMatch> {
-  const { data, error } = useQuery<Page<FnMatch>>(name && url('fns/search', { name }))
+export function useFnNamed(name: string | undefined): Query<WireFnMatch> {
+  const { data, error } = useQuery(
+    name ? api('GET /fnd/v1/fns/search', { query: { name } }) : undefined,
+  )
   if (data?.count !== 0) return { data: data?.items[0], error }
   return { error: new ApiError(404, 'fn-not-found', `There is no function named ${name}.`) }
 }

@@ -1,7 +1,8 @@
 /** Reads that repeat while the tab is visible. A failure keeps the last data, marked as stale. */
 import { effect, signal } from '@preact/signals'
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { type ApiError, errorOf, missingNodesOf, send } from './api.ts'
+import type { ResultOf, RouteKey } from '../../wire/routes.ts'
+import { type ApiError, type ApiRequest, errorOf, missingNodesOf, send } from './api.ts'
 import { isSelecting, isVisible } from './page.ts'
 
 export interface Query<T> {
@@ -36,12 +37,14 @@ export interface QueryOptions<T> {
   readonly everyMs?: number
   /** Shows the previous data while that of a new URL loads. */
   readonly keepsData?: boolean
+  /** The data is loaded anew when this changes. */
+  readonly version?: string | undefined
   readonly read?: (response: Response) => Promise<T>
 }
 
 const timeoutMs = 20_000
 
-function poll<T>(target: string, options: QueryOptions<T>, show: (query: Query<T>) => void) {
+function poll<T>(target: ApiRequest, options: QueryOptions<T>, show: (query: Query<T>) => void) {
   const { everyMs = 5000, read = response => response.json() } = options
   const reader = {}
   let last: { data: T; atMs: number; missing: number[] } | undefined
@@ -55,7 +58,7 @@ function poll<T>(target: string, options: QueryOptions<T>, show: (query: Query<T
       let error: ApiError | undefined
       try {
         const signal = AbortSignal.any([ended.signal, AbortSignal.timeout(timeoutMs)])
-        const response = await send(target, { signal })
+        const response = await send(target, signal)
         last = { data: await read(response), atMs: Date.now(), missing: missingNodesOf(response) }
       } catch (cause) {
         error = errorOf(cause)
@@ -78,13 +81,17 @@ function poll<T>(target: string, options: QueryOptions<T>, show: (query: Query<T
   }
 }
 
-/** Loads nothing while `target` is undefined. */
-export function useQuery<T>(target: string | undefined, options: QueryOptions<T> = {}): Query<T> {
-  const [state, setState] = useState<Query<T> & { target?: string }>({})
+/** Loads nothing while `request` is undefined. */
+export function useQuery<Key extends RouteKey, T = ResultOf<Key>>(
+  request: ApiRequest<Key> | undefined,
+  options: QueryOptions<T> = {},
+): Query<NoInfer<T>> {
+  const target = request && `${request.path} ${options.version}`
+  const [state, setState] = useState<Query<T> & { target?: string | undefined }>({})
   const focused = useRef<readonly (Element | null | undefined)[]>([])
   useEffect(() => {
-    if (target === undefined) return undefined
-    return poll(target, options, query => {
+    if (request === undefined) return undefined
+    return poll(request, options, query => {
       const element = document.activeElement
       focused.current = [element, element?.closest('.card'), element?.closest('main')]
       setState({ ...query, target })
@@ -102,6 +109,6 @@ export function useQuery<T>(target: string | undefined, options: QueryOptions<T>
   return options.keepsData ? { data: state.data, isOutdated: true } : {}
 }
 
-export function mapQuery<T, U>(query: Query<T>, map: (data: T) => U): Query<U> {
+export function mapQuery<T, U>(query: Query<T>, map: (data: T) => U | undefined): Query<U> {
   return { ...query, data: query.data === undefined ? undefined : map(query.data) }
 }

@@ -1,10 +1,10 @@
 /** Signing in and out. The token is kept for this tab, and handed to other tabs that ask. */
 import { effect, signal } from '@preact/signals'
-import type { Identity } from '../lib/wire.ts'
-import { errorOf, rejection, request, token, url } from './api.ts'
+import type { WireIdentity } from '../../wire/access.ts'
+import { errorOf, rejection, request, token } from './api.ts'
 import { readLocation } from './location.ts'
 
-export const identity = signal<Identity | undefined>(undefined)
+export const identity = signal<WireIdentity | undefined>(undefined)
 export const isStarting = signal(true)
 /** Why the last attempt to sign in failed, or the session ended. */
 export const problem = signal('')
@@ -32,7 +32,7 @@ export async function signIn(given: string | undefined): Promise<void> {
   }
   token.value = given
   try {
-    const found = await request<Identity>('GET', url('whoami'))
+    const found = await request('GET /fnd/v1/whoami')
     if (token.peek() !== given) return
     if (found.role === 'invoke') return forget('This token can only call functions.')
     if (given !== undefined) sessionStorage.setItem(key, given)
@@ -63,7 +63,7 @@ async function redeem(code: string): Promise<void> {
   token.value = undefined
   identity.value = undefined
   try {
-    await signIn((await request<{ token: string }>('POST', url('sessions'), { code })).token)
+    await signIn((await request('POST /fnd/v1/sessions', { body: { code } })).token)
   } catch (cause) {
     const { status, message } = errorOf(cause)
     forget(status === 401 ? 'This link was used or has expired. Run fnd console again.' : message)

@@ -1,8 +1,7 @@
 /** Inputs of forms, and filters that are bound to the URL. */
 import { type Signal, useSignal } from '@preact/signals'
 import { useId, useLayoutEffect, useRef } from 'preact/hooks'
-import type { FnMatch, Page } from '../lib/wire.ts'
-import { url } from '../state/api.ts'
+import { api } from '../state/api.ts'
 import { route, setFilter } from '../state/location.ts'
 import { useQuery } from '../state/query.ts'
 import { Icon } from './icon.tsx'
@@ -80,8 +79,10 @@ export function Filter({ param, label, isSearch, suggests, onDone }: FilterProps
     return () => clearTimeout(timer.current)
   }, [applied])
   const search =
-    suggests && isFocused.value ? url('fns/search', { search: draft.value }) : undefined
-  const found = useQuery<Page<FnMatch>>(search, { keepsData: true, everyMs: 60_000 }).data?.items
+    suggests && isFocused.value
+      ? api('GET /fnd/v1/fns/search', { query: { search: draft.value } })
+      : undefined
+  const found = useQuery(search, { keepsData: true, everyMs: 60_000 }).data?.items
   const names = new Set(
     found?.map(fn => fn.function.replace(suggests === 'app' ? /\/.*/ : /$/, '')),
   )

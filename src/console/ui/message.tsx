@@ -1,10 +1,11 @@
 /** Bodies and output of calls. Whatever their type, they are shown as text. */
 import { useMemo } from 'preact/hooks'
+import type { WireBody, WireFnResponse } from '../../wire/exec.ts'
+import type { WireLogLine } from '../../wire/logs.ts'
 import { bytes, indentJson, localTime } from '../lib/format.ts'
 import { readLines, segmentsOf } from '../lib/log-lines.ts'
 import { href } from '../lib/route.ts'
-import type { Body, FnResponse, LogLine } from '../lib/wire.ts'
-import { url } from '../state/api.ts'
+import { api } from '../state/api.ts'
 import { useQuery } from '../state/query.ts'
 import { type Children, Facts } from './basics.tsx'
 import { Card, Empty, Loaded } from './layout.tsx'
@@ -20,7 +21,7 @@ function Code({ children }: Children) {
   )
 }
 
-export function BodyText({ of: { body, body_base64: base64 = '', truncated } }: { of: Body }) {
+export function BodyText({ of: { body, body_base64: base64 = '', truncated } }: { of: WireBody }) {
   const text = useMemo(() => indentJson(body?.slice(0, shownMax) ?? ''), [body])
   if (body === undefined) {
     const size = bytes(Math.floor(base64.replaceAll('=', '').length * 0.75))
@@ -34,7 +35,7 @@ export function BodyText({ of: { body, body_base64: base64 = '', truncated } }: 
   )
 }
 
-export function ResponseText({ of }: { of: FnResponse }) {
+export function ResponseText({ of }: { of: WireFnResponse }) {
   return (
     <>
       <BodyText of={of} />
@@ -58,7 +59,7 @@ export function LogText({ text, search }: { text: string; search?: string | unde
   )
 }
 
-async function read({ body }: Response): Promise<LogLine[]> {
+async function read({ body }: Response): Promise<WireLogLine[]> {
   return body === null ? [] : (await Array.fromAsync(readLines(body))).flat()
 }
 
@@ -72,7 +73,10 @@ export function LogCard(props: LogCardProps) {
     'callId' in props
       ? [{ call_id: props.callId }, { call: props.callId }]
       : [{ fn_id: props.fnId }, { fn: props.name }]
-  const query = useQuery(url('logs', { ...filter, lines: props.lines }), { read, everyMs: 3000 })
+  const query = useQuery(api('GET /fnd/v1/logs', { query: { ...filter, lines: props.lines } }), {
+    read,
+    everyMs: 3000,
+  })
   const isCut = query.data?.length === props.lines
   return (
     <Card

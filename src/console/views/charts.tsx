@@ -1,8 +1,8 @@
 /** The charts of the history, for one function or for all. */
 import { useMemo } from 'preact/hooks'
+import type { WireFigures, WireHistory } from '../../wire/history.ts'
 import { compact, count, duration, percent } from '../lib/format.ts'
-import type { Figures, History } from '../lib/wire.ts'
-import { url } from '../state/api.ts'
+import { api } from '../state/api.ts'
 import { route } from '../state/location.ts'
 import { type Query, useQuery } from '../state/query.ts'
 import { Chart } from '../ui/chart.tsx'
@@ -28,15 +28,19 @@ export function RangeChoice() {
   )
 }
 
-export function useHistory(fnId?: string): Query<History> {
+export function useHistory(fnId?: string): Query<WireHistory> {
   const since = currentRange()
-  const target = url('history', { fn_id: fnId, since, step: steps[since] })
+  const target = api('GET /fnd/v1/history', { query: { fn_id: fnId, since, step: steps[since] } })
   return useQuery(target, { everyMs: 10_000, keepsData: true })
 }
 
-export function useSeries({ items, total }: History) {
+export function useSeries({ items, total }: WireHistory) {
   const times = useMemo(() => items.map(item => Date.parse(item.time) / 1000), [items])
-  const of = (label: string, color: string, key: Exclude<keyof Figures, 'last_error'>) => {
+  const of = (
+    label: string,
+    color: string,
+    key: Exclude<keyof WireFigures, 'last_error' | 'last_error_at'>,
+  ) => {
     return { label, color, values: items.map(item => item[key]), total: total[key] }
   }
   return { of, counts: { times, kind: 'bars', format: count, formatAxis: compact } as const }
@@ -46,7 +50,7 @@ export function TrafficCharts({ fnId }: { fnId?: string }) {
   return <Loaded query={useHistory(fnId)}>{history => <Traffic history={history} />}</Loaded>
 }
 
-function Traffic({ history }: { history: History }) {
+function Traffic({ history }: { history: WireHistory }) {
   const { of, counts } = useSeries(history)
   const { calls, errors, p95_ms: p95 } = history.total
   return (

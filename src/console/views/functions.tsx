@@ -1,8 +1,9 @@
+import type { WireFnMatch } from '../../wire/functions.ts'
+import type { WireRankedFn, WireTop } from '../../wire/history.ts'
 import { commands } from '../lib/commands.ts'
 import { count, counted, duration, none, percent, shortImage } from '../lib/format.ts'
 import { problemOf } from '../lib/problems.ts'
-import type { FnMatch, Page, RankedFn } from '../lib/wire.ts'
-import { url } from '../state/api.ts'
+import { api } from '../state/api.ts'
 import { route } from '../state/location.ts'
 import { useQuery } from '../state/query.ts'
 import { FnLink, State, Time } from '../ui/basics.tsx'
@@ -13,13 +14,13 @@ import { FirstFunction } from './overview.tsx'
 
 const size = 50
 
-function columnsOf(top: Page<RankedFn> | undefined): Column<FnMatch>[] {
+function columnsOf(top: WireTop | undefined): Column<WireFnMatch>[] {
   const ranked = new Map(top?.items.map(fn => [fn.fn_id, fn]))
-  const figure = (show: (fn: RankedFn) => string) => (fn: FnMatch) => {
+  const figure = (show: (fn: WireRankedFn) => string) => (fn: WireFnMatch) => {
     const found = ranked.get(fn.fn_id)
     return found?.calls ? show(found) : <span class="muted">{none}</span>
   }
-  const state = (fn: FnMatch) => {
+  const state = (fn: WireFnMatch) => {
     const found = ranked.get(fn.fn_id)
     // The ranking is cut after the worst functions, so one that it lacks may be active.
     if (!found && top?.count !== top?.items.length) return none
@@ -43,9 +44,11 @@ function columnsOf(top: Page<RankedFn> | undefined): Column<FnMatch>[] {
 
 export function Functions() {
   const { search } = route.value.params
-  const target = url('fns/search', { search, offset: currentOffset(), limit: size })
-  const page = useQuery<Page<FnMatch>>(target, { keepsData: true })
-  const top = useQuery<Page<RankedFn>>(url('top', { window: '15m', limit: 1000 }))
+  const target = api('GET /fnd/v1/fns/search', {
+    query: { search, offset: currentOffset(), limit: size },
+  })
+  const page = useQuery(target, { keepsData: true })
+  const top = useQuery(api('GET /fnd/v1/top', { query: { window: '15m', limit: 1000 } }))
   const isEmpty = page.data?.count === 0 && !search && !page.isOutdated
   return (
     <View title="Functions" command={commands.functions(search)}>

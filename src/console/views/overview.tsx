@@ -1,9 +1,10 @@
+import type { WireRankedFn, WireTop } from '../../wire/history.ts'
+import type { WireStatus } from '../../wire/status.ts'
 import { commands } from '../lib/commands.ts'
 import { count, counted, duration, percent, sentence } from '../lib/format.ts'
 import { problemOf } from '../lib/problems.ts'
 import { href } from '../lib/route.ts'
-import type { FnMatch, Page, RankedFn, Scale, Status } from '../lib/wire.ts'
-import { url } from '../state/api.ts'
+import { api } from '../state/api.ts'
 import { useCluster } from '../state/cluster.ts'
 import { type Query, useQuery } from '../state/query.ts'
 import { identity } from '../state/session.ts'
@@ -17,8 +18,8 @@ const shownMax = 8
 
 export function Overview() {
   const { status } = useCluster()
-  const total = useQuery<Page<FnMatch>>(url('fns/search', { limit: 1 })).data?.count
-  const top = useQuery<Page<RankedFn>>(url('top', { window: '15m', limit: 1000 }))
+  const total = useQuery(api('GET /fnd/v1/fns/search', { query: { limit: 1 } })).data?.count
+  const top = useQuery(api('GET /fnd/v1/top', { query: { window: '15m', limit: 1000 } }))
   return (
     <View title="Overview" command={commands.status()} actions={total !== 0 && <RangeChoice />}>
       <Loaded query={status}>{data => <Health status={data} functions={total} />}</Loaded>
@@ -40,7 +41,7 @@ export function Overview() {
   )
 }
 
-function Health({ status, functions }: { status: Status; functions: number | undefined }) {
+function Health({ status, functions }: { status: WireStatus; functions: number | undefined }) {
   const { health, warnings, voters, voters_alive: alive, leader_name: leader } = status.cluster
   const titles: Record<string, string> = {
     healthy: 'The cluster is healthy',
@@ -82,7 +83,7 @@ function Remedy({ hint }: { hint: string }) {
   )
 }
 
-function Reason({ fn }: { fn: RankedFn }) {
+function Reason({ fn }: { fn: WireRankedFn }) {
   const { errors, calls, last_error: last, queue_depth: depth, queue_failed: failed } = fn
   const queue = (state: string, text: string) => (
     <a href={href(['queue'], { fn: fn.function, state })}>{text}</a>
@@ -101,7 +102,7 @@ function Reason({ fn }: { fn: RankedFn }) {
   )
 }
 
-function Attention({ top }: { top: Query<Page<RankedFn>> }) {
+function Attention({ top }: { top: Query<WireTop> }) {
   const all = top.data?.items.filter(fn => problemOf(fn) || fn.queue_failed > 0) ?? []
   const note =
     all.length > shownMax ? `The worst ${shownMax} of ${count(all.length)}, last` : 'Last'
@@ -129,7 +130,7 @@ function Attention({ top }: { top: Query<Page<RankedFn>> }) {
   )
 }
 
-function Busiest({ top }: { top: Query<Page<RankedFn>> }) {
+function Busiest({ top }: { top: Query<WireTop> }) {
   const called = top.data?.items.filter(fn => fn.calls > 0) ?? []
   const fns = called.sort((a, b) => b.calls - a.calls).slice(0, 10)
   return (
@@ -156,7 +157,7 @@ function Busiest({ top }: { top: Query<Page<RankedFn>> }) {
 }
 
 function Capacity() {
-  const scale = useQuery<Scale>(url('scale'), { everyMs: 10_000 })
+  const scale = useQuery(api('GET /fnd/v1/scale'), { everyMs: 10_000 })
   return (
     <Card title="Scaling">
       <Loaded query={scale}>

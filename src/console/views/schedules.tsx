@@ -1,8 +1,8 @@
+import type { WireSchedule } from '../../wire/schedules.ts'
 import { commands } from '../lib/commands.ts'
 import { capitalised, counted, localTime, shortTime } from '../lib/format.ts'
 import { href } from '../lib/route.ts'
-import type { Page, Schedule } from '../lib/wire.ts'
-import { request, url } from '../state/api.ts'
+import { api, request } from '../state/api.ts'
 import { route } from '../state/location.ts'
 import { useQuery } from '../state/query.ts'
 import { can } from '../state/session.ts'
@@ -20,7 +20,7 @@ const actions = {
   resume: ['Resume', 'It starts calls again from its next time on.', 'Resumed'],
 } as const
 
-function ScheduleButton({ action, of }: { action: keyof typeof actions; of: Schedule }) {
+function ScheduleButton({ action, of }: { action: keyof typeof actions; of: WireSchedule }) {
   const [verb, text, done] = actions[action]
   const name = `schedule ${of.name} of ${of.function}`
   const onClick = () =>
@@ -30,8 +30,10 @@ function ScheduleButton({ action, of }: { action: keyof typeof actions; of: Sche
       text,
       command: commands.schedule(action, of.function, of.name),
       async run() {
-        const path = `fns/${of.fn_id}/schedules/${encodeURIComponent(of.name)}/${action}`
-        await request('POST', url(path))
+        await request(`POST /fnd/v1/fns/:fn_id/schedules/:name/${action}`, {
+          fn_id: of.fn_id,
+          name: of.name,
+        })
         return `${done} ${name}`
       },
     })
@@ -42,7 +44,11 @@ function ScheduleButton({ action, of }: { action: keyof typeof actions; of: Sche
   )
 }
 
-function NextStarts({ of: { next_starts: starts, paused, queue_paused, zone } }: { of: Schedule }) {
+function NextStarts({
+  of: { next_starts: starts = [], paused, queue_paused, zone },
+}: {
+  of: WireSchedule
+}) {
   if (paused) return <State of="paused" />
   const times = starts.map(at => shortTime(at, zone))
   return (
@@ -53,7 +59,7 @@ function NextStarts({ of: { next_starts: starts, paused, queue_paused, zone } }:
   )
 }
 
-function Results({ of: { last_calls: calls } }: { of: Schedule }) {
+function Results({ of: { last_calls: calls = [] } }: { of: WireSchedule }) {
   const [last] = calls
   if (last === undefined) return <span class="muted">None stored</span>
   return (
@@ -75,7 +81,7 @@ function Results({ of: { last_calls: calls } }: { of: Schedule }) {
   )
 }
 
-const columns = (): (Column<Schedule> | false)[] => [
+const columns = (): (Column<WireSchedule> | false)[] => [
   {
     title: 'Schedule',
     cell: one => (
@@ -90,7 +96,7 @@ const columns = (): (Column<Schedule> | false)[] => [
     kind: 'wrap',
     cell: one => (
       <div class="lines">
-        {capitalised(one.meaning)}
+        {capitalised(one.meaning ?? '')}
         <small>
           <code>{one.cron}</code> · {one.zone}
         </small>
@@ -113,8 +119,10 @@ const columns = (): (Column<Schedule> | false)[] => [
 
 export function Schedules() {
   const { search } = route.value.params
-  const target = url('schedules', { details: 'true', search, offset: currentOffset(), limit: size })
-  const page = useQuery<Page<Schedule>>(target, { keepsData: true })
+  const target = api('GET /fnd/v1/schedules', {
+    query: { details: 'true', search, offset: currentOffset(), limit: size },
+  })
+  const page = useQuery(target, { keepsData: true })
   const empty = (
     <Empty icon="schedules" title={search ? 'No schedule matches' : 'No schedules yet'}>
       {!search && <Command text="fnd schedules add shop/report '0 7 * * MON-FRI'" />}
@@ -125,7 +133,7 @@ export function Schedules() {
       <section class="card" aria-label="Schedules">
         <header>
           <Filter param="search" label="Search schedules" isSearch />
-          <span class="muted end">{page.data && counted(page.data.count, 'schedule')}</span>
+          <span class="muted end">{page.data && counted(page.data.count ?? 0, 'schedule')}</span>
         </header>
         <Loaded query={page}>
           {({ items, count }) => (
@@ -136,7 +144,7 @@ export function Schedules() {
                 columns={columns()}
                 empty={empty}
               />
-              <Pager total={count} size={size} />
+              <Pager total={count ?? 0} size={size} />
             </>
           )}
         </Loaded>

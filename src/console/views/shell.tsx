@@ -2,8 +2,7 @@
 import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from 'preact/hooks'
 import { capitalised, localTime } from '../lib/format.ts'
 import { href } from '../lib/route.ts'
-import type { ClusterNode, List, Status } from '../lib/wire.ts'
-import { token, url } from '../state/api.ts'
+import { api, token } from '../state/api.ts'
 import { ClusterContext, useCluster } from '../state/cluster.ts'
 import { route } from '../state/location.ts'
 import { isSelecting, theme, toggleTheme } from '../state/page.ts'
@@ -61,8 +60,8 @@ function focusSearch(event: KeyboardEvent): void {
 }
 
 export function Shell() {
-  const status = useQuery<Status>(url('status'))
-  const nodes = useQuery<List<ClusterNode>>(url('nodes'))
+  const status = useQuery(api('GET /fnd/v1/status'))
+  const nodes = useQuery(api('GET /fnd/v1/nodes'))
   const main = useRef<HTMLElement>(null)
   const place = route.value.path.join('/')
   const firstPlace = useRef<string | undefined>(place)

@@ -1,6 +1,6 @@
+import type { WireAuditRecord } from '../../../wire/access.ts'
 import { commands } from '../../lib/commands.ts'
-import type { AuditRecord, List } from '../../lib/wire.ts'
-import { url } from '../../state/api.ts'
+import { api } from '../../state/api.ts'
 import { route } from '../../state/location.ts'
 import { useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
@@ -29,11 +29,11 @@ export function Access() {
   )
 }
 
-function targetOf({ app, object }: AuditRecord): string {
+function targetOf({ app, object }: WireAuditRecord): string {
   return [app, object?.replace(/^sha256-(.{12}).*/, '$1')].filter(Boolean).join('/')
 }
 
-const columns: Column<AuditRecord>[] = [
+const columns: Column<WireAuditRecord>[] = [
   {
     title: 'Action',
     cell: ({ action }) => <Badge tone={action === 'refused' ? 'bad' : 'neutral'}>{action}</Badge>,
@@ -47,8 +47,8 @@ const columns: Column<AuditRecord>[] = [
 
 function Audit() {
   const { actor, app, action, cursor } = route.value.params
-  const target = url('audit', { actor, app, action, cursor, per_page: 25 })
-  const page = useQuery<List<AuditRecord>>(target, { keepsData: true })
+  const target = api('GET /fnd/v1/audit', { query: { actor, app, action, cursor, per_page: 25 } })
+  const page = useQuery(target, { keepsData: true })
   const filters = (
     <>
       <Filter param="actor" label="Actor" />

@@ -1,8 +1,8 @@
 import { useSignal } from '@preact/signals'
+import type { WireAccessToken } from '../../../wire/access.ts'
 import { commands } from '../../lib/commands.ts'
 import { href } from '../../lib/route.ts'
-import type { List, Token } from '../../lib/wire.ts'
-import { request, url } from '../../state/api.ts'
+import { api, request } from '../../state/api.ts'
 import { useQuery } from '../../state/query.ts'
 import { identity } from '../../state/session.ts'
 import { Badge, Button, Command, Notice, State, Time } from '../../ui/basics.tsx'
@@ -13,7 +13,7 @@ import { type Column, currentOffset, Pager, Table } from '../../ui/table.tsx'
 
 const size = 20
 
-function revoke({ name }: Token): void {
+function revoke({ name }: WireAccessToken): void {
   const own = name === identity.value?.name ? ' You are signed in with it.' : ''
   ask({
     title: `Revoke ${name}?`,
@@ -22,13 +22,13 @@ function revoke({ name }: Token): void {
     text: `Every person and pipeline that uses this token loses access at once, for good.${own}`,
     command: commands.revokeToken(name),
     async run() {
-      await request('DELETE', url(`tokens/${encodeURIComponent(name)}`))
+      await request('DELETE /fnd/v1/tokens/:name', { name })
       return `Revoked ${name}`
     },
   })
 }
 
-const columns: Column<Token>[] = [
+const columns: Column<WireAccessToken>[] = [
   {
     title: 'Name',
     cell: ({ name }) => (
@@ -61,7 +61,7 @@ const columns: Column<Token>[] = [
 ]
 
 export function Tokens() {
-  const query = useQuery<List<Token>>(url('tokens'))
+  const query = useQuery(api('GET /fnd/v1/tokens'))
   const offset = currentOffset()
   const create = (
     <Button kind="primary" icon="plus" onClick={() => openDialog(<Create />)}>
@@ -111,11 +111,13 @@ function Create() {
   const isAdmin = role.value === 'admin'
   const options = { role: role.value, app: isAdmin ? '' : app.value.trim(), ttl: ttl.value }
   const run = async () => {
-    const { token = '', warning } = await request<Token>('POST', url('tokens'), {
-      name: name.value,
-      role: options.role,
-      app: options.app || undefined,
-      ttl_s: Number.parseInt(options.ttl, 10) * 86_400 || undefined,
+    const { token = '', warning } = await request('POST /fnd/v1/tokens', {
+      body: {
+        name: name.value,
+        role: options.role,
+        app: options.app || undefined,
+        ttl_s: Number.parseInt(options.ttl, 10) * 86_400 || undefined,
+      },
     })
     return (
       <>

@@ -1,7 +1,9 @@
+import type { ItemOf } from '../../../wire/client.ts'
+import type { WireCertificate } from '../../../wire/cluster.ts'
+import type { WireUsage } from '../../../wire/status.ts'
 import { commands } from '../../lib/commands.ts'
 import { bytes, count, counted, none } from '../../lib/format.ts'
-import type { Certificate, List, Page, RedisUsage, Usage, WarmFn } from '../../lib/wire.ts'
-import { ApiError, url } from '../../state/api.ts'
+import { ApiError, api } from '../../state/api.ts'
 import { useCluster } from '../../state/cluster.ts'
 import { route } from '../../state/location.ts'
 import { type Query, useQuery } from '../../state/query.ts'
@@ -17,8 +19,10 @@ const size = 20
 
 export function Cluster() {
   const { search } = route.value.params
-  const target = url('usage', { search, offset: currentOffset(), limit: size })
-  const usage = useQuery<Usage>(target, { keepsData: true })
+  const target = api('GET /fnd/v1/usage', {
+    query: { search, offset: currentOffset(), limit: size },
+  })
+  const usage = useQuery(target, { keepsData: true })
   const add = can('admin') && (
     <Button icon="plus" onClick={() => openDialog(<AddNode />)}>
       Add node
@@ -38,9 +42,9 @@ export function Cluster() {
   )
 }
 
-function WarmMap({ usage }: { usage: Query<Usage> }) {
+function WarmMap({ usage }: { usage: Query<WireUsage> }) {
   const { nodes, nodeName } = useCluster()
-  const columnOf = ({ id }: { id: number }): Column<WarmFn> => ({
+  const columnOf = ({ id }: { id: number }): Column<ItemOf<'GET /fnd/v1/usage'>> => ({
     title: nodeName(id),
     kind: 'center',
     cell({ on }) {
@@ -80,7 +84,7 @@ function WarmMap({ usage }: { usage: Query<Usage> }) {
   )
 }
 
-const redisColumns: Column<RedisUsage>[] = [
+const redisColumns: Column<ItemOf<'GET /fnd/v1/redis'>>[] = [
   { title: 'App', cell: ({ app }) => <span class="name">{app}</span> },
   {
     title: 'Size',
@@ -99,8 +103,8 @@ const noQuorum = new ApiError(503, 'no-leader', 'Only a leader can count the key
 function Redis() {
   // Without a quorum, the request would wait for a leader to count the keys.
   const { hasQuorum } = useCluster()
-  const target = hasQuorum ? url('redis', { limit: size }) : undefined
-  const query = useQuery<Page<RedisUsage>>(target, { everyMs: 10_000 })
+  const target = hasQuorum ? api('GET /fnd/v1/redis', { query: { limit: size } }) : undefined
+  const query = useQuery(target, { everyMs: 10_000 })
   const total = query.data?.count ?? 0
   const empty = (
     <Empty title="No app has Redis">
@@ -118,12 +122,12 @@ function Redis() {
   )
 }
 
-function stateOf({ error, expires_at: at }: Certificate): string {
+function stateOf({ error, expires_at: at }: WireCertificate): string {
   if (at && Date.parse(at) < Date.now()) return 'expired'
   return error ? 'failing' : at ? 'active' : 'pending'
 }
 
-const certificateColumns: Column<Certificate>[] = [
+const certificateColumns: Column<WireCertificate>[] = [
   {
     title: 'Names',
     kind: 'wrap',
@@ -139,7 +143,7 @@ const certificateColumns: Column<Certificate>[] = [
 ]
 
 function Certificates() {
-  const query = useQuery<List<Certificate>>(url('certificates'), { everyMs: 30_000 })
+  const query = useQuery(api('GET /fnd/v1/certificates'), { everyMs: 30_000 })
   const empty = <Empty title="No certificates">This node does not terminate TLS.</Empty>
   return (
     <Card title="Certificates">

@@ -1,8 +1,9 @@
 import { useSignal } from '@preact/signals'
+import type { WireNode } from '../../../wire/cluster.ts'
+import type { NodeLoad } from '../../../wire/status.ts'
 import { commands } from '../../lib/commands.ts'
 import { bytes, capitalised, count, counted, localTime, none } from '../../lib/format.ts'
-import type { ClusterNode, NodeLoad } from '../../lib/wire.ts'
-import { request, url } from '../../state/api.ts'
+import { request } from '../../state/api.ts'
 import { useCluster } from '../../state/cluster.ts'
 import { can } from '../../state/session.ts'
 import { Badge, Button, Command, Meter, Notice, State } from '../../ui/basics.tsx'
@@ -38,8 +39,9 @@ function NodeButton({ action, id }: { action: keyof typeof actions; id: number }
       isDestructive: action === 'drain',
       command: commands.node(action, id),
       async run() {
-        if (action === 'transfer') await request('POST', url('nodes/transfer'), { to: id })
-        else await request('POST', url(`nodes/${id}/${action}`))
+        if (action === 'transfer')
+          await request('POST /fnd/v1/nodes/transfer', { body: { to: id } })
+        else await request(`POST /fnd/v1/nodes/:node_id/${action}`, { node_id: id })
         return `${name} ${done}`
       },
     })
@@ -50,7 +52,7 @@ function NodeButton({ action, id }: { action: keyof typeof actions; id: number }
   )
 }
 
-type Row = ClusterNode & { readonly title: string; readonly load: NodeLoad | undefined }
+type Row = WireNode & { readonly title: string; readonly load: NodeLoad | undefined }
 
 const loadColumns: Column<Row>[] = [
   {
@@ -134,7 +136,7 @@ const columns = (): (Column<Row> | false)[] => [
 
 export function Nodes({ loads }: { loads: readonly NodeLoad[] }) {
   const { nodes, nodeName } = useCluster()
-  const rowOf = (node: ClusterNode) => {
+  const rowOf = (node: WireNode) => {
     return { ...node, title: nodeName(node.id), load: loads.find(({ id }) => id === node.id) }
   }
   return (
@@ -156,11 +158,9 @@ export function Nodes({ loads }: { loads: readonly NodeLoad[] }) {
 export function AddNode() {
   const hours = useSignal('1')
   const run = async () => {
-    const made = await request<Record<'token' | 'address' | 'expires_at', string>>(
-      'POST',
-      url('token'),
-      { ttl_s: Number(hours.value) * 3600 },
-    )
+    const made = await request('POST /fnd/v1/token', {
+      body: { ttl_s: Number(hours.value) * 3600 },
+    })
     return (
       <>
         <p>Run this on the new machine before {localTime(made.expires_at).slice(0, 16)}.</p>

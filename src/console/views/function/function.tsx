@@ -1,12 +1,14 @@
 import { rolloutText } from '../../../model/rollout-text.ts'
+import type { RunningFn, WireFnMatch } from '../../../wire/functions.ts'
+import type { WireTrigger } from '../../../wire/objects.ts'
+import type { ResultOf } from '../../../wire/routes.ts'
 import { commands } from '../../lib/commands.ts'
 import { bytes, counted, none, webUrl } from '../../lib/format.ts'
 import { href } from '../../lib/route.ts'
-import type { Fn, FnMatch, List, Trigger } from '../../lib/wire.ts'
-import { url } from '../../state/api.ts'
+import { api } from '../../state/api.ts'
 import { useCluster, useFnNamed } from '../../state/cluster.ts'
 import { route } from '../../state/location.ts'
-import { type Query, useQuery } from '../../state/query.ts'
+import { mapQuery, type Query, useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
 import { Badge, Copy, Notice } from '../../ui/basics.tsx'
 import { Card, Choice, Empty, Loaded, View } from '../../ui/layout.tsx'
@@ -42,7 +44,7 @@ export function FunctionView({ name }: { name: string }) {
   )
 }
 
-function RolloutNotice({ rollout }: { rollout: Fn['rollout'] }) {
+function RolloutNotice({ rollout }: { rollout: RunningFn['rollout'] }) {
   if (rollout === undefined) return null
   return (
     <Notice tone={rollout.state === 'failed' ? 'bad' : 'info'} title="Rollout">
@@ -51,10 +53,11 @@ function RolloutNotice({ rollout }: { rollout: Fn['rollout'] }) {
   )
 }
 
-function Tabs({ fn }: { fn: FnMatch }) {
+function Tabs({ fn }: { fn: WireFnMatch }) {
   const { fn_id, app_id } = fn
-  const details = useQuery<Fn>(url(`fns/${fn_id}`))
-  const triggers = useQuery<List<Trigger>>(url('/v2/triggers', { app_id, fn_id, per_page: 100 }))
+  const report = useQuery(api('GET /fnd/v1/fns/:fn_id', { fn_id }))
+  const details = mapQuery(report, data => ('instances' in data ? data : undefined))
+  const triggers = useQuery(api('GET /v2/triggers', { query: { app_id, fn_id, per_page: 100 } }))
   const tabs = {
     activity: 'Activity',
     versions: 'Versions',
@@ -92,7 +95,7 @@ function Tabs({ fn }: { fn: FnMatch }) {
   )
 }
 
-function addressesOf({ annotations }: Trigger) {
+function addressesOf({ annotations = {} }: WireTrigger) {
   const endpoint = String(annotations['fnproject.io/trigger/httpEndpoint'])
   const { protocol, port } = URL.parse(endpoint) ?? {}
   const hosts = [annotations['fnd.io/host'] ?? annotations['fnd.io/default-host'] ?? []].flat()
@@ -103,8 +106,14 @@ function addressesOf({ annotations }: Trigger) {
   return [...atHosts, endpoint].map(text => ({ methods, text, isPage: !text.includes('*') }))
 }
 
-function Addresses({ details, triggers }: { details: Query<Fn>; triggers: Query<List<Trigger>> }) {
-  const invoke = details.data?.annotations['fnproject.io/fn/invokeEndpoint']
+function Addresses({
+  details,
+  triggers,
+}: {
+  details: Query<RunningFn>
+  triggers: Query<ResultOf<'GET /v2/triggers'>>
+}) {
+  const invoke = details.data?.annotations?.['fnproject.io/fn/invokeEndpoint']
   const byId = invoke ? [{ methods: 'POST', text: String(invoke), isPage: false }] : []
   return (
     <Card title="Addresses">
@@ -133,10 +142,10 @@ function Addresses({ details, triggers }: { details: Query<Fn>; triggers: Query<
   )
 }
 
-function Instances({ details }: { details: Query<Fn> }) {
+function Instances({ details }: { details: Query<RunningFn> }) {
   const { nodeName } = useCluster()
   const { busy = 0, waiting = 0 } = details.data ?? {}
-  const memory = (all: Fn['instances']) => {
+  const memory = (all: RunningFn['instances']) => {
     const sum = all.reduce((total, one) => total + (one.memory_bytes ?? 0), 0)
     return sum === 0 ? none : bytes(sum)
   }
@@ -149,7 +158,7 @@ function Instances({ details }: { details: Query<Fn> }) {
         {({ instances, process_types: types }) => (
           <Table
             rows={[...Map.groupBy(instances, one => one.node)]}
-            keyOf={([node]) => node}
+            keyOf={([node]) => node ?? 0}
             columns={[
               { title: 'Node', cell: ([node]) => nodeName(node) },
               { title: 'Instances', kind: 'number', cell: ([, all]) => all.length },

@@ -1,16 +1,16 @@
+import type { WireProcessType } from '../../../wire/functions.ts'
 import { count, none } from '../../lib/format.ts'
-import type { ProcessType } from '../../lib/wire.ts'
 import { useCluster } from '../../state/cluster.ts'
 import { State } from '../../ui/basics.tsx'
 import { Card, Empty } from '../../ui/layout.tsx'
 import { Table } from '../../ui/table.tsx'
 
-function summaryOf({ type, count, processes }: ProcessType): string {
+function summaryOf({ type, count, processes }: WireProcessType): string {
   return `${type}: ${processes.filter(one => one.state === 'running').length} of ${count} running`
 }
 
 /** The processes of a Procfile, other than `web`. */
-export function Processes({ types }: { types: readonly ProcessType[] }) {
+export function Processes({ types }: { types: readonly WireProcessType[] }) {
   const { nodeName } = useCluster()
   if (types.length === 0) return null
   return (

@@ -1,10 +1,13 @@
 import { useSignal } from '@preact/signals'
 import type { ComponentChildren } from 'preact'
+import type { BodyOf } from '../../../wire/client.ts'
+import type { RunningFn, WireFnMatch } from '../../../wire/functions.ts'
+import type { WireApp } from '../../../wire/objects.ts'
+import type { SecretsInput, WireSecret } from '../../../wire/secrets.ts'
 import { commands } from '../../lib/commands.ts'
 import { type Entry, type Kind, type Owner, overriderOf, sorted } from '../../lib/environment.ts'
 import { capitalised, count, shortImage } from '../../lib/format.ts'
-import type { App, Fn, FnMatch, List, Secret } from '../../lib/wire.ts'
-import { request, url } from '../../state/api.ts'
+import { api, request } from '../../state/api.ts'
 import { type Query, useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
 import { Badge, Button, Facts, Notice, Time } from '../../ui/basics.tsx'
@@ -14,40 +17,57 @@ import { Card, Empty, Loaded } from '../../ui/layout.tsx'
 import { type Column, Table } from '../../ui/table.tsx'
 
 /** What a change to the function or its app addresses, and what it affects. */
-function targetOf(fn: FnMatch, owner: Owner) {
+function targetOf(fn: WireFnMatch, owner: Owner) {
+  const { fn_id, app_id } = fn
   if (owner === 'function') {
     const effect = 'Running instances are replaced.'
-    return { name: fn.function, title: fn.function, path: `fns/${fn.fn_id}`, effect }
+    return {
+      name: fn.function,
+      title: fn.function,
+      setConfig: (body: BodyOf<'PUT /v2/fns/:fn_id'>) =>
+        request('PUT /v2/fns/:fn_id', { fn_id, body }),
+      setSecrets: (body: SecretsInput) =>
+        request('PUT /fnd/v1/fns/:fn_id/secrets', { fn_id, body }),
+      effect,
+    }
   }
   const [name = ''] = fn.function.split('/')
   const effect = `All functions of ${name} restart: their running instances are replaced.`
-  return { name, title: `the app ${name}`, path: `apps/${fn.app_id}`, effect }
+  return {
+    name,
+    title: `the app ${name}`,
+    setConfig: (body: BodyOf<'PUT /v2/apps/:app_id'>) =>
+      request('PUT /v2/apps/:app_id', { app_id, body }),
+    setSecrets: (body: SecretsInput) =>
+      request('PUT /fnd/v1/apps/:app_id/secrets', { app_id, body }),
+    effect,
+  }
 }
 
-function useEntries(fn: FnMatch, details: Fn): Query<Entry[]> {
-  const app = useQuery<App>(url(`/v2/apps/${fn.app_id}`))
-  const own = useQuery<List<Secret>>(url(`fns/${fn.fn_id}/secrets`))
-  const shared = useQuery<List<Secret>>(url(`apps/${fn.app_id}/secrets`))
+function useEntries(fn: WireFnMatch, details: RunningFn): Query<Entry[]> {
+  const app = useQuery(api('GET /v2/apps/:app_id', { app_id: fn.app_id }))
+  const own = useQuery(api('GET /fnd/v1/fns/:fn_id/secrets', { fn_id: fn.fn_id }))
+  const shared = useQuery(api('GET /fnd/v1/apps/:app_id/secrets', { app_id: fn.app_id }))
   if (!app.data || !own.data || !shared.data) {
     return { error: app.error ?? own.error ?? shared.error }
   }
-  const variables = (owner: Owner, config: Fn['config']) =>
+  const variables = (owner: Owner, config: WireApp['config']) =>
     Object.entries(config ?? {}).map(
       ([name, value]): Entry => ({ kind: 'variable', owner, name, value }),
     )
-  const secrets = (owner: Owner, { items }: List<Secret>) =>
+  const secrets = (owner: Owner, items: readonly WireSecret[]) =>
     items.map(({ name, updated_at: value }): Entry => ({ kind: 'secret', owner, name, value }))
   return {
     data: sorted([
       ...variables('app', app.data.config),
       ...variables('function', details.config),
-      ...secrets('app', shared.data),
-      ...secrets('function', own.data),
+      ...secrets('app', shared.data.items),
+      ...secrets('function', own.data.items),
     ]),
   }
 }
 
-export function Settings({ fn, details }: { fn: FnMatch; details: Fn }) {
+export function Settings({ fn, details }: { fn: WireFnMatch; details: RunningFn }) {
   const query = useEntries(fn, details)
   const { data: all } = query
   const add = (kind: Kind) =>
@@ -74,8 +94,8 @@ export function Settings({ fn, details }: { fn: FnMatch; details: Fn }) {
   )
 }
 
-function factsOf(fn: FnMatch, details: Fn): [string, ComponentChildren][] {
-  const annotations = Object.entries(details.annotations)
+function factsOf(fn: WireFnMatch, details: RunningFn): [string, ComponentChildren][] {
+  const annotations = Object.entries(details.annotations ?? {})
     .filter(([key]) => !/^(fnproject\.io\/|fnd\.io\/(schedule\.|concurrency$))/.test(key))
     .map(([key, value]): [string, string] => [
       key.startsWith('fnd.io/') ? capitalised(key.slice(7).replaceAll('-', ' ')) : key,
@@ -93,7 +113,7 @@ function factsOf(fn: FnMatch, details: Fn): [string, ComponentChildren][] {
   ]
 }
 
-function remove(fn: FnMatch, { kind, owner, name }: Entry): void {
+function remove(fn: WireFnMatch, { kind, owner, name }: Entry): void {
   const isSecret = kind === 'secret'
   const target = targetOf(fn, owner)
   ask({
@@ -103,15 +123,15 @@ function remove(fn: FnMatch, { kind, owner, name }: Entry): void {
     text: `The value of this ${kind} is deleted. ${target.effect}`,
     command: (isSecret ? commands.unsetSecret : commands.unsetConfig)(target.name, name),
     async run() {
-      if (isSecret) await request('PUT', url(`${target.path}/secrets`), { unset: [name] })
-      else await request('PUT', url(`/v2/${target.path}`), { config: { [name]: '' } })
+      if (isSecret) await target.setSecrets({ unset: [name] })
+      else await target.setConfig({ config: { [name]: '' } })
       return `Removed ${name}`
     },
   })
 }
 
 interface EntriesProps {
-  fn: FnMatch
+  fn: WireFnMatch
   kind: Kind
   /** Entries of both kinds, since a secret overrides a variable. */
   all: readonly Entry[]
@@ -179,8 +199,8 @@ function Edit({ fn, kind, all, entry }: EntriesProps & { entry?: Entry }) {
   const run = async () => {
     const set = { [name.value]: value.value }
     const config = value.value === '' ? { empty_config: [name.value] } : { config: set }
-    if (isSecret) await request('PUT', url(`${target.path}/secrets`), { set })
-    else await request('PUT', url(`/v2/${target.path}`), config)
+    if (isSecret) await target.setSecrets({ set })
+    else await target.setConfig(config)
     return `Set ${name.value}${overrider ? `, but ${overrider} overrides it` : ''}`
   }
   const shown = name.value || 'NAME'

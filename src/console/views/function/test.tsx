@@ -1,9 +1,11 @@
 import { signal } from '@preact/signals'
+import type { WireTestResponse } from '../../../wire/exec.ts'
+import type { WireFnMatch } from '../../../wire/functions.ts'
+import type { WireTrigger } from '../../../wire/objects.ts'
 import { commands, type TestRequest } from '../../lib/commands.ts'
 import { duration } from '../../lib/format.ts'
 import { href } from '../../lib/route.ts'
-import type { FnMatch, TestResponse, Trigger } from '../../lib/wire.ts'
-import { ApiError, errorOf, request, url } from '../../state/api.ts'
+import { ApiError, errorOf, request } from '../../state/api.ts'
 import type { Query } from '../../state/query.ts'
 import { identity } from '../../state/session.ts'
 import { Button, Command, HttpStatus, Notice } from '../../ui/basics.tsx'
@@ -14,7 +16,7 @@ import { LogCard, ResponseText } from '../../ui/message.tsx'
 const methods = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE', 'HEAD', 'OPTIONS']
 const phases: Record<string, string> = { queue: 'Wait', start: 'Start', run: 'Run', way: 'Network' }
 
-async function sendTest(fn: FnMatch, { headers: lines, ...rest }: TestRequest) {
+async function sendTest(fn: WireFnMatch, { headers: lines, ...rest }: TestRequest) {
   const headers = new Headers()
   for (const line of lines) {
     const [, name = '', value = ''] = /^([^:]+):(.*)$/.exec(line) ?? []
@@ -25,10 +27,10 @@ async function sendTest(fn: FnMatch, { headers: lines, ...rest }: TestRequest) {
     }
   }
   const body = { ...rest, headers: Object.fromEntries(headers) }
-  return request<TestResponse>('POST', url(`fns/${fn.fn_id}/test`), body)
+  return request('POST /fnd/v1/fns/:fn_id/test', { fn_id: fn.fn_id, body })
 }
 
-function newDraft(fn: FnMatch, trigger: Trigger | undefined) {
+function newDraft(fn: WireFnMatch, trigger: WireTrigger | undefined) {
   return {
     fnId: fn.fn_id,
     author: identity.peek(),
@@ -36,14 +38,14 @@ function newDraft(fn: FnMatch, trigger: Trigger | undefined) {
     path: signal(trigger?.source.replace(/\*$/, '') ?? '/'),
     headers: signal(''),
     body: signal(''),
-    result: signal<Query<TestResponse> | undefined>(undefined),
+    result: signal<Query<WireTestResponse> | undefined>(undefined),
   }
 }
 
 /** The last request outlives its view. It may hold credentials, so it stays out of the URL. */
 let draft: ReturnType<typeof newDraft> | undefined
 
-export function Test({ fn, trigger }: { fn: FnMatch; trigger: Trigger | undefined }) {
+export function Test({ fn, trigger }: { fn: WireFnMatch; trigger: WireTrigger | undefined }) {
   if (draft?.fnId !== fn.fn_id || draft.author !== identity.peek()) draft = newDraft(fn, trigger)
   const { method, path, headers, body, result } = draft
   const test = {
@@ -97,7 +99,7 @@ export function Test({ fn, trigger }: { fn: FnMatch; trigger: Trigger | undefine
   )
 }
 
-function Result({ response }: { response: TestResponse }) {
+function Result({ response }: { response: WireTestResponse }) {
   const header = (name: string) => response.headers.find(([own]) => own === name)?.[1] ?? ''
   const timing = [...header('server-timing').matchAll(/\b(queue|start|run|way);dur=([\d.]+)/g)]
   const figures = [

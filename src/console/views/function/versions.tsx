@@ -1,9 +1,10 @@
 import { useSignal } from '@preact/signals'
+import type { WireFnMatch } from '../../../wire/functions.ts'
+import type { WireVersion } from '../../../wire/versions.ts'
 import { commands } from '../../lib/commands.ts'
 import { none, shortImage } from '../../lib/format.ts'
 import { fnHref } from '../../lib/route.ts'
-import type { FnMatch, List, Version } from '../../lib/wire.ts'
-import { request, url } from '../../state/api.ts'
+import { api, request } from '../../state/api.ts'
 import { useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
 import { Badge, Bar, Button, Notice, Time } from '../../ui/basics.tsx'
@@ -11,11 +12,19 @@ import { Action, ask, openDialog } from '../../ui/dialog.tsx'
 import { Card, Empty, Loaded } from '../../ui/layout.tsx'
 import { type Column, Table } from '../../ui/table.tsx'
 
-function setShares(fn: FnMatch, shares: Record<string, number>) {
-  return request('PUT', url(`fns/${fn.fn_id}/traffic`), { shares })
+function setShares(fn: WireFnMatch, shares: Record<string, number>) {
+  return request('PUT /fnd/v1/fns/:fn_id/traffic', { fn_id: fn.fn_id, body: { shares } })
 }
 
-function MakeCurrent({ fn, version, current }: { fn: FnMatch; version: number; current: number }) {
+function MakeCurrent({
+  fn,
+  version,
+  current,
+}: {
+  fn: WireFnMatch
+  version: number
+  current: number
+}) {
   const isBack = version < current
   const verb = isBack ? 'Roll back' : 'Promote'
   const name = `${verb} ${isBack ? 'to ' : ''}v${version}`
@@ -41,7 +50,15 @@ function MakeCurrent({ fn, version, current }: { fn: FnMatch; version: number; c
 }
 
 /** Gives all calls back to the current version. A canary is a newer version with a share. */
-function EndSplit({ fn, current, isCanary }: { fn: FnMatch; current: number; isCanary: boolean }) {
+function EndSplit({
+  fn,
+  current,
+  isCanary,
+}: {
+  fn: WireFnMatch
+  current: number
+  isCanary: boolean
+}) {
   const verb = isCanary ? 'End canary' : 'End split'
   const shares = { [current]: 100 }
   const onClick = () =>
@@ -57,8 +74,9 @@ function EndSplit({ fn, current, isCanary }: { fn: FnMatch; current: number; isC
   return <Button onClick={onClick}>{verb}</Button>
 }
 
-export function SplitNotice({ fn }: { fn: FnMatch }) {
-  const versions = useQuery<List<Version>>(url(`fns/${fn.fn_id}/versions`)).data?.items ?? []
+export function SplitNotice({ fn }: { fn: WireFnMatch }) {
+  const versions =
+    useQuery(api('GET /fnd/v1/fns/:fn_id/versions', { fn_id: fn.fn_id })).data?.items ?? []
   if (!versions.some(one => !one.current && one.percent > 0)) return null
   const shares = versions
     .filter(one => one.percent > 0)
@@ -71,7 +89,7 @@ export function SplitNotice({ fn }: { fn: FnMatch }) {
   )
 }
 
-function columnsOf(fn: FnMatch, current: number): (Column<Version> | false)[] {
+function columnsOf(fn: WireFnMatch, current: number): (Column<WireVersion> | false)[] {
   return [
     {
       title: 'Version',
@@ -114,8 +132,8 @@ function columnsOf(fn: FnMatch, current: number): (Column<Version> | false)[] {
   ]
 }
 
-export function Versions({ fn }: { fn: FnMatch }) {
-  const query = useQuery<List<Version>>(url(`fns/${fn.fn_id}/versions`))
+export function Versions({ fn }: { fn: WireFnMatch }) {
+  const query = useQuery(api('GET /fnd/v1/fns/:fn_id/versions', { fn_id: fn.fn_id }))
   const versions = query.data?.items ?? []
   const current = versions.find(one => one.current)?.version ?? 0
   const shift = () => openDialog(<Shift fn={fn} versions={versions} current={current} />)
@@ -138,7 +156,7 @@ export function Versions({ fn }: { fn: FnMatch }) {
   )
 }
 
-function Shift(props: { fn: FnMatch; versions: readonly Version[]; current: number }) {
+function Shift(props: { fn: WireFnMatch; versions: readonly WireVersion[]; current: number }) {
   const { fn, versions, current } = props
   const others = versions.filter(one => !one.current)
   const texts = useSignal(Object.fromEntries(others.map(one => [one.version, String(one.percent)])))

@@ -1,8 +1,8 @@
 /** A list of log lines that has only the visible ones in the document. */
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
+import type { WireLogLine } from '../../../wire/logs.ts'
 import { localTime } from '../../lib/format.ts'
 import type { LineBuffer } from '../../lib/log-lines.ts'
-import type { LogLine } from '../../lib/wire.ts'
 import { useCluster } from '../../state/cluster.ts'
 import { Button } from '../../ui/basics.tsx'
 import { LogText } from '../../ui/message.tsx'
@@ -16,7 +16,7 @@ interface LinesProps {
   search: string | undefined
   /** The index of the selected line, or -1. */
   selected: number
-  onSelect: (line: LogLine | undefined) => void
+  onSelect: (line: WireLogLine | undefined) => void
 }
 
 /** Follows the end until the user scrolls up, and then keeps the same lines in view. */
@@ -116,7 +116,7 @@ export function Lines({ buffer, search, selected, onSelect }: LinesProps) {
 }
 
 interface LineProps {
-  line: LogLine
+  line: WireLogLine
   number: number
   node: string
   isSelected: boolean

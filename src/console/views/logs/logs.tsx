@@ -1,10 +1,10 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
+import type { WireLogLine } from '../../../wire/logs.ts'
 import { commands, type LogFilter } from '../../lib/commands.ts'
 import { count, counted, localTime } from '../../lib/format.ts'
 import { fileLine, linesMax, readLines, sourceOf } from '../../lib/log-lines.ts'
 import type { Params } from '../../lib/route.ts'
-import type { App, List, LogLine } from '../../lib/wire.ts'
-import { ApiError, missingNodesOf, send, url } from '../../state/api.ts'
+import { ApiError, api, missingNodesOf, send } from '../../state/api.ts'
 import { useCluster, useFnNamed } from '../../state/cluster.ts'
 import { hrefWith, route, setFilter } from '../../state/location.ts'
 import { type Query, useQuery } from '../../state/query.ts'
@@ -22,8 +22,8 @@ const fileBytesMax = 256 * 2 ** 20
 /** The API's parameters for a filter. As on the command line, its narrowest name applies. */
 function useSearch({ app, fn, call, since, until, search, stream }: LogFilter): Query<Params> {
   const foundFn = useFnNamed(call ? undefined : fn)
-  const foundApp = useQuery<List<App>>(
-    call || fn ? undefined : app && url('/v2/apps', { name: app }),
+  const foundApp = useQuery(
+    call || fn || !app ? undefined : api('GET /v2/apps', { query: { name: app } }),
   )
   const rest = { since, until, grep: search, ignore_case: search && 1, stream }
   if (call) return { data: { call_id: call, ...rest } }
@@ -36,7 +36,7 @@ function useSearch({ app, fn, call, since, until, search, stream }: LogFilter): 
 }
 
 async function download(params: Params): Promise<string> {
-  const response = await send(url('logs', { ...params, lines: 'all' }))
+  const response = await send(api('GET /fnd/v1/logs', { query: { ...params, lines: 'all' } }))
   const parts: Blob[] = []
   let [size, total] = [0, 0]
   for await (const lines of readLines(response.body ?? new Blob().stream())) {
@@ -106,7 +106,7 @@ export function Logs() {
   const selected = params.line ? lines.findLastIndex(line => line.cursor === params.line) : -1
   const isReady = stream.isLoaded || lines.length > 0
   const moveToLines = useMoveToLines(isReady)
-  const onSelect = (line?: LogLine) => setFilter({ line: line?.cursor })
+  const onSelect = (line?: WireLogLine) => setFilter({ line: line?.cursor })
   return (
     <View title="Logs" command={commands.logs(params, isLive)} actions={actions}>
       <section class="card logs" aria-label="Logs">
@@ -194,7 +194,7 @@ function TimeFilter({ param, label }: { param: string; label: string }) {
   )
 }
 
-function Details({ line }: { line: LogLine }) {
+function Details({ line }: { line: WireLogLine }) {
   const { nodeName } = useCluster()
   return (
     <section class="log-details" aria-label="Selected line">

@@ -2,7 +2,7 @@
 import { useEffect, useMemo, useState } from 'preact/hooks'
 import { LineBuffer, linesMax, readLines } from '../../lib/log-lines.ts'
 import type { Params } from '../../lib/route.ts'
-import { type ApiError, errorOf, missingNodesOf, send, url } from '../../state/api.ts'
+import { type ApiError, api, errorOf, missingNodesOf, send } from '../../state/api.ts'
 import { isSelecting, isVisible } from '../../state/page.ts'
 import { reportGap } from '../../state/query.ts'
 
@@ -41,7 +41,10 @@ export class LogStream {
   async #read(isLive: boolean, signal: AbortSignal, onChange: () => void): Promise<void> {
     const after = this.buffer.cursor
     const rest = { ...(after && { after, lines: linesMax }), follow: isLive ? 1 : undefined }
-    const response = await send(url('logs', { ...this.#params, ...rest }), { signal })
+    const response = await send(
+      api('GET /fnd/v1/logs', { query: { ...this.#params, ...rest } }),
+      signal,
+    )
     const gap = { missing: missingNodesOf(response) }
     reportGap(this, gap)
     this.isCut ||= response.headers.has('fnd-truncated')

@@ -1,10 +1,10 @@
 /** The actions on one call, on all that match, and on a function's queue. */
 import { useSignal } from '@preact/signals'
+import type { WireCall } from '../../../wire/calls.ts'
 import { type CallFilter, commands } from '../../lib/commands.ts'
 import { counted, isBrokenJson } from '../../lib/format.ts'
 import { href, type Params } from '../../lib/route.ts'
-import type { Call } from '../../lib/wire.ts'
-import { errorOf, request, url } from '../../state/api.ts'
+import { errorOf, request } from '../../state/api.ts'
 import { route } from '../../state/location.ts'
 import { Button, Notice } from '../../ui/basics.tsx'
 import { Action, ask } from '../../ui/dialog.tsx'
@@ -35,7 +35,7 @@ export function changesFor(state: string): Change[] {
   return ['done', 'failed', 'cancelled'].includes(state) ? ['drop', 'redrive'] : []
 }
 
-export function CallButton({ change, call }: { change: Change; call: Call }) {
+export function CallButton({ change, call }: { change: Change; call: WireCall }) {
   const { verb, done, effect } = changes[change]
   const id = call.call_id
   const onClick = () =>
@@ -46,8 +46,8 @@ export function CallButton({ change, call }: { change: Change; call: Call }) {
       isDestructive: change !== 'redrive',
       command: commands.call(change, id),
       async run() {
-        if (change === 'cancel') await request('DELETE', url(`calls/${id}`))
-        else await request('POST', url(`calls/${id}/${change}`))
+        if (change === 'cancel') await request('DELETE /fnd/v1/calls/:call_id', { call_id: id })
+        else await request(`POST /fnd/v1/calls/:call_id/${change}`, { call_id: id })
         if (change === 'drop') location.hash = href(['queue'], route.value.params)
         return `${done}: 1 call`
       },
@@ -78,10 +78,11 @@ export function BulkButton({ change, filter, params }: BulkProps) {
       isDestructive: true,
       command: commands.changeCalls(change, filter),
       async run() {
-        const target = url(`matching-calls/${change}`, params)
-        const { count, skipped } = await request<Record<string, number>>('POST', target)
+        const { count, skipped } = await request(`POST /fnd/v1/matching-calls/${change}`, {
+          query: params,
+        })
         const left = skipped ? `. Left ${counted(skipped, 'call')} of deleted functions` : ''
-        return `${done}: ${counted(count ?? 0, 'call')}${left}`
+        return `${done}: ${counted(count, 'call')}${left}`
       },
     })
   return <Button onClick={onClick}>{verb} all</Button>
@@ -100,7 +101,7 @@ export function PauseButton(props: { fnId: string; name: string; isPaused: boole
       command: commands.queue(isPaused ? 'resume' : 'pause', name),
       async run() {
         const annotations = { 'fnd.io/paused': isPaused ? '' : true }
-        await request('PUT', url(`/v2/fns/${fnId}`), { annotations })
+        await request('PUT /v2/fns/:fn_id', { fn_id: fnId, body: { annotations } })
         return `${verb}d the queue of ${name}`
       },
     })
@@ -111,16 +112,27 @@ export function PauseButton(props: { fnId: string; name: string; isPaused: boole
   )
 }
 
-export function Replay({ call, input, type }: { call: Call; input: string; type: string | null }) {
+export function Replay({
+  call,
+  input,
+  type,
+}: {
+  call: WireCall
+  input: string
+  type: string | null
+}) {
   const id = call.call_id
   const body = useSignal(input)
   const drops = useSignal(false)
   const run = async () => {
-    const copy = await request<Call>('POST', url(`calls/${id}/replay`), body.value)
+    const copy = await request('POST /fnd/v1/calls/:call_id/replay', {
+      call_id: id,
+      body: body.value,
+    })
     let message = 'Queued a new call with the edited input'
     if (drops.value) {
       // The copy is queued, so the dialog must not invite a second one.
-      await request('POST', url(`calls/${id}/drop`)).catch(cause => {
+      await request('POST /fnd/v1/calls/:call_id/drop', { call_id: id }).catch(cause => {
         message += `, but the original was not deleted: ${errorOf(cause).message}`
       })
     } else message += `. The original stays ${call.state}`

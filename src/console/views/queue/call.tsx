@@ -1,8 +1,8 @@
+import type { WireCall, WirePreview } from '../../../wire/calls.ts'
 import { commands } from '../../lib/commands.ts'
 import { duration, localTime, none } from '../../lib/format.ts'
 import { href } from '../../lib/route.ts'
-import type { Attempt, Call, Preview } from '../../lib/wire.ts'
-import { url } from '../../state/api.ts'
+import { api } from '../../state/api.ts'
 import { route } from '../../state/location.ts'
 import { type Query, useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
@@ -14,13 +14,12 @@ import { type Column, Table } from '../../ui/table.tsx'
 import { CallButton, changesFor, Replay } from './actions.tsx'
 
 export function CallView({ id }: { id: string }) {
-  const path = `calls/${encodeURIComponent(id)}`
-  const query = useQuery<Call>(url(path), { everyMs: 2000 })
+  const query = useQuery(api('GET /fnd/v1/calls/:call_id', { call_id: id }), { everyMs: 2000 })
   const call = query.data
   // Bodies can be large, and change only when the call ends.
   const target =
-    call && can('deploy') ? url(`${path}/preview`, { at: call.ended_at ?? '' }) : undefined
-  const preview = useQuery<Preview>(target, { everyMs: 600_000, keepsData: true })
+    call && can('deploy') ? api('GET /fnd/v1/calls/:call_id/preview', { call_id: id }) : undefined
+  const preview = useQuery(target, { everyMs: 600_000, keepsData: true, version: call?.ended_at })
   const { body, truncated, content_type: type = null } = preview.data?.request ?? {}
   const isEditable = call?.ended_at && !call.delivery_to && body !== undefined && !truncated
   const actions = call && can('deploy') && (
@@ -64,7 +63,7 @@ export function CallView({ id }: { id: string }) {
   )
 }
 
-function Summary({ call }: { call: Call }) {
+function Summary({ call }: { call: WireCall }) {
   const time = (at: string | null | undefined) => at && <Time at={at} />
   return (
     <Card title="Summary">
@@ -85,7 +84,7 @@ function Summary({ call }: { call: Call }) {
   )
 }
 
-const columns: Column<Attempt>[] = [
+const columns: Column<WireCall['attempts'][number]>[] = [
   { title: 'Started', cell: one => localTime(one.started_at).slice(0, 19) },
   { title: 'Node', cell: one => one.node },
   {
@@ -97,7 +96,7 @@ const columns: Column<Attempt>[] = [
   { title: 'Error', kind: 'wrap', cell: one => one.error },
 ]
 
-function Attempts({ attempts }: { attempts: Attempt[] }) {
+function Attempts({ attempts }: { attempts: WireCall['attempts'] }) {
   return (
     <Card title="Attempts">
       <Table
@@ -110,7 +109,7 @@ function Attempts({ attempts }: { attempts: Attempt[] }) {
   )
 }
 
-function Messages({ preview }: { preview: Query<Preview> }) {
+function Messages({ preview }: { preview: Query<WirePreview> }) {
   const { request, response } = preview.data ?? {}
   const path = request?.url?.replace(/^\w+:\/\/[^/]*/, '')
   return (

@@ -1,8 +1,9 @@
+import type { WireBacklog, WireCall } from '../../../wire/calls.ts'
+import type { WireHistory } from '../../../wire/history.ts'
 import { commands } from '../../lib/commands.ts'
 import { compact, count, duration, none } from '../../lib/format.ts'
 import { href } from '../../lib/route.ts'
-import type { Backlog, Call, History, List, Page, RankedFn } from '../../lib/wire.ts'
-import { url } from '../../state/api.ts'
+import { api } from '../../state/api.ts'
 import { useFnNamed } from '../../state/cluster.ts'
 import { hrefWith, route } from '../../state/location.ts'
 import { type Query, useQuery } from '../../state/query.ts'
@@ -29,8 +30,8 @@ const states = {
 
 export function Queue() {
   const { fn, state, key } = route.value.params
-  const queues = useQuery<List<Backlog>>(url('queues'))
-  const top = useQuery<Page<RankedFn>>(url('top', { window: '1m', limit: 1000 }))
+  const queues = useQuery(api('GET /fnd/v1/queues'))
+  const top = useQuery(api('GET /fnd/v1/top', { query: { window: '1m', limit: 1000 } }))
   const found = useFnNamed(fn)
   // A deleted function keeps its calls under its name.
   const rows = (queues.data?.items ?? []).filter(one => !fn || (one.function ?? one.fn_id) === fn)
@@ -60,8 +61,8 @@ function Depth({
   rows,
   ages,
 }: {
-  history: History
-  rows?: Backlog[] | undefined
+  history: WireHistory
+  rows?: WireBacklog[] | undefined
   ages: Ages
 }) {
   const { of, counts } = useSeries(history)
@@ -77,15 +78,15 @@ function Depth({
   )
 }
 
-function Backlogs({ rows, ages }: { rows: Backlog[]; ages: Ages }) {
-  const nameOf = (one: Backlog) => one.function ?? one.fn_id
+function Backlogs({ rows, ages }: { rows: WireBacklog[]; ages: Ages }) {
+  const nameOf = (one: WireBacklog) => one.function ?? one.fn_id
   const sorted = rows.toSorted(
     (a, b) =>
       Math.sign(b.failed) - Math.sign(a.failed) ||
       Math.sign(b.unfinished) - Math.sign(a.unfinished) ||
       nameOf(a).localeCompare(nameOf(b)),
   )
-  const link = (one: Backlog, state: 'unfinished' | 'failed') =>
+  const link = (one: WireBacklog, state: 'unfinished' | 'failed') =>
     one[state] === 0 ? (
       <span class="muted">0</span>
     ) : (
@@ -93,7 +94,7 @@ function Backlogs({ rows, ages }: { rows: Backlog[]; ages: Ages }) {
         {count(one[state])}
       </a>
     )
-  const columns: (Column<Backlog> | false)[] = [
+  const columns: (Column<WireBacklog> | false)[] = [
     {
       title: 'Function',
       cell: one => (
@@ -130,7 +131,7 @@ function Backlogs({ rows, ages }: { rows: Backlog[]; ages: Ages }) {
   )
 }
 
-const columns: Column<Call>[] = [
+const columns: Column<WireCall>[] = [
   {
     title: 'Call',
     cell: ({ call_id: id }) => (
@@ -160,8 +161,8 @@ function openCall(event: SubmitEvent): void {
 function Calls({ fnIds }: { fnIds: Query<string> }) {
   const { fn, state = 'all', key, cursor } = route.value.params
   const params = fnIds.data === undefined ? undefined : { fn_id: fnIds.data, state, key }
-  const target = params && url('calls', { ...params, cursor, per_page: 25 })
-  const page = useQuery<List<Call>>(target, { everyMs: 3000 })
+  const target = params && api('GET /fnd/v1/calls', { query: { ...params, cursor, per_page: 25 } })
+  const page = useQuery(target, { everyMs: 3000 })
   const hasMatches = Boolean(page.data?.items.length || page.data?.next_cursor)
   return (
     <section class="card" aria-label="Calls">
