@@ -70,6 +70,7 @@ const coreFiles = [
 const coreHelpers = [
   'src/base/backoff.ts',
   'src/base/duration.ts',
+  'src/base/format.ts',
   'src/base/json-text.ts',
   'src/base/shape.ts',
   'src/base/size.ts',
@@ -126,6 +127,7 @@ const entryFiles = [
 
 /** What the console, which runs in a browser, may import from the rest of src. */
 const consoleHelpers = [
+  'src/base/format.ts',
   'src/cli/terminal-text.ts',
   'src/model/rollout-text.ts',
   'src/wire/client.ts',

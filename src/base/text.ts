@@ -60,11 +60,6 @@ export function firstInvalidLine(bytes: Uint8Array): number {
   return line
 }
 
-/** Returns `1 call` or `2 calls`. */
-export function countOf(count: number, word: string): string {
-  return `${count} ${word}${count === 1 ? '' : 's'}`
-}
-
 /** Makes the text one word for a POSIX shell. */
 export function shellQuote(text: string): string {
   return `'${text.replaceAll("'", `'\\''`)}'`

@@ -1,6 +1,6 @@
 /** The queued calls of functions, including those of deleted functions. */
 import { CliError } from '../base/cli-error.ts'
-import { countOf } from '../base/text.ts'
+import { countOf } from '../base/format.ts'
 import type { WireBacklog } from '../wire/calls.ts'
 import type { FndClient } from './client.ts'
 import { requireFn } from './objects.ts'

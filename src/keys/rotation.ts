@@ -1,10 +1,9 @@
 /** Rotates the admin token and the secrets key, and finishes a rotation that was interrupted. */
-
 import type { Propose, Rotations } from '../api/access/rotation-routes.ts'
 import { FndError, StartError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
+import { countOf } from '../base/format.ts'
 import type { Logger } from '../base/log.ts'
-import { countOf } from '../base/text.ts'
 import { nothing } from '../cluster/link/formats.ts'
 import { PeerMethod, silentMembers } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'

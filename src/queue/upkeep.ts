@@ -1,10 +1,9 @@
 /** Once a minute, every node removes unused bodies and watches backlogs. */
-
 import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
+import { countOf } from '../base/format.ts'
 import type { Logger } from '../base/log.ts'
-import { countOf } from '../base/text.ts'
 import type { Backlog } from '../metrics/queue-metrics.ts'
 import type { Warning } from '../model/health.ts'
 import { pausedSetting, policyOf } from '../model/retry-policy.ts'

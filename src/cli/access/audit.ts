@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { auditTarget } from '../../base/format.ts'
 import type { WireAuditRecord } from '../../wire/access.ts'
 import type { QueryOf } from '../../wire/client.ts'
 import { addExamples, addTimeOptions, wholeNumber } from '../options.ts'
@@ -53,7 +54,7 @@ async function list(session: Session, target: string | undefined, options: Audit
     actor,
     address,
     action,
-    [app, object?.replace(/^sha256-(.{12}).*/, '$1')].filter(Boolean).join('/') || '-',
+    auditTarget({ app, object }) || '-',
     summary,
   ])
   const heading = ['TIME', 'ACTOR', 'FROM', 'ACTION', 'TARGET', 'SUMMARY']

@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { shortImageReference } from '../../base/format.ts'
 import { rolloutText } from '../../model/rollout-text.ts'
 import { dataWarning } from '../../model/service-manifest.ts'
 import type { RunningFn } from '../../wire/functions.ts'
@@ -64,7 +65,7 @@ function addList(fns: Command, host: Host): void {
                     `${app.name}/${fn.name}`,
                     `${fn.memory} MiB`,
                     `${fn.timeout} s`,
-                    shortImage(fn.image),
+                    shortImageReference(fn.image),
                     fn.updated_at ?? '',
                   ]),
                 ),
@@ -86,7 +87,7 @@ function addSearch(fns: Command, host: Host): void {
       withSession(host, async (session, words: string[]) => {
         const query = { search: words.join(' '), limit: 1000 }
         const { count, items } = await session.client.request('GET /fnd/v1/fns/search', { query })
-        const rows = items.map(fn => [fn.function, shortImage(fn.image), fn.updated_at])
+        const rows = items.map(fn => [fn.function, shortImageReference(fn.image), fn.updated_at])
         await session.print(items, () =>
           count === 0 ? 'no function matches' : formatTable(['FUNCTION', 'IMAGE', 'UPDATED'], rows),
         )
@@ -175,11 +176,6 @@ function addRemove(fns: Command, host: Host): void {
       }),
     )
   addExamples(command, [['fnd fns rm shop/pay', 'delete the function pay of the app shop']])
-}
-
-/** Shortens a bundle's hash for display. */
-function shortImage(image: string): string {
-  return image.replace(/^(bundle:sha256-[0-9a-f]{12})[0-9a-f]+$/, '$1')
 }
 
 /** Describes the pinned image, and whether its tag has moved since. */

@@ -2,7 +2,7 @@
 import { type Command, Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { FndError } from '../../base/errors.ts'
-import { countOf } from '../../base/text.ts'
+import { countOf } from '../../base/format.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
 import type { InputOf } from '../../wire/client.ts'
 import { listBacklogs } from '../backlogs.ts'

@@ -1,5 +1,6 @@
 import { type Command, Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { countOf } from '../../base/format.ts'
 import { parseExact } from '../../base/json-text.ts'
 import { meaningOf } from '../../model/cron-meaning.ts'
 import { overlapPolicies, type ScheduleFields, schedulePrefix } from '../../model/schedule.ts'
@@ -243,10 +244,6 @@ function isUnknownRoute(error: unknown): boolean {
   return error instanceof CliError && error.message.startsWith('Path not found')
 }
 
-function counted(count: number, kind: string): string {
-  return `${count} ${kind} call${count === 1 ? '' : 's'}`
-}
-
 async function remove(session: Session, path: string, given: string | undefined): Promise<void> {
   const schedule = await requireSchedule(session, path, given)
   const { fn_id, name } = schedule
@@ -261,8 +258,10 @@ async function remove(session: Session, path: string, given: string | undefined)
   const { cancelled, running } = { cancelled: 0, running: 0, ...result }
   const lines = [
     `removed schedule ${name} of ${path}`,
-    ...(cancelled > 0 ? [`cancelled ${counted(cancelled, 'waiting')}`] : []),
-    ...(running > 0 ? [`${counted(running, 'running')} will finish; see: fnd calls ${path}`] : []),
+    ...(cancelled > 0 ? [`cancelled ${countOf(cancelled, 'waiting call')}`] : []),
+    ...(running > 0
+      ? [`${countOf(running, 'running call')} will finish; see: fnd calls ${path}`]
+      : []),
   ]
   await session.print(result, () => lines.join('\n'))
 }
@@ -284,7 +283,7 @@ function pauseOrResume(verb: 'pause' | 'resume') {
         )
       })
     const { unfinished = 0 } = schedule
-    const note = `${counted(unfinished, 'queued')} will still run; see: fnd calls ${path}`
+    const note = `${countOf(unfinished, 'queued call')} will still run; see: fnd calls ${path}`
     await printSchedule(session, schedule, unfinished > 0 ? [note] : [])
   }
 }

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
-import { countOf } from '../../base/text.ts'
+import { countOf } from '../../base/format.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
 import { type EnvFiles, envFile, readTextFile } from '../env-file.ts'
 import { listSecrets, type Owner, requireFn, requireOwnerApp } from '../objects.ts'

@@ -1,6 +1,7 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { assert } from '../../base/errors.ts'
+import { shortImage } from '../../base/format.ts'
 import type { WireVersion } from '../../wire/versions.ts'
 import { requireFn } from '../objects.ts'
 import { addExamples, noWaitOption } from '../options.ts'
@@ -133,10 +134,6 @@ function printShares(session: Session, { path, versions }: History): Promise<voi
   const called = versions.filter(one => one.percent > 0)
   const shares = called.map(one => `${one.percent}% to v${one.version}`)
   return session.print(called, () => `calls of ${path}: ${shares.join(', ')}`)
-}
-
-export function shortImage(image: string): string {
-  return image.replace(/^bundle:sha256-(.{12}).*/, '$1')
 }
 
 function tableOf(versions: readonly WireVersion[]): string {

@@ -1,5 +1,5 @@
 /** Formats the history for a terminal. Pure. */
-import { countOf } from '../../base/text.ts'
+import { countOf } from '../../base/format.ts'
 import type { WireFigures, WireRankedFn, WireTop } from '../../wire/history.ts'
 import { formatTable } from '../table.ts'
 

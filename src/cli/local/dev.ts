@@ -2,7 +2,7 @@
 import { existsSync, statSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
-import { countOf } from '../../base/text.ts'
+import { countOf } from '../../base/format.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
 import { namesOf, planDeploy } from '../deploy/command.ts'
 import type { DeployOptions } from '../deploy/types.ts'

@@ -3,6 +3,7 @@ import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import type { RestoredBackup } from '../../backup/offline.ts'
 import { CliError } from '../../base/cli-error.ts'
+import { countOf } from '../../base/format.ts'
 import { addExamples } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 
@@ -44,8 +45,7 @@ export function addRestore(program: Command, host: Host): void {
 }
 
 function queueText({ paused, calls, schedules }: RestoredBackup): string {
-  const counted = (count: number, noun: string) => `${count} ${noun}${count === 1 ? '' : 's'}`
-  const work = `${counted(calls, 'queued call')} and ${counted(schedules, 'schedule')}`
+  const work = `${countOf(calls, 'queued call')} and ${countOf(schedules, 'schedule')}`
   if (paused) return `It is paused: ${work} will not run until you run: fnd calls resume`
   if (calls + schedules === 0) return `It has ${work}.`
   return (

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
-import { countOf } from '../../base/text.ts'
+import { countOf } from '../../base/format.ts'
 import type { WireRedisStatus, WireScale, WireStatus, WireVirtualIp } from '../../wire/status.ts'
 import type { FndClient } from '../client.ts'
 import { mebibytes } from '../commands/redis.ts'

@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:
 import { join } from 'node:path'
 import { type ScalarTag, stringify } from 'yaml'
 import { CliError } from '../../base/cli-error.ts'
+import { countOf } from '../../base/format.ts'
 import { isExactNumber } from '../../base/json-text.ts'
 import { annotationKeyOf, fieldNameOf, flagSettings } from '../../model/function-settings.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
@@ -53,9 +54,7 @@ export async function exportApps(
       throw error
     }
   }
-  const lines = written.map(
-    one => `${one.dir}: ${one.functions} function${one.functions === 1 ? '' : 's'}`,
-  )
+  const lines = written.map(one => `${one.dir}: ${countOf(one.functions, 'function')}`)
   await session.print(written, () => lines.join('\n') || 'no apps')
 }
 

@@ -1,4 +1,5 @@
 /** Numbers, times and bodies as text. Pure. */
+import { countOf } from '../../base/format.ts'
 
 export const none = '–'
 
@@ -10,7 +11,7 @@ export const count = (value: number): string => whole.format(value)
 export const compact = (value: number): string => short.format(value)
 
 export function counted(value: number, word: string): string {
-  return `${count(value)} ${word}${value === 1 ? '' : 's'}`
+  return countOf(value, word, count(value))
 }
 
 /** Never rounds a share to none or to all. */
@@ -51,10 +52,6 @@ export function localTime(time: string | number): string {
   const date = new Date(time)
   const shifted = new Date(date.getTime() - date.getTimezoneOffset() * 60_000)
   return shifted.toISOString().slice(0, 23).replace('T', ' ')
-}
-
-export function shortImage(image: string): string {
-  return image.replace(/^bundle:sha256-(.{12}).*/, '$1')
 }
 
 export function capitalised(text: string): string {

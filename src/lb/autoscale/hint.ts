@@ -7,6 +7,7 @@
  * quiet period whose load the remaining nodes could have carried with headroom. The gap between the
  * two, and hysteresis on `out`, keep the hint from flapping.
  */
+import { countOf } from '../../base/format.ts'
 import { type NodeUsage, periodS, periodsMax, type Usage } from './usage.ts'
 
 /** The nodes that take calls; those that drain or leave do not count. */
@@ -207,7 +208,7 @@ export function describeScaleFinding(finding: ScaleFinding): string {
     case 'cores':
     case 'fnd': {
       const { code, nodes, nodesAsked, periods } = finding
-      const affected = `${nodes} of ${pluralize(nodesAsked, 'node')}`
+      const affected = `${nodes} of ${countOf(nodesAsked, 'node')}`
       const where = `in the last ${formatPeriods(periods)} on ${affected}`
       return `${effectOf(finding)} ${where}: ${fullTexts[code]}`
     }
@@ -238,14 +239,14 @@ function effectOf({ waitMs, refused }: Extract<ScaleFinding, { refused: number }
   const waited = `waited up to ${(waitMs / 1000).toFixed(1)} s for a slot`
   if (refused === 0) return waitMs < waitMsMin ? 'calls competed for resources' : `calls ${waited}`
   const others = waitMs < waitMsMin ? '' : `, others ${waited},`
-  return `${pluralize(refused, 'call')} found no slot${others}`
+  return `${countOf(refused, 'call')} found no slot${others}`
 }
 
 /** `nodes` counts those that accept calls. A draining node may still be a voter. */
 function votersText({ nodes, voters }: Extract<ScaleFinding, { code: 'voters' }>): string {
   if (nodes === 0) return 'no node takes calls'
   if (nodes < voters)
-    return `only ${pluralize(nodes, 'node')} can accept calls, fewer than the ${voters} voters`
+    return `only ${countOf(nodes, 'node')} can accept calls, fewer than the ${voters} voters`
   if (nodes === 1) return 'a cluster needs at least one node'
   if (nodes === 2) return 'both nodes are voters: changes are kept on two disks'
   return `with fewer than ${nodes} nodes, the cluster would tolerate fewer failures`
@@ -253,7 +254,7 @@ function votersText({ nodes, voters }: Extract<ScaleFinding, { code: 'voters' }>
 
 function loadText({ of, share, left }: Extract<ScaleFinding, { share: number }>): string {
   const percent = `${Math.round(100 * share)} %`
-  const nodes = pluralize(left, 'node')
+  const nodes = countOf(left, 'node')
   if (of === 'memory') return `${nodes} would have had ${percent} of their memory in use`
   if (of === 'cores') return `${nodes} would have had ${percent} of their cores busy`
   return `fnd would have been busy for ${percent} of the time on ${nodes}`
@@ -262,8 +263,4 @@ function loadText({ of, share, left }: Extract<ScaleFinding, { share: number }>)
 function formatPeriods(periods: number): string {
   const seconds = periods * periodS
   return seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} minutes`
-}
-
-function pluralize(count: number, word: string): string {
-  return `${count} ${word}${count === 1 ? '' : 's'}`
 }

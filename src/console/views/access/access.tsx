@@ -1,3 +1,4 @@
+import { auditTarget } from '../../../base/format.ts'
 import type { WireAuditRecord } from '../../../wire/access.ts'
 import { commands } from '../../lib/commands.ts'
 import { api } from '../../state/api.ts'
@@ -29,17 +30,16 @@ export function Access() {
   )
 }
 
-function targetOf({ app, object }: WireAuditRecord): string {
-  return [app, object?.replace(/^sha256-(.{12}).*/, '$1')].filter(Boolean).join('/')
-}
-
 const columns: Column<WireAuditRecord>[] = [
   {
     title: 'Action',
     cell: ({ action }) => <Badge tone={action === 'refused' ? 'bad' : 'neutral'}>{action}</Badge>,
   },
   { title: 'Actor', cell: one => <span class="name">{one.actor}</span> },
-  { title: 'Target', cell: one => targetOf(one) && <span class="clip">{targetOf(one)}</span> },
+  {
+    title: 'Target',
+    cell: one => auditTarget(one) && <span class="clip">{auditTarget(one)}</span>,
+  },
   { title: 'Summary', kind: 'wrap', cell: one => one.summary },
   { title: 'From', kind: 'minor', cell: one => <span class="muted">{one.address}</span> },
   { title: 'Time', kind: 'number', cell: one => <Time at={one.time} /> },
