@@ -98,12 +98,13 @@ const coreHelpers = [
 /** The control plane that the simulation runs. It gets its clock and timers as a dependency. */
 const simulatedFiles = [
   /^src\/base\/(faults|serial|wait)\.ts$/,
-  /^src\/cluster\/(forward|read-consistency)\.ts$/,
-  /^src\/cluster\/files\/(fetch|gate|kind|monitor|replicator|round|serve|stream|survey)\.ts$/,
+  /^src\/cluster\/(forward|link\/peer-method|read-consistency)\.ts$/,
+  /^src\/cluster\/files\/(control|fetch|gate|kind|monitor|replicator|round)\.ts$/,
+  /^src\/cluster\/files\/(serve|stream|survey)\.ts$/,
   /^src\/cluster\/members\/(announcer|cluster-rpc|cluster-view|departure|leadership-transfer)\.ts$/,
-  /^src\/cluster\/members\/(members|reconfigurer|upgrade-gate)\.ts$/,
+  /^src\/cluster\/members\/(members|node-rows|reconfigurer|upgrade-gate)\.ts$/,
   /^src\/keys\/(reseal|rotation)\.ts$/,
-  /^src\/processes\/(coordinator|supervisor)\.ts$/,
+  /^src\/processes\/(coordinator|formations|supervisor)\.ts$/,
 ]
 
 /**

@@ -17,7 +17,7 @@ import { accountKeyOwner, keyOwner } from '../tls/stored.ts'
 /** Small enough to delay no heartbeat, and for one log entry: a value has up to 86 KiB. */
 const pageLength = 64
 
-function ownerOf({ table, key }: SealedValue): string {
+export function ownerOf({ table, key }: SealedValue): string {
   const [first = '', second = '', third = '', fourth = ''] = key
   switch (table) {
     case 'secrets':

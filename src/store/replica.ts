@@ -205,7 +205,10 @@ function snapshotsOf(
 }
 
 /** Builds the interfaces through which the rest of fnd reads rows and subscribes to changes. */
-function viewsOf({ db, machine, quarantine }: OpenMachines, group: Group) {
+export function viewsOf(
+  { db, machine, quarantine }: Pick<OpenMachines, 'db' | 'machine' | 'quarantine'>,
+  group: Group,
+) {
   const routes = new RouteTable(quarantine.blank(db.rows))
   // The start has verified the rows that the routes were made from.
   db.onDamage(row => quarantine.add(describeRow(db.rows, row)))
