@@ -61,11 +61,19 @@ export class ClusterRpc {
     return callCluster(this.#deps.peers, to, request, timeoutMs)
   }
 
+  /** Null says that the node was removed, upon which it exits. */
+  #stateOf(id: NodeId): string | null {
+    const { rows } = this.#deps
+    // A node that has just joined lacks the rows of the members, too.
+    if (id >= rows.nextNodeId()) throw new FndError('node-behind')
+    return rows.nodes().find(row => row.id === id)?.state ?? null
+  }
+
   async #handle(request: ClusterRequest): Promise<unknown> {
-    const { joins, raft, nodeId, rows, peers } = this.#deps
+    const { joins, raft, nodeId, peers } = this.#deps
     if (request.op === 'nodes') return this.#cluster.nodes()
     if (request.op === 'addresses') return connectedAddresses(peers.states())
-    if (request.op === 'row') return rows.nodes().find(row => row.id === request.id)?.state ?? null
+    if (request.op === 'row') return this.#stateOf(request.id)
     if (raft.status().role !== 'leader') {
       throw new FndError('no-leader', { detail: `node ${nodeId} is no longer the leader` })
     }

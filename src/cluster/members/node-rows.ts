@@ -21,6 +21,7 @@ export function makeNodeRows(store: Store, forwarder: Forwarder, clock: Clock): 
       cached ??= state.nodes()
       return cached
     },
+    nextNodeId: () => state.nextNodeId(),
     get commandVersion() {
       return state.clusterVersion()
     },

@@ -23,6 +23,8 @@ export interface RaftPort {
 /** The replicated node rows. Changes go through the leader, and reject with `FndError`. */
 export interface NodeRows {
   nodes(): readonly Node[]
+  /** A node without a row was removed if its id is below this. */
+  nextNodeId(): number
   /** The version of commands that the cluster uses. */
   readonly commandVersion: number
   /** Rejects with `node-not-found` if there is no such row. */

@@ -197,6 +197,7 @@ export class World implements AsyncDisposable {
     }
     return {
       nodes: () => this.rows,
+      nextNodeId: () => Math.max(...this.nodes.keys()) + 1,
       get commandVersion() {
         return world.commandVersion
       },

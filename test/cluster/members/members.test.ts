@@ -200,3 +200,10 @@ test('a node that accepts no connections is not promoted', async () => {
   world.inboundBlocked.clear()
   await until(() => world.conf.voters.length === 3)
 })
+
+test('a node that does not know a member yet does not report it as removed', async () => {
+  await using world = await worldOf(1)
+  const call = { from: 2, method: 'cluster', head: { op: 'row', id: 2 } }
+  const response = world.node(1).calls.cluster?.(call, new Uint8Array())
+  expect(await codeOf(response ?? Promise.resolve())).toBe('node-behind')
+})
