@@ -7,6 +7,7 @@ export type Suite =
   | 'queue'
   | 'files'
   | 'redis'
+  | 'control'
   | 'raft'
   | 'driver'
   | 'store'
@@ -568,6 +569,86 @@ export const mutations: readonly Mutation[] = [
     ['redis'],
     `${redis}/executor.ts`,
     'this.#interests.removeWaiter(waiter)',
+    '',
+  ),
+  singleEdit(
+    '55',
+    'a command with an unknown outcome counts as refused',
+    ['control'],
+    'src/cluster/forward.ts',
+    "new FndError('outcome-unknown', { cause: error })",
+    "new FndError('no-leader', { cause: error })",
+  ),
+  singleEdit(
+    '55b',
+    'a node responds before it has applied the change',
+    ['control'],
+    'src/cluster/forward.ts',
+    'await this.#waitUntilApplied(head.index)',
+    '',
+  ),
+  singleEdit(
+    '56',
+    'the upgrade gate opens one version early',
+    ['control'],
+    'src/cluster/members/upgrade-gate.ts',
+    'clusterVersion() >= commandVersion',
+    'clusterVersion() >= commandVersion - 1',
+  ),
+  singleEdit(
+    '57',
+    'the file gate trusts copies on earlier voters',
+    ['control'],
+    'src/cluster/files/gate.ts',
+    '(await replicator.isOnMajority(hash))) return',
+    'replicator.kind.keep(hash)) return',
+  ),
+  singleEdit(
+    '57b',
+    'the file gate lets the voters change after its pause',
+    ['control'],
+    'src/cluster/files/gate.ts',
+    '>= deadlineMs) return obstacle',
+    '>= deadlineMs) break',
+  ),
+  singleEdit(
+    '58',
+    'no leader finishes an interrupted rotation',
+    ['control'],
+    'src/keys/rotation.ts',
+    "cluster.store.onTable('secrets_key', () => this.#watch())",
+    '',
+  ),
+  singleEdit(
+    '58b',
+    'a rotation overwrites a secret that was just set',
+    ['control'],
+    'src/store/state/kinds/sealed.ts',
+    ' || !isSealedBefore(text(row, column), generation)',
+    '',
+  ),
+  singleEdit(
+    '58c',
+    'a node confirms a rotation that it has not applied',
+    ['control'],
+    'src/keys/rotation.ts',
+    'catchUpMethod.serve(() => this.#catchUp())',
+    'catchUpMethod.serve(() => undefined)',
+  ),
+  singleEdit(
+    '59',
+    'workers are replaced after one missing report',
+    ['control'],
+    'src/processes/coordinator.ts',
+    ' || !this.#isComplete(reports)',
+    '',
+  ),
+  singleEdit(
+    '60',
+    'a node that has just joined reports a member as removed',
+    ['control'],
+    'src/cluster/members/cluster-rpc.ts',
+    "if (id >= rows.nextNodeId()) throw new FndError('node-behind')",
     '',
   ),
 ]

@@ -26,6 +26,7 @@ const commands: Readonly<Record<Suite, readonly string[]>> = {
   queue: simulateFrom(2 ** 31 + 1),
   files: simulateFrom(2 ** 32 + 1),
   redis: simulateFrom(2 ** 33 + 1),
+  control: simulateFrom(2 ** 34 + 1),
   raft: ['test', ...raftTests.map(raftTestPath)],
   driver: ['test', raftTestPath('driver')],
   store: [

@@ -9,10 +9,13 @@ import { appendFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { controlSeeds } from '../test/sim/sim.ts'
 
 const root = join(import.meta.dir, '..')
 const seedsPath = join(root, 'test/sim/seeds.txt')
 const seedsPerProcess = 200
+/** Seeds of the control plane take about ten times as long. */
+const controlSeedsPerProcess = 20
 const randomTests = {
   parsers: ['test/http/differential.test.ts', 'test/properties.test.ts'],
   admin: ['test/cluster-e2e/admin-model.test.ts'],
@@ -29,8 +32,8 @@ const { values } = parseArgs({
   },
 })
 
-if (![undefined, 'simulation', ...Object.keys(randomTests)].includes(values.only)) {
-  console.error('--only must be simulation, parsers, admin or injection')
+if (![undefined, 'simulation', 'control', ...Object.keys(randomTests)].includes(values.only)) {
+  console.error('--only must be simulation, control, parsers, admin or injection')
   process.exit(2)
 }
 
@@ -59,7 +62,8 @@ async function runWorker(): Promise<void> {
   while (performance.now() < endMs) {
     const from = next
     next += seedsPerProcess
-    if (isChosen('simulation')) await simulate(from)
+    if (isChosen('simulation')) await simulate(from, seedsPerProcess)
+    if (isChosen('control')) await simulate(controlSeeds + from, controlSeedsPerProcess)
     for (const [name, files] of Object.entries(randomTests)) {
       if (isChosen(name)) await runTests(files, from)
     }
@@ -84,9 +88,9 @@ async function runTests(files: readonly string[], seed: number): Promise<void> {
   failed.push(`a random test failed; replay it with: ${replay}`)
 }
 
-async function simulate(from: number): Promise<void> {
+async function simulate(from: number, length: number): Promise<void> {
   const child = Bun.spawn(
-    [process.execPath, 'scripts/simulate.ts', '--from', `${from}`, '--count', `${seedsPerProcess}`],
+    [process.execPath, 'scripts/simulate.ts', '--from', `${from}`, '--count', `${length}`],
     { cwd: root, stdin: 'ignore', stdout: 'pipe', stderr: 'inherit', signal: shutdown.signal },
   )
   const text = await new Response(child.stdout).text()
@@ -99,7 +103,7 @@ async function simulate(from: number): Promise<void> {
   const count = /, (\d+) steps,/.exec(text)?.[1]
   // A process that exits before printing its summary line has crashed.
   if (count === undefined) failed.push(`the run from seed ${from} exited with ${child.exitCode}`)
-  seeds += seedsPerProcess
+  seeds += length
   steps += Number(count ?? 0)
 }
 

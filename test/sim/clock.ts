@@ -3,6 +3,8 @@
  * drift. While the process is paused (a long garbage collection, a stopped virtual machine) nothing
  * runs; all events that became due then run in one burst.
  */
+
+import type { TimerClock } from '../../src/base/clock.ts'
 import type { Scheduler } from '../../src/raft/ports.ts'
 import type { Prng } from './prng.ts'
 import type { World } from './world.ts'
@@ -103,5 +105,23 @@ export class Process implements Scheduler {
     return () => {
       isCancelled = true
     }
+  }
+}
+
+/** The clock of one process, for code that takes a `TimerClock`. */
+export function timerClockOf(process: Process, nowMs: () => number): TimerClock {
+  return {
+    nowMs,
+    monotonicMs: () => process.monotonicMs(),
+    soon: run => process.soon(run),
+    after: (delayMs, run) => process.after(delayMs, run),
+    repeat(intervalMs, run) {
+      const tick = (): void => {
+        cancel = process.after(intervalMs, tick)
+        run()
+      }
+      let cancel = process.after(intervalMs, tick)
+      return () => cancel()
+    },
   }
 }

@@ -4,7 +4,7 @@ import { Checker } from './check.ts'
 import { SimDisk } from './disk.ts'
 import { emptyImage, encodeRequest, KvMachine, type MachineImage, type Request } from './machine.ts'
 import { SimNet } from './net.ts'
-import { SimNode } from './node.ts'
+import { type NodeContext, SimNode } from './node.ts'
 import type { SimOptions } from './options.ts'
 import type { Prng } from './prng.ts'
 import { SnapshotCarrier } from './snapshots.ts'
@@ -19,6 +19,8 @@ export class Cluster implements Disposable {
   /** Includes nodes that are gone. */
   readonly nodes = new Map<NodeId, SimNode>()
   options: SimOptions
+  /** Starts the control plane in each process. Its simulation also adds the nodes. */
+  attach: NodeContext['attach']
   readonly #snapshots: SnapshotCarrier
   readonly #first: MachineImage
   readonly #files: StateDbFiles | undefined
@@ -34,11 +36,13 @@ export class Cluster implements Disposable {
     const voters = Array.from({ length: count }, (_, at) => at + 1)
     const nobody = { votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false }
     const confState = { voters, ...nobody }
-    this.#files = options.machine === 'state-db' ? new StateDbFiles() : undefined
-    this.#first = this.#files?.firstImage(confState, keysOf(options)) ?? emptyImage(confState)
+    this.#files = options.machine === 'kv' ? undefined : new StateDbFiles()
+    const hasControl = options.machine === 'control'
+    const keys = hasControl ? [] : keysOf(options)
+    this.#first = this.#files?.firstImage(confState, keys) ?? emptyImage(confState)
     this.checker = new Checker(world, this.nodes, this.#first.confState)
     this.#snapshots = new SnapshotCarrier(world, world.prng.fork(), this.net, this.nodes)
-    for (let at = 0; at < count; at++) this.add()
+    if (!hasControl) for (let at = 0; at < count; at++) this.add()
     this.#sample()
   }
 
@@ -72,8 +76,10 @@ export class Cluster implements Disposable {
         options: () => this.options,
         hasQueue: this.options.hasQueue,
         net: this.net,
+        attach: this.attach,
         redisOf: id => this.nodes.get(id)?.redis,
-        makeMachine: image => this.#files?.make(image) ?? new KvMachine(image),
+        makeMachine: image =>
+          this.#files?.make(image, this.options.machine === 'state-db') ?? new KvMachine(image),
         network: sender => ({
           send: messages => {
             for (const message of messages) this.#send(sender, message)

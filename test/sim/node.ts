@@ -37,6 +37,8 @@ export interface NodeContext {
   readonly hasQueue: boolean
   readonly net: SimNet
   readonly redisOf: (id: NodeId) => SimRedis | undefined
+  /** Starts more parts beside a new member. They are disposed of just before the process ends. */
+  readonly attach: ((node: SimNode, machines: Machines) => Disposable) | undefined
 }
 
 export class SimNode implements CheckedNode {
@@ -59,6 +61,7 @@ export class SimNode implements CheckedNode {
   #stopping: Process | undefined
   #log: SimLog | undefined
   #machine: DurableMachine | undefined
+  #attached: Disposable | undefined
   #starts = 0
   #events = 0
   #confBefore: ConfState
@@ -133,7 +136,7 @@ export class SimNode implements CheckedNode {
   }
 
   #join(process: Process, log: SimLog): void {
-    const { world, checker, options, makeMachine, network, hasQueue } = this.#context
+    const { world, checker, options, makeMachine, network, hasQueue, attach } = this.#context
     const failpoint = (where: string) => this.#failpoint(process, where)
     const machine = new DurableMachine(
       world,
@@ -158,12 +161,12 @@ export class SimNode implements CheckedNode {
     const queue = hasQueue ? this.#openQueue(process) : undefined
     const redis = options().hasRedis ? this.#openRedis(process) : undefined
     const other = queue?.join(machine, log) ?? redis?.resume(log, machine.appliedIndex)
-    const machines = other === undefined ? machine : new Machines(machine, [other])
+    const machines = (other ?? attach) && new Machines(machine, other ? [other] : [])
     const random = this.#prng.fork()
     let ledTerm = 0
     const member = new Member({
       log,
-      machine: machines,
+      machine: machines ?? machine,
       scheduler: process,
       observer: {
         ...noObserver,
@@ -181,6 +184,7 @@ export class SimNode implements CheckedNode {
       limits: options().limits,
     })
     this.member = member
+    this.#attached = machines && attach?.(this, machines)
     member.start(network(this))
     redis?.start(member, log)
   }
@@ -249,6 +253,8 @@ export class SimNode implements CheckedNode {
 
   #terminate(isPowerLoss: boolean): void {
     const { world, checker } = this.#context
+    this.#attached?.[Symbol.dispose]()
+    this.#attached = undefined
     world.note('end', this.id, Number(isPowerLoss))
     if (this.member?.role === 'leader') checker.counted(this)
     this.#process?.end()

@@ -11,8 +11,8 @@ export interface SimOptions {
   readonly firstNodes: number
   /** All nodes start as members; otherwise the first one adds the others. */
   readonly isBootstrapped: boolean
-  /** The small state machine, or the real one. */
-  readonly machine: 'kv' | 'state-db'
+  /** The small state machine, the real one, or the real one under the control plane. */
+  readonly machine: 'kv' | 'state-db' | 'control'
   /** The real queue runs beside the state machine, and calls are stored and dispatched. */
   readonly hasQueue: boolean
   /** The real Redis replication runs beside the state machine, with clients on all nodes. */
@@ -124,6 +124,52 @@ export function onAutopilot(options: SimOptions): SimOptions {
     churn: { ...churn, isAutopilot: true },
     disk: { ...disk, damageEveryMs: 0 },
     heal: 'all',
+  }
+}
+
+/**
+ * The control plane has timeouts of seconds, so its faults last that long too. Disks keep their
+ * data, and processes crash only between events: the other seeds cover the rest.
+ */
+export function controlOptionsFrom(prng: Prng): SimOptions {
+  const { limits, net, disk, crash, ...drawn } = calmOptionsFrom(prng)
+  return {
+    ...drawn,
+    machine: 'control',
+    faultsMs: 60_000,
+    firstNodes: prng.pick([3, 3, 4, 5]),
+    isBootstrapped: false,
+    limits: {
+      tickMs: 100,
+      electionTick: 10,
+      heartbeatTick: 2,
+      trailingMax: prng.pick([5, 10_000]),
+      flushEveryMax: prng.pick([50, 1000]),
+    },
+    net: {
+      ...net,
+      loss: prng.pick([0, 0.01, 0.03]),
+      late: 0,
+      partitionEveryMs: prng.pick([0, 8000, 20_000]),
+      partitionMs: prng.pick([2000, 12_000]),
+    },
+    disk: {
+      ...disk,
+      journalBytes: 16 * 1024,
+      slow: 0,
+      error: 0,
+      fullEveryMs: 0,
+      damageEveryMs: 0,
+      wipeEveryMs: 0,
+    },
+    crash: {
+      ...crash,
+      everyMs: prng.pick([0, 6000, 20_000]),
+      downMs: prng.pick([300, 3000, 10_000]),
+      failpoint: 0,
+      blackoutEveryMs: prng.pick([0, 0, 40_000]),
+    },
+    clock: { drift: 0.01, pauseEveryMs: prng.pick([0, 15_000]), pauseMs: prng.pick([1000, 8000]) },
   }
 }
 

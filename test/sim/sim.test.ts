@@ -1,7 +1,8 @@
 /** A sample of the simulation. test/system/long/sim.test.ts runs hundreds of seeds. */
 import { expect, test } from 'bun:test'
+import { allCommands } from '../store/sample.ts'
 import { runSeed } from './run-seed.ts'
-import { fileSeeds, queueSeeds, redisSeeds } from './sim.ts'
+import { controlSeeds, fileSeeds, queueSeeds, redisSeeds } from './sim.ts'
 import { World } from './world.ts'
 
 test.each([
@@ -25,3 +26,20 @@ test('a clock that stops advancing is reported, and does not hang the run', () =
   again()
   expect(() => world.runUntil(1, () => undefined)).toThrow('time stands still')
 })
+
+test('the control plane keeps its invariants with every kind of command, and replays', () => {
+  const results = [1, 2, 3].map(at => runSeed(controlSeeds + at))
+  const seen = new Set(results.flatMap(({ counts }) => [...counts.keys()]))
+  // No cluster has the version that `cluster.note` needs.
+  const types = allCommands.map(({ type }) => type).filter(type => type !== 'cluster.note')
+  const required = [
+    ...types.map(type => `committed ${type}`),
+    'error outcome-unknown',
+    'error upgrade-pending',
+    'outcome secrets-key-replaced',
+    'change of members, allowed',
+    'worker placed',
+  ]
+  expect(required.filter(event => !seen.has(`control: ${event}`))).toEqual([])
+  expect(results[0]?.traceHash).toBe(runSeed(controlSeeds + 1).traceHash)
+}, 300_000)

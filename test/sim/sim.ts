@@ -4,6 +4,7 @@
  */
 import { Autopilot } from './autopilot.ts'
 import { Cluster } from './cluster.ts'
+import { ControlSimulation } from './control/simulation.ts'
 import { Files } from './files.ts'
 import type { Governor } from './governor.ts'
 import { lastIndexOf } from './image.ts'
@@ -11,7 +12,7 @@ import { describeVerdict } from './linearizability.ts'
 import { Nemesis } from './nemesis.ts'
 import type { SimNode } from './node.ts'
 import { Operator } from './operator.ts'
-import { onAutopilot, optionsFrom, type SimOptions } from './options.ts'
+import { controlOptionsFrom, onAutopilot, optionsFrom, type SimOptions } from './options.ts'
 import { Prng } from './prng.ts'
 import { QueueLoad } from './queue-load.ts'
 import { RedisLoad } from './redis-load.ts'
@@ -44,10 +45,13 @@ export interface SimRequest {
 export const queueSeeds = 2 ** 31
 /** Seeds from here on, below 2³³, have files, and the autopilot changes the members. */
 export const fileSeeds = 2 ** 32
-/** Seeds from here on have Redis beside the state. */
+/** Seeds from here on, below 2³⁴, have Redis beside the state. */
 export const redisSeeds = 2 ** 33
+/** Seeds from here on run the control plane. */
+export const controlSeeds = 2 ** 34
 
 function optionsOf(seed: number): SimOptions {
+  if (seed >= controlSeeds) return controlOptionsFrom(new Prng(seed))
   const drawn = optionsFrom(new Prng(seed))
   if (seed >= redisSeeds) return { ...drawn, machine: 'kv', hasRedis: true }
   if (seed < fileSeeds) return { ...drawn, hasQueue: seed >= queueSeeds }
@@ -56,7 +60,8 @@ function optionsOf(seed: number): SimOptions {
 
 export function simulate({ seed, isVerbose = false, adjust }: SimRequest): SimResult {
   const drawn = optionsOf(seed)
-  const simulation = new Simulation(seed, adjust?.(drawn) ?? drawn, isVerbose)
+  const Kind = drawn.machine === 'control' ? ControlSimulation : Simulation
+  const simulation = new Kind(seed, adjust?.(drawn) ?? drawn, isVerbose)
   let failure: string | undefined
   try {
     simulation.run()

@@ -10,6 +10,7 @@ import type { ConfState } from '../../src/raft/core/types.ts'
 import type { CommittedEntry } from '../../src/raft/ports.ts'
 import { handleDiskRequest } from '../../src/store/disk/tasks.ts'
 import type { DiskWork } from '../../src/store/disk/thread-client.ts'
+import type { Outcome } from '../../src/store/state/applied.ts'
 import { encodeCommand } from '../../src/store/state/codec.ts'
 import { StateDb } from '../../src/store/state/db.ts'
 import { encodeConfState } from '../../src/store/state/schema.ts'
@@ -17,7 +18,7 @@ import type { MachineImage, Request, SimMachine } from './machine.ts'
 import type { RegisterOutput } from './registers.ts'
 
 /** Uses a memory filesystem if there is one, since the load is mostly writes. */
-const parentDir = existsSync('/dev/shm') ? '/dev/shm' : tmpdir()
+export const parentDir = existsSync('/dev/shm') ? '/dev/shm' : tmpdir()
 
 export function encodeAsCommand({ seq, input }: Request): Uint8Array {
   const value = input.kind === 'read' ? '' : input.value
@@ -49,11 +50,11 @@ export class StateDbFiles implements Disposable {
     return { index: 0, term: 0, confState, hash: 'first', state: name }
   }
 
-  make(image: MachineImage): StateDbMachine {
+  make(image: MachineImage, isRegisters: boolean): StateDbMachine {
     this.#count += 1
     const dir = join(this.#dir, `${this.#count}`)
     mkdirSync(join(dir, 'staged'), { recursive: true })
-    return new StateDbMachine(this.#dir, dir, image)
+    return new StateDbMachine(this.#dir, dir, image, isRegisters)
   }
 
   [Symbol.dispose](): void {
@@ -68,8 +69,11 @@ export class StateDbMachine implements SimMachine {
   readonly #imagesDir: string
   readonly #dir: string
   readonly #db: StateDb
+  /** Whether its results are those of registers, instead of the outcomes of commands. */
+  readonly #isRegisters: boolean
 
-  constructor(imagesDir: string, dir: string, image: MachineImage) {
+  constructor(imagesDir: string, dir: string, image: MachineImage, isRegisters: boolean) {
+    this.#isRegisters = isRegisters
     this.#imagesDir = imagesDir
     this.#dir = dir
     copyFileSync(join(imagesDir, String(image.state)), this.#path)
@@ -78,6 +82,10 @@ export class StateDbMachine implements SimMachine {
 
   get #path(): string {
     return join(this.#dir, 'state.db')
+  }
+
+  get db(): StateDb {
+    return this.#db
   }
 
   get appliedIndex(): number {
@@ -101,7 +109,8 @@ export class StateDbMachine implements SimMachine {
     return JSON.parse(String(row?.config ?? '{}')).value ?? ''
   }
 
-  apply(entries: readonly CommittedEntry[]): readonly (RegisterOutput | undefined)[] {
+  apply(entries: readonly CommittedEntry[]): readonly (RegisterOutput | Outcome | undefined)[] {
+    if (!this.#isRegisters) return this.#db.apply(entries)
     return this.#db.apply(entries).map(outcome => {
       if (outcome?.ok === false) throw new Error(`a command came to ${outcome.code}`)
       return outcome === undefined ? undefined : { before: undefined }
