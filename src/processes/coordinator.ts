@@ -66,6 +66,8 @@ export class Coordinator {
   readonly #timer: Disposable
   /** Until when the leader waits for each node's next report. */
   readonly #awaitedUntilMs = new Map<number, number>()
+  /** The nodes that had processes in their last report. */
+  readonly #hosts = new Set<number>()
   #warnings: readonly Warning[] = []
   readonly #round = new SingleFlight(() => this.#assign().catch(ignoreOperational))
   #isClosed = false
@@ -91,6 +93,7 @@ export class Coordinator {
     this.#supervisor.reconcile()
     if (member.lead !== identity.nodeId || this.#formations.size === 0) {
       this.#awaitedUntilMs.clear()
+      this.#hosts.clear()
       this.#warnings = []
       return
     }
@@ -191,14 +194,18 @@ export class Coordinator {
     for (const { node, isDraining, processes } of reports) {
       const isDone = isDraining && processes.length === 0
       this.#awaitedUntilMs.set(node, isDone ? 0 : nowMs + lostAfterMs)
+      if (processes.length > 0) this.#hosts.add(node)
+      else this.#hosts.delete(node)
     }
-    const silent = this.#deps.cluster.store.state
-      .nodes()
-      .filter(({ id }) => !reports.some(({ node }) => node === id))
-    for (const { id } of silent) {
+    const members = this.#deps.cluster.store.state.nodes().map(({ id }) => id)
+    // A node that has just been removed may still be stopping its processes.
+    const silent = [...members, ...this.#hosts].filter(
+      id => !reports.some(({ node }) => node === id),
+    )
+    for (const id of silent) {
       if (!this.#awaitedUntilMs.has(id)) this.#awaitedUntilMs.set(id, nowMs + lostAfterMs)
     }
-    return silent.every(({ id }) => (this.#awaitedUntilMs.get(id) ?? 0) <= nowMs)
+    return silent.every(id => (this.#awaitedUntilMs.get(id) ?? 0) <= nowMs)
   }
 
   #apply(changes: readonly Change[]): void {

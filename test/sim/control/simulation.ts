@@ -56,7 +56,7 @@ export class ControlSimulation implements ControlWorld, Disposable {
     this.cluster = this.#resources.use(new Cluster(this.world, options))
     this.cluster.attach = (node, machines) => this.#attach(node, machines)
     this.oracle = this.#resources.use(new Oracle(this.cluster, this.hosts))
-    this.workers = new SimWorkers(this.world)
+    this.workers = new SimWorkers(this.cluster)
     this.#resources.use(onFault(this.#onBug))
     process.on('unhandledRejection', this.#onBug)
   }

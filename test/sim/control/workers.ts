@@ -6,6 +6,7 @@ import { sleep } from '../../../src/base/wait.ts'
 import type { Exit } from '../../../src/exec/driver.ts'
 import type { ProcessesDeps } from '../../../src/processes/types.ts'
 import type { NodeId } from '../../../src/raft/core/types.ts'
+import type { Cluster } from '../cluster.ts'
 import type { Prng } from '../prng.ts'
 import type { World } from '../world.ts'
 import { partOf } from './partial.ts'
@@ -26,13 +27,17 @@ const decisionMs = 10_000
 const exit: Exit = { code: 1, signal: null, outOfMemory: false }
 
 export class SimWorkers {
+  readonly #cluster: Cluster
   readonly #world: World
   readonly #prng: Prng
   readonly #copies = new Set<Copy>()
   readonly #reportedMs = new Map<NodeId, number>()
+  readonly #reportedTerm = new Map<NodeId, number | undefined>()
   readonly #outageEndMs = new Map<NodeId, number>()
 
-  constructor(world: World) {
+  constructor(cluster: Cluster) {
+    const { world } = cluster
+    this.#cluster = cluster
     this.#world = world
     this.#prng = world.prng.fork()
   }
@@ -46,6 +51,7 @@ export class SimWorkers {
   onReport(node: NodeId): void {
     if (this.#isSilent(node)) this.#outageEndMs.set(node, this.#world.nowMs)
     this.#reportedMs.set(node, this.#world.nowMs)
+    this.#reportedTerm.set(node, this.#term)
   }
 
   onExit(node: NodeId): void {
@@ -90,6 +96,16 @@ export class SimWorkers {
     })
   }
 
+  get #term(): number | undefined {
+    return this.#cluster.leader?.member?.status().term
+  }
+
+  /** Whether the node was removed before the present leader got a report from it. */
+  #isUnknown(node: NodeId): boolean {
+    const { voters = [], learners = [] } = this.#cluster.checker.confState ?? {}
+    return ![...voters, ...learners].includes(node) && this.#reportedTerm.get(node) !== this.#term
+  }
+
   #isSilent(node: NodeId): boolean {
     return this.#world.nowMs - (this.#reportedMs.get(node) ?? 0) > outageMsMin
   }
@@ -109,7 +125,7 @@ export class SimWorkers {
       world.count('control: worker doubled')
       // Two leaders in a row may place it at once, and a frozen node acts on an old decision.
       const isRace = world.nowMs - sinceMs < decisionMs || this.#hadOutage(added.node)
-      if (!isRace && !this.#hadOutage(node)) {
+      if (!isRace && !this.#hadOutage(node) && !this.#isUnknown(node)) {
         world.fail(`${name} starts on node ${added.node}, but runs on node ${node}, which reports`)
       }
     }
