@@ -3,6 +3,9 @@
  * it looked up beforehand; prom-client formats them, and stores none of them.
  */
 import type { Metric, Registry as RegistryClass } from 'prom-client'
+import { systemClock } from '../base/clock.ts'
+import { Serial } from '../base/serial.ts'
+import { nextTurn } from '../base/wait.ts'
 
 // The package's index also loads node:http, node:cluster and more, which slows the start.
 const Registry: typeof RegistryClass = require('prom-client/lib/registry')
@@ -29,7 +32,7 @@ export interface Series {
 /** prom-client's registry, for metrics that are read from elsewhere. */
 export class SeriesRegistry {
   readonly #registry = new Registry()
-  #turn: Promise<void> = Promise.resolve()
+  readonly #turns = new Serial()
 
   get contentType(): string {
     return this.#registry.contentType
@@ -58,8 +61,7 @@ export class SeriesRegistry {
 
   /** Yields to the event loop between metrics, which the registry would format all at once. */
   #nextTurn(): Promise<void> {
-    this.#turn = this.#turn.then(() => new Promise(resolve => setImmediate(resolve)))
-    return this.#turn
+    return this.#turns.run(() => nextTurn(systemClock))
   }
 }
 

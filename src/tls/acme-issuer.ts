@@ -3,6 +3,7 @@
  * never forwarded, so losing leadership aborts an order and the next leader starts it again.
  */
 
+import { backoffMs } from '../base/backoff.ts'
 import { AssertionError, FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
 import type { AcmeConfig } from '../config/tls.ts'
@@ -43,7 +44,7 @@ export class AcmeIssuer {
   readonly #infoDueMs = new WeakMap<Certificate, number>()
   readonly #renewedMs = new Map<string, number>()
   #timer = setTimeout(() => void this.#poll(), checkMs)
-  #delayMs = checkMs
+  #failures = 0
   #isStopped = false
 
   constructor(deps: AcmeIssuerDeps) {
@@ -58,13 +59,14 @@ export class AcmeIssuer {
   async #poll(): Promise<void> {
     try {
       if (this.#deps.isLeader()) await this.#step()
-      this.#delayMs = checkMs
+      this.#failures = 0
     } catch (cause) {
       if (!(cause instanceof FndError)) throw cause
       this.#deps.log.warn(`certificates cannot be stored now: ${cause.message}`)
-      this.#delayMs = Math.min(2 * this.#delayMs, backoffMsMax)
+      this.#failures += 1
     }
-    if (!this.#isStopped) this.#timer = setTimeout(() => void this.#poll(), this.#delayMs)
+    const delayMs = backoffMs(this.#failures + 1, checkMs, backoffMsMax)
+    if (!this.#isStopped) this.#timer = setTimeout(() => void this.#poll(), delayMs)
   }
 
   async #step(): Promise<void> {

@@ -1,5 +1,8 @@
 /** Container images: lists the pulls in progress, and pulls an image before a deploy. */
+
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { isReference } from '../../model/image-reference.ts'
 import type { PullEvent } from '../../wire/images.ts'
@@ -89,7 +92,7 @@ function progressStream(
   image: string,
 ): ReadableStream<Uint8Array> {
   const encoder = new TextEncoder()
-  let timer: ReturnType<typeof setInterval> | undefined
+  let timer: Disposable | undefined
   return new ReadableStream<Uint8Array>({
     start(controller) {
       const write = (line: PullEvent) =>
@@ -100,11 +103,11 @@ function progressStream(
       }
       const finish = (line: PullEvent) => {
         if (timer === undefined) return
-        clearInterval(timer)
+        timer?.[Symbol.dispose]()
         write(line)
         controller.close()
       }
-      timer = setInterval(report, progressEveryMs)
+      timer = every(systemClock, 'reporting the progress of a pull', progressEveryMs, report)
       work.then(
         ({ id, pin }) => finish({ status: 'ready', id, digest: pin }),
         cause => {
@@ -114,7 +117,7 @@ function progressStream(
       )
     },
     cancel() {
-      clearInterval(timer)
+      timer?.[Symbol.dispose]()
       timer = undefined
     },
   })

@@ -1,5 +1,8 @@
 /** Routes that search or follow the output of functions, on all nodes. */
+
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import { errorResponse } from '../../http/error-response.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import type { ClusterLogs, FoundLines } from '../../logs/cluster/logs.ts'
@@ -108,7 +111,7 @@ function streamOf(
   // Every node that has delivered lines waits on this promise until the client reads.
   let drained: PromiseWithResolvers<void> | undefined
   let unsubscribe: (() => void) | undefined
-  let heartbeat: ReturnType<typeof setInterval> | undefined
+  let heartbeat: Disposable | undefined
   let isClosed = false
   const read = () => {
     drained?.resolve()
@@ -117,7 +120,7 @@ function streamOf(
   const close = () => {
     isClosed = true
     unsubscribe?.()
-    clearInterval(heartbeat)
+    heartbeat?.[Symbol.dispose]()
     read()
   }
   const produce = async (controller: ReadableStreamDefaultController<Uint8Array>) => {
@@ -130,7 +133,7 @@ function streamOf(
       drained ??= Promise.withResolvers()
       return drained.promise
     }
-    heartbeat = setInterval(sendBlank, heartbeatMs)
+    heartbeat = every(systemClock, 'following logs', heartbeatMs, sendBlank)
     {
       using _searching = found
       for await (const lines of found.batches) {

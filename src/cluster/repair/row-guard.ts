@@ -1,6 +1,7 @@
 /** Wires the scrub, the comparison and the repair of rows, and their warnings. */
 
 import { resolve } from 'node:path'
+import { backoffMs } from '../../base/backoff.ts'
 import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { contain, every } from '../../base/faults.ts'
@@ -43,7 +44,7 @@ export class RowGuard implements Disposable {
   #obstacle: string | undefined
   #isRepairing = false
   readonly #closing = new AbortController()
-  #retryMs = 0
+  #attempts = 0
   #attemptedMs = Number.NEGATIVE_INFINITY
 
   constructor(deps: RowGuardDeps) {
@@ -132,9 +133,9 @@ export class RowGuard implements Disposable {
     if (kind === 'outvoted') this.#deps.store.scrubber.markDiverged(index)
     this.#report()
     const waitedMs = performance.now() - this.#attemptedMs
-    if (this.#damage.length === 0 || this.#memberCount === 1 || waitedMs < this.#retryMs) return
-    const isFirst = waitedMs > 2 * retryMsMax
-    this.#retryMs = isFirst ? tickMs / 2 : Math.min(2 * this.#retryMs, retryMsMax)
+    const retryMs = backoffMs(this.#attempts, tickMs / 2, retryMsMax)
+    if (this.#damage.length === 0 || this.#memberCount === 1 || waitedMs < retryMs) return
+    this.#attempts = waitedMs > 2 * retryMsMax ? 1 : this.#attempts + 1
     contain({ operation: 'repair of rows' }, () => this.#repair())
   }
 

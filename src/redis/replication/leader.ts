@@ -1,4 +1,6 @@
 /** Keeps an epoch running for as long as this node leads and Redis is in use. */
+
+import { backoffMs } from '../../base/backoff.ts'
 import type { Member } from '../../raft/driver.ts'
 import { toBuffer } from '../../store/redis/codec.ts'
 import { encodeRedisEntry, noBatch, redisVersion } from '../../store/redis/entry.ts'
@@ -22,7 +24,7 @@ export class Leader {
   #isBeginning = false
   #isClosed = false
   #failed = noBatch
-  #retryMs = retryMs.min
+  #failures = 1
   #begunMs = 0
   #cancelRetry: (() => void) | undefined
 
@@ -125,8 +127,8 @@ export class Leader {
     this.#cancelRetry?.()
     const { scheduler } = this.#deps
     const wasBrief = scheduler.monotonicMs() - this.#begunMs < retryMs.max
-    this.#retryMs = wasBrief ? Math.min(2 * this.#retryMs, retryMs.max) : retryMs.min
-    this.#cancelRetry = scheduler.after(this.#retryMs, () => {
+    this.#failures = wasBrief ? this.#failures + 1 : 1
+    this.#cancelRetry = scheduler.after(backoffMs(this.#failures, retryMs.min, retryMs.max), () => {
       this.#cancelRetry = undefined
       this.#reconcile()
     })

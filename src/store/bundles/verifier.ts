@@ -1,5 +1,6 @@
 /** Decides how much of a bundle to check and in which thread, and has damage repaired. */
 import { FndError } from '../../base/errors.ts'
+import { joinOrRun } from '../../base/serial.ts'
 import type { DamagedFiles } from '../damaged-files.ts'
 import type { CheckThreads } from '../disk/check-threads.ts'
 import { type Effort, TooLarge } from './compare.ts'
@@ -95,12 +96,6 @@ export class Verifier implements AsyncDisposable {
       throw asStoreError(cause)
     })
   }
-}
-
-function joinOrRun(running: Map<string, Promise<void>>, key: string, run: () => Promise<void>) {
-  const work = running.get(key) ?? run().finally(() => running.delete(key))
-  running.set(key, work)
-  return work
 }
 
 function asStoreError(cause: unknown): unknown {

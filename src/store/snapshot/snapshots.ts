@@ -7,6 +7,7 @@ import { mkdirSync, rmSync, statfsSync, statSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
+import { Serial } from '../../base/serial.ts'
 import type { DiskRequest, DiskResponse } from '../disk/tasks.ts'
 import { DiskThread } from '../disk/thread-client.ts'
 import { describeSnapshot, type SnapshotMetadata, snapshotName } from './file.ts'
@@ -58,7 +59,7 @@ export class Snapshots {
   readonly #freeBytesMin: number
   readonly #thread: DiskThread
   /** One at a time: each writes as much as the whole state. */
-  #last: Promise<unknown> = Promise.resolve()
+  readonly #turns = new Serial()
 
   constructor(options: SnapshotsOptions) {
     const { database, settle, dir, freeBytesMin = 0, thread = new DiskThread() } = options
@@ -77,12 +78,7 @@ export class Snapshots {
    * `FndError` `data-damaged`, `disk-full` or `snapshot-failed`.
    */
   take(): Promise<TakenSnapshot> {
-    const taken = this.#last.then(
-      () => this.#take(),
-      () => this.#take(),
-    )
-    this.#last = taken
-    return taken
+    return this.#turns.run(() => this.#take())
   }
 
   async #take(): Promise<TakenSnapshot> {

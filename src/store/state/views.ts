@@ -1,4 +1,6 @@
 /** Keeps the route table and the watchers of tables up to date, also after a snapshot. */
+
+import { backoffMs } from '../../base/backoff.ts'
 import { reportFault } from '../../base/faults.ts'
 import type { Quarantine } from '../damage/quarantine.ts'
 import { runInSlices } from '../in-slices.ts'
@@ -41,7 +43,7 @@ class TableWatcher {
   readonly table: string
   readonly #listener: () => void
   #retry: Timer | undefined
-  #retryMs = retryMsMin
+  #failures = 0
 
   constructor(table: string, listener: () => void) {
     this.table = table
@@ -52,11 +54,11 @@ class TableWatcher {
     clearTimeout(this.#retry)
     try {
       this.#listener()
-      this.#retryMs = retryMsMin
+      this.#failures = 0
     } catch (cause) {
       reportFault(cause, { operation: `reacting to a change of ${this.table}` })
-      this.#retry = setTimeout(this.run, this.#retryMs).unref()
-      this.#retryMs = Math.min(2 * this.#retryMs, retryMsMax)
+      this.#failures += 1
+      this.#retry = setTimeout(this.run, backoffMs(this.#failures, retryMsMin, retryMsMax)).unref()
     }
   }
 }

@@ -6,6 +6,7 @@ import { existsSync, readdirSync, renameSync, rmSync, statSync, utimesSync } fro
 import { readFile } from 'node:fs/promises'
 import { FndError } from '../../../base/errors.ts'
 import { fsyncDir, fsyncFile, makeDir } from '../../../base/fsync.ts'
+import { Serial } from '../../../base/serial.ts'
 import type { DamagedFiles } from '../../damaged-files.ts'
 import { DiskThread } from '../../disk/thread-client.ts'
 import type { BundleLimits } from '../unpack.ts'
@@ -36,7 +37,7 @@ export class Trees implements AsyncDisposable {
   readonly #writer = new DiskThread()
   readonly #reader = new DiskThread()
   /** Commits and collections take turns, so that no tree loses the base that it has chosen. */
-  #turn: Promise<unknown> = Promise.resolve()
+  readonly #turns = new Serial()
   /** The tree that may have been renamed into place, but is not durable yet. */
   #committing: string | undefined
   /** Settles when every object in the store is known to be intact. */
@@ -75,7 +76,7 @@ export class Trees implements AsyncDisposable {
   /** Stores the objects in `frames`, and the tree if that completes it. Rejects with `FndError`. */
   async receive(hash: string, frames: Frames, limits: BundleLimits): Promise<Missing> {
     await this.receiveObjects(hash, frames, limits)
-    return this.#recoverAfterFailure(this.#inTurn(() => this.#commit(hash, limits)))
+    return this.#recoverAfterFailure(this.#turns.run(() => this.#commit(hash, limits)))
   }
 
   /** Like `receive`, but does not build the tree. */
@@ -115,7 +116,7 @@ export class Trees implements AsyncDisposable {
   /** Checks a tree in full, and repairs it unless objects must be received again. */
   async repair(hash: string): Promise<void> {
     await this.#recover()
-    await this.#inTurn(async () => this.exists(hash) && this.#mend(hash, true))
+    await this.#turns.run(async () => this.exists(hash) && this.#mend(hash, true))
   }
 
   /** Creates `target` as a copy. Has its own thread, so that a start waits for nothing else. */
@@ -133,7 +134,7 @@ export class Trees implements AsyncDisposable {
     const { layout } = this
     if (!existsSync(layout.dir)) return []
     await this.#recover()
-    return this.#inTurn(async () => {
+    return this.#turns.run(async () => {
       const isOld = (path: string) => Date.now() - Math.floor(statSync(path).mtimeMs) >= olderThanMs
       // No `await` before the renames, or `touch` could run in between.
       const all = layout.list()
@@ -158,7 +159,7 @@ export class Trees implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isClosed = true
-    await Promise.allSettled([this.#recovery, this.#turn])
+    await Promise.allSettled([this.#recovery, this.#turns.settled()])
     this.#writer[Symbol.dispose]()
     this.#reader[Symbol.dispose]()
   }
@@ -223,12 +224,6 @@ export class Trees implements AsyncDisposable {
     if (reason !== undefined) this.#owner.damaged.add(hash, { reason, canRun: false })
     if (missing.ids.length === 0) this.#owner.damaged.markRepaired(hash)
     return missing
-  }
-
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(work)
-    this.#turn = result.catch(() => undefined)
-    return result
   }
 
   async #run<T extends keyof TreeTasks>(
