@@ -29,10 +29,8 @@ const accessTokenSchema = () =>
       created_at: t.String(),
       created_by: t.String(),
       last_used_at: time('Accurate to a minute. Null if it was never used.'),
-      token: t.Optional(
-        t.String({ description: 'The secret, only in the response that creates it.' }),
-      ),
-      warning: t.Optional(t.String({ description: 'Why this node cannot enforce its limits.' })),
+      token: optional('The secret, only in the response that creates it.'),
+      warning: optional('Why this node cannot enforce its limits.'),
     },
     { title: 'AccessToken', description: 'An access token.' },
   )
@@ -42,7 +40,7 @@ export const accessTokenBody = wireObject(
   {
     name: t.String({ description: 'Up to 64 letters, digits, `_`, `-`, `.` and `@`.' }),
     role: rights.role,
-    app: t.Optional(t.String({ description: 'Limits it to this app, which need not exist yet.' })),
+    app: optional('Limits it to this app, which need not exist yet.'),
     hosts,
     ttl_s: t.Optional(t.Number({ description: 'Lifetime in seconds. Default: unlimited.' })),
   },
@@ -122,8 +120,8 @@ const linkSchema = () =>
     {
       url: t.String({ description: 'Secret: it signs one browser in.' }),
       expires_at: t.Nullable(t.String({ description: 'Null with `--no-auth`.' })),
-      listen: t.Optional(t.String({ description: "Where the console's own port listens." })),
-      warning: t.Optional(t.String({ description: 'Why a browser may not reach the URL.' })),
+      listen: optional("Where the console's own port listens."),
+      warning: optional('Why a browser may not reach the URL.'),
     },
     { title: 'ConsoleLink', description: 'A one-time link to the console.' },
   )

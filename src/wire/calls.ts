@@ -40,8 +40,8 @@ export const callSchema = () =>
     {
       call_id: t.String(),
       fn_id: t.String(),
-      function: t.Optional(t.String({ description: '`app/name`' })),
-      delivery_to: t.Optional(t.String({ description: 'The URL, if the call delivers a result.' })),
+      function: optional('`app/name`'),
+      delivery_to: optional('The URL, if the call delivers a result.'),
       state: oneOf(allStates),
       queue_paused: t.Optional(t.Boolean()),
       created_at: t.String(),

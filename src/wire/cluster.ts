@@ -1,7 +1,7 @@
 /** Nodes, membership, backups and certificates. */
 import { t } from 'elysia'
 import { joinTokenTtlMsMax } from '../config/cluster.ts'
-import { idParameter, integer, listOf, recent, wireObject } from './fields.ts'
+import { idParameter, integer, listOf, optional, recent, wireObject } from './fields.ts'
 import { bytes, group, type Json, json, noBody } from './route.ts'
 
 const nodeSchema = () =>
@@ -161,9 +161,9 @@ const certificatesSchema = () =>
       t.Object({
         names: t.Array(t.String()),
         source: t.String({ description: '`file` or `acme`.' }),
-        expires_at: t.Optional(t.String({ description: 'Absent until it is issued.' })),
-        next_order_at: t.Optional(t.String({ description: 'The next renewal or retry.' })),
-        error: t.Optional(t.String({ description: 'Why the last order or reload failed.' })),
+        expires_at: optional('Absent until it is issued.'),
+        next_order_at: optional('The next renewal or retry.'),
+        error: optional('Why the last order or reload failed.'),
       }),
     ),
   })
@@ -213,7 +213,7 @@ export const clusterRoutes = {
         'with `force=true`. The removal is complete when the node is no longer listed.',
       params: nodeParams,
       query: t.Object(
-        { force: t.Optional(t.String({ description: '`true` removes an unreachable node.' })) },
+        { force: optional('`true` removes an unreachable node.') },
         { additionalProperties: true },
       ),
       statuses: [202],

@@ -1,6 +1,6 @@
 /** Deploys of a function or a project, with their trial starts and release commands. */
 import { t } from 'elysia'
-import { annotationsSchema, recent, wireObject } from './fields.ts'
+import { annotationsSchema, optional, recent, wireObject } from './fields.ts'
 import {
   appSchema,
   fnSchema,
@@ -39,9 +39,7 @@ const deployBody = wireObject(
     has_trigger: t.Optional(
       t.Boolean({ description: 'Create or update a trigger. Otherwise triggers are unchanged.' }),
     ),
-    source: t.Optional(
-      t.String({ description: "The trigger's path. Default: unchanged, or the function's name." }),
-    ),
+    source: optional("The trigger's path. Default: unchanged, or the function's name."),
     ...hostSchemas,
     percent: t.Optional(percentSchema),
     is_app: t.Optional(
@@ -62,11 +60,7 @@ const deploySchema = () =>
         t.Record(t.String(), t.Number(), { description: "Counts of a Procfile's other types." }),
       ),
       has_web: t.Optional(t.Boolean({ description: 'False for a service without `web`.' })),
-      widened_from: t.Optional(
-        t.String({
-          description: 'The former exact source, which is now a prefix for all versions.',
-        }),
-      ),
+      widened_from: optional('The former exact source, which is now a prefix for all versions.'),
     },
     { title: 'Deploy', description: 'The objects after the deploy.' },
   )
@@ -86,9 +80,7 @@ const fn = wireObject(
     triggers: t.Optional(
       t.Array(trigger, { description: 'Default: one trigger, built from `source` and `host`.' }),
     ),
-    source: t.Optional(
-      t.String({ description: '`/*` is appended if the code has its own routes.' }),
-    ),
+    source: optional('`/*` is appended if the code has its own routes.'),
     is_app: t.Optional(
       t.Boolean({ description: 'The code has its own routes. Default: as `check` finds.' }),
     ),
@@ -151,10 +143,8 @@ const trialSchema = () =>
         }),
       ),
       status: t.Optional(t.Number({ description: "The status of a web service's response." })),
-      runtime: t.Optional(t.String({ description: 'The runtime of a web service.' })),
-      node: t.Optional(
-        t.String({ description: 'After a 5xx on the embedded runtime: a version of Node to try.' }),
-      ),
+      runtime: optional('The runtime of a web service.'),
+      node: optional('After a 5xx on the embedded runtime: a version of Node to try.'),
     },
     { title: 'Trial', description: 'A successful trial start.' },
   )
@@ -204,11 +194,8 @@ export const deployRoutes = {
       body: fnSchema,
       query: t.Object({
         app: t.String({ description: 'Name of its app, which need not exist yet.' }),
-        host: t.Optional(
-          t.String({
-            description:
-              'The `Host` of the health check, if the deploy changes it. Commas separate several.',
-          }),
+        host: optional(
+          'The `Host` of the health check, if the deploy changes it. Commas separate several.',
         ),
       }),
       response: json(trialSchema, 'The code started'),

@@ -1,6 +1,6 @@
 /** One-off commands and test requests. */
 import { t } from 'elysia'
-import { fnParams, idParameter, oneOf, wireObject } from './fields.ts'
+import { fnParams, idParameter, oneOf, optional, wireObject } from './fields.ts'
 import { group, type Json, json, jsonLines } from './route.ts'
 
 const cells = t.Number({ minimum: 0, maximum: 65_535, multipleOf: 1 })
@@ -55,8 +55,8 @@ const execEventSchema = () =>
 export type ExecEvent = Json<typeof execEventSchema>
 
 const bodyFields = {
-  body: t.Optional(t.String({ description: 'The body, if it is UTF-8.' })),
-  body_base64: t.Optional(t.String({ description: 'Any other body.' })),
+  body: optional('The body, if it is UTF-8.'),
+  body_base64: optional('Any other body.'),
   truncated: t.Boolean({ description: 'The body is over 1 MiB, took over 10 s, or broke off.' }),
 }
 
@@ -73,8 +73,8 @@ export type WireFnResponse = Json<typeof fnResponseSchema>
 
 const testRequestBody = wireObject(
   {
-    method: t.Optional(t.String({ description: 'Default: `POST`.' })),
-    path: t.Optional(t.String({ description: 'The path and query. Default: `/`.' })),
+    method: optional('Default: `POST`.'),
+    path: optional('The path and query. Default: `/`.'),
     headers: t.Optional(t.Record(t.String(), t.String())),
     body: bodyFields.body,
     body_base64: bodyFields.body_base64,

@@ -21,9 +21,11 @@ export function integer(options: { readonly minimum?: number; readonly descripti
 
 export const optional = (description: string) => t.Optional(t.String({ description }))
 
+export const recentMark = Symbol('recent')
+
 /** A field that this version always sends, and that clients may not get from an older server. */
 export function recent<S extends TSchema>(schema: S) {
-  return t.Unsafe<S['static'] | undefined>(schema)
+  return t.Unsafe<S['static'] | undefined>({ ...schema, [recentMark]: true })
 }
 
 /** Replaces `t.UnionEnum`, which documents its first value as a default. */

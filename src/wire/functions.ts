@@ -69,9 +69,7 @@ const runtimeSchema = () =>
     busy: t.Number(),
     paused: t.Number(),
     instances: t.Array(instanceSchema()),
-    data_file: t.Optional(
-      t.String({ description: 'A file that a web service wrote, and that will not be kept.' }),
-    ),
+    data_file: optional('A file that a web service wrote, and that will not be kept.'),
     rollout: t.Optional(
       t.Object({ state: oneOf(['running', 'failed']), reason: t.Optional(t.String()) }),
     ),
@@ -147,11 +145,11 @@ export const functionRoutes = {
   ...group({ tag: 'Functions', isReplicated: true })({
     'GET /fnd/v1/fns': {
       summary: 'List the functions of all apps',
-      description: 'Sorted by id, 1000 to a page. `next` is absent on the last page.',
+      description: `Sorted by id, ${listedMax} to a page. \`next\` is absent on the last page.`,
       query: t.Object(
         {
-          app_id: t.Optional(t.String({ description: 'Only the functions of this app.' })),
-          after: t.Optional(t.String({ description: '`next` of the previous page.' })),
+          app_id: optional('Only the functions of this app.'),
+          after: optional('`next` of the previous page.'),
         },
         { additionalProperties: true },
       ),

@@ -1,6 +1,6 @@
 /** Container images, and the credentials of their registries. */
 import { t } from 'elysia'
-import { appParams, idParameter, listOf, updatedAtSchema, wireObject } from './fields.ts'
+import { appParams, idParameter, listOf, optional, updatedAtSchema, wireObject } from './fields.ts'
 import { group, type Json, json, jsonLines, noBody } from './route.ts'
 
 const imagesSchema = () =>
@@ -78,10 +78,8 @@ export type WireRegistry = Json<typeof registrySchema>
 const registryBody = wireObject(
   {
     username: t.Optional(t.String()),
-    password: t.Optional(t.String({ description: 'A password or an access token.' })),
-    identity_token: t.Optional(
-      t.String({ description: 'The token from `docker login`. Replaces username and password.' }),
-    ),
+    password: optional('A password or an access token.'),
+    identity_token: optional('The token from `docker login`. Replaces username and password.'),
   },
   'Credentials of a registry.',
 )

@@ -11,6 +11,7 @@ import {
   idParameter,
   integer,
   listOf,
+  optional,
   pageQuery,
   updatedAtSchema,
   wireObject,
@@ -29,7 +30,7 @@ const emptyConfigSchema = t.Array(t.String(), {
 
 const idSchema = t.String({ description: 'Assigned by the server.' })
 
-const nameQuery = t.Optional(t.String({ description: 'Filter by exact name.' }))
+const nameQuery = optional('Filter by exact name.')
 
 const appFields = t.Object({
   id: idSchema,
@@ -39,12 +40,8 @@ const appFields = t.Object({
   config: t.Optional(configSchema),
   empty_config: emptyConfigSchema,
   annotations: t.Optional(annotationsSchema),
-  syslog_url: t.Optional(
-    t.String({ description: 'Syslog URL for logs: tcp, udp, unix, unixgram or tcp+tls.' }),
-  ),
-  shape: t.Optional(
-    t.String({ description: '`GENERIC_X86`, `GENERIC_ARM`, `GENERIC_X86_ARM` or empty.' }),
-  ),
+  syslog_url: optional('Syslog URL for logs: tcp, udp, unix, unixgram or tcp+tls.'),
+  shape: optional('`GENERIC_X86`, `GENERIC_ARM`, `GENERIC_X86_ARM` or empty.'),
   created_at: createdAtSchema,
   updated_at: updatedAtSchema,
 })
@@ -70,7 +67,7 @@ const fnFields = t.Object({
   config: configSchema,
   empty_config: emptyConfigSchema,
   annotations: t.Optional(annotationsSchema),
-  shape: t.Optional(t.String({ description: "The app's shape when the function was created." })),
+  shape: optional("The app's shape when the function was created."),
   created_at: createdAtSchema,
   updated_at: updatedAtSchema,
 })
@@ -100,7 +97,7 @@ const triggerFields = t.Object({
   updated_at: updatedAtSchema,
 })
 
-export const triggerSchema = wireObject(
+const triggerSchema = wireObject(
   t.Partial(triggerFields).properties,
   'A URL that calls a function.',
   'Trigger',
@@ -174,7 +171,7 @@ export const objectRoutes = {
       query: t.Object(
         {
           ...pageQuery,
-          app_id: t.Optional(t.String({ description: 'Id of the app. Required.' })),
+          app_id: optional('Id of the app. Required.'),
           name: nameQuery,
         },
         { additionalProperties: true },
@@ -231,8 +228,8 @@ export const objectRoutes = {
       query: t.Object(
         {
           ...pageQuery,
-          app_id: t.Optional(t.String({ description: 'Id of the app. Required.' })),
-          fn_id: t.Optional(t.String({ description: 'Id of the function.' })),
+          app_id: optional('Id of the app. Required.'),
+          fn_id: optional('Id of the function.'),
           name: nameQuery,
         },
         { additionalProperties: true },

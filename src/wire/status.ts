@@ -1,6 +1,6 @@
 /** The health, status and load of a node and its cluster. */
 import { t } from 'elysia'
-import { listOf, namePageQuery, oneOf, recent } from './fields.ts'
+import { listOf, namePageQuery, oneOf, optional, recent } from './fields.ts'
 import { bytes, group, type Json, json } from './route.ts'
 
 const checkSchema = () =>
@@ -13,7 +13,7 @@ const checkSchema = () =>
 const readySchema = () =>
   t.Object({
     ready: t.Boolean(),
-    message: t.Optional(t.String({ description: 'Why the node is not ready.' })),
+    message: optional('Why the node is not ready.'),
     checks: t.Array(checkSchema()),
   })
 
@@ -206,9 +206,7 @@ export const statusRoutes = {
         "this node's view, with the warnings of all nodes. Works without a leader.",
       query: t.Object(
         {
-          check: t.Optional(
-            t.String({ description: '`true`: every node starts a test function first.' }),
-          ),
+          check: optional('`true`: every node starts a test function first.'),
         },
         { additionalProperties: true },
       ),

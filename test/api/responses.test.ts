@@ -25,6 +25,14 @@ test('they find an undeclared field in the item of a list', () => {
   ).toThrow('/items/0/value: Unexpected property')
 })
 
+test('only an older release may lack a recent field', () => {
+  const body = { token: '', expires_at: '', address: '' }
+  const check = (release: 'current' | 'any') =>
+    checkResponse('POST', '/fnd/v1/token', Response.json(body), JSON.stringify(body), release)
+  expect(() => check('current')).toThrow('/id: Expected required property')
+  expect(() => check('any')).not.toThrow()
+})
+
 /** The compiler checks these. */
 void ({
   // @ts-expect-error: a field has the wrong type

@@ -2,9 +2,12 @@
 import type { TSchema } from 'elysia'
 import { type TypeCheck, TypeCompiler } from 'elysia/type-system'
 import { lbMessageSchema, v1ErrorSchema } from '../../src/wire/compat.ts'
-import { errorSchema } from '../../src/wire/fields.ts'
+import { errorSchema, recentMark } from '../../src/wire/fields.ts'
 import { type RouteDefinition, statusesOf } from '../../src/wire/route.ts'
 import { adminRoutes } from '../../src/wire/routes.ts'
+
+/** An older release may lack the fields that are marked as recent, and no others. */
+export type Release = 'current' | 'any'
 
 /** As in the router, a fixed segment wins over a parameter. */
 const routes = Object.entries<RouteDefinition>(adminRoutes)
@@ -15,22 +18,24 @@ const routes = Object.entries<RouteDefinition>(adminRoutes)
   })
 
 /** Copies a schema so that its objects refuse fields that they do not declare. */
-function closed<T>(schema: T): T {
-  if (Array.isArray(schema)) return schema.map(closed) as T
+function closed<T>(schema: T, release: Release): T {
+  if (Array.isArray(schema)) return schema.map(each => closed(each, release)) as T
   if (typeof schema !== 'object' || schema === null) return schema
-  const parts = Object.entries(schema).map(([key, each]) => [key, closed(each)])
-  return {
-    ...('properties' in schema && { additionalProperties: false }),
-    ...schema,
-    ...Object.fromEntries(parts),
-  }
+  const parts = Object.entries(schema).map(([key, each]) => [key, closed(each, release)])
+  const copy = { ...schema, ...Object.fromEntries(parts) }
+  if (copy.properties === undefined) return copy
+  const isSent = (name: string) => release === 'current' || !copy.properties[name][recentMark]
+  return { additionalProperties: false, ...copy, required: copy.required?.filter(isSent) }
 }
 
-const compiled = new Map<() => TSchema, TypeCheck<TSchema>>()
+const compiled: Record<Release, Map<() => TSchema, TypeCheck<TSchema>>> = {
+  current: new Map(),
+  any: new Map(),
+}
 
-function problemsOf(schema: () => TSchema, text: string): string[] {
-  const check = compiled.get(schema) ?? TypeCompiler.Compile(closed(schema()))
-  compiled.set(schema, check)
+function problemsOf(schema: () => TSchema, text: string, release: Release): string[] {
+  const check = compiled[release].get(schema) ?? TypeCompiler.Compile(closed(schema(), release))
+  compiled[release].set(schema, check)
   const value: unknown = JSON.parse(text)
   if (check.Check(value)) return []
   // The error of a union has the errors of each alternative.
@@ -45,6 +50,7 @@ function violationsOf(
   route: RouteDefinition,
   { status, headers }: Response,
   text: string,
+  release: Release,
 ): string[] {
   const { type, schema } = route.response
   const [given] = (headers.get('content-type') ?? '').split(';')
@@ -53,11 +59,11 @@ function violationsOf(
   if (!statusesOf(route).includes(status)) {
     if (status < 300) return ['the status is not declared']
     const error = { 'API v1': v1ErrorSchema, fnlb: lbMessageSchema }[route.tag] ?? errorSchema
-    return given === 'application/json' ? problemsOf(error, text) : []
+    return given === 'application/json' ? problemsOf(error, text, release) : []
   }
   if (schema === undefined || given === route.otherType) return []
   if (given !== type) return [`the content type is ${given}`]
-  return text.split('\n').flatMap(line => (line === '' ? [] : problemsOf(schema, line)))
+  return text.split('\n').flatMap(line => (line === '' ? [] : problemsOf(schema, line, release)))
 }
 
 /** Throws if the response is not what the route of this request declares. */
@@ -66,26 +72,27 @@ export function checkResponse(
   target: string,
   response: Response,
   text: string,
+  release: Release = 'current',
 ): void {
   const line = `${method} ${target.split('?', 1)[0]}`
   const found = routes.find(({ pattern }) => pattern.test(line))
   if (found === undefined || method === 'HEAD') return
-  const violations = violationsOf(found.route, response, text)
+  const violations = violationsOf(found.route, response, text, release)
   if (violations.length === 0) return
   const shown = `${response.status} ${text.slice(0, 2000)}`
   throw new Error(`${found.key} breaks its definition: ${violations.join('; ')}\n${shown}`)
 }
 
 /** Like `fetch`, but checks a JSON response. Streams are left to the caller. */
-export async function checkedFetch(url: string, init: BunFetchRequestInit = {}): Promise<Response> {
+export async function checkedFetch(
+  url: string,
+  init: BunFetchRequestInit = {},
+  release?: Release,
+): Promise<Response> {
   const response = await fetch(url, init)
   if (response.headers.get('content-type')?.startsWith('application/json')) {
-    checkResponse(
-      init.method ?? 'GET',
-      new URL(url).pathname,
-      response,
-      await response.clone().text(),
-    )
+    const text = await response.clone().text()
+    checkResponse(init.method ?? 'GET', new URL(url).pathname, response, text, release)
   }
   return response
 }

@@ -17,7 +17,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { BundleContent } from '../../src/bundler/bundle.ts'
 import { packBundle } from '../../src/bundler/pack.ts'
-import { checkedFetch } from '../api/responses.ts'
+import { checkedFetch, type Release } from '../api/responses.ts'
 import { Launcher } from '../launcher.ts'
 import { isAlive } from '../processes.ts'
 import { until } from '../until.ts'
@@ -98,6 +98,7 @@ export class Fnd extends Launcher implements AsyncDisposable {
   url = ''
   /** Otherwise a bug that the node has contained fails the test, as a crash would. */
   expectsFaults = false
+  #release: Release = 'current'
 
   constructor(env: Readonly<Record<string, string>> = {}) {
     const dir = mkdtempSync(join(tmpdir(), 'fnd-e2e-'))
@@ -119,16 +120,18 @@ export class Fnd extends Launcher implements AsyncDisposable {
    * binary, or a wrapper that executes it.
    */
   async start(program = binary, flags: readonly string[] = []): Promise<void> {
+    this.#release = program === binary ? 'current' : 'any'
     this.launch([program, ...flags])
     this.url = await this.untilStarted(() => /"url":"(http[^"]+)"/.exec(this.logText())?.[1])
   }
 
   request(method: string, path: string, body?: unknown): Promise<Response> {
-    return checkedFetch(this.url + path, {
+    const init = {
       method,
       headers: { authorization: `Bearer ${this.token}`, 'content-type': 'application/json' },
       ...(body === undefined ? {} : { body: JSON.stringify(body) }),
-    })
+    }
+    return checkedFetch(this.url + path, init, this.#release)
   }
 
   // biome-ignore lint/suspicious/noExplicitAny: objects of many shapes, read by each test

@@ -52,12 +52,8 @@ export async function prepareImage(
   })
 }
 
-function textOf({
-  layers = 0,
-  layers_done: done = 0,
-  bytes = 0,
-  bytes_done: got = 0,
-}: Extract<PullEvent, { status: 'pulling' }>) {
+function textOf(progress: Extract<PullEvent, { status: 'pulling' }>): string {
+  const { layers, layers_done: done, bytes, bytes_done: got } = progress
   const mb = (count: number) => (count / 1e6).toFixed(1)
   const size = got > bytes ? '' : ` of ${mb(bytes)}`
   return `${mb(got)}${size} MB, ${done} of ${layers} layers`
