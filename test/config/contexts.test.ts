@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { contextName, loginUrl } from '../../src/cli/contexts/login.ts'
+import { contextName, loginUrl } from '../../src/cli/develop/contexts/login.ts'
 import { type ContextFlags, selectServer } from '../../src/config/contexts.ts'
 
 const stored = {

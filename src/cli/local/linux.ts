@@ -1,9 +1,10 @@
 /** The parts of the command line that the client builds leave out. */
-import { addRun } from '../commands/run.ts'
-import { addLb, withGoFlags } from '../operations/lb.ts'
-import { addRecover } from '../operations/recover.ts'
-import { addRestore } from '../operations/restore.ts'
-import { addServe } from '../operations/serve.ts'
+
+import { addRecover } from '../backup/recover.ts'
+import { addRestore } from '../backup/restore.ts'
+import { addRun } from '../develop/run.ts'
+import { addLb, withGoFlags } from '../migrate/lb.ts'
+import { addServe } from '../server/serve.ts'
 import { addService } from '../service/command.ts'
 import type { Host } from '../session.ts'
 import { checkEncoding } from './arguments.ts'
@@ -25,5 +26,5 @@ export const linux: NonNullable<Host['machine']> = {
     checkEncoding(argv)
     return withGoFlags(argv)
   },
-  check: async session => (await import('../operations/machine.ts')).checkMachine(session),
+  check: async session => (await import('../server/machine.ts')).checkMachine(session),
 }

@@ -19,7 +19,7 @@ import { CliError } from '../../base/cli-error.ts'
 import { type Config, readConfig } from '../../config/config.ts'
 import type { QueryOf } from '../../wire/client.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
-import { openNode, stopOnSignals } from '../operations/serve.ts'
+import { openNode, stopOnSignals } from '../server/serve.ts'
 import type { Host, Session } from '../session.ts'
 
 export interface PrivateNodeOptions {

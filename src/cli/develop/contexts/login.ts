@@ -1,6 +1,6 @@
 /** Verifies a token with its server, and stores it. */
-import { isLoopback } from '../../base/address.ts'
-import { CliError } from '../../base/cli-error.ts'
+import { isLoopback } from '../../../base/address.ts'
+import { CliError } from '../../../base/cli-error.ts'
 import {
   type Context,
   type Contexts,
@@ -8,12 +8,12 @@ import {
   localContext,
   readContexts,
   writeContexts,
-} from '../../config/contexts.ts'
-import type { RouteKey } from '../../wire/routes.ts'
-import { FndClient, type RouteResponse } from '../client.ts'
-import { readSecret } from '../commands/secrets.ts'
-import { readTextFile } from '../env-file.ts'
-import type { Session } from '../session.ts'
+} from '../../../config/contexts.ts'
+import type { RouteKey } from '../../../wire/routes.ts'
+import { readSecret } from '../../apps/secrets.ts'
+import { FndClient, type RouteResponse } from '../../client.ts'
+import { readTextFile } from '../../env-file.ts'
+import type { Session } from '../../session.ts'
 
 export interface LoginOptions {
   readonly name?: string

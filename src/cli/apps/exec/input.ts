@@ -1,10 +1,10 @@
 /** Sends standard input and the window size to a one-off command, and so keeps it running. */
 import { constants } from 'node:os'
-import { CliError } from '../../base/cli-error.ts'
-import { systemClock } from '../../base/clock.ts'
-import { withTimeout } from '../../base/wait.ts'
-import type { ExecInput } from '../../wire/exec.ts'
-import type { FndClient } from '../client.ts'
+import { CliError } from '../../../base/cli-error.ts'
+import { systemClock } from '../../../base/clock.ts'
+import { withTimeout } from '../../../base/wait.ts'
+import type { ExecInput } from '../../../wire/exec.ts'
+import type { FndClient } from '../../client.ts'
 
 type CommandIds = Readonly<Record<'fn_id' | 'exec_id', string>>
 

@@ -1,10 +1,10 @@
 import { lstatSync, mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import type { Command } from 'commander'
-import { CliError } from '../../base/cli-error.ts'
-import { nameFrom } from '../deploy/command.ts'
-import { addExamples } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import { CliError } from '../../../base/cli-error.ts'
+import { nameFrom } from '../../deploy/command.ts'
+import { addExamples } from '../../options.ts'
+import { type Host, type Session, withSession } from '../../session.ts'
 
 export function addInit(program: Command, host: Host): void {
   const command = program

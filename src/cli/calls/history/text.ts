@@ -1,7 +1,7 @@
 /** Formats the history for a terminal. Pure. */
-import { countOf } from '../../base/format.ts'
-import type { WireFigures, WireRankedFn, WireTop } from '../../wire/history.ts'
-import { formatTable } from '../table.ts'
+import { countOf } from '../../../base/format.ts'
+import type { WireFigures, WireRankedFn, WireTop } from '../../../wire/history.ts'
+import { formatTable } from '../../table.ts'
 
 export function durationText(ms: number | null): string {
   if (ms === null) return '-'

@@ -1,10 +1,10 @@
 /** Reads apps, functions, triggers and routes from a running Fn or IronFunctions server. */
 
-import { CliError } from '../../base/cli-error.ts'
-import { parseExact } from '../../base/json-text.ts'
-import type { AppInput, FnInput, TriggerInput } from '../../model/inputs.ts'
-import type { RouteInput } from '../../model/v1-route.ts'
-import { messageOf } from '../client.ts'
+import { CliError } from '../../../base/cli-error.ts'
+import { parseExact } from '../../../base/json-text.ts'
+import type { AppInput, FnInput, TriggerInput } from '../../../model/inputs.ts'
+import type { RouteInput } from '../../../model/v1-route.ts'
+import { messageOf } from '../../client.ts'
 
 export interface Source {
   readonly url: string

@@ -5,10 +5,9 @@ import { dataWarning } from '../../model/service-manifest.ts'
 import type { RunningFn } from '../../wire/functions.ts'
 import type { WireApp, WireFn } from '../../wire/objects.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
-import { noteCanaries } from '../canaries.ts'
+import { fetchSummary, historyFields, type Summary } from '../calls/history/summary.ts'
 import type { FndClient } from '../client.ts'
 import { addFnOptions, fnFieldsFrom } from '../function-options.ts'
-import { fetchSummary, historyFields, type Summary } from '../history/summary.ts'
 import { accessFields } from '../limits/text.ts'
 import {
   endpointOf,
@@ -25,6 +24,7 @@ import { type Host, withSession } from '../session.ts'
 import { warnOfUpdate } from '../setting-warnings.ts'
 import { formatFields, formatTable } from '../table.ts'
 import { entries } from './apps.ts'
+import { noteCanaries } from './canaries.ts'
 import { addScale, processFields } from './processes.ts'
 
 export function addFns(program: Command, host: Host): void {

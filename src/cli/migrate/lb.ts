@@ -6,8 +6,8 @@ import { parseDuration } from '../../base/duration.ts'
 import type { LbOptions, Listen } from '../../compat/fnlb/server.ts'
 import { readClientConfig, readConfig } from '../../config/config.ts'
 import { addExamples, wholeNumber } from '../options.ts'
+import { onHangUp, stopOnSignals } from '../server/serve.ts'
 import type { Host } from '../session.ts'
-import { onHangUp, stopOnSignals } from './serve.ts'
 
 interface Flags {
   readonly nodes?: readonly string[]

@@ -1,12 +1,12 @@
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
-import { canariesOf, noteCanaries, versionsOf } from '../canaries.ts'
 import { spacedNameWarnings } from '../input-warnings.ts'
 import { listSecrets, requireFn, requireOwnerApp } from '../objects.ts'
 import { addExamples, keyValue, noWaitOption } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
 import { formatTable } from '../table.ts'
+import { canariesOf, noteCanaries, versionsOf } from './canaries.ts'
 
 type Values = Readonly<Record<string, string>>
 

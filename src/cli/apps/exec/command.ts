@@ -1,9 +1,9 @@
 /** `fnd exec`: runs a one-off command on the server, connected to this process's streams. */
 import type { Command } from 'commander'
-import { CliError, CommandExit } from '../../base/cli-error.ts'
-import { requireFn } from '../objects.ts'
-import { addExamples } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import { CliError, CommandExit } from '../../../base/cli-error.ts'
+import { requireFn } from '../../objects.ts'
+import { addExamples } from '../../options.ts'
+import { type Host, type Session, withSession } from '../../session.ts'
 import { Input, windowSize } from './input.ts'
 
 /** The server sends an empty line every few seconds. */

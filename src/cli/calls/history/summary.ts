@@ -1,6 +1,6 @@
 /** A function's recent history, for `fnd fns show`. */
-import type { WireFigures } from '../../wire/history.ts'
-import type { FndClient } from '../client.ts'
+import type { WireFigures } from '../../../wire/history.ts'
+import type { FndClient } from '../../client.ts'
 import { lastErrorFields, summaryFields } from './text.ts'
 
 export interface Summary {

@@ -1,17 +1,17 @@
 /** `fnd login`, `fnd logout` and `fnd context`. */
 import type { Command } from 'commander'
-import { CliError } from '../../base/cli-error.ts'
+import { CliError } from '../../../base/cli-error.ts'
 import {
   localContext,
   overridingVariable,
   readContexts,
   requireContext,
   writeContexts,
-} from '../../config/contexts.ts'
-import { addExamples } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
-import { formatTable } from '../table.ts'
-import { explainUnknownCommands } from '../unknown-command.ts'
+} from '../../../config/contexts.ts'
+import { addExamples } from '../../options.ts'
+import { type Host, type Session, withSession } from '../../session.ts'
+import { formatTable } from '../../table.ts'
+import { explainUnknownCommands } from '../../unknown-command.ts'
 import type { LoginOptions } from './login.ts'
 
 export function addContexts(program: Command, host: Host): void {

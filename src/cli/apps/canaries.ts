@@ -1,8 +1,8 @@
 /** Tells which versions an update of a function reached, while more than one is in use. */
-import { CliError } from '../base/cli-error.ts'
-import type { BodyOf } from '../wire/client.ts'
-import type { WireVersion } from '../wire/versions.ts'
-import type { Session } from './session.ts'
+import { CliError } from '../../base/cli-error.ts'
+import type { BodyOf } from '../../wire/client.ts'
+import type { WireVersion } from '../../wire/versions.ts'
+import type { Session } from '../session.ts'
 
 const limits = ['memory', 'timeout', 'idle_timeout'] as const
 

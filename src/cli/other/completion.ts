@@ -2,12 +2,12 @@ import { Argument, type Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { selectServer } from '../../config/contexts.ts'
 import { FndClient } from '../client.ts'
-import { completionsOf, type NameSource } from '../complete.ts'
-import { completionScripts } from '../completion-scripts.ts'
+import { listNodes } from '../cluster/nodes.ts'
 import { findApp, listApps, listFns, listTriggers } from '../objects.ts'
-import { listNodes } from '../operations/nodes.ts'
 import { addExamples } from '../options.ts'
 import { type Host, withSession } from '../session.ts'
+import { completionsOf, type NameSource } from './complete.ts'
+import { completionScripts } from './completion-scripts.ts'
 
 /** The user is waiting after TAB, so returning no names is better than a long delay. */
 const namesTimeoutMs = 1500

@@ -5,6 +5,7 @@ import type { BundleContent } from '../../bundler/bundle.ts'
 import { buildBundleContent, type CodeOptions, configOf } from '../../bundler/content.ts'
 import type { QueryOf } from '../../wire/client.ts'
 import { bodyFrom } from '../body.ts'
+import { type CallOptions, headerLine, invoke } from '../calls/call.ts'
 import { addCodeOptions } from '../deploy/code-options.ts'
 import { namesOf } from '../deploy/command.ts'
 import { release } from '../deploy/release.ts'
@@ -14,7 +15,6 @@ import { withCallToken } from '../limits/callee.ts'
 import { outputOf, portNumber, withPrivateNode } from '../local/private-node.ts'
 import { addExamples, type FnOptions } from '../options.ts'
 import { type Host, type Session, withSession } from '../session.ts'
-import { type CallOptions, headerLine, invoke } from './call.ts'
 
 interface RunOptions extends CallOptions, FnOptions, Omit<CodeOptions, keyof FnOptions> {
   readonly port: number
