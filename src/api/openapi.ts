@@ -98,10 +98,12 @@ function describe(generated: Operation, key: string): Operation {
     return { responses: { default: { description: 'The response' } }, ...generated }
   const { tag, summary, description, rawQuery = [], isReplicated } = route
   const needsToken = !isOpen(accessTable[key])
+  // The call records of API v2 ignore the options, but released documents list them there too.
+  const hasOptions = key.startsWith('GET /v2/') || (isReplicated && key.startsWith('GET '))
   const parameters = [
     ...(Array.isArray(generated.parameters) ? generated.parameters : []),
     ...rawQuery.map(name => ({ name, in: 'query', schema: { type: 'string' } })),
-    ...(isReplicated && key.startsWith('GET ') ? consistencyParameters : []),
+    ...(hasOptions ? consistencyParameters : []),
   ]
   return {
     tags: [tag],

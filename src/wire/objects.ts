@@ -38,7 +38,7 @@ const appFields = t.Object({
     description: 'Up to 255 bytes of letters, digits, `_` and `-`. Never changes.',
   }),
   config: t.Optional(configSchema),
-  empty_config: emptyConfigSchema,
+  empty_config: t.Optional(emptyConfigSchema),
   annotations: t.Optional(annotationsSchema),
   syslog_url: optional('Syslog URL for logs: tcp, udp, unix, unixgram or tcp+tls.'),
   shape: optional('`GENERIC_X86`, `GENERIC_ARM`, `GENERIC_X86_ARM` or empty.'),
@@ -65,7 +65,7 @@ const fnFields = t.Object({
     description: describeLimit('Lifetime of an idle instance', limits.idleTimeoutS),
   }),
   config: configSchema,
-  empty_config: emptyConfigSchema,
+  empty_config: t.Optional(emptyConfigSchema),
   annotations: t.Optional(annotationsSchema),
   shape: optional("The app's shape when the function was created."),
   created_at: createdAtSchema,
@@ -106,14 +106,14 @@ const triggerSchema = wireObject(
 export type FnFields = typeof fnSchema.static
 
 export const storedAppSchema = () =>
-  t.Omit(appFields, ['empty_config'], {
+  t.Object(appFields.properties, {
     title: 'StoredApp',
     description: appSchema.description ?? '',
   })
 export type WireApp = Json<typeof storedAppSchema>
 
 export const storedFnSchema = () =>
-  t.Omit(fnFields, ['empty_config'], { title: 'StoredFn', description: fnSchema.description ?? '' })
+  t.Object(fnFields.properties, { title: 'StoredFn', description: fnSchema.description ?? '' })
 export type WireFn = Json<typeof storedFnSchema>
 
 export const storedTriggerSchema = () =>
