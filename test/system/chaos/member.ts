@@ -53,13 +53,17 @@ export class Member extends Launcher {
     const name = `m${machine.index}`
     const own = {
       FND_LISTEN: `0.0.0.0:${httpPort}`,
-      FND_ADVERTISE: machine.address,
       FND_NAME: name,
       FND_SPARE_WORKERS: '0',
     }
     super(machine.dir, { ...own, ...env }, machine.dir)
     this.machine = machine
     this.name = name
+  }
+
+  /** The address of the machine may change between two starts. */
+  override get environment(): Record<string, string> {
+    return { FND_ADVERTISE: this.machine.address, ...super.environment }
   }
 
   get url(): string {
