@@ -5,7 +5,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { seed } from '../../seed.ts'
 import { until } from '../../until.ts'
-import { Cluster, type Member } from './member.ts'
+import { Cluster, type Member } from '../chaos/member.ts'
 
 setDefaultTimeout(180_000)
 let cluster: Cluster | undefined
