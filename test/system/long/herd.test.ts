@@ -66,7 +66,8 @@ describe('a burst', () => {
 
   test('of slow calls gets more instances, and none exceeds its concurrency', async () => {
     const fn = await fnd.deploy('sleeper', sleeper(300), { settings: { concurrency: 5 } })
-    const responses = await callMany(fn.url, 100, readSleeperResult)
+    // On a saturated host, only a backlog of ten seconds gets another instance.
+    const responses = await callMany(fn.url, 250, readSleeperResult)
     expect(responses.every(({ status }) => status === 200)).toBe(true)
     expect(Math.max(...responses.map(({ body }) => body.most))).toBeLessThanOrEqual(5)
     expect(new Set(responses.map(({ body }) => body.name)).size).toBeGreaterThan(1)
