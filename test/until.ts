@@ -1,6 +1,6 @@
 /** The one way in which tests wait for something. */
 
-const pauseMsMax = 50
+const pauseMsMax = 250
 
 /**
  * Polls until `probe` returns something other than `undefined` or `false`, and resolves with that.
@@ -11,13 +11,15 @@ export async function until<T>(
   what = 'the condition holds',
   timeoutMs = 60_000,
 ): Promise<T> {
-  const deadlineMs = performance.now() + timeoutMs
-  for (let pauseMs = 1; ; pauseMs = Math.min(pauseMs * 1.5, pauseMsMax)) {
+  const startedMs = performance.now()
+  for (let pauseMs = 1; ; pauseMs = Math.min(pauseMs * 1.5, 50)) {
     const result = await probe()
     if (result !== undefined && result !== false) return result
-    if (performance.now() > deadlineMs) {
+    const waitedMs = performance.now() - startedMs
+    if (waitedMs > timeoutMs) {
       throw new Error(`timed out after ${timeoutMs} ms waiting until: ${what}`)
     }
-    await Bun.sleep(pauseMs)
+    // Many probes start a process or ask every node, so a long wait polls less often.
+    await Bun.sleep(Math.min(Math.max(pauseMs, waitedMs / 10), pauseMsMax))
   }
 }

@@ -12,7 +12,7 @@ import { until } from '../../until.ts'
 function startLoad(cluster: LocalCluster) {
   const load = { down: -1, isOver: false, failures: [] as string[], counts: [0, 0, 0] }
   const running = cluster.nodes.map(async (node, at) => {
-    for (; !load.isOver; await Bun.sleep(10)) {
+    for (; !load.isOver; await Bun.sleep(25)) {
       if (load.down === at) continue
       const status = await fetch(`${node.url}/t/shop/web/`).then(
         async response => (await response.text()) && response.status,
