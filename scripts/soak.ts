@@ -18,6 +18,11 @@ const seedsPerProcess = 200
 const controlSeedsPerProcess = 20
 const randomTests = {
   parsers: ['test/http/differential.test.ts', 'test/properties.test.ts'],
+  models: [
+    'test/store/state/apply-model.test.ts',
+    'test/store/state/versions.test.ts',
+    'test/system/long/log-model.test.ts',
+  ],
   admin: ['test/cluster-e2e/admin-model.test.ts'],
   injection: ['test/system/injection/injection.test.ts'],
 }
@@ -33,7 +38,7 @@ const { values } = parseArgs({
 })
 
 if (![undefined, 'simulation', 'control', ...Object.keys(randomTests)].includes(values.only)) {
-  console.error('--only must be simulation, control, parsers, admin or injection')
+  console.error('--only must be simulation, control, parsers, models, admin or injection')
   process.exit(2)
 }
 

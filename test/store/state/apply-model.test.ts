@@ -434,7 +434,7 @@ test('apply agrees with the model, with the changes it reports, and with a repla
         db[Symbol.dispose]()
       },
     ),
-    seeded(200),
+    seeded(80),
   )
 })
 

@@ -44,7 +44,7 @@ test('versions keep their code, stay bounded, and share all calls', () => {
       expect(all.length).toBeLessThanOrEqual(versionsKept + 3)
     }
   })
-  fc.assert(holds, seeded())
+  fc.assert(holds, seeded(100))
 })
 
 test('a rollback leaves schedules and keys as they are now', () => {

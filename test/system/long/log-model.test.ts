@@ -129,7 +129,7 @@ test('any sequence of writes matches a plain list, also after a crash', async ()
         expectContents(log, model, base)
       }
     }),
-    seeded(100),
+    seeded(40),
   )
   expect(crashes).toBeGreaterThan(100)
 })

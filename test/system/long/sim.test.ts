@@ -12,7 +12,7 @@ const alwaysCount = 100
 const queueCount = 20
 const fileCount = 20
 const redisCount = 20
-const freshMs = 10_000
+const freshMs = 3000
 
 /** Each of these events must occur at least this often in the fixed seeds. */
 const requiredEvents: Readonly<Record<string, number>> = {
@@ -165,7 +165,7 @@ test('the fixed seeds cover the important events', () => {
 })
 
 test('a seed runs byte for byte the same way twice', () => {
-  for (const seed of [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]) {
+  for (const seed of [1, 2, 3, 4]) {
     const [first, second] = [simulate({ seed }), simulate({ seed })]
     expect([seed, second.traceHash, second.steps]).toEqual([seed, first.traceHash, first.steps])
   }
