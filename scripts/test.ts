@@ -26,7 +26,8 @@ const exclusiveFolder = 'test/system/chaos/'
 const ownNetworkFolder = 'test/system/console/'
 const inOwnNetwork = ['unshare', '--net', 'sh', '-c', 'ip link set lo up && exec "$@"', 'sh']
 /** Folders with long files start first, so that no job is left running alone at the end. */
-const slowFolders = /^test\/(cluster-e2e|deploy|docs|e2e|system\/(cluster|console|service))\b/
+const slowFolders =
+  /^test\/(cluster-e2e|deploy|docs|e2e|system\/(cluster|console|services?|upgrade))\b/
 
 interface Outcome {
   readonly name: string
@@ -163,8 +164,8 @@ async function main(): Promise<Pick<Outcome, 'passed' | 'failed'>> {
     },
   })
   const files = testFiles(positionals, values.system)
-  // Most tests wait for the processes that they start. System tests are heavier.
-  const jobsDefault = values.system ? 3 : Math.min(availableParallelism() + 2, 8)
+  // Most tests wait for the processes that they start.
+  const jobsDefault = values.system ? 4 : Math.min(availableParallelism() + 2, 8)
   const concurrency = Number(values.jobs ?? jobsDefault)
   const problem =
     (files.length === 0 && 'No test file matches. Files in test/system need test:system.') ||
