@@ -164,7 +164,7 @@ export class ImageRecords {
       images: Object.fromEntries(this.#images),
       pending: this.#pending,
     }
-    replaceFile(this.#path, JSON.stringify(file), { sync: 'content' })
+    replaceFile(this.#path, JSON.stringify(file))
   }
 }
 
