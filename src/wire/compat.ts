@@ -94,7 +94,7 @@ const taskSchema = () =>
       timeout: t.Number(),
       payload: t.String(),
       env_vars: t.Record(t.String(), t.String()),
-      created_at: t.Optional(t.String()),
+      created_at: t.String(),
     },
     { title: 'V1Task', description: 'A queued call for a runner of IronFunctions.' },
   )

@@ -96,7 +96,11 @@ function fitsInJson({ file, body }: Content): boolean {
   return file === undefined && isUtf8(body)
 }
 
-function taskOf({ app, fn }: FnRoute, id: string, { head, body }: Content): V1Task {
+function taskOf(
+  { app, fn }: FnRoute,
+  id: string,
+  { head, body }: Content,
+): Omit<V1Task, 'created_at'> {
   const call = readCall(`POST /call\r\n${decodeHead(head).lines}fn-call-id: ${id}`, fn.id)
   const spec = {
     env: { ...app.config, ...fn.config },
