@@ -605,11 +605,11 @@ export const mutations: readonly Mutation[] = [
   ),
   singleEdit(
     '57b',
-    'the file gate lets the voters change after its pause',
+    'the file gate does not check a change of voters',
     ['control'],
     'src/cluster/files/gate.ts',
-    '>= deadlineMs) return obstacle',
-    '>= deadlineMs) break',
+    'affectsFiles(this.#deps.status().confState, guarded.change)',
+    'false',
   ),
   singleEdit(
     '58',
