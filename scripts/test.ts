@@ -164,8 +164,8 @@ async function main(): Promise<Pick<Outcome, 'passed' | 'failed'>> {
     },
   })
   const files = testFiles(positionals, values.system)
-  // Most tests wait for the processes that they start.
-  const jobsDefault = values.system ? 4 : Math.min(availableParallelism() + 2, 8)
+  // Most tests wait for the processes that they start. System tests are heavier.
+  const jobsDefault = values.system ? 3 : Math.min(availableParallelism() + 2, 8)
   const concurrency = Number(values.jobs ?? jobsDefault)
   const problem =
     (files.length === 0 && 'No test file matches. Files in test/system need test:system.') ||
