@@ -1,8 +1,8 @@
 /**
  * Measures the cold start of a TypeScript function, from the request to the first response byte:
- * through fnd with and without spare workers, and with the bare worker on the same bundle (no fnd,
- * no sandbox). The sides alternate in each round. Every trial needs a new instance, and runs while
- * nothing else is starting.
+ * through fnd with and without spare runtimes, and with the bare runtime on the same bundle (no
+ * fnd, no sandbox). The sides alternate in each round. Every trial needs a new instance, and runs
+ * while nothing else is starting.
  *
  * npm run bench:cold -- [--rounds N] [--pause MS]
  */
@@ -104,7 +104,7 @@ async function blockedTrial(side: Side, version: string): Promise<void> {
   side.blockedMs.push(Math.max(0, longestMs - quietMs))
 }
 
-/** Starts the worker without fnd, as the process driver would at level `process`. */
+/** Starts the runtime without fnd, as the process driver would at level `process`. */
 async function bareTrial(dir: string, version: number, bundleDir: string): Promise<number> {
   const sockets = join(dir, `bare-${version}`)
   mkdirSync(sockets)
@@ -122,7 +122,7 @@ async function bareTrial(dir: string, version: number, bundleDir: string): Promi
   child.stdin.write(`${JSON.stringify(job)}\n`)
   await child.stdin.end()
   while (lstatSync(socket, { throwIfNoEntry: false }) === undefined) {
-    if (child.exitCode !== null) throw new Error('the bare worker exited before it listened')
+    if (child.exitCode !== null) throw new Error('the bare runtime exited before it listened')
     await Bun.sleep(1)
   }
   const { firstByteMs } = await timedRequest(
@@ -159,7 +159,7 @@ for (let round = 0; round < Math.ceil(rounds / 3); round += 1) {
 console.log(`cold start of a TypeScript hello, request to first byte, ${rounds} rounds\n`)
 table([
   ['', 'median ms', 'p99 ms', '× bare'],
-  timesRow('bare worker, exec to first byte', bareMs, bareMs),
+  timesRow('bare runtime, exec to first byte', bareMs, bareMs),
   timesRow('fnd without spares', direct.firstByteMs, bareMs),
   timesRow('fnd with spares', spared.firstByteMs, bareMs),
   timesRow('  instance start, without spares', direct.startMs, bareMs),

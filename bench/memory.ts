@@ -1,7 +1,7 @@
 /**
  * Measures fnd's memory when idle, with 1,000 functions, after calls, and while a large body
- * streams through it; and that of spare workers and hot instances. The baselines are a hello server
- * on the same runtime, and nginx.
+ * streams through it; and that of spare runtimes and hot instances. The baselines are a hello
+ * server on the same runtime, and nginx.
  *
  * npm run bench:memory -- [--functions N] [--seconds S] [--megabytes N]
  */
@@ -250,7 +250,7 @@ table([
     ? []
     : [['nginx hello, one worker', nginx.freshMb, '', '', nginx.loadedMb]]),
 ])
-console.log(`\nspare workers: ${own.spares}, each, MB\n`)
+console.log(`\nspare runtimes: ${own.spares}, each, MB\n`)
 table([
   ['RSS', 'PSS'],
   [own.spareRssMb, own.sparePssMb],

@@ -28,7 +28,7 @@ const poolRows: readonly Row<PoolStats>[] = [
   [
     'fnd_pool_spare_workers',
     'gauge',
-    'Spare workers ready for a bundle',
+    'Spare runtimes ready for a bundle',
     pool => pool.spareRuntimes,
   ],
   ['fnd_pool_starts_total', 'counter', 'Instances started', pool => pool.startsTotal],

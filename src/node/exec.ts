@@ -94,7 +94,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
           'memory limits are polled and apps have no CPU weights; add Delegate=yes to the unit',
         ),
       onSparesGivenUp: detail =>
-        log.warn({ detail }, 'spare workers cannot start; cold starts will take longer'),
+        log.warn({ detail }, 'spare runtimes cannot start; cold starts will take longer'),
     }),
   )
   const docker = opening.use(

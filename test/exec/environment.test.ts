@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { startEnvOf } from '../../src/exec/process/environment.ts'
 
-test('a spare worker is used unless the code or a variable needs a fresh start', () => {
+test('a spare runtime is used unless the code or a variable needs a fresh start', () => {
   expect(startEnvOf({}, { A: 'a', NODE_ENV: 'test' })).toBeUndefined()
   expect(startEnvOf({ nativeEnv: true }, { A: 'a' })).toEqual({ A: 'a' })
   expect(startEnvOf({}, { NODE_EXTRA_CA_CERTS: 'ca.pem' })).toEqual({

@@ -4,7 +4,7 @@ import type { SandboxedProcess } from '../../src/exec/process/sandboxed-process.
 import { Spares } from '../../src/exec/process/spare.ts'
 import { until } from '../until.ts'
 
-test('a host that refuses new processes disables spare workers without a crash', async () => {
+test('a host that refuses new processes disables spare runtimes without a crash', async () => {
   let tries = 0
   const reports: string[] = []
   const spares = new Spares({
@@ -15,7 +15,7 @@ test('a host that refuses new processes disables spare workers without a crash',
     },
     onGivenUp: detail => reports.push(detail),
   })
-  await until(() => reports.length > 0, 'spare workers are given up')
+  await until(() => reports.length > 0, 'spare runtimes are given up')
   expect(tries).toBe(3)
   expect(reports).toEqual(['clone: EAGAIN'])
   expect(spares.claim()).toBeUndefined()

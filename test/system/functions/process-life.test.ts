@@ -87,7 +87,7 @@ test('no function outlives fnd, however fnd exits', async () => {
     () => !report.pids.some(pid => existsSync(`/proc/${pid}`)),
     'all processes have exited',
   )
-  await until(() => processesOf(dataDir).length === 0, 'the spare worker has exited')
+  await until(() => processesOf(dataDir).length === 0, 'the spare runtime has exited')
 })
 
 test('the next start cleans up after a killed fnd', async () => {

@@ -33,8 +33,8 @@ test("a bundle's modules import each other, and it is the working directory", as
 test('exceeding the memory limit at startup gives init-failed with the reason', async () => {
   const source = 'export const hoard = Buffer.alloc(64 << 20, 1); export default () => 1'
   const image = place.bundle('hoarder', 'fn.js', { 'fn.js': source })
-  await until(() => driver.spares().count > 0, 'a spare worker is ready')
-  // The limits are below a spare worker's idle usage, and below what the function allocates.
+  await until(() => driver.spares().count > 0, 'a spare runtime is ready')
+  // The limits are below a spare runtime's idle usage, and below what the function allocates.
   for (const memoryMb of [1, 32]) {
     for (const network of ['host', 'none'] as const) {
       const starting = driver.start(specOf(image, { memoryMb, network }), 'hoarder', noSignal)
