@@ -167,7 +167,7 @@ test('the pages that released binaries and their units name point to their succe
 test('the pages that the source and the packaging name exist', () => {
   const texts = ['src/**/*.ts', 'packaging/**/*'].flatMap(filesOf).map(textOf)
   const named = texts.flatMap(text => text.match(/\bdocs\/[\w/-]+\.md/g) ?? [])
-  expect(named).toContain('docs/reference/service.md')
+  expect(named).toContain('docs/production.md')
   expect(named.filter(page => !pages.includes(page))).toEqual([])
 })
 
