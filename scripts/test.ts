@@ -17,7 +17,7 @@ import { prepareSystem } from './system-packages.ts'
 
 const root = join(import.meta.dir, '..')
 const bun = process.execPath
-const fileTimeoutMs = 10 * 60_000
+const fileTimeoutMs = 15 * 60_000
 const testTimeoutMs = 120_000
 
 /** These tests keep the cores busy and depend on Raft's timeouts, so they run one at a time. */

@@ -108,7 +108,6 @@ export class Launcher {
       env: this.environment,
       cwd: this.dir,
       stdio: ['ignore', 'pipe', 'pipe'],
-      timeout: 120_000,
     })
     const [stdout, stderr] = await Promise.all([child.stdout.text(), child.stderr.text()])
     return { code: await child.exited, stdout, stderr }

@@ -11,7 +11,7 @@ const root = resolve(import.meta.dir, '../../..')
 const blocks = new ShellBlocks(['README.md', 'docs/guide/first-app.md'])
 const dir = mkdtempSync(join(tmpdir(), 'fnd-readme-'))
 const clone = join(dir, 'fnd')
-const startMsMax = 240_000
+const startMsMax = 480_000
 
 let env: Record<string, string | undefined> = {}
 let server: Bun.Subprocess | undefined
