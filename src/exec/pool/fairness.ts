@@ -68,7 +68,9 @@ export class Fairness<C extends object> {
     const surplus = this.#inventory.evictableFor(fleet)
     if (!hasNoInstance(fleet) || this.#fitsWithout(surplus, fleet)) return surplus
     const donors = this.#inventory.fleets.values().filter(one => this.#locksOut(one, fleet))
-    return [...new Set([...surplus, ...donors.flatMap(one => one.unused())])]
+    // Each keeps one, or it could be the one that is locked out next.
+    const kept = donors.flatMap(one => one.unused().take(Math.max(0, one.ready + one.paused - 1)))
+    return [...new Set([...surplus, ...kept])]
   }
 
   /** `donor` keeps instances for an app with over half the node, and `claimant` needs less. */
@@ -203,7 +205,7 @@ export class Fairness<C extends object> {
   }
 
   #keptCount(fleet: Fleet<C>, claimant: Fleet<C>, takesLast: boolean): number {
-    if (takesLast && this.#locksOut(fleet, claimant)) return 0
+    if (takesLast && this.#locksOut(fleet, claimant)) return 1
     return Math.max(this.#inventory.instancesMin(fleet), takesLast ? 0 : 1)
   }
 

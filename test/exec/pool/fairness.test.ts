@@ -237,6 +237,16 @@ test.each([0, 4, 8])('minimum instances cannot lock another app out, with %d cal
   expect([node.run(31_000).count('greedy'), node.refused]).toEqual([4, []])
 })
 
+test.each([0, 2])(
+  'a function keeps the last of its minimum instances, with %d callers',
+  callers => {
+    const kept = { memoryMb: 256, instancesMin: 1 }
+    const node = new Node({ large: { ...kept, memoryMb: 384 }, other: kept })
+    const call = node.load('large', callers, 1000).run(3000).call('other', 10)
+    expect([node.run(10_000).count('large'), node.refused]).toEqual([1, [call]])
+  },
+)
+
 test('minimum instances within half the node, and instances with WebSockets, do not yield', () => {
   const pinned = new Node({ a: { instancesMin: 2 }, b: { instancesMin: 2 }, other: {} })
   expect(pinned.load('a', 8, 1000).run(3000).call('other', 10).outcome).toBe('busy')
