@@ -1,4 +1,5 @@
 import { expect, test } from 'bun:test'
+import { systemClock } from '../../src/base/clock.ts'
 import { NodeCatchUp } from '../../src/gateway/node-catch-up.ts'
 import type { BalancerNode } from '../../src/node/balancer.ts'
 import type { ClusterNode } from '../../src/node/cluster/cluster.ts'
@@ -10,6 +11,7 @@ test('a node that is stopped while it catches up has no unhandled rejection', as
   const store = { member: { status: () => ({ confState }) }, identity: { nodeId: 1 } }
   const cluster = {
     store,
+    clock: systemClock,
     peers: { states: () => [] },
     readBarrier: { current: () => catchingUp.promise },
   }
