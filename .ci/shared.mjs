@@ -17,10 +17,11 @@ const isInstall = process.argv.includes('--install')
 const cache = process.argv.slice(2).find(one => one !== '--install') ?? join(root, '.tmp/samples')
 const zoo = ['--cache', join(cache, 'zoo')]
 const shim = ['--', 'node', 'scripts/bun.mjs', 'test/raft/conformance/shim.ts']
-const faults = ['production', 'background', 'input', 'containment', 'services'].map(name => [
-  '--cases',
-  join(shared, 'faults', name),
-])
+const faultsCheck = folder => ({
+  name: 'cases',
+  program: 'run.mjs',
+  args: [binary, '--cases', join(shared, 'faults', folder)],
+})
 // The pattern keeps the runner from taking the folder's README for a sample.
 const apps = ['--cases', join(shared, 'apps'), '--only', '*-*', '--cache', join(cache, 'apps')]
 const checks = [
@@ -28,9 +29,10 @@ const checks = [
   { name: 'released', program: 'check.mjs', args: [binary] },
   { name: 'zoo', program: 'run.mjs', args: [binary, ...zoo] },
   { name: 'cases', program: 'run.mjs', args: [binary] },
-  ...faults.map(cases => ({ name: 'cases', program: 'run.mjs', args: [binary, ...cases] })),
+  ...['background', 'input', 'containment'].map(faultsCheck),
 ]
-/** These mostly wait, so they run beside the others. */
+/** These two lists mostly wait, so they run beside the others. */
+const serviceChecks = ['production', 'services'].map(faultsCheck)
 const redisChecks = [
   { name: 'redis', program: 'run.mjs', args: [binary], wrapper: '.ci/redis.mjs' },
   { name: 'redis', program: 'cts.json', args: [binary], wrapper: '.ci/redis-cases.mjs' },
@@ -81,7 +83,7 @@ function install() {
 if (isInstall) install()
 else {
   if (existsSync(shared)) {
-    await Promise.all([checks, redisChecks].map(runInOrder))
+    await Promise.all([checks, serviceChecks, redisChecks].map(runInOrder))
     await run(appsCheck)
   } else console.log('There is no ../shared, so its suites were not run.')
   console.log(`${passed} passed, ${failed} failed`)
