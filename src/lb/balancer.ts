@@ -224,7 +224,7 @@ export class Balancer implements Placer {
     const better = loads.findBetterNode(
       fn,
       call.at,
-      this.#placementRequest(call.route, call.tried, nowMs),
+      this.#placementRequest(call.route, call.ruledOut, nowMs),
       call.hasMoved,
     )
     if (better === undefined || better.to === call.at) return

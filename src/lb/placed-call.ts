@@ -85,6 +85,8 @@ export class PlacedCall implements CallRequest, FinishedCall {
   respondedMs = 0
   /** Nodes that refused it. */
   readonly tried: number[] = []
+  /** Those of them that only lacked the newest change. */
+  #lagging: number[] | undefined
   decision: Decision | undefined
   /** The node that has the call; 0 for none. */
   at = 0
@@ -157,6 +159,11 @@ export class PlacedCall implements CallRequest, FinishedCall {
   /** Undefined if no node was found for it. */
   get placedMs(): number | undefined {
     return this.#placedMs || undefined
+  }
+
+  /** Where the call does not move while it waits. A node that lagged may have the only instance. */
+  get ruledOut(): readonly number[] {
+    return this.tried.filter(node => !this.#lagging?.includes(node))
   }
 
   get isOverdue(): boolean {
@@ -268,6 +275,7 @@ export class PlacedCall implements CallRequest, FinishedCall {
     if (this.#next === undefined) {
       this.#placer.onRefused(this, at, refusals[error.code] ?? 'busy')
       this.tried.push(at)
+      if (error.code === 'version-unknown') this.#lagging = [...(this.#lagging ?? []), at]
       this.#wasDeclined ||= error.code === 'call-moved'
     }
     this.place(refusal)

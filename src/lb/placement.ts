@@ -307,6 +307,10 @@ export function chooseBetterNode(
 ): Choice | undefined {
   const warm = pickWarm(candidates, random)
   if (warm !== undefined) return warm === at ? undefined : { to: warm, why: 'warm' }
+  // A start may take a minute, so busy cores are better.
+  const awaitsStart = at.free + at.paused === 0 && (at.startingSlots > 0 || at.running === 0)
+  const crowded = awaitsStart ? nth(candidates, 'crowded', 0) : undefined
+  if (crowded !== undefined) return { to: crowded, why: 'warm' }
   const isStuck = at.exclusion !== undefined || standingOf(at) === 'full'
   if (!isStuck || at.waitMs <= (at.hasMemory ? crowdedWaitMs : coldMs)) return undefined
   let to: NodeCandidate | undefined

@@ -109,6 +109,20 @@ test('a node that does not know the version yet refuses, and another runs it', a
   expect((await home.call('f')).error).toBeUndefined()
 })
 
+test('a call that waits for a start returns to a node that has caught up', async () => {
+  await using cluster = await TestCluster.start(2, { handler: where, waitMs: 30_000 })
+  const { home, other } = await warmOne(cluster)
+  other.driver.startGate = Promise.withResolvers()
+  cluster.define('f', 2000, [other])
+  const waiting = other.call('f')
+  await until(() => other.driver.starts > 0)
+  cluster.define('f', 2000, [home])
+  home.invocations.prewarm(home.routes.get('f') as FnRoute, 1)
+  const { text } = await waiting
+  other.driver.startGate.resolve()
+  expect(text).toBe(`${home.id}`)
+})
+
 test('when a node is lost, its started calls fail and waiting ones run elsewhere', async () => {
   let hasBegun = false
   const handler: Handler = async (request, node) => {

@@ -186,6 +186,13 @@ describe('failing nodes', () => {
 })
 
 describe('a waiting call', () => {
+  test('leaves a start for a free slot on busy cores', () => {
+    const { nodes, home, next } = withRemoteHome()
+    nodes.report(home, { busy: 1 }, { f: { starting: 1, waiting: 1, waitMs: 50 } })
+    nodes.report(next, { busy: 1 }, { f: { free: 100 } })
+    expect(nodes.loads.findBetterNode(fn, home, nodes.request())?.to).toBe(next)
+  })
+
   test('does not swing between full nodes while another could start an instance', () => {
     const { nodes, home, next } = withRemoteHome()
     nodes.report(home, { memoryMbFree: 0 }, { f: { running: 100, waiting: 1, waitMs: 400 } })

@@ -39,6 +39,7 @@ class SocketDriver implements Driver {
   #isClosed = false
   starts = 0
   startMs = 0
+  startGate: PromiseWithResolvers<void> | undefined
 
   constructor(node: number, handler: Handler) {
     this.#node = node
@@ -56,6 +57,7 @@ class SocketDriver implements Driver {
   async start(_spec: FnSpec, id: string): Promise<Instance> {
     this.starts += 1
     await Bun.sleep(this.startMs)
+    await this.startGate?.promise
     if (this.#isClosed) throw new FndError('init-failed')
     const socketPath = join(this.#dir, id)
     const server = Bun.serve({
@@ -109,6 +111,7 @@ export class TestNode implements AsyncDisposable {
   readonly balancing: BalancerNode
   readonly routes = new Map<string, FnRoute>()
   readonly runner: Runner
+  readonly invocations: Invocations
   readonly #onNodes = new Set<() => void>()
   states: { id: number; state: string }[] = []
 
@@ -142,6 +145,7 @@ export class TestNode implements AsyncDisposable {
       specOf: ({ fn }) =>
         specOf(fn.image, { key: `${fn.id} ${fn.updatedMs}`, fnId: fn.id, concurrency }),
     })
+    this.invocations = invocations
     const store = {
       identity: { nodeId: id },
       routes: { fnById: (fnId: string) => this.routes.get(fnId) },
