@@ -118,28 +118,28 @@ test("an FDK image can be deployed and called as Fn's tools do it", async () => 
   })
   expect(reported.requestURL).toContain('/t/shop/pay?q=1')
 
+  // Output comes through the daemon, and a line that arrives late counts for the next call.
+  const logged = (id: string | null) =>
+    until(() => receiver.messages.find(text => text.endsWith(`called ${id}`)), 'the line arrives')
+  await logged(response.headers.get('fn-call-id'))
   const invoked = await post(`${fnd.url}/invoke/${fn.id}`, '{}')
   expect(invoked.status).toBe(200)
   expect(invoked.headers.get('fn-http-status')).toBe('418')
   expect(invoked.headers.get('fn-fdk-version')).toStartWith('fdk-node/')
   const callId = invoked.headers.get('fn-call-id') ?? ''
+  const message = await logged(callId)
   const failed = await post(`${fnd.url}/invoke/${fn.id}`, '{"fail":true}')
   expect(failed.status).toBe(502)
   expect(await failed.json()).toMatchObject({ message: 'function failed' })
-  expect((await post(url, '{}')).status).toBe(418)
+  const last = await post(url, '{}')
+  expect(last.status).toBe(418)
+  await logged(last.headers.get('fn-call-id'))
   // The instance survived the failed call.
   expect((await fnd.describe(fn.id)).instances.length).toBe(1)
 
-  const line = `called ${callId}`
-  await until(
-    async () => (await cli(fnd, 'logs', callId)).stdout.includes(line),
-    'the output is in the logs',
-  )
   const ofOne = (await cli(fnd, 'logs', callId)).stdout
-  expect(ofOne.match(/called /g)).toHaveLength(1)
+  expect(ofOne.match(/called \w+/g)).toEqual([`called ${callId}`])
   expect((await cli(fnd, 'logs', 'shop/pay')).stdout.match(/called /g)?.length).toBe(3)
-  await until(() => receiver.messages.some(text => text.endsWith(line)), 'the message arrives')
-  const message = receiver.messages.find(text => text.endsWith(line)) ?? ''
   expect(message).toMatch(/^<11>1 \S+Z \S+ pay /)
   expect(message).toContain(`app_id="${app.id}" fn_id="${fn.id}" app="shop" fn="pay"`)
   expect(receiver.parseErrors).toEqual([])
