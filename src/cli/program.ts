@@ -43,7 +43,7 @@ import { addDoctor } from './server/doctor.ts'
 import type { GlobalOptions, Host } from './session.ts'
 import { isBrokenPipe } from './terminal.ts'
 
-export function makeProgram(host: Host): Command {
+export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands): Command {
   const program = new Command('fnd')
     .description(
       host.machine === undefined
@@ -92,72 +92,90 @@ export function makeProgram(host: Host): Command {
   return program
 }
 
-function addCommands(program: Command, host: Host): void {
-  const addLocal = (name: ServerCommand) =>
+type AddCommand = (program: Command, host: Host) => void
+
+function local(name: ServerCommand): AddCommand {
+  return (program, host) =>
     host.machine === undefined
       ? addUnavailable(program, name)
       : host.machine.commands[name](program, host)
+}
 
-  program.commandsGroup('Run a server:')
-  addLocal('serve')
-  addLocal('service')
-  addDoctor(program, host)
-  addCerts(program, host)
+/** The commands under their headings in the help. One function may add several of them. */
+const commandGroups: Readonly<Record<string, Readonly<Record<string, AddCommand>>>> = {
+  'Run a server:': {
+    serve: local('serve'),
+    service: local('service'),
+    doctor: addDoctor,
+    certs: addCerts,
+  },
+  'Develop on your machine:': {
+    init: addInit,
+    dev: local('dev'),
+    run: local('run'),
+    login: addContexts,
+    logout: addContexts,
+    context: addContexts,
+  },
+  'Deploy functions:': {
+    deploy: addDeploy,
+    diff: addDeploy,
+    versions: addVersions,
+    rollback: addVersions,
+    traffic: addVersions,
+    restart: addRestart,
+    export: addExport,
+  },
+  'Call functions:': {
+    call: addCall,
+    logs: addLogs,
+    top: addTop,
+    calls: addCalls,
+    schedules: addSchedules,
+  },
+  'Manage apps and functions:': {
+    apps: addApps,
+    fns: addFns,
+    triggers: addTriggers,
+    exec: addExec,
+    config: addConfig,
+    secrets: addSecrets,
+    redis: addRedis,
+    registries: addRegistries,
+  },
+  'Control access:': { tokens: addTokens, audit: addAudit, rotate: addRotate },
+  'Operate a cluster:': {
+    status: addStatus,
+    console: addConsole,
+    nodes: addNodes,
+    token: addToken,
+    leave: addLeave,
+    route: addRoute,
+  },
+  'Back up and recover:': {
+    backup: addBackup,
+    restore: local('restore'),
+    recover: local('recover'),
+  },
+  'Migrate from Fn or IronFunctions:': { import: addImport, lb: local('lb') },
+  'Other commands:': { version: addVersion, completion: addCompletion },
+}
 
-  program.commandsGroup('Develop on your machine:')
-  addInit(program, host)
-  addLocal('dev')
-  addLocal('run')
-  addContexts(program, host)
+/** These commands read the names or options of others. */
+const dependentCommands = ['serve', 'service', 'completion']
 
-  program.commandsGroup('Deploy functions:')
-  addDeploy(program, host)
-  addVersions(program, host)
-  addRestart(program, host)
-  addExport(program, host)
+/** Finds the only command that a line needs. Defining all would double the time of a short run. */
+function onlyCommandOf([first]: readonly string[]): AddCommand | undefined {
+  if (first === undefined) return local('serve')
+  if (dependentCommands.includes(first)) return undefined
+  return Object.values(commandGroups).find(group => Object.hasOwn(group, first))?.[first]
+}
 
-  program.commandsGroup('Call functions:')
-  addCall(program, host)
-  addLogs(program, host)
-  addTop(program, host)
-  addCalls(program, host)
-  addSchedules(program, host)
-
-  program.commandsGroup('Manage apps and functions:')
-  addApps(program, host)
-  addFns(program, host)
-  addTriggers(program, host)
-  addExec(program, host)
-  addConfig(program, host)
-  addSecrets(program, host)
-  addRedis(program, host)
-  addRegistries(program, host)
-
-  program.commandsGroup('Control access:')
-  addTokens(program, host)
-  addAudit(program, host)
-  addRotate(program, host)
-
-  program.commandsGroup('Operate a cluster:')
-  addStatus(program, host)
-  addConsole(program, host)
-  addNodes(program, host)
-  addToken(program, host)
-  addLeave(program, host)
-  addRoute(program, host)
-
-  program.commandsGroup('Back up and recover:')
-  addBackup(program, host)
-  addLocal('restore')
-  addLocal('recover')
-
-  program.commandsGroup('Migrate from Fn or IronFunctions:')
-  addImport(program, host)
-  addLocal('lb')
-
-  program.commandsGroup('Other commands:')
-  addVersion(program, host)
-  addCompletion(program, host)
+function addAllCommands(program: Command, host: Host): void {
+  for (const [heading, group] of Object.entries(commandGroups)) {
+    program.commandsGroup(heading)
+    for (const add of new Set(Object.values(group))) add(program, host)
+  }
   program.helpCommand('help [command]', 'show help for a command')
 }
 
@@ -187,7 +205,7 @@ function isJson(host: Host): boolean {
 
 /** Runs one command line and returns its exit code. */
 export async function runCli(host: Host): Promise<number> {
-  const program = makeProgram(host)
+  const program = makeProgram(host, onlyCommandOf(host.argv))
   try {
     const argv = host.machine?.readArguments(host.argv) ?? host.argv
     await program.parseAsync(argv, { from: 'user' })
