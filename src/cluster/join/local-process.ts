@@ -5,7 +5,13 @@
  * node's user, in this node's namespaces, since it could read the data directory anyway. /proc
  * lists each socket's inode and the processes that have it open.
  */
-import { readdir, readFile, readlink, stat } from 'node:fs/promises'
+import { readlinkSync } from 'node:fs'
+import { readdir, readFile, stat } from 'node:fs/promises'
+import { systemClock } from '../../base/clock.ts'
+import { nextTurn } from '../../base/wait.ts'
+
+/** Links are read on the event loop, because the thread pool would cost several times as much. */
+const linksPerTurn = 200
 
 export interface SocketEndpoints {
   readonly remoteAddress: string
@@ -83,9 +89,11 @@ interface Holder {
 async function holdersOf(inode: string): Promise<Holder[]> {
   const wanted = `socket:[${inode}]`
   const holders: Holder[] = []
+  let links = 0
   for (const pid of await list('/proc')) {
     if (!/^\d+$/.test(pid)) continue
     for (const fd of await list(`/proc/${pid}/fd`)) {
+      if (++links % linksPerTurn === 0) await nextTurn(systemClock)
       if ((await linkTarget(`/proc/${pid}/fd/${fd}`)) !== wanted) continue
       const owner = await ignoreSystemError(stat(`/proc/${pid}`))
       if (owner !== undefined) holders.push({ pid, uid: owner.uid })
@@ -112,7 +120,7 @@ async function list(path: string): Promise<readonly string[]> {
 }
 
 async function linkTarget(path: string): Promise<string | undefined> {
-  return await ignoreSystemError(readlink(path))
+  return await ignoreSystemError(Promise.try(() => readlinkSync(path)))
 }
 
 /** Ignores system errors: processes exit during the scan, access is denied, descriptors run out. */
