@@ -13,13 +13,15 @@ export async function until<T>(
 ): Promise<T> {
   const startedMs = performance.now()
   for (let pauseMs = 1; ; pauseMs = Math.min(pauseMs * 1.5, 50)) {
+    const probedMs = performance.now()
     const result = await probe()
     if (result !== undefined && result !== false) return result
     const waitedMs = performance.now() - startedMs
     if (waitedMs > timeoutMs) {
       throw new Error(`timed out after ${timeoutMs} ms waiting until: ${what}`)
     }
-    // Many probes start a process or ask every node, so a long wait polls less often.
-    await Bun.sleep(Math.min(Math.max(pauseMs, waitedMs / 10), pauseMsMax))
+    // Many probes start a process or ask every node. Slow probes and long waits poll less often.
+    const probeMs = performance.now() - probedMs
+    await Bun.sleep(Math.min(Math.max(pauseMs, 2 * probeMs, waitedMs / 10), pauseMsMax))
   }
 }

@@ -211,8 +211,7 @@ export class Fnd extends Launcher implements AsyncDisposable {
     await this.stop('SIGKILL')
     // Functions exit with fnd, and hold mounts below the directory until then.
     await until(() => processesOf(this.dataDir).length === 0)
-    // fnd removes stale cgroups at its next start, but this one never starts again.
-    for (const group of cgroupsOf(this.dataDir)) removeCgroup(group)
+    await removeCgroupsOf(this.dataDir)
     const faults = this.expectsFaults ? [] : this.#loggedFaults()
     rmSync(this.dir, { recursive: true, force: true })
     if (faults.length > 0) throw new Error(`fnd met a bug:\n${faults.join('\n')}`)
@@ -234,7 +233,7 @@ export function cgroupsOf(dataDir: string): string[] {
   const visit = (dir: string, depth: number): void => {
     for (const entry of foldersOf(dir)) {
       if (entry.startsWith(name)) found.push(join(dir, entry))
-      else if (depth > 0) visit(join(dir, entry), depth - 1)
+      else if (depth > 0 && !/^fnd-[0-9a-f]{12}/.test(entry)) visit(join(dir, entry), depth - 1)
     }
   }
   visit('/sys/fs/cgroup', 4)
@@ -253,19 +252,22 @@ function foldersOf(dir: string): string[] {
   }
 }
 
-/** A process that was just killed may take a moment to leave its group. */
-function removeCgroup(path: string): void {
+/** fnd removes stale cgroups at its next start, so this is for one that never starts again. */
+export async function removeCgroupsOf(dataDir: string): Promise<void> {
+  await until(() => cgroupsOf(dataDir).every(removeCgroup), `the cgroups of ${dataDir} are empty`)
+}
+
+/** Returns false while a process that was just killed has not left its group. */
+function removeCgroup(path: string): boolean {
   for (const child of foldersOf(path)) removeCgroup(join(path, child))
-  for (let tries = 0; ; tries++) {
-    try {
-      return rmdirSync(path)
-    } catch (cause) {
-      const { code } = cause as NodeJS.ErrnoException
-      if (code === 'ENOENT') return
-      if (code !== 'EBUSY' || tries === 100) throw cause
-      Bun.sleepSync(20)
-    }
+  try {
+    rmdirSync(path)
+  } catch (cause) {
+    const { code } = cause as NodeJS.ErrnoException
+    if (code === 'EBUSY') return false
+    if (code !== 'ENOENT') throw cause
   }
+  return true
 }
 
 export function annotationsFrom(settings: Readonly<Record<string, unknown>>) {

@@ -86,10 +86,12 @@ export class Machine {
 
   /** Fills the disk completely, until `freeDisk`. */
   fillDisk(): void {
-    // `dd` fails when the disk is full, which is the goal.
-    run(
-      this.inside(['sh', '-c', `dd if=/dev/zero of=${this.dir}/ballast bs=1M 2>&1 || true; sync`]),
-    )
+    // Both commands fail when the disk is full. The first is fast, and the second takes the rest.
+    const script = `cd ${this.dir} || exit
+      fallocate --length ${diskMb}M ballast
+      cat /dev/zero >> ballast
+      sync --file-system .`
+    run(this.inside(['sh', '-c', script]))
   }
 
   freeDisk(): void {

@@ -2,7 +2,7 @@
 
 import { copyFileSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { binary } from '../../e2e/fnd.ts'
+import { binary, removeCgroupsOf } from '../../e2e/fnd.ts'
 import { type CliResult, Launcher } from '../../launcher.ts'
 import { until } from '../../until.ts'
 import { dieWithParent, type Machine, Machines, run } from './hosts.ts'
@@ -319,6 +319,7 @@ export class Cluster implements AsyncDisposable {
       await member.kill()
     }
     await this.machines[Symbol.asyncDispose]()
+    for (const { dataDir } of this.members) await removeCgroupsOf(dataDir)
     rmSync(this.machines.dir, { recursive: true, force: true })
   }
 }

@@ -5,7 +5,8 @@ import { mkdirSync, statfsSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Warning } from '../../../src/model/health.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'
-import { cli, freePort } from '../../tls/clients.ts'
+import { freePort } from '../../launcher.ts'
+import { cli } from '../../tls/clients.ts'
 import { until } from '../../until.ts'
 
 export class TmpfsNode extends Fnd {
@@ -52,7 +53,7 @@ export class TmpfsNode extends Fnd {
 /** Starts three healthy voters, n1 to n3. `envs` holds extra settings for each. */
 export async function startCluster(envs: readonly Record<string, string>[] = [], program = binary) {
   await using stack = new AsyncDisposableStack()
-  const addresses = [1, 2, 3].map(() => `127.0.0.1:${freePort()}`)
+  const addresses = await Promise.all([1, 2, 3].map(async () => `127.0.0.1:${await freePort()}`))
   const start = async (at: number) => {
     const own = { FND_NAME: `n${at + 1}`, FND_PEER_LISTEN: addresses[at] ?? '' }
     const joining = at === 0 ? {} : { FND_JOIN: addresses[0] ?? '' }
