@@ -1,4 +1,5 @@
-/** Catches up before routing a request for a host name that this node may not know yet. */
+/** Handles a request for a host name that this node does not know, or does not know yet. */
+import { hostname } from 'node:os'
 import { FndError } from '../base/errors.ts'
 import type { CatchUp } from '../gateway/catch-up.ts'
 import type { FastPath } from '../gateway/fast-path.ts'
@@ -12,6 +13,8 @@ export interface UnknownHostDeps {
   readonly catchUp: CatchUp
   /** Handles requests for the host names of functions. */
   readonly host: FastPath
+  /** The domain of the default host names. */
+  readonly domain: string
   readonly isAdmin: (request: Request) => boolean
   /** No function may have this host name. */
   readonly isOwnHost: (name: string) => boolean
@@ -24,7 +27,7 @@ const ownPaths = /^\/(?:(?:healthz|readyz|metrics|version|stats)$|(?:fnd|invoke|
 
 export function withHostCatchUp(deps: UnknownHostDeps, router: Fetch): Fetch {
   const { catchUp, host, isAdmin, isOwnHost } = deps
-  const afterCatchUp = async (request: Request): Promise<Response> => {
+  const afterCatchUp = async (request: Request, otherwise: Fetch): Promise<Response> => {
     try {
       await catchUp.starting
       await catchUp.confirm()
@@ -32,12 +35,24 @@ export function withHostCatchUp(deps: UnknownHostDeps, router: Fetch): Fetch {
       if (!(error instanceof FndError)) throw error
       return errorResponse(error)
     }
-    return toWebResponse(await (host(asReceived(request)) ?? router(request)))
+    return toWebResponse(await (host(asReceived(request)) ?? otherwise(request)))
   }
   return request => {
     const [, name, path = ''] = namedUrl.exec(request.url) ?? []
     if (name === undefined) return router(request)
     const isOwn = ownPaths.test(path) || isOwnHost(name.toLowerCase()) || isAdmin(request)
-    return isOwn ? router(request) : afterCatchUp(request)
+    if (isOwn) return router(request)
+    const isMissingSite = path === '/' && !isMachineName(name.toLowerCase(), deps.domain)
+    return afterCatchUp(request, isMissingSite ? hostNotFound : router)
   }
+}
+
+/** Health checks ask for `/` by the names that a private network gives to machines and services. */
+function isMachineName(name: string, domain: string): boolean {
+  if (name.endsWith(`.${domain}`)) return false
+  return /\.(?:local|internal|svc|consul)$/.test(name) || name === hostname().toLowerCase()
+}
+
+function hostNotFound(): Response {
+  return errorResponse(new FndError('host-not-found'))
 }

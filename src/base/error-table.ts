@@ -199,6 +199,10 @@ export const errorTable = {
   'trigger-host-reserved': { status: 409, message: "A function cannot use fnd's own host name" },
   'trigger-exists': { status: 409, message: 'Trigger already exists' },
   'trigger-not-found': { status: 404, message: 'Trigger not found' },
+  'host-not-found': {
+    status: 404,
+    message: "No function has this host name. If it is fnd's own, set it in FND_PUBLIC_URL",
+  },
   'trigger-id-mismatch': { status: 400, message: 'ID in path does not match ID in body' },
 
   // API v1 and fnlb.
@@ -247,6 +251,10 @@ export const errorTable = {
     status: 503,
     message: 'The stored code is damaged, and must be deployed again',
     retryAfterS: 5,
+  },
+  'exec-static': {
+    status: 400,
+    message: 'Commands cannot run in a static site, which has no code',
   },
   'exec-image': {
     status: 400,

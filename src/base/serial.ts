@@ -17,6 +17,21 @@ export class Serial {
   }
 }
 
+/** Runs at most `count` tasks at a time, by giving them to that many queues in turn. */
+export class Lanes {
+  readonly #lanes: readonly Serial[]
+  #turn = 0
+
+  constructor(count: number) {
+    this.#lanes = Array.from({ length: count }, () => new Serial())
+  }
+
+  run<T>(task: () => Promise<T>): Promise<T> {
+    this.#turn = (this.#turn + 1) % this.#lanes.length
+    return (this.#lanes[this.#turn] as Serial).run(task)
+  }
+}
+
 /** One task whose callers share a run. */
 export class SingleFlight<T> {
   readonly #task: () => Promise<T>

@@ -50,8 +50,8 @@ export interface BundleContent {
   readonly dirs?: readonly string[]
   /** Absolute paths of the files that the bundle depends on. */
   readonly inputs: readonly string[]
-  /** Why a directory is a function, unless the user asked for that. */
-  readonly functionReason?: string
+  /** Why a directory is a function or a plain site, unless the user asked for that. */
+  readonly modeReason?: string
   /** A directory to watch in addition, because every file in it is an input. */
   readonly inputDir?: string
   /** What was left out of a service's directory, relative to it. */

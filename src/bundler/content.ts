@@ -1,6 +1,6 @@
 /** Turns a file or directory into bundle content. The tracer is loaded only when it is needed. */
 import { realpathSync, statSync } from 'node:fs'
-import { resolve } from 'node:path'
+import { join, resolve } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import type { BundleContent } from './bundle.ts'
 import type { NativeOptions } from './native/misfits.ts'
@@ -11,7 +11,9 @@ import {
   decideMode,
   describeMode,
   ignoredByFunction,
+  type Mode,
   type ModeOptions,
+  type ProjectFacts,
 } from './service/mode.ts'
 
 export interface CodeOptions extends ModeOptions, Overrides, NativeOptions {
@@ -26,6 +28,7 @@ export interface CodeOptions extends ModeOptions, Overrides, NativeOptions {
   readonly patch?: boolean
   /** Whether the server runs web services; asked only if the code could be a function too. */
   readonly hasServices?: () => Promise<boolean>
+  readonly hasSites?: () => Promise<boolean>
 }
 
 /** The config that the flags of a deploy set. */
@@ -45,9 +48,14 @@ export async function buildBundleContent(
   const envFiles = (options.envFile?.paths ?? []).filter(isFile).map(one => realpathSync(one))
   const { factsOf } = await import('./service/facts.ts')
   const facts = stat.isDirectory() ? factsOf(path, options) : undefined
-  let mode = decideMode(options, facts)
-  if (mode.kind === 'service' && facts?.entry && (await options.hasServices?.()) === false) {
-    mode = decideMode(options, { ...facts, unserved: 'a node is too old for web services' })
+  const mode = await supportedMode(options, facts)
+  if (mode.kind === 'static') {
+    const { bundleSite } = await import('./static/content.ts')
+    const site = await bundleSite(join(path, mode.dir), { ...options, envFiles })
+    const guessed = options.mode === undefined &&
+      mode.dir === '.' && { modeReason: 'no start command' }
+    const notes = [describeMode(mode), ...(site.notes ?? [])]
+    return withOverrides({ ...site, ...guessed, notes }, options)
   }
   let content: BundleContent
   if (mode.kind === 'service' && facts !== undefined) {
@@ -64,9 +72,24 @@ export async function buildBundleContent(
     ...(facts !== undefined && isDetected ? ignoredByFunction(facts) : []),
     ...(content.notes ?? []),
   ]
-  const detected = isDetected && { functionReason: mode.reason }
+  const detected = isDetected && { modeReason: mode.reason }
   const { withNativeCheck } = await import('./native/misfits.ts')
   return withNativeCheck(withOverrides({ ...content, ...detected, notes }, options), options)
+}
+
+/** With an older node in the cluster, code is deployed as that node's release would deploy it. */
+async function supportedMode(options: CodeOptions, facts: ProjectFacts | undefined): Promise<Mode> {
+  const mode = decideMode(options, facts)
+  if (mode.kind === 'service' && facts?.entry && (await options.hasServices?.()) === false) {
+    return decideMode(options, { ...facts, unserved: 'a node is too old for web services' })
+  }
+  if (mode.kind !== 'static' || (await options.hasSites?.()) !== false) return mode
+  if (options.mode === undefined && facts?.preset?.package === 'astro') {
+    return decideMode({ ...options, mode: 'service' }, facts)
+  }
+  throw new CliError('failed', 'a node is too old for static sites', {
+    hint: 'upgrade fnd on every node and retry',
+  })
 }
 
 /** Leaves files out, unless the code references them. */

@@ -20,7 +20,9 @@ export function findEntryFile(path: string): string {
   const found = entryIn(path)
   if (found !== undefined) return found
   throw new CliError('usage', `${path} has no index.ts, main.ts, func.js or other entry file`, {
-    hint: "select the file with --entry; for a server, pass --start '<command>'; for an executable, --exec",
+    hint: existsSync(resolve(path, 'index.html'))
+      ? "for a static site, deploy the directory that its build writes, or publish all of this one with --mode static; for a server, pass --start '<command>'"
+      : "select the file with --entry; for a server, pass --start '<command>'; for an executable, --exec",
   })
 }
 

@@ -22,6 +22,11 @@ const inferred: readonly string[] = [
 export function withOverrides(content: BundleContent, options: Overrides): BundleContent {
   const { exclude = [], override = {} } = options
   if (exclude.length + Object.keys(override).length === 0) return content
+  if (content.manifest.kind === 'static') {
+    throw new CliError('usage', '--exclude and --override do not apply to a static site', {
+      hint: 'name files in .fndignore',
+    })
+  }
   if (content.manifest.kind === 'service') {
     throw new CliError('usage', '--exclude and --override do not apply to a web service', {
       hint: 'name files in .fndignore, and change how it starts with --start',

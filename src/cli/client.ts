@@ -293,6 +293,15 @@ export class FndClient {
         hint: 'a queued call may run longer: --async-timeout',
       })
     }
+    if (response.status === 413 && !response.headers.get('content-type')?.includes('json')) {
+      return new CliError(
+        reason,
+        'a proxy in front of fnd refused the request as too large (413)',
+        {
+          hint: "raise the proxy's limit; in nginx, set client_max_body_size 0",
+        },
+      )
+    }
     const retryAfter = response.headers.get('retry-after')
     const rule = nameRules.find(([ending]) => message.endsWith(ending))?.[1]
     const hint = retryAfter === null ? rule : `try again in ${retryAfter} s`

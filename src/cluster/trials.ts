@@ -96,6 +96,7 @@ export function openTrials(
   const tryStart: TryStart = async (app, fn, hosts) => {
     const hash = /^bundle:(.*)/.exec(fn.image)?.[1]
     const manifest = hash === undefined ? undefined : (await replicator.ensure(hash)).manifest
+    if (manifest?.kind === 'static') return { isApp: true }
     if (manifest?.kind !== 'service') return exec.tryStart(app, fn, hosts)
     const { runtime = 'embedded' } = readSettings(functionSettings.service, fn.annotations)
     const range = manifest.engines?.node

@@ -3,6 +3,7 @@ import type { RouteSettings, ServiceSettings } from '../model/settings.ts'
 import type { Tickets } from '../runtime/tickets.ts'
 import type { Secret } from '../store/state/kinds/secrets.ts'
 import type { ThreadReading } from './pool/blocking.ts'
+import type { SiteSpec } from './static/spec.ts'
 
 /** Everything needed to start an instance. Two specs with the same `key` may share instances. */
 export interface FnSpec {
@@ -36,6 +37,8 @@ export interface FnSpec {
   readonly concurrency: number
   /** It is a web service, so `timeoutMs` limits silence. */
   readonly isService?: boolean
+  /** Set for a static site, whose calls need no instance. */
+  readonly staticSite?: SiteSpec
   /** Calls may exceed `concurrency`; see `pool/overbooking.ts`. */
   readonly mayOverbook?: boolean
   readonly instancesMin: number

@@ -72,7 +72,8 @@ export class Invocations {
       this.#waitForCode(route)
       return false
     }
-    return this.#deps.runner.prewarm(this.specOf(route).key, slots)
+    const { key, staticSite } = this.specOf(route)
+    return staticSite !== undefined || this.#deps.runner.prewarm(key, slots)
   }
 
   /** The function's load on this node; undefined if it is not defined in the pool. */
@@ -87,11 +88,16 @@ export class Invocations {
   }
 
   /** Memory and concurrency of one instance; provisional until the code is local. */
-  sizeOf(route: FnRoute): Pick<FnSpec, 'memoryMb' | 'concurrency' | 'nodeRange'> {
+  sizeOf(route: FnRoute): Pick<FnSpec, 'memoryMb' | 'concurrency' | 'nodeRange' | 'staticSite'> {
     const target = this.#targets.get(routeId(route))
-    const { memoryMb, concurrency, nodeRange } =
+    const { memoryMb, concurrency, nodeRange, staticSite } =
       target?.route === route ? target.spec : this.#deps.specOf(route)
-    return { memoryMb, concurrency, ...(nodeRange !== undefined && { nodeRange }) }
+    return {
+      memoryMb,
+      concurrency,
+      ...(nodeRange !== undefined && { nodeRange }),
+      ...(staticSite && { staticSite }),
+    }
   }
 
   /** Returns the spec of a route, and defines it in the pool if its code is local. */

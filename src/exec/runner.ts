@@ -31,6 +31,7 @@ import { type Effect, type InstanceId, Pool, type PoolLimits, sweepMs } from './
 import { PoolRepair } from './pool-repair.ts'
 import { Reservations } from './reservations.ts'
 import { errorOfResponse } from './response-error.ts'
+import type { SiteCalls } from './static/calls.ts'
 import { lastGraceMsMax, shortGraceMs } from './stops.ts'
 import { Streams } from './streams.ts'
 
@@ -38,6 +39,7 @@ export interface RunnerOptions extends LifecycleOptions {
   readonly pool: PoolLimits
   /** Whether the cores were saturated since the previous check. */
   readonly isSaturated: () => boolean
+  readonly sites?: SiteCalls
   readonly calls: CallObserver
 }
 
@@ -186,6 +188,8 @@ export class Runner {
     const call = this.#createCall(request.isIsolated ? this.#isolated.define(spec) : spec, request)
     try {
       if (this.#isDraining) return this.#refuse(call, new FndError('shutting-down'))
+      if (spec.staticSite)
+        return this.#options.sites?.run(call, spec.staticSite, this.#options.calls)
       this.#place(call, call.arrivedMs)
       this.#applyEffectsSoon()
     } catch (cause) {

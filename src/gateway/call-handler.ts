@@ -116,6 +116,10 @@ export interface CallRouteDeps<Route> {
   readonly enqueue: (request: HttpRequest, plan: CallPlan<Route>) => Promise<AnyResponse>
   /** Observes the calls that fail without a response from their function. */
   readonly onFailure?: (route: Route, call: FinishedCall, error: FndError) => void
+  readonly compression?: {
+    appliesTo(route: Route): boolean
+    compress(route: Route, request: HttpRequest, response: AnyResponse): Promise<AnyResponse>
+  }
   readonly limits: BodyLimits
   readonly callers: Pick<Callers, 'isPlain' | 'mayChooseUrl' | 'addressOf' | 'of'>
   /** Makes an id for a request that is refused before it becomes a call. */
@@ -259,11 +263,26 @@ class CallHandler<Route, Deps extends CallRouteDeps<Route>> implements CallReque
 
   onResponse(call: FinishedCall, fnResponse: FnResponse): void {
     try {
-      this.#finish(
+      this.#compressAndFinish(
         this.#addRouteHeader(call, this.#callRoute.respond(call, fnResponse, this.caller.method)),
       )
     } catch (error) {
       cancel(fnResponse.body)
+      this.#fail(error)
+    }
+  }
+
+  #compressAndFinish(response: AnyResponse): void {
+    const { compression } = this.#deps
+    const route = this.#plan?.route
+    if (route === undefined || !compression?.appliesTo(route)) this.#finish(response)
+    else void this.#finishLater(compression.compress(route, this.caller, response))
+  }
+
+  async #finishLater(response: Promise<AnyResponse>): Promise<void> {
+    try {
+      this.#finish(await response)
+    } catch (error) {
       this.#fail(error)
     }
   }

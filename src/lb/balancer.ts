@@ -98,6 +98,7 @@ export class Balancer implements Placer {
       this.stats.direct += 1
       return local.call(route, request)
     }
+    if (this.#sizeOf(route).isStatic) return local.call(route, request)
     const call = new PlacedCall(this, this.#deps.newCallId(), route, request)
     this.#placed.add(call)
     call.place()

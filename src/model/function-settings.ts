@@ -55,7 +55,7 @@ export interface Setting {
 type Reason = string | false | undefined
 
 /** `directory` is a program that was deployed with its directory. */
-export type CodeKind = 'image' | 'function' | 'directory' | 'service'
+export type CodeKind = 'image' | 'function' | 'directory' | 'service' | 'static'
 
 export interface FnFacts {
   readonly kind: CodeKind
@@ -254,6 +254,29 @@ const access = {
     help: 'give each address, token or header:<name> its own --rate-limit',
     restarts: false,
     ignoredWhen: hasNoRateLimit,
+  },
+} as const satisfies Section
+
+const responses = {
+  isCompressed: {
+    name: 'compress',
+    since: 7,
+    type: boolean,
+    default: false,
+    help: 'compress text responses with brotli or gzip',
+    note: 'See [Compression](routing.md#compression).',
+    restarts: false,
+    ignoredWhen: isPrecompressed,
+  },
+  isSpa: {
+    name: 'spa',
+    since: 7,
+    type: boolean,
+    default: false,
+    help: "serve a static site's index.html for pages that have no file",
+    note: 'See [Static sites](static-sites.md#paths).',
+    restarts: false,
+    ignoredWhen: isNotStatic,
   },
 } as const satisfies Section
 
@@ -503,7 +526,16 @@ const route = {
   },
 } as const satisfies Section
 
-export const functionSettings = { limits, instance, access, service, processes, queue, route }
+export const functionSettings = {
+  limits,
+  instance,
+  access,
+  responses,
+  service,
+  processes,
+  queue,
+  route,
+}
 
 type Sections = typeof functionSettings
 
@@ -569,7 +601,7 @@ export function defaultsOf<S extends Section>(section: S): SettingsWithDefaults<
 export function ineffectiveSettings(facts: FnFacts): { setting: Setting; reason: string }[] {
   return allSettings.flatMap(setting => {
     if (facts.annotations[annotationKeyOf(setting)] === undefined) return []
-    const reason = setting.ignoredWhen?.(facts)
+    const reason = needsInstances(setting, facts) || setting.ignoredWhen?.(facts)
     return reason ? [{ setting, reason }] : []
   })
 }
@@ -580,6 +612,21 @@ function isNotImage({ kind }: FnFacts): Reason {
 
 function isNotService({ kind }: FnFacts): Reason {
   return kind !== 'service' && 'it applies only to web services'
+}
+
+function isNotStatic({ kind }: FnFacts): Reason {
+  return kind !== 'static' && 'it applies only to static sites'
+}
+
+function isPrecompressed({ kind }: FnFacts): Reason {
+  return kind === 'static' && 'a static site is always compressed'
+}
+
+function needsInstances(setting: Setting, { kind }: FnFacts): Reason {
+  const isOfInstances = Object.values<Setting>(instance).includes(setting)
+  // Its cookie also keeps a visitor on one version.
+  if (!isOfInstances || setting === instance.isSticky) return false
+  return kind === 'static' && 'a static site has no instances'
 }
 
 function hasNoDirectory({ kind }: FnFacts): Reason {

@@ -1,8 +1,16 @@
 import { FndError } from '../base/errors.ts'
 import type { ServiceManifest } from './service-manifest.ts'
+import type { SiteManifest } from './site-manifest.ts'
 
 /** `fnd.json` at the root of a bundle: what to run and how. */
-export type BundleManifest = Manifest | ServiceManifest
+export type BundleManifest = Manifest | ServiceManifest | SiteManifest
+
+/** Services and sites are whole directories: they are stored by file, and have their own paths. */
+export function isWholeApp(
+  manifest: BundleManifest | undefined,
+): manifest is ServiceManifest | SiteManifest {
+  return manifest?.kind === 'service' || manifest?.kind === 'static'
+}
 
 /** The manifest of a function. */
 export interface Manifest {
@@ -88,6 +96,7 @@ export function parseManifest(text: string): BundleManifest {
   }
   const fields = value as Record<string, unknown>
   if (fields.version !== 1) throw invalid('version must be 1')
+  if (fields.kind === 'static') return { version: 1, kind: 'static' }
   return fields.kind === 'service' ? serviceFrom(fields) : functionFrom(fields)
 }
 
@@ -125,7 +134,7 @@ function functionFrom(fields: Record<string, unknown>): Manifest {
   const { kind, entry, concurrency, form, platform } = fields
   const takes = argumentKinds.find(one => one === fields.takes)
   if (kind !== 'module' && kind !== 'program') {
-    throw invalid('kind must be module, program or service')
+    throw invalid('kind must be module, program, service or static')
   }
   if (typeof entry !== 'string' || entryPath(entry) === undefined) {
     throw invalid('entry must be the path of a file inside the bundle')
@@ -199,7 +208,7 @@ function invalid(what: string, cause?: unknown): FndError {
   return new FndError('bundle-invalid', { detail: `fnd.json ${what}`, cause })
 }
 
-const pathBytesMax = 1024
+export const pathBytesMax = 1024
 const depthMax = 32
 
 /**

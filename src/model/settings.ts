@@ -33,13 +33,15 @@ import { boolean, type Check } from './setting-types.ts'
 
 export type { RouteHeaders } from './setting-types.ts'
 
-const { access, instance, route } = functionSettings
+const { access, instance, responses, route } = functionSettings
 
 export const settingPrefix = 'fnd.io/'
 export const stickySetting = annotationKeyOf(instance.isSticky)
 export const privateSetting = annotationKeyOf(access.isPrivate)
 export const rateLimitSetting = annotationKeyOf(access.rateLimit)
 export const rateLimitBySetting = annotationKeyOf(access.rateLimitBy)
+export const compressSetting = annotationKeyOf(responses.isCompressed)
+export const spaSetting = annotationKeyOf(responses.isSpa)
 export const invokeKeySetting = 'fnd.io/invoke-key'
 /** Pins a function to the image that it was deployed with, even if the tag moves. */
 export const digestSetting = annotationKeyOf(instance.digest)

@@ -1,4 +1,5 @@
 /** Wires everything that a node serves over HTTP. A new feature is listed here. */
+
 import { auditApi } from '../api/access/audit-routes.ts'
 import { joinTokensApi } from '../api/access/join-token-routes.ts'
 import { rotationApi } from '../api/access/rotation-routes.ts'
@@ -52,6 +53,7 @@ import { v1NotFound } from '../compat/v1/not-found.ts'
 import { v1RoutesApi } from '../compat/v1/routes.ts'
 import type { Config } from '../config/config.ts'
 import type { CatchUp } from '../gateway/catch-up.ts'
+import { openCompression } from '../gateway/compression/open.ts'
 import type { Callers } from '../gateway/forwarded.ts'
 import { invokeApi } from '../gateway/invoke.ts'
 import type { RateLimits } from '../gateway/rate-limits.ts'
@@ -130,6 +132,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       isAllowed: request => authorizer.identify(request) !== undefined,
       routeOf: balancing.routeHeaderOf,
     },
+    compression: openCompression(route => exec.specs.isStatic(route)),
     limits: config.limits,
     callers,
     newCallId: () => ids.next(),

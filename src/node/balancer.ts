@@ -226,7 +226,8 @@ export function localExecutorOf({
     withdraw: call => runner.withdraw(call),
     memoryMbFree: () => runner.memoryMbFree,
     sizeOf: route => {
-      const { nodeRange, ...size } = invocations.sizeOf(route)
+      const { nodeRange, staticSite, ...size } = invocations.sizeOf(route)
+      if (staticSite !== undefined) return { ...size, isStatic: true }
       if (nodeRange === undefined) return size
       return { ...size, fitsNode: version => fitsNode(version, nodeRange) }
     },

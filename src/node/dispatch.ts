@@ -34,7 +34,7 @@ export function makeDispatcher(deps: DispatchDeps): Handlers {
   const host = hostFastPath(gateway, { isOwnHost, isOwnRoute })
   const { catchUp, explain } = gateway
   const router = withHostCatchUp(
-    { catchUp, host, isOwnHost, isAdmin: explain.isAllowed },
+    { catchUp, host, isOwnHost, domain: config.domain, isAdmin: explain.isAllowed },
     withMark(store, mainRouter(config, adminPorts, api.fetch)),
   )
   const rest = withCors(

@@ -22,6 +22,8 @@ import { Runner } from '../exec/runner.ts'
 import { addSecrets, credentialsOf, withSecrets } from '../exec/specs/secrets.ts'
 import { siteOf } from '../exec/specs/site.ts'
 import { bundleHashOf, Specs } from '../exec/specs/specs.ts'
+import { SiteCalls } from '../exec/static/calls.ts'
+import type { SiteDeps } from '../exec/static/sites.ts'
 import { type TryStart, tryStart } from '../exec/trial.ts'
 import { InstanceWatch } from '../logs/instance-watch.ts'
 import type { LogSource } from '../logs/local/log-line.ts'
@@ -152,6 +154,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     isSaturated: () => cores.areFull(),
     calls: deps.callObservers.reduce(bothObservers, legacyCounts),
     instances: instanceWatch,
+    sites: new SiteCalls(siteDepsOf(cluster), systemClock),
   })
   const specs = new Specs(cluster, config.docker.pauseAfterMs)
   // A node that has no room for both versions of a rollout changes over before the others.
@@ -221,6 +224,20 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       store.routes.replay(({ fnId, after }) => updateRoute(fnId, after))
     },
     [Symbol.asyncDispose]: () => resources.disposeAsync(),
+  }
+}
+
+function siteDepsOf({ store, replicator }: ClusterNode): SiteDeps {
+  return {
+    layout: store.bundles.trees.layout,
+    repair: hash => replicator.ensureWhole(hash),
+    isSite: async hash =>
+      (replicator.get(hash) ?? (await replicator.ensure(hash))).manifest.kind === 'static',
+    versionsOf({ id }) {
+      const route = store.routes.fnById(id)
+      return route === undefined ? [] : store.state.versions(route.fn)
+    },
+    nowMs: () => systemClock.nowMs(),
   }
 }
 

@@ -114,7 +114,7 @@ function standbysOf({ cluster, exec, balancing }: RolloutsDeps): Standbys {
       await specs.fetch(route)
       const spec = specs.of(route)
       if (spec.nodeRange !== undefined) await hostNode.find()
-      return specs.takesRequests(route) ? { ...spec, isStandby: true } : undefined
+      return specs.needsInstances(route) ? { ...spec, isStandby: true } : undefined
     },
     canariesOf: fnId => store.versions.canariesOf(fnId),
     whyUnfit: ({ nodeRange }) =>
@@ -130,7 +130,7 @@ function keptInstancesOf({ exec, balancing }: RolloutsDeps): KeptInstances {
   return new KeptInstances({
     runner,
     isLocal: route => specs.isLocal(route),
-    specOf: route => (specs.takesRequests(route) ? invocations.specOf(route) : undefined),
+    specOf: route => (specs.needsInstances(route) ? invocations.specOf(route) : undefined),
     nodesOf: route => balancing.balancer.explain(route).seen,
     nowMs: () => performance.now(),
   })

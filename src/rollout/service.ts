@@ -33,8 +33,9 @@ export function rolloutService(deps: {
   // Any other function has nothing to keep serving, and starts anew at its next call.
   const needsRollout = (route: FnRoute) =>
     route.rollout !== undefined ||
+    exec.specs.isStatic(route) ||
     balancing.balancer.hasInstances(route) ||
-    ((isKeptWarm(route.fn) || exec.specs.isService(route)) && exec.specs.takesRequests(route))
+    ((isKeptWarm(route.fn) || exec.specs.isService(route)) && exec.specs.needsInstances(route))
   const rolloutsOf = (fnIds: readonly string[]) =>
     fnIds.flatMap(id => store.routes.fnById(id)?.rollout ?? [])
   return {

@@ -74,6 +74,7 @@ const runtimeSchema = () =>
       t.Object({ state: oneOf(['running', 'failed']), reason: t.Optional(t.String()) }),
     ),
     is_service: recent(t.Boolean()),
+    is_static: recent(t.Boolean()),
     process_types: t.Optional(t.Array(processTypeSchema())),
   })
 export type FnRuntime = Json<typeof runtimeSchema>

@@ -155,6 +155,7 @@ const reports: NodeReports = {
       instances: [],
       data_file: `${fnId}.db`,
       is_service: false,
+      is_static: false,
     },
     nodes: [1],
     missing: [],
@@ -234,7 +235,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     }),
     catchUp: linearize,
     fnOfCall: () => undefined,
-    serviceOf: () => undefined,
+    manifestOf: () => undefined,
     rollouts: noRollouts,
     table: { ...accessTable, ...options.rules },
   })

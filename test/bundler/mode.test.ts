@@ -216,7 +216,7 @@ test.each([
 
 test('only a Ruby project gets the variables for production, and its config wins', async () => {
   const envOf = async (files: Files, start: string) =>
-    Object((await bundle(files, { start })).manifest.env)
+    Object((await bundle(files, { start })).manifest).env ?? {}
   const env = await envOf({ Gemfile: '' }, './run')
   expect(env).toMatchObject({ RACK_ENV: 'production', RAILS_LOG_TO_STDOUT: 'enabled' })
   expect(await envOf(server, 'ruby app.rb')).toEqual(env)
@@ -238,4 +238,49 @@ test.each<[Files, RegExp]>([
 ])('the deploy names what it does not read: %j', async (files, warning) => {
   const { notes = [] } = await bundle(files, { start: 'serve' })
   expect(notes.filter(note => note.includes('does not read')).join()).toMatch(warning)
+})
+
+const page = { 'index.html': '<script src="./main.js"></script><script src=/src/main.ts></script>' }
+const vite = {
+  ...page,
+  ...pkg({ devDependencies: { vite: '7' } }),
+  'src/main.ts': 'export default 1',
+}
+const built = { 'dist/index.html': '' }
+const astro = { ...pkg({ dependencies: { astro: '5' } }), ...built }
+const olderCluster = { hasSites: async () => false }
+
+test.each<[string, Files, CodeOptions, string]>([
+  ['a page with its script', { ...page, 'main.js': 'alert(1)' }, {}, 'static site (index.html)'],
+  ['a page beside a handler', { ...page, ...handler }, {}, 'function'],
+  ['a handler that a page loads', { ...page, 'main.js': handler['index.js'] }, {}, 'function'],
+  ['a page with a start script', { ...page, ...starts('serve') }, {}, 'web service'],
+  ['a forced site', { ...page, ...handler }, { mode: 'static' }, 'static site (as requested)'],
+  ['Vite', { ...vite, ...built }, {}, 'static site (Vite preset)'],
+  ['Vite with a server', { ...vite, ...built, ...server }, {}, 'function'],
+  ['Astro', astro, {}, 'static site (static Astro preset)'],
+  ['Astro on an older cluster', astro, olderCluster, 'web service (static Astro preset)'],
+])('the mode of %s', async (_, files, options, mode) => {
+  expect(await modeOf(files, options)).toStartWith(`mode: ${mode}`)
+})
+
+test.each<[Files, CodeOptions, string]>([
+  [vite, {}, 'this Vite project has no dist/index.html'],
+  [{ ...page, 'app.py': '' }, {}, 'has no index.ts'],
+  [{ ...page, ...pkg({ scripts: { build: 'parcel' } }) }, {}, 'has no index.ts'],
+  [nuxt, { mode: 'static' }, 'would publish the source'],
+  [page, { mode: 'static', start: 'x' }, 'nothing runs'],
+  [page, olderCluster, 'too old for static sites'],
+])('what is no static site is not published: %#', async (files, options, message) => {
+  await expect(bundle(files, options)).rejects.toThrow(message)
+})
+
+test('a site has only its build, and neither project files nor keys', async () => {
+  const kept = { 'func.yaml': '', 'a.pem': 'PRIVATE KEY-----', '.fndignore': '*.md', 'a.md': '' }
+  for (const files of [
+    { ...vite, ...built },
+    { ...page, ...kept, 'node_modules/a.js': '' },
+  ]) {
+    expect((await bundle(files)).files.map(one => one.path)).toEqual(['site/index.html'])
+  }
 })

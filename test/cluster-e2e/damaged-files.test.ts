@@ -1,4 +1,5 @@
 /** Damaged files, wrong keys and copied data directories, on real nodes. */
+
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import {
   chmodSync,
@@ -11,6 +12,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
+import { Workspace } from '../deploy/workspace.ts'
 import { Fnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { cli, clusterTimeoutMs, LocalCluster } from './local-cluster.ts'
@@ -104,6 +106,26 @@ test('a member replaces damaged files and keys from its peers', async () => {
   await until(async () => (await second.metric('fnd_data_repaired_total')) === 4)
   expect(await call(second)).toBe('GOOD secret')
   expect((await cli(first, 'status')).stdout).toContain('has been repaired')
+})
+
+test('a member never serves the damaged files of a site, and gets them from its peers', async () => {
+  const [first, second] = [cluster.node(0), cluster.node(1)]
+  const files = { 'index.html': 'a page', 'large.bin': body }
+  using work = new Workspace(first, files)
+  await work.ok('deploy . --app e2e --name site')
+  const objectOf = (text: string) =>
+    pathOf(second, `bundles/trees/objects/${Bun.SHA256.hash(text, 'hex')}`)
+  const isServedThere = async () => {
+    const headers = { authorization: `Bearer ${first.token}`, 'fnd-explain': '1' }
+    const response = await fetch(`${second.url}/t/e2e/site/`, { method: 'HEAD', headers })
+    return response.ok && response.headers.get('fnd-route')?.includes('warm-here') === true
+  }
+  for (const [name, text] of Object.entries(files)) {
+    await until(isServedThere, 'the node has the site')
+    writeFileSync(objectOf(text), `X${text.slice(1)}`)
+    expect((await call(second, `site/${name}`)) === text).toBe(true)
+    await until(async () => (await Bun.file(objectOf(text)).text().catch(String)) === text)
+  }
 })
 
 test('a clone is refused, a moved node works, and an older copy stays out', async () => {

@@ -15,7 +15,7 @@ import {
 import { connect, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { BundleContent } from '../../src/bundler/bundle.ts'
+import type { FunctionContent } from '../../src/bundler/bundle.ts'
 import { packBundle } from '../../src/bundler/pack.ts'
 import { checkedFetch, type Release } from '../api/responses.ts'
 import { Launcher } from '../launcher.ts'
@@ -72,7 +72,7 @@ export type Code =
   | { readonly fixture: string; readonly form?: 'fdk' }
   | { readonly program: string; readonly files?: Readonly<Record<string, string>> }
 
-export function content(code: Code): BundleContent {
+export function content(code: Code): FunctionContent {
   if ('program' in code) {
     const files = Object.entries({ ...code.files, run: code.program })
     return {

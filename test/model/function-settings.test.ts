@@ -136,6 +136,8 @@ const samples: Readonly<Record<string, Samples>> = {
     valid: texts('address', 'token', 'header:X-Key'),
     invalid: texts('ip', 'header'),
   },
+  compress: { valid: [['true', true]], invalid: texts('maybe') },
+  spa: { valid: [['true', true]], invalid: texts('maybe') },
   runtime: words('node', 'embedded'),
   'health-path': words('/healthz', '/'),
   'start-timeout': { valid: [...numbers(600, 1), ['2m', 120]], invalid: numbers(-1, 601) },
@@ -177,6 +179,7 @@ function effectOf(fn: Fn) {
     spec,
     processes,
     access,
+    responses: readSettings(functionSettings.responses, fn.annotations),
     policy: policyOf(fn.annotations),
   }
 }
@@ -201,6 +204,7 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   disk: ['directory', 'service'],
   processes: ['service'],
   'release-timeout': ['service'],
+  spa: [],
   'rate-limit-by': [],
   'async-methods': [],
   'async-status': [],
@@ -222,6 +226,14 @@ test.each([
   const warnings = warningsOf(kind, args.split(' '), stored.split(' ').filter(Boolean))
   expect(warnings).toEqual([
     expect.stringMatching(new RegExp(`^${name} has no effect: .*${reason}`)),
+  ])
+})
+
+test('a static site takes --spa and --sticky, but no settings of instances', () => {
+  const sent = Object(fieldsOfFlags('--spa', '--sticky', '--min-instances=1').annotations)
+  const manifest = { version: 1, kind: 'static' } as const
+  expect(effectWarnings({ app: 'shop', name: 'web', stored: {}, sent, manifest })).toEqual([
+    'min-instances has no effect: a static site has no instances',
   ])
 })
 

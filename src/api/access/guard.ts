@@ -23,7 +23,7 @@ export interface GuardDeps extends AuditorDeps, Pick<Owners, 'fnOfCall'> {
   readonly tokens: Tokens
   /** Resolves when this node knows every acknowledged change. Rejects with `FndError`. */
   readonly catchUp: () => Promise<void>
-  readonly serviceOf: VisitDeps['serviceOf']
+  readonly manifestOf: VisitDeps['manifestOf']
   readonly rollouts: VisitDeps['rollouts']
   readonly table?: AccessTable
 }

@@ -1,7 +1,9 @@
 /** Creates or updates a function, its app and its trigger in one atomic change. */
+
 import { FndError } from '../../base/errors.ts'
 import type { HostFields } from '../../model/hosts.ts'
 import type { FnInput } from '../../model/inputs.ts'
+import { isWholeApp } from '../../model/manifest.ts'
 import { methodsOverlap } from '../../model/methods.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { processCountsOf } from '../../model/process-types.ts'
@@ -16,7 +18,7 @@ import type { WireDeploy } from '../../wire/deploys.ts'
 import { type AdminDeps, publicBase, stampFrom, type WithVisit, withVisit } from '../admin.ts'
 import { type VersionDeps, versionToWire } from '../functions/versions.ts'
 import type { RouteHandlers } from '../handlers.ts'
-import { deployedHosts, serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
+import { deployedHosts, manifestOf, serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
 import {
   checkFnStarts,
   defaultsFor,
@@ -188,7 +190,7 @@ function triggerCommand(
   const { state } = deps
   const { source: wanted } = input
   // A deploy without a trial start does not know that a service has its own routes.
-  const isApp = input.is_app === true || serviceOf(deps, fn) !== undefined
+  const isApp = input.is_app === true || isWholeApp(manifestOf(deps, fn))
   const existing = state.triggers({ appId: fn.appId, fnId: fn.id }, all)
   const given = wanted && widenToPrefix(wanted, isApp)
   const same = existing.find(one => !given || addressOf(one.source) === addressOf(given))

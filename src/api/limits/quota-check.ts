@@ -1,5 +1,6 @@
 /** Checks changes against the memory quotas of apps. */
 import { FndError } from '../../base/errors.ts'
+import type { BundleManifest } from '../../model/manifest.ts'
 import {
   type Footprint,
   type MemoryNeed,
@@ -9,7 +10,6 @@ import {
 } from '../../model/memory-quota.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { processCountsOf } from '../../model/process-types.ts'
-import type { ServiceManifest } from '../../model/service-manifest.ts'
 import { fnSettings } from '../../model/settings.ts'
 import type { Command } from '../../store/state/commands.ts'
 import { patchedApp } from '../../store/state/kinds/apps.ts'
@@ -19,7 +19,7 @@ import type { Reads } from '../../store/state/state.ts'
 
 export interface QuotaDeps {
   readonly state: Reads
-  readonly serviceOf: (fn: Fn) => ServiceManifest | undefined
+  readonly manifestOf: (fn: Fn) => BundleManifest | undefined
 }
 
 /** A function, and its other versions that get calls. */
@@ -158,9 +158,11 @@ function runningAfter(state: Reads, { fn, canaries }: Running, step: FnChange): 
   return { fn: wanted, canaries: canaries.map(one => ({ ...one, ...memory })) }
 }
 
-function needOf({ state, serviceOf }: QuotaDeps, fns: ReadonlyMap<string, Running>): MemoryNeed {
+function needOf({ state, manifestOf }: QuotaDeps, fns: ReadonlyMap<string, Running>): MemoryNeed {
   const footprints = [...fns.values()].flatMap(({ fn, canaries }): Footprint[] => {
-    const service = serviceOf(fn)
+    const manifest = manifestOf(fn)
+    if (manifest?.kind === 'static' && canaries.length === 0) return []
+    const service = manifest?.kind === 'service' ? manifest : undefined
     const counts = service === undefined ? [] : processCountsOf(service, fn.annotations).values()
     const own = {
       name: fn.name,

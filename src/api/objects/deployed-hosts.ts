@@ -1,4 +1,5 @@
 /** The host names that a deploy gives to a function's trigger. */
+
 import {
   appDomainsOf,
   defaultHostSetting,
@@ -8,8 +9,8 @@ import {
   hostSetting,
   wildcardOf,
 } from '../../model/hosts.ts'
+import { type BundleManifest, isWholeApp } from '../../model/manifest.ts'
 import type { Annotations, App, Fn } from '../../model/objects.ts'
-import type { ServiceManifest } from '../../model/service-manifest.ts'
 import { ownDomainsOf } from '../access/host-reach.ts'
 import type { AdminDeps } from '../admin.ts'
 import { ownHosts } from '../own-hosts.ts'
@@ -31,12 +32,18 @@ export interface DeployedTrigger {
   readonly isPlanned?: (name: string) => boolean
 }
 
-/** Undefined unless the function is a web service whose code is on this node. */
-export function serviceOf({ bundles }: Pick<Deps, 'bundles'>, { image }: Pick<Fn, 'image'>) {
+/** Undefined unless the function has a bundle that is on this node. */
+export function manifestOf({ bundles }: Pick<Deps, 'bundles'>, { image }: Pick<Fn, 'image'>) {
   const hash = /^bundle:(.*)/.exec(image)?.[1]
-  const manifest = hash === undefined ? undefined : bundles.get(hash)?.manifest
-  const isService = manifest !== undefined && 'kind' in manifest && manifest.kind === 'service'
-  return isService ? (manifest as ServiceManifest) : undefined
+  return (hash === undefined ? undefined : bundles.get(hash)?.manifest) as
+    | BundleManifest
+    | undefined
+}
+
+/** Undefined unless the function is a web service whose code is on this node. */
+export function serviceOf(deps: Pick<Deps, 'bundles'>, fn: Pick<Fn, 'image'>) {
+  const manifest = manifestOf(deps, fn)
+  return manifest?.kind === 'service' ? manifest : undefined
 }
 
 /** A service that has only other process types takes no requests, and so needs no trigger. */
@@ -79,7 +86,7 @@ function defaultHostOf(
   const { state, config } = deps
   const stored = JSON.parse(old[defaultHostSetting] ?? '""') as string
   // An earlier version may still be a service.
-  if (serviceOf(deps, fn) === undefined) return stored
+  if (!isWholeApp(manifestOf(deps, fn))) return stored
   const namesIn = (domains: readonly string[]) => defaultHostsOf(app.name, fn.name, domains)
   const names = namesIn(ownDomainsOf(state, app.name, config.domain))
   // A service keeps its name when an app with a similar name appears.

@@ -1,6 +1,8 @@
 /** Computes the commands that make an app match its project, and a readable list of them. */
+
 import { FndError } from '../../base/errors.ts'
 import { hostsOf } from '../../model/hosts.ts'
+import { isWholeApp } from '../../model/manifest.ts'
 import { methodsOverlap } from '../../model/methods.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
 import { hiddenValue, invokeKeySetting, triggerSettings } from '../../model/settings.ts'
@@ -14,7 +16,7 @@ import { type AdminDeps, stampFrom, type WithVisit } from '../admin.ts'
 import { deployCommand, newDeployedFn, triggerNameOf, widenToPrefix } from '../deploy/deploys.ts'
 import {
   deployedHosts,
-  serviceOf,
+  manifestOf,
   takesRequests,
   withOwnDefaultHost,
 } from '../objects/deployed-hosts.ts'
@@ -220,8 +222,8 @@ export class Plan {
     const name = triggerNameOf(input)
     const old = stored.find(one => one.name === name)
     const kept = isPruned || input.source !== undefined ? undefined : (old ?? stored[0])
-    const isService = serviceOf(this.#deps, fn) !== undefined
-    const isPrefix = isService || (isApp ?? old?.source.endsWith('/*') ?? false)
+    const hasOwnPaths = isWholeApp(manifestOf(this.#deps, fn))
+    const isPrefix = hasOwnPaths || (isApp ?? old?.source.endsWith('/*') ?? false)
     const source = widenToPrefix(input.source ?? kept?.source ?? `/${input.name}`, isPrefix)
     const annotations = deployedHosts(this.#deps, {
       app: this.app,

@@ -52,15 +52,20 @@ export function listDirectory(dir: string, options: DirectoryOptions = {}): Dire
   try {
     return new Listing(realpathSync(dir), options).content()
   } catch (cause) {
-    const { code, path } = cause as NodeJS.ErrnoException
-    if (path === undefined) throw cause
-    throw new CliError('failed', `cannot read ${path} (${code})`, {
-      hint: path.includes('\ufffd')
-        ? 'rename it; its name is not valid UTF-8'
-        : 'make it readable, or name it in .fndignore',
-      cause,
-    })
+    throw explainUnreadable(cause)
   }
+}
+
+/** Turns an error of the file system into a `CliError`. */
+export function explainUnreadable(cause: unknown): unknown {
+  const { code, path } = cause as NodeJS.ErrnoException
+  if (path === undefined) return cause
+  return new CliError('failed', `cannot read ${path} (${code})`, {
+    hint: path.includes('\ufffd')
+      ? 'rename it; its name is not valid UTF-8'
+      : 'make it readable, or name it in .fndignore',
+    cause,
+  })
 }
 
 /** One line for each reason, for the deploy to print. */

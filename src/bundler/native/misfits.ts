@@ -85,6 +85,7 @@ function hintFor({ os, cpu = '<x64 or arm64>', libc = 'glibc' }: Platform, isPac
 
 /** The files with which the code starts, on this machine. */
 function entriesOf({ manifest, files, inputDir }: BundleContent): string[] {
+  if (manifest.kind === 'static') return []
   if (manifest.kind !== 'service') {
     return files.flatMap(({ path, origin }) => (path === manifest.entry && origin) || [])
   }

@@ -1,4 +1,4 @@
-/** Reads from a directory what the choice between function and web service depends on. */
+/** Reads from a directory what the choice of its mode depends on. */
 
 import { existsSync, readFileSync, realpathSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -8,10 +8,11 @@ import { relativePath } from '../platform.ts'
 import { procfileErrorOf, procfileOf } from '../procfile.ts'
 import { decodeText } from '../source.ts'
 import { fileAt, installedProgram, runners, startScriptOf, startWordsOf } from '../start-script.ts'
+import { hasPage, isLoadedByPage, isPlainSite } from '../static/facts.ts'
 import { manifestOf, trace } from '../trace.ts'
 import { wranglerOf } from '../wrangler.ts'
 import { asksForFunction, type ModeOptions, type ProjectFacts } from './mode.ts'
-import { nextStandalone, presets } from './presets.ts'
+import { nextStandalone, presets, vite } from './presets.ts'
 
 export function factsOf(dir: string, options: ModeOptions): ProjectFacts {
   if (asksForFunction(options)) return { processes: {} }
@@ -19,17 +20,22 @@ export function factsOf(dir: string, options: ModeOptions): ProjectFacts {
   const { prestart, start }: Record<string, unknown> = Object(scripts)
   const script = isCommand(start) ? [prestart, start].filter(isCommand).join(' && ') : undefined
   const packages = { ...Object(dependencies), ...Object(devDependencies) }
-  const rows = presets
+  const found = options.start === undefined ? entryIn(dir) : undefined
+  const entry = found && runsInBrowser(dir, found, 'vite' in packages) ? undefined : found
+  const processes = procfileOf(dir)
+  const hasCode = entry !== undefined || Object.keys(processes).length > 0
+  const isPage = hasPage(dir) && (!hasCode || options.mode === 'static')
+  const rows = [...presets, ...(isPage ? [vite] : [])]
     .filter(row => row.package in packages)
     .map(row => ({ ...row, isBuilt: existsSync(join(dir, row.output)) }))
-  const entry = options.start === undefined ? entryIn(dir) : undefined
   // Its package.json is a copy of the project's, whose start script does not work here.
   const standalone = nextStandalone(dir)
   if (standalone !== undefined) rows.unshift({ ...standalone, isBuilt: true })
   return {
-    processes: procfileOf(dir),
+    processes,
     procfileError: procfileErrorOf(dir),
     hasIgnoreFile: existsSync(join(dir, '.fndignore')),
+    isPlainSite: isPage && isPlainSite(dir),
     script: standalone === undefined ? script : undefined,
     preset: rows.find(row => row.isBuilt) ?? rows[0],
     entry: entry && relativePath(dir, entry),
@@ -86,6 +92,13 @@ const anyExport = /^\s*export\s|\bexports(?:\.\w+)?\s*=/m
 const listens = /\b(?:listen|serve)\)?\(|\b(?:server|app)\.start\(/
 /** An app that listens on its author's machine, and is exported for a platform. */
 const listensLocally = /\bif \((?![^\n]*['"]test['"])[^\n]*process\.env[^\n]*\n?[^\n]*\blisten\(/
+
+/** A page's `main.js` has the name of an entry file. Svelte's template even exports its app. */
+function runsInBrowser(dir: string, entry: string, usesVite: boolean): boolean {
+  if (!isLoadedByPage(dir, entry)) return false
+  const text = decodeText(entry, readFileSync(entry))
+  return usesVite || ![platformHandler, defaultExport, listens].some(sign => sign.test(text))
+}
 
 /** Whether the entry waits to be called. `isStarted` if the start command runs this very file. */
 function isHandler(dir: string, entry: string, isStarted: boolean): boolean {

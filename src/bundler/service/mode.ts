@@ -1,10 +1,10 @@
-/** Decides whether code is deployed as a function or as a web service. Pure. */
+/** Decides whether code is deployed as a function, a web service or a static site. Pure. */
 import { CliError } from '../../base/cli-error.ts'
 import type { Preset } from './presets.ts'
 
 /** From flags, or from the fields of func.yaml. */
 export interface ModeOptions {
-  readonly mode?: 'function' | 'service' | undefined
+  readonly mode?: 'function' | 'service' | 'static' | undefined
   readonly start?: string | undefined
   readonly exec?: boolean
   readonly entry?: string
@@ -17,6 +17,8 @@ export interface ProjectFacts {
   /** The first line of the Procfile that does not do what it seems to. */
   readonly procfileError?: string | undefined
   readonly hasIgnoreFile?: boolean
+  /** It has an `index.html`, and no code to build or run. */
+  readonly isPlainSite?: boolean
   /** The start script, after the `prestart` script. */
   readonly script?: string | undefined
   readonly preset?: (Preset & { readonly isBuilt: boolean }) | undefined
@@ -34,10 +36,49 @@ export interface ServiceMode {
   readonly env?: Readonly<Record<string, string>> | undefined
 }
 
-export type Mode = ServiceMode | { readonly kind: 'function'; readonly reason: string }
+interface StaticMode {
+  readonly kind: 'static'
+  readonly reason: string
+  /** The files to serve, relative to the deployed directory. */
+  readonly dir: string
+}
+
+export type Mode = ServiceMode | StaticMode | { readonly kind: 'function'; readonly reason: string }
 
 /** `facts` is undefined for a file. Throws `CliError` if a web service cannot be started. */
 export function decideMode(options: ModeOptions, facts: ProjectFacts | undefined): Mode {
+  return staticMode(options, facts) ?? runningMode(options, facts)
+}
+
+function staticMode(options: ModeOptions, facts: ProjectFacts | undefined): StaticMode | undefined {
+  const isForced = options.mode === 'static'
+  if (facts === undefined || options.start !== undefined || asksForFunction(options)) {
+    if (!isForced) return undefined
+    throw new CliError('usage', 'a static site is a directory in which nothing runs', {
+      hint: 'name the directory with index.html, and leave out --start, --exec and --entry',
+    })
+  }
+  const { preset, script, processes, isPlainSite } = facts
+  const hasCommands = script !== undefined || Object.keys(processes).length > 0
+  if (!isForced && (hasCommands || options.mode === 'service')) return undefined
+  if (preset?.site !== undefined) {
+    if (!preset.isBuilt) throw notBuilt(preset)
+    return { kind: 'static', reason: `${preset.name} preset`, dir: preset.site }
+  }
+  if (preset === undefined && (isForced || isPlainSite)) {
+    return { kind: 'static', reason: isForced ? 'as requested' : 'index.html', dir: '.' }
+  }
+  if (!isForced) return undefined
+  throw new CliError(
+    'usage',
+    `--mode static would publish the source of this ${preset?.name} project`,
+    {
+      hint: 'build it, and name the directory that the build writes',
+    },
+  )
+}
+
+function runningMode(options: ModeOptions, facts: ProjectFacts | undefined): Mode {
   const isForced = options.mode === 'service' || options.start !== undefined
   const asFunction = asksForFunction(options)
   if (isForced) checkForced(options, asFunction, facts)
@@ -83,10 +124,11 @@ function checkForced({ start }: ModeOptions, asFunction: boolean, facts?: Projec
   if (start?.trim() === '') throw new CliError('usage', 'the start command is empty')
 }
 
-function notBuilt({ name, output, adapter }: Preset): CliError {
+function notBuilt({ name, output, adapter, site }: Preset): CliError {
   const needs = adapter === undefined ? '' : `configure ${adapter} and `
+  const elsewhere = site ? 'elsewhere, deploy that directory' : 'its server elsewhere, pass --start'
   return new CliError('usage', `this ${name} project has no ${output}`, {
-    hint: `${needs}pass --build; if the build writes its server elsewhere, pass --start`,
+    hint: `${needs}pass --build; if the build writes ${elsewhere}`,
   })
 }
 
@@ -109,6 +151,7 @@ export function ignoredByFunction({
 }
 
 export function describeMode(mode: Mode): string {
+  if (mode.kind === 'static') return `mode: static site (${mode.reason})`
   return mode.kind === 'service'
     ? `mode: web service (${mode.reason}): ${mode.start ?? 'no web process'}`
     : `mode: function (${mode.reason})`

@@ -11,6 +11,8 @@ export interface Preset {
   /** A file that the build writes. Of a framework's rows, the first whose file exists applies. */
   readonly output: string
   readonly start: string
+  /** The build is a static site in this directory, so `start` is needed only for a web service. */
+  readonly site?: string
   readonly env?: Readonly<Record<string, string>>
   readonly warning?: string
   /** The package without which the build writes no server. */
@@ -43,10 +45,20 @@ export const presets: readonly Preset[] = [
     name: 'static Astro',
     package: 'astro',
     output: 'dist/index.html',
+    site: 'dist',
     start: 'astro preview --port $PORT --allowed-hosts',
     env: { ASTRO_TELEMETRY_DISABLED: '1' },
   },
 ]
+
+/** Many servers and libraries use Vite too, so it applies only to a project that is a page. */
+export const vite: Preset = {
+  name: 'Vite',
+  package: 'vite',
+  output: 'dist/index.html',
+  site: 'dist',
+  start: 'vite preview --port $PORT',
+}
 
 /** The preset for what Next.js writes with `output: 'standalone'`, or for a copy of it. */
 export function nextStandalone(dir: string): Preset | undefined {

@@ -200,23 +200,29 @@ function nodesOf({ instances }: RunningFn): [string, string][] {
 
 function describeFn(app: WireApp, fn: RunningFn, history: Summary | undefined): string {
   const missing = fn.isolation.measures.filter(measure => !measure.enforced)
-  return formatFields([
-    ['function', `${app.name}/${fn.name}`],
-    ['id', fn.id],
-    ['image', fn.image],
-    ...imageFields(fn.image_status),
+  const instances = [
     ['memory', `${fn.memory} MiB`],
     ['timeout', `${fn.timeout} s`],
     ['idle timeout', `${fn.idle_timeout} s`],
     ['concurrency', `${fn.concurrency} per instance`],
     ['instances', `${fn.idle} idle, ${fn.busy} busy, ${fn.paused} paused`],
+  ] as const
+  const isolation = [
+    ['isolation', fn.isolation.level],
+    ...missing.map(({ name, note }) => ['not enforced', `${name}: ${note}`] as const),
+  ] as const
+  return formatFields([
+    ['function', `${app.name}/${fn.name}`],
+    ['id', fn.id],
+    ['image', fn.image],
+    ...imageFields(fn.image_status),
+    ...(fn.is_static ? [['mode', 'static site'] as const] : instances),
     ...nodesOf(fn),
     ...historyFields(history),
     ...processFields(fn.process_types),
     ...(fn.rollout ? [['rollout', rolloutText(fn.rollout)] as const] : []),
     ...(fn.data_file ? [['warning', dataWarning(fn.data_file)] as const] : []),
-    ['isolation', fn.isolation.level],
-    ...missing.map(({ name, note }) => ['not enforced', `${name}: ${note}`] as const),
+    ...(fn.is_static ? [] : isolation),
     ['invoke', endpointOf(fn, invokeEndpoint) ?? ''],
     ...accessFields(`${app.name}/${fn.name}`, fn),
     ['created', fn.created_at ?? ''],

@@ -6,7 +6,7 @@ export function addCodeOptions(command: Command): Command {
   const mode = new Option('--mode <mode>', 'how a directory runs (default: detected)')
   return command
     .option('--start <command>', 'run the directory as a web service with this shell command')
-    .addOption(mode.choices(['function', 'service']))
+    .addOption(mode.choices(['function', 'service', 'static']))
     .option('--build', "install the project's packages and run its build script first")
     .option('--exec', 'the code is an executable instead of TypeScript or JavaScript')
     .option('--entry <name>', "the function's file in the directory")

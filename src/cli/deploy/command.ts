@@ -29,10 +29,10 @@ import type { Sources } from './watch.ts'
 export function addDeploy(program: Command, host: Host): void {
   const command = program
     .command('deploy')
-    .description('deploy a function, a web service, a Docker image or a project')
+    .description('deploy a function, a web service, a static site, an image or a project')
     .argument(
       '[file-or-dir]',
-      'TypeScript or JavaScript code, a directory with a start command, a project, or with --exec an executable (default: the project in this directory)',
+      'TypeScript or JavaScript code, a directory with a start command or an index.html, a project, or with --exec an executable (default: the project in this directory)',
     )
     .option('--image <reference>', 'deploy this Docker image, pinned to its current digest')
     .option('--app <app>', 'app name (default: the directory name, or "default" for a file)')
@@ -55,6 +55,7 @@ export function addDeploy(program: Command, host: Host): void {
     ['fnd deploy ./shop --memory 256MiB', 'a directory with its npm dependencies'],
     ['fnd deploy ./site --build', 'install, build, and run its start script'],
     ["fnd deploy . --start 'gunicorn app:app'", 'a web service in any language'],
+    ['fnd deploy ./dist --app shop --spa', 'the built files of a single-page app'],
     ['fnd deploy hello.ts --app shop --path /greet', 'in app shop at /t/shop/greet'],
     ['fnd deploy ./shop --host shop.example', 'at http://shop.example/ too'],
     ['fnd deploy --exec ./program --concurrency 4', 'an executable that uses http-stream'],
@@ -171,7 +172,8 @@ export async function planDeploy(
 function withServerCheck({ client }: Session, options: DeployOptions): DeployOptions {
   const hasServices = async () => (await import('./release-support.ts')).hasServices(client)
   const platforms = async () => (await import('./release-support.ts')).platformsOf(client)
-  return { ...options, hasServices, platforms }
+  const hasSites = async () => (await import('./release-support.ts')).hasSites(client)
+  return { ...options, hasServices, hasSites, platforms }
 }
 
 async function projectsToDeploy(
@@ -181,10 +183,8 @@ async function projectsToDeploy(
   if ((image ?? exec ?? entry) !== undefined) return []
   const dirs = await projectsAt(path)
   // With a start command, a file such as config/app.yaml is data of the service.
-  const isService = start !== undefined || mode === 'service'
-  return isService && !dirs.includes(path ?? '.') && !/\.(?:ya?ml|json)$/.test(path ?? '')
-    ? []
-    : dirs
+  const isWhole = start !== undefined || mode === 'service' || mode === 'static'
+  return isWhole && !dirs.includes(path ?? '.') && !/\.(?:ya?ml|json)$/.test(path ?? '') ? [] : dirs
 }
 
 function checkSingleUse(path: string | undefined, options: DeployOptions): void {
@@ -265,7 +265,11 @@ async function deploy(
   } else {
     const write = { stored, sent: annotation }
     const schedules = await describeScheduleWrite(`${names.app}/${names.name}`, write)
-    await session.terminal.line([describe(deployed, tookS), ...schedules].join('\n'))
+    const isSite = content.manifest.kind === 'static'
+    const shown = isSite
+      ? { ...deployed, url: deployed.url?.replace(/\/?$/, '/') ?? null }
+      : deployed
+    await session.terminal.line([describe(shown, tookS), ...schedules].join('\n'))
   }
   return content
 }

@@ -80,15 +80,17 @@ export async function checkStaysService(
   client: FndClient,
   appId: string | undefined,
   name: string,
-  { functionReason }: BundleContent,
+  { modeReason, manifest }: BundleContent,
 ): Promise<void> {
-  const fn = appId && functionReason !== undefined ? await findFn(client, appId, name) : undefined
+  const fn = appId && modeReason !== undefined ? await findFn(client, appId, name) : undefined
   if (fn === undefined) return
   const described = await client.request('GET /fnd/v1/fns/:fn_id', { fn_id: fn.id })
   if (!('is_service' in described && described.is_service)) return
-  const message = `${name} is a web service, and would become a function: ${functionReason}`
+  const [kind, mode] =
+    manifest.kind === 'static' ? ['static site', 'static'] : ['function', 'function']
+  const message = `${name} is a web service, and would become a ${kind}: ${modeReason}`
   throw new CliError('failed', message, {
-    hint: 'correct the start command or pass --build; to deploy a function, pass --mode function',
+    hint: `correct the start command or pass --build; to deploy a ${kind}, pass --mode ${mode}`,
   })
 }
 

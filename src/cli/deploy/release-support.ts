@@ -3,7 +3,12 @@ import { readFileSync } from 'node:fs'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent, BundleFile } from '../../bundler/bundle.ts'
 import type { Platform } from '../../bundler/native/binary.ts'
-import { bundleFeatures, isOwnScript, webServices } from '../../store/bundles/features.ts'
+import {
+  bundleFeatures,
+  isOwnScript,
+  staticSites,
+  webServices,
+} from '../../store/bundles/features.ts'
 import type { FndClient } from '../client.ts'
 import type { ReleaseOptions } from './types.ts'
 
@@ -54,6 +59,10 @@ export async function platformsOf(client: FndClient): Promise<readonly Platform[
 /** Whether every node of the cluster runs web services. */
 export function hasServices(client: FndClient): Promise<boolean> {
   return hasCommandVersion(client, webServices.since)
+}
+
+export function hasSites(client: FndClient): Promise<boolean> {
+  return hasCommandVersion(client, staticSites.since)
 }
 
 export async function hasCommandVersion(client: FndClient, version: number): Promise<boolean> {

@@ -1,5 +1,7 @@
 /** Uploads a bundle, and creates or updates its app, function and trigger on the server. */
+
 import type { BundleContent } from '../../bundler/bundle.ts'
+import { isWholeApp } from '../../model/manifest.ts'
 import { privateSetting } from '../../model/settings.ts'
 import type { BodyOf } from '../../wire/client.ts'
 import type { WireDeploy } from '../../wire/deploys.ts'
@@ -37,8 +39,7 @@ export async function release(
     ...target,
     ...(givenSource === undefined ? {} : { source: source ?? givenSource }),
   }
-  const app =
-    built.functionReason === undefined ? undefined : await findApp(session.client, given.app)
+  const app = built.modeReason === undefined ? undefined : await findApp(session.client, given.app)
   await checkStaysService(session.client, app?.id, given.name, built)
   const image = await uploadBundle(session, content)
   const deploy = () => checkAndRelease(session, { image, digest: null, content }, options)
@@ -53,7 +54,7 @@ async function checkAndRelease(
   options: ReleaseOptions,
 ): Promise<Deployed> {
   const trial = options.check === true ? await tryStart(session, { image, content }, options) : {}
-  const isApp = content.manifest.kind === 'service' || trial.isApp === true
+  const isApp = isWholeApp(content.manifest) || trial.isApp === true
   const tried = { ...options, ...(trial.runtime && { runtime: trial.runtime }) }
   return releaseCode(session.client, { image, digest: null, isApp, content }, tried)
 }

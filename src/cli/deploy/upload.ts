@@ -1,8 +1,10 @@
-/** Uploads a bundle unless the server has it: a service file by file, and other code as a tar. */
+/** Uploads a bundle unless the server has it: a service or site by file, and other code as a tar. */
+
 import { Readable } from 'node:stream'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { type PackedBundle, packBundle } from '../../bundler/pack.ts'
+import { isWholeApp } from '../../model/manifest.ts'
 import { bundleFilesMax } from '../../model/objects.ts'
 import type { Session } from '../session.ts'
 import { checkBundleSize } from './bundle-size.ts'
@@ -16,7 +18,7 @@ export async function uploadBundle(
   content: BundleContent,
   isDry = false,
 ): Promise<string> {
-  if (content.manifest.kind === 'service') {
+  if (isWholeApp(content.manifest)) {
     const { uploadTree } = await import('./upload-tree.ts')
     return `bundle:${await uploadTree(target, content, isDry)}`
   }

@@ -1,8 +1,10 @@
 /** `fnd run` deploys one function to a private node, and calls or serves it. */
+
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { buildBundleContent, type CodeOptions, configOf } from '../../bundler/content.ts'
+import { isWholeApp } from '../../model/manifest.ts'
 import type { QueryOf } from '../../wire/client.ts'
 import { bodyFrom } from '../body.ts'
 import { type CallOptions, headerLine, invoke } from '../calls/call.ts'
@@ -54,12 +56,12 @@ async function run(session: Session, path: string, options: RunOptions): Promise
     await (await import('../deploy/build.ts')).buildProject(session, path, configOf(options))
   // Bundle before starting the node, because most errors are in the source.
   const content = await buildBundleContent(path, options)
-  const isService = content.manifest.kind === 'service'
-  if (isService) for (const note of content.notes ?? []) session.terminal.note(note)
+  const isApp = isWholeApp(content.manifest)
+  if (isApp) for (const note of content.notes ?? []) session.terminal.note(note)
   await withPrivateNode(session, { port: options.port }, async ({ session: own, closed }) => {
     const { name } = namesOf(path, {})
     // Only a trial start shows whether the code has its own routes. A single call uses the id.
-    const target = { app: 'run', name, trigger: true, check: body === undefined || isService }
+    const target = { app: 'run', name, trigger: true, check: body === undefined || isApp }
     const deploy = (bundle: BundleContent) => release(own, bundle, { ...options, ...target })
     const deployed = await deploy(content)
     if (body !== undefined) await callOnce(own, deployed, body, options)

@@ -1,4 +1,5 @@
 /** Prepares the code of a project's function: a bundle, an existing image, or a built image. */
+
 import { existsSync, realpathSync } from 'node:fs'
 import { dirname, join, resolve, sep } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
@@ -7,6 +8,7 @@ import { buildBundleContent, type CodeOptions, withoutFiles } from '../../bundle
 import { statOf } from '../../bundler/references.ts'
 import { isCode } from '../../bundler/source.ts'
 import { manifestOf } from '../../bundler/trace.ts'
+import { isWholeApp } from '../../model/manifest.ts'
 import { buildProject, packageOf } from '../deploy/build.ts'
 import { checkStaysService, digestKey } from '../deploy/conflicts.ts'
 import { prepareImage } from '../deploy/image.ts'
@@ -144,7 +146,7 @@ async function bundleOf(job: CodeJob, path: string): Promise<BundleContent> {
     .filter(dir => dir !== own)
   // Deeper in a service, a file named app.yaml is its own data.
   const isOurs = (file: string) =>
-    isProjectFile(file) && (content.manifest.kind !== 'service' || dirname(file) === own)
+    isProjectFile(file) && (!isWholeApp(content.manifest) || dirname(file) === own)
   const lean = withoutFiles(
     content,
     file => isOurs(file) || others.some(dir => file.startsWith(dir + sep)),

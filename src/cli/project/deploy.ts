@@ -1,6 +1,8 @@
 /** `fnd deploy` and `fnd diff` of projects. */
+
 import { resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
+import { isWholeApp } from '../../model/manifest.ts'
 import type { WireBacklog } from '../../wire/calls.ts'
 import type { BodyOf } from '../../wire/client.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
@@ -189,12 +191,11 @@ async function prepareRequest(
     const adopted = await adoptSchedules(session, adoption, options, `${fn.name}: `)
     // Fn's `runtime` names a language. Only the code of a web service passes the setting on.
     const all = { ...adopted, ...annotations, 'fnd.io/runtime': undefined, ...code.annotations }
-    const isService = code.content?.manifest.kind === 'service'
     functions.push({
       ...fields,
       image: code.image,
       annotations: all,
-      ...(isService && { is_app: true }),
+      ...(isWholeApp(code.content?.manifest) && { is_app: true }),
     })
     candidates.set(`function ${fn.name}`, { content: code.content, annotations: all })
     writes.set(`${project.name}/${fn.name}`, { stored, sent: all, isPruned: options.prune })

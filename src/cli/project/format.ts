@@ -107,7 +107,7 @@ const func = {
   code: text,
   exec: text,
   start: verbatim,
-  mode: oneOf('function', 'service'),
+  mode: oneOf('function', 'service', 'static'),
   include: list(text),
   exclude: list(text),
   override: ownMap(json(verbatim)),

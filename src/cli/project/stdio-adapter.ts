@@ -3,8 +3,10 @@
  * run it without a container, the bundle gets an entry point that starts it once per call. The
  * adapter's text is part of the bundle's hash, so changing it redeploys every such function.
  */
+
 import { readFileSync } from 'node:fs'
 import type { BundleContent } from '../../bundler/bundle.ts'
+import { isWholeApp } from '../../model/manifest.ts'
 
 const adapterPath = 'fnd-stdio.mjs'
 
@@ -51,7 +53,7 @@ export default async request => {
 `
 
 export function withStdioAdapter(bundle: BundleContent, isIron: boolean): BundleContent {
-  if (bundle.manifest.kind === 'service') return bundle
+  if (isWholeApp(bundle.manifest)) return bundle
   const { kind, entry, cwd } = bundle.manifest
   const code = kind === 'module' ? adapter : adapter.replace('[process.execPath, ', '[')
   const source = `const { entry, isIron } = ${JSON.stringify({ entry, isIron })}${code}`
@@ -74,7 +76,7 @@ export function withStdioAdapter(bundle: BundleContent, isIron: boolean): Bundle
 
 /** Whether the code serves requests by itself, whatever its format says. */
 export function isHandler({ manifest, files }: BundleContent): boolean {
-  if (manifest.kind !== 'module') return manifest.kind === 'service'
+  if (manifest.kind !== 'module') return isWholeApp(manifest)
   if (manifest.form === 'fdk' || manifest.listens) return true
   const { content = new Uint8Array() } = files.find(file => file.path === manifest.entry) ?? {}
   const bytes = 'file' in content ? readFileSync(content.file) : Buffer.from(content)

@@ -105,7 +105,13 @@ export class UpgradeGate {
         return replicator.put(hash, body, limits)
       },
       checkTreeSupport: () => this.require([webServices]),
-      putTree: (hash, frames, limits) => replicator.putTree(hash, frames, limits),
+      putTree: async (hash, frames, limits) => {
+        if (this.isOpen) return replicator.putTree(hash, frames, limits)
+        const missing = await store.bundles.putTree(hash, frames, limits)
+        if (missing.ids.length > 0) return missing
+        await check(hash)
+        return replicator.putTree(hash, [], limits)
+      },
       confirm: async hash => {
         if (!this.isOpen && replicator.get(hash) !== undefined) {
           // A response to HEAD has no body, so make the client upload and get the error then.

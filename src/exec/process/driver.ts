@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { assert, FndError } from '../../base/errors.ts'
 import type { Manifest } from '../../model/manifest.ts'
 import type { ServiceManifest } from '../../model/service-manifest.ts'
+import type { SiteManifest } from '../../model/site-manifest.ts'
 import type { RuntimeJob } from '../../runtime/main.ts'
 import type { Driver, FnSpec, Instance, Isolation, OutputSink } from '../driver.ts'
 import { HostNode } from '../host-node.ts'
@@ -44,7 +45,7 @@ import { Spares } from './spare.ts'
 import { unbufferedEnv } from './unbuffered.ts'
 
 /** What the driver needs to know of a bundle. */
-export interface RunnableBundle<M = Omit<Manifest, 'version'> | ServiceManifest> {
+export interface RunnableBundle<M = Omit<Manifest, 'version'> | ServiceManifest | SiteManifest> {
   readonly dir: string
   /** If set, `dir` is an overlay layer on this directory. */
   readonly base?: string | undefined
@@ -144,6 +145,9 @@ export class ProcessDriver implements Driver {
     if (this.#closing !== undefined) throw new FndError('shutting-down')
     const deadlineMs = performance.now() + this.#options.config.startTimeoutMs
     const { manifest, ...files } = this.#bundleOf(spec)
+    if (manifest.kind === 'static') {
+      throw new FndError('init-failed', { detail: 'a static site has no instances' })
+    }
     if (manifest.kind === 'service') {
       const service = { ...files, manifest }
       return this.#withServices(all => all.startWeb(spec, service, instanceId, signal))

@@ -7,6 +7,7 @@ import type { Store } from '../../store/replica.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { FnSpec } from '../driver.ts'
 import { specOf } from '../spec.ts'
+import { siteSpecOf } from '../static/spec.ts'
 import { hasOwnRedisUrl } from './secrets.ts'
 
 const bundlePrefix = 'bundle:'
@@ -46,9 +47,14 @@ export class Specs {
     return this.#manifestOf(route)?.kind === 'service'
   }
 
-  /** False for a service that has only workers. */
-  takesRequests(route: FnRoute): boolean {
+  isStatic(route: FnRoute): boolean {
+    return this.#manifestOf(route)?.kind === 'static'
+  }
+
+  /** False for a static site, and for a service that has only workers. */
+  needsInstances(route: FnRoute): boolean {
     const manifest = this.#manifestOf(route)
+    if (manifest?.kind === 'static') return false
     return manifest?.kind !== 'service' || 'web' in manifest.processes
   }
 
@@ -56,6 +62,10 @@ export class Specs {
     const { app, fn, id } = served(route)
     const hash = bundleHashOf(route)
     const manifest = this.#manifestOf(route)
+    if (manifest?.kind === 'static') {
+      const spec = specOf(app, fn, { routeId: id }, { concurrency: 1, pauseAfterMs: Infinity })
+      return { ...spec, staticSite: siteSpecOf(app, fn, hash ?? '') }
+    }
     const settings = { ...fnSettings(fn.annotations), routeId: id, ...this.#rowsOf(route) }
     const isService = manifest?.kind === 'service'
     const plain = specOf(app, fn, settings, {

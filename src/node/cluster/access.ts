@@ -4,7 +4,7 @@ import { Guard } from '../../api/access/guard.ts'
 import { Tokens } from '../../api/access/tokens.ts'
 import { Authorizer } from '../../api/auth.ts'
 import { Links } from '../../api/console/links.ts'
-import { serviceOf } from '../../api/objects/deployed-hosts.ts'
+import { manifestOf } from '../../api/objects/deployed-hosts.ts'
 import { systemClock as clock } from '../../base/clock.ts'
 import { idForm } from '../../base/ids.ts'
 import type { Logger } from '../../base/log.ts'
@@ -70,7 +70,7 @@ export function openAccess(deps: {
     tokens,
     catchUp: () => catchUp.confirm(),
     rollouts: deps.rollouts,
-    serviceOf: fn => serviceOf(store, fn),
+    manifestOf: fn => manifestOf(store, fn),
     fnOfCall(id) {
       const row = idForm.test(id) ? store.queue.call(id) : undefined
       return row && fnIdOf(row.fnId)

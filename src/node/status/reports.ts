@@ -75,6 +75,7 @@ async function describeFn(deps: ReportDeps, fnId: string): ReturnType<NodeReport
       reason: route.rollout.failure?.reason,
     },
     is_service: serviceOf(store, route.fn) !== undefined,
+    is_static: spec.staticSite !== undefined,
     process_types: await deps.processes.describe(fnId),
   }
   return { report, nodes, missing }

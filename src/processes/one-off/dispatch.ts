@@ -96,7 +96,8 @@ async function prepare({ cluster }: OneOffDeps, fnId: string): Promise<FnRoute> 
   const route = withoutRollout(found)
   const hash = /^bundle:(.*)/.exec(route.fn.image)?.[1]
   if (hash === undefined) throw new FndError('exec-image')
-  await cluster.replicator.ensure(hash)
+  const { manifest } = await cluster.replicator.ensure(hash)
+  if (manifest.kind === 'static') throw new FndError('exec-static')
   return route
 }
 

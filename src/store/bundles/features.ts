@@ -1,12 +1,15 @@
 /** Finds what a bundle uses that the runtime of an older fnd would ignore or fail on. */
+
 import { readdir, readFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import type { BundleManifest, Manifest } from '../../model/manifest.ts'
+import { isWholeApp } from '../../model/manifest.ts'
 import type { Feature } from '../state/features.ts'
 
 /** Code that serves HTTP by itself, or has routes of its own. */
 export const webServer: Feature = { name: 'web servers and apps with their own routes', since: 5 }
 export const webServices: Feature = { name: 'web services', since: 6 }
+export const staticSites: Feature = { name: 'static sites', since: 7 }
 const handlerForms: Feature = { name: 'handlers in the form of another platform', since: 5 }
 const startScripts: Feature = { name: 'start scripts', since: 5 }
 const links: Feature = { name: 'symbolic links in deployed code', since: 5 }
@@ -65,6 +68,7 @@ export interface BundleCode {
 
 export function bundleFeatures({ manifest, scripts, hasLinks }: BundleCode): Feature[] {
   if (manifest.kind === 'service') return [webServices]
+  if (manifest.kind === 'static') return [staticSites]
   const fields = Object.keys(manifest) as (keyof Manifest)[]
   return [
     ...(hasLinks ? [links] : []),
@@ -105,6 +109,6 @@ export async function readBundleCode(dir: string, manifest: BundleManifest): Pro
       else if (isOwnScript(name)) scripts.set(name, await readFile(path, 'utf8'))
     }
   }
-  if (manifest.kind !== 'service') await visit(dir)
+  if (!isWholeApp(manifest)) await visit(dir)
   return { manifest, scripts, hasLinks }
 }

@@ -155,7 +155,7 @@ function Instances({ details }: { details: Query<RunningFn> }) {
       note={details.data && `${busy} busy, ${counted(waiting, 'call')} waiting`}
     >
       <Loaded query={details}>
-        {({ instances, process_types: types }) => (
+        {({ instances, process_types: types, is_static: isStatic }) => (
           <Table
             rows={[...Map.groupBy(instances, one => one.node)]}
             keyOf={([node]) => node ?? 0}
@@ -166,7 +166,7 @@ function Instances({ details }: { details: Query<RunningFn> }) {
             ]}
             empty={
               <Empty title="No instances">
-                {types?.length ? 'Only a web process has them.' : 'The next call starts one.'}
+                {whyNoInstances(isStatic === true, Boolean(types?.length))}
               </Empty>
             }
           />
@@ -174,4 +174,9 @@ function Instances({ details }: { details: Query<RunningFn> }) {
       </Loaded>
     </Card>
   )
+}
+
+function whyNoInstances(isStatic: boolean, hasProcesses: boolean): string {
+  if (isStatic) return 'Every node serves the files of a static site itself.'
+  return hasProcesses ? 'Only a web process has them.' : 'The next call starts one.'
 }

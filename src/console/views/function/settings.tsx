@@ -102,13 +102,16 @@ function factsOf(fn: WireFnMatch, details: RunningFn): [string, ComponentChildre
       key.startsWith('fnd.io/') ? capitalised(key.slice(7).replaceAll('-', ' ')) : key,
       typeof value === 'string' ? value : JSON.stringify(value),
     ])
-  return [
-    ['Code', shortImage(details.image)],
+  const ofInstances: [string, string | undefined][] = [
     ['Memory', `${count(details.memory)} MiB`],
     ['Timeout', `${details.timeout} s`],
     ['Idle timeout', `${details.idle_timeout} s`],
     ['Concurrency', `${details.concurrency} per instance`],
     ['Isolation', details.isolation?.level],
+  ]
+  return [
+    [details.is_static ? 'Static site' : 'Code', shortImage(details.image)],
+    ...(details.is_static ? [] : ofInstances),
     ...annotations,
     ['Id', <code key="id">{fn.fn_id}</code>],
   ]

@@ -137,8 +137,10 @@ function missingFiles(layout: Layout, entries: readonly TreeEntry[]): Map<string
 }
 
 function checkManifest(layout: Layout, id: string, entries: readonly TreeEntry[]): void {
-  const { kind, cwd } = parseManifest(readText(layout, id, manifestBytesMax))
-  if (kind !== 'service') throw invalid('only a service can be uploaded file by file')
+  const manifest = parseManifest(readText(layout, id, manifestBytesMax))
+  if (manifest.kind === 'static') return
+  const { kind, cwd } = manifest
+  if (kind !== 'service') throw invalid('only a service or a site can be uploaded file by file')
   if (cwd && !entries.some(entry => entry.path === cwd && isDirectory(entry))) {
     throw invalid(`its cwd ${cwd} is not a directory`)
   }

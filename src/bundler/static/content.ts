@@ -1,0 +1,61 @@
+/** Builds the bundle of a static site: its files, and compressed copies of those that are text. */
+import { readFile } from 'node:fs/promises'
+import { availableParallelism } from 'node:os'
+import { resolve } from 'node:path'
+import { promisify } from 'node:util'
+import { brotliCompress, constants, gzip } from 'node:zlib'
+import { CliError } from '../../base/cli-error.ts'
+import { Lanes } from '../../base/serial.ts'
+import { codings, compressedBytesMin, contentTypeOf, isCompressible } from '../../http/content.ts'
+import { siteDir } from '../../model/site-manifest.ts'
+import type { BundleContent, BundleFile, FileOnDisk } from '../bundle.ts'
+import { type DirectoryOptions, describeLeftOut, explainUnreadable } from '../directory/list.ts'
+import { listSite } from './list.ts'
+
+const compressedBytesMax = 64 * 2 ** 20
+/** Every deploy compresses all text, and the highest levels take twenty times as long. */
+const brotliQuality = 6
+
+export async function bundleSite(dir: string, options: DirectoryOptions): Promise<BundleContent> {
+  if (options.include?.length) {
+    throw new CliError('usage', '--include does not apply to a static site', {
+      hint: 'copy the file into the directory, or name it after a ! in .fndignore',
+    })
+  }
+  try {
+    const { files, leftOut } = listSite(dir, options.envFiles ?? [])
+    if (files.size === 0) throw new CliError('usage', `${dir} has no files to serve`)
+    const lanes = new Lanes(availableParallelism())
+    const stored = [...files].map(([path, file]) => lanes.run(() => withCopies(path, file)))
+    const warnings = files.has('index.html') ? [] : [`warning: ${dir} has no index.html`]
+    return {
+      manifest: { version: 1, kind: 'static' },
+      files: (await Promise.all(stored)).flat(),
+      inputs: [],
+      inputDir: resolve(dir),
+      omitted: leftOut.map(one => one.path),
+      notes: [...describeLeftOut(leftOut), ...warnings],
+    }
+  } catch (cause) {
+    throw explainUnreadable(cause)
+  }
+}
+
+async function withCopies(path: string, content: FileOnDisk): Promise<BundleFile[]> {
+  const plain = { path: `${siteDir}/${path}`, content, isExecutable: false }
+  const isInRange = content.bytes >= compressedBytesMin && content.bytes <= compressedBytesMax
+  if (!isInRange || !isCompressible(contentTypeOf(path))) return [plain]
+  const bytes = await readFile(content.file)
+  const params = {
+    [constants.BROTLI_PARAM_QUALITY]: brotliQuality,
+    [constants.BROTLI_PARAM_SIZE_HINT]: bytes.length,
+  }
+  const compressed = {
+    br: await promisify(brotliCompress)(bytes, { params }),
+    gzip: await promisify(gzip)(bytes),
+  }
+  const copies = codings
+    .filter(coding => compressed[coding].length < bytes.length)
+    .map(coding => ({ ...plain, path: `${coding}/${path}`, content: compressed[coding] }))
+  return [plain, ...copies]
+}

@@ -1,0 +1,62 @@
+/** Lists the files that a static site publishes. */
+import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
+import { join } from 'node:path'
+import { isHiddenPath } from '../../model/site-manifest.ts'
+import type { FileOnDisk } from '../bundle.ts'
+import type { LeftOut } from '../directory/list.ts'
+import { defaultReason, ignoreRules, type LeftOutReason } from '../directory/rules.ts'
+import { isDataDir } from '../files.ts'
+import { isWithin, relativePath } from '../platform.ts'
+import { decodeText } from '../source.ts'
+
+export interface SiteListing {
+  /** By path in the site. A link is listed as the files that it leads to. */
+  readonly files: ReadonlyMap<string, FileOnDisk>
+  readonly leftOut: readonly LeftOut[]
+}
+
+const projectFiles = /^(?:node_modules|app\.ya?ml)$|(?:^|\/)func\.(?:ya?ml|json)$/
+
+export function listSite(dir: string, envFiles: readonly string[]): SiteListing {
+  const root = realpathSync(dir)
+  const ignoreFile = join(root, '.fndignore')
+  const rules = ignoreRules(
+    existsSync(ignoreFile) ? decodeText(ignoreFile, readFileSync(ignoreFile)) : '',
+  )
+  const files = new Map<string, FileOnDisk>()
+  const leftOut: LeftOut[] = []
+
+  const whyLeftOut = (path: string): LeftOutReason | undefined => {
+    const file = join(root, path)
+    const stat = statSync(file)
+    if (isHiddenPath(path)) return 'dotfile'
+    if (!stat.isFile() && !stat.isDirectory()) return 'socket, pipe or device'
+    const { ignored, unignored } = rules.test(stat.isFile() ? path : `${path}/`)
+    if (ignored || unignored) return ignored ? '.fndignore' : undefined
+    if (projectFiles.test(path)) return 'project file'
+    if (envFiles.includes(file)) return 'environment file'
+    return defaultReason(file, '', stat.isFile())
+  }
+  /** A link must not publish what is left out under its own name. */
+  const whyUnfollowed = (real: string, above: readonly string[]): LeftOutReason | undefined => {
+    if (!isWithin(real, root)) return 'link to outside the project'
+    if (above.includes(real)) return 'circular link'
+    return whyLeftOut(relativePath(root, real))
+  }
+  const visit = (path: string, above: readonly string[]): void => {
+    const named = join(root, path)
+    if (!existsSync(named)) return void leftOut.push({ path, reason: 'dangling link' })
+    const file = realpathSync(named)
+    const reason = whyLeftOut(path) ?? (file === named ? undefined : whyUnfollowed(file, above))
+    const stat = statSync(file)
+    if (reason !== undefined) leftOut.push({ path, reason })
+    else if (stat.isFile()) files.set(path, { file, bytes: stat.size, stat })
+    else visitDir(`${path}/`, file, above)
+  }
+  const visitDir = (path: string, real: string, above: readonly string[]): void => {
+    if (isDataDir(real)) leftOut.push({ path: path.slice(0, -1), reason: 'data directory of fnd' })
+    else for (const name of readdirSync(real).sort()) visit(path + name, [...above, real])
+  }
+  visitDir('', root, [])
+  return { files, leftOut }
+}

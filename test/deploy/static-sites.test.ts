@@ -1,0 +1,201 @@
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { randomBytes } from 'node:crypto'
+import { rmSync, symlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import { brotliDecompressSync, gunzipSync } from 'node:zlib'
+import { Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
+import { rawGet } from './raw-get.ts'
+import { Workspace } from './workspace.ts'
+
+const node = new Fnd()
+const script = 'console.log("hello")\n'.repeat(2000)
+const film = randomBytes(700_000)
+const many = Array.from({ length: 400 }, (_, at) => `many/${at}.txt`)
+const work = new Workspace(node, {
+  'outside.txt': 'secret',
+  'web/index.html': 'home',
+  'web/404.html': 'lost',
+  'web/about.html': 'about',
+  'web/docs/index.html': 'docs',
+  'web/größe 1.txt': 'size',
+  'web/empty.css': '',
+  'web/assets/app-B4x_9kQz.js': script,
+  'web/film.mp4': film,
+  'web/.env': 'secret',
+  'web/.git/config': 'secret',
+  'web/.well-known/security.txt': 'contact',
+  ...Object.fromEntries(many.map(path => [`web/${path}`, path])),
+})
+const asset = '/assets/app-B4x_9kQz.js'
+const at =
+  (host: string) =>
+  (path: string, headers = {}, method = 'GET') =>
+    rawGet(node.url, path, { host, ...headers }, method)
+const get = at('web.shop.localhost')
+let fnId = ''
+
+beforeAll(async () => {
+  await node.start()
+  const links = { out: '../outside.txt', env: '.env', loop: '.', latest: 'docs' }
+  for (const [name, target] of Object.entries(links))
+    symlinkSync(target, join(work.dir, 'web', name))
+  fnId = (await work.json('deploy web --app shop --min-instances 1')).fn_id
+})
+afterAll(async () => {
+  work[Symbol.dispose]()
+  await node[Symbol.asyncDispose]()
+})
+
+test.each([
+  ['/', 'home', 'text/html'],
+  ['/about?x=1', 'about', 'text/html'],
+  ['/docs/', 'docs', 'text/html'],
+  ['/latest/', 'docs', 'text/html'],
+  ['/gr%C3%B6%C3%9Fe%201.txt', 'size', 'text/plain'],
+  ['/empty.css', '', 'text/css'],
+  ['/.well-known/security.txt', 'contact', 'text/plain'],
+])('%s is served at the host name and below the prefix', async (path, text, type) => {
+  const headers = { 'content-type': `${type}; charset=utf-8`, 'cache-control': 'no-cache' }
+  expect(await get(path)).toMatchObject({ status: 200, text, headers })
+  expect(await work.get(`/t/shop/web${path}`)).toBe(text)
+})
+
+test('files are found in every page of the index', async () => {
+  for (const path of many) expect(await work.get(`/t/shop/web/${path}`)).toBe(path)
+})
+
+test.each([
+  ...['/none', '/assets/', '/.env', '/%2eenv', '/.git/config', '/out', '/env', '/loop/', '/%ff'],
+  ...['/fnd.json', '/../fnd.json', '/..%2ffnd.json', '/..%5c..%5coutside.txt', '/index.html%00'],
+])('%s gets the 404 page', async path => {
+  expect(await get(path)).toMatchObject({ status: 404, text: 'lost' })
+})
+
+test('a directory gets its slash, so that relative links work', async () => {
+  expect(await get('/docs?a')).toMatchObject({ status: 308, headers: { location: './docs/?a' } })
+  expect((await rawGet(node.url, '/t/shop/web')).headers.location).toBe('./web/')
+})
+
+test('text is sent in the best coding that the client takes, each with its own ETag', async () => {
+  const plain = await get(asset)
+  const br = await get(asset, { 'accept-encoding': 'gzip, br' })
+  const gzip = await get(asset, { 'accept-encoding': 'br;q=0, *' })
+  const all = [plain, br, gzip].map(one => one.headers)
+  expect([plain.body, brotliDecompressSync(br.body), gunzipSync(gzip.body)].map(String)).toEqual(
+    Array(3).fill(script),
+  )
+  expect(all.map(one => one['content-encoding'])).toEqual([undefined, 'br', 'gzip'])
+  expect(new Set(all.map(one => one.etag)).size).toBe(3)
+  const headers = { vary: 'Accept-Encoding', 'cache-control': 'max-age=31536000, immutable' }
+  expect(all).toMatchObject([headers, headers, headers])
+  const known = { 'if-none-match': `"other", W/${plain.headers.etag}` }
+  expect(await get(asset, known)).toMatchObject({ status: 304, text: '', headers })
+  expect(await get(asset, { 'if-none-match': '"other"' })).toMatchObject({ text: script })
+  expect((await get(asset, { 'if-match': '"other"' })).status).toBe(412)
+})
+
+test.each([
+  [asset, Buffer.from(script)],
+  ['/film.mp4', film],
+])('%s answers ranges and HEAD', async (path, bytes) => {
+  const size = bytes.length
+  const { headers } = await get(path, {}, 'HEAD')
+  expect(headers['content-length']).toBe(String(size))
+  const ranges = { '3-9': [3, 10], '7-': [7, size], '-5': [size - 5, size], '1-9999999': [1, size] }
+  for (const [range, [start, end = 0]] of Object.entries(ranges)) {
+    const part = await get(path, {
+      range: `bytes=${range}`,
+      'if-range': headers.etag,
+      'accept-encoding': 'br',
+    })
+    expect([part.status, part.headers['content-range']]).toEqual([
+      206,
+      `bytes ${start}-${end - 1}/${size}`,
+    ])
+    expect(part.body.equals(bytes.subarray(start, end))).toBe(true)
+  }
+  expect((await get(path, { range: `bytes=${size}-` })).status).toBe(416)
+  for (const ignored of [{ range: 'bytes=0-1,5-6' }, { range: 'bytes=0-1', 'if-range': '"old"' }]) {
+    expect((await get(path, ignored)).body.equals(bytes)).toBe(true)
+  }
+})
+
+test('requests count as calls, can be queued, and start nothing', async () => {
+  expect(await get('/', {}, 'POST')).toMatchObject({ status: 405, headers: { allow: 'GET, HEAD' } })
+  expect(await work.get(`/invoke/${fnId}`, { method: 'POST' })).toBe('home')
+  const { location = '' } = (await get('/about', { 'fn-invoke-type': 'detached' })).headers
+  const { pathname } = new URL(location, node.url)
+  await until(async () => (await work.get(pathname)).includes('"done"'), 'the call succeeds')
+  const admin = { headers: { authorization: `Bearer ${node.token}` } }
+  expect(await work.get('/metrics', admin)).toMatch(
+    new RegExp(`^fn_completed.*${fnId}"} [1-9]`, 'm'),
+  )
+  expect(JSON.parse(await work.get(`/fnd/v1/fns/${fnId}`, admin))).toMatchObject({
+    is_static: true,
+    instances: [],
+    starting: 0,
+  })
+  expect(await work.fails('exec shop/web -- ls')).toContain('cannot run in a static site')
+})
+
+test('an open page finds its chunks through a redeploy, a canary and a rollback', async () => {
+  const visit = at('app.spa.localhost')
+  const chunk = (version: number) => `/assets/lazy-Cx${version}aB_9z.js`
+  const deploy = (version: number, flags = '') => {
+    rmSync(join(work.dir, 'app'), { recursive: true, force: true })
+    const text = `v${version}`
+    work.write({ 'app/index.html': text, [`app${chunk(version)}`]: text, [`app/${text}.txt`]: '' })
+    return work.ok(`deploy app --app spa${flags}`)
+  }
+  const statuses = (...paths: string[]) =>
+    Promise.all(paths.map(async path => (await visit(path)).status))
+  await deploy(1, ' --spa --sticky')
+  await deploy(2)
+  expect((await visit('/cart/7')).text).toBe('v2')
+  expect((await visit('/users/a.b', { accept: 'text/html' })).text).toBe('v2')
+  expect((await visit(chunk(1))).text).toBe('v1')
+  await deploy(3, ' --no-traffic')
+  expect(await statuses('/v1.txt', chunk(3), '/.env')).toEqual([404, 404, 404])
+
+  await work.ok('traffic spa/app v3=50%')
+  const [name] = String((await visit('/')).headers['set-cookie']).split('=')
+  for (const [pinned, page, other] of [
+    [0, 'v2', 3],
+    [3, 'v3', 2],
+  ] as const) {
+    const cookie = `${name}=${pinned}.1.none`
+    expect((await visit('/', { cookie })).text).toBe(page)
+    expect((await visit(chunk(other), { cookie })).text).toBe(`v${other}`)
+  }
+  await work.ok('traffic spa/app v1=100%')
+  expect([(await visit('/')).text, (await visit(chunk(2))).text]).toEqual(['v1', 'v2'])
+
+  await work.ok('fns update spa/app --private')
+  expect(await statuses('/', chunk(2))).toEqual([401, 401])
+  const allowed = await visit(chunk(2), { authorization: `Bearer ${node.token}` })
+  expect(allowed.headers['cache-control']).toStartWith('private, ')
+})
+
+test('a function replaces a site and back, and --compress applies to it', async () => {
+  work.write({ 'page/index.html': 'site', 'page.js': "export default () => 'code'.repeat(50_000)" })
+  await work.ok('deploy page --app mixed')
+  await work.ok('deploy page.js --app mixed --name page --compress')
+  for (const path of ['/t/mixed/page/', '/r/mixed/page/']) {
+    const { body } = await rawGet(node.url, path, { 'accept-encoding': 'gzip' })
+    expect(String(gunzipSync(body))).toBe('code'.repeat(50_000))
+  }
+  await work.ok('rollback mixed/page')
+  expect(await work.get('/t/mixed/page/')).toBe('site')
+})
+
+test('a name that no function has gets 404, and health checks keep their 200', async () => {
+  for (const host of ['gone.shop.localhost', 'gone.example']) {
+    expect((await at(host)('/')).text).toContain('host-not-found')
+    expect((await at(host)('/', { accept: 'text/html' })).status).toBe(404)
+    expect((await at(host)('/healthz')).status).toBe(200)
+  }
+  for (const host of ['localhost', '192.0.2.1:8080', 'fn', 'fn.default.svc.cluster.local']) {
+    expect((await at(host)('/')).status).toBe(200)
+  }
+})

@@ -1,0 +1,33 @@
+import { expect, test } from 'bun:test'
+import { Cache } from '../../src/exec/static/cache.ts'
+import { isHashed, mayBeHashed } from '../../src/exec/static/names.ts'
+
+test.each([
+  ...['/assets/index-DiwrgTda.css', '/assets/logo-B4x_9k-z.svg', '/chunk-5KQZ2XWA.js'],
+  ...['/static/js/main.4f3a9c1b.chunk.js', '/_astro/a.b.webp', '/_nuxt/B4x_9kQz.js'],
+])('%s is immutable', path => {
+  expect([isHashed(path), mayBeHashed(path)]).toEqual([true, true])
+})
+
+test.each([
+  ...['/assets/Inter-SemiBold.woff2', '/report-20240131.pdf', '/og-1200x630.png', '/sw.js'],
+  ...['/assets/user-settings.js', '/trip-IMG_2041.jpg', '/jquery-3.7.1.min.js'],
+  ...['/post-4f3a9c1b.html', '/apple-touch-icon.png', '/4f3a9c1b/data.json', '/cv-March-v2.pdf'],
+])('%s may change', path => {
+  expect(isHashed(path)).toBe(false)
+})
+
+test('the cache keeps what is in use, drops the rest, and keeps no failure', async () => {
+  const cache = new Cache<string>(100_000, () => 10_000)
+  const loads: string[] = []
+  const get = (key: string) => cache.get(key, async () => String(loads.push(key)))
+  for (let at = 0; at < 10; at++) await Promise.all([get('hot'), get('hot'), get(`cold ${at}`)])
+  await get('cold 0')
+  expect(loads.filter(key => key === 'hot' || key === 'cold 0')).toEqual([
+    'hot',
+    'cold 0',
+    'cold 0',
+  ])
+  await expect(cache.get('bad', () => Promise.reject(new Error('no')))).rejects.toThrow('no')
+  expect(await cache.get('bad', async () => 'good')).toBe('good')
+})
