@@ -29,7 +29,7 @@ const checks = [
   { name: 'released', program: 'check.mjs', args: [binary] },
   { name: 'zoo', program: 'run.mjs', args: [binary, ...zoo] },
   { name: 'cases', program: 'run.mjs', args: [binary] },
-  ...['background', 'input', 'containment'].map(faultsCheck),
+  ...['background', 'input', 'containment', 'edge'].map(faultsCheck),
 ]
 /** These two lists mostly wait, so they run beside the others. */
 const serviceChecks = ['production', 'services'].map(faultsCheck)

@@ -309,6 +309,7 @@ describe('files', () => {
       'bench/*.ts',
       'scripts/*',
       'test/raft/conformance/shim.ts',
+      'test/system/clients/through-proxies.ts',
       'test/system/injection/preload.ts',
     )
     const reached = new Set<string>()

@@ -108,7 +108,7 @@ test('a member replaces damaged files and keys from its peers', async () => {
   expect((await cli(first, 'status')).stdout).toContain('has been repaired')
 })
 
-test('a member never serves the damaged files of a site, and gets them from its peers', async () => {
+test('a member replaces a damaged file of a site before it serves it', async () => {
   const [first, second] = [cluster.node(0), cluster.node(1)]
   const files = { 'index.html': 'a page', 'large.bin': body }
   using work = new Workspace(first, files)

@@ -8,7 +8,7 @@ import { isReference } from '../../model/image-reference.ts'
 import type { PullEvent } from '../../wire/images.ts'
 import type { AdminDeps } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
-import { jsonResponse, timeText } from '../objects/json.ts'
+import { jsonLinesHeaders, jsonResponse, timeText } from '../objects/json.ts'
 
 /** What the API needs of the driver's images. */
 export interface Images {
@@ -39,7 +39,6 @@ interface PullStatus {
   readonly bytesDone: number
 }
 
-const contentType = 'application/x-ndjson'
 const progressEveryMs = 250
 
 function pullFrom(text: string | undefined): ImageSpec['pull'] {
@@ -70,7 +69,7 @@ export function imagesApi(deps: AdminDeps & { readonly images: Images }): RouteH
       holdConnection(request)
       const stream = progressStream(images, images.prepare(spec, Boolean(pull)), image)
       return new Response(stream, {
-        headers: { 'content-type': contentType, 'cache-control': 'no-store' },
+        headers: jsonLinesHeaders,
       })
     },
   }

@@ -10,6 +10,7 @@ import type { NodeLine } from '../../logs/cluster/merge.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import { queriedNodesHeaders } from '../cluster/queried-nodes.ts'
 import type { RouteHandlers } from '../handlers.ts'
+import { jsonLinesHeaders } from '../objects/json.ts'
 import { cursorText, type LogRequest, logRequestFrom } from './logs-query.ts'
 
 export interface LogsOptions {
@@ -64,8 +65,7 @@ function respond(
   found: FoundLines,
 ) {
   const headers = {
-    'content-type': 'application/x-ndjson',
-    'cache-control': 'no-store',
+    ...jsonLinesHeaders,
     ...(found.isCut ? { 'fnd-truncated': 'true' } : {}),
     ...queriedNodesHeaders(found),
   }

@@ -1,4 +1,4 @@
-/** Uploads a bundle unless the server has it: a service or site by file, and other code as a tar. */
+/** Uploads a bundle unless the server has it: a whole directory by file, other code as a tar. */
 
 import { Readable } from 'node:stream'
 import { CliError } from '../../base/cli-error.ts'

@@ -150,7 +150,7 @@ export class Objects {
   }
 }
 
-/** Whoever sends a body may `free` it, which leaves shared memory alone. */
+/** The sender of a body may `free` it, which leaves shared memory alone. */
 function shared(content: Uint8Array): Uint8Array {
   const copy = new Uint8Array(new SharedArrayBuffer(content.length))
   copy.set(content)
