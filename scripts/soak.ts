@@ -17,7 +17,11 @@ const seedsPerProcess = 200
 /** Seeds of the control plane take about ten times as long. */
 const controlSeedsPerProcess = 20
 const randomTests = {
-  parsers: ['test/http/differential.test.ts', 'test/properties.test.ts'],
+  parsers: [
+    'test/http/differential.test.ts',
+    'test/http/http2/random.test.ts',
+    'test/properties.test.ts',
+  ],
   models: [
     'test/store/state/apply-model.test.ts',
     'test/store/state/versions.test.ts',

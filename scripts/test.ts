@@ -23,7 +23,7 @@ const testTimeoutMs = 120_000
 /** These tests keep the cores busy and depend on Raft's timeouts, so they run one at a time. */
 const exclusiveFolder = 'test/system/chaos/'
 /** Chromium aborts its requests whenever another test adds a network interface. */
-const ownNetworkFolder = 'test/system/console/'
+const ownNetworkFolders = /^test\/system\/(console|clients)\//
 const inOwnNetwork = ['unshare', '--net', 'sh', '-c', 'ip link set lo up && exec "$@"', 'sh']
 /** Folders with long files start first, so that no job is left running alone at the end. */
 const slowFolders =
@@ -87,7 +87,7 @@ function countOf(report: string, attribute: string): number {
 async function runFile(name: string, reportsDir: string): Promise<Outcome> {
   const reportPath = join(reportsDir, `${name.replaceAll('/', '-')}.xml`)
   const { code, output, isTimeout, ms, cpuMs } = await run([
-    ...(name.startsWith(ownNetworkFolder) ? inOwnNetwork : []),
+    ...(ownNetworkFolders.test(name) ? inOwnNetwork : []),
     bun,
     'test',
     `./${name}`,

@@ -59,7 +59,7 @@ export class RedisNode implements RedisReports, AsyncDisposable {
   async #ready(): Promise<RedisService> {
     if (this.#isClosed) throw new FndError('shutting-down')
     const service = await this.#load()
-    await service.updatePorts()
+    service.updatePorts()
     return service
   }
 

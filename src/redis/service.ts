@@ -5,7 +5,6 @@ import { systemClock } from '../base/clock.ts'
 import { FndError, ignoreOperational, StartError } from '../base/errors.ts'
 import { asFndError, contain, reportFault } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
-import { Serial } from '../base/serial.ts'
 import * as is from '../base/shape.ts'
 import { withTimeout } from '../base/wait.ts'
 import { inHead, nothing } from '../cluster/link/formats.ts'
@@ -32,7 +31,7 @@ import { openRedis } from './open.ts'
 import { pubSubMethod } from './pubsub/peer-stream.ts'
 import type { PubSub } from './pubsub/pubsub.ts'
 import type { RedisKeys } from './replication/open.ts'
-import { openPlainPort, openRememberedPort, openTlsPort, type Port } from './server/ports.ts'
+import { openPort, openRememberedPort, type Port } from './server/ports.ts'
 import { clientsMethod, type RedisServer } from './server/server.ts'
 
 export interface RedisNodeDeps {
@@ -63,7 +62,6 @@ export class RedisService implements AsyncDisposable {
   #plainPort: Port | undefined
   #tlsPort: Port | undefined
   #portError: string | undefined
-  readonly #portUpdates = new Serial()
   #isClosed = false
 
   constructor(deps: RedisNodeDeps) {
@@ -120,14 +118,12 @@ export class RedisService implements AsyncDisposable {
       }),
     )
     this.#server.setPasswords(this.#passwords)
-    void this.updatePorts()
+    this.updatePorts()
   }
 
   /** Opens the ports while an app uses Redis, and closes them otherwise. Retries what failed. */
-  updatePorts(): Promise<void> {
-    return this.#portUpdates
-      .run(() => this.#updatePorts())
-      .catch(cause => void reportFault(cause, { operation: 'Redis listener' }))
+  updatePorts(): void {
+    contain({ operation: 'Redis listener' }, () => this.#updatePorts())
   }
 
   /** Resolves when the reachable nodes have applied what this one has. */
@@ -148,7 +144,7 @@ export class RedisService implements AsyncDisposable {
       return withUrl(url === local_url ? 'redis://no-redis-see-fnd-status.invalid' : url)
     }
     const address = this.#requirePlainPort()
-    const listen = () => openPlainPort(this.#server, address)
+    const listen = () => openPort(this.#server, address)
     return { ...withUrl(local_url), listenInside: pid => listenInNetworkOf(pid, listen) }
   }
 
@@ -208,14 +204,14 @@ export class RedisService implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isClosed = true
-    await this.updatePorts()
+    this.updatePorts()
     this.#pubsub[Symbol.dispose]()
     // The last messages, and the counts that are now zero.
     await withTimeout(systemClock, this.#pubsub.flushed(), 500)
     await this.#keys[Symbol.asyncDispose]()
   }
 
-  async #updatePorts(): Promise<void> {
+  #updatePorts(): void {
     const { config, log, tls } = this.#deps
     const server = this.#server
     if (this.#apps.length === 0 || this.#isClosed) {
@@ -228,11 +224,11 @@ export class RedisService implements AsyncDisposable {
     const isFixed = listen !== undefined && isLoopback(listen.host)
     try {
       this.#plainPort ??= isFixed
-        ? openPlainPort(server, listen)
+        ? openPort(server, listen)
         : openRememberedPort(server, join(config.dataDir, 'redis.port'))
       server.port = this.#plainPort.port
       if (listen !== undefined && !isFixed && tls !== undefined) {
-        this.#tlsPort ??= await openTlsPort(server, listen, tls)
+        this.#tlsPort ??= openPort(server, listen, tls)
       }
       this.#portError = undefined
     } catch (err) {
@@ -289,7 +285,7 @@ export class RedisService implements AsyncDisposable {
       problems.push({ code: 'redis-unavailable', message, hint })
     if (this.#portError !== undefined) {
       add(`Redis ${this.#portError}`, 'free the port, or change FND_REDIS_LISTEN and restart fnd')
-      void this.updatePorts()
+      this.updatePorts()
     }
     for (const { id, name } of this.#enabledApps()) {
       if (!this.#passwords.has(id)) add(`app ${name}: ${unreadable}`, `fnd redis rotate ${name}`)

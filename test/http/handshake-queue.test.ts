@@ -32,9 +32,7 @@ test.each([
   for (let i = 0; i < 6; i++) {
     queue.add('a', () => {
       seen.push(turns.count)
-      process.nextTick(() => {
-        nowMs += costMs
-      })
+      nowMs += costMs
     })
   }
   await until(() => seen.length === 6)

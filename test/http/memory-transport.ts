@@ -17,7 +17,9 @@ export class MemoryTransport implements Transport {
     if (this.state === 'open') this.written += before + Buffer.from(body).toString('latin1') + after
   }
 
-  drained(): undefined {}
+  drained(): Promise<void> | undefined {
+    return undefined
+  }
 
   pause(): void {
     this.isPaused = true

@@ -55,15 +55,16 @@ export function guard(
   }
 }
 
-/** Runs the handler, and calls `respondWith` once, never synchronously. */
-export function dispatch(
-  server: ServeOptions,
-  request: ServerRequest,
-  respondWith: (response: RawResponse) => void,
-  connection: Pick<Connection, 'destroy'>,
-): void {
+/** What a response is sent on: a connection, or a stream of one. */
+export interface Responder {
+  send(response: RawResponse): void
+  destroy(): void
+}
+
+/** Runs the handler, and calls `to.send` once, never synchronously. */
+export function dispatch(server: ServeOptions, request: ServerRequest, to: Responder): void {
   const { handle, onError } = server
-  const send = (response: RawResponse) => guard(server, connection, () => respondWith(response))
+  const send = (response: RawResponse) => guard(server, to, () => to.send(response))
   const fail = (error: unknown) => {
     if (!request.signal.aborted) onError(error)
     send(emptyResponse(500))

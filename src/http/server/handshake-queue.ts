@@ -31,15 +31,13 @@ export class HandshakeQueue {
   #schedule(): void {
     if (this.#isScheduled || this.#waiting.size === 0) return
     this.#isScheduled = true
-    setImmediate(() => void this.#runTurn())
+    setImmediate(() => this.#runTurn())
   }
 
-  async #runTurn(): Promise<void> {
+  #runTurn(): void {
     const untilMs = this.#nowMs() + turnMs
     for (let start = this.#take(); start !== undefined; start = this.#take()) {
       contain({ operation: 'TLS handshake' }, start)
-      // The runtime does the work in the next tick.
-      await new Promise(resolve => process.nextTick(resolve))
       if (this.#nowMs() >= untilMs) break
     }
     this.#isScheduled = false

@@ -160,7 +160,7 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
     }
     this.#holdPipeline()
     if (this.#hasClientEnded) this.ended()
-    if (this.#request === request) dispatch(this.#server, request, this.#send, this)
+    if (this.#request === request) dispatch(this.#server, request, this)
   }
 
   #holdPipeline(): void {
@@ -197,7 +197,7 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
     this.#close()
   }
 
-  readonly #send = (response: RawResponse): void => {
+  send(response: RawResponse): void {
     const request = this.#request
     const { status, body, length, upgrade } = response
     if (upgrade !== undefined) return this.#upgrade(response, upgrade)

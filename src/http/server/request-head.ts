@@ -73,7 +73,7 @@ export class RequestHeaders {
   }
 }
 
-const headersMax = 198
+export const headersMax = 198
 const requestLine = /[\w!#$%&'*+.^`|~-]+ [!-~\x80-\xff]+ HTTP\/\d\.\d\r\n/y
 const headerLine = /[\w!#$%&'*+.^`|~-]+:[\t -~\x80-\xff]*\r\n/y
 const versionLength = ' HTTP/1.1\r\n'.length
@@ -86,13 +86,28 @@ export function parseRequestHead(text: string, scheme: Scheme): RequestHead | Re
   if (text[lineEnd - 5] !== '1') return 'version'
   const isHttp10 = text[lineEnd - 3] === '0'
   const method = methodOf(text)
-  if (!knownMethods.has(method)) return method === 'CONNECT' ? 'tunnel' : 'method'
   const headers = parseHeaders(text, lineEnd)
   if (typeof headers === 'string') return headers
+  const target = text.slice(method.length + 1, lineEnd - versionLength)
+  return completeHead({ method, target, scheme, isHttp10 }, headers)
+}
+
+interface RequestLine {
+  readonly method: string
+  readonly target: string
+  readonly scheme: Scheme
+  readonly isHttp10: boolean
+}
+
+/** The checks that all versions of HTTP share. Only the characters have been checked before. */
+export function completeHead(
+  { method, target: sent, scheme, isHttp10 }: RequestLine,
+  headers: RequestHeaders,
+): RequestHead | RequestErrorKind {
+  if (!knownMethods.has(method)) return method === 'CONNECT' ? 'tunnel' : 'method'
   if (!isHttp10 && !headers.has('host')) return 'host'
   // HTTP/1.0 has no interim responses (RFC 9110 §7.8).
   if (isHttp10) headers.delete('upgrade')
-  const sent = text.slice(method.length + 1, lineEnd - versionLength)
   const target = sent[0] === '/' ? sent : originFormOf(method, sent, headers)
   if (target === undefined) return 'target'
   const origin = originOf(scheme, headers.get('host') ?? '')

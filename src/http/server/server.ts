@@ -1,8 +1,20 @@
 /** The HTTP server for clients. docs/decisions/0008-http-server.md says why it is not Bun's. */
 import { guard, type ServeOptions, type ServerContext, sweepMs } from './connections.ts'
 import { Http1Connection } from './http1.ts'
-import type { PortOptions } from './layered-port.ts'
+import type { TlsTerminator } from './tls.ts'
 import { TcpTransport } from './transport.ts'
+
+interface PortOptions {
+  readonly hostname: string
+  readonly port: number
+  /** An inherited socket that already listens on this address. */
+  readonly fd?: number | undefined
+  /** Connections from these addresses begin with a PROXY header, and no others. */
+  readonly isProxy?: ((address: string) => boolean) | undefined
+  /** Called when a proxy's connection is dropped because it has no valid PROXY header. */
+  readonly onBadProxyHeader?: (address: string) => void
+  readonly tls?: TlsTerminator
+}
 
 export type ServerOptions = ServeOptions & PortOptions
 
@@ -34,10 +46,7 @@ export interface Listener extends HttpServer {
 export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
   const server: ServerContext = { ...options, connections: new Set(), isStopping: false }
   const { connections } = server
-  const listener =
-    options.tls === undefined && options.isProxy === undefined
-      ? openPlainPort(server, options)
-      : await (await import('./layered-port.ts')).openLayeredPort(server, options)
+  const listener = await openPort(server, options)
   const sweep = setInterval(() => {
     for (const connection of connections) guard(server, connection, () => connection.sweep())
     if (server.isStopping && connections.size === 0) clearInterval(sweep)
@@ -59,14 +68,17 @@ export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
   }
 }
 
-function openPlainPort(server: ServerContext, { hostname, port, fd }: PortOptions) {
-  const socket = TcpTransport.handlers((transport, address) => {
-    new Http1Connection(server, transport, address.replace(/^::ffff:/, ''), 'http')
-  })
-  socket.error = (failed, error) => {
-    server.onError(error)
-    failed.terminate()
+async function openPort(server: ServerContext, options: PortOptions) {
+  const { hostname, port, fd, tls, isProxy, onBadProxyHeader } = options
+  const proxied = isProxy && (await import('./proxied.ts'))
+  const serve = (transport: TcpTransport, address: string) => {
+    if (tls === undefined) new Http1Connection(server, transport, address, 'http')
+    else tls.accept(server, transport, address)
   }
+  const socket = TcpTransport.handlers((transport, peer) => {
+    if (isProxy?.(peer)) proxied?.readProxyHeader(transport, peer, serve, onBadProxyHeader)
+    else serve(transport, peer)
+  }, server.onError)
   // Bun's types lack `fd`, both as an option and as a property.
   const address = { hostname, port, ...(fd === undefined ? {} : { fd }) }
   const listener = Bun.listen({ ...address, exclusive: true, allowHalfOpen: true, socket })

@@ -61,13 +61,22 @@ const phrases: Readonly<Record<number, string>> = {
   511: 'Network Authentication Required',
 }
 
+let lastDate = { second: 0, line: '' }
+
+export function dateLine(nowMs: number): string {
+  const second = Math.floor(nowMs / 1000)
+  if (lastDate.second !== second) {
+    lastDate = { second, line: ['Date: ', new Date(nowMs).toUTCString(), '\r\n'].join('') }
+  }
+  return lastDate.line
+}
+
 let last = { status: 0, second: 0, lines: '' }
 
 export function statusAndDate(status: number, nowMs: number): string {
   const second = Math.floor(nowMs / 1000)
   if (last.status !== status || last.second !== second) {
-    const date = new Date(nowMs).toUTCString()
-    const lines = [`HTTP/1.1 ${status} ${phrases[status] ?? ''}`, `Date: ${date}`, ''].join('\r\n')
+    const lines = [`HTTP/1.1 ${status} ${phrases[status] ?? ''}`, dateLine(nowMs)].join('\r\n')
     last = { status, second, lines }
   }
   return last.lines

@@ -1,11 +1,11 @@
 /** Terminates TLS. New certificates apply to new handshakes; open connections are unaffected. */
-import type { Socket } from 'node:net'
-import { createSecureContext, type SecureContext, TLSSocket } from 'node:tls'
+import { createSecureContext, type SecureContext } from 'node:tls'
 import type { ServerContext } from './connections.ts'
 import { HandshakeQueue } from './handshake-queue.ts'
 import { Http1Connection } from './http1.ts'
-import { serveHttp2 } from './http2.ts'
-import { StreamTransport } from './stream-transport.ts'
+import { Http2Connection } from './http2/connection.ts'
+import { Preamble } from './preamble.ts'
+import type { TcpTransport } from './transport.ts'
 
 export interface ServedCertificate {
   readonly cert: string
@@ -21,13 +21,15 @@ const handshakeRecord = 22
 const helloBytesMax = 128 * 1024
 
 export class TlsTerminator {
-  readonly #protocols: string[]
+  /** As ALPN lists them: each after its length. */
+  readonly #protocols: Buffer
   readonly #handshakes = new HandshakeQueue()
   /** By name, `*.example.com` included; `''` is the default. */
   #contexts = new Map<string, SecureContext>()
 
   constructor(certificates: readonly ServedCertificate[], hasHttp2: boolean) {
-    this.#protocols = [...(hasHttp2 ? ['h2'] : []), 'http/1.1', 'http/1.0']
+    const names = [...(hasHttp2 ? ['h2'] : []), 'http/1.1', 'http/1.0']
+    this.#protocols = Buffer.from(names.map(one => String.fromCharCode(one.length) + one).join(''))
     this.use(certificates)
   }
 
@@ -40,64 +42,40 @@ export class TlsTerminator {
     this.#contexts = new Map(entries)
   }
 
-  accept(server: ServerContext, plain: Socket, address: string): void {
-    const serve = (socket: TLSSocket) => {
-      if (socket.alpnProtocol === 'h2') serveHttp2(server, socket, address)
-      else new Http1Connection(server, new StreamTransport(socket), address, 'https')
-    }
-    this.secure(plain, server.idleMs || handshakeMsMax, serve, address)
+  accept(server: ServerContext, transport: TcpTransport, address: string): void {
+    this.secure(transport, address, server.idleMs || handshakeMsMax, protocol => {
+      if (protocol === 'h2') new Http2Connection(server, transport, address)
+      else new Http1Connection(server, transport, address, 'https')
+    })
   }
 
   /** Calls `serve` after the handshake, and drops a connection that does not finish it in time. */
   secure(
-    plain: Socket,
+    transport: TcpTransport,
+    address: string,
     timeoutMs: number,
-    serve: (socket: TLSSocket) => void,
-    address = plain.remoteAddress ?? '',
+    serve: (protocol: string) => void,
   ): void {
-    const deadlineMs = performance.now() + timeoutMs
-    const drop = () => void plain.destroy()
-    const timer = setTimeout(drop, timeoutMs).unref()
-    let hello: Buffer = Buffer.alloc(0)
-    let withdraw: (() => void) | undefined
-    const stopWaiting = () => {
-      clearTimeout(timer)
-      withdraw?.()
-    }
-    const start = () => {
-      stopWaiting()
-      if (plain.destroyed) return
-      plain.off('data', read).off('end', drop).off('close', stopWaiting).pause()
-      plain.unshift(hello)
-      this.#shakeHands(plain, deadlineMs - performance.now(), serve)
-    }
-    const read = (piece: Buffer) => {
-      hello = Buffer.concat([hello, piece])
-      if (hello.length > helloBytesMax) drop()
-      else if (hasFirstRecord(hello)) withdraw ??= this.#handshakes.add(address, start)
-    }
+    const start = () =>
+      transport.startTls({
+        hello: preamble.bytes,
+        protocols: this.#protocols,
+        contextOf: this.#contextOf,
+        onSecure: protocol => {
+          preamble.finish()
+          serve(protocol)
+        },
+      })
     // Reading goes on during the wait, so that a client that gives up costs no handshake.
-    plain.on('data', read).on('end', drop).on('close', stopWaiting).resume()
-  }
-
-  #shakeHands(plain: Socket, timeoutMs: number, serve: (socket: TLSSocket) => void): void {
-    const socket = new TLSSocket(plain, {
-      isServer: true,
-      secureContext: this.#contextOf(''),
-      SNICallback: (name, done) => done(null, this.#contextOf(name.toLowerCase())),
-      ALPNProtocols: this.#protocols,
-    })
-    const timer = setTimeout(() => socket.destroy(), Math.max(0, timeoutMs)).unref()
-    socket.on('error', () => socket.destroy()).once('close', () => clearTimeout(timer))
-    socket.once('secure', () => {
-      clearTimeout(timer)
-      socket.allowHalfOpen = socket.alpnProtocol !== 'h2'
-      serve(socket)
+    const preamble: Preamble = new Preamble(transport, timeoutMs, hello => {
+      if (hello.length > helloBytesMax) transport.close()
+      else if (hasFirstRecord(hello)) preamble.onClosed ??= this.#handshakes.add(address, start)
     })
   }
 
-  #contextOf(name: string): SecureContext | undefined {
+  readonly #contextOf = (serverName: string): SecureContext | undefined => {
     const all = this.#contexts
+    const name = serverName.toLowerCase()
     return all.get(name) ?? all.get(name.replace(/^[^.]+/, '*')) ?? all.get('')
   }
 }

@@ -1,4 +1,5 @@
 /** A client's connection as bytes with backpressure both ways, and its implementation for TCP. */
+import type { SecureContext } from 'node:tls'
 import type { Socket, SocketHandler } from 'bun'
 
 export interface Receiver {
@@ -31,14 +32,27 @@ export interface Transport {
 
 export const lingerMs = 5000
 /** TCP keepalive probes begin after this idle time, so that a vanished client is detected. */
-export const probeAfterMs = 60_000
+const probeAfterMs = 60_000
 /** Short responses are assembled here, to avoid allocating a buffer for each. */
-const scratch = Buffer.alloc(32 * 1024)
+const scratch = Buffer.alloc(128 * 1024)
+
+export interface TlsStart {
+  /** All that the client has sent so far. */
+  readonly hello: Buffer
+  readonly protocols: Buffer
+  readonly contextOf: (serverName: string) => SecureContext | undefined
+  readonly onSecure: (protocol: string) => void
+}
+
+/** The socket beneath TLS has no data, and its events are ignored. */
+type OwnSocket = Socket<TcpTransport | undefined>
+type Handlers = SocketHandler<TcpTransport | undefined>
 
 export class TcpTransport implements Transport {
   receiver: Receiver | undefined
   progress = 0
-  readonly #socket: Socket<TcpTransport>
+  #socket: OwnSocket
+  readonly #handlers: Handlers
   readonly #unsent: Uint8Array[] = []
   #drained: PromiseWithResolvers<void> | undefined
   #state: 'open' | 'ending' | 'lingering' | 'closed' = 'open'
@@ -46,41 +60,80 @@ export class TcpTransport implements Transport {
   #isPaused = false
   #linger: Timer | undefined
 
+  /** `onError` gets the exceptions of receivers, whose connections are then reset. */
   static handlers(
-    accept: (transport: Transport, address: string) => void,
-  ): SocketHandler<TcpTransport> {
-    return {
-      open: socket => {
-        socket.setKeepAlive(true, probeAfterMs)
-        socket.data = new TcpTransport(socket)
-        accept(socket.data, socket.remoteAddress ?? '')
-      },
+    accept: (transport: TcpTransport, address: string) => void,
+    onError: (error: unknown) => void,
+  ): Handlers {
+    const handlers: Handlers = {
       data: ({ data: own }, bytes) => {
+        if (own === undefined) return
         own.progress += 1
         if (own.#state === 'open') own.receiver?.data(bytes)
       },
       end: ({ data: own }) => {
-        own.#hasClientEnded = true
-        if (own.#state === 'open') own.receiver?.ended()
-        else if (own.#state === 'lingering') own.#socket.close()
+        if (own !== undefined) own.#ended()
       },
-      drain: ({ data: own }) => own.#flush(),
-      close: ({ data: own }) => own.#closed(),
+      drain: ({ data: own }) => {
+        if (own !== undefined) own.#flush()
+      },
+      close: ({ data: own }) => {
+        if (own !== undefined) own.#closed()
+      },
+      error: (socket, error) => {
+        onError(error)
+        socket.terminate()
+      },
+    }
+    return {
+      ...handlers,
+      open: socket => {
+        socket.setKeepAlive(true, probeAfterMs)
+        socket.data = new TcpTransport(socket, handlers)
+        accept(socket.data, (socket.remoteAddress ?? '').replace(/^::ffff:/, ''))
+      },
     }
   }
 
-  private constructor(socket: Socket<TcpTransport>) {
+  private constructor(socket: OwnSocket, handlers: Handlers) {
     this.#socket = socket
+    this.#handlers = handlers
   }
 
   get peerPort(): number {
     return this.#socket.remotePort
   }
 
+  get isFromOwnAddress(): boolean {
+    return this.#socket.remoteAddress === this.#socket.localAddress
+  }
+
+  /**
+   * From here on all bytes are encrypted. Bun's types lack the options for the server's side, which
+   * its `node:tls` uses too. The streams of that module would cost a request a fifth more CPU.
+   */
+  startTls({ hello, protocols, contextOf, onSecure }: TlsStart): void {
+    const plain = this.#socket
+    plain.data = undefined
+    const options = {
+      isServer: true,
+      initialData: hello,
+      data: this,
+      tls: { secureContext: contextOf('')?.context, ALPNProtocols: protocols },
+      socket: {
+        ...this.#handlers,
+        serverName: (_: unknown, name: string | undefined) => contextOf(name ?? '')?.context,
+        handshake: (socket: OwnSocket, isSuccess: boolean) =>
+          isSuccess ? onSecure(socket.alpnProtocol || '') : socket.close(),
+      },
+    }
+    this.#socket = plain.upgradeTLS<TcpTransport | undefined>(options)[1]
+  }
+
   write(before: string, body?: Uint8Array, after = ''): void {
     if (this.#state !== 'open') return
     const length = before.length + (body?.length ?? 0) + after.length
-    if (length > scratch.length || this.#unsent.length > 0) {
+    if (length > scratch.length || length === body?.length || this.#unsent.length > 0) {
       if (before !== '') this.#unsent.push(Buffer.from(before, 'latin1'))
       if (body !== undefined && body.length > 0) this.#unsent.push(body)
       if (after !== '') this.#unsent.push(Buffer.from(after, 'latin1'))
@@ -119,6 +172,17 @@ export class TcpTransport implements Transport {
 
   destroy(): void {
     this.#socket.terminate()
+  }
+
+  /** Closes a connection that has not been sent anything worth waiting for. */
+  close(): void {
+    this.#socket.close()
+  }
+
+  #ended(): void {
+    this.#hasClientEnded = true
+    if (this.#state === 'open') this.receiver?.ended()
+    else if (this.#state === 'lingering') this.#socket.close()
   }
 
   #flush(): void {

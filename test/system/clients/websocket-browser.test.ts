@@ -41,15 +41,25 @@ test('each form echoes text and bytes, and closes cleanly', async () => {
   expect(seen).toEqual({ ...Object.fromEntries(expected), rooms: { a: 1 } })
 }, 240_000)
 
-test('WebSockets work over TLS, also beside an existing HTTP/2 connection', async () => {
+test('WebSockets work over TLS, beside a busy HTTP/2 connection', async () => {
   const files = { FND_TLS_CERT_FILE: 'tls/server-cert.pem', FND_TLS_KEY_FILE: 'tls/server-key.pem' }
   await using fnd = new Fnd(files)
   makeCerts(join(fnd.dir, 'tls'), ['127.0.0.1'])
   await fnd.start()
   const url = await deployFiles(fnd, examples, 'bun.js')
   expect(url).toStartWith('https://127.0.0.1')
+  const source = `export default async r => new Response(await r.arrayBuffer(), { headers: {
+    'access-control-allow-origin': r.headers.get('origin') ?? '*', 'timing-allow-origin': '*',
+    'access-control-allow-credentials': 'true' } })`
+  const same = await deployFiles(fnd, { 'same.js': source }, 'same.js')
   const script = `${echoScript}
-    await fetch('${url}', { mode: 'no-cors', credentials: 'include' })
-    return echo('${url}')`
-  expect(await inBrowser(script, ['--ignore-certificate-errors'])).toEqual(echoed)
+    const isEchoed = async body => {
+      const response = await fetch('${same}', { method: 'POST', body, credentials: 'include' })
+      return body === (await response.text())
+    }
+    const bodies = Array.from({ length: 40 }, (_, at) => String(at).repeat(at < 2 ? 2e6 : at))
+    const results = await Promise.all(bodies.map(isEchoed))
+    const [{ nextHopProtocol }] = performance.getEntriesByName('${same}')
+    return [results.every(Boolean), nextHopProtocol, await echo('${url}')]`
+  expect(await inBrowser(script, ['--ignore-certificate-errors'])).toEqual([true, 'h2', echoed])
 })

@@ -1,6 +1,7 @@
 /** The compiled binary with certificate files. */
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -54,6 +55,26 @@ describe.each(['1.1', '2'])('HTTP/%s', version => {
     const { out } = await curl([...how, urlOf(fnd)], 'x'.repeat(length))
     expect(out).toBe(JSON.stringify([urlOf(fnd), 'https', '127.0.0.1', length]) + version)
   })
+})
+
+test("nghttp2's clients are served, with many streams and with unusual frames", async () => {
+  await deploy(fnd, 'same', 'export default async r => new Response(await r.arrayBuffer())')
+  const [url, file] = [`${fnd.url}/t/default/same`, join(dir, 'upload')]
+  const text = randomBytes(300_000).toString('hex')
+  await Bun.write(file, text)
+  const unusual = ['--padding=200', '--window-bits=12', '--header-table-size=0', '--trailer=a: b']
+  expect(await Bun.$`nghttp --no-verify-peer ${unusual} -d ${file} ${url}`.text()).toBe(text)
+  expect(await Bun.$`h2load -n 12 -m 4 -d ${file} ${url}`.text()).toContain('(7200000) data')
+  expect(await Bun.$`h2load -n 600 -m 60 ${url}`.text()).toContain('600 2xx')
+})
+
+test.each(['-tls1_2', '-tls1_3'])('a session resumes with %s', async version => {
+  const request = Buffer.from('GET /healthz HTTP/1.0\r\n\r\n')
+  const how = [version, '-ign_eof', '-servername', 'a.shop.test', '-connect', new URL(fnd.url).host]
+  const run = (flag: string) =>
+    Bun.$`openssl s_client ${how} ${flag} ${join(dir, 'session')} < ${request}`.text()
+  expect(await run('-sess_out')).toContain('New, TLS')
+  expect(await run('-sess_in')).toContain('Reused, TLS')
 })
 
 test('the server name selects the certificate', async () => {

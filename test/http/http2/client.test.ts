@@ -1,8 +1,8 @@
 import { afterEach, expect, test } from 'bun:test'
 import { once } from 'node:events'
 import { connect, type OutgoingHttpHeaders } from 'node:http2'
-import type { Handler } from '../../src/http/server/response.ts'
-import { until } from '../until.ts'
+import type { Handler } from '../../../src/http/server/response.ts'
+import { until } from '../../until.ts'
 import {
   echo,
   endlessResponse,
@@ -11,7 +11,7 @@ import {
   serve,
   slowResponse,
   stopServers,
-} from './serve.ts'
+} from '../serve.ts'
 
 afterEach(stopServers)
 
@@ -31,11 +31,11 @@ test.each([{}, { 'content-length': 2e6 }])('the body of a GET arrives: %j', asyn
 test('a stream keeps its length, and repeated fields pass', async () => {
   const lines = 'Set-Cookie: a=1\r\nset-cookie: b=2\r\nETag: 1\r\nETag: 2\r\nx: \xe9\r\n'
   const stream = (await open(() => ({ ...slowResponse(['ab', 'cd'], 4), lines }))).end()
-  const [headers] = await once(stream, 'response')
+  const [headers, , raw] = await once(stream, 'response')
+  expect(raw.join(' ')).toContain('etag 1 etag 2')
   expect(headers).toMatchObject({
     'content-length': '4',
     'set-cookie': ['a=1', 'b=2'],
-    etag: '1, 2',
     x: '\xe9',
   })
   expect(await readAll(stream)).toBe('abcd')

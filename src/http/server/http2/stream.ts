@@ -1,0 +1,205 @@
+/** One request and its response on an HTTP/2 connection. */
+import { isExpected } from '../../relay.ts'
+import { dispatch, type ServerContext, sweepMs } from '../connections.ts'
+import { ServerRequest } from '../request.ts'
+import type { InterimSender } from '../request-body.ts'
+import type { RequestErrorKind, RequestHead } from '../request-head.ts'
+import {
+  cancel,
+  hasNoBody,
+  noBytes,
+  pump,
+  type RawResponse,
+  requestErrorResponse,
+} from '../response.ts'
+import { dateLine } from '../status-line.ts'
+import { lingerMs } from '../transport.ts'
+import {
+  encodeFrame,
+  errorCodes,
+  type Frame,
+  frameTypes,
+  type Http2ErrorKind,
+  uint32,
+} from './frames.ts'
+import type { Outgoing, OutgoingHead, Output } from './output.ts'
+import { Upload } from './upload.ts'
+
+export interface StreamOwner {
+  readonly server: ServerContext
+  readonly output: Output
+  readonly address: string
+  readonly peerPort: number | undefined
+  /** Handlers that have not responded, also those of streams that were reset. */
+  handlers: number
+  onClosed(stream: Stream): void
+}
+
+/** How long the rest of an upload is discarded after its response. */
+const leftoverMsMax = 60_000
+
+export class Stream implements Outgoing, InterimSender {
+  readonly id: number
+  sendWindow: number
+  readonly heads: OutgoingHead[] = []
+  data: Uint8Array = noBytes
+  sentBytes = 0
+  isLast = false
+  isQueued = false
+  readonly #owner: StreamOwner
+  #phase: 'awaited' | 'sending' | 'sent' | 'closed' = 'awaited'
+  #request: ServerRequest | undefined
+  /** Set until the client has ended its side. */
+  #upload: Upload | undefined
+  /** A response that waits for the end of the upload. */
+  #delayed: RawResponse | undefined
+  #leftoverMs = 0
+  #onPieceSent: (() => void) | undefined
+
+  constructor(owner: StreamOwner, id: number, sendWindow: number) {
+    this.#owner = owner
+    this.id = id
+    this.sendWindow = sendWindow
+  }
+
+  get isBusy(): boolean {
+    return this.#phase !== 'sent'
+  }
+
+  get isHeld(): boolean {
+    return this.isBusy && this.#request?.isHeld === true
+  }
+
+  get peerPort(): number | undefined {
+    return this.#owner.peerPort
+  }
+
+  start(head: RequestHead | RequestErrorKind, hasBody: boolean): void {
+    if (hasBody) this.#expectBody(typeof head === 'string' ? 'chunked' : head.framing)
+    if (typeof head === 'string') return this.#respond(requestErrorResponse(head))
+    const owner = this.#owner
+    const body = head.framing === 0 ? undefined : this.#upload?.body
+    if (body !== undefined && head.headers.get('expect')?.toLowerCase() === '100-continue') {
+      body.deferContinue(this)
+    }
+    this.#request = new ServerRequest(head, owner.address, body, this)
+    owner.handlers += 1
+    dispatch(owner.server, this.#request, this)
+  }
+
+  #expectBody(framing: RequestHead['framing']): void {
+    this.#upload = new Upload(framing, bytes => this.#sendFrame(frameTypes.windowUpdate, bytes))
+  }
+
+  /** Returns the error with which the stream must be reset, if any. */
+  receive(frame: Frame): Http2ErrorKind | undefined {
+    return this.#upload === undefined ? 'streamClosed' : this.#upload.receive(frame)
+  }
+
+  /** The client has ended its side. Returns like `receive`. */
+  receiveEnd(): Http2ErrorKind | undefined {
+    if (this.#upload === undefined) return 'streamClosed'
+    // A client may give up its upload once it has the status.
+    const isShort = !this.#upload.end()
+    if (isShort && this.#phase === 'awaited') return 'protocol'
+    if (isShort) this.#upload.abort()
+    this.#upload = undefined
+    if (this.#delayed !== undefined) this.#respond(this.#delayed)
+    else if (this.#phase === 'sent') this.close()
+    return undefined
+  }
+
+  setWindow(bytes: number): void {
+    this.sendWindow = bytes
+    if (bytes > 0 && this.sentBytes < this.data.length) this.#owner.output.send(this)
+  }
+
+  sendInterim(status: 100 | 103, lines: string): void {
+    if (this.#phase !== 'awaited') return
+    this.heads.push({ status, lines })
+    this.#owner.output.send(this)
+  }
+
+  send(response: RawResponse): void {
+    this.#owner.handlers -= 1
+    if (this.#phase === 'closed') return cancel(response.body)
+    const upload = response.status < 300 ? this.#upload : undefined
+    upload?.body.sendContinue()
+    // curl 7 hangs if a success arrives before its upload has finished, and fails on a reset.
+    if (upload?.hasLength === true && response.body instanceof Uint8Array) {
+      this.#delayed = response
+      upload.body.drop()
+    } else this.#respond(response)
+  }
+
+  #respond(response: RawResponse): void {
+    const { status, body } = response
+    const isBodiless = hasNoBody(status) || status === 205 || this.#request?.method === 'HEAD'
+    const length = !isBodiless && body instanceof Uint8Array ? body.length : response.length
+    const framing = length === undefined || hasNoBody(status) ? '' : `content-length: ${length}\r\n`
+    this.#delayed = undefined
+    this.#phase = 'sending'
+    this.heads.push({ status, lines: response.lines + framing + dateLine(Date.now()) })
+    this.#owner.output.send(this)
+    if (isBodiless) cancel(body)
+    else if (body instanceof Uint8Array) this.data = body
+    else return void this.#stream(response, body)
+    this.isLast = true
+  }
+
+  async #stream(response: RawResponse, body: ReadableStream<Uint8Array>): Promise<void> {
+    const { server, output } = this.#owner
+    const sendPiece = (piece: Uint8Array) =>
+      new Promise<void>(resolve => {
+        if (this.#phase === 'closed') return resolve()
+        this.#onPieceSent = resolve
+        this.data = piece
+        output.send(this)
+      })
+    const signal = this.#request?.signal ?? AbortSignal.abort()
+    const isWhole = await pump(body, response, signal, sendPiece).catch(error => {
+      if (!isExpected(error)) server.onError(error)
+    })
+    if (isWhole !== true || this.#phase === 'closed') return this.destroy()
+    this.isLast = true
+    output.send(this)
+  }
+
+  onSent(): void {
+    if (!this.isLast) return this.#onPieceSent?.()
+    this.#phase = 'sent'
+    if (this.#upload === undefined) this.close()
+    else this.#upload.body.drop()
+  }
+
+  sweep(): void {
+    if (this.#delayed === undefined && this.isBusy) return
+    this.#leftoverMs += sweepMs
+    if (this.#delayed !== undefined && this.#leftoverMs > lingerMs) this.#respond(this.#delayed)
+    else if (this.#leftoverMs > leftoverMsMax) this.reset('none')
+  }
+
+  destroy(): void {
+    this.reset('internal')
+  }
+
+  reset(kind: Http2ErrorKind): void {
+    if (this.#phase === 'closed') return
+    this.#sendFrame(frameTypes.reset, errorCodes[kind])
+    this.close()
+  }
+
+  close(): void {
+    const isAborted = this.isBusy
+    this.#phase = 'closed'
+    this.#owner.onClosed(this)
+    if (this.isQueued) this.#owner.output.withdraw(this)
+    this.#upload?.abort()
+    if (isAborted) this.#request?.abort()
+    this.#onPieceSent?.()
+  }
+
+  #sendFrame(type: number, value: number): void {
+    this.#owner.output.sendFrame(encodeFrame(type, 0, this.id, uint32(value)))
+  }
+}
