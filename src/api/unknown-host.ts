@@ -15,6 +15,8 @@ export interface UnknownHostDeps {
   readonly host: FastPath
   /** The domain of the default host names. */
   readonly domain: string
+  /** False if neither fnd nor a function has had a name, so that any name may be fnd's. */
+  readonly namesMatter: () => boolean
   readonly isAdmin: (request: Request) => boolean
   /** No function may have this host name. */
   readonly isOwnHost: (name: string) => boolean
@@ -42,15 +44,17 @@ export function withHostCatchUp(deps: UnknownHostDeps, router: Fetch): Fetch {
     if (name === undefined) return router(request)
     const isOwn = ownPaths.test(path) || isOwnHost(name.toLowerCase()) || isAdmin(request)
     if (isOwn) return router(request)
-    const isMissingSite = path === '/' && !isMachineName(name.toLowerCase(), deps.domain)
+    const isMissingSite = path === '/' && isSiteName(name.toLowerCase(), deps)
     return afterCatchUp(request, isMissingSite ? hostNotFound : router)
   }
 }
 
 /** Health checks ask for `/` by the names that a private network gives to machines and services. */
-function isMachineName(name: string, domain: string): boolean {
-  if (name.endsWith(`.${domain}`)) return false
-  return /\.(?:local|internal|svc|consul)$/.test(name) || name === hostname().toLowerCase()
+function isSiteName(name: string, { domain, namesMatter }: UnknownHostDeps): boolean {
+  if (name.endsWith(`.${domain}`)) return true
+  const isMachine =
+    /\.(?:local|internal|svc|consul)$/.test(name) || name === hostname().toLowerCase()
+  return !isMachine && namesMatter()
 }
 
 function hostNotFound(): Response {

@@ -1,6 +1,6 @@
 /** Turns a file or directory into bundle content. The tracer is loaded only when it is needed. */
 import { realpathSync, statSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { resolve } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import type { BundleContent } from './bundle.ts'
 import type { NativeOptions } from './native/misfits.ts'
@@ -51,7 +51,7 @@ export async function buildBundleContent(
   const mode = await supportedMode(options, facts)
   if (mode.kind === 'static') {
     const { bundleSite } = await import('./static/content.ts')
-    const site = await bundleSite(join(path, mode.dir), { ...options, envFiles })
+    const site = await bundleSite(path, mode.dir, { ...options, envFiles })
     const guessed = options.mode === undefined &&
       mode.dir === '.' && { modeReason: 'no start command' }
     const notes = [describeMode(mode), ...(site.notes ?? [])]

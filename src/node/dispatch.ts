@@ -33,8 +33,9 @@ export function makeDispatcher(deps: DispatchDeps): Handlers {
   const { isOwnHost, isOwnRoute } = ownRouteTests(deps)
   const host = hostFastPath(gateway, { isOwnHost, isOwnRoute })
   const { catchUp, explain } = gateway
+  const namesMatter = () => config.publicUrl !== '' || store.routes.hasHadHosts
   const router = withHostCatchUp(
-    { catchUp, host, isOwnHost, domain: config.domain, isAdmin: explain.isAllowed },
+    { catchUp, host, isOwnHost, domain: config.domain, namesMatter, isAdmin: explain.isAllowed },
     withMark(store, mainRouter(config, adminPorts, api.fetch)),
   )
   const rest = withCors(

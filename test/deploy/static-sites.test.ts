@@ -199,3 +199,13 @@ test('a name that no function has gets 404, and health checks keep their 200', a
     expect((await at(host)('/')).status).toBe(200)
   }
 })
+
+test('a server without names greets under any, until it has had a site', async () => {
+  await using bare = await Fnd.start()
+  using site = new Workspace(bare, { 'index.html': '' })
+  const status = async () => (await rawGet(bare.url, '/', { host: 'shop.example' })).status
+  expect(await status()).toBe(200)
+  await site.ok('deploy . --app shop --host shop.example')
+  await site.ok('apps delete shop --recursive')
+  expect(await status()).toBe(404)
+})

@@ -1,6 +1,10 @@
 import { expect, test } from 'bun:test'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { Cache } from '../../src/exec/static/cache.ts'
 import { isHashed, mayBeHashed } from '../../src/exec/static/names.ts'
+import { Objects } from '../../src/exec/static/objects.ts'
+import { free } from '../../src/http/relay.ts'
 
 test.each([
   ...['/assets/index-DiwrgTda.css', '/assets/logo-B4x_9k-z.svg', '/chunk-5KQZ2XWA.js'],
@@ -30,4 +34,18 @@ test('the cache keeps what is in use, drops the rest, and keeps no failure', asy
   ])
   await expect(cache.get('bad', () => Promise.reject(new Error('no')))).rejects.toThrow('no')
   expect(await cache.get('bad', async () => 'good')).toBe('good')
+})
+
+test('a cached file survives a sender that frees what it has sent', async () => {
+  const path = join(tmpdir(), `fnd-object-${crypto.randomUUID()}`)
+  const content = new Uint8Array(100_000).fill(7)
+  await Bun.write(path, content)
+  await using _removal = { [Symbol.asyncDispose]: () => Bun.file(path).delete() }
+  const file = { hash: '', id: Bun.SHA256.hash(content, 'hex'), bytes: content.length }
+  const objects = new Objects({
+    layout: { object: () => path },
+    repair: () => expect.unreachable(),
+  })
+  free((await objects.open(file)) as Uint8Array)
+  expect(await objects.open(file)).toEqual(content)
 })

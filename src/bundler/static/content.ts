@@ -1,7 +1,8 @@
 /** Builds the bundle of a static site: its files, and compressed copies of those that are text. */
+import { readdirSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
-import { resolve } from 'node:path'
+import { join, posix, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { brotliCompress, constants, gzip } from 'node:zlib'
 import { CliError } from '../../base/cli-error.ts'
@@ -16,7 +17,13 @@ const compressedBytesMax = 64 * 2 ** 20
 /** Every deploy compresses all text, and the highest levels take twenty times as long. */
 const brotliQuality = 6
 
-export async function bundleSite(dir: string, options: DirectoryOptions): Promise<BundleContent> {
+/** `served` is `.`, or the name of the project's directory that its build writes. */
+export async function bundleSite(
+  project: string,
+  served: string,
+  options: DirectoryOptions,
+): Promise<BundleContent> {
+  const dir = join(project, served)
   if (options.include?.length) {
     throw new CliError('usage', '--include does not apply to a static site', {
       hint: 'copy the file into the directory, or name it after a ! in .fndignore',
@@ -28,12 +35,14 @@ export async function bundleSite(dir: string, options: DirectoryOptions): Promis
     const lanes = new Lanes(availableParallelism())
     const stored = [...files].map(([path, file]) => lanes.run(() => withCopies(path, file)))
     const warnings = files.has('index.html') ? [] : [`warning: ${dir} has no index.html`]
+    const sources = served === '.' ? [] : readdirSync(project).filter(name => name !== served)
     return {
       manifest: { version: 1, kind: 'static' },
       files: (await Promise.all(stored)).flat(),
       inputs: [],
-      inputDir: resolve(dir),
-      omitted: leftOut.map(one => one.path),
+      // A build may replace its directory, which would end a watch of that.
+      inputDir: resolve(project),
+      omitted: [...sources, ...leftOut.map(one => posix.join(served, one.path))],
       notes: [...describeLeftOut(leftOut), ...warnings],
     }
   } catch (cause) {

@@ -244,6 +244,12 @@ async function deploy(
   const names = namesOf(path, options, text => session.terminal.note(text))
   const content = await buildBundleContent(path, options)
   for (const note of content.notes ?? []) session.terminal.note(note)
+  const isSite = content.manifest.kind === 'static'
+  if (isSite && /^(dist|build|out|public|_site)\/\1$/.test(`${names.app}/${names.name}`)) {
+    session.terminal.note(
+      `warning: the ${names.name} of another project would replace this site; name it with --app`,
+    )
+  }
   const config = configOf(options)
   await hintAtRedis(session, { ...names, config }, path)
   const origin = { source: sourceOf(path), isNamed: options.name !== undefined }
@@ -265,7 +271,6 @@ async function deploy(
   } else {
     const write = { stored, sent: annotation }
     const schedules = await describeScheduleWrite(`${names.app}/${names.name}`, write)
-    const isSite = content.manifest.kind === 'static'
     const shown = isSite
       ? { ...deployed, url: deployed.url?.replace(/\/?$/, '/') ?? null }
       : deployed
