@@ -80,6 +80,7 @@ test('web apps', async () => {
   expect(await run(service)).toEndWith('You asked for /about')
   expect(await run(service)).toContain('server.mjs')
   expect(await run('Give it a host name')).toEndWith('You asked for /cart')
+  expect(await run('A front end without a server')).toContain('<h1>Shop</h1>')
   await run('Keep state outside the instance')
   expect(await work.ok('exec shop/site -- env')).toContain('REDIS_URL=redis://')
   await until(async () => (await work.ok('logs shop/site')).includes('working'), 'a worker runs')
