@@ -31,6 +31,10 @@ export function where<T>(check: Check<T>, holds: (value: T) => boolean): Check<T
   return (value): value is T => check(value) && holds(value)
 }
 
+export function textUpTo(lengthMax: number): Check<string> {
+  return where(text, value => value.length <= lengthMax)
+}
+
 export function literal<const T extends readonly unknown[]>(...allowed: T): Check<T[number]> {
   return (value): value is T[number] => allowed.includes(value)
 }

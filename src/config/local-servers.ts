@@ -18,16 +18,18 @@ import { hostname, networkInterfaces } from 'node:os'
 import { join } from 'node:path'
 import { isLoopback } from '../base/address.ts'
 import { replaceFile } from '../base/fsync.ts'
+import * as is from '../base/shape.ts'
 
-export interface ServerRecord {
-  readonly url: string
+export type ServerRecord = is.Infer<typeof isRecord>
+const isRecord = is.object({
+  url: is.where(is.text, url => URL.canParse(url)),
   /** Set if the admin API has an address of its own. */
-  readonly adminUrl?: string | undefined
-  readonly pid: number
-  readonly dataDir: string
+  adminUrl: is.optional(is.text),
+  pid: is.number,
+  dataDir: is.text,
   /** The process's start time from /proc, which guards against pid reuse. */
-  readonly startedAt: string
-}
+  startedAt: is.text,
+})
 
 /** Writes the record. Returns a function that removes it, which the server calls on exit. */
 export function announceServer(
@@ -114,18 +116,6 @@ function readRecord(path: string): ServerRecord | undefined {
     if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return undefined
     throw cause
   }
-}
-
-function isRecord(value: unknown): value is ServerRecord {
-  if (typeof value !== 'object' || value === null) return false
-  const record = value as Partial<Record<keyof ServerRecord, unknown>>
-  return (
-    typeof record.url === 'string' &&
-    URL.canParse(record.url) &&
-    typeof record.pid === 'number' &&
-    typeof record.dataDir === 'string' &&
-    typeof record.startedAt === 'string'
-  )
 }
 
 /** Field 22 of /proc/<pid>/stat (proc(5)), or undefined when no such process runs. */

@@ -5,18 +5,20 @@
  * lane with its own limit, and lanes take turns, so that a slow function holds up no other. A
  * lease outlasts the cancelling of its call, because the attempt takes time to end.
  */
+import * as is from '../base/shape.ts'
 import type { QueueReads } from '../store/queue/reads.ts'
 import type { CallRow } from '../store/queue/rows.ts'
 import { StartRate } from './start-rate.ts'
 
 /** All that is sent to a node, which has the call itself in its own replica. */
-export interface Grant {
-  readonly id: string
-  readonly attempt: number
-  readonly token: number
+export type Grant = is.Infer<typeof isGrant>
+export const isGrant = is.object({
+  id: is.where(is.text, id => id.length === 26),
+  attempt: is.integer,
+  token: is.where(is.number, Number.isInteger),
   /** Set in a survey, for an attempt that has begun. Its call may have been deleted since. */
-  readonly running?: Owner
-}
+  running: is.optional(is.object({ fnId: is.text, orderKey: is.text })),
+})
 
 type Owner = Pick<CallRow, 'fnId' | 'orderKey'>
 

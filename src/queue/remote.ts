@@ -7,7 +7,7 @@ import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { PeerHandlers, Peers } from '../cluster/link/types.ts'
 import type { ChangeResult, QueueCommand, QueueLimit } from '../store/queue/commands.ts'
 import { decodeEntry, encodeEntry } from '../store/queue/entry.ts'
-import type { Grant } from './dispatch.ts'
+import { isGrant } from './dispatch.ts'
 import type { ConsumerPort, LeaderPort, NodePressure, Receipt } from './ports.ts'
 
 /** Placeholders in a command, which the leader replaces with its own time and limits. */
@@ -19,14 +19,7 @@ export const unstamped = {
 const consumerTimeoutMs = 1500
 const commitTimeoutMs = 4000
 
-const isGrants = is.array(
-  is.objectOf<Grant>({
-    id: is.where(is.text, id => id.length === 26),
-    attempt: is.integer,
-    token: is.where(is.number, Number.isInteger),
-    running: is.optional(is.object({ fnId: is.text, orderKey: is.text })),
-  }),
-)
+const isGrants = is.array(isGrant)
 
 /** Releases up to 0.2 only say `hasCallers`, and only in a survey. */
 const pressureFields = {

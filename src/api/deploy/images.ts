@@ -3,6 +3,8 @@
 import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
+import type { ImageSpec } from '../../exec/docker/images/images.ts'
+import type { PullStatus } from '../../exec/docker/images/pulls.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { isReference } from '../../model/image-reference.ts'
 import type { PullEvent } from '../../wire/images.ts'
@@ -17,26 +19,10 @@ export interface Images {
   readonly stats: { readonly images: number; readonly bytes: number; readonly removed: number }
 }
 
-interface ImageSpec {
-  readonly appId: string
-  readonly fnId: string
-  readonly image: string
-  readonly pull: 'missing' | 'always' | 'never'
-}
-
 interface PreparedImage {
   readonly id: string
   readonly digest: string | undefined
   readonly pin: string
-}
-
-interface PullStatus {
-  readonly image: string
-  readonly startedMs: number
-  readonly layers: number
-  readonly layersDone: number
-  readonly bytes: number
-  readonly bytesDone: number
 }
 
 const progressEveryMs = 250

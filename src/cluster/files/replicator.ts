@@ -9,6 +9,7 @@ import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { joinOrRun, Serial } from '../../base/serial.ts'
 import { sleep } from '../../base/wait.ts'
+import type { BundleStats } from '../../metrics/sources.ts'
 import type { ConfState, NodeId } from '../../raft/core/types.ts'
 import type { PeerHandlers, Peers } from '../link/types.ts'
 import { isOnMajority, type NodeFiles } from './census.ts'
@@ -40,15 +41,7 @@ export interface ReplicationTiming {
   readonly stallMs: number
 }
 
-export interface ReplicationStats {
-  readonly sentTotal: number
-  readonly sentBytesTotal: number
-  readonly sendFailuresTotal: number
-  readonly fetchedTotal: number
-  readonly fetchedBytesTotal: number
-  readonly fetchFailuresTotal: number
-  readonly missing: number
-}
+export type ReplicationStats = Omit<BundleStats, 'callsHeld'>
 
 interface MissingFile {
   readonly sinceMs: number

@@ -4,9 +4,11 @@
  * is part of the fingerprint that an operator compares. It writes nothing; the caller stores the
  * result.
  */
+
 import { createPublicKey, X509Certificate } from 'node:crypto'
 import { backoffMs } from '../../base/backoff.ts'
 import { FndError } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
 import { parseRefusal } from '../link/connection.ts'
 import { decodeJson, type FrameKind, frameKinds, jsonFrame } from '../link/frames.ts'
 import {
@@ -23,27 +25,17 @@ import { connectTls, type Link } from '../link/transport.ts'
 import type { ClusterFiles } from './ca.ts'
 import { type KeyPair, makeKeyPair } from './certificates.ts'
 import {
+  isJoinGrant,
+  isJoinProgress,
   type JoinGrant,
-  type JoinProgress,
   type JoinRequest,
   joinFrameBytesMax,
-  parseGrant,
-  parseProgress,
 } from './messages.ts'
 import { parseToken } from './token.ts'
 
-export interface JoinOptions {
+export interface JoinOptions extends Omit<JoinRequest, 'publicKey'> {
   /** Peer ports of members; any will do. */
   readonly targets: readonly Endpoint[]
-  /** Empty without a token. */
-  readonly token: string
-  readonly uuid: string
-  readonly name: string
-  readonly apiUrl: string
-  /** The `host:port` at which members reach this node's peer port. */
-  readonly address: string
-  readonly version: string
-  readonly commandVersion: number
   readonly wallMs: () => number
   /** Called when the step changes, for the operator's terminal. */
   readonly onProgress: (step: JoinStep) => void
@@ -62,8 +54,6 @@ export type JoinStep =
 export interface JoinResult extends JoinGrant {
   /** PEM of this node's own key. */
   readonly key: string
-  /** SHA-256 of the CA's public key, in hex, for an operator to compare. */
-  readonly authorityHash: string
 }
 
 /** The parts of the result that are stored in `<data>/cluster`. */
@@ -187,8 +177,7 @@ class JoinAttempt {
     if (!isOurs || this.#pin?.equals(caHashOf(grant.authority.certificate)) !== true) {
       throw refusalError('the certificate that the cluster issued for this node is invalid')
     }
-    const hash = this.#pin.toString('hex')
-    return { ...grant, key: this.#keys.privateKey, authorityHash: hash }
+    return { ...grant, key: this.#keys.privateKey }
   }
 
   async #try(target: Endpoint): Promise<Outcome> {
@@ -275,15 +264,16 @@ class JoinAttempt {
         return undefined
       }
       if (kind === frameKinds.progress && isVerified) return this.#progress(target, value)
-      const grant = kind === frameKinds.joined && isVerified ? parseGrant(value) : undefined
-      if (grant !== undefined) return { kind: 'granted', grant }
+      if (kind === frameKinds.joined && isVerified && isJoinGrant(value)) {
+        return { kind: 'granted', grant: value }
+      }
       return notFnd
     }
   }
 
   /** Returns why the peer does not belong to the expected cluster; undefined if it is. */
   #verify(link: Link, value: unknown): string | undefined {
-    const { authority } = (value ?? {}) as Record<string, unknown>
+    const { authority } = is.anyObject(value) ? value : {}
     const pem = typeof authority === 'string' ? certificateFrom(authority) : undefined
     const certificate = link.peerCertificate
     if (pem === undefined || certificate === undefined) return 'it presented no fnd certificate'
@@ -300,7 +290,7 @@ class JoinAttempt {
   }
 
   #progress(target: Endpoint, value: unknown): Outcome | undefined {
-    const progress: JoinProgress | undefined = parseProgress(value)
+    const progress = isJoinProgress(value) ? value : undefined
     if (progress?.state === 'redirect') {
       return { kind: 'elsewhere', address: progress.address, token: progress.token }
     }

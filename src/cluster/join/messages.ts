@@ -3,10 +3,9 @@
  * certificate; the joining node verifies it and sends its request; the member makes it wait,
  * redirects it to the leader, or admits it.
  */
-import type { NodeId } from '../../raft/core/types.ts'
+import * as is from '../../base/shape.ts'
 import { parseEndpoint } from '../link/hello.ts'
 import { clusterIdPattern } from '../link/identity.ts'
-import type { CaKeyPair } from './certificates.ts'
 
 /** Size limit of a frame in either direction. */
 export const joinFrameBytesMax = 1024 * 1024
@@ -27,32 +26,31 @@ export interface JoinRequest {
 }
 
 /** A member's interim response. */
-export type JoinProgress =
-  | { readonly state: 'waiting'; readonly fingerprint: string }
-  /** Redirect to the leader. `token` is set if this member trusts a node that has none. */
-  | { readonly state: 'redirect'; readonly address: string; readonly token: string }
-  | { readonly state: 'no-leader'; readonly addresses: readonly string[] }
+export type JoinProgress = is.Infer<typeof isJoinProgress>
+export const isJoinProgress = is.union(
+  is.object({ state: is.literal('waiting'), fingerprint: is.textUpTo(100) }),
+  // Redirect to the leader. `token` is set if this member trusts a node that has none.
+  is.object({ state: is.literal('redirect'), address: is.textUpTo(300), token: is.textUpTo(200) }),
+  is.object({ state: is.literal('no-leader'), addresses: is.array(is.textUpTo(300)) }),
+)
+
+const isFileText = is.textUpTo(10_000)
 
 /** A member's final response. Holds secrets: it goes to files of mode 0600 and nowhere else. */
-export interface JoinGrant {
-  readonly clusterId: string
-  readonly nodeId: NodeId
+export type JoinGrant = is.Infer<typeof isJoinGrant>
+export const isJoinGrant = is.object({
+  clusterId: is.where(is.textUpTo(64), id => clusterIdPattern.test(id)),
+  nodeId: is.positive,
   /** PEM, for the public key of the request. */
-  readonly certificate: string
+  certificate: isFileText,
   /** The cluster's CA. The field name is wire format. */
-  readonly authority: CaKeyPair
-  readonly adminToken: string
+  authority: is.object({ certificate: isFileText, key: isFileText }),
+  adminToken: isFileText,
   /** Bytes of `secrets.key`, as the file holds them, in base64. `''` when there is none yet. */
-  readonly secretsKey: string
+  secretsKey: isFileText,
   /** The members as the cluster knows them, this one included. */
-  readonly nodes: readonly unknown[]
-}
-
-type Fields = Readonly<Record<string, unknown>>
-
-function fieldsOf(value: unknown): Fields {
-  return typeof value === 'object' && value !== null ? (value as Fields) : {}
-}
+  nodes: is.array(is.unknown),
+})
 
 function isText(value: unknown, lengthMax: number): value is string {
   return typeof value === 'string' && value.length <= lengthMax
@@ -62,7 +60,7 @@ const printable = /^[^\p{Cc}\p{Cf}\p{Zl}\p{Zp}]*$/u
 
 /** Returns a message that names the invalid field; undefined if the request is valid. */
 export function validateJoinRequest(value: unknown): string | undefined {
-  const fields = fieldsOf(value)
+  const fields = is.anyObject(value) ? value : {}
   const { token, uuid, name, apiUrl, publicKey, version, commandVersion, address } = fields
   if (!isText(token, 200)) return 'token is not a string of at most 200 characters'
   if (!isText(uuid, 64) || !/^[0-9A-Za-z-]+$/.test(uuid)) return 'uuid is missing or invalid'
@@ -74,39 +72,9 @@ export function validateJoinRequest(value: unknown): string | undefined {
   }
   if (!isText(publicKey, 1000)) return 'publicKey is missing or invalid'
   if (!isText(version, 64) || !printable.test(version)) return 'version is missing or invalid'
-  if (!Number.isSafeInteger(commandVersion) || (commandVersion as number) < 1) {
-    return 'commandVersion is not a positive integer'
-  }
+  if (!is.positive(commandVersion)) return 'commandVersion is not a positive integer'
   if (!isText(address, 300) || parseEndpoint(address, 0) === undefined) {
     return 'address is not host:port'
   }
   return undefined
-}
-
-/** Undefined if malformed. */
-export function parseProgress(value: unknown): JoinProgress | undefined {
-  const fields = fieldsOf(value)
-  const { state, fingerprint, address, token, addresses } = fields
-  if (state === 'waiting' && isText(fingerprint, 100)) return { state, fingerprint }
-  if (state === 'redirect' && isText(address, 300) && isText(token, 200)) {
-    return { state, address, token }
-  }
-  const isList = Array.isArray(addresses) && addresses.every(one => isText(one, 300))
-  if (state === 'no-leader' && isList) return { state, addresses }
-  return undefined
-}
-
-/** Undefined if malformed. */
-export function parseGrant(value: unknown): JoinGrant | undefined {
-  const grant = fieldsOf(value)
-  const ca = fieldsOf(grant.authority)
-  const texts = [grant.certificate, grant.adminToken, grant.secretsKey]
-  const isGrant =
-    isText(grant.clusterId, 64) &&
-    clusterIdPattern.test(grant.clusterId) &&
-    Number.isSafeInteger(grant.nodeId) &&
-    (grant.nodeId as number) > 0 &&
-    [...texts, ca.certificate, ca.key].every(text => isText(text, 10_000)) &&
-    Array.isArray(grant.nodes)
-  return isGrant ? (value as JoinGrant) : undefined
 }

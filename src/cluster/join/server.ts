@@ -14,6 +14,7 @@ import { decodeJson, frameKinds, jsonFrame, makeFrame } from '../link/frames.ts'
 import { type Hello, isSameMachine, type Refusal } from '../link/hello.ts'
 import { caHashOf, joinFingerprint } from '../link/identity.ts'
 import type { Link } from '../link/transport.ts'
+import type { PendingJoin } from '../members/control.ts'
 import type { ClusterCa } from './ca.ts'
 import { isTrustedLocalProcess } from './local-process.ts'
 import {
@@ -70,19 +71,6 @@ export interface JoinServerOptions {
   readonly onPending: (pending: PendingJoin) => void
   readonly onBug: (error: unknown) => void
   readonly pendingTtlMs?: number
-}
-
-/** A node that waits for approval. Its strings are untrusted. */
-export interface PendingJoin {
-  readonly fingerprint: string
-  readonly name: string
-  /** The peer address that it advertises. */
-  readonly address: string
-  /** Where it connects from. */
-  readonly remoteAddress: string
-  readonly apiUrl: string
-  readonly version: string
-  readonly sinceMs: number
 }
 
 interface PendingConnection extends PendingJoin {

@@ -2,8 +2,11 @@
  * The handshake between nodes: TLS, then one hello each way. The client checks as strictly as the
  * server, and sends its certificate only to a node of its own cluster.
  */
+
 import { FndError } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
 import type { NodeId } from '../../raft/core/types.ts'
+import { openEnum } from './formats.ts'
 import { decodeJson, frameKinds, jsonFrame } from './frames.ts'
 import {
   type ConnectionInfo,
@@ -145,11 +148,11 @@ function refusalFrom(payload: Uint8Array): DialResult {
   return { ok: false, reason: refusal.message, refusal }
 }
 
+/** A later version may send a code that is unknown here; it then matches no comparison. */
+const isRefusal = is.object({ code: openEnum<Refusal['code']>(), message: is.text })
+
 export function parseRefusal(value: unknown): Refusal | undefined {
-  const { code, message } = (value ?? {}) as Record<string, unknown>
-  if (typeof code !== 'string' || typeof message !== 'string') return undefined
-  // A later version may send a code that is unknown here; it then matches no comparison.
-  return { code: code as Refusal['code'], message: message.slice(0, 2000) }
+  return isRefusal(value) ? { code: value.code, message: value.message.slice(0, 2000) } : undefined
 }
 
 export interface AcceptOptions {

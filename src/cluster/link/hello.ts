@@ -2,7 +2,7 @@
  * The hello that two nodes exchange first, and the rules for refusing a peer. Pure. A refusal says
  * what to do; it is logged at both ends, so it names nodes instead of saying "this node".
  */
-import type { NodeId } from '../../raft/core/types.ts'
+import * as is from '../../base/shape.ts'
 import { clusterIdPattern, type PeerName } from './identity.ts'
 
 /** Protocol versions that this build speaks. A range, to allow rolling upgrades. */
@@ -17,28 +17,31 @@ export const skewMsMax = 30_000
 export const purposes = ['raft', 'calls', 'stream', 'join', 'redis'] as const
 export type Purpose = (typeof purposes)[number]
 
-export interface Hello {
-  readonly purpose: Purpose
-  readonly protocolMin: number
-  readonly protocolMax: number
+const isShortText = is.textUpTo(300)
+
+export type Hello = is.Infer<typeof isHello>
+const isHello = is.object({
+  purpose: is.literal(...purposes),
+  protocolMin: is.count,
+  protocolMax: is.count,
   /** Empty, with a `nodeId` of 0, from a joining node. */
-  readonly clusterId: string
-  readonly nodeId: NodeId
+  clusterId: is.where(isShortText, id => id === '' || clusterIdPattern.test(id)),
+  nodeId: is.count,
   /** The Raft group. A cluster currently has only one. */
-  readonly groupId: number
+  groupId: is.count,
   /** Random for each start of the process. */
-  readonly incarnation: string
+  incarnation: isShortText,
   /** Grows with each start on its data directory. Earlier releases send none. */
-  readonly starts?: number | undefined
+  starts: is.optional(is.count),
   /** The newest version of commands that it understands. */
-  readonly commandVersion: number
+  commandVersion: is.count,
   /** The version of fnd. */
-  readonly version: string
+  version: isShortText,
   /** Where its peer port is reached, `host:port`. */
-  readonly address: string
+  address: isShortText,
   /** The sender's wall clock. */
-  readonly wallMs: number
-}
+  wallMs: is.count,
+})
 
 export type Refusal = {
   readonly code:
@@ -74,19 +77,7 @@ export interface ConnectionInfo {
 
 /** Undefined if malformed. */
 export function parseHello(value: unknown): Hello | undefined {
-  if (typeof value !== 'object' || value === null) return undefined
-  const hello = value as Record<string, unknown>
-  const isCount = (name: string) =>
-    Number.isSafeInteger(hello[name]) && (hello[name] as number) >= 0
-  const isText = (name: string) =>
-    typeof hello[name] === 'string' && (hello[name] as string).length <= 300
-  const counts = ['protocolMin', 'protocolMax', 'nodeId', 'groupId', 'commandVersion', 'wallMs']
-  const texts = ['clusterId', 'incarnation', 'version', 'address']
-  if (!counts.every(isCount) || !texts.every(isText)) return undefined
-  if (hello.starts !== undefined && !isCount('starts')) return undefined
-  if (!(purposes as readonly unknown[]).includes(hello.purpose)) return undefined
-  if (hello.clusterId !== '' && !clusterIdPattern.test(hello.clusterId as string)) return undefined
-  return value as Hello
+  return isHello(value) ? value : undefined
 }
 
 /** Returns why two nodes are incompatible. Membership is checked elsewhere. */

@@ -3,19 +3,24 @@
  * address: that may be the peer, restarted on an empty data directory. The two share no CA, so a
  * notice is not authenticated, and proves nothing by itself.
  */
-import type { NodeId } from '../../raft/core/types.ts'
+import * as is from '../../base/shape.ts'
 import { frameKinds, jsonFrame } from './frames.ts'
 import { type Endpoint, parseEndpoint } from './hello.ts'
 import { clusterIdPattern } from './identity.ts'
 import { type Credentials, connectTls } from './transport.ts'
 
-export interface WipeNotice {
-  readonly clusterId: string
+/** The checks are strict, because the fields end up in a command to copy. */
+export type WipeNotice = is.Infer<typeof isNotice>
+const isNotice = is.object({
+  clusterId: is.where(is.text, id => clusterIdPattern.test(id)),
   /** The member that the sender expects at the receiver's address. */
-  readonly expectedId: NodeId
+  expectedId: is.integer,
   /** The sender's peer address. */
-  readonly address: string
-}
+  address: is.where(
+    is.text,
+    text => /^[\w[][\w.:\]-]{0,299}$/.test(text) && parseEndpoint(text, 0) !== undefined,
+  ),
+})
 
 export const noticeEveryMs = 2000
 const timeoutMs = 2000
@@ -30,12 +35,9 @@ export async function sendNotice(to: Endpoint, notice: WipeNotice): Promise<void
   connected.link.close()
 }
 
-/** Returns undefined if malformed. Strict, because the fields end up in a command to copy. */
+/** Returns undefined if malformed. */
 export function parseNotice(value: unknown): WipeNotice | undefined {
-  const { notice } = (value ?? {}) as Record<string, unknown>
-  const { clusterId, expectedId, address } = (notice ?? {}) as Record<string, unknown>
-  if (typeof clusterId !== 'string' || !clusterIdPattern.test(clusterId)) return undefined
-  if (typeof expectedId !== 'number' || !Number.isSafeInteger(expectedId)) return undefined
-  if (typeof address !== 'string' || !/^[\w[][\w.:\]-]{0,299}$/.test(address)) return undefined
-  return parseEndpoint(address, 0) === undefined ? undefined : { clusterId, expectedId, address }
+  if (!is.anyObject(value) || !isNotice(value.notice)) return undefined
+  const { clusterId, expectedId, address } = value.notice
+  return { clusterId, expectedId, address }
 }

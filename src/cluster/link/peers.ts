@@ -32,15 +32,8 @@ const closeMsMax = 500
 /** Delay before a lost or failed connection is retried. */
 const reconnectMs = 200
 
-export interface PeersOptions {
-  readonly clusterId: string
-  readonly nodeId: NodeId
-  readonly groupId: number
-  /** Random for each start of the process. */
-  readonly incarnation: string
-  readonly starts?: number | undefined
-  readonly commandVersion: number
-  readonly version: string
+export interface PeersOptions
+  extends Omit<Hello, 'purpose' | 'protocolMin' | 'protocolMax' | 'address' | 'wallMs'> {
   readonly credentials: Credentials
   /** Where the peer port listens. Port 0: any. */
   readonly host: string

@@ -1,9 +1,11 @@
 /** The cluster's interface to the API and the command line. `members.ts` implements it. */
 
+import * as is from '../../base/shape.ts'
 import type { Warning } from '../../model/health.ts'
 import type { NodeState } from '../../model/objects.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'
+import { openEnum } from '../link/formats.ts'
 
 /** `none`: not in the configuration, yet or any more. */
 export type NodeRole = 'leader' | 'voter' | 'learner' | 'none'
@@ -12,39 +14,41 @@ export type NodeRole = 'leader' | 'voter' | 'learner' | 'none'
 export type NodeHealthStatus = 'up' | 'slow' | 'down' | 'unknown'
 
 /** Sent between nodes as JSON, so the field names are wire format. */
-export interface NodeReport {
-  readonly id: NodeId
-  readonly uuid: string
-  readonly name: string
-  readonly role: NodeRole
-  readonly state: NodeState
+export type NodeReport = is.Infer<typeof isNodeReport>
+const isNodeReport = is.object({
+  id: is.count,
+  uuid: is.text,
+  name: is.text,
+  role: openEnum<NodeRole>(),
+  state: openEnum<NodeState>(),
   /** `slow`: reachable, but too far behind to become a voter. */
-  readonly health: NodeHealthStatus
-  readonly peerAddress: string
-  readonly apiUrl: string
-  readonly version: string
-  readonly commandVersion: number
-  readonly joinedMs: number
+  health: openEnum<NodeHealthStatus>(),
+  peerAddress: is.text,
+  apiUrl: is.text,
+  version: is.text,
+  commandVersion: is.count,
+  joinedMs: is.number,
   /** Entries behind the commit index. Only the leader knows it for other nodes. */
-  readonly lag: number | undefined
-  readonly rttMs: number | undefined
+  lag: is.optional(is.number),
+  rttMs: is.optional(is.number),
   /** Time since the reporting node last received anything from it; undefined if it never has. */
-  readonly silentMs: number | undefined
+  silentMs: is.optional(is.number),
   /** Why there is no connection, where that is known. */
-  readonly problem: string | undefined
+  problem: is.optional(is.text),
   /** Its wall clock minus that of the reporting node. */
-  readonly skewMs: number | undefined
+  skewMs: is.optional(is.number),
   /** Bundles and bodies that it lacks; only the leader knows. */
-  readonly filesMissing?: number | undefined
-}
+  filesMissing: is.optional(is.number),
+})
 
-export interface NodesReport {
+export type NodesReport = is.Infer<typeof isNodesReport>
+export const isNodesReport = is.object({
   /** The reporting node: the leader, or the receiving node if no leader responds. */
-  readonly seenBy: NodeId
-  readonly leaderId: NodeId | undefined
+  seenBy: is.count,
+  leaderId: is.optional(is.count),
   /** Sorted by id. */
-  readonly nodes: readonly NodeReport[]
-}
+  nodes: is.array(isNodeReport),
+})
 
 /** `healthy`; `degraded`: it works, with warnings; `no-quorum`: nothing can be changed. */
 export type ClusterHealth = 'healthy' | 'degraded' | 'no-quorum'
@@ -73,19 +77,20 @@ export interface ClusterStatus {
   readonly warnings: readonly Warning[]
 }
 
-/** A node that requested to join without a token. */
-export interface PendingJoin {
+/** A node that requested to join without a token. Its strings are untrusted. */
+export type PendingJoin = is.Infer<typeof isPendingJoin>
+export const isPendingJoin = is.object({
   /** Fingerprint of the node's key, which it prints too, for an operator to compare. */
-  readonly fingerprint: string
-  readonly name: string
+  fingerprint: is.text,
+  name: is.text,
   /** The peer address that it advertises. */
-  readonly address: string
+  address: is.text,
   /** Where it connects from. */
-  readonly remoteAddress: string
-  readonly apiUrl: string
-  readonly version: string
-  readonly sinceMs: number
-}
+  remoteAddress: is.text,
+  apiUrl: is.text,
+  version: is.text,
+  sinceMs: is.number,
+})
 
 export interface JoinToken {
   readonly token: string

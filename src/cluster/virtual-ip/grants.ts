@@ -4,13 +4,7 @@ import { inHead, nothing } from '../link/formats.ts'
 import { PeerMethod } from '../link/peer-method.ts'
 import type { PeerHandlers } from '../link/types.ts'
 import type { Claim, Grantor } from './lease.ts'
-
-const isClaim = is.objectOf<Claim>({
-  sentMs: is.number,
-  leaseMs: is.number,
-  isActive: is.boolean,
-  addresses: is.array(is.text),
-})
+import { isClaim } from './lease.ts'
 
 // These have the usual long timeout, because a call that times out closes its connection.
 export const claimMethod = new PeerMethod('virtual-ip.claim', {

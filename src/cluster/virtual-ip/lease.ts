@@ -3,16 +3,18 @@
  * renews its lease, and a voter grants the lease to one node at a time. No clocks are compared: the
  * claimant counts from when it sent a claim, and the voter from when it received it.
  */
+import * as is from '../../base/shape.ts'
 import type { ConfState, NodeId } from '../../raft/core/types.ts'
 
-export interface Claim {
+export type Claim = is.Infer<typeof isClaim>
+export const isClaim = is.object({
   /** On the sender's monotonic clock; it orders the claims and releases of that sender. */
-  readonly sentMs: number
-  readonly leaseMs: number
+  sentMs: is.number,
+  leaseMs: is.number,
   /** The sender has the address already. */
-  readonly isActive: boolean
-  readonly addresses: readonly string[]
-}
+  isActive: is.boolean,
+  addresses: is.array(is.text),
+})
 
 export interface ReceivedClaim extends Claim {
   readonly from: NodeId

@@ -1,14 +1,17 @@
 /** The figures of `/1/lb/stats`: calls and wait times for each second of the last minute. */
 
-export interface Sample {
-  readonly timestamp: string
+import * as is from '../../base/shape.ts'
+
+export type Sample = is.Infer<typeof isSample>
+export const isSample = is.object({
+  timestamp: is.text,
   /** Calls in that second. */
-  readonly tp: number
-  readonly node: string
-  readonly func: string
+  tp: is.number,
+  node: is.text,
+  func: is.text,
   /** Their mean wait in seconds. */
-  readonly wait: number
-}
+  wait: is.number,
+})
 
 interface Bucket {
   readonly second: number

@@ -1,26 +1,30 @@
 /** Recent synchronous `/r/` calls on this node. Kept in memory, so that a call needs no disk. */
 
-export interface CallRecord {
-  readonly id: string
-  readonly appId: string
-  readonly path: string
-  readonly status: string
-  readonly error: string | undefined
-  readonly createdMs: number
-  readonly startedMs: number
-  readonly completedMs: number
-}
+import * as is from '../../base/shape.ts'
 
-export interface CallQuery {
-  readonly appId: string
-  readonly id?: string
-  readonly path?: string | undefined
+export type CallRecord = is.Infer<typeof isCallRecord>
+export const isCallRecord = is.object({
+  id: is.text,
+  appId: is.text,
+  path: is.text,
+  status: is.text,
+  error: is.optional(is.text),
+  createdMs: is.number,
+  startedMs: is.number,
+  completedMs: is.number,
+})
+
+export type CallQuery = is.Infer<typeof isCallQuery>
+export const isCallQuery = is.object({
+  appId: is.text,
+  id: is.optional(is.text),
+  path: is.optional(is.text),
   /** Only ids below this one. */
-  readonly before?: string | undefined
-  readonly fromMs?: number | undefined
-  readonly toMs?: number | undefined
-  readonly limit: number
-}
+  before: is.optional(is.text),
+  fromMs: is.optional(is.number),
+  toMs: is.optional(is.number),
+  limit: is.number,
+})
 
 const recordsMax = 10_000
 

@@ -12,17 +12,16 @@ import { backgroundClock } from '../../base/clock.ts'
 import { assert, FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import { Serial } from '../../base/serial.ts'
-import type { DockerConfig } from '../../config/docker.ts'
 import { Client } from '../../http/client/client.ts'
 import type { ExchangeLimits } from '../../http/client/exchange.ts'
-import type { Driver, FnSpec, Instance, Isolation, OutputSink } from '../driver.ts'
+import type { Driver, FnSpec, Instance, Isolation } from '../driver.ts'
 import { openListenerDir } from '../listener.ts'
 import { isSystemError } from '../process/libc.ts'
 import type { Container } from './container.ts'
-import { type ContainerLimits, isConfined } from './container-spec.ts'
-import type { Engine, EngineState } from './engine.ts'
+import { isConfined } from './container-spec.ts'
+import type { EngineState } from './engine.ts'
 import { containerIsolation } from './isolation.ts'
-import { ContainerLauncher } from './launcher.ts'
+import { ContainerLauncher, type LauncherOptions } from './launcher.ts'
 import {
   canUseTmpfs,
   openSocketDirs,
@@ -44,22 +43,14 @@ export interface ImageSource {
   progressOf(spec: FnSpec): string | undefined
 }
 
-export interface DockerDriverOptions {
+export interface DockerDriverOptions extends LauncherOptions {
   readonly dataDir: string
-  /** Distinguishes this node's containers from those of other nodes on the same daemon. */
-  readonly nodeId: string
-  readonly config: DockerConfig
-  readonly limits: ContainerLimits
   readonly startTimeoutMs: number
-  readonly engine: Engine
   readonly images: ImageSource
-  readonly output: OutputSink
   /** Limits on responses over stdout. */
   readonly responseLimits: ExchangeLimits
   /** Checks that the receiver of a syslog URL is reachable. Rejects with `FndError`. */
   readonly checkSyslog: (url: string) => Promise<void>
-  readonly newId: () => string
-  readonly onNotice: (detail: string) => void
 }
 
 const sweepMs = 60_000

@@ -1,24 +1,16 @@
 /** Builds the Docker driver with its engine and image manager. */
+
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
-import type { DockerConfig } from '../../config/docker.ts'
-import type { ExchangeLimits } from '../../http/client/exchange.ts'
-import type { OutputSink } from '../driver.ts'
 import type { ContainerLimits } from './container-spec.ts'
-import { DockerDriver } from './driver.ts'
+import { DockerDriver, type DockerDriverOptions } from './driver.ts'
 import { Engine } from './engine.ts'
 import type { AppCredentials } from './images/credentials.ts'
 import { Images } from './images/images.ts'
 
-export interface DockerOptions {
-  readonly dataDir: string
-  readonly nodeId: string
-  readonly config: DockerConfig
+export interface DockerOptions
+  extends Omit<DockerDriverOptions, 'startTimeoutMs' | 'engine' | 'images' | 'onNotice'> {
   readonly limits: ContainerLimits & { readonly startTimeoutMs: number }
-  readonly output: OutputSink
-  readonly responseLimits: ExchangeLimits
-  readonly checkSyslog: (url: string) => Promise<void>
-  readonly newId: () => string
   readonly clock: Clock
   /** An app's registry credentials. Throws `FndError` if they cannot be read. */
   readonly credentials: (appId: string) => AppCredentials
@@ -33,7 +25,7 @@ export interface DockerRuntime extends AsyncDisposable {
 
 /** Does not wait for the daemon, so a node without one starts just as fast. */
 export function openDocker(options: DockerOptions): DockerRuntime {
-  const { dataDir, nodeId, config, limits, log, clock, credentials } = options
+  const { dataDir, config, limits, log, clock, credentials } = options
   const engine = new Engine({
     config,
     onState: state => {
@@ -44,17 +36,10 @@ export function openDocker(options: DockerOptions): DockerRuntime {
   })
   const images = new Images({ engine, config, dataDir, log, clock, credentials })
   const driver: DockerDriver = new DockerDriver({
-    dataDir,
-    nodeId,
-    config,
-    limits,
+    ...options,
     startTimeoutMs: limits.startTimeoutMs,
     engine,
     images,
-    output: options.output,
-    responseLimits: options.responseLimits,
-    checkSyslog: options.checkSyslog,
-    newId: options.newId,
     onNotice: detail => log.warn(detail),
   })
   images.inUse = () => driver.imagesInUse()

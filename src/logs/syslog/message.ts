@@ -8,16 +8,12 @@
  */
 
 import { isInsideCharacter } from '../local/lines.ts'
-import type { Stream } from '../local/log-line.ts'
+import type { LogSource, Stream } from '../local/log-line.ts'
 
 /** The fields that all messages of an instance share. */
-export interface SyslogSource {
+export interface SyslogSource extends LogSource {
   /** The node's host name; '' if it has none. */
   readonly hostname: string
-  readonly appId: string
-  readonly appName: string
-  readonly fnId: string
-  readonly fnName: string
   readonly instanceId: string
 }
 

@@ -1,4 +1,5 @@
 /** What the commands that a node answers by itself can see and change. */
+import * as is from '../../base/shape.ts'
 import type { RedisConfig } from '../../config/redis.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import { fitsArity } from '../command-table.ts'
@@ -23,12 +24,13 @@ export const limitNames = [
 export type LimitName = (typeof limitNames)[number]
 
 /** Selects connections of one app. Fields that are absent match all. */
-export interface ClientFilter {
-  readonly ids?: readonly number[]
-  readonly address?: string
-  readonly type?: string
-  readonly exceptId?: number
-}
+export type ClientFilter = is.Infer<typeof isClientFilter>
+export const isClientFilter = is.object({
+  ids: is.optional(is.array(is.number)),
+  address: is.optional(is.text),
+  type: is.optional(is.text),
+  exceptId: is.optional(is.number),
+})
 
 export interface ServerContext {
   readonly config: RedisConfig

@@ -1,4 +1,5 @@
 /** The connections of this node, by app, and the passwords that admit them. */
+
 import { FndError } from '../../base/errors.ts'
 import * as is from '../../base/shape.ts'
 import { inBody, inHead } from '../../cluster/link/formats.ts'
@@ -15,19 +16,13 @@ import { Buffers, type BuffersDeps } from './buffers.ts'
 import {
   type Client,
   type ClientFilter,
+  isClientFilter,
   type LimitName,
   limitNames,
   type ServerContext,
 } from './client.ts'
 import { describeClient, matchesFilter, wrongPassword } from './client-commands.ts'
 import { Connection } from './connection.ts'
-
-const isClientFilter = is.objectOf<ClientFilter>({
-  ids: is.optional(is.array(is.number)),
-  address: is.optional(is.text),
-  type: is.optional(is.text),
-  exceptId: is.optional(is.number),
-})
 
 export const clientsMethod = new PeerMethod('redis.clients', {
   request: inHead(is.object({ appId: is.text, filter: isClientFilter, isKill: is.boolean })),
