@@ -4,11 +4,10 @@
  */
 
 import { randomBytes } from 'node:crypto'
-import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { isLoopback } from '../base/address.ts'
 import { FndError, StartError } from '../base/errors.ts'
-import { createOnce, replaceFile, writePrivateFile } from '../base/fsync.ts'
+import { createOnce, readTextIfExists, replaceFile, writePrivateFile } from '../base/fsync.ts'
 import { jwtError } from '../gateway/jwt.ts'
 import { basicPasswordOf } from '../gateway/request-headers.ts'
 import type { HttpRequest } from '../http/server/request.ts'
@@ -37,13 +36,8 @@ export function findAdminToken(dataDir: string): string | undefined {
 }
 
 function readToken(path: string): string | undefined {
-  let text: string
-  try {
-    text = readFileSync(path, 'utf8').trim()
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw error
-  }
+  const text = readTextIfExists(path)?.trim()
+  if (text === undefined) return undefined
   if (!isUsableToken(text)) {
     throw new StartError(
       `${path} holds no usable token (at least ${tokenLengthMin} printable characters). ` +
@@ -76,7 +70,7 @@ export async function adoptAdminToken(dataDir: string, token: string): Promise<v
 /** Stores a rotated token. Returns false if the file has it already. */
 export function saveAdminToken(dataDir: string, token: string): boolean {
   const path = join(dataDir, tokenFile)
-  if (existsSync(path) && readFileSync(path, 'utf8').trim() === token) return false
+  if (readTextIfExists(path)?.trim() === token) return false
   replaceFile(path, `${token}\n`)
   return true
 }

@@ -105,3 +105,13 @@ export function ignoreOperational(cause: unknown): undefined {
 export function ignoreMissing(error: { readonly code?: unknown }): undefined {
   if (error.code !== 'ENOENT') throw error
 }
+
+/** Runs a system call. Undefined if it fails with one of these codes, such as `ENOENT`. */
+export function ignoreCodes<T>(codes: readonly string[], run: () => T): T | undefined {
+  try {
+    return run()
+  } catch (cause) {
+    if (codes.includes(Object(cause).code)) return undefined
+    throw cause
+  }
+}

@@ -7,6 +7,7 @@ import {
   linkSync,
   mkdirSync,
   openSync,
+  readFileSync,
   renameSync,
   rmSync,
   unlinkSync,
@@ -14,6 +15,7 @@ import {
 } from 'node:fs'
 import { type FileHandle, open, rename } from 'node:fs/promises'
 import { dirname } from 'node:path'
+import { ignoreCodes } from './errors.ts'
 
 export function fsyncFile(path: string): void {
   const fd = openSync(path, 'r')
@@ -123,4 +125,8 @@ export function createOnce(path: string, text: string): void {
     unlinkSync(draft)
   }
   fsyncDirSync(dirname(path))
+}
+
+export function readTextIfExists(path: string): string | undefined {
+  return ignoreCodes(['ENOENT'], () => readFileSync(path, 'utf8'))
 }

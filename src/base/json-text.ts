@@ -96,6 +96,16 @@ export function parseFirstObject(text: string): Record<string, unknown> | undefi
   }
 }
 
+/** Like `JSON.parse`, but undefined if the text is not JSON. */
+export function tryParseJson(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch (cause) {
+    if (cause instanceof SyntaxError) return undefined
+    throw cause
+  }
+}
+
 /** Parses a whole text that `stringifyExact` wrote. */
 export function parseExact(text: string): unknown {
   return exact.parse(text, revive)

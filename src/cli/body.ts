@@ -1,7 +1,9 @@
 /** Reads the body of a call from text, a file or a pipe, and detects its content type. */
+
 import { createReadStream, fstatSync, statSync } from 'node:fs'
 import { Readable } from 'node:stream'
 import { CliError } from '../base/cli-error.ts'
+import { tryParseJson } from '../base/json-text.ts'
 import type { Session } from './session.ts'
 
 /** Files and pipes are streamed, so they may have any size. */
@@ -87,11 +89,5 @@ function isLegacyJson(start: Buffer): boolean {
 
 function isJson(text: string): boolean {
   if (!/^\s*[{[]/.test(text)) return false
-  try {
-    JSON.parse(text)
-    return true
-  } catch (cause) {
-    if (!(cause instanceof SyntaxError)) throw cause
-    return false
-  }
+  return tryParseJson(text) !== undefined
 }

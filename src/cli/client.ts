@@ -1,7 +1,7 @@
 import { CliError, type ExitReason } from '../base/cli-error.ts'
 import { withTrueBounds } from '../base/errors.ts'
 import { readJsonLines } from '../base/json-lines.ts'
-import { parseExact } from '../base/json-text.ts'
+import { parseExact, tryParseJson } from '../base/json-text.ts'
 import type { ClientConfig } from '../config/config.ts'
 import { commitHeader, damageHeader, tokenPrefix } from '../model/access.ts'
 import {
@@ -358,14 +358,10 @@ const nameRules = [
 
 /** Extracts the message from an error of API v1 or v2, or else returns the truncated text. */
 export function messageOf(text: string): string {
-  try {
-    const body: unknown = JSON.parse(text)
-    if (typeof body === 'object' && body !== null) {
-      if ('message' in body && typeof body.message === 'string') return body.message
-      if ('error' in body) return messageOf(JSON.stringify(body.error))
-    }
-  } catch (cause) {
-    if (!(cause instanceof SyntaxError)) throw cause
+  const body = tryParseJson(text)
+  if (typeof body === 'object' && body !== null) {
+    if ('message' in body && typeof body.message === 'string') return body.message
+    if ('error' in body) return messageOf(JSON.stringify(body.error))
   }
   // An HTML page from a proxy or another server is useless in a terminal.
   return text.trimStart().startsWith('<') ? '' : text.trim().slice(0, 500)

@@ -1,7 +1,9 @@
 /** The servers that a user has logged in to, and which of them a command talks to. */
+
 import { chmodSync, mkdirSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
+import { ignoreCodes } from '../base/errors.ts'
 import { writePrivateFile } from '../base/fsync.ts'
 import { decodeText } from '../base/text.ts'
 import { type ClientConfig, type ClientFlags, readClientConfig } from './config.ts'
@@ -36,15 +38,9 @@ function contextsPath(env: Env): string {
 /** Throws `CliError` for a damaged file, because ignoring it would select another server. */
 export function readContexts(env: Env): Contexts {
   const path = contextsPath(env)
-  let bytes: Buffer
-  try {
-    bytes = readFileSync(path)
-  } catch (cause) {
-    // After su, HOME may still be that of another user.
-    const { code = '' } = cause as NodeJS.ErrnoException
-    if (['ENOENT', 'ENOTDIR', 'EACCES'].includes(code)) return { contexts: [] }
-    throw cause
-  }
+  // After su, HOME may still be that of another user.
+  const bytes = ignoreCodes(['ENOENT', 'ENOTDIR', 'EACCES'], () => readFileSync(path))
+  if (bytes === undefined) return { contexts: [] }
   const found = parseContexts(bytes)
   if (found !== undefined) return found
   throw new CliError('usage', `${path} is damaged`, {

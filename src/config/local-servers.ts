@@ -17,7 +17,9 @@ import {
 import { hostname, networkInterfaces } from 'node:os'
 import { join } from 'node:path'
 import { isLoopback } from '../base/address.ts'
-import { replaceFile } from '../base/fsync.ts'
+import { ignoreCodes } from '../base/errors.ts'
+import { readTextIfExists, replaceFile } from '../base/fsync.ts'
+import { tryParseJson } from '../base/json-text.ts'
 import * as is from '../base/shape.ts'
 
 export type ServerRecord = is.Infer<typeof isRecord>
@@ -107,26 +109,14 @@ function portOf(url: URL): string {
 }
 
 function readRecord(path: string): ServerRecord | undefined {
-  try {
-    const record: unknown = JSON.parse(readFileSync(path, 'utf8'))
-    return isRecord(record) ? record : undefined
-  } catch (cause) {
-    // The record was removed after it was listed, or truncated by a crash; its server is gone.
-    if (cause instanceof SyntaxError) return undefined
-    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw cause
-  }
+  // If the record was removed after it was listed, or truncated by a crash, its server is gone.
+  const record = tryParseJson(readTextIfExists(path) ?? '')
+  return isRecord(record) ? record : undefined
 }
 
 /** Field 22 of /proc/<pid>/stat (proc(5)), or undefined when no such process runs. */
 function processStart(pid: number): string | undefined {
-  try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
-    // The second field is the program's name in parentheses and may itself hold spaces.
-    return stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19]
-  } catch (cause) {
-    const code = (cause as NodeJS.ErrnoException).code
-    if (code === 'ENOENT' || code === 'ESRCH') return undefined
-    throw cause
-  }
+  const stat = ignoreCodes(['ENOENT', 'ESRCH'], () => readFileSync(`/proc/${pid}/stat`, 'utf8'))
+  // The second field is the program's name in parentheses and may itself hold spaces.
+  return stat?.slice(stat.lastIndexOf(')') + 2).split(' ')[19]
 }

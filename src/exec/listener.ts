@@ -4,7 +4,9 @@
  * following links, and the socket is used by its inode, which the descriptor pins. Nothing that
  * the function does later can redirect fnd.
  */
+
 import { closeSync, constants, fstatSync, openSync, readlinkSync } from 'node:fs'
+import { ignoreCodes } from '../base/errors.ts'
 
 /** O_PATH: opens a socket or directory without connecting, reading or blocking. */
 const pathOnly = 0o10000000
@@ -33,13 +35,7 @@ export type ListenerStatus =
 /** Undefined if the directory has disappeared along with its process. */
 export function openListenerDir(path: string): number | undefined {
   const flags = pathOnly | constants.O_DIRECTORY | constants.O_NOFOLLOW
-  try {
-    return openSync(path, flags)
-  } catch (cause) {
-    const { code = '' } = cause as NodeJS.ErrnoException
-    if (['ENOENT', 'ESRCH', 'ENOTDIR', 'ELOOP'].includes(code)) return undefined
-    throw cause
-  }
+  return ignoreCodes(['ENOENT', 'ESRCH', 'ENOTDIR', 'ELOOP'], () => openSync(path, flags))
 }
 
 export function findListener(dirFd: number): ListenerStatus {

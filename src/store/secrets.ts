@@ -5,10 +5,9 @@
  */
 
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { FndError, StartError } from '../base/errors.ts'
-import { createOnce, replaceFile } from '../base/fsync.ts'
+import { createOnce, readTextIfExists, replaceFile } from '../base/fsync.ts'
 import {
   formatRing,
   isContinuationOf,
@@ -60,7 +59,7 @@ export class SecretBox {
 
   /** The ring in the file. Undefined if that is missing or malformed. */
   readRing(): KeyRing | undefined {
-    return parseRing(readText(this.#path) ?? '')
+    return parseRing(readTextIfExists(this.#path) ?? '')
   }
 
   /** Encrypts a secret. `open` needs the same `owner`. Creates the key on first use. */
@@ -72,7 +71,7 @@ export class SecretBox {
   open(ciphertext: string, owner: string): string | undefined {
     const generation = generationOf(ciphertext)
     if (generation === undefined) return undefined
-    if (this.#ring === undefined && readText(this.#path) === undefined) return undefined
+    if (this.#ring === undefined && readTextIfExists(this.#path) === undefined) return undefined
     if (generation > newestKey(this.#load()).generation) this.#onUnknownKey()
     const key = this.#load().find(one => one.generation === generation)
     return key && decrypt(this.#derive(key).encryption, bytesOf(ciphertext), owner)
@@ -185,22 +184,13 @@ function bytesOf(ciphertext: string): Buffer {
 
 /** Reads the ring, or creates its first key. It is durable before anything is encrypted with it. */
 function ensureRing(path: string): KeyRing {
-  if (readText(path) === undefined) {
+  if (readTextIfExists(path) === undefined) {
     createOnce(path, `${randomBytes(secretsKeyBytes).toString('base64')}\n`)
   }
-  const ring = parseRing(readText(path) ?? '')
+  const ring = parseRing(readTextIfExists(path) ?? '')
   if (ring !== undefined) return ring
   throw new StartError(
     `${path} does not hold a key of ${secretsKeyBytes} bytes; restore it from a backup or ` +
       'another node',
   )
-}
-
-function readText(path: string): string | undefined {
-  try {
-    return readFileSync(path, 'utf8')
-  } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw cause
-  }
 }

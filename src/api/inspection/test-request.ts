@@ -1,5 +1,7 @@
 /** Sends a request to a function for an admin client, and returns the response as JSON. */
+
 import { FndError } from '../../base/errors.ts'
+import { tryParseJson } from '../../base/json-text.ts'
 import { handleRoutedCall } from '../../gateway/call-handler.ts'
 import { type CatchUp, catchUpOnFn } from '../../gateway/catch-up.ts'
 import type { GatewayDeps } from '../../gateway/invoke.ts'
@@ -143,10 +145,5 @@ function parseHeaders(given: Readonly<Record<string, string>>): Headers {
 
 function typeOf({ body }: TestRequest): string {
   if (body === undefined) return 'application/octet-stream'
-  try {
-    return /^\s*[{[]/.test(body) && JSON.parse(body) ? 'application/json' : 'text/plain'
-  } catch (cause) {
-    if (!(cause instanceof SyntaxError)) throw cause
-    return 'text/plain'
-  }
+  return /^\s*[{[]/.test(body) && tryParseJson(body) ? 'application/json' : 'text/plain'
 }

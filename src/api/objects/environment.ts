@@ -1,6 +1,6 @@
 /** What depends on the kind of a function's code: its defaults, and the limits on its config. */
 
-import { FndError } from '../../base/errors.ts'
+import { FndError, ignoreOperational } from '../../base/errors.ts'
 import type { Bundles } from '../../cluster/files/bundle-port.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import type { App, Config, Fn } from '../../model/objects.ts'
@@ -30,10 +30,8 @@ export async function fetchBundles(
 ): Promise<void> {
   for (const { image = '' } of inputs) {
     if (!image.startsWith(bundlePrefix)) continue
-    await bundles.fetch?.(image.slice(bundlePrefix.length)).catch(error => {
-      // A function may name a bundle that is uploaded later.
-      if (!(error instanceof FndError)) throw error
-    })
+    // A function may name a bundle that is uploaded later.
+    await bundles.fetch?.(image.slice(bundlePrefix.length)).catch(ignoreOperational)
   }
 }
 

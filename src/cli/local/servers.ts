@@ -1,6 +1,8 @@
 /** Finds a server on this machine, with its token and its CA, without any flags or variables. */
+
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { ignoreCodes } from '../../base/errors.ts'
 import type { ClientConfig } from '../../config/config.ts'
 import { findServer, findServers, isThisHost } from '../../config/local-servers.ts'
 import { servicePaths } from '../../config/service.ts'
@@ -77,13 +79,9 @@ function localToken(config: ClientConfig): string | undefined {
   const server = findServer(config.stateDir, config.url)
   const dirs = [...(server === undefined ? [] : [server.dataDir]), ...config.dataDirs]
   for (const dir of dirs) {
-    try {
-      const token = readFileSync(join(dir, 'admin.token'), 'utf8').trim()
-      if (token !== '') return token
-    } catch (cause) {
-      const code = (cause as NodeJS.ErrnoException).code ?? ''
-      if (!['ENOENT', 'EACCES', 'ENOTDIR'].includes(code)) throw cause
-    }
+    const read = () => readFileSync(join(dir, 'admin.token'), 'utf8').trim()
+    const token = ignoreCodes(['ENOENT', 'EACCES', 'ENOTDIR'], read)
+    if (token) return token
   }
   return undefined
 }

@@ -5,12 +5,12 @@
  */
 
 import { randomUUID } from 'node:crypto'
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Address, formatAddress } from '../../base/address.ts'
 import { FndError, StartError } from '../../base/errors.ts'
-import { fsyncDir, makeDir, writePrivateFile } from '../../base/fsync.ts'
+import { fsyncDir, makeDir, readTextIfExists, writePrivateFile } from '../../base/fsync.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ClusterConfig } from '../../config/cluster.ts'
 import type { Identity } from '../../raft/ports.ts'
@@ -55,12 +55,8 @@ export async function bootstrapIdentity(options: BootstrapOptions): Promise<Boot
 async function loadOrCreateUuid(dataDir: string): Promise<string> {
   const dir = clusterDir(dataDir)
   const path = join(dir, 'uuid')
-  try {
-    const found = readFileSync(path, 'utf8').trim()
-    if (found !== '') return found
-  } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code !== 'ENOENT') throw cause
-  }
+  const found = readTextIfExists(path)?.trim()
+  if (found) return found
   const uuid = randomUUID()
   await makeDir(dir, 0o700)
   await writePrivateFile(path, `${uuid}\n`)

@@ -6,13 +6,12 @@
  */
 
 import { createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { backgroundClock } from '../../base/clock.ts'
 import { StartError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
-import { fsyncDir, makeDir, writePrivateFile } from '../../base/fsync.ts'
+import { fsyncDir, makeDir, readTextIfExists, writePrivateFile } from '../../base/fsync.ts'
 import { isSignedAndValid, isValidAt, type PeerName, peerNameOf } from '../link/identity.ts'
 import type { Credentials } from '../link/transport.ts'
 import {
@@ -76,12 +75,7 @@ export function clusterDir(dataDir: string): string {
 }
 
 function readFile(dataDir: string, name: keyof ClusterFiles): string | undefined {
-  try {
-    return readFileSync(join(clusterDir(dataDir), fileNames[name]), 'utf8')
-  } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw cause
-  }
+  return readTextIfExists(join(clusterDir(dataDir), fileNames[name]))
 }
 
 export interface ClusterCaOptions extends PeerName {

@@ -1,5 +1,7 @@
 /** Moves the virtual IP by running the operator's command, which usually calls a cloud's API. */
+
 import { type ChildProcess, spawn } from 'node:child_process'
+import { ignoreCodes } from '../../base/errors.ts'
 import type { VirtualIpCommand } from '../../config/virtual-ip.ts'
 import type { Warning } from '../../model/health.ts'
 import type { AddressDriver } from './driver.ts'
@@ -32,13 +34,8 @@ export class CommandDriver implements AddressDriver {
   release(): void {
     const pid = this.#running?.pid
     this.#running = undefined
-    try {
-      if (pid !== undefined) process.kill(-pid, 'SIGKILL')
-    } catch (cause) {
-      // The group has just ended, or its remaining processes belong to another user.
-      const { code } = cause as NodeJS.ErrnoException
-      if (code !== 'ESRCH' && code !== 'EPERM') throw cause
-    }
+    // The group may just have ended, or its remaining processes may belong to another user.
+    if (pid !== undefined) ignoreCodes(['ESRCH', 'EPERM'], () => process.kill(-pid, 'SIGKILL'))
   }
 
   unavailableReason(): undefined {

@@ -1,5 +1,7 @@
 /** Duplicate address detection: finds out whether another machine already uses an address. */
+
 import { closeSync, readSync } from 'node:fs'
+import { ignoreCodes } from '../../base/errors.ts'
 import type { Syscall } from '../../exec/process/libc.ts'
 import { addressProbe, claimsAddress, families } from './packets.ts'
 
@@ -43,10 +45,5 @@ export async function isAddressInUse(
 /** The start of the next packet, or undefined if none is waiting. */
 function receive(fd: number): Buffer | undefined {
   const packet = Buffer.alloc(64)
-  try {
-    return packet.subarray(0, readSync(fd, packet))
-  } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code === 'EAGAIN') return undefined
-    throw cause
-  }
+  return ignoreCodes(['EAGAIN'], () => packet.subarray(0, readSync(fd, packet)))
 }

@@ -1,7 +1,9 @@
 /** Reads, writes and removes cgroups, in ways that are the same in both versions. */
+
 import { accessSync, constants, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { rmdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { ignoreCodes } from '../../base/errors.ts'
 import { killAll } from './proc.ts'
 
 /** Passes over a group's processes, after which they count as forking too fast to be moved. */
@@ -11,23 +13,9 @@ export function write(dir: string, file: string, value: string | number): void {
   writeFileSync(join(dir, file), String(value))
 }
 
-/** Like `write`, but ignores the errors in `codes`. */
-export function writeUnless(
-  codes: readonly string[],
-  dir: string,
-  file: string,
-  value: string | number,
-): void {
-  try {
-    write(dir, file, value)
-  } catch (cause) {
-    if (!codes.includes((cause as NodeJS.ErrnoException).code ?? '')) throw cause
-  }
-}
-
 /** For a file that depends on how the kernel was built, such as a limit on swap. */
 export function writeIfPresent(dir: string, file: string, value: string | number): void {
-  writeUnless(['ENOENT', 'EACCES', 'EPERM'], dir, file, value)
+  ignoreCodes(['ENOENT', 'EACCES', 'EPERM'], () => write(dir, file, value))
 }
 
 export function readField(dir: string, file: string, name: string): number {

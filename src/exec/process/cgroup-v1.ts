@@ -3,9 +3,11 @@
  * instance is `NAME/INSTANCE` for memory and pids, and `NAME/APP/INSTANCE` for the CPU. There,
  * `NAME` competes with fnd's own threads, so all apps together weigh as much as one of them.
  */
+
 import { existsSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
+import { ignoreCodes } from '../../base/errors.ts'
 import { AppGroups, type Leaf, type Weights, withTopWeight } from './app-groups.ts'
 import type { Cgroup, Cgroups, CpuSharing } from './cgroup.ts'
 import {
@@ -19,7 +21,6 @@ import {
   sweep,
   write,
   writeIfPresent,
-  writeUnless,
 } from './cgroup-files.ts'
 import type { Controller, OwnGroup } from './own-cgroups.ts'
 
@@ -132,7 +133,8 @@ class GroupV1 implements Cgroup {
   limitCpu(quotaUs: number | undefined): void {
     const [leaf] = this.#leaves
     // EINVAL: an ancestor has a lower limit, which then applies.
-    if (leaf !== undefined) writeUnless(['EINVAL'], leaf.dir, 'cpu.cfs_quota_us', quotaUs ?? -1)
+    if (leaf !== undefined)
+      ignoreCodes(['EINVAL'], () => write(leaf.dir, 'cpu.cfs_quota_us', quotaUs ?? -1))
   }
 
   outOfMemoryKills(): number {

@@ -2,9 +2,11 @@
  * Cgroups of version 2, which has one hierarchy. Below the group in which fnd was started, fnd
  * itself is in `main`, and an instance in `NAME-APP/INSTANCE`.
  */
+
 import { existsSync, mkdirSync, readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { ignoreCodes } from '../../base/errors.ts'
 import { cpuPeriodUs } from '../cpu-quota.ts'
 import { AppGroups, type Leaf, type Weights, withTopWeight } from './app-groups.ts'
 import type { Cgroup, Cgroups, CpuSharing } from './cgroup.ts'
@@ -19,7 +21,6 @@ import {
   sweep,
   write,
   writeIfPresent,
-  writeUnless,
 } from './cgroup-files.ts'
 import { checkDelegation } from './delegation.ts'
 import type { OwnGroup } from './own-cgroups.ts'
@@ -81,7 +82,7 @@ function isRoot(dir: string): boolean {
 function moveToLeaf(own: string): void {
   const leaf = join(own, fndLeaf)
   mkdirSync(leaf, { recursive: true })
-  for (const pid of pidsIn(own)) writeUnless(['ESRCH'], leaf, 'cgroup.procs', pid)
+  for (const pid of pidsIn(own)) ignoreCodes(['ESRCH'], () => write(leaf, 'cgroup.procs', pid))
 }
 
 function enableCpu(own: string): CpuSharing {

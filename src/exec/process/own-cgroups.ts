@@ -2,8 +2,10 @@
  * Finds the cgroups that fnd itself is in, and their limits (cgroups(7), versions 1 and 2). A limit
  * may be set on any ancestor, such as the cgroup of a systemd service or of a container.
  */
+
 import { readFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
+import { ignoreCodes } from '../../base/errors.ts'
 
 export type Controller = 'memory' | 'pids' | 'cpu'
 
@@ -104,12 +106,6 @@ function coresOf(dir: string, version: 1 | 2, read: ReadText): number {
 
 /** Returns `''` if the file is missing or unreadable: none of these files is worth a failure. */
 export function readOrEmpty(path: string): string {
-  try {
-    return readFileSync(path, 'utf8').trim()
-  } catch (cause) {
-    const { code } = cause as NodeJS.ErrnoException
-    if (['ENOENT', 'ENOTDIR', 'EACCES', 'EMFILE', 'ENFILE', 'EOPNOTSUPP'].includes(code ?? ''))
-      return ''
-    throw cause
-  }
+  const codes = ['ENOENT', 'ENOTDIR', 'EACCES', 'EMFILE', 'ENFILE', 'EOPNOTSUPP']
+  return ignoreCodes(codes, () => readFileSync(path, 'utf8').trim()) ?? ''
 }

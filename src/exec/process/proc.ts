@@ -1,6 +1,7 @@
 /** Reads process information from /proc. A process may exit between two reads; that is no error. */
 
 import { readdirSync, readFileSync, statSync } from 'node:fs'
+import { ignoreCodes } from '../../base/errors.ts'
 import type { ThreadReading } from '../pool/blocking.ts'
 
 /** `AT_PAGESZ` of getauxval(3): pairs of words, type and value. */
@@ -18,33 +19,17 @@ export function pageSize(): number {
 
 /** Empty if unreadable, as it is for an executable with file capabilities. */
 function auxiliaryVector(): Uint8Array {
-  try {
-    return readFileSync('/proc/self/auxv')
-  } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code !== 'EACCES') throw cause
-    return new Uint8Array(0)
-  }
+  return ignoreCodes(['EACCES'], () => readFileSync('/proc/self/auxv')) ?? new Uint8Array(0)
 }
 
 /** Contents of a file below /proc; undefined if its process is gone or access is denied. */
 function readProc(path: string): string | undefined {
-  try {
-    return readFileSync(path, 'utf8')
-  } catch (cause) {
-    const { code = '' } = cause as NodeJS.ErrnoException
-    if (['ENOENT', 'ESRCH', 'EACCES', 'EPERM'].includes(code)) return undefined
-    throw cause
-  }
+  return ignoreCodes(['ENOENT', 'ESRCH', 'EACCES', 'EPERM'], () => readFileSync(path, 'utf8'))
 }
 
 function numbersIn(dir: string): number[] {
-  try {
-    return readdirSync(dir).map(Number).filter(Number.isInteger)
-  } catch (cause) {
-    const { code = '' } = cause as NodeJS.ErrnoException
-    if (['ENOENT', 'ESRCH', 'EACCES'].includes(code)) return []
-    throw cause
-  }
+  const names = ignoreCodes(['ENOENT', 'ESRCH', 'EACCES'], () => readdirSync(dir)) ?? []
+  return names.map(Number).filter(Number.isInteger)
 }
 
 function residentBytes(proc: string, pid: number): number {
@@ -171,10 +156,6 @@ export function reachedFileLimit(pid: number): number | undefined {
 /** Sends SIGKILL to each process, ignoring those that have already exited. */
 export function killAll(pids: readonly number[]): void {
   for (const pid of pids) {
-    try {
-      process.kill(pid, 'SIGKILL')
-    } catch (cause) {
-      if ((cause as NodeJS.ErrnoException).code !== 'ESRCH') throw cause
-    }
+    ignoreCodes(['ESRCH'], () => process.kill(pid, 'SIGKILL'))
   }
 }

@@ -2,7 +2,9 @@
  * The wire format of log lines between nodes: one JSON array per line. Releases before 0.3.0 send
  * and read only its first five elements. Pure.
  */
+
 import { FndError } from '../../base/errors.ts'
+import { tryParseJson } from '../../base/json-text.ts'
 import type { LogLine, LogSource } from '../local/log-line.ts'
 
 const encoder = new TextEncoder()
@@ -69,13 +71,8 @@ function parseLine(text: string, source: LogSource): LogLine {
 }
 
 function parseArray(text: string): readonly unknown[] {
-  try {
-    const value: unknown = JSON.parse(text)
-    return Array.isArray(value) ? value : []
-  } catch (cause) {
-    if (cause instanceof SyntaxError) return []
-    throw cause
-  }
+  const value = tryParseJson(text)
+  return Array.isArray(value) ? value : []
 }
 
 function malformedError(): FndError {

@@ -8,7 +8,7 @@ import type { Backups } from '../../api/cluster/backup.ts'
 import { makeBackups } from '../../backup/backup.ts'
 import { formatAddress } from '../../base/address.ts'
 import { systemClock } from '../../base/clock.ts'
-import { FndError, StartError } from '../../base/errors.ts'
+import { FndError, ignoreOperational, StartError } from '../../base/errors.ts'
 import { every, reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ReplicatedBodies } from '../../cluster/files/bodies.ts'
@@ -386,10 +386,6 @@ function makeWipeDetector(config: Config, store: Store, log: Logger): WipeDetect
 async function transferLeadership(store: Store, members: Members): Promise<void> {
   const { role, confState } = store.member.status()
   if (role !== 'leader' || confState.voters.length < 2) return
-  try {
-    await members.transfer(undefined)
-  } catch (error) {
-    // Without a successor, the other nodes elect a leader after this one has stopped.
-    if (!(error instanceof FndError)) throw error
-  }
+  // Without a successor, the other nodes elect a leader after this one has stopped.
+  await members.transfer(undefined).catch(ignoreOperational)
 }

@@ -1,5 +1,7 @@
 /** Compares files with what they should hold. It blocks, so large comparisons run in a thread. */
+
 import { lstatSync, readdirSync, readlinkSync, type Stats } from 'node:fs'
+import { ignoreCodes } from '../../base/errors.ts'
 import { hashFile } from '../../base/hash-file.ts'
 import { quoted, type TreeEntry } from './trees/entries.ts'
 
@@ -27,12 +29,7 @@ const damageCodes = ['ENOENT', 'ENOTDIR', 'EISDIR', 'EIO', 'EBADMSG', 'EUCLEAN',
 
 /** Undefined if the file is missing or unreadable. Other errors, such as EMFILE, are thrown. */
 export function unlessDamaged<T>(read: () => T): T | undefined {
-  try {
-    return read()
-  } catch (cause) {
-    if (damageCodes.includes(Object(cause).code)) return undefined
-    throw cause
-  }
+  return ignoreCodes(damageCodes, read)
 }
 
 export function statOf(path: string): Stats | undefined {

@@ -2,8 +2,10 @@
  * File modes in the data directory. Everything is private, except what functions must read under
  * their own uids; that gets its mode from chmod, which the umask does not affect.
  */
+
 import { chmodSync, lstatSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import { ignoreCodes } from '../../base/errors.ts'
 import { lockFiles } from './lock.ts'
 
 /** Replaces the inherited umask. SQLite and LMDB offer no other way to create private files. */
@@ -49,9 +51,5 @@ function namesIn(dir: string): string[] {
 
 /** A volume that is shared through a group may belong to another user, who decides its modes. */
 function chmodIfOwner(path: string, mode: number): void {
-  try {
-    chmodSync(path, mode)
-  } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code !== 'EPERM') throw cause
-  }
+  ignoreCodes(['EPERM'], () => chmodSync(path, mode))
 }

@@ -9,7 +9,7 @@
 import { constants, createReadStream } from 'node:fs'
 import { access } from 'node:fs/promises'
 import { backgroundClock, type Clock } from '../../../base/clock.ts'
-import { FndError } from '../../../base/errors.ts'
+import { FndError, ignoreOperational } from '../../../base/errors.ts'
 import { every } from '../../../base/faults.ts'
 import type { Logger } from '../../../base/log.ts'
 import type { DockerConfig } from '../../../config/docker.ts'
@@ -274,12 +274,8 @@ export class Images {
   }
 
   async #trySettle(pending: PendingPull, state: PullState): Promise<void> {
-    try {
-      await this.#settle(pending, state)
-    } catch (cause) {
-      // Nothing starts while the daemon is down, and the next start retries this first.
-      if (!(cause instanceof FndError)) throw cause
-    }
+    // Nothing starts while the daemon is down, and the next start retries this first.
+    await this.#settle(pending, state).catch(ignoreOperational)
   }
 
   /** Records the result of a pull. Even a failed pull may have added its image. */
@@ -343,12 +339,7 @@ export class Images {
   }
 
   async #findIfReachable(name: string): Promise<FoundImage | undefined> {
-    try {
-      return await this.#find({ name, pin: undefined })
-    } catch (cause) {
-      if (cause instanceof FndError) return undefined
-      throw cause
-    }
+    return await this.#find({ name, pin: undefined }).catch(ignoreOperational)
   }
 }
 

@@ -1,5 +1,8 @@
 /** Tracks the progress of a pull from the messages that the daemon streams. Pure. */
 
+import { tryParseJson } from '../../../base/json-text.ts'
+import * as is from '../../../base/shape.ts'
+
 export interface PullMessage {
   readonly id?: string
   readonly status?: string
@@ -27,18 +30,8 @@ export class MessageLines {
   push(chunk: Uint8Array): readonly PullMessage[] {
     const lines = (this.#rest + this.#decoder.decode(chunk, { stream: true })).split('\n')
     this.#rest = (lines.pop() ?? '').slice(0, lineLengthMax)
-    return lines.map(messageFrom).filter(message => message !== undefined)
-  }
-}
-
-function messageFrom(line: string): PullMessage | undefined {
-  try {
-    const message: unknown = JSON.parse(line)
-    return typeof message === 'object' && message !== null ? message : undefined
-  } catch (cause) {
     // Blank lines and other text are ignored.
-    if (!(cause instanceof SyntaxError)) throw cause
-    return undefined
+    return lines.map(tryParseJson).filter(is.anyObject)
   }
 }
 

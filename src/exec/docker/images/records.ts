@@ -6,10 +6,10 @@
  * its own credentials available to all apps.
  */
 
-import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { StartError } from '../../../base/errors.ts'
-import { replaceFile } from '../../../base/fsync.ts'
+import { readTextIfExists, replaceFile } from '../../../base/fsync.ts'
+import { tryParseJson } from '../../../base/json-text.ts'
 import { isSystemError } from '../../process/libc.ts'
 
 export interface ImageRecord {
@@ -169,20 +169,11 @@ export class ImageRecords {
 }
 
 function readFile(path: string): RecordFile {
-  let text: string
-  try {
-    text = readFileSync(path, 'utf8')
-  } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code !== 'ENOENT') throw cause
-    return { version: 1, images: {}, pending: [] }
-  }
-  try {
-    const file = JSON.parse(text) as Partial<RecordFile>
-    if (file.version === 1 && file.images !== undefined && file.pending !== undefined) {
-      return { version: 1, images: file.images, pending: file.pending }
-    }
-  } catch (cause) {
-    if (!(cause instanceof SyntaxError)) throw cause
+  const text = readTextIfExists(path)
+  if (text === undefined) return { version: 1, images: {}, pending: [] }
+  const file: Partial<RecordFile> = tryParseJson(text) ?? {}
+  if (file.version === 1 && file.images !== undefined && file.pending !== undefined) {
+    return { version: 1, images: file.images, pending: file.pending }
   }
   throw new StartError(
     `${path} is damaged or was written by a newer fnd. It records which app may use which image. ` +
