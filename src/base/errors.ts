@@ -40,7 +40,7 @@ export interface FndErrorOptions {
   /** Replaces the table's message, for example where Fn's text contains a value. */
   readonly message?: string
   /** The JSON name of the invalid request field. */
-  readonly field?: string
+  readonly field?: string | undefined
   readonly cause?: unknown
 }
 

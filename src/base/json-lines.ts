@@ -44,7 +44,7 @@ export function writeJsonLines<T>(
   return new ReadableStream<Uint8Array>({ start, pull, cancel: () => gone.abort() }, backlog)
 }
 
-export async function* readJsonLines<T>(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<T> {
+export async function* readJsonLines(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<unknown> {
   const decoder = new TextDecoder()
   let rest = ''
   for await (const chunk of chunks) {

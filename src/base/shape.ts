@@ -68,6 +68,11 @@ export function anyObject(value: unknown): value is Readonly<Record<string, unkn
   return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
+/** For checking fields one by one. Anything but an object has none. */
+export function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
+  return anyObject(value) ? value : {}
+}
+
 export function record<T>(check: Check<T>): Check<Readonly<Record<string, T>>> {
   return (value): value is Record<string, T> =>
     anyObject(value) && Object.values(value).every(check)

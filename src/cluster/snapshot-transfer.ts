@@ -7,7 +7,7 @@
 import * as is from '../base/shape.ts'
 import type { Message, NodeId, Snapshot } from '../raft/core/types.ts'
 import type { DriverObserver } from '../raft/observer.ts'
-import { countOf, fieldOf } from './files/stream.ts'
+import { fieldOf } from './files/stream.ts'
 import { inHead } from './link/formats.ts'
 import { PeerMethod } from './link/peer-method.ts'
 import type { PeerHandlers, Peers } from './link/types.ts'
@@ -107,10 +107,10 @@ export class SnapshotTransfer {
       calls: offerMethod.serve(({ name }) => ({ receivedBytes: staging.receivedBytes(name) })),
       uploads: {
         'snapshot.put': async ({ from, head }, body) => {
-          const name = String(fieldOf(head, 'name'))
-          const offer = { name, bytes: countOf(head, 'bytes') }
-          const term = countOf(head, 'term')
-          const snapshot = await staging.receive(offer, countOf(head, 'offset'), body)
+          const name = fieldOf(head, 'name', is.text)
+          const offer = { name, bytes: fieldOf(head, 'bytes', is.count) }
+          const term = fieldOf(head, 'term', is.count)
+          const snapshot = await staging.receive(offer, fieldOf(head, 'offset', is.count), body)
           receive([snapshotMessage(from, nodeId, term, snapshot)])
           return {}
         },

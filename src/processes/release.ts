@@ -1,10 +1,13 @@
 /** Runs the `release` commands of a deploy, one deploy of an app at a time. */
+
 import type { ReleasePlan } from '../api/deploy/releases.ts'
 import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import { type LineWriter, readJsonLines, writeJsonLines } from '../base/json-lines.ts'
+import * as is from '../base/shape.ts'
 import { withTimeout } from '../base/wait.ts'
 import { defaultsOf, functionSettings, readSettings } from '../model/function-settings.ts'
+import { appShape, fnShape } from '../model/objects.ts'
 import type { ServiceManifest } from '../model/service-manifest.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -25,6 +28,13 @@ type Writer = LineWriter<ReleaseEvent>
 const turnMsMax = 900_000
 const retryMs = 200
 const quietTries = 4
+
+const isRunRequest = is.object({ app: is.object(appShape), fn: is.object(fnShape) })
+const isRunEvent = is.union(
+  is.object({ event: is.literal('output'), text: is.text }),
+  is.object({ event: is.literal('failed'), message: is.text }),
+  is.object({ event: is.literal('done') }),
+)
 
 export async function runReleases(
   deps: ReleaseDeps,
@@ -88,7 +98,9 @@ async function runAnywhere(
   const [node] = runtime === 'node' ? await deps.queries.nodesWithNode(engines?.node) : []
   if (node === undefined || node === store.identity.nodeId) return runHere(deps, route, writer)
   const { body } = await peers.download(node, 'release.run', route)
-  for await (const line of readJsonLines<ReleaseEvent>(body)) {
+  for await (const line of readJsonLines(body)) {
+    // A later release may send further kinds of event.
+    if (!isRunEvent(line)) continue
     if (line.event === 'done') return undefined
     if (line.event === 'failed') return line.message
     if (!writer.isBacklogged) writer.write(line)
@@ -98,8 +110,9 @@ async function runAnywhere(
 
 /** The peer handler behind `runAnywhere`. */
 export function serveRelease(deps: ProcessesDeps, head: unknown) {
+  if (!isRunRequest(head)) throw new FndError('invalid-field', { field: 'release.run' })
   const body = writeJsonLines<ReleaseEvent>(async writer => {
-    const message = await runHere(deps, head as FnRoute, writer)
+    const message = await runHere(deps, head, writer)
     writer.write(message === undefined ? { event: 'done' } : { event: 'failed', message })
   })
   return { head: {}, body }

@@ -23,7 +23,7 @@ const execBody = wireObject(
   'A one-off command.',
 )
 
-export type ExecRequest = typeof execBody.static & { readonly fnId: string }
+export type ExecRequest = Json<() => typeof execBody> & { readonly fnId: string }
 
 const execInputBody = wireObject(
   {

@@ -6,10 +6,11 @@
 import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import * as is from '../../base/shape.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { PeerState, Peers } from '../link/types.ts'
 import { type FileKind, operationalError } from './kind.ts'
-import { bytesOf, discard, fieldOf, withStallTimeout } from './stream.ts'
+import { discard, fieldOf, withStallTimeout } from './stream.ts'
 import type { TreeTransfer } from './trees.ts'
 
 export interface FileFetcherDeps {
@@ -119,10 +120,10 @@ export class FileFetcher {
       const response = await peers.download(id, `${kind.name}.get`, { hash })
       body = response.body
       let bytes: number
-      if (trees !== undefined && fieldOf(response.head, 'isTree') === true) {
+      if (trees !== undefined && is.fieldsOf(response.head).isTree === true) {
         bytes = await trees.fetch(id, hash)
       } else {
-        bytes = bytesOf(response.head)
+        bytes = fieldOf(response.head, 'bytes', is.count)
         await kind.store(hash, { bytes, chunks: withStallTimeout(clock, body, stallMs, closing) })
       }
       log.debug({ kind: kind.name, hash, node: id, bytes }, 'fetched a file')

@@ -7,7 +7,7 @@ import { inHead } from '../link/formats.ts'
 import { PeerMethod } from '../link/peer-method.ts'
 import type { PeerHandlers } from '../link/types.ts'
 import { type FileKind, keepIfIntact, operationalError } from './kind.ts'
-import { bytesOf, hashOf, withStallTimeout } from './stream.ts'
+import { fieldOf, hashOf, withStallTimeout } from './stream.ts'
 
 export interface FileServer {
   readonly handlers: PeerHandlers
@@ -39,7 +39,7 @@ export function serveFiles(
     uploads: {
       [`${kind.name}.put`]: async ({ head }, body) => {
         const content = {
-          bytes: bytesOf(head),
+          bytes: fieldOf(head, 'bytes', is.count),
           chunks: withStallTimeout(clock, body, stallMs, closing),
         }
         const stored = kind.store(hashOf(head), content)

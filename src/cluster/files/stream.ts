@@ -2,31 +2,20 @@
 
 import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
 
 /** The `hash` of a request. Throws `FndError`. */
 export function hashOf(head: unknown): string {
-  const hash = fieldOf(head, 'hash')
+  const { hash } = is.fieldsOf(head)
   if (typeof hash !== 'string') throw new FndError('bundle-hash-invalid')
   return hash
 }
 
-/** The declared `bytes` of a file. Throws `FndError`. */
-export function bytesOf(head: unknown): number {
-  return countOf(head, 'bytes')
-}
-
-/** Reads a non-negative integer field. Throws `FndError`. */
-export function countOf(head: unknown, field: string): number {
-  const count = fieldOf(head, field)
-  if (typeof count !== 'number' || !Number.isSafeInteger(count) || count < 0) {
-    throw new FndError('invalid-field', { field })
-  }
-  return count
-}
-
-export function fieldOf(head: unknown, name: string): unknown {
-  if (typeof head !== 'object' || head === null) return undefined
-  return (head as Record<string, unknown>)[name]
+/** Reads a field of the head of a transfer. Throws `FndError`. */
+export function fieldOf<T>(head: unknown, field: string, check: is.Check<T>): T {
+  const value = is.fieldsOf(head)[field]
+  if (!check(value)) throw new FndError('invalid-field', { field })
+  return value
 }
 
 /**

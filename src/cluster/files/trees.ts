@@ -3,6 +3,7 @@
 import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
+import * as is from '../../base/shape.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { storedTreeLimits } from '../../store/bundles/bundles.ts'
 import { isObjectId } from '../../store/bundles/trees/entries.ts'
@@ -97,10 +98,8 @@ export class TreeTransfer {
   }
 }
 
-function idsOf(head: unknown): string[] {
-  const ids = fieldOf(head, 'ids')
-  if (Array.isArray(ids) && ids.every(isObjectId)) return ids
-  throw new FndError('invalid-field', { field: 'ids' })
+function idsOf(head: unknown): readonly string[] {
+  return fieldOf(head, 'ids', is.array(isObjectId))
 }
 
 async function* counted(

@@ -245,7 +245,7 @@ class JoinAttempt {
     let isVerified = false
     return (kind: FrameKind, payload: Uint8Array): Outcome | undefined => {
       if (kind === frameKinds.alive) return undefined
-      const value = decodeJson(payload)?.value
+      const value = decodeJson(payload)
       if (kind === frameKinds.refusal) {
         const reason = parseRefusal(value)?.message ?? 'it refused without a reason'
         // Until the CA is verified, the refusal could come from anyone.
@@ -273,7 +273,7 @@ class JoinAttempt {
 
   /** Returns why the peer does not belong to the expected cluster; undefined if it is. */
   #verify(link: Link, value: unknown): string | undefined {
-    const { authority } = is.anyObject(value) ? value : {}
+    const { authority } = is.fieldsOf(value)
     const pem = typeof authority === 'string' ? certificateFrom(authority) : undefined
     const certificate = link.peerCertificate
     if (pem === undefined || certificate === undefined) return 'it presented no fnd certificate'

@@ -60,7 +60,7 @@ const printable = /^[^\p{Cc}\p{Cf}\p{Zl}\p{Zp}]*$/u
 
 /** Returns a message that names the invalid field; undefined if the request is valid. */
 export function validateJoinRequest(value: unknown): string | undefined {
-  const fields = is.anyObject(value) ? value : {}
+  const fields = is.fieldsOf(value)
   const { token, uuid, name, apiUrl, publicKey, version, commandVersion, address } = fields
   if (!isText(token, 200)) return 'token is not a string of at most 200 characters'
   if (!isText(uuid, 64) || !/^[0-9A-Za-z-]+$/.test(uuid)) return 'uuid is missing or invalid'

@@ -128,7 +128,7 @@ export class JoinServer {
           frame: () => link.destroy('it sent a second join request'),
           closed: () => undefined,
         }
-        const request = decodeJson(payload)?.value
+        const request = decodeJson(payload)
         const problem =
           kind === frameKinds.join
             ? validateJoinRequest(request)

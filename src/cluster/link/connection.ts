@@ -127,7 +127,7 @@ function sendHello(self: LocalNode, link: Link, options: HandshakeOptions): Prom
       closed: reason => finish({ ok: false, reason: reason ?? 'it closed the connection' }),
       frame: (kind, payload) => {
         if (kind === frameKinds.refusal) return finish(refusalFrom(payload))
-        const hello = parseHello(decodeJson(payload)?.value)
+        const hello = parseHello(decodeJson(payload))
         if (kind !== frameKinds.welcome || hello === undefined) {
           return finish({ ok: false, reason: "it does not speak fnd's peer protocol" })
         }
@@ -143,7 +143,7 @@ function sendHello(self: LocalNode, link: Link, options: HandshakeOptions): Prom
 }
 
 function refusalFrom(payload: Uint8Array): DialResult {
-  const refusal = parseRefusal(decodeJson(payload)?.value)
+  const refusal = parseRefusal(decodeJson(payload))
   if (refusal === undefined) return { ok: false, reason: 'it refused without a reason' }
   return { ok: false, reason: refusal.message, refusal }
 }
@@ -184,7 +184,7 @@ export function acceptLink(options: AcceptOptions, link: Link): void {
       // Input is ignored while the refusal is sent.
       link.end = { frame: () => undefined, closed: () => undefined }
       if (kind === frameKinds.recovery) return options.onRecovery?.(link, payload)
-      const value = decodeJson(payload)?.value
+      const value = decodeJson(payload)
       const notice = parseNotice(value)
       if (notice !== undefined) {
         options.onNotice?.(notice)

@@ -1,5 +1,7 @@
 /** Encoding of errors between nodes. */
-import { FndError, type FndErrorOptions, isErrorCode } from '../../base/errors.ts'
+
+import { FndError, isErrorCode } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
 import { decodeJson, encodeJson } from './frames.ts'
 
 export function encodeFailure(error: FndError): Uint8Array {
@@ -8,18 +10,14 @@ export function encodeFailure(error: FndError): Uint8Array {
 }
 
 export function decodeFailure(bytes: Uint8Array): FndError {
-  const given = (decodeJson(bytes)?.value ?? {}) as Record<string, unknown>
+  const given = is.fieldsOf(decodeJson(bytes))
   const text = (name: string) => (typeof given[name] === 'string' ? given[name] : undefined)
   const [detail, field, message] = [text('detail'), text('field'), text('message')]
   const code = isErrorCode(given.code) ? given.code : 'internal'
-  const options: FndErrorOptions = {
-    ...(detail === undefined ? {} : { detail }),
-    ...(field === undefined ? {} : { field }),
-  }
-  const plain = new FndError(code, options)
+  const plain = new FndError(code, { detail, field })
   if (message === undefined || plain.message === message) return plain
   // Its message was not the table's, and already ends with the detail.
-  return new FndError(code, { message, ...(field === undefined ? {} : { field }) })
+  return new FndError(code, { message, field })
 }
 
 /** Converts an error for the peer; anything but an `FndError` is also reported as a bug. */

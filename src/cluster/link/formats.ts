@@ -34,7 +34,7 @@ export function inBody<T>(check: Check<T>, head: unknown = {}): Format<T> {
   return {
     encode: value => ({ head, body: encodeJson(value) }),
     decode({ body }) {
-      const value = decodeJson(body)?.value
+      const value = decodeJson(body)
       return check(value) ? value : malformed
     },
   }
@@ -45,7 +45,7 @@ export function inBoth<H, B>(isHead: Check<H>, isBody: Check<B>): Format<PeerMes
   return {
     encode: ({ head, body }) => ({ head, body: encodeJson(body) }),
     decode({ head, body: bytes }) {
-      const body = decodeJson(bytes)?.value
+      const body = decodeJson(bytes)
       return isHead(head) && isBody(body) ? { head, body } : malformed
     },
   }

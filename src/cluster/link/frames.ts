@@ -79,9 +79,9 @@ export function encodeJson(value: unknown): Uint8Array {
 }
 
 /** Undefined when the bytes are not JSON, since the sender may be anyone. */
-export function decodeJson(bytes: Uint8Array): { readonly value: unknown } | undefined {
+export function decodeJson(bytes: Uint8Array): unknown {
   try {
-    return { value: JSON.parse(decoder.decode(bytes)) }
+    return JSON.parse(decoder.decode(bytes))
   } catch (cause) {
     if (cause instanceof SyntaxError || cause instanceof TypeError) return undefined
     throw cause
@@ -111,7 +111,7 @@ export function splitHead(
   const end = 4 + view.getUint32(0, true)
   if (end > payload.length) return undefined
   const head = decodeJson(payload.subarray(4, end))
-  return head === undefined ? undefined : { head: head.value, body: payload.subarray(end) }
+  return head === undefined ? undefined : { head, body: payload.subarray(end) }
 }
 
 export type OnFrame = (kind: FrameKind, payload: Buffer) => void

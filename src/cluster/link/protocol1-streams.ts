@@ -4,7 +4,9 @@
  * reader at most `bufferBytesMax`, and the rest waits in the kernels. Each side sends a keepalive
  * every few seconds, to distinguish a slow peer from a dead one.
  */
+
 import { FndError } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { dial, type LocalNode, unreachable } from './connection.ts'
 import { decodeFailure, encodeFailure, fndErrorOf } from './failure.ts'
@@ -65,7 +67,7 @@ class StreamEnd {
     } else if (kind === frameKinds.end) {
       this.#isEnded = true
     } else if (kind === frameKinds.result) {
-      this.#response = { value: decodeJson(payload)?.value }
+      this.#response = { value: decodeJson(payload) }
     } else if (kind === frameKinds.failure) {
       this.#error ??= decodeFailure(payload)
     } else {
@@ -263,7 +265,7 @@ export function serveStream(deps: StreamServerDeps, link: Link): void {
   link.end = {
     closed: () => undefined,
     frame: (kind, payload) => {
-      const begin = (decodeJson(payload)?.value ?? {}) as Record<string, unknown>
+      const begin = is.fieldsOf(decodeJson(payload))
       const { method, head } = begin
       if (kind !== frameKinds.begin || typeof method !== 'string') {
         return link.destroy('its first frame was not a transfer request')

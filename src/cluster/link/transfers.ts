@@ -1,5 +1,7 @@
 /** Uploads and downloads: named methods whose request or response body may have any size. */
+
 import { FndError } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
 import type { CallLink } from './calls.ts'
 import { unreachable } from './connection.ts'
 import { services } from './exchange-frames.ts'
@@ -65,7 +67,7 @@ class Transfer implements PeerRequest {
   }
 
   onPeerResponse(head: Buffer, body: TransferResponse['body']): void {
-    this.#response.resolve({ head: decodeJson(head)?.value, body })
+    this.#response.resolve({ head: decodeJson(head), body })
   }
 
   onPeerFinished(error: FndError | undefined): void {
@@ -127,7 +129,7 @@ export function transferHandlers(
 }
 
 function methodOf(head: Buffer): { readonly method: string; readonly head: unknown } {
-  const parsed = (decodeJson(head)?.value ?? {}) as Record<string, unknown>
+  const parsed = is.fieldsOf(decodeJson(head))
   if (typeof parsed.method !== 'string') throw new FndError('peer-method-unknown')
   return { method: parsed.method, head: parsed.head }
 }

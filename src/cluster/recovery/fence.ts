@@ -67,7 +67,7 @@ export class Fence implements Disposable {
     const recovery: NonNullable<PeerHandlers['recovery']> = (link, payload) => {
       this.#send(link)
       link.close()
-      void this.#handleProof(decodeJson(payload)?.value)
+      void this.#handleProof(decodeJson(payload))
     }
     return { recovery, calls: proofMethod.serve(proof => void this.#handleProof(proof)) }
   }
@@ -113,7 +113,7 @@ export class Fence implements Disposable {
     link.end = {
       closed: () => clearTimeout(timer),
       frame: (kind, payload) => {
-        if (kind === frameKinds.recovery) void this.#handleProof(decodeJson(payload)?.value)
+        if (kind === frameKinds.recovery) void this.#handleProof(decodeJson(payload))
         link.destroy()
       },
     }

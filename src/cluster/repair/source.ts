@@ -7,7 +7,7 @@ import type { NodeId, Snapshot } from '../../raft/core/types.ts'
 import { framesOf } from '../../store/snapshot/frames.ts'
 import type { TakenSnapshot } from '../../store/snapshot/snapshots.ts'
 import type { Staging } from '../../store/snapshot/staging.ts'
-import { countOf, discard, fieldOf, withStallTimeout } from '../files/stream.ts'
+import { discard, fieldOf, withStallTimeout } from '../files/stream.ts'
 import { inHead, nothing } from '../link/formats.ts'
 import { PeerMethod } from '../link/peer-method.ts'
 import type { PeerHandlers, Peers } from '../link/types.ts'
@@ -45,7 +45,7 @@ export function sourceHandlers(deps: SourceDeps): Pick<PeerHandlers, 'calls' | '
     calls: intactMethod.serve(() => deps.isIntact()),
     downloads: {
       [snapshotMethod]: async ({ head }) => {
-        await deps.whenApplied(countOf(head, 'index'))
+        await deps.whenApplied(fieldOf(head, 'index', is.count))
         if (!deps.isIntact()) throw new FndError('data-damaged')
         const file = await deps.take()
         const { name, bytes } = file
@@ -87,7 +87,7 @@ export async function fetchSnapshot(
 ): Promise<FetchedSnapshot> {
   const { head, body } = await peers.download(from, snapshotMethod, { index })
   try {
-    const offer = { name: String(fieldOf(head, 'name')), bytes: countOf(head, 'bytes') }
+    const offer = { name: fieldOf(head, 'name', is.text), bytes: fieldOf(head, 'bytes', is.count) }
     // An earlier attempt may have left a part of the same snapshot.
     await staging.discardPart(offer.name)
     const snapshot = await staging.receive(
@@ -95,7 +95,7 @@ export async function fetchSnapshot(
       0,
       withStallTimeout(systemClock, body, stallMs, closing),
     )
-    return { snapshot, leaderTerm: countOf(head, 'leaderTerm') }
+    return { snapshot, leaderTerm: fieldOf(head, 'leaderTerm', is.count) }
   } finally {
     discard(body)
   }

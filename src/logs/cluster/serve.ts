@@ -1,6 +1,6 @@
 /** Peer handlers that serve stored output, and stream new output. */
-import { FndError } from '../../base/errors.ts'
-import { countOf, fieldOf } from '../../cluster/files/stream.ts'
+import * as is from '../../base/shape.ts'
+import { fieldOf } from '../../cluster/files/stream.ts'
 import { noBytes } from '../../cluster/link/formats.ts'
 import type { PeerHandlers } from '../../cluster/link/types.ts'
 import { type LogFilter, type LogLine, noticeText } from '../local/log-line.ts'
@@ -21,7 +21,10 @@ const encodedBytesMin = 32
 
 export function logHandlers(output: Output): PeerHandlers {
   const follow = (filter: LogFilter, head: unknown) => {
-    const start = { after: countOf(head, 'after'), sinceMs: countOf(head, 'sinceMs') }
+    const start = {
+      after: fieldOf(head, 'after', is.count),
+      sinceMs: fieldOf(head, 'sinceMs', is.count),
+    }
     const batches = tail(output, { filter, ...start })
     return { head: {}, body: encodeBatches(batches) }
   }
@@ -43,8 +46,8 @@ export function logHandlers(output: Output): PeerHandlers {
     },
     uploads: {},
     downloads: {
-      'logs.tail': async ({ head }) => follow(filterOf(head), head),
-      'logs.follow': async ({ head }) => follow({ fnId: idOf(head, 'fnId') }, head),
+      'logs.tail': async ({ head }) => follow(fieldOf(head, 'filter', isLogFilter), head),
+      'logs.follow': async ({ head }) => follow({ fnId: fieldOf(head, 'fnId', is.text) }, head),
     },
   }
 }
@@ -90,16 +93,4 @@ async function newest(output: Output, filter: LogFilter, count: number, bytesMax
 
 async function* encodeBatches(batches: AsyncIterable<readonly LogLine[]>) {
   for await (const lines of batches) yield lines.length === 0 ? keepalive : encodeLines(lines)
-}
-
-function filterOf(head: unknown): LogFilter {
-  const filter = fieldOf(head, 'filter')
-  if (isLogFilter(filter)) return filter
-  throw new FndError('invalid-field', { field: 'filter' })
-}
-
-function idOf(head: unknown, field: string): string {
-  const id = fieldOf(head, field)
-  if (typeof id !== 'string') throw new FndError('invalid-field', { field })
-  return id
 }

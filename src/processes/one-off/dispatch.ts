@@ -1,6 +1,8 @@
 /** Finds a node for a one-off command, admits it there, and passes its input to that node. */
+
 import { assert, FndError } from '../../base/errors.ts'
 import { writeJsonLines } from '../../base/json-lines.ts'
+import * as is from '../../base/shape.ts'
 import { quotaMbOf } from '../../model/memory-quota.ts'
 import { withoutRollout } from '../../model/rollout.ts'
 import type { FnRoute } from '../../store/state/state.ts'
@@ -46,7 +48,16 @@ export async function start(
   throw refusal
 }
 
-export async function servePeer(deps: OneOffDeps, request: ExecRequest) {
+const isExecRequest = is.objectOf<ExecRequest>({
+  fnId: is.text,
+  command: is.array(is.text),
+  terminal: is.optional(
+    is.objectOf({ rows: is.count, columns: is.count, type: is.optional(is.text) }),
+  ),
+})
+
+export async function servePeer(deps: OneOffDeps, request: unknown) {
+  if (!isExecRequest(request)) throw new FndError('invalid-field', { field: 'exec.start' })
   const reader = (await startHere(deps, request)).getReader()
   // The stream's own iterator would cancel it only after the next output.
   const iterator = {

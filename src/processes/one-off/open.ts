@@ -2,7 +2,6 @@
 import type { OneOffs } from '../../api/functions/exec.ts'
 import type { StoppableListener } from '../../http/server/server.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
-import type { ExecRequest } from '../../wire/exec.ts'
 import type { OneOffDeps } from './dispatch.ts'
 import { execInputMethod } from './input-method.ts'
 import { Pace } from './pace.ts'
@@ -17,7 +16,7 @@ export function openOneOffs(
   const send: OneOffs['send'] = async (...args) => (await load()).send(deps, ...args)
   deps.handlers.register({
     downloads: {
-      'exec.start': async ({ head }) => (await load()).servePeer(deps, head as ExecRequest),
+      'exec.start': async ({ head }) => (await load()).servePeer(deps, head),
     },
     calls: execInputMethod.serve(({ head, body }) => send(head.fnId, head.id, body)),
   })
