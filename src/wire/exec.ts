@@ -1,7 +1,7 @@
 /** One-off commands and test requests. */
 import { t } from 'elysia'
 import { fnParams, idParameter, oneOf, optional, wireObject } from './fields.ts'
-import { group, type Json, json, jsonLines } from './route.ts'
+import { group, type Json, type JsonValue, json, jsonLines } from './route.ts'
 
 const cells = t.Number({ minimum: 0, maximum: 65_535, multipleOf: 1 })
 
@@ -23,7 +23,7 @@ const execBody = wireObject(
   'A one-off command.',
 )
 
-export type ExecRequest = Json<() => typeof execBody> & { readonly fnId: string }
+export type ExecRequest = JsonValue<typeof execBody.static> & { readonly fnId: string }
 
 const execInputBody = wireObject(
   {

@@ -148,6 +148,15 @@ test('a source that is not an Fn server, or is unreachable', async () => {
   expect((await run('fn', url)).code).toBe(3)
 })
 
+test('a field of the wrong type is reported before anything is copied', async () => {
+  await using old = oldServer({ '/v1/apps': [{ name: 'sound' }, { name: 'odd', syslog_url: 514 }] })
+  expect(await run('fn', old.url)).toMatchObject({
+    code: 1,
+    err: expect.stringContaining(`a field of "odd" at ${old.url}v1/apps has the wrong type`),
+  })
+  expect((await fnd.api('GET', '/v2/apps?name=sound')).items).toEqual([])
+})
+
 test('colliding paths and lists of syslog URLs are reported on each run', async () => {
   await using old = oldServer({
     '/v1/apps': [{ name: 'twice', syslog_url: 'tcp://127.0.0.1:1, udp://127.0.0.1:2' }],

@@ -1,5 +1,7 @@
 /** Computes the API v2 update that makes an object in fnd equal to its source. Pure. */
+
 import { isDeepStrictEqual } from 'node:util'
+import * as is from '../../../base/shape.ts'
 
 type Fields = Readonly<Record<string, unknown>>
 
@@ -16,8 +18,8 @@ const derived = /^fnproject\.io\/.*Endpoint$/
 
 /** An annotation that is `''` in `wanted` is removed; any other that only fnd has is kept. */
 export function differenceOf(wanted: object, present: object): Difference {
-  const { config = {}, annotations = {}, ...plain } = wanted as Record<string, Fields>
-  const old = present as Record<string, Fields | undefined>
+  const { config, annotations, ...plain } = is.fieldsOf(wanted)
+  const old = is.fieldsOf(present)
   const fields = differing(plain, old, '')
   const variables = differing(config, old.config, undefined)
   const notes = differing(annotations, old.annotations, '').filter(([key]) => !derived.test(key))
@@ -32,12 +34,15 @@ export function differenceOf(wanted: object, present: object): Difference {
       ...[...fields, ...notes].map(([key]) => key),
       ...variables.map(([key]) => `config ${key}`),
     ],
-    extra: Object.keys(old.config ?? {}).filter(key => !Object.hasOwn(config, key)),
+    extra: Object.keys(is.fieldsOf(old.config)).filter(
+      key => !Object.hasOwn(is.fieldsOf(config), key),
+    ),
   }
 }
 
-function differing(wanted: Fields, present: Fields | undefined, absent: unknown) {
-  return Object.entries(wanted).filter(
-    ([key, value]) => value !== undefined && !isDeepStrictEqual(value, present?.[key] ?? absent),
+function differing(wanted: unknown, present: unknown, absent: unknown) {
+  const old = is.fieldsOf(present)
+  return Object.entries(is.fieldsOf(wanted)).filter(
+    ([key, value]) => value !== undefined && !isDeepStrictEqual(value, old[key] ?? absent),
   )
 }

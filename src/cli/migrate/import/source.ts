@@ -2,8 +2,7 @@
 
 import { CliError } from '../../../base/cli-error.ts'
 import { parseExact } from '../../../base/json-text.ts'
-import type { AppInput, FnInput, TriggerInput } from '../../../model/inputs.ts'
-import type { RouteInput } from '../../../model/v1-route.ts'
+import * as is from '../../../base/shape.ts'
 import { messageOf } from '../../client.ts'
 
 export interface Source {
@@ -11,13 +10,43 @@ export interface Source {
   readonly token: string | undefined
 }
 
-type Named<T> = T & { readonly name: string }
+const common = { id: is.text, annotations: is.anyObject }
+const config = is.record(is.text)
+const runnable = {
+  ...common,
+  config,
+  image: is.text,
+  memory: is.number,
+  timeout: is.number,
+  idle_timeout: is.number,
+  /** Until late 2018 a function of API v2 had one too. */
+  format: is.text,
+}
 
-export interface SourceApp extends Named<AppInput> {
-  /** Until late 2018 a function of API v2 had a `format`. */
-  readonly fns: readonly Named<FnInput & { readonly format?: string }>[]
-  readonly triggers: readonly Named<TriggerInput>[]
-  readonly routes: readonly (RouteInput & { readonly path: string })[]
+const isApp = identifiedBy('name', { ...common, config, syslog_url: is.text, shape: is.text })
+const isFn = identifiedBy('name', runnable)
+const isTrigger = identifiedBy('name', { ...common, fn_id: is.text, source: is.text })
+const isRoute = identifiedBy('path', {
+  ...runnable,
+  type: is.text,
+  headers: is.record(is.array(is.text)),
+  cpus: is.text,
+  tmpfs_size: is.number,
+  max_concurrency: is.number,
+  jwt_key: is.text,
+})
+
+/** An object that has a text at `key`, and may have the other fields. */
+function identifiedBy<K extends string, S extends is.Shape>(key: K, others: S) {
+  const hasOthers = is.partial(others)
+  return (value: unknown): value is Record<K, string> & Partial<is.Fields<S>> =>
+    is.text(is.fieldsOf(value)[key]) && hasOthers(value)
+}
+
+export interface SourceApp extends is.Infer<typeof isApp> {
+  readonly fns: readonly is.Infer<typeof isFn>[]
+  readonly triggers: readonly is.Infer<typeof isTrigger>[]
+  readonly routes: readonly is.Infer<typeof isRoute>[]
 }
 
 /** Reads both API versions: Fn served v1, then v1 and v2 with separate objects, then v2. */
@@ -25,8 +54,8 @@ export async function readApps(
   source: Source,
   isWanted: (name: string) => boolean,
 ): Promise<SourceApp[]> {
-  const v2 = await listOf<Named<AppInput>>(source, '/v2/apps', 'items')
-  const v1 = await listOf<Named<AppInput>>(source, '/v1/apps', 'apps')
+  const v2 = await listOf(source, '/v2/apps', 'items', isApp)
+  const v1 = await listOf(source, '/v1/apps', 'apps', isApp)
   const all = v2 ?? v1
   if (all === undefined) throw notAServer(source, '/v1/apps or /v2/apps')
   const apps: SourceApp[] = []
@@ -35,17 +64,21 @@ export async function readApps(
     const routes = `/v1/apps/${encodeURIComponent(app.name)}/routes`
     apps.push({
       ...app,
-      fns: (v2 && (await listOf(source, `/v2/fns${ofApp}`, 'items'))) ?? [],
-      triggers: (v2 && (await listOf(source, `/v2/triggers${ofApp}`, 'items'))) ?? [],
-      routes: (v1 && (await listOf(source, routes, 'routes'))) ?? [],
+      fns: (v2 && (await listOf(source, `/v2/fns${ofApp}`, 'items', isFn))) ?? [],
+      triggers: (v2 && (await listOf(source, `/v2/triggers${ofApp}`, 'items', isTrigger))) ?? [],
+      routes: (v1 && (await listOf(source, routes, 'routes', isRoute))) ?? [],
     })
   }
   return apps
 }
 
 /** Fetches all pages of a list; undefined if the server has no such path. */
-async function listOf<T>(source: Source, path: string, key: string): Promise<T[] | undefined> {
-  const identity = key === 'routes' ? 'path' : 'name'
+async function listOf<T>(
+  source: Source,
+  path: string,
+  key: string,
+  isItem: is.Check<T>,
+): Promise<T[] | undefined> {
   const items: T[] = []
   const seen = new Set<string>()
   for (let cursor = ''; !seen.has(cursor); ) {
@@ -55,11 +88,11 @@ async function listOf<T>(source: Source, path: string, key: string): Promise<T[]
     if (page === undefined) return undefined
     // Go writes an empty list or map as null.
     const listed = page[key] === null ? [] : page[key]
-    if (!Array.isArray(listed) || listed.some(item => typeof item?.[identity] !== 'string')) {
-      throw notAServer(source, path)
-    }
-    for (const item of listed) {
-      items.push(Object.fromEntries(Object.entries(item).filter(([, one]) => one !== null)) as T)
+    if (!is.array(is.anyObject)(listed)) throw notAServer(source, path)
+    for (const sent of listed) {
+      const item = Object.fromEntries(Object.entries(sent).filter(([, one]) => one !== null))
+      if (!isItem(item)) throw invalidItem(source, path, sent.name ?? sent.path)
+      items.push(item)
     }
     cursor = String(page.next_cursor ?? '')
   }
@@ -79,7 +112,7 @@ async function get(source: Source, path: string): Promise<Record<string, unknown
   if (status === 404 || status === 410) return undefined
   if (response.ok) {
     const parsed = response.text().then(parseExact)
-    return Object(await parsed.catch(() => Promise.reject(notAServer(source, path))))
+    return is.fieldsOf(await parsed.catch(() => Promise.reject(notAServer(source, path))))
   }
   const message = `${url} responded with status ${status}: ${messageOf(await response.text())}`
   if (status !== 401 && status !== 403) throw new CliError('failed', message)
@@ -90,4 +123,10 @@ function notAServer({ url }: Source, path: string): CliError {
   return new CliError('failed', `${url} has no list at ${path}`, {
     hint: 'is --from an Fn or IronFunctions server?',
   })
+}
+
+function invalidItem(source: Source, path: string, name: unknown): CliError {
+  if (!is.text(name)) return notAServer(source, path)
+  const message = `a field of ${JSON.stringify(name)} at ${source.url}${path} has the wrong type`
+  return new CliError('failed', message, { hint: 'correct it there, and repeat the import' })
 }
