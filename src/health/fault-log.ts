@@ -1,4 +1,5 @@
 /** Turns the bugs that a node has contained into log lines, counts and warnings. */
+import { backoffMs } from '../base/backoff.ts'
 import type { Clock } from '../base/clock.ts'
 import type { Unit } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
@@ -12,7 +13,7 @@ interface RecentFault {
   lastMs: number
   loggedCount: number
   quietUntilMs: number
-  quietMs: number
+  timesLogged: number
 }
 
 /** A warning ends this long after its last fault. */
@@ -48,8 +49,8 @@ export class FaultLog {
     if (nowMs < recent.quietUntilMs && details?.index === undefined) return
     const count = recent.count - recent.loggedCount
     recent.loggedCount = recent.count
-    recent.quietUntilMs = nowMs + recent.quietMs
-    recent.quietMs = Math.min(2 * recent.quietMs, quietMsMax)
+    recent.timesLogged += 1
+    recent.quietUntilMs = nowMs + backoffMs(recent.timesLogged, quietMsMin, quietMsMax)
     this.#log.error(
       { err: cause, operation, app, fn, ...details, count },
       `${describe(unit)} failed${isBug ? ' because of a bug in fnd; other work continues' : ''}`,
@@ -89,7 +90,7 @@ export class FaultLog {
       lastMs: nowMs,
       loggedCount: 0,
       quietUntilMs: nowMs,
-      quietMs: quietMsMin,
+      timesLogged: 0,
     }
     this.#recent.set(key, recent)
     return recent

@@ -5,7 +5,9 @@
  * every few seconds, to distinguish a slow peer from a dead one.
  */
 
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import * as is from '../../base/shape.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { dial, type LocalNode, unreachable } from './connection.ts'
@@ -28,7 +30,7 @@ const idleTimeoutMs = 30_000
 class StreamEnd {
   readonly #link: Link
   readonly #peerName: string
-  readonly #keepaliveTimer: Timer
+  readonly #keepaliveTimer: Disposable
   #chunks: Uint8Array[] = []
   #bufferedBytes = 0
   #isPaused = false
@@ -50,7 +52,9 @@ class StreamEnd {
       closed: reason => this.#fail(reason ?? 'it closed the connection'),
       drained: () => this.#wakeSender?.(),
     }
-    this.#keepaliveTimer = setInterval(() => this.#tick(), keepaliveMs)
+    this.#keepaliveTimer = every(systemClock, 'keeping a transfer alive', keepaliveMs, () =>
+      this.#tick(),
+    )
   }
 
   #receive(kind: FrameKind, payload: Uint8Array): void {
@@ -86,7 +90,7 @@ class StreamEnd {
   }
 
   #fail(reason: string): void {
-    clearInterval(this.#keepaliveTimer)
+    this.#keepaliveTimer[Symbol.dispose]()
     this.#error ??= new FndError('peer-outcome-unknown', { detail: `${this.#peerName}: ${reason}` })
     this.#wake?.()
     this.#wakeSender?.()
@@ -181,7 +185,7 @@ class StreamEnd {
 
   /** Closes gracefully, after pending writes. */
   close(): void {
-    clearInterval(this.#keepaliveTimer)
+    this.#keepaliveTimer[Symbol.dispose]()
     this.#link.close()
   }
 

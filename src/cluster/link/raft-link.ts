@@ -5,6 +5,8 @@
  */
 
 import { backoffMs } from '../../base/backoff.ts'
+import { systemClock } from '../../base/clock.ts'
+import { every } from '../../base/faults.ts'
 import type { Message, NodeId } from '../../raft/core/types.ts'
 import { batchEnd, encodeMessages, messageBytes } from '../../raft/wire.ts'
 import { type DialResult, dial, type LocalNode } from './connection.ts'
@@ -52,7 +54,7 @@ export class RaftLink {
   #isUnreachableDue = false
   #failures = 0
   #retryTimer: Timer | undefined
-  #pingTimer: Timer | undefined
+  #pingTimer: Disposable | undefined
   #missedPongs = 0
   #noticeSentMs = Number.NEGATIVE_INFINITY
   rttMs: number | undefined
@@ -114,7 +116,7 @@ export class RaftLink {
   stop(): void {
     this.#isStopped = true
     clearTimeout(this.#retryTimer)
-    clearInterval(this.#pingTimer)
+    this.#pingTimer?.[Symbol.dispose]()
     this.#link?.destroy()
   }
 
@@ -192,14 +194,14 @@ export class RaftLink {
       closed: reason => this.#onClosed(reason),
       drained: this.#flush,
     }
-    this.#pingTimer = setInterval(() => this.#ping(link), pingMs)
+    this.#pingTimer = every(systemClock, 'pinging a peer', pingMs, () => this.#ping(link))
     this.#ping(link)
     this.#options.onUp(hello, link)
   }
 
   #onClosed(reason: string | undefined): void {
     this.#link = undefined
-    clearInterval(this.#pingTimer)
+    this.#pingTimer?.[Symbol.dispose]()
     this.dropped += this.#queue.length
     this.#queue = []
     this.#queuedBytes = 0

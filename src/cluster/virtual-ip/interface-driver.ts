@@ -2,9 +2,11 @@
  * Holds the virtual IP on a network interface. The address has a short lifetime in the kernel, so
  * that it disappears by itself when this process is killed or frozen.
  */
+
 import { closeSync, readSync } from 'node:fs'
 import { networkInterfaces } from 'node:os'
 import { getSystemErrorName } from 'node:util'
+import { backoffMs } from '../../base/backoff.ts'
 import { StartError } from '../../base/errors.ts'
 import { addressBytes, type VirtualAddress, type VirtualIpConfig } from '../../config/virtual-ip.ts'
 import type { Syscall } from '../../exec/process/libc.ts'
@@ -46,7 +48,7 @@ export class InterfaceDriver implements AddressDriver {
   #releases = 0
   #renewAtMs = 0
   #announceAtMs = 0
-  #announceGapMs: number = announceMs.first
+  #announcements = 0
 
   private constructor(config: VirtualIpConfig, leaseMs: number, syscall: Syscall) {
     this.#syscall = syscall
@@ -86,7 +88,7 @@ export class InterfaceDriver implements AddressDriver {
     this.#connections.admit()
     this.#renewAtMs = 0
     this.#announceAtMs = 0
-    this.#announceGapMs = announceMs.first
+    this.#announcements = 0
     return this.renew()
   }
 
@@ -95,8 +97,8 @@ export class InterfaceDriver implements AddressDriver {
     const [mustRenew, mustAnnounce] = [nowMs >= this.#renewAtMs, nowMs >= this.#announceAtMs]
     if (mustRenew) this.#renewAtMs = nowMs + (this.#lifetimeS * 1000) / 4
     if (mustAnnounce) {
-      this.#announceAtMs = nowMs + this.#announceGapMs
-      this.#announceGapMs = Math.min(2 * this.#announceGapMs, announceMs.max)
+      this.#announcements += 1
+      this.#announceAtMs = nowMs + backoffMs(this.#announcements, announceMs.first, announceMs.max)
     }
     for (const binding of this.#bindings) {
       const result = mustRenew ? this.#change(binding, this.#lifetimeS) : 0

@@ -1,4 +1,6 @@
 /** Reads and follows this node's output, for its own clients and for peers. */
+import { systemClock } from '../../base/clock.ts'
+import { every } from '../../base/faults.ts'
 import type { LogFilter, LogLine } from '../local/log-line.ts'
 import type { CallOutput } from '../local/output.ts'
 import { type PageRequest, pageLinesMax, type Range } from '../local/search.ts'
@@ -52,7 +54,7 @@ export async function* tail(
   // Marked in the turn of the subscription, so that no line is lost or doubled.
   const range = { after, before: output.store.mark() + 1 }
   const wake = () => wakeUp.resolve()
-  const keepaliveTimer = setInterval(wake, logKeepaliveMs)
+  using _keepalive = every(systemClock, 'following logs', logKeepaliveMs, wake)
   signal?.addEventListener('abort', wake)
   try {
     yield* pagesOf(output, { filter, range, isBackward: false, linesMax: pageLinesMax })
@@ -67,7 +69,6 @@ export async function* tail(
     }
   } finally {
     signal?.removeEventListener('abort', wake)
-    clearInterval(keepaliveTimer)
     unsubscribe()
     taken.resolve()
   }

@@ -1,7 +1,9 @@
 /** Wires the replication of Redis keys to the store, the peers and the executor's thread. */
+
 import { randomInt } from 'node:crypto'
 import { systemClock } from '../../base/clock.ts'
 import { assert, FndError } from '../../base/errors.ts'
+import { Serial } from '../../base/serial.ts'
 import type { ClusterPeers } from '../../cluster/link/peers.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { Store } from '../../store/replica.ts'
@@ -36,7 +38,7 @@ export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
   const { db, path } = store.redis
   const trust = store.redis.trust.flags
   const { appBytes, valueBytes, scriptSteps, scriptMemoryBytes } = deps.limits
-  let threadsClosed: Promise<unknown> = Promise.resolve()
+  const threadEnds = new Serial()
   const replica = new RedisReplica({
     nodeId: store.identity.nodeId,
     member: store.member,
@@ -49,7 +51,7 @@ export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
     isDiskFull: () => !store.hasRoom(),
     startThread: (start, events) => {
       const thread = startExecutorThread({ path, trust, countSubscribers, onFault }, start, events)
-      threadsClosed = threadsClosed.then(() => thread.closed)
+      void threadEnds.run(() => thread.closed)
       return thread
     },
     whenRoom,
@@ -67,7 +69,7 @@ export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
     async [Symbol.asyncDispose]() {
       peers.channels.accept = undefined
       replica.close()
-      await threadsClosed
+      await threadEnds.settled()
     },
   }
 }

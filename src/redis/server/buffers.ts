@@ -3,6 +3,8 @@
  * limit gets no more replies until its clients have read some. At a limit, the connections that
  * hold the most are closed.
  */
+import { backgroundClock } from '../../base/clock.ts'
+import { every } from '../../base/faults.ts'
 import type { RedisConfig } from '../../config/redis.ts'
 import type { OnFault } from '../types.ts'
 
@@ -38,7 +40,7 @@ export class AppBuffers {
   readonly #node: Buffers
   readonly #deps: BuffersDeps
   #waiting: (() => void)[] = []
-  #timer: Timer | undefined
+  #timer: Disposable | undefined
 
   constructor(appId: string, node: Buffers, deps: BuffersDeps) {
     this.appId = appId
@@ -70,7 +72,12 @@ export class AppBuffers {
   whenRoom(run: () => void): void {
     if (this.#hasRoom) return run()
     this.#waiting.push(run)
-    this.#timer ??= setInterval(this.#evictStalled, stalledMsMax / 8).unref()
+    this.#timer ??= every(
+      backgroundClock,
+      'evicting stalled Redis clients',
+      stalledMsMax / 8,
+      this.#evictStalled,
+    )
   }
 
   /** Acts on the charges so far. It may close any connection. */
@@ -88,7 +95,7 @@ export class AppBuffers {
       if (largest.bytes === before) break
     }
     if (this.#timer === undefined || !this.#hasRoom) return
-    clearInterval(this.#timer)
+    this.#timer[Symbol.dispose]()
     this.#timer = undefined
     for (const run of this.#waiting.splice(0)) run()
   }

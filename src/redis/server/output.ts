@@ -1,4 +1,6 @@
 /** The replies and messages of one connection. Short ones are joined, and long ones are split. */
+import { backgroundClock } from '../../base/clock.ts'
+import { every } from '../../base/faults.ts'
 import { lingerMs, type Transport } from '../../http/server/transport.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { SharedText } from '../pubsub/topics.ts'
@@ -31,7 +33,7 @@ export class Output {
   #chargedBytes = 0
   #isScheduled = false
   #isEnding = false
-  #timer: Timer | undefined
+  #timer: Disposable | undefined
   /** The bytes that the client has not taken. */
   bytes = 0
   /** While set, nothing is sent. */
@@ -106,17 +108,17 @@ export class Output {
     this.#isEnding = true
     this.isHeld = false
     let { progress } = transport
-    this.#timer = setInterval(() => {
+    this.#timer = every(backgroundClock, 'closing a Redis connection', lingerMs * 6, () => {
       if (transport.progress === progress) transport.destroy()
       progress = transport.progress
-    }, lingerMs * 6).unref()
+    })
     this.flush()
   }
 
   /** Releases everything, once the transport is closed. */
   release(): void {
     this.#isEnding = true
-    clearInterval(this.#timer)
+    this.#timer?.[Symbol.dispose]()
     this.#drop(0)
     this.#charge(-this.#chargedBytes)
     this.#waitingBytes = 0

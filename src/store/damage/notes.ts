@@ -3,10 +3,12 @@
  * `store/peers.json` has the addresses of the other members, and `store/damaged` exists from the
  * discovery of damage to its repair.
  */
+
 import { existsSync, readFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { writePrivateFile } from '../../base/fsync.ts'
+import { Serial } from '../../base/serial.ts'
 import type { Node } from '../../model/objects.ts'
 
 export interface PeerAddress {
@@ -19,7 +21,7 @@ export class RepairNotes {
   readonly #damagedPath: string
   #peers: readonly PeerAddress[]
   #isDamaged: boolean
-  #saved: Promise<void> = Promise.resolve()
+  readonly #writes = new Serial()
 
   constructor(dataDir: string) {
     this.#peersPath = join(dataDir, 'store', 'peers.json')
@@ -38,7 +40,7 @@ export class RepairNotes {
 
   /** Resolves when the changes so far are written. */
   get saved(): Promise<void> {
-    return this.#saved
+    return this.#writes.settled()
   }
 
   savePeers(nodes: readonly Node[], ownId: number): void {
@@ -60,14 +62,14 @@ export class RepairNotes {
   clear(): Promise<void> {
     this.savePeers([], 0)
     this.markDamaged(false)
-    return this.#saved
+    return this.#writes.settled()
   }
 
   #save(path: string, text: string | undefined): void {
     const write = () =>
       text === undefined ? rm(path, { force: true }) : writePrivateFile(path, text)
     // A full or failing disk has its own warning. Without a note, a start only reports the damage.
-    this.#saved = this.#saved.then(write).catch(() => undefined)
+    this.#writes.run(write).catch(() => undefined)
   }
 }
 
