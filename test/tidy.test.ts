@@ -308,6 +308,7 @@ describe('files', () => {
     const tools = filesOf(
       'bench/*.ts',
       'scripts/*',
+      'test/preload.ts',
       'test/raft/conformance/shim.ts',
       'test/system/clients/through-proxies.ts',
       'test/system/injection/preload.ts',

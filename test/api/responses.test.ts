@@ -1,4 +1,5 @@
 import { expect, test } from 'bun:test'
+import { join } from 'node:path'
 import type { RouteHandlers } from '../../src/api/handlers.ts'
 import { jsonResponse } from '../../src/api/objects/json.ts'
 import { checkResponse } from './responses.ts'
@@ -31,6 +32,15 @@ test('only an older release may lack a recent field', () => {
     checkResponse('POST', '/fnd/v1/token', Response.json(body), JSON.stringify(body), release)
   expect(() => check('current')).toThrow('/id: Expected required property')
   expect(() => check('any')).not.toThrow()
+})
+
+test('a file fails if a plain fetch gets a response that breaks its definition', async () => {
+  const child = Bun.spawn([process.execPath, 'test', './test/api/fixtures/wrong-response.js'], {
+    cwd: join(import.meta.dir, '../..'),
+    stderr: 'pipe',
+  })
+  expect(await child.stderr.text()).toContain('GET /v2/apps breaks its definition: /items')
+  expect(await child.exited).toBe(1)
 })
 
 /** The compiler checks these. */
