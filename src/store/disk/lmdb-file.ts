@@ -70,13 +70,13 @@ export function beginFreeList(
 }
 
 /** Runs `read`, and turns lmdb's errors into a `StartError` that says how to recover. */
-export function withCorruptionHint<T>(read: () => T): T {
+export function withCorruptionHint<T>(path: string, read: () => T): T {
   try {
     return read()
   } catch (cause) {
     if (cause instanceof StartError || cause instanceof AssertionError) throw cause
     const { message } = cause as Error
-    throw new StartError(`The log cannot be read (${message}): it is damaged. ${recoveryHint}`, {
+    throw new StartError(`${path} cannot be read (${message}): it is damaged. ${recoveryHint}`, {
       cause,
     })
   }

@@ -34,6 +34,7 @@ const slackBytes = 128 * 1024
 
 export class LmdbRecords<K extends Key> {
   readonly #root: RootDatabase<Uint8Array, K>
+  readonly #path: string
   readonly #dir: string
   readonly #slackOf: (key: K) => number
   /**
@@ -45,13 +46,14 @@ export class LmdbRecords<K extends Key> {
 
   constructor({ root, path, slackOf }: LmdbOptions<K>) {
     this.#root = root
+    this.#path = path
     this.#dir = dirname(path)
     this.#slackOf = slackOf
   }
 
   get(key: K): Uint8Array | undefined {
     const transaction = this.#readSnapshot
-    return withCorruptionHint(() => this.#root.get(key, transaction && { transaction }))
+    return withCorruptionHint(this.#path, () => this.#root.get(key, transaction && { transaction }))
   }
 
   /** Keeps LMDB from reusing the pages of the current rows, and of later ones. */
@@ -61,7 +63,7 @@ export class LmdbRecords<K extends Key> {
   }
 
   keysIn(range: RangeOptions): K[] {
-    return withCorruptionHint(() => [...this.#root.getKeys(range)])
+    return withCorruptionHint(this.#path, () => [...this.#root.getKeys(range)])
   }
 
   write(change: RecordBatch<K>, done: (error: FndError | undefined) => void): void {

@@ -14,7 +14,7 @@
 
 import { crc32c } from '../../base/crc32c.ts'
 import { StartError } from '../../base/errors.ts'
-import { recoveryHint } from './records.ts'
+import { journalFiles, recoveryHint } from './records.ts'
 
 export const sectorBytes = 512
 const headerBytes = 20
@@ -150,5 +150,5 @@ function sectorAt(file: Uint8Array, at: number): Sector | 'damaged' | undefined 
 }
 
 function corruptionError(what: string): StartError {
-  return new StartError(`The log's journal ${what}: it is damaged. ${recoveryHint}`)
+  return new StartError(`The log's journal ${what}: ${journalFiles} is damaged. ${recoveryHint}`)
 }

@@ -20,7 +20,9 @@ export class LmdbLog extends LmdbRecords<LogKey> implements LogRecords {
     const root = openEnvironment<LogKey>(path, freeBytesOf(dir))
     try {
       // Builds before 0.1.0 kept the log in a named database, which would look like an empty log.
-      const [name] = withCorruptionHint(() => [...root.getKeys({ start: 'entries', limit: 1 })])
+      const [name] = withCorruptionHint(path, () => [
+        ...root.getKeys({ start: 'entries', limit: 1 }),
+      ])
       if (name === 'entries') {
         throw new StartError(`${path} is older than fnd 0.1.0. Start 0.1.0 once to convert it.`)
       }

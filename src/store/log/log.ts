@@ -18,7 +18,13 @@ import { Journal, journalBytes } from './journal.ts'
 import { createJournalFiles, SyncedJournalFiles } from './journal-files.ts'
 import type { JournalWrite } from './journal-sectors.ts'
 import type { JournalFiles } from './ports.ts'
-import { decodeJournalWrite, encodeJournalWrite, recoveryHint } from './records.ts'
+import {
+  decodeJournalWrite,
+  encodeJournalWrite,
+  journalFiles,
+  logFile,
+  recoveryHint,
+} from './records.ts'
 import { LogTree, type LogTreeOptions, missingEntriesMessage } from './tree.ts'
 
 /** Entries that a leader has accepted may use the reserve down to a quarter. */
@@ -374,7 +380,7 @@ export class JournaledLog implements LogStore {
         throw new StartError(missingEntriesMessage(this.lastIndex + 1, first - 1))
       if (!mayFollow(hardState, this.#hardState) || first <= this.#hardState.commit) {
         throw new StartError(
-          `The log's journal contradicts the log: it is damaged. ${recoveryHint}`,
+          `The log's journal contradicts the log: ${logFile}, ${journalFiles} is damaged. ${recoveryHint}`,
         )
       }
       this.#addToTail({ entries, hardState, dropThrough: 0 })

@@ -36,6 +36,10 @@ const segmentEntriesMax = 1000
 
 const kinds: readonly EntryKind[] = ['normal', 'conf', 'conf-v2']
 
+/** The log's files in the data directory, as messages name them. */
+export const logFile = 'store/log.mdb'
+export const journalFiles = 'store/log-0.journal or store/log-1.journal'
+
 /** Appended to every message about corrupt data. */
 export const recoveryHint =
   "This node's data is not safe to use. If it is the only node, restore it from a backup. " +
@@ -122,7 +126,7 @@ export function decodeSegment(record: Uint8Array, first: number, last: number): 
   if (entries[0]?.index === first && entries.at(-1)?.index === last) return segment
   throw new StartError(
     `The log's record of ${name} holds ${entries.length} entries from ` +
-      `${entries[0]?.index} on: it is damaged. ${recoveryHint}`,
+      `${entries[0]?.index} on: ${logFile} is damaged. ${recoveryHint}`,
   )
 }
 
@@ -245,7 +249,7 @@ function verifyRecord(
   const view = new DataView(record.buffer, record.byteOffset, record.byteLength)
   if (record.length < headerBytes || view.getUint32(4, true) !== crc32c(record, checksumFrom)) {
     throw new StartError(
-      `The log's record of ${name} failed its checksum: it is damaged. ${recoveryHint}`,
+      `The log's record of ${name} failed its checksum: ${logFile} is damaged. ${recoveryHint}`,
     )
   }
   const version = view.getUint8(0)

@@ -10,6 +10,7 @@
  * Versions without a journal used one transaction per write. In their logs the newest hard state
  * may be the one in the last segment.
  */
+
 import { assert, type FndError, StartError } from '../../base/errors.ts'
 import { fsyncDir } from '../../base/fsync.ts'
 import type { Entry, HardState } from '../../raft/core/types.ts'
@@ -29,6 +30,7 @@ import {
   firstRecords,
   keyOf,
   type LogKey,
+  logFile,
   recoveryHint,
   type Segment,
   segmentsOf,
@@ -97,7 +99,7 @@ export class LogTree {
   /** Loads an existing log; undefined if there is none. Throws `StartError`. */
   static load(records: LogRecords): LogTree | undefined {
     const tree = new LogTree(records)
-    return withCorruptionHint(() => tree.#load()) ? tree : undefined
+    return withCorruptionHint(logFile, () => tree.#load()) ? tree : undefined
   }
 
   private constructor(records: LogRecords) {
@@ -269,7 +271,7 @@ export class LogTree {
       const isNew = hard === undefined && identity === undefined && base === undefined
       if (isNew && this.#segments.length === 0) return false
       throw new StartError(
-        `The log lacks its hard state or identity: it is damaged. ${recoveryHint}`,
+        `The log lacks its hard state or identity: ${logFile} is damaged. ${recoveryHint}`,
       )
     }
     const { hardState, settled } = decodeHardState(hard, 'hard')
@@ -291,7 +293,7 @@ export class LogTree {
     const found = laterOf(own, this.#segment(last).hardState)
     if (found !== undefined) return found
     throw new StartError(
-      `The log's hard states contradict each other: it is damaged. ${recoveryHint}`,
+      `The log's hard states contradict each other: ${logFile} is damaged. ${recoveryHint}`,
     )
   }
 
@@ -327,5 +329,5 @@ export class LogTree {
 }
 
 export function missingEntriesMessage(first: number, last: number): string {
-  return `The log lacks entries between ${first} and ${last}: it is damaged. ${recoveryHint}`
+  return `The log lacks entries between ${first} and ${last}: ${logFile} is damaged. ${recoveryHint}`
 }

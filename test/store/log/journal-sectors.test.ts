@@ -293,7 +293,7 @@ describe('a write that the disk lost', () => {
     const { file, at } = disk.positions[1] ?? { file: 0, at: 0 }
     disk.files[file]?.fill(0, at * sectorBytes, (at + 1) * sectorBytes)
     expect(() => scanJournal(disk.files, disk.settled)).toThrow(
-      /lacks write 32, but holds write 33: it is damaged.*new node/,
+      /lacks write 32, but holds write 33: store\/log-0.journal or .* is damaged.*new node/,
     )
   })
 

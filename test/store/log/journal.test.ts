@@ -203,7 +203,9 @@ describe('a journal of another log', () => {
       const journal = readFileSync(path)
       journal.set(sectorsOf(42, second), 10 * sectorBytes)
       writeFileSync(path, journal)
-      await expect(openSmallLog(dir.path)).rejects.toThrow(/journal contradicts the log/)
+      await expect(openSmallLog(dir.path)).rejects.toThrow(
+        /journal contradicts the log: store\/log.mdb/,
+      )
     }
   })
 })
