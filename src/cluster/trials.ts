@@ -4,6 +4,7 @@ import { FndError, isErrorCode, type StartFailure } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
 import { fitsNode, noNodeError } from '../exec/host-node.ts'
 import type { ExecParts } from '../exec/parts.ts'
+import { asServiceError } from '../exec/service-error.ts'
 import type { Trial, TryStart } from '../exec/trial.ts'
 import { functionSettings, readSettings } from '../model/function-settings.ts'
 import { appShape, fnShape } from '../model/objects.ts'
@@ -82,7 +83,8 @@ export function openTrials(
     try {
       return { trial: await exec.tryStart(...args) }
     } catch (error) {
-      if (!(error instanceof FndError) || error.failure === undefined) throw error
+      if (!(error instanceof FndError)) throw error
+      if (error.failure === undefined) throw asServiceError(error)
       return { code: error.code, detail: error.detail ?? '', failure: error.failure }
     }
   }
@@ -109,7 +111,7 @@ export function openTrials(
     const facts = { runtime, ...(version !== undefined && { node: version }) }
     if ('trial' in outcome) return { ...outcome.trial, ...facts }
     const { code, detail, failure } = outcome
-    throw new FndError(code, { detail, failure: { ...failure, ...facts } })
+    throw asServiceError(new FndError(code, { detail, failure: { ...failure, ...facts } }))
   }
   return { tryStart, nodesWithNode }
 }

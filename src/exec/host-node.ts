@@ -1,6 +1,8 @@
 /** Finds the host's Node, for web services with the runtime `node`. */
+
 import { statSync } from 'node:fs'
 import { FndError } from '../base/errors.ts'
+import { asServiceError } from './service-error.ts'
 
 export interface NodeInstall {
   /** The executable itself, not a version manager's wrapper. */
@@ -62,8 +64,9 @@ async function describe(command: string | null): Promise<NodeInstall | undefined
 export function noNodeError(range: string | undefined, versions: (string | undefined)[]): FndError {
   const found = [...new Set(versions.filter(Boolean))].join(', ') || 'none'
   const reason = `it needs Node${range ? ` ${range}` : ''} on the server's PATH (found: ${found})`
-  return new FndError('init-failed', {
+  const error = new FndError('init-failed', {
     detail: `${reason}; install it, or use --runtime embedded`,
     failure: { cause: 'no-runtime', reason, output: '' },
   })
+  return asServiceError(error)
 }

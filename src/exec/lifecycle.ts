@@ -9,6 +9,7 @@ import type { ActiveCall, RunningInstance } from './active-call.ts'
 import type { Driver, FnSpec, Instance } from './driver.ts'
 import type { InstanceEventBody, InstanceObserver } from './observers.ts'
 import type { Effect, InstanceId, Pool } from './pool/pool.ts'
+import { asServiceError } from './service-error.ts'
 import { Stops } from './stops.ts'
 
 export interface LifecycleOptions extends ExchangeLimits {
@@ -148,7 +149,8 @@ export class Lifecycle {
       return instance
     } catch (cause) {
       if (instance !== undefined) await kill(instance, spec)
-      return asFndError(cause, unitOf('instance start', spec))
+      const error = asFndError(cause, unitOf('instance start', spec))
+      return spec.isService ? asServiceError(error) : error
     }
   }
 

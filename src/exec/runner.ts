@@ -5,6 +5,7 @@
  *
  * A bug fails the call at hand, if there is one, and the pool is then rebuilt (pool-repair.ts).
  */
+// biome-ignore-all lint/style/noExcessiveLinesPerFile: the steps of a call share private state
 
 import { systemClock } from '../base/clock.ts'
 import { assert, FndError } from '../base/errors.ts'
@@ -31,6 +32,7 @@ import { type Effect, type InstanceId, Pool, type PoolLimits, sweepMs } from './
 import { PoolRepair } from './pool-repair.ts'
 import { Reservations } from './reservations.ts'
 import { errorOfResponse } from './response-error.ts'
+import { asServiceError } from './service-error.ts'
 import type { SiteCalls } from './static/calls.ts'
 import { lastGraceMsMax, shortGraceMs } from './stops.ts'
 import { Streams } from './streams.ts'
@@ -413,7 +415,8 @@ export class Runner {
     const { code, call } = effect
     const detail =
       effect.detail ?? (code === 'busy' ? this.#lifecycle.describeFetch(call.spec) : undefined)
-    this.#refuse(call, new FndError(code, { detail }))
+    const error = new FndError(code, { detail })
+    this.#refuse(call, call.spec.isService ? asServiceError(error) : error)
   }
 
   /** Runs an operation of the pool, and then its effects. Undefined after a bug. */

@@ -143,7 +143,8 @@ describe('a trial', () => {
     ['no-such-command', { cause: 'command-not-found', output: /no-such-command/ }],
     ['npm run nothing', { cause: 'command-not-found', output: /has no script "nothing"/ }],
   ])('reports the exit of %s', async (web, { output, ...facts }) => {
-    const { failure } = await tryService(fnd, { web })
+    const { failure, message } = await tryService(fnd, { web })
+    expect(message).toStartWith('The web service failed to start; check the logs: ')
     expect(failure).toMatchObject({ ...facts, output: expect.stringMatching(output) })
   })
 
@@ -170,6 +171,15 @@ describe('a trial', () => {
       }
     }
     await Promise.all(cases.map(expectCause))
+  })
+})
+
+test('the caller of a service that cannot start is not told to update an FDK', async () => {
+  const image = await uploadService(fnd, { web: 'exit 3' })
+  const { url } = await fnd.create('unstartable', image)
+  expect(await (await fetch(url)).json()).toMatchObject({
+    code: 'init-failed',
+    message: expect.stringMatching(/^The web service failed to start; check the logs: .*3/),
   })
 })
 
