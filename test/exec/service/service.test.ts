@@ -186,12 +186,15 @@ test('the caller of a service that cannot start is not told to update an FDK', a
 test('a failing health path replaces an instance, and a slow call does not', async () => {
   const sick = await deployService(fnd, {}, { settings: { 'health-path': '/healthz' } })
   const slow = await deployService(fnd, {}, { timeout: 4 })
+  const instanceId = async () => (await fnd.describe(sick.fn.id)).instances[0]?.id
+  await sick.run('id')
+  const first = await instanceId()
   const [sickId, slowId] = [await sick.run('status = 503, id'), await slow.run('id')]
   expect((await fetch(`${slow.url}/hang`)).status).toBe(504)
   await until(async () =>
     (await sick.logs()).includes(`GET /healthz got status 503 (Host: ${sick.name}.e2e.localhost`),
   )
-  await until(async () => (await fnd.describe(sick.fn.id)).instances.length === 0)
+  await until(async () => (await instanceId()) !== first)
   expect(await sick.run('id')).not.toBe(sickId)
   expect(await slow.run('id')).toBe(slowId)
 })
