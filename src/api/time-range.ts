@@ -1,5 +1,5 @@
 /** Reads `since` and `until`, which mean the same for logs, history and the audit log. Pure. */
-import { FndError } from '../base/errors.ts'
+import { invalidParameter } from '../base/errors.ts'
 import { parseTimeBound, timeBoundExamples } from '../base/time-bound.ts'
 
 export interface TimeParameters {
@@ -10,7 +10,8 @@ export interface TimeParameters {
 /** An end that is not given is undefined. Throws `FndError`. */
 export function timeRangeFrom(given: TimeParameters, nowMs: number) {
   const [sinceMs, untilMs] = [timeFrom(given, 'since', nowMs), timeFrom(given, 'until', nowMs)]
-  if ((sinceMs ?? -1) >= (untilMs ?? Infinity)) throw invalid('since', 'must be earlier than until')
+  if ((sinceMs ?? -1) >= (untilMs ?? Infinity))
+    throw invalidParameter('since', 'must be earlier than until')
   return { sinceMs, untilMs }
 }
 
@@ -20,9 +21,5 @@ function timeFrom(given: TimeParameters, field: keyof TimeParameters, nowMs: num
   // In a query string, an offset's unescaped plus sign arrives as a space.
   const timeMs = parseTimeBound(text.replace(/(?<=:[\d.]+) (?=\d\d:\d\d$)/, '+'), nowMs)
   if (timeMs !== undefined) return timeMs
-  throw invalid(field, `must be a duration or time such as ${timeBoundExamples}`)
-}
-
-function invalid(field: string, problem: string): FndError {
-  return new FndError('invalid-field', { field, detail: `${field} ${problem}` })
+  throw invalidParameter(field, `must be a duration or time such as ${timeBoundExamples}`)
 }

@@ -3,6 +3,7 @@
 import { tokenFile } from '../api/auth.ts'
 import type { Backup, Backups } from '../api/cluster/backup.ts'
 import { systemClock } from '../base/clock.ts'
+import { disposeAfter } from '../base/dispose-after.ts'
 import { FndError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
@@ -150,26 +151,4 @@ function mustTar(store: Store, hash: string): AsyncIterable<Uint8Array> {
   const tar = store.bundles.tar(hash)
   if (tar === undefined) throw new FndError('backup-failed', { detail: `${hash} was removed` })
   return tar.chunks
-}
-
-/** Disposes of `held` when the body has been read, or is dropped unread. */
-function disposeAfter(
-  body: AsyncGenerator<Uint8Array>,
-  held: AsyncDisposable,
-): AsyncIterable<Uint8Array> {
-  const finish = async (): Promise<IteratorResult<Uint8Array>> => {
-    await body.return(undefined)
-    await held[Symbol.asyncDispose]()
-    return { done: true, value: undefined }
-  }
-  const next = async (): Promise<IteratorResult<Uint8Array>> => {
-    try {
-      const step = await body.next()
-      return step.done === true ? await finish() : step
-    } catch (cause) {
-      await finish()
-      throw cause
-    }
-  }
-  return { [Symbol.asyncIterator]: () => ({ next, return: finish }) }
 }

@@ -72,6 +72,10 @@ export class FndError extends Error {
   }
 }
 
+export function invalidParameter(field: string, problem: string): FndError {
+  return new FndError('invalid-field', { field, detail: `${field} ${problem}` })
+}
+
 /** Fn's messages give 0 as the lower bound of a limit, where it is 1. Only its APIs keep them. */
 export function withTrueBounds(message: string): string {
   return message.replace(/(value is out of range.* be between) 0 and/, '$1 1 and')

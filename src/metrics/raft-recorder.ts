@@ -150,12 +150,7 @@ export class RaftRecorder implements DriverObserver {
 
   /** Records the round-trip time of a ping. */
   rtt(peer: NodeId, ms: number): void {
-    let buckets = this.rttMs.get(peer)
-    if (buckets === undefined) {
-      buckets = new Buckets(rttBoundsMs)
-      this.rttMs.set(peer, buckets)
-    }
-    buckets.observe(ms)
+    this.rttMs.getOrInsertComputed(peer, () => new Buckets(rttBoundsMs)).observe(ms)
   }
 
   /** Removes the series of a node that left the cluster. */

@@ -1,6 +1,6 @@
 /** Wires the balancer to this node's runner, the load exchange and the peer connections. */
 
-import { type RouteReport, routeReport } from '../api/cluster/route.ts'
+import { routeReport } from '../api/cluster/route.ts'
 import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
@@ -26,6 +26,7 @@ import { PlacedCall } from '../lb/placed-call.ts'
 import { prewarm } from '../lb/prewarm.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { Placement } from '../tracing/traced-call.ts'
+import type { WireRoute } from '../wire/functions.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 
 export interface BalancerNode extends Disposable {
@@ -40,7 +41,7 @@ export interface BalancerNode extends Disposable {
    */
   waitForLoadReports(): Promise<void>
   /** Explains where the next call would run. Undefined if the function does not exist. */
-  route(fnId: string): RouteReport | undefined
+  route(fnId: string): WireRoute | undefined
   /** The value of `Fnd-Route`: where a call ran, and why. */
   routeHeaderOf(call: FinishedCall): string
   placementOf(call: FinishedCall): Placement

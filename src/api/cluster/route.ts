@@ -9,46 +9,12 @@ import type { WireRoute } from '../../wire/functions.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
 
-export interface RouteReport {
-  /** Undefined if no node can accept the call. */
-  readonly to: NodeName | undefined
-  readonly why: string
-  readonly reason: string
-  readonly seenBy: NodeName
-  /** In the function's order of preference. The first node with capacity is its home node. */
-  readonly nodes: readonly SeenNode[]
-}
-
-interface NodeName {
-  readonly id: number
-  readonly name: string
-}
-
-export interface SeenNode extends NodeName {
-  readonly standing: string
-  readonly free: number
-  readonly running: number
-  readonly waitMs: number
-  readonly busy: number
-  readonly hasMemory: boolean
-}
-
-function routeToWire({ to, why, reason, seenBy, nodes }: RouteReport): WireRoute {
-  const items = nodes.map(({ waitMs, busy, hasMemory, ...node }) => ({
-    ...node,
-    wait_ms: Math.round(waitMs),
-    cores_busy: Math.round(busy * 100) / 100,
-    has_memory: hasMemory,
-  }))
-  return { node: to ?? null, why, reason, seen_by: seenBy, items }
-}
-
-export function routeApi(report: (fnId: string) => RouteReport | undefined): RouteHandlers {
+export function routeApi(report: (fnId: string) => WireRoute | undefined): RouteHandlers {
   return {
     'GET /fnd/v1/fns/:fn_id/route': ({ params }) => {
       const found = report(idFrom(params.fn_id))
       if (found === undefined) throw new FndError('fn-not-found')
-      return jsonResponse(routeToWire(found))
+      return jsonResponse(found)
     },
   }
 }
@@ -57,22 +23,23 @@ export function routeReport(
   balancer: Balancer,
   route: FnRoute | undefined,
   nameOf: (id: number) => { readonly id: number; readonly name: string },
-): RouteReport | undefined {
+): WireRoute | undefined {
   if (route === undefined) return undefined
   const { decision, seen } = balancer.explain(route)
   return {
-    to: decision === undefined ? undefined : nameOf(decision.to),
+    node: decision === undefined ? null : nameOf(decision.to),
     why: decision?.why ?? 'none',
     reason: decision === undefined ? 'no node accepts calls' : reasons[decision.why],
-    seenBy: nameOf(balancer.selfId),
-    nodes: seen.map(candidate => ({
+    seen_by: nameOf(balancer.selfId),
+    // In the function's order of preference. The first node with capacity is its home node.
+    items: seen.map(candidate => ({
       ...nameOf(candidate.node),
       standing: standings[candidate.standing],
       free: candidate.free,
       running: candidate.running,
-      waitMs: candidate.waitMs,
-      busy: candidate.busy,
-      hasMemory: candidate.hasMemory,
+      wait_ms: Math.round(candidate.waitMs),
+      cores_busy: Math.round(candidate.busy * 100) / 100,
+      has_memory: candidate.hasMemory,
     })),
   }
 }

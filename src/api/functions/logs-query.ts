@@ -1,5 +1,5 @@
 /** Parses the query parameters of the log routes. Pure. */
-import { FndError } from '../../base/errors.ts'
+import { invalidParameter } from '../../base/errors.ts'
 import type { Cursor } from '../../logs/cluster/merge.ts'
 import type { LogQuery } from '../../logs/cluster/nodes.ts'
 import type { Stream } from '../../logs/local/log-line.ts'
@@ -23,12 +23,12 @@ export function logRequestFrom(given: LogParameters, nowMs: number): LogRequest 
     ignoresCase: parseSwitch(given, 'ignore_case'),
   }
   if ((filter.grep?.length ?? 0) > grepLengthMax) {
-    throw invalid('grep', `must have at most ${grepLengthMax} characters`)
+    throw invalidParameter('grep', `must have at most ${grepLengthMax} characters`)
   }
   const [after, before] = [parseCursor(given, 'after'), parseCursor(given, 'before')]
   const isFollowed = parseSwitch(given, 'follow')
   if (isFollowed && (filter.untilMs ?? before) !== undefined) {
-    throw invalid('follow', 'cannot be combined with until or before')
+    throw invalidParameter('follow', 'cannot be combined with until or before')
   }
   const isBounded = (filter.callId ?? filter.sinceMs) !== undefined
   const lines = parseLines(given.lines, isBounded ? Infinity : linesDefault)
@@ -40,20 +40,16 @@ export function cursorText({ number, node }: Cursor): string {
   return `${number}-${node}`
 }
 
-function invalid(field: string, problem: string): FndError {
-  return new FndError('invalid-field', { field, detail: `${field} ${problem}` })
-}
-
 function parseId(given: LogParameters, field: 'app_id' | 'fn_id' | 'call_id'): string | undefined {
   const text = given[field]
   if (text === undefined || /^\w{26}$/.test(text)) return text
-  throw invalid(field, 'must be an id of 26 characters')
+  throw invalidParameter(field, 'must be an id of 26 characters')
 }
 
 function parseStream(text: string | undefined): Stream | undefined {
   if (!text || text === 'stdout' || text === 'stderr')
     return (text || undefined) as Stream | undefined
-  throw invalid('stream', 'must be stdout or stderr')
+  throw invalidParameter('stream', 'must be stdout or stderr')
 }
 
 function parseCursor(given: LogParameters, field: 'after' | 'before'): Cursor | undefined {
@@ -63,19 +59,19 @@ function parseCursor(given: LogParameters, field: 'after' | 'before'): Cursor | 
   if (number !== undefined && node !== undefined && Number.isSafeInteger(number + 1)) {
     return { number, node }
   }
-  throw invalid(field, 'must be the cursor of a line')
+  throw invalidParameter(field, 'must be the cursor of a line')
 }
 
 function parseLines(text: string | undefined, fallback: number): number {
   if (!text) return fallback
   if (text === 'all') return Infinity
   if (/^\d+$/.test(text) && Number(text) <= linesMax) return Number(text)
-  throw invalid('lines', `must be a whole number from 0 to ${linesMax}, or all`)
+  throw invalidParameter('lines', `must be a whole number from 0 to ${linesMax}, or all`)
 }
 
 function parseSwitch(given: LogParameters, field: 'follow' | 'ignore_case'): boolean {
   const text = given[field]
   if (text === undefined || text === '0' || text === 'false') return false
   if (text === '' || text === '1' || text === 'true') return true
-  throw invalid(field, 'must be 1 or 0')
+  throw invalidParameter(field, 'must be 1 or 0')
 }

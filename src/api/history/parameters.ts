@@ -1,31 +1,31 @@
 /** Reads the query strings of the history's routes. Pure. */
+
 import { parseDuration } from '../../base/duration.ts'
-import { FndError } from '../../base/errors.ts'
+import { invalidParameter } from '../../base/errors.ts'
 import { dayMs, hourMs, keptMs, minuteMs, rangeOf } from '../../history/query.ts'
 import { limitDefault, limitMax } from '../../wire/fields.ts'
 import { type TimeParameters, timeRangeFrom } from '../time-range.ts'
 
 type Text = string | undefined
 
-function invalid(field: string, rule: string): FndError {
-  return new FndError('invalid-field', { field, detail: `${field} ${rule}` })
-}
-
 /** The range is cut to what can exist: from the oldest hour that is kept until now. */
 export function seriesRange(given: TimeParameters & { step?: Text }, nowMs: number) {
   const wanted = timeRangeFrom(given, nowMs)
   const endMs = wanted.untilMs ?? nowMs
   const startMs = wanted.sinceMs ?? endMs - hourMs
-  if (startMs > endMs) throw invalid('since', 'must not be later than now')
+  if (startMs > endMs) throw invalidParameter('since', 'must not be later than now')
   const clamp = (ms: number) => Math.min(nowMs, Math.max(ms, nowMs - keptMs[hourMs]))
   const [sinceMs, untilMs] = [clamp(startMs), clamp(endMs)]
   const hasMinutes = nowMs - sinceMs < keptMs[minuteMs]
   const stepMs = given.step ? parseDuration(given.step) : hasMinutes ? minuteMs : hourMs
   if (!stepMs || stepMs % minuteMs !== 0 || stepMs > keptMs[hourMs]) {
-    throw invalid('step', 'must be whole minutes up to 32d, such as 1m, 15m or 6h')
+    throw invalidParameter('step', 'must be whole minutes up to 32d, such as 1m, 15m or 6h')
   }
   if (stepMs % hourMs !== 0 && !hasMinutes) {
-    throw invalid('step', 'must be whole hours for this range, because minutes are kept for a day')
+    throw invalidParameter(
+      'step',
+      'must be whole hours for this range, because minutes are kept for a day',
+    )
   }
   const range = rangeOf(sinceMs, untilMs, stepMs)
   if (endMs < nowMs - keptMs[hourMs] || startMs > nowMs) return { ...range, toMs: range.fromMs }
@@ -36,7 +36,7 @@ export function seriesRange(given: TimeParameters & { step?: Text }, nowMs: numb
 export function windowRange(text: Text, nowMs: number) {
   const windowMs = parseDuration(text || '5m')
   if (windowMs === undefined || windowMs < minuteMs || windowMs > dayMs) {
-    throw invalid('window', 'must be a duration from 1m to 24h')
+    throw invalidParameter('window', 'must be a duration from 1m to 24h')
   }
   return rangeOf(nowMs - windowMs, nowMs, windowMs > hourMs ? hourMs : minuteMs)
 }
@@ -44,5 +44,5 @@ export function windowRange(text: Text, nowMs: number) {
 export function limitFrom(text: Text): number {
   if (!text) return limitDefault
   if (/^[1-9]\d*$/.test(text) && Number(text) <= limitMax) return Number(text)
-  throw invalid('limit', `must be a whole number from 1 to ${limitMax}`)
+  throw invalidParameter('limit', `must be a whole number from 1 to ${limitMax}`)
 }

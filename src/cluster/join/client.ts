@@ -6,20 +6,13 @@
  */
 
 import { createPublicKey, X509Certificate } from 'node:crypto'
+import { type Address, formatAddress } from '../../base/address.ts'
 import { backoffMs } from '../../base/backoff.ts'
 import { FndError } from '../../base/errors.ts'
 import * as is from '../../base/shape.ts'
 import { parseRefusal } from '../link/connection.ts'
 import { decodeJson, type FrameKind, frameKinds, jsonFrame } from '../link/frames.ts'
-import {
-  type Endpoint,
-  formatEndpoint,
-  type Hello,
-  parseEndpoint,
-  parseHello,
-  protocolMax,
-  protocolMin,
-} from '../link/hello.ts'
+import { type Hello, parseEndpoint, parseHello, protocolMax, protocolMin } from '../link/hello.ts'
 import { caHashOf, isSignedAndValid, joinFingerprint, peerNameOf } from '../link/identity.ts'
 import { connectTls, type Link } from '../link/transport.ts'
 import type { ClusterFiles } from './ca.ts'
@@ -35,7 +28,7 @@ import { parseToken } from './token.ts'
 
 export interface JoinOptions extends Omit<JoinRequest, 'publicKey'> {
   /** Peer ports of members; any will do. */
-  readonly targets: readonly Endpoint[]
+  readonly targets: readonly Address[]
   readonly wallMs: () => number
   /** Called when the step changes, for the operator's terminal. */
   readonly onProgress: (step: JoinStep) => void
@@ -99,7 +92,7 @@ class JoinAttempt {
   /** Hash of the expected CA: from the token, or else the first one seen. */
   #pin: Buffer | undefined
   #token: string
-  #targets: Endpoint[]
+  #targets: Address[]
   #deadlineMs: number
   readonly #reported = new Map<string, string>()
 
@@ -125,12 +118,12 @@ class JoinAttempt {
       const reasons: string[] = []
       let isEveryTargetWrong = true
       for (let at = 0; at < this.#targets.length; at++) {
-        const target = this.#targets[at] as Endpoint
+        const target = this.#targets[at] as Address
         const outcome = await this.#try(target)
         if (outcome.kind === 'granted') return this.#verifyGrant(outcome.grant)
         if (outcome.kind === 'refused') throw refusalError(outcome.reason)
         if (outcome.kind !== 'wrong') isEveryTargetWrong = false
-        reasons.push(`${formatEndpoint(target)}: ${this.#follow(outcome, at)}`)
+        reasons.push(`${formatAddress(target)}: ${this.#follow(outcome, at)}`)
       }
       if (isEveryTargetWrong) throw refusalError(reasons.join('; '))
       if (performance.now() > this.#deadlineMs) {
@@ -158,9 +151,9 @@ class JoinAttempt {
   }
 
   /** Inserts a new target into the current round. */
-  #addTarget(endpoint: Endpoint, at: number): void {
-    const text = formatEndpoint(endpoint)
-    const isKnown = this.#targets.some(target => formatEndpoint(target) === text)
+  #addTarget(endpoint: Address, at: number): void {
+    const text = formatAddress(endpoint)
+    const isKnown = this.#targets.some(target => formatAddress(target) === text)
     if (isKnown || this.#targets.length >= targetsMax) return
     this.#targets.splice(at, 0, endpoint)
   }
@@ -180,7 +173,7 @@ class JoinAttempt {
     return { ...grant, key: this.#keys.privateKey }
   }
 
-  async #try(target: Endpoint): Promise<Outcome> {
+  async #try(target: Address): Promise<Outcome> {
     this.#options.signal?.throwIfAborted()
     const connected = await connectTls({
       ...target,
@@ -202,15 +195,15 @@ class JoinAttempt {
   }
 
   /** Reports a failed attempt, unless the reason is the same as last time. */
-  #reportFailure(endpoint: Endpoint, reason: string): void {
-    const target = formatEndpoint(endpoint)
+  #reportFailure(endpoint: Address, reason: string): void {
+    const target = formatAddress(endpoint)
     if (this.#reported.get(target) === reason) return
     this.#reported.set(target, reason)
     this.#options.onProgress({ kind: 'trying', target, reason })
   }
 
   /** Runs the join protocol on one connection. */
-  #exchange(link: Link, target: Endpoint): Promise<Outcome> {
+  #exchange(link: Link, target: Address): Promise<Outcome> {
     const { signal } = this.#options
     return new Promise((resolve, reject) => {
       const abort = () => finish({ kind: 'later', reason: 'aborted' })
@@ -240,7 +233,7 @@ class JoinAttempt {
   }
 
   /** Returns the handler of received frames, which returns an outcome or undefined to continue. */
-  #frameHandler(link: Link, target: Endpoint) {
+  #frameHandler(link: Link, target: Address) {
     let isGreeted = false
     let isVerified = false
     return (kind: FrameKind, payload: Uint8Array): Outcome | undefined => {
@@ -289,7 +282,7 @@ class JoinAttempt {
       : 'it belongs to a different cluster than the join token; check the address and the token'
   }
 
-  #progress(target: Endpoint, value: unknown): Outcome | undefined {
+  #progress(target: Address, value: unknown): Outcome | undefined {
     const progress = isJoinProgress(value) ? value : undefined
     if (progress?.state === 'redirect') {
       return { kind: 'elsewhere', address: progress.address, token: progress.token }
@@ -303,7 +296,7 @@ class JoinAttempt {
     const key = createPublicKey(this.#keys.publicKey).export({ type: 'spki', format: 'der' })
     const fingerprint = joinFingerprint(key, this.#pin ?? Buffer.alloc(0))
     this.#deadlineMs = this.#nextDeadline()
-    this.#options.onProgress({ kind: 'waiting', target: formatEndpoint(target), fingerprint })
+    this.#options.onProgress({ kind: 'waiting', target: formatAddress(target), fingerprint })
     return undefined
   }
 

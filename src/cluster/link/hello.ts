@@ -2,6 +2,7 @@
  * The hello that two nodes exchange first, and the rules for refusing a peer. Pure. A refusal says
  * what to do; it is logged at both ends, so it names nodes instead of saying "this node".
  */
+import type { Address } from '../../base/address.ts'
 import * as is from '../../base/shape.ts'
 import { clusterIdPattern, type PeerName } from './identity.ts'
 
@@ -208,20 +209,11 @@ export function hostOf(address: string): string {
   return match?.[1] ?? match?.[2] ?? address
 }
 
-export interface Endpoint {
-  readonly host: string
-  readonly port: number
-}
-
 /** Parses `host`, `host:port` or `[v6]:port`. Returns undefined for anything else. */
-export function parseEndpoint(text: string, portDefault: number): Endpoint | undefined {
+export function parseEndpoint(text: string, portDefault: number): Address | undefined {
   const match = /^(?:\[([0-9A-Fa-f:.]+)\]|([^\s:[\]/]+))(?::(\d{1,5}))?$/.exec(text)
   if (match === null) return undefined
   const port = match[3] === undefined ? portDefault : Number(match[3])
   if (port < 1 || port > 65_535) return undefined
   return { host: match[1] ?? match[2] ?? '', port }
-}
-
-export function formatEndpoint({ host, port }: Endpoint): string {
-  return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
 }

@@ -3,9 +3,10 @@
  * address: that may be the peer, restarted on an empty data directory. The two share no CA, so a
  * notice is not authenticated, and proves nothing by itself.
  */
+import type { Address } from '../../base/address.ts'
 import * as is from '../../base/shape.ts'
 import { frameKinds, jsonFrame } from './frames.ts'
-import { type Endpoint, parseEndpoint } from './hello.ts'
+import { parseEndpoint } from './hello.ts'
 import { clusterIdPattern } from './identity.ts'
 import { type Credentials, connectTls } from './transport.ts'
 
@@ -27,7 +28,7 @@ const timeoutMs = 2000
 const noCredentials: Credentials = { ca: undefined, certificate: undefined, key: undefined }
 
 /** Sent instead of a hello, which an older fnd refuses as malformed. Never rejects. */
-export async function sendNotice(to: Endpoint, notice: WipeNotice): Promise<void> {
+export async function sendNotice(to: Address, notice: WipeNotice): Promise<void> {
   const check = () => undefined
   const connected = await connectTls({ ...to, credentials: noCredentials, timeoutMs, check })
   if (!connected.ok) return

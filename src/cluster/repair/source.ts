@@ -1,6 +1,7 @@
 /** Gives a snapshot to a member that repairs itself, and fetches one. */
 
 import { systemClock } from '../../base/clock.ts'
+import { disposeAfter } from '../../base/dispose-after.ts'
 import { FndError } from '../../base/errors.ts'
 import * as is from '../../base/shape.ts'
 import type { NodeId, Snapshot } from '../../raft/core/types.ts'
@@ -49,28 +50,11 @@ export function sourceHandlers(deps: SourceDeps): Pick<PeerHandlers, 'calls' | '
         if (!deps.isIntact()) throw new FndError('data-damaged')
         const file = await deps.take()
         const { name, bytes } = file
-        return { head: { name, bytes, leaderTerm: deps.leaderTerm() }, body: framesOnce(file) }
+        const body = disposeAfter(framesOf(file.path, 0), file)
+        return { head: { name, bytes, leaderTerm: deps.leaderTerm() }, body }
       },
     },
   }
-}
-
-/** Removes the file also if the body is dropped unread, which a generator would not notice. */
-function framesOnce(file: TakenSnapshot): AsyncIterable<Uint8Array> {
-  const frames = framesOf(file.path, 0)
-  const finish = async (): Promise<IteratorResult<Uint8Array>> => {
-    await frames.return()
-    await file[Symbol.asyncDispose]()
-    return { done: true, value: undefined }
-  }
-  const next = async (): Promise<IteratorResult<Uint8Array>> => {
-    const step = await frames.next().catch(async cause => {
-      await finish()
-      throw cause
-    })
-    return step.done === true ? finish() : step
-  }
-  return { [Symbol.asyncIterator]: () => ({ next, return: finish }) }
 }
 
 /** The reachable members that can give a snapshot. */

@@ -29,7 +29,7 @@ import {
   sessionBytes,
   sessionPids,
 } from './proc.ts'
-import type { ChildLimits, Mounts, Sandbox } from './sandbox.ts'
+import type { ChildLimits, ChildSpec, Sandbox } from './sandbox.ts'
 import type { Stdio } from './stdio.ts'
 import type { UidRange } from './uids.ts'
 
@@ -48,16 +48,12 @@ export interface ProcessHost {
 /** Decides its share of the CPU. */
 export type Owner = Pick<FnSpec, 'appId' | 'milliCpus'>
 
-export interface ProcessSpec {
+export interface ProcessSpec
+  extends Pick<ChildSpec, 'path' | 'argv' | 'cwd' | 'fnDir' | 'network' | 'mounts'> {
   /** Unique among the running processes. Short, because it is part of a socket's path. */
   readonly name: string
-  readonly path: string
-  readonly argv: readonly string[]
   /** FN_LISTENER is added. */
   readonly env: Readonly<Record<string, string>>
-  readonly cwd: string
-  readonly fnDir: string | undefined
-  readonly network: 'host' | 'none'
   /** Undefined for a spare runtime, whose function is not known yet. */
   readonly memoryBytesMax: number | undefined
   /** Also undefined for a spare runtime. */
@@ -73,7 +69,6 @@ export interface ProcessSpec {
   /** Whether its descriptor 3 is a pipe that ends only when fnd exits. */
   readonly hasLifeline?: boolean
   readonly stdio?: Stdio | undefined
-  readonly mounts?: Mounts | undefined
   readonly pidsMax?: number
   /** Calls that it takes at a time, from which its limit of open files follows. */
   readonly concurrency?: number | undefined

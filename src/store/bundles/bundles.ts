@@ -5,6 +5,7 @@
  * renamed into position once it is durable, and only a repair changes it. The bundles of services
  * are in `<dir>/trees/` (trees/layout.ts).
  */
+
 import { randomBytes } from 'node:crypto'
 import {
   chmodSync,
@@ -28,6 +29,7 @@ import { DamagedFiles } from '../damaged-files.ts'
 import { CheckThreads } from '../disk/check-threads.ts'
 import { describe, type Effort, isCopyIntact, unlessDamaged } from './compare.ts'
 import { briefEntriesOf, listPathOf } from './inspect.ts'
+import { invalid } from './trees/entries.ts'
 import type { Frames, Missing } from './trees/frames.ts'
 import { hashPattern } from './trees/layout.ts'
 import { Trees } from './trees/trees.ts'
@@ -435,8 +437,4 @@ async function readManifest(
     throw invalid(`the entry ${manifest.entry} is not executable`)
   }
   return manifest
-}
-
-function invalid(detail: string): FndError {
-  return new FndError('bundle-invalid', { detail })
 }

@@ -3,6 +3,7 @@
  * regular files, directories and links below the root are created, each once, with fixed modes.
  * Everything is durable when this returns.
  */
+
 import { constants } from 'node:fs'
 import { chmod, type FileHandle, mkdir, open, symlink } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -12,7 +13,7 @@ import { extract, type Headers } from 'tar-stream'
 import { FndError } from '../../base/errors.ts'
 import { fsyncDir, writeAll } from '../../base/fsync.ts'
 import { entryPath, isLinkInside, isSystemPath } from '../../model/manifest.ts'
-import { objectId, type TreeEntry } from './trees/entries.ts'
+import { invalid, objectId, type TreeEntry } from './trees/entries.ts'
 
 export interface BundleLimits {
   /** Size limit of the tar, and so of the unpacked files. */
@@ -274,10 +275,6 @@ async function syncAndClose(file: FileHandle, mode: number): Promise<void> {
 function parent(path: string): string {
   const dir = dirname(path)
   return dir === '.' ? '' : dir
-}
-
-function invalid(detail: string): FndError {
-  return new FndError('bundle-invalid', { detail })
 }
 
 /** Errors of the file system have a code; all others come from the tar library. */

@@ -176,11 +176,7 @@ function firstSegments(path: string, count: number): string {
 type Trees = Map<string, PatternTree<TriggerEntry>>
 
 function treeOf(trees: Trees, key: string): PatternTree<TriggerEntry> {
-  const known = trees.get(key)
-  if (known !== undefined) return known
-  const tree = new PatternTree<TriggerEntry>()
-  trees.set(key, tree)
-  return tree
+  return trees.getOrInsertComputed(key, () => new PatternTree())
 }
 
 function removeFrom(trees: Trees, key: string, pattern: Pattern, id: string): void {

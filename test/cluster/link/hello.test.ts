@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
+import { formatAddress } from '../../../src/base/address.ts'
 import {
-  formatEndpoint,
   type Hello,
   hostOf,
   isLoopbackHost,
@@ -44,7 +44,7 @@ describe('addresses', () => {
     for (const [text, endpoint] of cases) expect(parseEndpoint(text, 8081)).toEqual(endpoint)
     for (const text of ['10.0.0.7:1', '[fd00::7]:9000']) {
       const endpoint = parseEndpoint(text, 0)
-      expect(endpoint && formatEndpoint(endpoint)).toBe(text)
+      expect(endpoint && formatAddress(endpoint)).toBe(text)
     }
   })
 
