@@ -13,7 +13,14 @@ import type { TimeShare, Work } from '../time-share.ts'
 import type { OnFault } from '../types.ts'
 import { MessageBacklog } from './backlog.ts'
 import { type BatchHead, PeerStream } from './peer-stream.ts'
-import { deliverLocally, type Subscriber, type Topic, type TopicKind, Topics } from './topics.ts'
+import {
+  deliverAtOnce,
+  deliverInSteps,
+  type Subscriber,
+  type Topic,
+  type TopicKind,
+  Topics,
+} from './topics.ts'
 
 const probeEveryMs = 1000
 /** How often a peer that is busy with an app's messages is asked whether it still is. */
@@ -55,7 +62,7 @@ export class PubSub implements Disposable {
   topicsOf(appId: string): Topics {
     let topics = this.#apps.get(appId)
     if (topics === undefined) {
-      topics = new Topics()
+      topics = new Topics(appId)
       this.#apps.set(appId, topics)
     }
     return topics
@@ -104,9 +111,24 @@ export class PubSub implements Disposable {
     return found instanceof Promise ? found.then(sum) : sum(found)
   }
 
+  /** Like `publish`, at less cost, for one topic with few subscribers. Otherwise undefined. */
+  publishAtOnce(
+    appId: string,
+    channel: Bytes,
+    message: Bytes,
+    isSharded: boolean,
+  ): number | undefined {
+    const topics = this.topicsOf(appId)
+    const topic = topics.exactly(channel, isSharded)?.[0]
+    if (topic === undefined) return undefined
+    const { count } = topic
+    if (!deliverAtOnce(topic, channel, message)) return undefined
+    this.#forward(appId, topic.remote.keys(), topics.recordOf(channel, message, isSharded))
+    return count
+  }
+
   /** Returns the number of subscribers in the cluster. */
   *publish(appId: string, channel: Bytes, message: Bytes, isSharded: boolean): Work<number> {
-    this.publishedMessages += 1
     const topics = this.topicsOf(appId)
     const nodes: number[] = []
     let count = 0
@@ -116,14 +138,17 @@ export class PubSub implements Disposable {
       isFirst = false
       count += topic.count
       for (const node of topic.remote.keys()) if (!nodes.includes(node)) nodes.push(node)
-      if (topic.local.size > 0) yield* deliverLocally(topic, channel, message)
+      if (!deliverAtOnce(topic, channel, message)) yield* deliverInSteps(topic, channel, message)
     }
-    if (nodes.length === 0) return count
-    const record = encodeReply([isSharded ? 'spublish' : 'publish', appId, channel, message], 2)
+    this.#forward(appId, nodes, topics.recordOf(channel, message, isSharded))
+    return count
+  }
+
+  #forward(appId: string, nodes: Iterable<number>, record: Bytes): void {
+    this.publishedMessages += 1
     for (const node of nodes) {
       if (this.#streams.get(node)?.writeMessage(appId, record) === false) this.droppedMessages += 1
     }
-    return count
   }
 
   /** Handles a call of `pubSubMethod`. */
@@ -202,23 +227,28 @@ export class PubSub implements Disposable {
   #applyRecords(from: number, body: Uint8Array): void {
     const parser = new RequestParser(noLimits)
     parser.feed(Buffer.from(body.buffer, body.byteOffset, body.length).toString('latin1'))
-    const messages: PeerMessage[] = []
+    // Consecutive messages of one app.
+    const runs: { appId: string; messages: PeerMessage[]; bytes: number }[] = []
     for (let record = parser.next(); Array.isArray(record); record = parser.next()) {
-      const [type, appId, name, value] = record as unknown as PeerMessage
-      if (type === 'publish' || type === 'spublish') messages.push([type, appId, name, value])
-      else {
+      const message = record as unknown as PeerMessage
+      const [type, appId, name, value] = message
+      if (type === 'publish' || type === 'spublish') {
+        let run = runs.at(-1)
+        if (run?.appId !== appId) {
+          run = { appId, messages: [], bytes: 0 }
+          runs.push(run)
+        }
+        run.messages.push(message)
+        run.bytes += name.length + value.length + messageOverhead
+      } else {
         this.topicsOf(appId).update(type as TopicKind, name, ({ remote }) =>
           value === '0' ? remote.delete(from) : remote.set(from, Number(value)),
         )
       }
     }
-    for (const [appId, own] of Map.groupBy(messages, message => message[1])) {
-      const bytes = own.reduce(
-        (sum, one) => sum + one[2].length + one[3].length + messageOverhead,
-        0,
-      )
-      if (!this.#inbox.add(appId, bytes)) this.droppedMessages += own.length
-      else this.#share.start(appId, 'Redis pub/sub', this.#deliver(appId, own, bytes))
+    for (const { appId, messages, bytes } of runs) {
+      if (!this.#inbox.add(appId, bytes)) this.droppedMessages += messages.length
+      else this.#share.start(appId, 'Redis pub/sub', this.#deliver(appId, messages, bytes))
     }
   }
 
@@ -229,7 +259,8 @@ export class PubSub implements Disposable {
         const found =
           topics.exactly(channel, type === 'spublish') ?? (yield* topics.matching(channel))
         for (const topic of found) {
-          if (topic.local.size > 0) yield* deliverLocally(topic, channel, payload)
+          if (!deliverAtOnce(topic, channel, payload))
+            yield* deliverInSteps(topic, channel, payload)
           yield
         }
       }

@@ -2,7 +2,7 @@
 
 import type { Bytes } from '../../store/redis/codec.ts'
 import { matchesGlob } from '../glob.ts'
-import { encodeReply, push } from '../reply.ts'
+import { encodeReply } from '../reply.ts'
 import type { Work } from '../time-share.ts'
 import type { Protocol } from '../types.ts'
 
@@ -30,22 +30,36 @@ export interface SharedText {
 }
 
 export class Message {
-  /** The elements of the push: its type, any pattern, the channel and the message. */
-  readonly items: readonly Bytes[]
-  readonly #encoded: (SharedText | undefined)[] = [undefined, undefined]
+  /** The push without its first byte, in which the protocols differ. */
+  readonly #rest: Bytes
+  #array: SharedText | undefined
+  #push: SharedText | undefined
 
-  constructor(items: readonly Bytes[]) {
-    this.items = items
+  constructor({ kind, name }: Topic, channel: Bytes, payload: Bytes) {
+    const start =
+      kind === 'pattern' ? messageStarts[kind] + encodeReply(name, 2) : messageStarts[kind]
+    this.#rest = withMessage(start, channel, payload)
   }
 
   encode(protocol: Protocol): SharedText {
-    let shared = this.#encoded[protocol - 2]
-    if (shared === undefined) {
-      shared = { text: encodeReply(push(this.items), protocol), holders: 0, payer: undefined }
-      this.#encoded[protocol - 2] = shared
+    if (protocol === 2) {
+      this.#array ??= { text: `*${this.#rest}`, holders: 0, payer: undefined }
+      return this.#array
     }
-    return shared
+    this.#push ??= { text: `>${this.#rest}`, holders: 0, payer: undefined }
+    return this.#push
   }
+}
+
+const messageStarts = {
+  channel: '3\r\n$7\r\nmessage\r\n',
+  pattern: '4\r\n$8\r\npmessage\r\n',
+  shard: '3\r\n$8\r\nsmessage\r\n',
+}
+
+/** Appends the last two elements. `encodeReply` would join three times as many strings. */
+function withMessage(start: Bytes, channel: Bytes, payload: Bytes): Bytes {
+  return `${start}$${channel.length}\r\n${channel}\r\n$${payload.length}\r\n${payload}\r\n`
 }
 
 export interface Subscriber {
@@ -78,6 +92,19 @@ export class Topics {
   readonly shard = new Map<Bytes, Topic>()
   /** The size of the subscriptions on this node. */
   localBytes = 0
+  readonly #recordStarts: { readonly publish: Bytes; readonly spublish: Bytes }
+
+  constructor(appId: string) {
+    const startOf = (type: string) =>
+      ['*4\r\n', encodeReply(type, 2), encodeReply(appId, 2)].join('')
+    this.#recordStarts = { publish: startOf('publish'), spublish: startOf('spublish') }
+  }
+
+  /** A message as it is sent to a peer. */
+  recordOf(channel: Bytes, payload: Bytes, isSharded: boolean): Bytes {
+    const { publish, spublish } = this.#recordStarts
+    return withMessage(isSharded ? spublish : publish, channel, payload)
+  }
 
   update(kind: TopicKind, name: Bytes, change: (topic: Topic) => void): Topic {
     const topic = this[kind].get(name) ?? new Topic(kind, name)
@@ -141,12 +168,17 @@ function* filterByGlob<T>(
   return found
 }
 
-export function* deliverLocally(topic: Topic, channel: Bytes, payload: Bytes): Work<void> {
-  const message = new Message(
-    topic.kind === 'pattern'
-      ? ['pmessage', topic.name, channel, payload]
-      : [topic.kind === 'shard' ? 'smessage' : 'message', channel, payload],
-  )
+/** Returns false, and does nothing, if the subscribers are too many for one step. */
+export function deliverAtOnce(topic: Topic, channel: Bytes, payload: Bytes): boolean {
+  if (topic.local.size > subscribersPerStep) return false
+  if (topic.local.size === 0) return true
+  const message = new Message(topic, channel, payload)
+  for (const subscriber of topic.local) subscriber.deliver(message)
+  return true
+}
+
+export function* deliverInSteps(topic: Topic, channel: Bytes, payload: Bytes): Work<void> {
+  const message = new Message(topic, channel, payload)
   let count = 0
   for (const subscriber of topic.local) {
     subscriber.deliver(message)

@@ -244,7 +244,7 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
         : next
       if (this.#held !== undefined) break
       // A batch fills quickly, and the connection then waits for the leader anyway.
-      if (this.#batch === undefined && share.isOver) {
+      if (this.#batch === undefined && this.#parser.unreadBytes > 0 && share.isOver) {
         this.#wake()
         break
       }

@@ -144,6 +144,12 @@ export class Output {
   }
 
   #takePiece(): Bytes {
+    const only = this.#parts.length === 1 && this.#offset === 0 ? this.#parts[0] : undefined
+    if (typeof only === 'string' && only.length <= pieceBytes.min) {
+      this.#parts.pop()
+      this.#releasePart(only)
+      return only
+    }
     const size = Math.min(Math.max(pieceBytes.min, this.bytes >> 2), pieceBytes.max)
     let piece = ''
     while (piece.length < size && this.#parts.length > 0) {

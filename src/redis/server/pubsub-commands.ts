@@ -99,8 +99,11 @@ function whenCurrent(arity: number, step: Step): LocalCommand {
 }
 
 function publish(isSharded: boolean): LocalCommand {
-  return whenCurrent(3, ({ server, appId }, [, channel = '', message = '']) =>
-    server.share.perform(appId, server.pubsub.publish(appId, channel, message, isSharded)),
+  return whenCurrent(
+    3,
+    ({ server, appId }, [, channel = '', message = '']) =>
+      server.pubsub.publishAtOnce(appId, channel, message, isSharded) ??
+      server.share.perform(appId, server.pubsub.publish(appId, channel, message, isSharded)),
   )
 }
 

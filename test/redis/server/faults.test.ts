@@ -38,6 +38,7 @@ const points: readonly (readonly [
   [RedisServer, 'findLocalClients'],
   [PubSub, 'setSubscribed'],
   [PubSub, 'publish'],
+  [PubSub, 'publishAtOnce'],
   [PubSub, 'countSubscribers'],
   [Topics, 'matching'],
   [Message, 'encode'],

@@ -47,7 +47,10 @@ test('messages are never repeated or reordered, and counts become exact again', 
         reportError,
       )
       const heard: number[] = []
-      const subscriber = { deliver: ({ items }: Message) => heard.push(Number(items[2])) }
+      const subscriber = {
+        deliver: (message: Message) =>
+          heard.push(Number(message.encode(2).text.split('\r\n').at(-2))),
+      }
       return { pubsub: cleanup.use(pubsub), heard, subscriber, isSubscribed: false }
     }
     const nodes = ids.map(start)
