@@ -1,0 +1,155 @@
+/**
+ * Measures the path of browsers: HTTPS with HTTP/1.1 and HTTP/2, through fnd, nginx and Caddy. Each
+ * is in front of the same web service, and serves the same static file. The sides alternate, and a
+ * ratio is the median of the rounds' ratios.
+ *
+ * npm run bench:https -- [--rounds N] [--seconds S] [--parts hello,page,file,static]
+ */
+import { randomBytes } from 'node:crypto'
+import { join } from 'node:path'
+import { parseArgs } from 'node:util'
+import { freePort } from '../test/launcher.ts'
+import { makeCerts } from '../test/system/docker/certs.ts'
+import { until } from '../test/until.ts'
+import { type Figure, printFigures } from './figures.ts'
+import { BenchFnd, binary, cpuUs, median, table } from './fnd.ts'
+
+const { values } = parseArgs({
+  options: {
+    rounds: { type: 'string', default: '7' },
+    seconds: { type: 'string', default: '1' },
+    parts: { type: 'string', default: 'hello,page,file,static' },
+  },
+})
+
+const [http1, http2] = ['--h1 -c 32', '-c 8 -m 8']
+/** The part, the name, the flags of h2load, and the least ratio to nginx. */
+const loads = [
+  ['hello', 'HTTP/1.1, 5 bytes', http1, 0.8],
+  ['hello', 'HTTP/2, 5 bytes', http2, 0.55],
+  ['page', 'HTTP/1.1, 32 kB', http1, 0.85],
+  ['page', 'HTTP/2, 32 kB', http2, 0.7],
+  ['file', 'HTTP/1.1, 1 MB', '--h1 -c 8', 1],
+  ['file', 'HTTP/2, 1 MB', '-c 4 -m 2', 1],
+  ['static', 'HTTP/1.1, static 32 kB', http1, 0.7],
+  ['static', 'HTTP/2, static 32 kB', http2, 0.7],
+] as const
+
+const ports = {
+  fnd: await freePort(),
+  nginx: await freePort(),
+  caddy: await freePort(),
+  app: await freePort(),
+}
+await using fnd = new BenchFnd(ports.fnd, {
+  FND_URL: `https://127.0.0.1:${ports.fnd}`,
+  FND_PEER_LISTEN: '127.0.0.1:0',
+  FND_TLS_CERT_FILE: 'server-cert.pem',
+  FND_TLS_KEY_FILE: 'server-key.pem',
+  NODE_EXTRA_CA_CERTS: 'ca.pem',
+})
+const { dir } = fnd
+const files = {
+  'site/index.html': '',
+  'site/page.txt': randomBytes(16_000).toString('hex'),
+  'web/package.json': '{ "scripts": { "start": "bun server.js" } }',
+  'web/server.js': `const bodies = { hello: 'hello', page: 'x'.repeat(32e3), file: 'x'.repeat(1e6) }
+    const fetch = ({ url }) => new Response(bodies[url.slice(url.lastIndexOf('/') + 1)])
+    Bun.serve({ hostname: '127.0.0.1', port: process.env.PORT, fetch })`,
+  'nginx.conf': `user root; daemon off; worker_processes auto; pid ${dir}/nginx.pid;
+    error_log stderr crit; events {}
+    http {
+      access_log off; keepalive_requests 1000000000; open_file_cache max=10;
+      client_body_temp_path ${dir}/nginx-body; proxy_temp_path ${dir}/nginx-proxy;
+      upstream app { server 127.0.0.1:${ports.app}; keepalive 256; keepalive_requests 1000000000; }
+      server {
+        listen 127.0.0.1:${ports.nginx} ssl http2 reuseport; ssl_protocols TLSv1.3;
+        ssl_certificate server-cert.pem; ssl_certificate_key server-key.pem;
+        location /t/bench/site/ { alias ${dir}/site/; }
+        location / {
+          proxy_pass http://app; proxy_http_version 1.1; proxy_set_header Connection "";
+          proxy_buffers 16 64k; proxy_buffer_size 64k;
+        }
+      }
+    }`,
+  Caddyfile: `{
+      admin off
+      auto_https off
+    }
+    :${ports.caddy} {
+      bind 127.0.0.1
+      tls server-cert.pem server-key.pem
+      handle_path /t/bench/site/* {
+        root * site
+        file_server
+      }
+      reverse_proxy 127.0.0.1:${ports.app} {
+        transport http {
+          keepalive_idle_conns_per_host 256
+        }
+      }
+    }`,
+}
+for (const [name, text] of Object.entries(files)) await Bun.write(join(dir, name), text)
+makeCerts(dir, ['127.0.0.1'])
+
+function start(...command: string[]): Bun.Subprocess {
+  const env = { PATH: Bun.env.PATH, HOME: dir, PORT: String(ports.app) }
+  return Bun.spawn(command, { cwd: dir, env, stdout: 'ignore', stderr: 'ignore' })
+}
+
+fnd.spawn()
+await using _app = start(process.execPath, 'web/server.js')
+await using nginx = start('nginx', '-c', join(dir, 'nginx.conf'))
+await using caddy = start('caddy', 'run', '--config', 'Caddyfile')
+for (const name of ['fnd', 'nginx', 'caddy'] as const) {
+  const probe = () =>
+    fetch(`https://127.0.0.1:${ports[name]}/readyz`, { tls: { rejectUnauthorized: false } })
+  await until(async () => (await probe().catch(() => undefined))?.ok, `${name} listens`)
+}
+for (const name of ['web', 'site']) {
+  const { code, stderr } = await fnd.runBeside([binary, 'deploy', name, '--app', 'bench'])
+  if (code !== 0) throw new Error(`the deploy failed: ${stderr}`)
+}
+
+interface Side {
+  readonly port: number
+  readonly pids: readonly number[]
+}
+
+const workers = await Bun.$`pgrep -P ${nginx.pid}`.text()
+const sides: readonly [Side, Side, Side] = [
+  { port: ports.fnd, pids: [fnd.pid] },
+  { port: ports.nginx, pids: workers.trim().split('\n').map(Number) },
+  { port: ports.caddy, pids: [caddy.pid] },
+]
+
+async function measure({ port, pids }: Side, part: string, flags: string, seconds: number) {
+  const path = part === 'static' ? 'site/page.txt' : `web/${part}`
+  const url = `https://127.0.0.1:${port}/t/bench/${path}`
+  const spentUs = () => pids.reduce((sum, pid) => sum + cpuUs(pid), 0)
+  const beforeUs = spentUs()
+  const report = await Bun.$`h2load -D ${seconds} ${flags.split(' ')} ${url}`.text()
+  const count = Number(/ 0 failed.*\nstatus codes: (\d+) 2xx, 0 3xx/.exec(report)?.[1])
+  if (!(count > 0)) throw new Error(`requests for ${url} failed:\n${report}`)
+  return { rate: count / seconds, cpuUs: (spentUs() - beforeUs) / count }
+}
+
+const compilingS = 3
+const rows: (string | number)[][] = []
+const figures: Figure[] = []
+for (const [part, name, flags, targetMin] of loads) {
+  if (!values.parts.split(',').includes(part)) continue
+  await measure(sides[0], part, flags, compilingS)
+  const run = (side: Side) => measure(side, part, flags, Number(values.seconds))
+  const rounds: number[][] = []
+  while (rounds.length < Number(values.rounds)) {
+    const [own, first, second] = [await run(sides[0]), await run(sides[1]), await run(sides[2])]
+    rounds.push([own.rate / first.rate, own.rate / second.rate, own.rate, own.cpuUs, first.cpuUs])
+  }
+  const medians = (rounds[0] ?? []).map((_, at) => median(rounds.map(round => round[at] ?? 0)))
+  rows.push([name, ...medians])
+  figures.push({ name, value: medians[0] ?? 0, unit: '× nginx', targetMin })
+}
+table([['', '÷ nginx', '÷ Caddy', 'requests/s', 'CPU µs: fnd', 'nginx'], ...rows])
+printFigures(figures)
