@@ -121,7 +121,7 @@ export interface CallRouteDeps<Route> {
     compress(route: Route, request: HttpRequest, response: AnyResponse): Promise<AnyResponse>
   }
   readonly limits: BodyLimits
-  readonly callers: Pick<Callers, 'isPlain' | 'mayChooseUrl' | 'addressOf' | 'of'>
+  readonly callers: Pick<Callers, 'isPlain' | 'isDirectTls' | 'mayChooseUrl' | 'addressOf' | 'of'>
   /** Makes an id for a request that is refused before it becomes a call. */
   readonly newCallId: () => string
   /** Logs an unexpected error and makes its response. */

@@ -18,6 +18,8 @@ export type ForwardedHeaders = { readonly [name in (typeof forwardedNames)[numbe
 export class Callers {
   /** Whether a request without forwarding headers has exactly the URL that the client used. */
   readonly isPlain: boolean
+  /** Whether all requests arrive over TLS from the clients themselves. */
+  readonly isDirectTls: boolean
   /** Whether a call by id may name the URL that the function sees, as Fn allows. */
   readonly mayChooseUrl: boolean
   readonly #rules: CallerRules
@@ -25,6 +27,7 @@ export class Callers {
 
   constructor(rules: CallerRules, peerOf: (request: HttpRequest) => string) {
     this.isPlain = rules.isTls !== true && !/^https:/i.test(rules.publicUrl)
+    this.isDirectTls = rules.isTls === true && rules.isProxy === undefined
     this.mayChooseUrl =
       rules.isProxy === undefined || rules.proxyHeaders.includes('fn-http-request-url')
     this.#rules = rules

@@ -46,9 +46,15 @@ function redirect({ callers }: GatewayDeps, request: HttpRequest, name: string):
   return new Response(null, { status: 308, headers: { location } })
 }
 
+/** Most requests have the origin of the one before, and a known string is looked up faster. */
+let last = { start: '/', name: '' }
+
 function hostOf(url: string): string {
-  const [, name = ''] = /^https?:\/\/([^/:?#]+)/i.exec(url) ?? []
-  return name.toLowerCase().replace(/\.$/, '')
+  if (!url.startsWith(last.start)) {
+    const [origin = '', name = ''] = /^https?:\/\/([^/:?#]+)[^/]*/i.exec(url) ?? []
+    last = { start: `${origin}/`, name: name.toLowerCase().replace(/\.$/, '') }
+  }
+  return last.name
 }
 
 function plan(deps: GatewayDeps, request: HttpRequest, name: string): Planned<FnRoute> {

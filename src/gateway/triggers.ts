@@ -114,6 +114,10 @@ export function planTriggerCall(
   let { url } = request
   if (head.forwarded === undefined && callers.isPlain) {
     head.fields.push('x-forwarded-for', callers.addressOf(request))
+  } else if (head.forwarded === undefined && callers.isDirectTls && url.startsWith('https:')) {
+    const host = url.slice('https://'.length, pathStart(url))
+    head.fields.push('x-forwarded-for', callers.addressOf(request))
+    head.fields.push('x-forwarded-proto', 'https', 'x-forwarded-host', host)
   } else {
     const path = pathStart(url)
     const caller = callers.of(request, url.slice(url.indexOf('://') + 3, path), head.forwarded)

@@ -74,6 +74,7 @@ function call(
     },
     callers: {
       isPlain: callers.isPlain,
+      isDirectTls: callers.isDirectTls,
       mayChooseUrl: callers.mayChooseUrl,
       addressOf: () => callers.addressOf(original),
       of: (_, host, forwarded) => callers.of(original, host, forwarded),

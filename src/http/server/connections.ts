@@ -64,14 +64,18 @@ export interface Responder {
 /** Runs the handler, and calls `to.send` once, never synchronously. */
 export function dispatch(server: ServeOptions, request: ServerRequest, to: Responder): void {
   const { handle, onError } = server
-  const send = (response: RawResponse) => guard(server, to, () => to.send(response))
   const fail = (error: unknown) => {
     if (!request.signal.aborted) onError(error)
-    send(emptyResponse(500))
+    respond(emptyResponse(500))
   }
-  const respond = (response: AnyResponse) => {
-    if (response instanceof Response) toRawResponse(response).then(send, fail)
-    else send(response)
+  const respond = (response: AnyResponse): void => {
+    try {
+      if (response instanceof Response) toRawResponse(response).then(respond, fail)
+      else to.send(response)
+    } catch (error) {
+      onError(error)
+      to.destroy()
+    }
   }
   // `OPTIONS *` addresses the server, not a resource; health checks of proxies send it.
   const isPing = request.method === 'OPTIONS' && !request.url.includes('/', 'https://'.length)

@@ -129,11 +129,12 @@ class InstanceOutput {
   }
 
   end(callId: string): void {
-    const at = this.running.indexOf(callId)
+    const { running } = this
+    // `splice` allocates, and calls mostly end in about the order in which they began.
+    let at = running.indexOf(callId)
     if (at === -1) return
-    // `splice` allocates, and calls mostly end in the order in which they began.
-    if (at === 0) this.running.shift()
-    else this.running.splice(at, 1)
+    for (; at > 0; at--) running[at] = running[at - 1] ?? ''
+    running.shift()
     this.#recent[this.#recentNext] = callId
     this.#recentNext = (this.#recentNext + 1) % recentCallsMax
   }
