@@ -19,7 +19,7 @@ export function responseFrom(
   const { body } = fnResponse
   const length = body instanceof Uint8Array ? body.length : fnResponse.length
   if (method !== 'HEAD' && status !== 204 && status !== 205 && status !== 304) {
-    return { status, lines, body, length, ownsPieces: true }
+    return { status, lines, body, length, ownsPieces: true, memory: fnResponse.memory }
   }
   if (body instanceof ReadableStream) void discardBody(body)
   // A length of 0 in a response to HEAD would claim that GET has no body.

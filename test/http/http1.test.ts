@@ -27,8 +27,8 @@ async function open(sent: string) {
       connection.sweep()
     }
   }
-  // Scheduled first, so that it runs before any turn that the connection schedules.
-  const turn = nextTurn()
+  // It ends after the first response is written, and before the next request is read.
+  const turn = nextTurn().then(nextTurn)
   client.send(sent)
   await turn
   const statuses = () => Array.from(client.written.match(/(?<=HTTP\/1\.1 )\d+/g) ?? [], Number)
@@ -62,7 +62,7 @@ test('a half-close between two pipelined requests loses neither', async () => {
   const { client, connection, statuses } = await open(upload(0).repeat(2))
   expect(statuses()).toEqual([204])
   connection.ended()
-  await nextTurn()
+  await nextTurn().then(nextTurn)
   expect([client.state, statuses()]).toEqual(['ended', [204, 204]])
 })
 

@@ -12,6 +12,7 @@ import {
   type ParsedResponseHead,
   parseHead,
 } from '../wire.ts'
+import { writeSoon } from '../write-batch.ts'
 import type { ExchangeLimits, ExchangeSink, FnResponse, OutgoingBody } from './exchange.ts'
 import { ExchangeError, type ExchangeFailure } from './exchange-error.ts'
 import { type LastHead, sliceBody } from './response-bytes.ts'
@@ -58,6 +59,8 @@ export class Connection {
   /** Set while the socket is paused. */
   #pausedMs: number | undefined
   #hasProgress = false
+  /** A request without a body that waits for the end of the turn. */
+  #pendingHead = ''
   /** The unsent tail of what was written, and the callback for when it has drained. */
   #unsent: Uint8Array | null = null
   #drained: (() => void) | null = null
@@ -82,9 +85,9 @@ export class Connection {
     const hasNoContent = body === null && (method === 'GET' || method === 'HEAD')
     this.#frames = request.frames
     if (this.#frames !== undefined || hasNoContent) {
-      this.#writeWhole(`${head}\r\n`, noBytes)
+      this.#writeSoon(`${head}\r\n`)
     } else if (body === null) {
-      this.#writeWhole(`${head}content-length: 0\r\n\r\n`, noBytes)
+      this.#writeSoon(`${head}content-length: 0\r\n\r\n`)
     } else if (body instanceof Uint8Array) {
       this.#writeWhole(`${head}content-length: ${body.length}\r\n\r\n`, body)
     } else {
@@ -136,6 +139,22 @@ export class Connection {
     if (this.#sink === null) this.#settleConnection()
   }
 
+  #writeSoon(head: string): void {
+    this.#pendingHead = head
+    writeSoon(this)
+  }
+
+  writePending(): void {
+    const head = this.#pendingHead
+    this.#pendingHead = ''
+    try {
+      if (head !== '') this.#writeWhole(head, noBytes)
+    } catch (cause) {
+      reportFault(cause, { operation: 'connection to an instance' })
+      this.socket?.terminate()
+    }
+  }
+
   /** Sends a head and its whole body in one write; the kernel copies what it accepts at once. */
   #writeWhole(text: string, body: Uint8Array): void {
     const length = text.length + body.length
@@ -184,6 +203,7 @@ export class Connection {
   data(chunk: Buffer): void {
     // Unsolicited bytes: the function does not speak HTTP, so the connection is unusable.
     if (this.#sink === null) return this.#close()
+    if (this.#pendingHead !== '') this.writePending()
     this.#hasProgress = true
     if (this.#response !== null) return this.#bodyData(chunk)
     const bytes = this.#head === null ? chunk : Buffer.concat([this.#head, chunk])
@@ -238,7 +258,7 @@ export class Connection {
       if (bodyBytesMax > 0 && framing > bodyBytesMax) return this.abort('body-too-large')
       if (bytes.length - end >= framing) {
         const body = sliceBody(bytes, end, end + framing)
-        sink.onResponse({ status, headers, length: framing, body })
+        sink.onResponse({ status, headers, length: framing, body, memory: bytes })
         return this.#finish(bytes.length - end === framing)
       }
     }
@@ -248,7 +268,7 @@ export class Connection {
       if (whole === 'bad') return this.abort('bad-response')
       if (whole === 'large') return this.abort('body-too-large')
       if (whole !== 'more') {
-        sink.onResponse({ status, headers, length: undefined, body: whole.body })
+        sink.onResponse({ status, headers, length: undefined, body: whole.body, memory: bytes })
         return this.#finish(whole.isExact)
       }
     }
@@ -412,6 +432,7 @@ export class Connection {
   #close(): void {
     const upload = this.#upload
     this.#upload = null
+    this.#pendingHead = ''
     this.#unsent = null
     this.#drained?.()
     this.#drained = null

@@ -11,6 +11,8 @@ export interface FnResponse {
   readonly length: number | undefined
   /** The whole body when it came with the head, else a stream. */
   readonly body: Uint8Array | ReadableStream<Uint8Array>
+  /** The buffer that a whole body is in, if it may be freed once that has been sent. */
+  readonly memory?: Uint8Array | undefined
 }
 
 export interface ExchangeLimits {

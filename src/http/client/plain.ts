@@ -83,13 +83,13 @@ function contractHeaders(status: number, headers: readonly string[]): readonly s
 /** Functions repeat their heads, and later caches use the array's identity as their key. */
 const translatedHeads = new WeakMap<readonly string[], readonly string[]>()
 
-function toContractResponse({ status, headers, length, body }: FnResponse): FnResponse {
+function toContractResponse({ status, headers, length, body, memory }: FnResponse): FnResponse {
   let known = translatedHeads.get(headers)
   if (known === undefined) {
     known = contractHeaders(status, headers)
     translatedHeads.set(headers, known)
   }
-  return { status: 200, headers: known, length, body }
+  return { status: 200, headers: known, length, body, memory }
 }
 
 export class PlainClient extends Client {

@@ -1,6 +1,8 @@
 /** One HTTP/1.x connection of a client. Pipelined requests are served one after the other. */
-import { isExpected } from '../relay.ts'
+
+import { free, isExpected } from '../relay.ts'
 import { headEnd } from '../wire.ts'
+import { writeSoon } from '../write-batch.ts'
 import { type Connection, dispatch, guard, type ServerContext, sweepMs } from './connections.ts'
 import { ServerRequest } from './request.ts'
 import { type InterimSender, RequestBody } from './request-body.ts'
@@ -39,6 +41,8 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
   #request: ServerRequest | undefined
   /** Set until the last byte of the request's body has arrived. */
   #body: RequestBody | undefined
+  /** A whole response that waits for the end of the turn. */
+  #pending: RawResponse | undefined
   #upgraded: Receiver | undefined
   #isHttp10 = false
   #isKeepAlive = false
@@ -78,6 +82,7 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
    * resets the connection when it gets data. So bytes that any response needs are sent early.
    */
   ended(): void {
+    this.writePending()
     if (this.#upgraded !== undefined) return this.#upgraded.ended()
     this.#hasClientEnded = true
     if (this.#body !== undefined) this.#close()
@@ -98,6 +103,7 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
   }
 
   destroy(): void {
+    this.writePending()
     // A reset would discard what the kernel has not delivered yet.
     if (this.isBusy || this.#transport.drained() !== undefined) this.#transport.destroy()
     else this.#close()
@@ -198,6 +204,24 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
   }
 
   send(response: RawResponse): void {
+    if (response.upgrade !== undefined || !(response.body instanceof Uint8Array)) {
+      return this.#respond(response)
+    }
+    this.#pending = response
+    writeSoon(this)
+  }
+
+  writePending(): void {
+    const response = this.#pending
+    this.#pending = undefined
+    try {
+      if (response !== undefined) this.#respond(response)
+    } catch (error) {
+      this.#failed(error)
+    }
+  }
+
+  #respond(response: RawResponse): void {
     const request = this.#request
     const { status, body, length, upgrade } = response
     if (upgrade !== undefined) return this.#upgrade(response, upgrade)
@@ -215,6 +239,7 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
       )
     } else if (body instanceof Uint8Array) {
       this.#transport.write(this.#headOf(response, `Content-Length: ${body.length}\r\n`), body)
+      if (response.memory && this.#transport.drained() === undefined) free(response.memory)
     } else return void this.#stream(response, body, request.signal).catch(this.#failed)
     this.#finishResponse()
   }

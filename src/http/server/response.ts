@@ -14,6 +14,8 @@ export interface RawResponse {
   readonly length: number | undefined
   /** The pieces of the stream own their memory, which is freed when they are sent. */
   readonly ownsPieces?: boolean
+  /** Is freed once a whole body has been sent. */
+  readonly memory?: Uint8Array | undefined
   /** Takes over the connection after a 101. */
   readonly upgrade?: (transport: Transport) => Receiver
 }

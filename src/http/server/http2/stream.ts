@@ -1,5 +1,5 @@
 /** One request and its response on an HTTP/2 connection. */
-import { isExpected } from '../../relay.ts'
+import { free, isExpected } from '../../relay.ts'
 import { dispatch, type ServerContext, sweepMs } from '../connections.ts'
 import { ServerRequest } from '../request.ts'
 import type { InterimSender } from '../request-body.ts'
@@ -54,6 +54,7 @@ export class Stream implements Outgoing, InterimSender {
   /** A response that waits for the end of the upload. */
   #delayed: RawResponse | undefined
   #leftoverMs = 0
+  #memory: Uint8Array | undefined
   #onPieceSent: (() => void) | undefined
 
   constructor(owner: StreamOwner, id: number, sendWindow: number) {
@@ -145,6 +146,7 @@ export class Stream implements Outgoing, InterimSender {
     else if (body instanceof Uint8Array) this.data = body
     else return void this.#stream(response, body)
     this.isLast = true
+    this.#memory = response.memory
   }
 
   async #stream(response: RawResponse, body: ReadableStream<Uint8Array>): Promise<void> {
@@ -168,6 +170,7 @@ export class Stream implements Outgoing, InterimSender {
   onSent(): void {
     if (!this.isLast) return this.#onPieceSent?.()
     this.#phase = 'sent'
+    if (this.#memory !== undefined) free(this.#memory)
     if (this.#upload === undefined) this.close()
     else this.#upload.body.drop()
   }
