@@ -31,6 +31,8 @@ export interface Transport {
 }
 
 export const lingerMs = 5000
+/** Bun may still hold encrypted bytes, and an HTTP/2 client keeps sending while it reads. */
+const tlsLingerMs = 60_000
 /** TCP keepalive probes begin after this idle time, so that a vanished client is detected. */
 const probeAfterMs = 60_000
 /** Short responses are assembled here, to avoid allocating a buffer for each. */
@@ -58,6 +60,7 @@ export class TcpTransport implements Transport {
   #state: 'open' | 'ending' | 'lingering' | 'closed' = 'open'
   #hasClientEnded = false
   #isPaused = false
+  #lingerMs = lingerMs
   #linger: Timer | undefined
 
   /** `onError` gets the exceptions of receivers, whose connections are then reset. */
@@ -81,7 +84,8 @@ export class TcpTransport implements Transport {
         if (own !== undefined) own.#closed()
       },
       error: (socket, error) => {
-        onError(error)
+        // Bun also reports here when a client violates TLS.
+        if (!String(error).includes('SSL routines')) onError(error)
         socket.terminate()
       },
     }
@@ -115,6 +119,7 @@ export class TcpTransport implements Transport {
   startTls({ hello, protocols, contextOf, onSecure }: TlsStart): void {
     const plain = this.#socket
     plain.data = undefined
+    this.#lingerMs = tlsLingerMs
     const options = {
       isServer: true,
       initialData: hello,
@@ -196,7 +201,7 @@ export class TcpTransport implements Transport {
     if (this.#state !== 'ending') return
     if (this.#hasClientEnded) return this.#socket.close()
     this.#state = 'lingering'
-    this.#linger = setTimeout(() => this.#socket.close(), lingerMs).unref()
+    this.#linger = setTimeout(() => this.#socket.close(), this.#lingerMs).unref()
     this.#socket.shutdown()
   }
 

@@ -146,7 +146,7 @@ test('after GOAWAY, running requests finish and later ones do not start', async 
   })
   await peer.exchange(upload())
   peer.connection.goAway()
-  await peer.exchange(headers(3, get, false), data(3, zeros(1)))
+  await peer.exchange(headers(3, get, false), ...times(2500, () => data(3, zeros(50))))
   expect([peer.payloads('goAway')[0]?.readUInt32BE(), peer.state]).toEqual([1, 'open'])
   await peer.exchange(data(1, zeros(1), true))
   expect([peer.outcome(), calls, peer.state]).toEqual(['200', 1, 'ended'])

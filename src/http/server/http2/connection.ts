@@ -288,8 +288,8 @@ export class Http2Connection implements Connection, Receiver, StreamOwner, Outpu
       this.output.sendFrame(encodeFrame(frameTypes.windowUpdate, 0, 0, uint32(this.#receivedBytes)))
       this.#receivedBytes = 0
     }
-    if (stream === undefined || frame.from === frame.to) this.#credit -= 1
-    else this.#inactiveMs = 0
+    if (frame.from === frame.to) this.#credit -= 1
+    else if (stream !== undefined) this.#inactiveMs = 0
     if (stream === undefined) return
     const isEnd = (frame.flags & frameFlags.endStream) !== 0
     this.#resetIf(stream, stream.receive(frame) ?? (isEnd ? stream.receiveEnd() : undefined))

@@ -135,7 +135,7 @@ export class Stream implements Outgoing, InterimSender {
 
   #respond(response: RawResponse): void {
     const { status, body } = response
-    const isBodiless = hasNoBody(status) || status === 205 || this.#request?.method === 'HEAD'
+    const isBodiless = hasNoBody(status) || this.#request?.method === 'HEAD'
     const length = !isBodiless && body instanceof Uint8Array ? body.length : response.length
     const framing = length === undefined || hasNoBody(status) ? '' : `content-length: ${length}\r\n`
     this.#delayed = undefined
