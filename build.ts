@@ -63,7 +63,7 @@ function extensionOf({ os }: Target): string {
   return os === 'windows' ? '.exe' : ''
 }
 
-function hostTarget(): Target {
+export function hostTarget(): Target {
   const report = process.report.getReport() as { header: { glibcVersionRuntime?: string } }
   const libc: Libc = report.header.glibcVersionRuntime === undefined ? 'musl' : 'glibc'
   const found = released.find(target => target.cpu === process.arch && target.libc === libc)

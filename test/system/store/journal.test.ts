@@ -1,16 +1,17 @@
 /** The journal, killed by strace at each of its system calls. */
+
 import { describe, expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import fc from 'fast-check'
 import { seeded } from '../../seed.ts'
+import { compileFixture } from '../../store/compile-fixture.ts'
 import {
   createCrashedLog,
   createPreJournalLog,
   expectMixedEntries,
   expectUpgraded,
   files,
-  fixture,
 } from '../../store/log/journal-setup.ts'
 import {
   entriesFrom,
@@ -20,6 +21,9 @@ import {
   writeLog,
 } from '../../store/sample.ts'
 import { callsIn, strace } from './strace.ts'
+
+const writer = await compileFixture('writer')
+const opener = await compileFixture('opener')
 
 describe('a journal that is killed', () => {
   test('at any write or flush recovers every acknowledged entry', async () => {
@@ -36,14 +40,7 @@ describe('a journal that is killed', () => {
       using dir = temporaryDir()
       await (await openSmallLog(dir.path)).close()
       const inject = ['-e', `trace=${calls}`, '-e', `inject=${calls}:signal=KILL:when=${nth}`]
-      const run = strace(
-        ...inject,
-        '-o',
-        '/dev/null',
-        process.execPath,
-        fixture('writer'),
-        dir.path,
-      )
+      const run = strace(...inject, '-o', '/dev/null', writer, dir.path)
       expect(run.signal === 'SIGKILL' || run.status === 137).toBe(true)
       const last = Number(run.stdout.split('\n').at(-2) ?? 0)
       await expectMixedEntries(dir.path, last)
@@ -59,7 +56,7 @@ describe('a journal left by a kill', () => {
     await createCrashedLog(dir.path)
     const trace = join(dir.path, 'trace')
     const args = ['-y', '-e', 'trace=fdatasync,pwrite64,pwritev', '-o', trace]
-    const run = strace(...args, process.execPath, fixture('opener'), dir.path, `${smallJournal}`)
+    const run = strace(...args, opener, dir.path, `${smallJournal}`)
     expect(run.status).toBe(0)
     const calls = callsIn(readFileSync(trace, 'utf8'))
     const checkpointAt = calls.findIndex(call => call.args.includes('/log.mdb>'))
@@ -73,7 +70,7 @@ describe('a journal left by a kill', () => {
 })
 
 describe('a log without a journal', () => {
-  const opener = (dir: string) => [process.execPath, fixture('opener'), dir, `${smallJournal}`]
+  const opening = (dir: string) => [opener, dir, `${smallJournal}`]
 
   /**
    * Kills the opening of a log at each call that changes one of its files, and returns those calls
@@ -87,7 +84,7 @@ describe('a log without a journal', () => {
     await prepare(first.path)
     const calls = 'trace=write,pwrite64,pwritev,fsync,fdatasync,ftruncate'
     const trace = join(first.path, 'trace')
-    expect(strace('-y', '-e', calls, '-o', trace, ...opener(first.path)).status).toBe(0)
+    expect(strace('-y', '-e', calls, '-o', trace, ...opening(first.path)).status).toBe(0)
     const pairs = callsIn(readFileSync(trace, 'utf8')).flatMap(({ name, args }) => {
       const path = /<(.*?)>/.exec(args)?.[1] ?? ''
       return path.startsWith(first.path) ? `${name} ${relative(first.path, path) || '.'}` : []
@@ -99,7 +96,7 @@ describe('a log without a journal', () => {
         using dir = temporaryDir()
         await prepare(dir.path)
         const inject = ['-P', join(dir.path, file), '-e', `inject=${call}:signal=KILL:when=${nth}`]
-        isKilled = strace(...inject, '-o', '/dev/null', ...opener(dir.path)).status !== 0
+        isKilled = strace(...inject, '-o', '/dev/null', ...opening(dir.path)).status !== 0
         await check(dir.path)
         if (isKilled) killed.push(pair)
       }

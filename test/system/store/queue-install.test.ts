@@ -1,13 +1,15 @@
 /** Kills a process while it replaces the state and the queue with a snapshot. */
+
 import { expect, test } from 'bun:test'
 import { spawnSync } from 'node:child_process'
 import { copyFileSync, cpSync, mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { compileFixture } from '../../store/compile-fixture.ts'
 import { aCall, limits, openQueueing } from '../../store/queue/calls.ts'
 import { anApp, openLog, temporaryDir, writeLog } from '../../store/sample.ts'
 import { strace } from './strace.ts'
 
-const starter = join(import.meta.dir, '../../store/fixtures/starter.ts')
+const starter = await compileFixture('starter')
 const calls = 'unlink,unlinkat,rename,renameat,renameat2,fsync,fdatasync,pwrite64,ftruncate'
 
 async function keep(dataDir: string, count: number): Promise<string> {
@@ -34,14 +36,14 @@ test('a killed snapshot install is completed by the next start', async () => {
   const hardState = { ...log.hardState, term: Math.max(term, log.hardState.term), commit: index }
   await writeLog(log, { hardState, reset: { index, term, data: name } })
   await log.close()
-  const expected = spawnSync(process.execPath, [starter, from], { encoding: 'utf8' }).stdout
+  const expected = spawnSync(starter, [from], { encoding: 'utf8' }).stdout
   expect(expected).toStartWith(`${index} 200 `)
   for (let step = 1, isDone = false; !isDone; step++) {
     const own = join(dir.path, `step-${step}`)
     cpSync(template, own, { recursive: true })
     const inject = `inject=${calls}:signal=KILL:when=${step}`
-    isDone = strace('-o', '/dev/null', '-e', inject, process.execPath, starter, own).status === 0
-    const again = spawnSync(process.execPath, [starter, own], { encoding: 'utf8' })
+    isDone = strace('-o', '/dev/null', '-e', inject, starter, own).status === 0
+    const again = spawnSync(starter, [own], { encoding: 'utf8' })
     expect([step, again.stdout, again.stderr]).toEqual([step, expected, ''])
     rmSync(own, { recursive: true })
   }

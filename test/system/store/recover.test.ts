@@ -1,9 +1,11 @@
 /** Recovery on a full disk, and killed by strace at each of its system calls. */
+
 import { describe, expect, test } from 'bun:test'
 import { spawnSync } from 'node:child_process'
 import { cpSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { recoverStore } from '../../../src/store/snapshot/recover.ts'
+import { compileFixture } from '../../store/compile-fixture.ts'
 import { anApp, entryOf, openLog, temporaryDir, writeLog } from '../../store/sample.ts'
 import { createSurvivor, expectOnlyMember, options } from '../../store/snapshot/recover-setup.ts'
 import { strace } from './strace.ts'
@@ -34,7 +36,7 @@ describe('recovery', () => {
   })
 })
 
-const recoverer = join(import.meta.dir, '../../store/fixtures', 'recoverer.ts')
+const recoverer = await compileFixture('recoverer')
 const calls = 'unlink,unlinkat,rename,renameat,renameat2,fsync,fdatasync,pwrite64,ftruncate'
 
 test('that is killed at any step is completed by the next run', async () => {
@@ -45,9 +47,9 @@ test('that is killed at any step is completed by the next run', async () => {
     const own = join(dir.path, `step-${step}`)
     cpSync(template, own, { recursive: true })
     const inject = `inject=${calls}:signal=KILL:when=${step}`
-    const run = strace('-o', '/dev/null', '-e', inject, process.execPath, recoverer, own)
+    const run = strace('-o', '/dev/null', '-e', inject, recoverer, own)
     isDone = run.status === 0
-    const again = spawnSync(process.execPath, [recoverer, own], { encoding: 'utf8' })
+    const again = spawnSync(recoverer, [own], { encoding: 'utf8' })
     expect([again.stdout, again.stderr]).toEqual(['recovered 9\n', ''])
     await expectOnlyMember(own)
     rmSync(own, { recursive: true })

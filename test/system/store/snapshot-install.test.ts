@@ -4,11 +4,12 @@ import { describe, expect, test } from 'bun:test'
 import { spawnSync } from 'node:child_process'
 import { cpSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { compileFixture } from '../../store/compile-fixture.ts'
 import { temporaryDir } from '../../store/sample.ts'
 import { prepare } from '../../store/snapshot/install-setup.ts'
 import { strace } from './strace.ts'
 
-const installer = join(import.meta.dir, '../../store/fixtures', 'installer.ts')
+const installer = await compileFixture('installer')
 
 describe('a snapshot install', () => {
   const calls = 'unlink,unlinkat,rename,renameat,renameat2,fsync,fdatasync,pwrite64,ftruncate'
@@ -25,9 +26,9 @@ describe('a snapshot install', () => {
       const own = join(dir.path, `step-${step}`)
       cpSync(template, own, { recursive: true })
       const inject = `inject=${calls}:signal=KILL:when=${step}`
-      const run = strace('-o', '/dev/null', '-e', inject, process.execPath, installer, own, name)
+      const run = strace('-o', '/dev/null', '-e', inject, installer, own, name)
       isDone = run.status === 0
-      const { stdout, stderr } = spawnSync(process.execPath, [installer, own, name], {
+      const { stdout, stderr } = spawnSync(installer, [own, name], {
         encoding: 'utf8',
       })
       expect(stderr).toBe('')
@@ -47,7 +48,7 @@ describe('a snapshot install', () => {
     const { template, name } = await prepare(dir.path)
     const trace = join(dir.path, 'trace')
     const wanted = 'trace=unlink,unlinkat,rename,renameat,renameat2,fsync'
-    strace('-y', '-o', trace, '-e', wanted, process.execPath, installer, template, name)
+    strace('-y', '-o', trace, '-e', wanted, installer, template, name)
     const steps = readFileSync(trace, 'utf8')
       .split('\n')
       .flatMap(line => {

@@ -5,11 +5,12 @@ import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { compileFixture } from '../../store/compile-fixture.ts'
 import { temporaryDir } from '../../store/sample.ts'
 import { prepareSnapshot } from '../../store/snapshot/staging-setup.ts'
 import { strace } from './strace.ts'
 
-const receiver = join(import.meta.dir, '../../store/fixtures', 'receiver.ts')
+const receiver = await compileFixture('receiver')
 
 describe('a received snapshot', () => {
   const calls = 'unlink,unlinkat,rename,renameat,renameat2,fsync,fdatasync,write,pwrite64'
@@ -25,12 +26,12 @@ describe('a received snapshot', () => {
       const own = join(dir.path, `step-${step}`)
       mkdirSync(own)
       const inject = `inject=${calls}:signal=KILL:when=${step}`
-      const run = strace('-o', '/dev/null', '-e', inject, process.execPath, receiver, own, path)
+      const run = strace('-o', '/dev/null', '-e', inject, receiver, own, path)
       isDone = run.status === 0
       const finalPath = join(own, 'staged', taken.name)
       seen.add(existsSync(finalPath))
       if (existsSync(finalPath)) expect(sha256Of(finalPath)).toBe(taken.sha256)
-      const again = spawnSync(process.execPath, [receiver, own, path, taken.name], {
+      const again = spawnSync(receiver, [own, path, taken.name], {
         encoding: 'utf8',
       })
       expect([again.stdout, again.stderr]).toEqual([`staged ${taken.name}\n`, ''])
@@ -47,7 +48,7 @@ describe('a received snapshot', () => {
     renameSync(taken.path, path)
     const trace = join(dir.path, 'trace')
     const wanted = 'trace=rename,renameat,renameat2,fsync,fdatasync,write,pwrite64'
-    strace('-y', '-o', trace, '-e', wanted, process.execPath, receiver, dir.path, path)
+    strace('-y', '-o', trace, '-e', wanted, receiver, dir.path, path)
     const steps = readFileSync(trace, 'utf8')
       .split('\n')
       .flatMap(line => {
