@@ -6,28 +6,26 @@
  *   npm run test:system    the build and test/system, which needs root and system packages
  *
  * Arguments select the files whose path contains one of them. `--only-tests` leaves out the
- * build. `--jobs N` sets how many files run at once.
+ * build. `--jobs N` sets how many files run at once; without it, idle cores get more files.
  */
+
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
-import { availableParallelism, tmpdir } from 'node:os'
+import { availableParallelism, cpus, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { Glob, type Subprocess } from 'bun'
 import { prepareSystem } from './system-packages.ts'
+import { filesOfTier, type Jobs, nextFile } from './test-schedule.ts'
 
 const root = join(import.meta.dir, '..')
 const bun = process.execPath
 const fileTimeoutMs = 15 * 60_000
 const testTimeoutMs = 120_000
+const idlePeriodMs = 2000
 
-/** These tests keep the cores busy and depend on Raft's timeouts, so they run one at a time. */
-const exclusiveFolder = 'test/system/chaos/'
 /** Chromium aborts its requests whenever another test adds a network interface. */
 const ownNetworkFolders = /^test\/system\/(console|clients)\//
 const inOwnNetwork = ['unshare', '--net', 'sh', '-c', 'ip link set lo up && exec "$@"', 'sh']
-/** Folders with long files start first, so that no job is left running alone at the end. */
-const slowFolders =
-  /^test\/(cluster-e2e|deploy|docs|e2e|system\/(cluster|console|services?|upgrade))\b/
 
 interface Outcome {
   readonly name: string
@@ -128,30 +126,57 @@ function reasonsIn(output: string): string {
   return lines.slice(0, 12).join('\n')
 }
 
+/** Calls `onIdle` after each period in which more than half a core had nothing to do. */
+function watchIdleTime(onIdle: () => void): Disposable {
+  const sample = () => ({
+    atMs: performance.now(),
+    idleMs: cpus().reduce((sum, { times }) => sum + times.idle, 0),
+  })
+  // A container sees cores that it cannot use.
+  const otherCores = cpus().length - availableParallelism()
+  let before = sample()
+  return setInterval(() => {
+    const now = sample()
+    const idleCores = (now.idleMs - before.idleMs) / (now.atMs - before.atMs)
+    before = now
+    if (idleCores - otherCores > 0.5) onIdle()
+  }, idlePeriodMs)
+}
+
 async function runFiles(
   files: readonly string[],
   reportsDir: string,
-  concurrency: number,
+  jobs: Jobs,
 ): Promise<Outcome[]> {
   const outcomes: Outcome[] = []
-  const queue = [...files]
-  const work = async () => {
-    for (let file = queue.shift(); file !== undefined; file = queue.shift()) {
-      const outcome = await runFile(file, reportsDir)
-      print(outcome)
-      outcomes.push(outcome)
-    }
+  const waiting = new Set(files)
+  const started = new Set<string>()
+  const finished = Promise.withResolvers<Outcome[]>()
+  const startMore = (isMachineIdle = false): void => {
+    const file = nextFile([...waiting], [...started], jobs, isMachineIdle)
+    if (file === undefined) return
+    waiting.delete(file)
+    started.add(file)
+    runFile(file, reportsDir).then(finish, finished.reject)
+    startMore()
   }
-  await Promise.all(Array.from({ length: concurrency }, work))
-  return outcomes
+  const finish = (outcome: Outcome): void => {
+    print(outcome)
+    outcomes.push(outcome)
+    started.delete(outcome.name)
+    if (outcomes.length === files.length) finished.resolve(outcomes)
+    else startMore()
+  }
+  using _watch = watchIdleTime(() => startMore(true))
+  startMore()
+  return await finished.promise
 }
 
 function testFiles(filters: readonly string[], isSystem: boolean): string[] {
-  const rank = (path: string) => (slowFolders.test(path) ? 0 : 1)
-  return [...new Glob('test/**/*.test.ts').scanSync({ cwd: root })]
-    .filter(path => path.startsWith('test/system/') === isSystem)
-    .filter(path => filters.length === 0 || filters.some(filter => path.includes(filter)))
-    .sort((a, b) => rank(a) - rank(b) || a.localeCompare(b))
+  const all = [...new Glob('test/**/*.test.ts').scanSync({ cwd: root })]
+  return filesOfTier(all, isSystem).filter(
+    path => filters.length === 0 || filters.some(filter => path.includes(filter)),
+  )
 }
 
 async function main(): Promise<Pick<Outcome, 'passed' | 'failed'>> {
@@ -166,10 +191,11 @@ async function main(): Promise<Pick<Outcome, 'passed' | 'failed'>> {
   const files = testFiles(positionals, values.system)
   // Most tests wait for the processes that they start. System tests are heavier.
   const jobsDefault = values.system ? 3 : Math.min(availableParallelism() + 2, 8)
-  const concurrency = Number(values.jobs ?? jobsDefault)
+  const usual = Number(values.jobs ?? jobsDefault)
+  const jobs = { usual, max: values.jobs === undefined ? usual + 2 : usual }
   const problem =
     (files.length === 0 && 'No test file matches. Files in test/system need test:system.') ||
-    (!(concurrency >= 1) && '--jobs must be a positive number.') ||
+    (!(usual >= 1) && '--jobs must be a positive number.') ||
     (values.system && (await prepareSystem()))
   if (problem) {
     console.log(problem)
@@ -181,13 +207,7 @@ async function main(): Promise<Pick<Outcome, 'passed' | 'failed'>> {
     if (code !== 0) return { passed: 0, failed: 1 }
   }
   const reportsDir = mkdtempSync(join(tmpdir(), 'fnd-test-'))
-  const { exclusive = [], shared = [] } = Object.groupBy(files, file =>
-    file.startsWith(exclusiveFolder) ? 'exclusive' : 'shared',
-  )
-  const outcomes = [
-    ...(await runFiles(exclusive, reportsDir, 1)),
-    ...(await runFiles(shared, reportsDir, concurrency)),
-  ]
+  const outcomes = await runFiles(files, reportsDir, jobs)
   rmSync(reportsDir, { recursive: true, force: true })
   for (const { name, output, failed } of outcomes) {
     if (failed > 0) console.log(`\nFailed: ${name}\n${reasonsIn(output)}`)
