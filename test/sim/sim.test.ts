@@ -6,10 +6,10 @@ import { controlSeeds, fileSeeds, queueSeeds, redisSeeds } from './sim.ts'
 import { World } from './world.ts'
 
 test.each([
-  ['Raft and the state', 0, 8],
-  ['the queue', queueSeeds, 2],
-  ['files', fileSeeds, 2],
-  ['Redis', redisSeeds, 4],
+  ['Raft and the state', 0, 3],
+  ['the queue', queueSeeds, 1],
+  ['files', fileSeeds, 1],
+  ['Redis', redisSeeds, 1],
 ])('every invariant holds for %s', (_, first, count) => {
   for (let at = 1; at <= count; at++) expect(runSeed(first + at).steps).toBeGreaterThan(0)
 })

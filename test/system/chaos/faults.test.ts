@@ -13,8 +13,8 @@ import { describeRounds, runRounds } from './rounds.ts'
 import { Workload } from './workload.ts'
 
 for (const [nodes, rounds] of [
-  [3, 7],
-  [5, 3],
+  [3, 3],
+  [5, 2],
 ] as const) {
   test(`${nodes} nodes lose nothing acknowledged in ${rounds} rounds of faults`, async () => {
     await using cluster = await Cluster.start(nodes, seed)

@@ -35,6 +35,10 @@ export class FileLoad {
     this.#random = random
   }
 
+  get isFull(): boolean {
+    return this.files.length >= filesMax
+  }
+
   async start(): Promise<void> {
     const { first } = this.#cluster
     if (this.#target === undefined) {
@@ -72,7 +76,7 @@ export class FileLoad {
   async #write(): Promise<void> {
     const { living } = this.#cluster
     const member = living[Math.floor(this.#random() * living.length)]
-    if (member === undefined || this.files.length >= filesMax) return
+    if (member === undefined || this.isFull) return
     const file = await (this.#random() < 0.3 ? this.#deploy(member) : this.#enqueue(member))
     if (file !== undefined) this.files.push(file)
   }

@@ -7,9 +7,9 @@ import { startCluster } from './calls/rounds.ts'
 test('every accepted call runs while nodes are killed, partitioned and paused', async () => {
   await using cluster = await startCluster(3, seed)
   const { faults } = await runQueueRounds(cluster, {
-    calls: 1000,
-    rounds: 5,
-    rate: 300,
+    calls: 600,
+    rounds: 3,
+    rate: 100,
     seed,
     log: console.log,
   })

@@ -1,8 +1,10 @@
 /** Runs rounds of faults under load, and checks each round separately. */
+
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { randomFrom } from '../../e2e/fnd.ts'
+import { until } from '../../until.ts'
 import { FileLoad } from './file-load.ts'
 import type { Cluster } from './member.ts'
 import { type FaultName, faultNames, faults, healAll } from './nemesis.ts'
@@ -11,6 +13,7 @@ import { Workload } from './workload.ts'
 const registers = 4
 const pairsPerMember = 1
 const quietMs = 400
+const quietRequestsMin = 30
 /** The minimum and maximum duration of a fault. */
 const faultMsMin = 700
 const faultMsMax = 2700
@@ -85,7 +88,7 @@ async function playRound(
 ): Promise<{ recoveryMs: number }> {
   await workload.start(registers, pairsPerMember)
   await files.start()
-  await Bun.sleep(quietMs)
+  await runWithoutFault(workload, files)
   const leader = await cluster.waitForLeader()
   const others = shuffled(
     cluster.members.filter(member => member !== leader),
@@ -96,7 +99,7 @@ async function playRound(
   const healedMs = performance.now()
   await healAll(cluster)
   const recoveryMs = performance.now() - healedMs
-  await Bun.sleep(quietMs)
+  await runWithoutFault(workload, files)
   await Promise.all([workload.stop(), files.stop()])
   await files.verify()
   await workload.readAll()
@@ -105,6 +108,15 @@ async function playRound(
   if (wrong.length > 0) throw new Error(wrong.join('\n'))
   await workload.clear()
   return { recoveryMs }
+}
+
+/** Waits for progress as well as for time, so that a slow machine leaves enough to check. */
+async function runWithoutFault({ counts }: Workload, load: FileLoad): Promise<void> {
+  const before = { ok: counts.ok, files: load.files.length, checks: load.checks }
+  await Bun.sleep(quietMs)
+  await until(() => counts.ok >= before.ok + quietRequestsMin, 'requests are acknowledged')
+  await until(() => load.files.length > before.files || load.isFull, 'a file is acknowledged')
+  await until(() => load.checks > before.checks, 'the copies of files are checked')
 }
 
 function saveHistory(cluster: Cluster, workload: Workload, name: string): string {

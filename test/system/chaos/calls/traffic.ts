@@ -53,13 +53,16 @@ export class Traffic {
     await until(() => this.#ready.size >= this.#members.length)
     const startMs = performance.now()
     let lastMs = startMs
-    this.#pacer = setInterval(() => {
-      const nowMs = performance.now()
-      this.latenessMs = Math.max(this.latenessMs, nowMs - lastMs)
-      lastMs = nowMs
-      const due = Math.floor(((nowMs - startMs) * rate) / 1000)
-      while (this.#sent < due) this.#send()
-    }, 1)
+    this.#pacer = setInterval(
+      () => {
+        const nowMs = performance.now()
+        this.latenessMs = Math.max(this.latenessMs, nowMs - lastMs)
+        lastMs = nowMs
+        const due = Math.floor(((nowMs - startMs) * rate) / 1000)
+        while (this.#sent < due) this.#send()
+      },
+      Math.min(1000 / rate / 2, 10),
+    )
   }
 
   /** Resolves when the last call has finished and the functions' reports have been read. */
