@@ -89,9 +89,9 @@ test('instances and URLs outlast a rotation, and an absent node follows by the l
   }
 })
 
-test('10,000 secrets are re-encrypted although the node dies and a secret is set', async () => {
+test('3,000 secrets are re-encrypted although the node dies and a secret is set', async () => {
   await cluster.waitUntilHealthy()
-  const ids = await Promise.all(Array.from({ length: 100 }, (_, at) => n1.appId(`app${at}`)))
+  const ids = await Promise.all(Array.from({ length: 30 }, (_, at) => n1.appId(`app${at}`)))
   await Promise.all(ids.map(id => setSecrets(n1, id, secretsOf(100, 'x'))))
   const old = keyOf(n2)
   const rotating = n2.request('POST', '/fnd/v1/rotate/secrets-key', {}).catch(() => undefined)

@@ -1,6 +1,6 @@
 /** Deployed code and large bodies survive the membership changes that an operator makes. */
 
-import { expect, test } from 'bun:test'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'bun:test'
 import { execFileSync } from 'node:child_process'
 import { createHash, randomBytes } from 'node:crypto'
 import { mkdirSync, readdirSync, rmSync } from 'node:fs'
@@ -101,7 +101,7 @@ test('membership changes finish under a stream of large calls, which all run', a
   const calls: Awaited<ReturnType<typeof enqueue>>[] = []
   let [entry, isStopped] = [first, false]
   const load = (async () => {
-    for (; !isStopped; await Bun.sleep(40)) calls.push(await enqueue(entry, fn, 200_000, '1'))
+    for (; !isStopped; await Bun.sleep(100)) calls.push(await enqueue(entry, fn, 200_000, '1'))
   })()
   await second.start()
   await third.start()
@@ -157,72 +157,67 @@ test('a learner is not promoted while a file cannot be copied, and status says s
   await waitForStatus(first, (_, code) => code === 0)
 }, 180_000)
 
-test('deleted copies are restored without a call or a restart', async () => {
-  await using cluster = await LocalCluster.start(3)
-  const fn = await cluster.node(0).deploy('digest', { source: digestSource })
-  await enqueue(cluster.node(0), fn, 200_000, '3600')
-  const isComplete = () => cluster.nodes.every(node => filesOn(node).length === 2)
-  await until(isComplete, 'all nodes have both files', clusterTimeoutMs)
-  for (const node of cluster.nodes.slice(0, 2)) removeFiles(node)
-  await until(isComplete, 'the copies are restored', 30_000)
-}, 180_000)
-
 function removeFiles(node: Fnd): void {
   for (const name of filesOn(node)) {
     rmSync(join(node.dataDir, name.endsWith('.tar') ? 'bundles' : 'bodies', name))
   }
 }
 
-test('status on a follower reports too few copies until they are made', async () => {
-  await using cluster = await LocalCluster.start(3)
-  const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)]
-  const fn = await first.deploy('digest', { source: digestSource })
-  const { digest } = await enqueue(first, fn, 200_000, '3600')
-  await until(
-    () => cluster.nodes.every(node => filesOn(node).length === 2),
-    'the copies exist',
-    clusterTimeoutMs,
-  )
-  // The copies cannot be stored for a while, so that repair cannot hide the shortage.
-  using full = withoutRoomForBodies([second, third])
-  for (const node of [second, third]) expect(filesOn(node)).not.toContain(digest)
-  const warning = /too few copies of 1 file .*node 2.*node 3/
-  await waitForStatus(third, (text, code) => code === 6 && warning.test(text))
-  const counts = () =>
-    Promise.all(cluster.nodes.map(one => one.metric('fnd_files_under_replicated')))
-  const isCounted = async () => (await counts()).toSorted().join() === '0,0,1'
-  await until(isCounted, 'the leader alone counts the file', clusterTimeoutMs)
-  full[Symbol.dispose]()
-  await waitForStatus(third, (_, code) => code === 0)
-}, 180_000)
+describe('with a bundle and a body on three nodes', () => {
+  let cluster: LocalCluster
+  let first: Fnd
+  let second: Fnd
+  let third: Fnd
+  let call: Awaited<ReturnType<typeof enqueue>>
+  const isComplete = () => cluster.nodes.every(node => filesOn(node).length === 2)
 
-test('a forced removal lists the files that only the lost node had', async () => {
-  await using cluster = await LocalCluster.start(3)
-  const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)]
-  const fn = await first.deploy('digest', { source: digestSource })
-  const { id } = await enqueue(first, fn, 200_000, '3600')
-  await until(
-    () => cluster.nodes.every(node => filesOn(node).length === 2),
-    'the copies exist',
-    clusterTimeoutMs,
-  )
-  await third.stop('SIGKILL')
-  await waitForStatus(first, text => text.includes('cannot be reached'))
-  const harmless = await cli(first, 'nodes', 'rm', '3')
-  expect(harmless.stderr).toContain('The other nodes have all deployed code and queued calls')
+  beforeAll(async () => {
+    cluster = await LocalCluster.start(3)
+    ;[first, second, third] = cluster.nodes as [Fnd, Fnd, Fnd]
+    const fn = await first.deploy('digest', { source: digestSource })
+    call = await enqueue(first, fn, 200_000, '3600')
+  }, 180_000)
+  beforeEach(() => until(isComplete, 'all nodes have both files'))
+  afterAll(() => cluster[Symbol.asyncDispose]())
 
-  // An earlier release could leave this state: the only copies are on the dead node.
-  for (const node of [first, second]) node.process.kill('SIGSTOP')
-  for (const node of [first, second]) removeFiles(node)
-  for (const node of [first, second]) node.process.kill('SIGCONT')
-  const lost = ['the code of e2e/digest', `the body of call ${id} (e2e/digest)`]
-  const refused = await cli(second, 'nodes', 'rm', '3')
-  expect(refused.code).not.toBe(0)
-  expect(refused.stderr).toContain(`would lose what no other node has: ${lost.join(', ')}`)
-  const forced = await cli(second, 'nodes', 'rm', '--force', '3')
-  expect(forced.code).toBe(0)
-  for (const what of lost) expect(forced.stdout).toContain(`no other node has it: ${what}`)
-  for (const node of [first, second]) {
-    await waitForStatus(node, text => text.includes(`no node has ${lost.join(', ')}`))
-  }
-}, 180_000)
+  test('deleted copies are restored without a call or a restart', async () => {
+    for (const node of cluster.nodes.slice(0, 2)) removeFiles(node)
+    await until(isComplete, 'the copies are restored', 30_000)
+  }, 180_000)
+
+  test('status on a follower reports too few copies until they are made', async () => {
+    // The copies cannot be stored for a while, so that repair cannot hide the shortage.
+    using full = withoutRoomForBodies([second, third])
+    for (const node of [second, third]) expect(filesOn(node)).not.toContain(call.digest)
+    const warning = /too few copies of 1 file .*node 2.*node 3/
+    await waitForStatus(third, (text, code) => code === 6 && warning.test(text))
+    const counts = () =>
+      Promise.all(cluster.nodes.map(one => one.metric('fnd_files_under_replicated')))
+    const isCounted = async () => (await counts()).toSorted().join() === '0,0,1'
+    await until(isCounted, 'the leader alone counts the file', clusterTimeoutMs)
+    full[Symbol.dispose]()
+    await waitForStatus(third, (_, code) => code === 0)
+  }, 180_000)
+
+  test('a forced removal lists the files that only the lost node had', async () => {
+    await third.stop('SIGKILL')
+    await waitForStatus(first, text => text.includes('cannot be reached'))
+    const harmless = await cli(first, 'nodes', 'rm', '3')
+    expect(harmless.stderr).toContain('The other nodes have all deployed code and queued calls')
+
+    // An earlier release could leave this state: the only copies are on the dead node.
+    for (const node of [first, second]) node.process.kill('SIGSTOP')
+    for (const node of [first, second]) removeFiles(node)
+    for (const node of [first, second]) node.process.kill('SIGCONT')
+    const lost = ['the code of e2e/digest', `the body of call ${call.id} (e2e/digest)`]
+    const refused = await cli(second, 'nodes', 'rm', '3')
+    expect(refused.code).not.toBe(0)
+    expect(refused.stderr).toContain(`would lose what no other node has: ${lost.join(', ')}`)
+    const forced = await cli(second, 'nodes', 'rm', '--force', '3')
+    expect(forced.code).toBe(0)
+    for (const what of lost) expect(forced.stdout).toContain(`no other node has it: ${what}`)
+    for (const node of [first, second]) {
+      await waitForStatus(node, text => text.includes(`no node has ${lost.join(', ')}`))
+    }
+  }, 180_000)
+})

@@ -1,11 +1,21 @@
 /** Membership changes on separate machines: nodes join, move, are wiped, leave and are lost. */
 
-import { afterEach, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import {
+  afterAll,
+  afterEach,
+  beforeAll,
+  beforeEach,
+  describe,
+  expect,
+  setDefaultTimeout,
+  test,
+} from 'bun:test'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { seed } from '../../seed.ts'
 import { until } from '../../until.ts'
 import { Cluster, type Member } from '../chaos/member.ts'
+import { healAll } from '../chaos/nemesis.ts'
 
 setDefaultTimeout(180_000)
 let cluster: Cluster | undefined
@@ -130,9 +140,49 @@ describe('a cluster grows', () => {
 })
 
 describe('join authorization', () => {
+  let prepared: Cluster
+  let first: Member
+  let second: Member
+
+  beforeAll(async () => {
+    prepared = await Cluster.prepare(2, seed)
+    ;[first, second] = prepared.members as [Member, Member]
+    await first.start()
+    first.login()
+  })
+  beforeEach(() => second.wipe())
+  afterAll(() => prepared[Symbol.asyncDispose]())
+
+  test('a token of another cluster is refused with an explanation', async () => {
+    await using there = await Cluster.prepare(1, seed + 1)
+    await there.first.start()
+    there.first.login()
+    second.spawn(['--join', first.peerAddress, '--join-token', await there.joinToken()])
+    expect(await second.exited).not.toBe(0)
+    expect(second.logText()).toMatch(/token/)
+    expect(second.logText()).toMatch(/different cluster/)
+    expect(await nodes(first)).toHaveLength(1)
+  })
+
+  test('a forged token is refused', async () => {
+    const token = await prepared.joinToken()
+    const forged = token.slice(0, -4) + (token.endsWith('AAAA') ? 'BBBB' : 'AAAA')
+    second.spawn(['--join', first.peerAddress, '--join-token', forged])
+    expect(await second.exited).not.toBe(0)
+    expect(second.logText()).toMatch(/token/)
+    expect(await nodes(first)).toHaveLength(1)
+  })
+
+  test('a remote node that advertises a loopback address is refused', async () => {
+    const token = await prepared.joinToken()
+    const flags = ['--join', first.peerAddress, '--join-token', token]
+    second.spawn([...flags, '--advertise', '127.0.0.1'])
+    expect(await second.exited).not.toBe(0)
+    expect(second.logText()).toMatch(/--advertise/)
+    expect(await nodes(first)).toHaveLength(1)
+  })
+
   test('without a token, a remote node waits until it is approved', async () => {
-    const guarded = await prepareCluster(2)
-    const [first, second] = guarded.members as [Member, Member]
     second.spawn(['--join', first.peerAddress])
     const fingerprint = await until(
       () => /fnd nodes approve (\S+?)["\\\s]/.exec(second.logText())?.[1],
@@ -148,80 +198,98 @@ describe('join authorization', () => {
       'the node responds',
     )
     second.login()
-    await guarded.waitUntilLeaderKnown(second)
+    await prepared.waitUntilLeaderKnown(second)
     await put(second, 'approved')
     expect(await names(first)).toEqual(['approved'])
   })
-
-  test('a token of another cluster is refused with an explanation', async () => {
-    const prepared = await prepareCluster(2)
-    await using there = await Cluster.prepare(1, seed + 1)
-    await there.first.start()
-    there.first.login()
-    const [, second] = prepared.members
-    second?.spawn(['--join', prepared.first.peerAddress, '--join-token', await there.joinToken()])
-    expect(await second?.exited).not.toBe(0)
-    expect(second?.logText()).toMatch(/token/)
-    expect(second?.logText()).toMatch(/different cluster/)
-    expect(await nodes(prepared.first)).toHaveLength(1)
-  })
-
-  test('a forged token is refused', async () => {
-    const prepared = await prepareCluster(2)
-    const token = await prepared.joinToken()
-    const forged = token.slice(0, -4) + (token.endsWith('AAAA') ? 'BBBB' : 'AAAA')
-    const [, second] = prepared.members
-    second?.spawn(['--join', prepared.first.peerAddress, '--join-token', forged])
-    expect(await second?.exited).not.toBe(0)
-    expect(second?.logText()).toMatch(/token/)
-    expect(await nodes(prepared.first)).toHaveLength(1)
-  })
-
-  test('a remote node that advertises a loopback address is refused', async () => {
-    const prepared = await prepareCluster(2)
-    const [, second] = prepared.members
-    const token = await prepared.joinToken()
-    const flags = ['--join', prepared.first.peerAddress, '--join-token', token]
-    second?.spawn([...flags, '--advertise', '127.0.0.1'])
-    expect(await second?.exited).not.toBe(0)
-    expect(second?.logText()).toMatch(/--advertise/)
-    expect(await nodes(prepared.first)).toHaveLength(1)
-  })
 })
 
-describe('a node returns', () => {
-  test('at another address, without editing anything', async () => {
-    const moved = await startCluster(3)
-    const leader = await moved.waitForLeader()
-    const mover = moved.members.find(member => member !== leader)
+describe('in a cluster of three', () => {
+  let three: Cluster
+
+  beforeAll(async () => {
+    three = await Cluster.start(3, seed)
+  })
+  beforeEach(async () => {
+    await healAll(three)
+    const { items } = await three.first.api('GET', '/v2/apps')
+    for (const { id } of items) await three.first.api('DELETE', `/v2/apps/${id}`)
+  })
+  afterAll(() => three[Symbol.asyncDispose]())
+
+  test('leadership goes to another voter when the first choice is frozen', async () => {
+    const leader = await three.waitForLeader()
+    const followers = three.members.filter(member => member !== leader)
+    const ids = await Promise.all(followers.map(idOf))
+    // With equal logs the smaller id is tried first, and it is not yet known to be frozen.
+    const frozen = followers[ids.indexOf(Math.min(...ids))] as Member
+    frozen.signal('SIGSTOP')
+    const result = await leader.request('POST', '/fnd/v1/nodes/transfer', { body: {} })
+    frozen.signal('SIGCONT')
+    expect({ status: result?.status, leader: result?.body.leader_id }).toEqual({
+      status: 200,
+      leader: Math.max(...ids),
+    })
+  })
+
+  test('without a quorum, changes get 503 with a reason; known functions still run', async () => {
+    const path = await deploy(three.first)
+    const [survivor, ...rest] = three.members as [Member, Member, Member]
+    expect(await call(survivor, path)).toBe('200 echoed')
+    for (const member of rest) await member.kill()
+    let tries = 0
+    const refused = await until(async () => {
+      // A leader that has not noticed yet accepts the change, and its outcome is unknown.
+      const body = { name: `lonely-${++tries}` }
+      const result = await survivor.request('POST', '/v2/apps', { body })
+      return result?.code === 'no-quorum' && result
+    }, 'a change is refused with no-quorum')
+    expect(refused.status).toBe(503)
+    expect(Number(refused.headers.get('retry-after'))).toBeGreaterThan(0)
+    expect(refused.body.message).toMatch(/1 of 3/)
+    for (let i = 0; i < 5; i += 1) expect(await call(survivor, path)).toBe('200 echoed')
+    expect(await names(survivor, 'local')).toEqual(['known'])
+    const linear = await survivor.request('GET', '/v2/apps')
+    expect(linear?.status).toBe(503)
+    // A restart alone does not lose the function either.
+    await survivor.kill()
+    await survivor.start()
+    expect(await call(survivor, path)).toBe('200 echoed')
+    for (const member of rest) member.spawn()
+    await three.waitUntilHealthy()
+    expect(await names(survivor)).not.toContain(`lonely-${tries}`)
+  })
+
+  test('a node returns at another address, without editing anything', async () => {
+    const leader = await three.waitForLeader()
+    const mover = three.members.find(member => member !== leader)
     if (mover === undefined) throw new Error('the cluster has no follower')
     const id = await idOf(mover)
     await mover.stop()
     const network = mover.machine.address.split('.').slice(0, 3).join('.')
     mover.machine.readdress(`${network}.${100 + mover.machine.index}`)
     await mover.start()
-    await moved.waitUntilHealthy()
+    await three.waitUntilHealthy()
     expect(await idOf(mover)).toBe(id)
     await put(mover, 'moved')
-    for (const member of moved.members) expect(await names(member)).toEqual(['moved'])
+    for (const member of three.members) expect(await names(member)).toEqual(['moved'])
     // This also works when all other nodes must be rediscovered at once.
-    for (const member of moved.members) await member.kill()
-    for (const member of moved.members) member.spawn()
-    await moved.waitUntilHealthy()
-    await moved.waitUntilConverged()
+    for (const member of three.members) await member.kill()
+    for (const member of three.members) member.spawn()
+    await three.waitUntilHealthy()
+    await three.waitUntilConverged()
   })
 
-  test('with an empty disk as a new node, and its old entry is removed', async () => {
-    const wiped = await startCluster(3)
-    await put(wiped.first, 'kept')
-    const leader = await wiped.waitForLeader()
-    const victim = wiped.members.find(member => member !== leader)
+  test('a wiped node returns as a new node, and its old entry is removed', async () => {
+    await put(three.first, 'kept')
+    const leader = await three.waitForLeader()
+    const victim = three.members.find(member => member !== leader)
     if (victim === undefined) throw new Error('the cluster has no follower')
     const old = await idOf(victim)
     await victim.kill()
     victim.wipe()
-    await wiped.join(victim)
-    await wiped.waitUntilHealthy()
+    await three.join(victim)
+    await three.waitUntilHealthy()
     expect(await idOf(victim)).not.toBe(old)
     expect(await names(victim)).toEqual(['kept'])
     await until(
@@ -229,7 +297,7 @@ describe('a node returns', () => {
       'the old node is removed',
     )
     expect(await nodes(leader)).toHaveLength(3)
-    await wiped.waitUntilConverged()
+    await three.waitUntilConverged()
   })
 })
 
@@ -252,22 +320,6 @@ describe('a node departs', () => {
     leader.spawn()
     await leader.exited
     expect(leader.logText()).toMatch(/was removed from the cluster|left the cluster/)
-  })
-
-  test('leadership goes to another voter when the first choice is frozen', async () => {
-    const three = await startCluster(3)
-    const leader = await three.waitForLeader()
-    const followers = three.members.filter(member => member !== leader)
-    const ids = await Promise.all(followers.map(idOf))
-    // With equal logs the smaller id is tried first, and it is not yet known to be frozen.
-    const frozen = followers[ids.indexOf(Math.min(...ids))] as Member
-    frozen.signal('SIGSTOP')
-    const result = await leader.request('POST', '/fnd/v1/nodes/transfer', { body: {} })
-    frozen.signal('SIGCONT')
-    expect({ status: result?.status, leader: result?.body.leader_id }).toEqual({
-      status: 200,
-      leader: Math.max(...ids),
-    })
   })
 
   test('a stopping leader transfers leadership, so no election timeout passes', async () => {
@@ -312,35 +364,6 @@ describe('a node departs', () => {
 })
 
 describe('without a quorum', () => {
-  test('changes get 503 with Retry-After and a reason; known functions still run', async () => {
-    const halved = await startCluster(3)
-    const path = await deploy(halved.first)
-    const [survivor, ...rest] = halved.members as [Member, Member, Member]
-    expect(await call(survivor, path)).toBe('200 echoed')
-    for (const member of rest) await member.kill()
-    let tries = 0
-    const refused = await until(async () => {
-      // A leader that has not noticed yet accepts the change, and its outcome is unknown.
-      const body = { name: `lonely-${++tries}` }
-      const result = await survivor.request('POST', '/v2/apps', { body })
-      return result?.code === 'no-quorum' && result
-    }, 'a change is refused with no-quorum')
-    expect(refused.status).toBe(503)
-    expect(Number(refused.headers.get('retry-after'))).toBeGreaterThan(0)
-    expect(refused.body.message).toMatch(/1 of 3/)
-    for (let i = 0; i < 5; i += 1) expect(await call(survivor, path)).toBe('200 echoed')
-    expect(await names(survivor, 'local')).toEqual(['known'])
-    const linear = await survivor.request('GET', '/v2/apps')
-    expect(linear?.status).toBe(503)
-    // A restart alone does not lose the function either.
-    await survivor.kill()
-    await survivor.start()
-    expect(await call(survivor, path)).toBe('200 echoed')
-    for (const member of rest) member.spawn()
-    await halved.waitUntilHealthy()
-    expect(await names(survivor)).not.toContain(`lonely-${tries}`)
-  })
-
   test('fnd recover forms a cluster from a survivor, and warns of data loss', async () => {
     const lost = await startCluster(3)
     await put(lost.first, 'kept')
@@ -370,27 +393,5 @@ describe('without a quorum', () => {
     await lost.waitUntilHealthy()
     await lost.waitUntilConverged()
     expect(await names(third)).toEqual(['after', 'kept'])
-  })
-})
-
-describe('backup', () => {
-  test('of a running cluster is restored to a new one', async () => {
-    const source = await startCluster(3)
-    const path = await deploy(source.first)
-    await put(source.first, 'before')
-    const file = join(source.first.machine.dir, 'backup.tar')
-    const backup = await source.first.cli('backup', file)
-    expect({ code: backup.code, stderr: backup.stderr }).toMatchObject({ code: 0 })
-    await put(source.first, 'after')
-    for (const member of source.members) {
-      await member.kill()
-      member.wipe()
-    }
-    const restored = await source.first.run(['restore', file, '--data', source.first.dataDir])
-    expect({ code: restored.code, stderr: restored.stderr }).toMatchObject({ code: 0 })
-    await source.first.start()
-    source.first.login()
-    expect(await names(source.first)).toEqual(['before', 'known'])
-    expect(await call(source.first, path)).toBe('200 echoed')
   })
 })

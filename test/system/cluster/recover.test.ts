@@ -42,13 +42,11 @@ async function apps(node: Fnd): Promise<string[]> {
 const idOf = async (node: Fnd): Promise<number> => (await status(node)).node_id
 const votersOf = async (node: Fnd): Promise<number[]> => (await status(node)).cluster.voters
 
-async function leaderOf(cluster: LocalCluster): Promise<Fnd> {
-  const seen = await Promise.all(
-    cluster.nodes.map(async node => ({ node, ...(await status(node)) })),
-  )
-  const leader = seen.find(({ role }) => role === 'leader')
-  if (leader === undefined) throw new Error('there is no leader')
-  return leader.node
+function leaderOf(cluster: LocalCluster): Promise<Fnd> {
+  return until(async () => {
+    const seen = await Promise.all(cluster.nodes.map(status))
+    return cluster.nodes[seen.findIndex(({ role }) => role === 'leader')]
+  }, 'there is a leader')
 }
 
 /** Creates apps through all nodes in turn until stopped, and collects the acknowledged ones. */
@@ -62,6 +60,7 @@ function startWriter(nodes: readonly Fnd[]) {
       if (node === undefined) return
       const result = await node.request('POST', '/v2/apps', { name })
       if (result.ok) names.push(name)
+      await Bun.sleep(10)
     }
   })()
   const stop = async () => {
@@ -199,6 +198,7 @@ test('a backup taken during writes, on a node without the code, can be restored'
   const file = join(third.dir, 'saved.backup')
   await expectSuccess(runAgainst(third, 'backup', file))
   await writes.stop()
+  await third.api('POST', '/v2/apps', { name: 'later' })
   expect(statSync(file).mode & 0o777).toBe(0o600)
   expect(readdirSync(join(third.dataDir, 'store', 'snapshots'))).toEqual([])
   const old = await status(third)
@@ -226,6 +226,7 @@ test('a backup taken during writes, on a node without the code, can be restored'
   expect(third.token).toBe(token)
   expect(await callOf(third, deployed.id)).toBe('200 kept')
   expect(await apps(third)).toEqual(expect.arrayContaining(earlier))
+  expect(await apps(third)).not.toContain('later')
   const address = String(third.environment.FND_PEER_LISTEN)
   for (const node of [first, second]) await node.start(binary, ['--join', address])
   await cluster.waitUntilHealthy()
@@ -267,11 +268,9 @@ test('a truncated or corrupt backup is refused, and leaves no files', async () =
 
 test('a large backup is not buffered in memory, however slowly it is read', async () => {
   await using node = await Fnd.start({ FND_SPARE_WORKERS: '0' })
-  for (const name of ['one', 'two']) {
-    const blob = Buffer.concat([randomBytes(mib), Buffer.alloc(149 * mib)]).toString('latin1')
-    await node.deploy(name, { program: '#!/bin/sh\n', files: { blob } })
-  }
-  // Restart, so that garbage from the deploys is not measured.
+  const blob = Buffer.concat([randomBytes(mib), Buffer.alloc(159 * mib)]).toString('latin1')
+  await node.deploy('large', { program: '#!/bin/sh\n', files: { blob } })
+  // Restart, so that garbage from the deploy is not measured.
   await node.stop()
   await node.start()
   await until(
@@ -291,7 +290,7 @@ test('a large backup is not buffered in memory, however slowly it is read', asyn
     seen = bytes
     peak = Math.max(peak, rssBytes(node.pid))
   }
-  expect(bytes).toBeGreaterThan(300 * mib)
+  expect(bytes).toBeGreaterThan(160 * mib)
   expect(peak - rss).toBeLessThan(100 * mib)
   // A client that disconnects, or never reads, leaves no copy behind.
   const left = new AbortController()

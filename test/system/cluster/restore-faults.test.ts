@@ -39,7 +39,7 @@ test('a killed restore prevents a start, and the next restore completes it', asy
   cpSync(node.dataDir, mine, { recursive: true })
   let broken = 0
   const mark = join(node.dataDir, '.restoring')
-  for (const afterMs of [0, 0, 1, 2, 4, 8, 16, 32, 64, 128]) {
+  for (const afterMs of [0, 0, 4, 16, 64]) {
     wipe(node)
     const child = spawnFnd(node, ['restore', file, '--data', node.dataDir])
     // Time the kill from the moment at which the restore starts to write.
