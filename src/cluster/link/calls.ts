@@ -52,6 +52,10 @@ export class CallLink {
     this.#peerName = `node ${options.nodeId}`
   }
 
+  get lastReceivedMs(): number {
+    return this.#link?.lastReceivedMs ?? 0
+  }
+
   async call(
     method: string,
     head: unknown,

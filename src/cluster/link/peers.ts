@@ -315,9 +315,10 @@ export class ClusterPeers implements Peers {
           this.#keepCallLinkOpen(peer)
         },
         onSkew: skewMs => this.#recordSkew(peer, skewMs),
-        onProblem: (reason, refusal) => {
-          // If the Raft connection is dead, the peer's other connections are too.
-          peer.calls.drop(reason)
+        otherReceivedMs: () => peer.calls.lastReceivedMs,
+        onProblem: (reason, refusal, isPeerAlive) => {
+          // If the Raft connection is dead, the peer's other connections probably are too.
+          if (!isPeerAlive) peer.calls.drop(reason)
           peer.transfers.drop(reason)
           this.channels.drop(id)
           events.problem(id, reason, refusal)

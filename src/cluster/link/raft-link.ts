@@ -24,6 +24,7 @@ const batchBytesTarget = 1024 * 1024
 const pingMs = 1000
 /** Pings without a pong after which the connection counts as dead. */
 const missedPongsMax = 3
+const noPongs = 'it stopped responding'
 
 const retryMsMin = 50
 const retryMsMax = 1000
@@ -36,8 +37,10 @@ export interface RaftLinkOptions {
   readonly onUnreachable: () => void
   readonly onUp: (hello: Hello, link: Link) => void
   readonly onSkew: (skewMs: number) => void
-  /** Called when the reason changes. */
-  readonly onProblem: (reason: string, refusal: Refusal | undefined) => void
+  /** When the peer last responded on another connection. */
+  readonly otherReceivedMs: () => number
+  /** Called when the reason changes. With `isPeerAlive`, only this connection has failed. */
+  readonly onProblem: (reason: string, refusal: Refusal | undefined, isPeerAlive?: boolean) => void
   /** Uniform in [0, 1). */
   readonly random: () => number
 }
@@ -56,6 +59,8 @@ export class RaftLink {
   #retryTimer: Timer | undefined
   #pingTimer: Disposable | undefined
   #missedPongs = 0
+  /** When the second ping without a pong was sent. A dead peer has sent nothing since. */
+  #suspectedMs = 0
   #noticeSentMs = Number.NEGATIVE_INFINITY
   rttMs: number | undefined
   /** Messages that were not sent, since the start. */
@@ -207,7 +212,9 @@ export class RaftLink {
     this.#queuedBytes = 0
     if (this.#isStopped) return
     this.problem = reason ?? 'it closed the connection'
-    this.#options.onProblem(this.problem, undefined)
+    // After a partition, TCP's backoff may stall this connection while others work again.
+    const isPeerAlive = reason === noPongs && this.#options.otherReceivedMs() > this.#suspectedMs
+    this.#options.onProblem(this.problem, undefined, isPeerAlive)
     this.#reportUnreachable()
     this.#retryLater()
   }
@@ -224,8 +231,8 @@ export class RaftLink {
 
   #ping(link: Link): void {
     // Counted in pings and not in time, so that a pause of this process is not blamed on the peer.
-    if (this.#missedPongs >= missedPongsMax) return link.destroy('it stopped responding')
-    this.#missedPongs++
+    if (this.#missedPongs >= missedPongsMax) return link.destroy(noPongs)
+    if (++this.#missedPongs === 2) this.#suspectedMs = performance.now()
     const payload = new Float64Array([performance.now()])
     link.write(makeFrame(frameKinds.ping, new Uint8Array(payload.buffer)))
   }

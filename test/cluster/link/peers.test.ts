@@ -1,5 +1,8 @@
 import { afterEach, describe, expect, test } from 'bun:test'
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { FndError } from '../../../src/base/errors.ts'
+import { createCa } from '../../../src/cluster/join/certificates.ts'
 import { connectTls } from '../../../src/cluster/link/transport.ts'
 import { until } from '../../until.ts'
 import {
@@ -71,6 +74,37 @@ describe('calls', () => {
       throw new FndError('app-not-found', { detail: 'shop', field: 'app' })
     },
   }
+
+  test("go on when only Raft's connection stalls, as it may after a partition", async () => {
+    const release = Promise.withResolvers<{ head: string }>()
+    const handlers = { calls: { ...calls, held: () => release.promise } }
+    const authority = await createCa('test', Date.now())
+    const first = await startPeer({ authority, nodeId: 1 })
+    const second = await startPeer({ authority, nodeId: 2, handlers })
+    running = [first, second]
+    const sockets: Socket[] = []
+    const proxy = createServer(near => {
+      const far = connect(second.peers.port, '127.0.0.1')
+      for (const socket of [near, far]) sockets.push(socket.on('error', () => undefined))
+      near.pipe(far).pipe(near)
+    })
+    using cleanup = new DisposableStack()
+    cleanup.defer(() => void proxy.close())
+    await once(proxy.listen(0, '127.0.0.1'), 'listening')
+    const { port } = proxy.address() as AddressInfo
+    first.peers.setMembers([{ id: 2, address: `127.0.0.1:${port}` }])
+    await until(() => isConnectedToAll(first))
+
+    const held = first.peers.call(2, 'held', {}, { timeoutMs: 60_000 }).catch(String)
+    // The first connection is Raft's.
+    sockets[0]?.unpipe()
+    await until(async () => {
+      await first.peers.call(2, 'echo', {})
+      return first.problems.length > 0
+    }, 'the stall is noticed')
+    release.resolve({ head: 'done' })
+    expect(await held).toMatchObject({ head: 'done' })
+  })
 
   test('carry a head and a body in both directions', async () => {
     const [first] = await pair({ handlers: { calls } })
