@@ -10,7 +10,7 @@ import { type FnOptions, joinValues, keyJson, keyValue } from './options.ts'
 const settingsHeading = 'Function settings:'
 const queueHeading = 'Settings for queued calls:'
 
-export function addFnOptions(command: Command): Command {
+export function addFnOptions<C extends Command>(command: C): C {
   const others = [
     new Option('--config <KEY=VALUE>', 'set an environment variable; repeatable').argParser(
       keyValue,

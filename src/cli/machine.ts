@@ -38,8 +38,8 @@ export interface LocalServers {
   unreachableHint(config: ClientConfig, hint: string): string
 }
 
-export interface Machine<Host, Session> extends LocalServers {
-  readonly commands: Readonly<Record<ServerCommand, (program: Command, host: Host) => void>>
+export interface Machine<Program, Session> extends LocalServers {
+  readonly commands: Readonly<Record<ServerCommand, (program: Program) => void>>
   /** Checks the raw arguments, and returns those to parse. */
   readArguments(argv: readonly string[]): readonly string[]
   /** The checks of `fnd doctor` that need no server. */

@@ -5,20 +5,13 @@ import { parseExact } from '../base/json-text.ts'
 import { parseTimeBound, timeBoundExamples } from '../base/time-bound.ts'
 import type { EnvFiles } from './env-file.ts'
 
-/** Adds examples to a command's help. Each is a command line and a comment. */
-export function addExamples(command: Command, lines: readonly (readonly [string, string])[]): void {
-  const width = Math.max(...lines.map(([line]) => line.length))
-  const text = lines.map(([line, what]) => `  ${line.padEnd(width)}  # ${what}`).join('\n')
-  command.addHelpText('after', `\nExamples:\n${text}`)
-}
-
 /** For commands that replace instances. The session reads it. */
 export function noWaitOption(): Option {
   return new Option('--no-wait', 'return at once, before the new instances serve')
 }
 
 /** The server resolves the times, since its clock is the one that stamps the data. */
-export function addTimeOptions(command: Command): Command {
+export function addTimeOptions<C extends Command>(command: C): C {
   const since = 'from this long ago (2h), or this date or time; UTC without an offset'
   return command
     .option('--since <time>', since, timeBound)

@@ -1,4 +1,4 @@
-import { Command, CommanderError, Help, type Option } from 'commander'
+import { type Command, CommanderError, Help, type Option } from 'commander'
 import { CliError, CommandExit, exitCodes, exitCodesHelp } from '../base/cli-error.ts'
 import { FndError, StartError } from '../base/errors.ts'
 import { commit, version } from '../base/version.ts'
@@ -35,16 +35,16 @@ import { addInit } from './develop/init/command.ts'
 import { flagWarnings } from './function-options.ts'
 import { addUnavailable, isServerCommand, type ServerCommand } from './machine.ts'
 import { addImport } from './migrate/import/command.ts'
-import { addExamples, warnOfRepeats } from './options.ts'
+import { warnOfRepeats } from './options.ts'
 import { addCompletion } from './other/completion.ts'
 import { addVersion } from './other/version.ts'
 import { addCerts } from './server/certs.ts'
 import { addDoctor } from './server/doctor.ts'
-import type { GlobalOptions, Host } from './session.ts'
+import { CliCommand, type GlobalOptions, type Host } from './session.ts'
 import { isBrokenPipe } from './terminal.ts'
 
 export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands): Command {
-  const program = new Command('fnd')
+  const program = new CliCommand(host, 'fnd')
     .description(
       host.machine === undefined
         ? 'The client of fnd, a functions platform. The server runs on Linux.'
@@ -78,27 +78,26 @@ export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands
       checkContextUse(command)
       for (const warning of flagWarnings(command.opts())) host.terminal.note(warning)
     })
-  addCommands(program, host)
+  addCommands(program)
   warnOfRepeats(program, text => host.terminal.note(text))
-  addExamples(program, [
-    host.machine === undefined
-      ? ['fnd login https://fn.example.com', 'choose a server']
-      : ['fnd', 'start a server on port 8080'],
-    ['fnd deploy hello.ts', 'deploy a function to it'],
-    ['fnd call default/hello -d \'{"name":"Ada"}\'', 'call the function'],
-    ['fnd logs -f default/hello', 'follow its output'],
-  ])
+  if (host.machine === undefined)
+    program.example('fnd login https://fn.example.com', 'choose a server')
+  else program.example('fnd', 'start a server on port 8080')
+  program
+    .example('fnd deploy hello.ts', 'deploy a function to it')
+    .example('fnd call default/hello -d \'{"name":"Ada"}\'', 'call the function')
+    .example('fnd logs -f default/hello', 'follow its output')
   program.addHelpText('after', `\n${exitCodesHelp}`)
   return program
 }
 
-type AddCommand = (program: Command, host: Host) => void
+type AddCommand = (program: CliCommand) => void
 
 function local(name: ServerCommand): AddCommand {
-  return (program, host) =>
-    host.machine === undefined
+  return program =>
+    program.host.machine === undefined
       ? addUnavailable(program, name)
-      : host.machine.commands[name](program, host)
+      : program.host.machine.commands[name](program)
 }
 
 /** The commands under their headings in the help. One function may add several of them. */
@@ -171,10 +170,10 @@ function onlyCommandOf([first]: readonly string[]): AddCommand | undefined {
   return Object.values(commandGroups).find(group => Object.hasOwn(group, first))?.[first]
 }
 
-function addAllCommands(program: Command, host: Host): void {
+function addAllCommands(program: CliCommand): void {
   for (const [heading, group] of Object.entries(commandGroups)) {
     program.commandsGroup(heading)
-    for (const add of new Set(Object.values(group))) add(program, host)
+    for (const add of new Set(Object.values(group))) add(program)
   }
   program.helpCommand('help [command]', 'show help for a command')
 }

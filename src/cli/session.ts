@@ -1,4 +1,4 @@
-import type { Command } from 'commander'
+import { Command } from 'commander'
 import type { ClientConfig } from '../config/config.ts'
 import { type ContextFlags, localContext, selectServer } from '../config/contexts.ts'
 import { FndClient } from './client.ts'
@@ -12,7 +12,7 @@ export interface Host {
   readonly env: Readonly<Record<string, string | undefined>>
   readonly terminal: Terminal
   /** Absent in a client build. */
-  readonly machine?: Machine<Host, Session>
+  readonly machine?: Machine<CliCommand, Session>
 }
 
 export interface GlobalOptions extends ContextFlags, RolloutFlags {
@@ -91,17 +91,39 @@ export class Session {
   }
 }
 
-/** Wraps a command's action, which receives a session before its own arguments. */
-export function withSession<A extends unknown[]>(
-  host: Host,
-  action: (session: Session, ...args: A) => Promise<void>,
-): (...args: unknown[]) => Promise<void> {
-  return async (...args) => {
-    // Commander passes the options and the command itself as the last two arguments.
-    const command = args.at(-1) as Command
-    await action(
-      new Session(host, command.optsWithGlobals<GlobalOptions>()),
-      ...(args.slice(0, -1) as A),
-    )
+/** A command that runs in a session. Its subcommands are of this class too. */
+export class CliCommand extends Command {
+  readonly host: Host
+  readonly #examples: { readonly line: string; readonly comment: string }[] = []
+
+  constructor(host: Host, name?: string) {
+    super(name)
+    this.host = host
+  }
+
+  override createCommand(name?: string): CliCommand {
+    return new CliCommand(this.host, name)
+  }
+
+  /** Sets the action, which receives a session before its own arguments. */
+  run<A extends unknown[]>(action: (session: Session, ...args: A) => Promise<void>): this {
+    return this.action(async (...args) => {
+      const session = new Session(this.host, this.optsWithGlobals<GlobalOptions>())
+      // Commander passes the options and the command itself as the last two arguments.
+      await action(session, ...(args.slice(0, -1) as A))
+    })
+  }
+
+  /** Adds a command line to the examples in the help. */
+  example(line: string, comment: string): this {
+    if (this.#examples.length === 0) this.addHelpText('after', () => this.#examplesText())
+    this.#examples.push({ line, comment })
+    return this
+  }
+
+  #examplesText(): string {
+    const width = Math.max(...this.#examples.map(({ line }) => line.length))
+    const lines = this.#examples.map(({ line, comment }) => `  ${line.padEnd(width)}  # ${comment}`)
+    return `\nExamples:\n${lines.join('\n')}`
   }
 }

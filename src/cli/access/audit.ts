@@ -1,10 +1,9 @@
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { auditTarget } from '../../base/format.ts'
 import type { WireAuditRecord } from '../../wire/access.ts'
 import type { QueryOf } from '../../wire/client.ts'
-import { addExamples, addTimeOptions, wholeNumber } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import { addTimeOptions, wholeNumber } from '../options.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { formatTable } from '../table.ts'
 
 const filters = ['actor', 'app', 'action', 'since', 'until'] as const
@@ -13,7 +12,7 @@ type AuditOptions = { readonly [Name in (typeof filters)[number]]?: string } & {
   readonly limit: number
 }
 
-export function addAudit(program: Command, host: Host): void {
+export function addAudit(program: CliCommand): void {
   const command = program
     .command('audit')
     .description('list who changed what, when and from where, newest first')
@@ -23,12 +22,10 @@ export function addAudit(program: Command, host: Host): void {
     .option('--action <action>', 'only an action such as fn.delete, or a group such as fn')
   addTimeOptions(command)
     .option('-n, --limit <count>', 'maximum number of records to list', wholeNumber(1), 100)
-    .action(withSession(host, list))
-  addExamples(command, [
-    ['fnd audit shop --since 7d', 'what happened to an app this week'],
-    ['fnd audit shop/pay --action fn.delete', 'who deleted a function'],
-    ['fnd audit --actor ci --action refused', 'what a token tried in vain'],
-  ])
+    .example('fnd audit shop --since 7d', 'what happened to an app this week')
+    .example('fnd audit shop/pay --action fn.delete', 'who deleted a function')
+    .example('fnd audit --actor ci --action refused', 'what a token tried in vain')
+    .run(list)
 }
 
 function queryOf(target: string | undefined, options: AuditOptions): QueryOf<'GET /fnd/v1/audit'> {

@@ -1,15 +1,14 @@
 import { randomBytes } from 'node:crypto'
 import { mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import { writePrivateFile } from '../../base/fsync.ts'
 import { readContexts, writeContexts } from '../../config/contexts.ts'
 import type { WireAccessToken, WireAdminRotation } from '../../wire/access.ts'
 import type { FndClient } from '../client.ts'
-import { addExamples, wholeSeconds } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import { wholeSeconds } from '../options.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { printable } from '../terminal-text.ts'
 import { tokensTable } from './tokens.ts'
 
@@ -29,15 +28,13 @@ const afterLeak = `If the old token leaked, its holder may also have:
   - deployed code or changed config
 fnd audit --actor fnd:admin shows what was done with it.`
 
-export function addRotate(program: Command, host: Host): void {
+export function addRotate(program: CliCommand): void {
   const rotate = program
     .command('rotate')
     .description('replace the admin token or the secrets key, without downtime')
-  addExamples(rotate, [
-    ['fnd rotate admin-token', 'after the admin token has leaked'],
-    ['fnd rotate secrets-key', 'after a backup has leaked'],
-  ])
-  const admin = rotate
+    .example('fnd rotate admin-token', 'after the admin token has leaked')
+    .example('fnd rotate secrets-key', 'after a backup has leaked')
+  rotate
     .command('admin-token')
     .description('replace the admin token on all nodes, revoke all join tokens, and print it')
     .option(
@@ -45,17 +42,15 @@ export function addRotate(program: Command, host: Host): void {
       'how long the old token stays valid, up to 30d (default: not at all)',
       wholeSeconds,
     )
-    .action(withSession(host, rotateAdminToken))
-  addExamples(admin, [
-    ['fnd rotate admin-token', 'the old token ends at once'],
-    ['fnd rotate admin-token --grace 1h', 'give scripts time to move; never after a leak'],
-  ])
-  const key = rotate
+    .example('fnd rotate admin-token', 'the old token ends at once')
+    .example('fnd rotate admin-token --grace 1h', 'give scripts time to move; never after a leak')
+    .run(rotateAdminToken)
+  rotate
     .command('secrets-key')
     .description('re-encrypt all secrets, credentials and certificate keys with a new key')
     .option('--force', 'give up values that the node cannot decrypt')
-    .action(withSession(host, rotateSecretsKey))
-  addExamples(key, [['fnd rotate secrets-key', 'no instance restarts']])
+    .example('fnd rotate secrets-key', 'no instance restarts')
+    .run(rotateSecretsKey)
 }
 
 async function rotateSecretsKey(session: Session, { force }: { force?: boolean }): Promise<void> {

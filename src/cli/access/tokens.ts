@@ -1,8 +1,8 @@
-import { type Command, InvalidArgumentError, Option } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import { roles } from '../../model/access.ts'
 import type { WireAccessToken } from '../../wire/access.ts'
-import { addExamples, joinValues, wholeSeconds } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import { joinValues, wholeSeconds } from '../options.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { formatTable } from '../table.ts'
 
 interface CreateOptions {
@@ -12,14 +12,14 @@ interface CreateOptions {
   readonly ttl?: number
 }
 
-export function addTokens(program: Command, host: Host): void {
-  const tokens = program.command('tokens').description('manage access tokens for people and CI')
-  addExamples(tokens, [
-    ['fnd tokens create ci --role deploy --app shop', 'a token that deploys one app'],
-    ['fnd tokens revoke ci', 'end its access'],
-  ])
+export function addTokens(program: CliCommand): void {
+  const tokens = program
+    .command('tokens')
+    .description('manage access tokens for people and CI')
+    .example('fnd tokens create ci --role deploy --app shop', 'a token that deploys one app')
+    .example('fnd tokens revoke ci', 'end its access')
   const role = new Option('--role <role>', 'what it may do').choices(roles).makeOptionMandatory()
-  const create = tokens
+  tokens
     .command('create')
     .description('create a token and print it, once')
     .argument('<name>', 'its name in the audit log')
@@ -35,29 +35,25 @@ export function addTokens(program: Command, host: Host): void {
       'how long it is valid, such as 90d (default: until revoked)',
       lifetime,
     )
-    .action(withSession(host, createToken))
-  addExamples(create, [
-    ['fnd tokens create ci --role deploy --app shop --ttl 90d', 'for a pipeline'],
-    ['fnd tokens create support --role read', 'status and logs, but no config'],
-  ])
-  const list = tokens
+    .example('fnd tokens create ci --role deploy --app shop --ttl 90d', 'for a pipeline')
+    .example('fnd tokens create support --role read', 'status and logs, but no config')
+    .run(createToken)
+  tokens
     .command('list')
     .alias('ls')
     .description('list the tokens and their last use')
-    .action(withSession(host, listTokens))
-  addExamples(list, [['fnd tokens list', 'includes expired ones']])
-  const revoke = tokens
+    .example('fnd tokens list', 'includes expired ones')
+    .run(listTokens)
+  tokens
     .command('revoke')
     .alias('rm')
     .description('revoke a token on all nodes')
     .argument('<name>', 'name of the token')
-    .action(
-      withSession(host, async (session, name: string) => {
-        await session.client.request('DELETE /fnd/v1/tokens/:name', { name })
-        await session.print({ revoked: name }, () => `revoked ${name}`)
-      }),
-    )
-  addExamples(revoke, [['fnd tokens revoke ci', 'returns when no node accepts it']])
+    .example('fnd tokens revoke ci', 'returns when no node accepts it')
+    .run(async (session, name: string) => {
+      await session.client.request('DELETE /fnd/v1/tokens/:name', { name })
+      await session.print({ revoked: name }, () => `revoked ${name}`)
+    })
 }
 
 /** A plain number is as likely to mean days as seconds. */

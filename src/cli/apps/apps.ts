@@ -1,12 +1,11 @@
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import type { BodyOf } from '../../wire/client.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { type AppWithUse, quotaFields, quotaFlag, withQuotaUse } from '../limits/quota.ts'
 import { listApps, listFns, requireApp } from '../objects.ts'
-import { addExamples, keyJson, keyValue, noWaitOption } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import { keyJson, keyValue, noWaitOption } from '../options.ts'
+import type { CliCommand } from '../session.ts'
 import { formatFields, formatTable } from '../table.ts'
 
 interface AppOptions {
@@ -16,41 +15,35 @@ interface AppOptions {
   readonly memoryQuota?: number | ''
 }
 
-export function addApps(program: Command, host: Host): void {
+export function addApps(program: CliCommand): void {
   const apps = program
     .command('apps')
     .alias('app')
     .description('manage apps, which group functions')
-  addExamples(apps, [
-    ['fnd apps list', 'list all apps'],
-    ['fnd apps create shop --config REGION=eu', 'create an app with a variable'],
-  ])
-  addList(apps, host)
-  addShow(apps, host)
-  addCreate(apps, host)
-  addUpdate(apps, host)
-  addRemove(apps, host)
+    .example('fnd apps list', 'list all apps')
+    .example('fnd apps create shop --config REGION=eu', 'create an app with a variable')
+  addList(apps)
+  addShow(apps)
+  addCreate(apps)
+  addUpdate(apps)
+  addRemove(apps)
 }
 
-function addList(apps: Command, host: Host): void {
-  const command = apps
+function addList(apps: CliCommand): void {
+  apps
     .command('list')
     .alias('ls')
     .description('list all apps')
-    .action(
-      withSession(host, async session => {
-        const found = await withQuotaUse(session.client, await listApps(session.client))
-        await session.print(found, () =>
-          found.length === 0
-            ? 'no apps yet; deploy a function with: fnd deploy <file>'
-            : tableOf(found),
-        )
-      }),
-    )
-  addExamples(command, [
-    ['fnd apps list', 'as a table'],
-    ['fnd apps list --json', 'for scripts'],
-  ])
+    .example('fnd apps list', 'as a table')
+    .example('fnd apps list --json', 'for scripts')
+    .run(async session => {
+      const found = await withQuotaUse(session.client, await listApps(session.client))
+      await session.print(found, () =>
+        found.length === 0
+          ? 'no apps yet; deploy a function with: fnd deploy <file>'
+          : tableOf(found),
+      )
+    })
 }
 
 function tableOf(apps: readonly AppWithUse[]): string {
@@ -64,90 +57,78 @@ function tableOf(apps: readonly AppWithUse[]): string {
   return formatTable(['NAME', 'ID', 'UPDATED', 'MEMORY QUOTA'].slice(0, columns), rows)
 }
 
-function addShow(apps: Command, host: Host): void {
-  const command = apps
+function addShow(apps: CliCommand): void {
+  apps
     .command('show')
     .alias('inspect')
     .description('show an app with its config and annotations')
     .argument('<app>', 'app name')
-    .action(
-      withSession(host, async (session, name: string) => {
-        const found = await requireApp(session.client, name)
-        const [app = found] = await withQuotaUse(session.client, [found])
-        await session.print(app, () => describeApp(app))
-      }),
-    )
-  addExamples(command, [['fnd apps show shop', 'show the app shop']])
+    .example('fnd apps show shop', 'show the app shop')
+    .run(async (session, name: string) => {
+      const found = await requireApp(session.client, name)
+      const [app = found] = await withQuotaUse(session.client, [found])
+      await session.print(app, () => describeApp(app))
+    })
 }
 
-function addCreate(apps: Command, host: Host): void {
-  const command = withAppOptions(apps.command('create'))
+function addCreate(apps: CliCommand): void {
+  withAppOptions(apps.command('create'))
     .description('create an app')
     .argument('<name>', 'app name: letters, digits, _ and -')
-    .action(
-      withSession(host, async (session, name: string, options: AppOptions) => {
-        const body = { name, ...appFieldsFrom(options) }
-        const app = await session.client.request('POST /v2/apps', { body })
-        await session.print(app, () => `created app ${app.name}`)
-      }),
-    )
-  addExamples(command, [
-    ['fnd apps create shop --config REGION=eu', 'with an environment variable'],
-  ])
+    .example('fnd apps create shop --config REGION=eu', 'with an environment variable')
+    .run(async (session, name: string, options: AppOptions) => {
+      const body = { name, ...appFieldsFrom(options) }
+      const app = await session.client.request('POST /v2/apps', { body })
+      await session.print(app, () => `created app ${app.name}`)
+    })
 }
 
-function addUpdate(apps: Command, host: Host): void {
-  const command = withAppOptions(apps.command('update'))
+function addUpdate(apps: CliCommand): void {
+  withAppOptions(apps.command('update'))
     .description('change an app; settings that you omit stay unchanged')
     .addOption(noWaitOption())
     .argument('<app>', 'app name')
-    .action(
-      withSession(host, async (session, name: string, options: AppOptions) => {
-        const { id } = await requireApp(session.client, name)
-        const app = await session.client.request('PUT /v2/apps/:app_id', {
-          app_id: id,
-          body: appFieldsFrom(options),
-        })
-        await session.print(app, () => `updated app ${name}`)
-      }),
-    )
-  addExamples(command, [
-    ['fnd apps update shop --config REGION=', 'remove a variable'],
-    ['fnd apps update shop --memory-quota 2g', 'limit its memory on each node'],
-  ])
+    .example('fnd apps update shop --config REGION=', 'remove a variable')
+    .example('fnd apps update shop --memory-quota 2g', 'limit its memory on each node')
+    .run(async (session, name: string, options: AppOptions) => {
+      const { id } = await requireApp(session.client, name)
+      const app = await session.client.request('PUT /v2/apps/:app_id', {
+        app_id: id,
+        body: appFieldsFrom(options),
+      })
+      await session.print(app, () => `updated app ${name}`)
+    })
 }
 
-function addRemove(apps: Command, host: Host): void {
-  const command = apps
+function addRemove(apps: CliCommand): void {
+  apps
     .command('rm')
     .alias('delete')
     .description('delete an app')
     .argument('<app>', 'app name')
     .option('--recursive', 'also delete its functions and triggers')
-    .action(
-      withSession(host, async (session, name: string, options: { recursive?: boolean }) => {
-        const app = await requireApp(session.client, name)
-        if (options.recursive !== true) {
-          const fns = await listFns(session.client, app.id)
-          if (fns.length > 0) {
-            throw new CliError('failed', `app ${name} has ${fns.length} function(s)`, {
-              hint: 'delete them too with --recursive',
-            })
-          }
+    .example('fnd apps rm shop --recursive', 'delete the app and everything in it')
+    .run(async (session, name: string, options: { recursive?: boolean }) => {
+      const app = await requireApp(session.client, name)
+      if (options.recursive !== true) {
+        const fns = await listFns(session.client, app.id)
+        if (fns.length > 0) {
+          throw new CliError('failed', `app ${name} has ${fns.length} function(s)`, {
+            hint: 'delete them too with --recursive',
+          })
         }
-        const queues = (await listBacklogs(session.client)).filter(
-          one => !one.deleted && one.function?.startsWith(`${app.name}/`),
-        )
-        await session.client.request('DELETE /v2/apps/:app_id', { app_id: app.id })
-        await session.print({ deleted: app.id, ...(queues.length > 0 && { queues }) }, () =>
-          [`deleted app ${name}`, ...queues.flatMap(describeRemoval)].join('\n'),
-        )
-      }),
-    )
-  addExamples(command, [['fnd apps rm shop --recursive', 'delete the app and everything in it']])
+      }
+      const queues = (await listBacklogs(session.client)).filter(
+        one => !one.deleted && one.function?.startsWith(`${app.name}/`),
+      )
+      await session.client.request('DELETE /v2/apps/:app_id', { app_id: app.id })
+      await session.print({ deleted: app.id, ...(queues.length > 0 && { queues }) }, () =>
+        [`deleted app ${name}`, ...queues.flatMap(describeRemoval)].join('\n'),
+      )
+    })
 }
 
-function withAppOptions(command: Command): Command {
+function withAppOptions(command: CliCommand): CliCommand {
   return command
     .option('--config <KEY=VALUE>', 'set a variable for all functions; repeatable', keyValue)
     .option('--annotation <KEY=JSON>', 'set an annotation; repeatable', keyJson)

@@ -1,104 +1,93 @@
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
 import { spacedNameWarnings } from '../input-warnings.ts'
 import { listSecrets, requireFn, requireOwnerApp } from '../objects.ts'
-import { addExamples, keyValue, noWaitOption } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import { keyValue, noWaitOption } from '../options.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { formatTable } from '../table.ts'
 import { canariesOf, noteCanaries, versionsOf } from './canaries.ts'
 
 type Values = Readonly<Record<string, string>>
 
-export function addConfig(program: Command, host: Host): void {
+export function addConfig(program: CliCommand): void {
   const config = program
     .command('config')
     .description('manage the environment variables of an app or a function')
-  addExamples(config, [
-    ['fnd config set shop REGION=eu', 'for all functions of the app'],
-    ['fnd config set shop/pay KEY=abc DEBUG=1', 'for one function; overrides the app'],
-    ['fnd config unset shop/pay DEBUG', 'remove a variable'],
-  ])
-  addRead(config, host)
-  addWrite(config, host)
+    .example('fnd config set shop REGION=eu', 'for all functions of the app')
+    .example('fnd config set shop/pay KEY=abc DEBUG=1', 'for one function; overrides the app')
+    .example('fnd config unset shop/pay DEBUG', 'remove a variable')
+  addRead(config)
+  addWrite(config)
 }
 
-function addRead(config: Command, host: Host): void {
-  const list = config
+function addRead(config: CliCommand): void {
+  config
     .command('list')
     .alias('ls')
     .description('list the variables')
     .argument('<app|app/fn>', 'an app, or a function as app/name')
-    .action(
-      withSession(host, async (session, path: string) => {
-        const { values } = await targetOf(session, path)
-        const rows = Object.entries(values).sort(([a], [b]) => (a < b ? -1 : 1))
-        await session.print(values, () =>
-          rows.length === 0 ? 'no variables' : formatTable(['KEY', 'VALUE'], rows),
-        )
-      }),
-    )
-  addExamples(list, [['fnd config list shop/pay', "the function's own, without the app's"]])
-  const get = config
+    .example('fnd config list shop/pay', "the function's own, without the app's")
+    .run(async (session, path: string) => {
+      const { values } = await targetOf(session, path)
+      const rows = Object.entries(values).sort(([a], [b]) => (a < b ? -1 : 1))
+      await session.print(values, () =>
+        rows.length === 0 ? 'no variables' : formatTable(['KEY', 'VALUE'], rows),
+      )
+    })
+  config
     .command('get')
     .description('print one variable')
     .argument('<app|app/fn>', 'an app, or a function as app/name')
     .argument('<key>', 'variable name')
-    .action(
-      withSession(host, async (session, path: string, key: string) => {
-        const { values } = await targetOf(session, path)
-        const value = values[key]
-        if (value === undefined) throw missingKey(path, key, values)
-        await session.print({ [key]: value }, () => value)
-      }),
-    )
-  addExamples(get, [['fnd config get shop REGION', 'print only the value']])
+    .example('fnd config get shop REGION', 'print only the value')
+    .run(async (session, path: string, key: string) => {
+      const { values } = await targetOf(session, path)
+      const value = values[key]
+      if (value === undefined) throw missingKey(path, key, values)
+      await session.print({ [key]: value }, () => value)
+    })
 }
 
-function addWrite(config: Command, host: Host): void {
-  const set = config
+function addWrite(config: CliCommand): void {
+  config
     .command('set')
     .description('set variables; running instances are replaced')
     .argument('<app|app/fn>', 'an app, or a function as app/name')
     .argument('<KEY=VALUE...>', 'variables to set', keyValue)
     .addOption(noWaitOption())
-    .action(
-      withSession(host, async (session, path: string, given: Values) => {
-        const { put, appId, fnId } = await targetOf(session, path)
-        const names = Object.keys(given)
-        const empty = names.filter(name => given[name] === '')
-        const filled = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== ''))
-        await session.print(await put(filled, empty), () => `set ${names.join(', ')}`)
-        const overrides = await secretWarnings(session, { app: appId, function: fnId }, names)
-        for (const text of [...spacedNameWarnings(names), ...overrides]) session.terminal.note(text)
-      }),
-    )
-  addExamples(set, [['fnd config set shop/pay KEY=abc DEBUG=1', 'set two variables']])
-  const unset = config
+    .example('fnd config set shop/pay KEY=abc DEBUG=1', 'set two variables')
+    .run(async (session, path: string, given: Values) => {
+      const { put, appId, fnId } = await targetOf(session, path)
+      const names = Object.keys(given)
+      const empty = names.filter(name => given[name] === '')
+      const filled = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== ''))
+      await session.print(await put(filled, empty), () => `set ${names.join(', ')}`)
+      const overrides = await secretWarnings(session, { app: appId, function: fnId }, names)
+      for (const text of [...spacedNameWarnings(names), ...overrides]) session.terminal.note(text)
+    })
+  config
     .command('unset')
     .alias('rm')
     .description('remove variables')
     .argument('<app|app/fn>', 'an app, or a function as app/name')
     .argument('<key...>', 'variable names')
     .addOption(noWaitOption())
-    .action(
-      withSession(host, async (session, path: string, keys: string[]) => {
-        const { values, put, fnId } = await targetOf(session, path)
-        const key = keys.find(one => values[one] === undefined)
-        if (key !== undefined) {
-          const canaries = fnId === undefined ? [] : canariesOf(await versionsOf(session, fnId))
-          const canary = canaries.find(one => one.config[key] !== undefined)
-          if (canary === undefined) throw missingKey(path, key, values)
-          const message = `${key} is set in v${canary.version} of ${path}, not in the current version`
-          throw new CliError('not-found', message, {
-            hint: 'deploy that version again without it, or unset it after the promotion',
-          })
-        }
-        const gone = Object.fromEntries(keys.map(key => [key, '']))
-        await session.print(await put(gone), () => `removed ${keys.join(', ')}`)
-      }),
-    )
-  addExamples(unset, [['fnd config unset shop/pay DEBUG', 'remove a variable']])
+    .example('fnd config unset shop/pay DEBUG', 'remove a variable')
+    .run(async (session, path: string, keys: string[]) => {
+      const { values, put, fnId } = await targetOf(session, path)
+      const key = keys.find(one => values[one] === undefined)
+      if (key !== undefined) {
+        const canaries = fnId === undefined ? [] : canariesOf(await versionsOf(session, fnId))
+        const canary = canaries.find(one => one.config[key] !== undefined)
+        if (canary === undefined) throw missingKey(path, key, values)
+        const message = `${key} is set in v${canary.version} of ${path}, not in the current version`
+        throw new CliError('not-found', message, {
+          hint: 'deploy that version again without it, or unset it after the promotion',
+        })
+      }
+      const gone = Object.fromEntries(keys.map(key => [key, '']))
+      await session.print(await put(gone), () => `removed ${keys.join(', ')}`)
+    })
 }
 
 interface Target {

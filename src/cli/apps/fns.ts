@@ -1,4 +1,3 @@
-import type { Command } from 'commander'
 import { shortImageReference } from '../../base/format.ts'
 import { rolloutText } from '../../model/rollout-text.ts'
 import { dataWarning } from '../../model/service-manifest.ts'
@@ -18,135 +17,124 @@ import {
   requireApp,
   requireFn,
 } from '../objects.ts'
-import { addExamples, type FnOptions, noWaitOption } from '../options.ts'
+import { type FnOptions, noWaitOption } from '../options.ts'
 import { describeScheduleWrite } from '../schedule-text.ts'
-import { type Host, withSession } from '../session.ts'
+import type { CliCommand } from '../session.ts'
 import { warnOfUpdate } from '../setting-warnings.ts'
 import { formatFields, formatTable } from '../table.ts'
 import { entries } from './apps.ts'
 import { noteCanaries } from './canaries.ts'
 import { addScale, processFields } from './processes.ts'
 
-export function addFns(program: Command, host: Host): void {
-  const fns = program.command('fns').alias('fn').description('manage functions and their settings')
-  addExamples(fns, [
-    ['fnd fns list shop', 'list the functions of an app'],
-    ['fnd fns update shop/pay --memory 256MiB', 'raise the memory limit'],
-  ])
-  addList(fns, host)
-  addSearch(fns, host)
-  addShow(fns, host)
-  addUpdate(fns, host)
-  addScale(fns, host)
-  addRemove(fns, host)
+export function addFns(program: CliCommand): void {
+  const fns = program
+    .command('fns')
+    .alias('fn')
+    .description('manage functions and their settings')
+    .example('fnd fns list shop', 'list the functions of an app')
+    .example('fnd fns update shop/pay --memory 256MiB', 'raise the memory limit')
+  addList(fns)
+  addSearch(fns)
+  addShow(fns)
+  addUpdate(fns)
+  addScale(fns)
+  addRemove(fns)
 }
 
-function addList(fns: Command, host: Host): void {
-  const command = fns
+function addList(fns: CliCommand): void {
+  fns
     .command('list')
     .alias('ls')
     .description('list the functions of one app, or of all apps')
     .argument('[app]', 'app name')
-    .action(
-      withSession(host, async (session, name?: string) => {
-        const { client } = session
-        const apps = name === undefined ? await listApps(client) : [await requireApp(client, name)]
-        const fns = await listFns(client, name === undefined ? undefined : apps[0]?.id)
-        const byApp = Map.groupBy(fns, fn => fn.app_id)
-        const found = apps.flatMap(app => (byApp.get(app.id) ?? []).map(fn => ({ app, fn })))
-        await session.print(
-          found.map(({ fn }) => fn),
-          () =>
-            found.length === 0
-              ? 'no functions yet; deploy one with: fnd deploy <file>'
-              : formatTable(
-                  ['FUNCTION', 'MEMORY', 'TIMEOUT', 'IMAGE', 'UPDATED'],
-                  found.map(({ app, fn }) => [
-                    `${app.name}/${fn.name}`,
-                    `${fn.memory} MiB`,
-                    `${fn.timeout} s`,
-                    shortImageReference(fn.image),
-                    fn.updated_at ?? '',
-                  ]),
-                ),
-        )
-      }),
-    )
-  addExamples(command, [
-    ['fnd fns list shop', 'for one app'],
-    ['fnd fns list --json', 'for all apps, as JSON'],
-  ])
+    .example('fnd fns list shop', 'for one app')
+    .example('fnd fns list --json', 'for all apps, as JSON')
+    .run(async (session, name?: string) => {
+      const { client } = session
+      const apps = name === undefined ? await listApps(client) : [await requireApp(client, name)]
+      const fns = await listFns(client, name === undefined ? undefined : apps[0]?.id)
+      const byApp = Map.groupBy(fns, fn => fn.app_id)
+      const found = apps.flatMap(app => (byApp.get(app.id) ?? []).map(fn => ({ app, fn })))
+      await session.print(
+        found.map(({ fn }) => fn),
+        () =>
+          found.length === 0
+            ? 'no functions yet; deploy one with: fnd deploy <file>'
+            : formatTable(
+                ['FUNCTION', 'MEMORY', 'TIMEOUT', 'IMAGE', 'UPDATED'],
+                found.map(({ app, fn }) => [
+                  `${app.name}/${fn.name}`,
+                  `${fn.memory} MiB`,
+                  `${fn.timeout} s`,
+                  shortImageReference(fn.image),
+                  fn.updated_at ?? '',
+                ]),
+              ),
+      )
+    })
 }
 
-function addSearch(fns: Command, host: Host): void {
-  const command = fns
+function addSearch(fns: CliCommand): void {
+  fns
     .command('search')
     .description('find functions whose app/name contains some words, ignoring case')
     .argument('<words...>', 'parts of the name')
-    .action(
-      withSession(host, async (session, words: string[]) => {
-        const query = { search: words.join(' '), limit: 1000 }
-        const { count, items } = await session.client.request('GET /fnd/v1/fns/search', { query })
-        const rows = items.map(fn => [fn.function, shortImageReference(fn.image), fn.updated_at])
-        await session.print(items, () =>
-          count === 0 ? 'no function matches' : formatTable(['FUNCTION', 'IMAGE', 'UPDATED'], rows),
-        )
-        if (count > items.length) session.terminal.note(`${count} match; add a word to see others`)
-      }),
-    )
-  addExamples(command, [['fnd fns search shop mail', 'finds shop/send-mail']])
+    .example('fnd fns search shop mail', 'finds shop/send-mail')
+    .run(async (session, words: string[]) => {
+      const query = { search: words.join(' '), limit: 1000 }
+      const { count, items } = await session.client.request('GET /fnd/v1/fns/search', { query })
+      const rows = items.map(fn => [fn.function, shortImageReference(fn.image), fn.updated_at])
+      await session.print(items, () =>
+        count === 0 ? 'no function matches' : formatTable(['FUNCTION', 'IMAGE', 'UPDATED'], rows),
+      )
+      if (count > items.length) session.terminal.note(`${count} match; add a word to see others`)
+    })
 }
 
-function addShow(fns: Command, host: Host): void {
-  const command = fns
+function addShow(fns: CliCommand): void {
+  fns
     .command('show')
     .alias('inspect')
     .description('show the settings, URL, instances and recent calls of a function')
     .argument('<app/fn>', 'function, as app/name or just its name')
-    .action(
-      withSession(host, async (session, path: string) => {
-        const { app, fn } = await requireFn(session.client, path)
-        const [running, history] = await Promise.all([
-          fetchRunningFn(session.client, fn),
-          fetchSummary(session.client, fn.id),
-        ])
-        await session.print({ ...running, history }, () => describeFn(app, running, history))
-      }),
-    )
-  addExamples(command, [['fnd fns show shop/pay', 'show the function pay of the app shop']])
+    .example('fnd fns show shop/pay', 'show the function pay of the app shop')
+    .run(async (session, path: string) => {
+      const { app, fn } = await requireFn(session.client, path)
+      const [running, history] = await Promise.all([
+        fetchRunningFn(session.client, fn),
+        fetchSummary(session.client, fn.id),
+      ])
+      await session.print({ ...running, history }, () => describeFn(app, running, history))
+    })
 }
 
-function addUpdate(fns: Command, host: Host): void {
-  const command = addFnOptions(fns.command('update'))
+function addUpdate(fns: CliCommand): void {
+  addFnOptions(fns.command('update'))
     .description('change a function; settings that you omit stay unchanged')
     .argument('<app/fn>', 'function, as app/name or just its name')
     .option('--image <image>', 'run this Docker image, or bundle:sha256-<hex>')
     .addOption(noWaitOption())
-    .action(
-      withSession(host, async (session, path: string, options: FnOptions & { image?: string }) => {
-        const { app, fn } = await requireFn(session.client, path)
-        const image = options.image && (await expandImage(session.client, fn, options.image))
-        const fields = { ...fnFieldsFrom(options, { emptyRemoves: true }), image }
-        const changed = await session.client.request('PUT /v2/fns/:fn_id', {
-          fn_id: fn.id,
-          body: fields,
-        })
-        await warnOfUpdate(session, changed.image, {
-          app: app.name,
-          name: fn.name,
-          stored: fn.annotations,
-          sent: fields.annotations,
-        })
-        if (options.image === undefined) await noteCanaries(session, fn.id, fields)
-        const write = { stored: fn.annotations, sent: options.annotation }
-        const schedules = await describeScheduleWrite(`${app.name}/${fn.name}`, write)
-        await session.print(changed, () => [`updated function ${path}`, ...schedules].join('\n'))
-      }),
-    )
-  addExamples(command, [
-    ['fnd fns update shop/pay --memory 1GiB --timeout 1m', 'change limits'],
-    ['fnd fns update shop/pay --config KEY=', 'remove a variable'],
-  ])
+    .example('fnd fns update shop/pay --memory 1GiB --timeout 1m', 'change limits')
+    .example('fnd fns update shop/pay --config KEY=', 'remove a variable')
+    .run(async (session, path: string, options: FnOptions & { image?: string }) => {
+      const { app, fn } = await requireFn(session.client, path)
+      const image = options.image && (await expandImage(session.client, fn, options.image))
+      const fields = { ...fnFieldsFrom(options, { emptyRemoves: true }), image }
+      const changed = await session.client.request('PUT /v2/fns/:fn_id', {
+        fn_id: fn.id,
+        body: fields,
+      })
+      await warnOfUpdate(session, changed.image, {
+        app: app.name,
+        name: fn.name,
+        stored: fn.annotations,
+        sent: fields.annotations,
+      })
+      if (options.image === undefined) await noteCanaries(session, fn.id, fields)
+      const write = { stored: fn.annotations, sent: options.annotation }
+      const schedules = await describeScheduleWrite(`${app.name}/${fn.name}`, write)
+      await session.print(changed, () => [`updated function ${path}`, ...schedules].join('\n'))
+    })
 }
 
 /** Expands a shortened bundle id, by searching all functions and the old versions of `fn`. */
@@ -159,23 +147,21 @@ async function expandImage(client: FndClient, fn: WireFn, image: string): Promis
   return kept.items.find(isMeant)?.image ?? image
 }
 
-function addRemove(fns: Command, host: Host): void {
-  const command = fns
+function addRemove(fns: CliCommand): void {
+  fns
     .command('rm')
     .alias('delete')
     .description('delete a function and its triggers')
     .argument('<app/fn>', 'function, as app/name or just its name')
-    .action(
-      withSession(host, async (session, path: string) => {
-        const { fn } = await requireFn(session.client, path)
-        const queues = (await listBacklogs(session.client)).filter(one => one.fn_id === fn.id)
-        await session.client.request('DELETE /v2/fns/:fn_id', { fn_id: fn.id })
-        await session.print({ deleted: fn.id, ...(queues.length > 0 && { queues }) }, () =>
-          [`deleted function ${path}`, ...queues.flatMap(describeRemoval)].join('\n'),
-        )
-      }),
-    )
-  addExamples(command, [['fnd fns rm shop/pay', 'delete the function pay of the app shop']])
+    .example('fnd fns rm shop/pay', 'delete the function pay of the app shop')
+    .run(async (session, path: string) => {
+      const { fn } = await requireFn(session.client, path)
+      const queues = (await listBacklogs(session.client)).filter(one => one.fn_id === fn.id)
+      await session.client.request('DELETE /v2/fns/:fn_id', { fn_id: fn.id })
+      await session.print({ deleted: fn.id, ...(queues.length > 0 && { queues }) }, () =>
+        [`deleted function ${path}`, ...queues.flatMap(describeRemoval)].join('\n'),
+      )
+    })
 }
 
 /** Describes the pinned image, and whether its tag has moved since. */

@@ -1,47 +1,40 @@
-/** `fnd fns scale`, and the process types in the output of other commands. */
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
 import type { WireProcessType } from '../../wire/functions.ts'
 import type { Deployed } from '../deploy/types.ts'
 import { fetchRunningFn, requireFn } from '../objects.ts'
-import { addExamples } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import type { CliCommand } from '../session.ts'
 
 const setting = functionSettings.processes.counts
 
-export function addScale(fns: Command, host: Host): void {
-  const command = fns
+export function addScale(fns: CliCommand): void {
+  fns
     .command('scale')
     .description("set how many processes of a Procfile's types run in the cluster")
     .argument('<app/fn>', 'web service, as app/name or just its name')
     .argument('<type=count...>', 'counts to change; those of other types stay')
-    .action(
-      withSession(host, async (session, path: string, pairs: readonly string[]) => {
-        const given = setting.type.read(pairs.join())
-        if (given === undefined) throw new CliError('usage', `expected ${setting.type.syntax}`)
-        const { fn } = await requireFn(session.client, path)
-        const { process_types: types = [] } = await fetchRunningFn(session.client, fn)
-        const counts = new Map(types.map(({ type, count }) => [type, given.get(type) ?? count]))
-        for (const [type, count] of given) {
-          if (counts.has(type) || count === 0) continue
-          throw new CliError('usage', `${path} has no process type ${type}`, {
-            hint:
-              counts.size > 0
-                ? `it has: ${[...counts.keys()].join(', ')}`
-                : 'add it to the Procfile',
-          })
-        }
-        const text = Array.from(counts, pair => pair.join('=')).join()
-        const annotations = { [annotationKeyOf(setting)]: text }
-        await session.client.request('PUT /v2/fns/:fn_id', { fn_id: fn.id, body: { annotations } })
-        await session.print(
-          Object.fromEntries(counts),
-          () => `${path} is set to run ${text || 'no processes'}`,
-        )
-      }),
-    )
-  addExamples(command, [['fnd fns scale shop/web worker=3 clock=0', 'three workers, no clock']])
+    .example('fnd fns scale shop/web worker=3 clock=0', 'three workers, no clock')
+    .run(async (session, path: string, pairs: readonly string[]) => {
+      const given = setting.type.read(pairs.join())
+      if (given === undefined) throw new CliError('usage', `expected ${setting.type.syntax}`)
+      const { fn } = await requireFn(session.client, path)
+      const { process_types: types = [] } = await fetchRunningFn(session.client, fn)
+      const counts = new Map(types.map(({ type, count }) => [type, given.get(type) ?? count]))
+      for (const [type, count] of given) {
+        if (counts.has(type) || count === 0) continue
+        throw new CliError('usage', `${path} has no process type ${type}`, {
+          hint:
+            counts.size > 0 ? `it has: ${[...counts.keys()].join(', ')}` : 'add it to the Procfile',
+        })
+      }
+      const text = Array.from(counts, pair => pair.join('=')).join()
+      const annotations = { [annotationKeyOf(setting)]: text }
+      await session.client.request('PUT /v2/fns/:fn_id', { fn_id: fn.id, body: { annotations } })
+      await session.print(
+        Object.fromEntries(counts),
+        () => `${path} is set to run ${text || 'no processes'}`,
+      )
+    })
 }
 
 export function processNotes({ app, fn, processes = {} }: Deployed): string[] {

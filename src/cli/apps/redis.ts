@@ -1,9 +1,8 @@
-import type { Command } from 'commander'
 import { isLoopback } from '../../base/address.ts'
 import type { WireRedis } from '../../wire/redis.ts'
 import { requireApp } from '../objects.ts'
-import { addExamples, noWaitOption } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import { noWaitOption } from '../options.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { formatFields, formatTable } from '../table.ts'
 
 const changes = [
@@ -34,46 +33,40 @@ const changes = [
   },
 ] as const
 
-export function addRedis(program: Command, host: Host): void {
+export function addRedis(program: CliCommand): void {
   const redis = program
     .command('redis')
     .description('give an app a built-in Redis, for sessions, sockets, caches and queues')
-  addExamples(redis, [
-    ['fnd redis enable shop', 'its instances get REDIS_URL'],
-    ['fnd redis url shop', 'for redis-cli -u and other programs'],
-  ])
-  const add = (
-    name: string,
-    text: string,
-    run: (session: Session, app: string) => Promise<void>,
-  ) => {
-    const command = redis.command(name).description(text).argument('<app>', 'app name')
-    command.action(withSession(host, run))
-    addExamples(command, [[`fnd redis ${name} shop`, 'for the app shop']])
-    return command
-  }
+    .example('fnd redis enable shop', 'its instances get REDIS_URL')
+    .example('fnd redis url shop', 'for redis-cli -u and other programs')
+  const add = (name: string, description: string) =>
+    redis
+      .command(name)
+      .description(description)
+      .argument('<app>', 'app name')
+      .example(`fnd redis ${name} shop`, 'for the app shop')
   for (const { name, description, route, done } of changes) {
-    const command = add(name, description, async (session, app) => {
+    const command = add(name, description).run(async (session, app: string) => {
       const state = await session.client.request(route, await appInput(session, app))
       const notes = name === 'enable' ? notConnected(state).map(text => `note: ${text}`) : []
       await session.print(state, () => [done(app), ...notes].join('\n'))
     })
     if (name !== 'flush') command.addOption(noWaitOption())
   }
-  add('url', "print a URL of the node that is asked, with the app's password", printUrl)
-  add('info', "show an app's keys, size and connections", async (session, app) => {
+  add('url', "print a URL of the node that is asked, with the app's password").run(printUrl)
+  add('info', "show an app's keys, size and connections").run(async (session, app: string) => {
     const state = await session.client.request(
       'GET /fnd/v1/apps/:app_id/redis',
       await appInput(session, app),
     )
     await session.print(state, () => describe(app, state))
   })
-  const list = redis
+  redis
     .command('list')
     .alias('ls')
     .description('list the apps that have Redis, the largest first')
-    .action(withSession(host, listUsage))
-  addExamples(list, [['fnd redis list', 'keys, size and connections of each']])
+    .example('fnd redis list', 'keys, size and connections of each')
+    .run(listUsage)
 }
 
 async function listUsage(session: Session): Promise<void> {

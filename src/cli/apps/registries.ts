@@ -1,9 +1,7 @@
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { readTextFile } from '../env-file.ts'
 import { requireApp } from '../objects.ts'
-import { addExamples } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import type { CliCommand } from '../session.ts'
 import { formatTable } from '../table.ts'
 
 interface SetOptions {
@@ -12,22 +10,20 @@ interface SetOptions {
   readonly identityTokenStdin?: boolean
 }
 
-export function addRegistries(program: Command, host: Host): void {
+export function addRegistries(program: CliCommand): void {
   const registries = program
     .command('registries')
     .alias('registry')
     .description("manage an app's credentials for Docker registries")
-  addExamples(registries, [
-    ['fnd registries set shop registry.example --username ada --password-stdin', 'log in'],
-    ['fnd registries ls shop', 'list registries and user names'],
-  ])
-  addSet(registries, host)
-  addList(registries, host)
-  addRemove(registries, host)
+    .example('fnd registries set shop registry.example --username ada --password-stdin', 'log in')
+    .example('fnd registries ls shop', 'list registries and user names')
+  addSet(registries)
+  addList(registries)
+  addRemove(registries)
 }
 
-function addSet(registries: Command, host: Host): void {
-  const command = registries
+function addSet(registries: CliCommand): void {
+  registries
     .command('set')
     .description('set or replace credentials; they cannot be read back')
     .argument('<app>', 'app name')
@@ -35,74 +31,69 @@ function addSet(registries: Command, host: Host): void {
     .option('--username <name>', 'user name, for --password-stdin')
     .option('--password-stdin', 'read the password or access token from standard input')
     .option('--identity-token-stdin', 'read a `docker login` identity token from standard input')
-    .action(
-      withSession(host, async (session, name: string, registry: string, options: SetOptions) => {
-        const isToken = options.identityTokenStdin === true
-        if (isToken === (options.passwordStdin === true)) {
-          throw new CliError('usage', 'pass either --password-stdin or --identity-token-stdin', {
-            hint: 'a secret on the command line would be visible to every user of this machine',
-          })
-        }
-        const secret = readTextFile('-').replace(/\r?\n$/, '')
-        const app = await requireApp(session.client, name)
-        const body = isToken
-          ? { identity_token: secret }
-          : { username: options.username ?? '', password: secret }
-        const set = await session.client.request('PUT /fnd/v1/apps/:app_id/registries/:host', {
-          app_id: app.id,
-          host: registry,
-          body,
-        })
-        await session.print(set, () => `set credentials of app ${name} for ${set.host}`)
-      }),
+    .example(
+      'fnd registries set shop docker.io --username ada --password-stdin < token',
+      'from a file',
     )
-  addExamples(command, [
-    ['fnd registries set shop docker.io --username ada --password-stdin < token', 'from a file'],
-  ])
+    .run(async (session, name: string, registry: string, options: SetOptions) => {
+      const isToken = options.identityTokenStdin === true
+      if (isToken === (options.passwordStdin === true)) {
+        throw new CliError('usage', 'pass either --password-stdin or --identity-token-stdin', {
+          hint: 'a secret on the command line would be visible to every user of this machine',
+        })
+      }
+      const secret = readTextFile('-').replace(/\r?\n$/, '')
+      const app = await requireApp(session.client, name)
+      const body = isToken
+        ? { identity_token: secret }
+        : { username: options.username ?? '', password: secret }
+      const set = await session.client.request('PUT /fnd/v1/apps/:app_id/registries/:host', {
+        app_id: app.id,
+        host: registry,
+        body,
+      })
+      await session.print(set, () => `set credentials of app ${name} for ${set.host}`)
+    })
 }
 
-function addList(registries: Command, host: Host): void {
-  const command = registries
+function addList(registries: CliCommand): void {
+  registries
     .command('list')
     .alias('ls')
     .description('list the registries that an app has credentials for')
     .argument('<app>', 'app name')
-    .action(
-      withSession(host, async (session, name: string) => {
-        const app = await requireApp(session.client, name)
-        const { items } = await session.client.request('GET /fnd/v1/apps/:app_id/registries', {
-          app_id: app.id,
-        })
-        await session.print(items, () =>
-          items.length === 0
-            ? `app ${name} has no registry credentials`
-            : formatTable(
-                ['REGISTRY', 'USERNAME', 'UPDATED'],
-                items.map(one => [one.host, one.username, one.updated_at]),
-              ),
-        )
-      }),
-    )
-  addExamples(command, [['fnd registries ls shop', 'as a table']])
+    .example('fnd registries ls shop', 'as a table')
+    .run(async (session, name: string) => {
+      const app = await requireApp(session.client, name)
+      const { items } = await session.client.request('GET /fnd/v1/apps/:app_id/registries', {
+        app_id: app.id,
+      })
+      await session.print(items, () =>
+        items.length === 0
+          ? `app ${name} has no registry credentials`
+          : formatTable(
+              ['REGISTRY', 'USERNAME', 'UPDATED'],
+              items.map(one => [one.host, one.username, one.updated_at]),
+            ),
+      )
+    })
 }
 
-function addRemove(registries: Command, host: Host): void {
-  const command = registries
+function addRemove(registries: CliCommand): void {
+  registries
     .command('rm')
     .alias('delete')
     .description('remove the credentials for a registry')
     .argument('<app>', 'app name')
     .argument('<registry>', 'host or host:port')
-    .action(
-      withSession(host, async (session, name: string, registry: string) => {
-        const app = await requireApp(session.client, name)
-        await session.client.request('DELETE /fnd/v1/apps/:app_id/registries/:host', {
-          app_id: app.id,
-          host: registry,
-        })
-        const text = `removed credentials of app ${name} for ${registry}`
-        await session.print({ deleted: registry }, () => text)
-      }),
-    )
-  addExamples(command, [['fnd registries rm shop registry.example', 'log out']])
+    .example('fnd registries rm shop registry.example', 'log out')
+    .run(async (session, name: string, registry: string) => {
+      const app = await requireApp(session.client, name)
+      await session.client.request('DELETE /fnd/v1/apps/:app_id/registries/:host', {
+        app_id: app.id,
+        host: registry,
+      })
+      const text = `removed credentials of app ${name} for ${registry}`
+      await session.print({ deleted: registry }, () => text)
+    })
 }

@@ -1,68 +1,59 @@
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
 import { type EnvFiles, envFile, readTextFile } from '../env-file.ts'
 import { listSecrets, type Owner, requireFn, requireOwnerApp } from '../objects.ts'
-import { addExamples, noWaitOption } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import { noWaitOption } from '../options.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { formatTable } from '../table.ts'
 
 interface SetOptions {
   readonly envFile?: EnvFiles
 }
 
-export function addSecrets(program: Command, host: Host): void {
+export function addSecrets(program: CliCommand): void {
   const secrets = program
     .command('secrets')
     .alias('secret')
     .description('manage secrets: encrypted variables that cannot be read back')
-  addExamples(secrets, [
-    ['fnd secrets set shop DB_PASSWORD', 'prompt for the value; for the whole app'],
-    ['fnd secrets list shop', 'list the names'],
-  ])
-  const set = secrets
+    .example('fnd secrets set shop DB_PASSWORD', 'prompt for the value; for the whole app')
+    .example('fnd secrets list shop', 'list the names')
+  secrets
     .command('set')
     .description('set secrets; running instances are replaced')
     .argument('<app|app/fn>', 'an app, or a function as app/name')
     .argument('[NAME[=VALUE]...]', 'secrets to set; a missing value is read from standard input')
     .option('--env-file <file>', 'set all variables of a .env file; repeatable', envFile)
     .addOption(noWaitOption())
-    .action(withSession(host, setSecrets))
-  addExamples(set, [
-    ['fnd secrets set shop/pay SIGNING_KEY < key.pem', 'for one function'],
-    ['fnd secrets set shop --env-file .env.production', 'several in one change'],
-  ])
-  const list = secrets
+    .example('fnd secrets set shop/pay SIGNING_KEY < key.pem', 'for one function')
+    .example('fnd secrets set shop --env-file .env.production', 'several in one change')
+    .run(setSecrets)
+  secrets
     .command('list')
     .alias('ls')
     .description('list the names of secrets')
     .argument('<app|app/fn>', 'an app, or a function as app/name')
-    .action(
-      withSession(host, async (session, owner: string) => {
-        const items = await listSecrets(session.client, await requireOwner(session, owner))
-        const rows = items.map(one => [one.name, one.updated_at])
-        await session.print(items, () =>
-          rows.length === 0 ? 'no secrets' : formatTable(['NAME', 'UPDATED'], rows),
-        )
-      }),
-    )
-  addExamples(list, [['fnd secrets list shop/pay', "the function's own, without the app's"]])
-  const unset = secrets
+    .example('fnd secrets list shop/pay', "the function's own, without the app's")
+    .run(async (session, owner: string) => {
+      const items = await listSecrets(session.client, await requireOwner(session, owner))
+      const rows = items.map(one => [one.name, one.updated_at])
+      await session.print(items, () =>
+        rows.length === 0 ? 'no secrets' : formatTable(['NAME', 'UPDATED'], rows),
+      )
+    })
+  secrets
     .command('unset')
     .alias('rm')
     .description('remove secrets')
     .argument('<app|app/fn>', 'an app, or a function as app/name')
     .argument('<name...>', 'secret names')
     .addOption(noWaitOption())
-    .action(
-      withSession(host, async (session, owner: string, names: string[]) => {
-        const found = await requireOwner(session, owner)
-        const { items } = await update(session, found, { unset: names })
-        await session.print(items, () => `removed ${names.join(', ')}`)
-      }),
-    )
-  addExamples(unset, [['fnd secrets unset shop DB_PASSWORD', 'remove a secret']])
+    .example('fnd secrets unset shop DB_PASSWORD', 'remove a secret')
+    .run(async (session, owner: string, names: string[]) => {
+      const found = await requireOwner(session, owner)
+      const { items } = await update(session, found, { unset: names })
+      await session.print(items, () => `removed ${names.join(', ')}`)
+    })
 }
 
 async function requireOwner({ client }: Session, name: string): Promise<Owner> {

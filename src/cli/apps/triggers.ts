@@ -1,4 +1,3 @@
-import type { Command } from 'commander'
 import { hostAnnotations } from '../../model/hosts.ts'
 import { methodsSetting } from '../../model/methods.ts'
 import type { WireTrigger } from '../../wire/objects.ts'
@@ -14,8 +13,8 @@ import {
   requireFn,
   requireTrigger,
 } from '../objects.ts'
-import { addExamples, collectValues } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import { collectValues } from '../options.ts'
+import type { CliCommand } from '../session.ts'
 import { formatFields, formatTable } from '../table.ts'
 import { entries } from './apps.ts'
 
@@ -31,51 +30,47 @@ function triggerAnnotations({ method, ...hosts }: TriggerOptions): Record<string
   }
 }
 
-export function addTriggers(program: Command, host: Host): void {
+export function addTriggers(program: CliCommand): void {
   const triggers = program
     .command('triggers')
     .alias('trigger')
     .description('manage triggers, which map URLs to functions')
-  addExamples(triggers, [
-    ['fnd triggers list shop', 'list the URLs of an app'],
-    ['fnd triggers create shop/pay pay-v2 --path /v2/pay', 'add a URL'],
-  ])
-  addList(triggers, host)
-  addShow(triggers, host)
-  addCreate(triggers, host)
-  addRemove(triggers, host)
+    .example('fnd triggers list shop', 'list the URLs of an app')
+    .example('fnd triggers create shop/pay pay-v2 --path /v2/pay', 'add a URL')
+  addList(triggers)
+  addShow(triggers)
+  addCreate(triggers)
+  addRemove(triggers)
 }
 
-function addList(triggers: Command, host: Host): void {
-  const command = triggers
+function addList(triggers: CliCommand): void {
+  triggers
     .command('list')
     .alias('ls')
     .description('list the triggers of an app or a function')
     .argument('<app|app/fn>', 'an app, or a function as app/name')
-    .action(
-      withSession(host, async (session, path: string) => {
-        const { client } = session
-        const { app, fn } = path.includes('/')
-          ? await requireFn(client, path)
-          : { app: await requireApp(client, path), fn: undefined }
-        const found = await listTriggers(client, app.id, fn?.id)
-        const fns = fn === undefined ? await listFns(client, app.id) : [fn]
-        const fnNames = new Map(fns.map(one => [one.id, one.name]))
-        await session.print(found, () =>
-          found.length === 0
-            ? `no triggers; create one with: fnd triggers create ${app.name}/<fn> <name> --path /x`
-            : formatTable(
-                ['TRIGGER', 'PATH', 'URL'],
-                found.map(one => [
-                  `${app.name}/${fnNames.get(one.fn_id) ?? one.fn_id}/${one.name}`,
-                  addressText(one),
-                  endpointOf(one, httpEndpoint) ?? '',
-                ]),
-              ),
-        )
-      }),
-    )
-  addExamples(command, [['fnd triggers list shop', 'for all functions of the app']])
+    .example('fnd triggers list shop', 'for all functions of the app')
+    .run(async (session, path: string) => {
+      const { client } = session
+      const { app, fn } = path.includes('/')
+        ? await requireFn(client, path)
+        : { app: await requireApp(client, path), fn: undefined }
+      const found = await listTriggers(client, app.id, fn?.id)
+      const fns = fn === undefined ? await listFns(client, app.id) : [fn]
+      const fnNames = new Map(fns.map(one => [one.id, one.name]))
+      await session.print(found, () =>
+        found.length === 0
+          ? `no triggers; create one with: fnd triggers create ${app.name}/<fn> <name> --path /x`
+          : formatTable(
+              ['TRIGGER', 'PATH', 'URL'],
+              found.map(one => [
+                `${app.name}/${fnNames.get(one.fn_id) ?? one.fn_id}/${one.name}`,
+                addressText(one),
+                endpointOf(one, httpEndpoint) ?? '',
+              ]),
+            ),
+      )
+    })
 }
 
 function addressText({ source, annotations }: WireTrigger): string {
@@ -83,22 +78,20 @@ function addressText({ source, annotations }: WireTrigger): string {
   return Array.isArray(methods) ? `${methods.join()} ${source}` : source
 }
 
-function addShow(triggers: Command, host: Host): void {
-  const command = triggers
+function addShow(triggers: CliCommand): void {
+  triggers
     .command('show')
     .alias('inspect')
     .description('show a trigger')
     .argument('<app/fn/trigger>', 'trigger, as app/function/name')
-    .action(
-      withSession(host, async (session, path: string) => {
-        const { trigger } = await requireTrigger(session.client, path)
-        await session.print(trigger, () => describeTrigger(path, trigger))
-      }),
-    )
-  addExamples(command, [['fnd triggers show shop/pay/pay', 'show its path and URL']])
+    .example('fnd triggers show shop/pay/pay', 'show its path and URL')
+    .run(async (session, path: string) => {
+      const { trigger } = await requireTrigger(session.client, path)
+      await session.print(trigger, () => describeTrigger(path, trigger))
+    })
 }
 
-function addCreate(triggers: Command, host: Host): void {
+function addCreate(triggers: CliCommand): void {
   const command = triggers
     .command('create')
     .description('add a URL to a function')
@@ -110,8 +103,13 @@ function addCreate(triggers: Command, host: Host): void {
       'accept only this HTTP method; repeatable (default: all)',
       collectValues,
     )
-  addHostOptions(command).action(
-    withSession(host, async (session, path: string, name: string, options: TriggerOptions) => {
+  addHostOptions(command)
+    .example('fnd triggers create shop/pay pay-v2 --path /v2/pay', 'at /t/shop/v2/pay')
+    .example(
+      "fnd triggers create shop/user user --path '/users/:id' --method GET",
+      'at /t/shop/users/7',
+    )
+    .run(async (session, path: string, name: string, options: TriggerOptions) => {
       checkPathFlag(session, options.path)
       const { app, fn } = await requireFn(session.client, path)
       const trigger = await session.client.request('POST /v2/triggers', {
@@ -125,28 +123,21 @@ function addCreate(triggers: Command, host: Host): void {
         },
       })
       await session.print(trigger, () => endpointOf(trigger, httpEndpoint) ?? `created ${name}`)
-    }),
-  )
-  addExamples(command, [
-    ['fnd triggers create shop/pay pay-v2 --path /v2/pay', 'at /t/shop/v2/pay'],
-    ["fnd triggers create shop/user user --path '/users/:id' --method GET", 'at /t/shop/users/7'],
-  ])
+    })
 }
 
-function addRemove(triggers: Command, host: Host): void {
-  const command = triggers
+function addRemove(triggers: CliCommand): void {
+  triggers
     .command('rm')
     .alias('delete')
     .description('delete a trigger')
     .argument('<app/fn/trigger>', 'trigger, as app/function/name')
-    .action(
-      withSession(host, async (session, path: string) => {
-        const { trigger } = await requireTrigger(session.client, path)
-        await session.client.request('DELETE /v2/triggers/:trigger_id', { trigger_id: trigger.id })
-        await session.print({ deleted: trigger.id }, () => `deleted trigger ${path}`)
-      }),
-    )
-  addExamples(command, [['fnd triggers rm shop/pay/pay-v2', 'the function is kept']])
+    .example('fnd triggers rm shop/pay/pay-v2', 'the function is kept')
+    .run(async (session, path: string) => {
+      const { trigger } = await requireTrigger(session.client, path)
+      await session.client.request('DELETE /v2/triggers/:trigger_id', { trigger_id: trigger.id })
+      await session.print({ deleted: trigger.id }, () => `deleted trigger ${path}`)
+    })
 }
 
 function describeTrigger(path: string, trigger: WireTrigger): string {

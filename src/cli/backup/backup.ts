@@ -1,13 +1,11 @@
 import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from 'node:fs'
 import { dirname } from 'node:path'
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { fsyncDirSync } from '../../base/fsync.ts'
-import { addExamples } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import type { CliCommand, Session } from '../session.ts'
 
-export function addBackup(program: Command, host: Host): void {
-  const command = program
+export function addBackup(program: CliCommand): void {
+  program
     .command('backup')
     .description("back up a running cluster; the file contains the cluster's secrets")
     .argument(
@@ -15,33 +13,29 @@ export function addBackup(program: Command, host: Host): void {
       'output file, or - for standard output (default: named after the cluster and log index)',
     )
     .option('--force', 'overwrite an existing file')
-    .action(
-      withSession(host, async (session, file: string | undefined, options: { force?: boolean }) => {
-        const response = await session.client.open('GET /fnd/v1/backup')
-        if (!response.ok || response.body === null) throw await session.client.failure(response)
-        const path = file ?? nameFrom(response)
-        warnOfMissing(session, response)
-        if (path === '-') {
-          for await (const chunk of chunksOf(response)) await session.terminal.write(chunk)
-          return
-        }
-        if (existsSync(path) && options.force !== true) {
-          await response.body.cancel()
-          throw new CliError('usage', `${path} exists`, { hint: 'replace it with --force' })
-        }
-        const bytes = await save(session, response, path)
-        const index = Number(response.headers.get('fnd-applied-index'))
-        await session.print(
-          { file: path, bytes, index },
-          () => `saved entry ${index} to ${path}: ${bytes} bytes`,
-        )
-      }),
-    )
-  addExamples(command, [
-    ['fnd backup', 'write to the current directory'],
-    ['fnd backup /var/backups/fnd --force', 'overwrite the previous backup'],
-    ['fnd backup - | gpg -e -r ops > fnd.gpg', 'encrypt the backup'],
-  ])
+    .example('fnd backup', 'write to the current directory')
+    .example('fnd backup /var/backups/fnd --force', 'overwrite the previous backup')
+    .example('fnd backup - | gpg -e -r ops > fnd.gpg', 'encrypt the backup')
+    .run(async (session, file: string | undefined, options: { force?: boolean }) => {
+      const response = await session.client.open('GET /fnd/v1/backup')
+      if (!response.ok || response.body === null) throw await session.client.failure(response)
+      const path = file ?? nameFrom(response)
+      warnOfMissing(session, response)
+      if (path === '-') {
+        for await (const chunk of chunksOf(response)) await session.terminal.write(chunk)
+        return
+      }
+      if (existsSync(path) && options.force !== true) {
+        await response.body.cancel()
+        throw new CliError('usage', `${path} exists`, { hint: 'replace it with --force' })
+      }
+      const bytes = await save(session, response, path)
+      const index = Number(response.headers.get('fnd-applied-index'))
+      await session.print(
+        { file: path, bytes, index },
+        () => `saved entry ${index} to ${path}: ${bytes} bytes`,
+      )
+    })
 }
 
 function warnOfMissing({ terminal }: Session, response: Response): void {

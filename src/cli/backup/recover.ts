@@ -1,9 +1,7 @@
 import { resolve } from 'node:path'
-import type { Command } from 'commander'
 import type { DataSummary } from '../../backup/offline.ts'
 import { CliError } from '../../base/cli-error.ts'
-import { addExamples } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { warnOfMissing } from './restore.ts'
 
 /** The word that an operator types to accept the possible loss. */
@@ -15,36 +13,32 @@ const damageText = [
   'redis.mdb is kept in store/, with the suffix .damaged. These items are damaged:',
 ].join('\n')
 
-export function addRecover(program: Command, host: Host): void {
-  const command = program
+export function addRecover(program: CliCommand): void {
+  program
     .command('recover')
     .description(
       'turn a surviving node into a new cluster after quorum is lost, or drop damaged data',
     )
     .requiredOption('--data <dir>', 'data directory of the node, which must be stopped')
     .option('--yes', 'skip the confirmation prompt')
-    .action(
-      withSession(host, async (session, options: { data: string; yes?: boolean }) => {
-        const dataDir = resolve(options.data)
-        const { inspectData, recoverData } = await import('../../backup/offline.ts')
-        const found = await inspectData(dataDir)
-        session.terminal.note(warningText(found, dataDir))
-        if (options.yes !== true) await confirm(session)
-        const done = await recoverData(dataDir)
-        await session.print(
-          done,
-          () =>
-            `recovered: node ${done.nodeId} is a cluster of one, from entry ${done.index}\n` +
-            `start it with: fnd --data ${options.data}\n` +
-            'then empty the data directory of every other node and join it; `fnd token` shows how',
-        )
-        warnOfMissing(session, done.missing, 'is not on this node')
-      }),
-    )
-  addExamples(command, [
-    ['fnd recover --data /var/lib/fnd', 'show what may be lost, then confirm'],
-    ['fnd recover --data /var/lib/fnd --yes', 'in a script'],
-  ])
+    .example('fnd recover --data /var/lib/fnd', 'show what may be lost, then confirm')
+    .example('fnd recover --data /var/lib/fnd --yes', 'in a script')
+    .run(async (session, options: { data: string; yes?: boolean }) => {
+      const dataDir = resolve(options.data)
+      const { inspectData, recoverData } = await import('../../backup/offline.ts')
+      const found = await inspectData(dataDir)
+      session.terminal.note(warningText(found, dataDir))
+      if (options.yes !== true) await confirm(session)
+      const done = await recoverData(dataDir)
+      await session.print(
+        done,
+        () =>
+          `recovered: node ${done.nodeId} is a cluster of one, from entry ${done.index}\n` +
+          `start it with: fnd --data ${options.data}\n` +
+          'then empty the data directory of every other node and join it; `fnd token` shows how',
+      )
+      warnOfMissing(session, done.missing, 'is not on this node')
+    })
 }
 
 function warningText(found: DataSummary, dataDir: string): string {

@@ -1,47 +1,41 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import type { Command } from 'commander'
 import type { RestoredBackup } from '../../backup/offline.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
-import { addExamples } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import type { CliCommand, Session } from '../session.ts'
 
-export function addRestore(program: Command, host: Host): void {
-  const command = program
+export function addRestore(program: CliCommand): void {
+  program
     .command('restore')
     .description('restore a backup into the data directory of a new cluster')
     .argument('<file>', 'file from fnd backup, or - for standard input')
     .requiredOption('--data <dir>', 'a new or empty directory')
     .option('--paused', 'run no queued calls or schedules until `fnd calls resume`')
-    .action(
-      withSession(host, async (session, file: string, options: { data: string; paused?: true }) => {
-        const dataDir = resolve(options.data)
-        const path = file === '-' ? '/dev/stdin' : resolve(file)
-        if (!existsSync(path)) throw new CliError('usage', `there is no file ${file}`)
-        const { isFreeToRestore, restoreBackup } = await import('../../backup/offline.ts')
-        if (!isFreeToRestore(dataDir)) {
-          throw new CliError('usage', `${dataDir} is not empty`, {
-            hint: 'a restore never overwrites data; choose a new or empty directory',
-          })
-        }
-        const done = await restoreBackup(path, dataDir, options.paused === true)
-        await session.print(
-          done,
-          () =>
-            `restored entry ${done.index} into ${dataDir}\n` +
-            `start it with: fnd --data ${options.data}\n` +
-            'It is a new cluster of one node. Other nodes can join with empty data directories.\n' +
-            queueText(done),
-        )
-        warnOfMissing(session, done.missing, 'was on no node when the backup was made')
-      }),
-    )
-  addExamples(command, [
-    ['fnd restore fnd.backup --data ./fnd-data', 'then: fnd --data ./fnd-data'],
-    ['fnd restore fnd.backup --data ./drill --paused', 'test a backup beside production'],
-    ['gpg -d fnd.gpg | fnd restore - --data ./fnd-data', 'restore an encrypted backup'],
-  ])
+    .example('fnd restore fnd.backup --data ./fnd-data', 'then: fnd --data ./fnd-data')
+    .example('fnd restore fnd.backup --data ./drill --paused', 'test a backup beside production')
+    .example('gpg -d fnd.gpg | fnd restore - --data ./fnd-data', 'restore an encrypted backup')
+    .run(async (session, file: string, options: { data: string; paused?: true }) => {
+      const dataDir = resolve(options.data)
+      const path = file === '-' ? '/dev/stdin' : resolve(file)
+      if (!existsSync(path)) throw new CliError('usage', `there is no file ${file}`)
+      const { isFreeToRestore, restoreBackup } = await import('../../backup/offline.ts')
+      if (!isFreeToRestore(dataDir)) {
+        throw new CliError('usage', `${dataDir} is not empty`, {
+          hint: 'a restore never overwrites data; choose a new or empty directory',
+        })
+      }
+      const done = await restoreBackup(path, dataDir, options.paused === true)
+      await session.print(
+        done,
+        () =>
+          `restored entry ${done.index} into ${dataDir}\n` +
+          `start it with: fnd --data ${options.data}\n` +
+          'It is a new cluster of one node. Other nodes can join with empty data directories.\n' +
+          queueText(done),
+      )
+      warnOfMissing(session, done.missing, 'was on no node when the backup was made')
+    })
 }
 
 function queueText({ paused, calls, schedules }: RestoredBackup): string {

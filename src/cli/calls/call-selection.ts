@@ -24,7 +24,7 @@ export function callIdOf(call: string): string {
 
 const allStates = 'waiting, delayed, running, unfinished, done, failed, cancelled'
 
-export function addFilterOptions(command: Command, states = allStates): Command {
+export function addFilterOptions<C extends Command>(command: C, states = allStates): C {
   if (states.includes('failed')) {
     command.addOption(new Option('--failed', 'select failed calls').conflicts('state'))
   }

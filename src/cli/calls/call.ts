@@ -1,11 +1,10 @@
-import { type Command, InvalidArgumentError, Option } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import { CliError, type ExitReason } from '../../base/cli-error.ts'
 import { bodyFrom, detectContentType } from '../body.ts'
 import { messageOf } from '../client.ts'
 import { queueHeaderWarnings } from '../input-warnings.ts'
 import { findCallee, withCallToken } from '../limits/callee.ts'
-import { addExamples } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { type RequestOptions, sendTestRequest } from './test-request.ts'
 
 export interface CallOptions {
@@ -29,8 +28,8 @@ function requestOption(flags: string, description: string): Option {
   return new Option(flags, description).conflicts('async')
 }
 
-export function addCall(program: Command, host: Host): void {
-  const command = program
+export function addCall(program: CliCommand): void {
+  program
     .command('call')
     .alias('invoke')
     .description('call a function and print its response')
@@ -49,15 +48,13 @@ export function addCall(program: Command, host: Host): void {
     .addOption(
       queueOption('--idempotency-key <key>', 'queue the call only once per key within a day'),
     )
-    .action(withSession(host, call))
-  addExamples(command, [
-    ['fnd call default/hello -d \'{"name":"Ada"}\'', 'send text'],
-    ['fnd call default/resize -d @photo.jpg > small.jpg', 'send a file'],
-    ["fnd call shop/site -X GET --path '/cart?id=7'", 'request a route'],
-    ['cat big.csv | fnd call default/load', 'stream standard input'],
-    ['fnd call --async shop/mail -d @order.json', 'queue the call durably'],
-    ['fnd call default/hello --json', 'print status, headers, call id and body'],
-  ])
+    .example('fnd call default/hello -d \'{"name":"Ada"}\'', 'send text')
+    .example('fnd call default/resize -d @photo.jpg > small.jpg', 'send a file')
+    .example("fnd call shop/site -X GET --path '/cart?id=7'", 'request a route')
+    .example('cat big.csv | fnd call default/load', 'stream standard input')
+    .example('fnd call --async shop/mail -d @order.json', 'queue the call durably')
+    .example('fnd call default/hello --json', 'print status, headers, call id and body')
+    .run(call)
 }
 
 /** Parses a repeatable `Name: value`. */

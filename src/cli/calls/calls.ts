@@ -1,9 +1,8 @@
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import type { WireCall } from '../../wire/calls.ts'
 import { idPattern } from '../backlogs.ts'
-import { addExamples, wholeNumber } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import { wholeNumber } from '../options.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { formatFields, formatTable } from '../table.ts'
 import { explainUnknownCommands } from '../unknown-command.ts'
 import { notePause, printResponse } from './call.ts'
@@ -20,44 +19,33 @@ import { addQueueControls } from './queue-controls.ts'
 const previewBytesMax = 400
 const errorLinesMax = 30
 
-export function addCalls(program: Command, host: Host): void {
+export function addCalls(program: CliCommand): void {
   const calls = program
     .command('calls')
     .description('inspect, pause, cancel and retry queued calls')
-  addExamples(calls, [
-    ['fnd calls --failed', 'list calls that failed permanently'],
-    ['fnd calls redrive --failed shop/mail', 'run them again after a fix'],
-  ])
-  const add = (name: string, description: string, example: string, comment: string) => {
-    const command = calls.command(name, { isDefault: name === 'list' }).description(description)
-    addExamples(command, [[`fnd calls ${name} ${example}`, comment]])
-    return command
-  }
-  const addCallCommand = (name: string, description: string, rest: string, comment: string) =>
-    add(name, description, exampleId + rest, comment).argument('<call-id>', 'id of the call')
-  addFilterOptions(
-    add('list', 'list queued calls, newest first', 'shop/mail --failed', 'for one function'),
-  )
+    .example('fnd calls --failed', 'list calls that failed permanently')
+    .example('fnd calls redrive --failed shop/mail', 'run them again after a fix')
+  addFilterOptions(calls.command('list', { isDefault: true }))
     .alias('ls')
+    .description('list queued calls, newest first')
     .argument('[app/fn]', 'only calls of this function')
     .option('-n, --limit <count>', 'maximum number of calls to list', wholeNumber(1), 50)
-    .action(withSession(host, list))
-  addCallCommand(
-    'show',
-    'show the state, input and attempts of a call',
-    '',
-    'see why it failed',
-  ).action(withSession(host, show))
-  addCallCommand('input', 'print the request body of a call', ' > in.json', 'save it').action(
-    withSession(host, input),
-  )
-  addCallCommand(
-    'result',
-    'wait for a call and print its response',
-    '',
-    'exits with 1 if it failed',
-  ).action(withSession(host, result))
-  addQueueControls(calls, host)
+    .example('fnd calls list shop/mail --failed', 'for one function')
+    .run(list)
+  const addForCall = (name: string) => calls.command(name).argument('<call-id>', 'id of the call')
+  addForCall('show')
+    .description('show the state, input and attempts of a call')
+    .example(`fnd calls show ${exampleId}`, 'see why it failed')
+    .run(show)
+  addForCall('input')
+    .description('print the request body of a call')
+    .example(`fnd calls input ${exampleId} > in.json`, 'save it')
+    .run(input)
+  addForCall('result')
+    .description('wait for a call and print its response')
+    .example(`fnd calls result ${exampleId}`, 'exits with 1 if it failed')
+    .run(result)
+  addQueueControls(calls)
   explainUnknownCommands(calls, { retry: 'redrive', rm: 'drop', delete: 'drop' })
 }
 

@@ -1,9 +1,9 @@
-import { type Command, InvalidArgumentError } from 'commander'
+import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import { findApp, findBareFn, requireApp, requireFn } from '../objects.ts'
-import { addExamples, addTimeOptions } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import { addTimeOptions } from '../options.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { plainText } from '../terminal-text.ts'
 
 interface LogsOptions {
@@ -23,7 +23,7 @@ interface Selection {
   readonly call_id?: string
 }
 
-export function addLogs(program: Command, host: Host): void {
+export function addLogs(program: CliCommand): void {
   const command = program
     .command('logs')
     .description('show, search or follow the output of functions on all nodes')
@@ -38,13 +38,11 @@ export function addLogs(program: Command, host: Host): void {
     .option('--grep <text>', 'only lines that contain this literal text')
     .option('-i, --ignore-case', 'make --grep ignore case')
     .option('--stderr', 'only lines written to stderr')
-    .action(withSession(host, showLogs))
-  addExamples(command, [
-    ['fnd logs -f default/hello', 'follow a function'],
-    ['fnd logs -n 20 shop', 'the last 20 lines of an app'],
-    ['fnd logs --since 1d --grep error -i', 'search all apps'],
-    ['fnd logs 01KAB3D5Y00000000000000012', 'one call, by its Fn-Call-Id header'],
-  ])
+    .example('fnd logs -f default/hello', 'follow a function')
+    .example('fnd logs -n 20 shop', 'the last 20 lines of an app')
+    .example('fnd logs --since 1d --grep error -i', 'search all apps')
+    .example('fnd logs 01KAB3D5Y00000000000000012', 'one call, by its Fn-Call-Id header')
+    .run(showLogs)
 }
 
 function lineCount(text: string): string {

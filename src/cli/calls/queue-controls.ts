@@ -1,5 +1,5 @@
 /** The subcommands of `fnd calls` that change calls, or pause and resume them. */
-import { type Command, Option } from 'commander'
+import { Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { FndError } from '../../base/errors.ts'
 import { countOf } from '../../base/format.ts'
@@ -8,8 +8,7 @@ import type { InputOf } from '../../wire/client.ts'
 import { listBacklogs } from '../backlogs.ts'
 import { bodyFrom } from '../body.ts'
 import { requireFn } from '../objects.ts'
-import { addExamples } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { printAccepted } from './call.ts'
 import {
   addFilterOptions,
@@ -46,16 +45,14 @@ const notEnded = new FndError('call-not-ended').message
 type Verb = keyof typeof changes
 type ChangeOptions = FilterOptions & { readonly to?: string; readonly data?: string }
 
-export function addQueueControls(calls: Command, host: Host): void {
+export function addQueueControls(calls: CliCommand): void {
   for (const verb of Object.keys(changes) as Verb[]) {
     const { description, states, example } = changes[verb]
     const command = addFilterOptions(calls.command(verb), states)
       .description(description)
       .argument('[call-id]', 'id of a call; if options select calls, a function, or none for all')
-      .action(
-        withSession(host, (session, target: string | undefined, options: ChangeOptions) =>
-          (hasFilter(options) ? changeMatching : changeOne)(session, verb, target, options),
-        ),
+      .run((session, target: string | undefined, options: ChangeOptions) =>
+        (hasFilter(options) ? changeMatching : changeOne)(session, verb, target, options),
       )
     if (verb === 'redrive') {
       const input = 'queue a copy of one call with this body: text, @file, or - for standard input'
@@ -63,30 +60,25 @@ export function addQueueControls(calls: Command, host: Host): void {
         .option('--to <app/fn>', 'run them in this function instead')
         .addOption(new Option('-d, --data <text>', input).conflicts(['failed', 'state', 'key']))
     }
-    addExamples(command, [
-      [`fnd calls ${verb} ${exampleId}`, 'one call'],
-      [`fnd calls ${verb} ${example[0]}`, example[1]],
-    ])
+    command
+      .example(`fnd calls ${verb} ${exampleId}`, 'one call')
+      .example(`fnd calls ${verb} ${example[0]}`, example[1])
   }
-  const pause = calls
+  calls
     .command('pause')
     .description("stop starting a function's queued calls; new ones are still accepted")
     .argument('<app/fn>', 'function, as app/name or just its name')
-    .action(withSession(host, (session, path: string) => setPause(session, path, true)))
-  addExamples(pause, [['fnd calls pause shop/mail', 'running attempts finish']])
-  const resume = calls
+    .example('fnd calls pause shop/mail', 'running attempts finish')
+    .run((session, path: string) => setPause(session, path, true))
+  calls
     .command('resume')
     .description("resume a function's queued calls, or the cluster's after `fnd restore --paused`")
     .argument('[app/fn]', 'function, as app/name or just its name')
-    .action(
-      withSession(host, (session, path: string | undefined) =>
-        path === undefined ? resumeCluster(session) : setPause(session, path, false),
-      ),
+    .example('fnd calls resume shop/mail', 'after fnd calls pause')
+    .example('fnd calls resume', 'after a restore, on any node')
+    .run((session, path: string | undefined) =>
+      path === undefined ? resumeCluster(session) : setPause(session, path, false),
     )
-  addExamples(resume, [
-    ['fnd calls resume shop/mail', 'after fnd calls pause'],
-    ['fnd calls resume', 'after a restore, on any node'],
-  ])
 }
 
 async function targetIdOf({ client }: Session, to: string): Promise<string> {

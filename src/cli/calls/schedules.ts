@@ -1,4 +1,4 @@
-import { type Command, Option } from 'commander'
+import { Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import { parseExact } from '../../base/json-text.ts'
@@ -8,9 +8,8 @@ import type { WireSchedule } from '../../wire/schedules.ts'
 import { idPattern } from '../backlogs.ts'
 import { readTextFile } from '../env-file.ts'
 import { requireFn } from '../objects.ts'
-import { addExamples } from '../options.ts'
 import { describeSchedule, localTime, misreadWarnings, upcomingStarts } from '../schedule-text.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { formatTable } from '../table.ts'
 import { explainUnknownCommands } from '../unknown-command.ts'
 import { headerLine, notePause, printAccepted } from './call.ts'
@@ -28,13 +27,13 @@ const weekdays = [
   'weekdays at 7',
 ] as const
 
-export function addSchedules(program: Command, host: Host): void {
+export function addSchedules(program: CliCommand): void {
   const schedules = program
     .command('schedules')
     .alias('schedule')
     .description('call functions on a cron schedule')
-  addExamples(schedules, [weekdays])
-  const adding = schedules
+    .example(...weekdays)
+  schedules
     .command('add')
     .description('add a schedule, or replace the one with the same name')
     .argument('<app/fn>', 'function, as app/name or just its name')
@@ -54,50 +53,43 @@ export function addSchedules(program: Command, host: Host): void {
     )
     .allowExcessArguments()
     .hook('preAction', ({ args }) => checkQuoted(args))
-    .action(withSession(host, add))
-  addExamples(adding, [
-    weekdays,
-    ['fnd schedules add shop/site @daily -X GET --path /api/cleanup', 'request a route'],
-    ["fnd schedules add shop/sync '* * * * *' --overlap skip", 'never two at once'],
-  ])
-  const listing = schedules
+    .example(...weekdays)
+    .example('fnd schedules add shop/site @daily -X GET --path /api/cleanup', 'request a route')
+    .example("fnd schedules add shop/sync '* * * * *' --overlap skip", 'never two at once')
+    .run(add)
+  schedules
     .command('list', { isDefault: true })
     .alias('ls')
     .description('list schedules and when they run next')
     .argument('[app/fn]', 'only schedules of this function')
-    .action(withSession(host, list))
-  addExamples(listing, [['fnd schedules ls', 'for all functions']])
+    .example('fnd schedules ls', 'for all functions')
+    .run(list)
   const commands = [
     schedules
       .command('show')
       .description('show a schedule in words, with its next starts and last results')
-      .action(withSession(host, show)),
+      .run(show),
     schedules
       .command('rm')
       .aliases(['remove', 'delete'])
       .description('remove a schedule, and cancel its calls that are not running')
-      .action(withSession(host, remove)),
-    schedules
-      .command('run')
-      .description("queue a schedule's call now")
-      .action(withSession(host, run)),
+      .run(remove),
+    schedules.command('run').description("queue a schedule's call now").run(run),
     schedules
       .command('pause')
       .description('start no calls until the schedule is resumed')
-      .action(withSession(host, pauseOrResume('pause'))),
+      .run(pauseOrResume('pause')),
     schedules
       .command('resume')
       .description('resume a paused schedule, from its next time on')
-      .action(withSession(host, pauseOrResume('resume'))),
+      .run(pauseOrResume('resume')),
   ]
   explainUnknownCommands(schedules)
   for (const command of commands) {
     command
       .argument('<app/fn>', 'function, as app/name or just its name')
       .argument('[name]', 'schedule name; needed if the function has several')
-    addExamples(command, [
-      [`fnd schedules ${command.name()} shop/report`, 'if it has only one schedule'],
-    ])
+    command.example(`fnd schedules ${command.name()} shop/report`, 'if it has only one schedule')
   }
 }
 

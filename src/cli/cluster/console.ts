@@ -1,21 +1,17 @@
 import { spawn } from 'node:child_process'
-import type { Command } from 'commander'
 import { describeListen, isLoopback, parseListen } from '../../base/address.ts'
 import { CliError } from '../../base/cli-error.ts'
-import { addExamples } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import type { CliCommand, Host, Session } from '../session.ts'
 import { printable } from '../terminal-text.ts'
 
-export function addConsole(program: Command, host: Host): void {
-  const command = program
+export function addConsole(program: CliCommand): void {
+  program
     .command('console')
     .description('open the web console in a browser, signed in')
     .option('--no-open', 'only print the link')
-    .action(withSession(host, openConsole))
-  addExamples(command, [
-    ['fnd console', 'with the rights of your token'],
-    ['sudo fnd console', 'on a server: print a link for the browser on your own machine'],
-  ])
+    .example('fnd console', 'with the rights of your token')
+    .example('sudo fnd console', 'on a server: print a link for the browser on your own machine')
+    .run(openConsole)
 }
 
 async function openConsole(session: Session, options: { readonly open: boolean }): Promise<void> {

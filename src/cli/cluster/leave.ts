@@ -1,42 +1,32 @@
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
-import { addExamples } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import type { CliCommand, Session } from '../session.ts'
 
-export function addLeave(program: Command, host: Host): void {
-  const command = program
+export function addLeave(program: CliCommand): void {
+  program
     .command('leave')
     .description('remove the node at --url from its cluster, and stop it')
     .option('--no-wait', 'return without waiting for the node to leave')
-    .action(
-      withSession(host, async (session, options: { wait?: boolean }) => {
-        const { client, ambientContext: name } = session
-        if (name !== undefined) {
-          throw new CliError(
-            'usage',
-            `the context ${name} is in use; say which node should leave`,
-            {
-              hint: `pass --url, --context local for this machine, or --context ${name} for ${client.url}`,
-            },
-          )
-        }
-        const response = await client.request('POST /fnd/v1/leave')
-        if (options.wait === false) {
-          return session.print(response, () => `the node at ${client.url} is leaving the cluster`)
-        }
-        await waitForExit(session)
-        await session.print(
-          { left: client.url },
-          () =>
-            `the node at ${client.url} left the cluster; to join again it needs an empty data ` +
-            'directory',
-        )
-      }),
-    )
-  addExamples(command, [
-    ['fnd leave', 'hand over leadership, finish calls, exit'],
-    ['fnd leave --url http://10.0.0.3:8080', 'remove another node'],
-  ])
+    .example('fnd leave', 'hand over leadership, finish calls, exit')
+    .example('fnd leave --url http://10.0.0.3:8080', 'remove another node')
+    .run(async (session, options: { wait?: boolean }) => {
+      const { client, ambientContext: name } = session
+      if (name !== undefined) {
+        throw new CliError('usage', `the context ${name} is in use; say which node should leave`, {
+          hint: `pass --url, --context local for this machine, or --context ${name} for ${client.url}`,
+        })
+      }
+      const response = await client.request('POST /fnd/v1/leave')
+      if (options.wait === false) {
+        return session.print(response, () => `the node at ${client.url} is leaving the cluster`)
+      }
+      await waitForExit(session)
+      await session.print(
+        { left: client.url },
+        () =>
+          `the node at ${client.url} left the cluster; to join again it needs an empty data ` +
+          'directory',
+      )
+    })
 }
 
 /** Polls the node until it is unreachable: it exits once it has left. */

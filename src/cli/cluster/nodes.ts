@@ -1,28 +1,24 @@
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
 import type { WireNode, WireNodes } from '../../wire/cluster.ts'
 import type { FndClient } from '../client.ts'
-import { addExamples } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { formatTable } from '../table.ts'
 import { printable } from '../terminal-text.ts'
 import { addUsage } from './usage.ts'
 
-export function addNodes(program: Command, host: Host): void {
+export function addNodes(program: CliCommand): void {
   const nodes = program
     .command('nodes')
     .alias('node')
     .description('list and manage the nodes of the cluster')
-  addExamples(nodes, [
-    ['fnd nodes', 'list the nodes and their health'],
-    ['fnd nodes drain n2', 'before maintenance; undrain afterwards'],
-    ['fnd nodes rm n3', 'remove a node permanently'],
-    ['fnd nodes approve ab12-cd34', 'admit a node that has no join token'],
-  ])
-  addList(nodes, host)
-  addUsage(nodes, host)
-  addRemove(nodes, host)
+    .example('fnd nodes', 'list the nodes and their health')
+    .example('fnd nodes drain n2', 'before maintenance; undrain afterwards')
+    .example('fnd nodes rm n3', 'remove a node permanently')
+    .example('fnd nodes approve ab12-cd34', 'admit a node that has no join token')
+  addList(nodes)
+  addUsage(nodes)
+  addRemove(nodes)
   const actions = [
     [
       'drain',
@@ -33,31 +29,27 @@ export function addNodes(program: Command, host: Host): void {
     ['promote', 'make a learner a voter, replacing another voter', 'is a voter'],
     ['demote', 'make a voter a learner; another node becomes a voter', 'is a learner'],
   ] as const
-  for (const action of actions) addNodeAction(nodes, host, action)
-  addTransfer(nodes, host)
-  addPending(nodes, host)
-  addApprove(nodes, host)
+  for (const action of actions) addNodeAction(nodes, action)
+  addTransfer(nodes)
+  addPending(nodes)
+  addApprove(nodes)
 }
 
 export async function listNodes(client: FndClient): Promise<WireNodes> {
   return await client.request('GET /fnd/v1/nodes')
 }
 
-function addList(nodes: Command, host: Host): void {
-  const command = nodes
+function addList(nodes: CliCommand): void {
+  nodes
     .command('list', { isDefault: true })
     .alias('ls')
     .description('list the nodes')
-    .action(
-      withSession(host, async session => {
-        const found = await listNodes(session.client)
-        await session.print(found, () => nodesText(found))
-      }),
-    )
-  addExamples(command, [
-    ['fnd nodes', 'as a table'],
-    ['fnd nodes list --json', 'for scripts'],
-  ])
+    .example('fnd nodes', 'as a table')
+    .example('fnd nodes list --json', 'for scripts')
+    .run(async session => {
+      const found = await listNodes(session.client)
+      await session.print(found, () => nodesText(found))
+    })
 }
 
 function nodesText({ items, seen_by: seenBy, leader_id: leaderId }: WireNodes): string {
@@ -124,24 +116,21 @@ export async function requireNode(client: FndClient, word: string): Promise<Wire
 }
 
 function addNodeAction(
-  nodes: Command,
-  host: Host,
+  nodes: CliCommand,
   [name, description, done]: readonly ['drain' | 'undrain' | 'promote' | 'demote', string, string],
 ): void {
-  const command = nodes
+  nodes
     .command(name)
     .description(description)
     .argument('<node>', 'node name or id')
-    .action(
-      withSession(host, async (session, word: string) => {
-        const { id } = await requireNode(session.client, word)
-        const node = await session.client.request(`POST /fnd/v1/nodes/:node_id/${name}`, {
-          node_id: id,
-        })
-        await session.print(node, () => `node ${node.name} (${id}) ${done}`)
-      }),
-    )
-  addExamples(command, [[`fnd nodes ${name} n2`, `${name} the node named n2`]])
+    .example(`fnd nodes ${name} n2`, `${name} the node named n2`)
+    .run(async (session, word: string) => {
+      const { id } = await requireNode(session.client, word)
+      const node = await session.client.request(`POST /fnd/v1/nodes/:node_id/${name}`, {
+        node_id: id,
+      })
+      await session.print(node, () => `node ${node.name} (${id}) ${done}`)
+    })
 }
 
 interface RemoveOptions {
@@ -149,36 +138,35 @@ interface RemoveOptions {
   readonly wait?: boolean
 }
 
-function addRemove(nodes: Command, host: Host): void {
-  const command = nodes
+function addRemove(nodes: CliCommand): void {
+  nodes
     .command('rm')
     .alias('remove')
     .description('remove a node from the cluster permanently')
     .argument('<node>', 'node name or id')
     .option('--force', 'remove an unreachable node, and list the data that is lost with it')
     .option('--no-wait', 'return without waiting for the removal to finish')
-    .action(
-      withSession(host, async (session, word: string, options: RemoveOptions) => {
-        const { client } = session
-        const { id, name } = await requireNode(client, word)
-        const { cluster } = await client.request('GET /fnd/v1/status')
-        const query = options.force === true ? { force: 'true' } : {}
-        const node = await client.request('DELETE /fnd/v1/nodes/:node_id', { node_id: id, query })
-        const { lost = [] } = node
-        const loss = lost
-          .map(what => `\nlost, since no other node has it: ${printable(what)}`)
-          .join('')
-        if (options.wait === false) {
-          return session.print(node, () => `node ${name} (${id}) is leaving the cluster${loss}`)
-        }
-        await waitForRemoval(session, { id, name }, cluster.node_id === id)
-        await session.print({ removed: id, lost }, () => `removed node ${name} (${id})${loss}`)
-      }),
+    .example('fnd nodes rm n3', 'the node finishes its calls first')
+    .example(
+      'fnd nodes rm --force n3',
+      'for a dead node; to rejoin, it needs an empty data directory',
     )
-  addExamples(command, [
-    ['fnd nodes rm n3', 'the node finishes its calls first'],
-    ['fnd nodes rm --force n3', 'for a dead node; to rejoin, it needs an empty data directory'],
-  ])
+    .run(async (session, word: string, options: RemoveOptions) => {
+      const { client } = session
+      const { id, name } = await requireNode(client, word)
+      const { cluster } = await client.request('GET /fnd/v1/status')
+      const query = options.force === true ? { force: 'true' } : {}
+      const node = await client.request('DELETE /fnd/v1/nodes/:node_id', { node_id: id, query })
+      const { lost = [] } = node
+      const loss = lost
+        .map(what => `\nlost, since no other node has it: ${printable(what)}`)
+        .join('')
+      if (options.wait === false) {
+        return session.print(node, () => `node ${name} (${id}) is leaving the cluster${loss}`)
+      }
+      await waitForRemoval(session, { id, name }, cluster.node_id === id)
+      await session.print({ removed: id, lost }, () => `removed node ${name} (${id})${loss}`)
+    })
 }
 
 const removalTimeoutMs = 60_000
@@ -213,64 +201,56 @@ async function waitForRemoval(
   }
 }
 
-function addTransfer(nodes: Command, host: Host): void {
-  const command = nodes
+function addTransfer(nodes: CliCommand): void {
+  nodes
     .command('transfer')
     .description('transfer leadership to another node')
     .argument('[node]', 'node name or id (default: the most up-to-date voter)')
-    .action(
-      withSession(host, async (session, word: string | undefined) => {
-        const { client } = session
-        const body = word === undefined ? {} : { to: (await requireNode(client, word)).id }
-        const response = await client.request('POST /fnd/v1/nodes/transfer', { body })
-        await session.print(response, () => `node ${response.leader_id} is the leader`)
-      }),
-    )
-  addExamples(command, [
-    ['fnd nodes transfer', 'let the leader choose'],
-    ['fnd nodes transfer n2', 'make n2 the leader'],
-  ])
+    .example('fnd nodes transfer', 'let the leader choose')
+    .example('fnd nodes transfer n2', 'make n2 the leader')
+    .run(async (session, word: string | undefined) => {
+      const { client } = session
+      const body = word === undefined ? {} : { to: (await requireNode(client, word)).id }
+      const response = await client.request('POST /fnd/v1/nodes/transfer', { body })
+      await session.print(response, () => `node ${response.leader_id} is the leader`)
+    })
 }
 
-function addPending(nodes: Command, host: Host): void {
-  const command = nodes
+function addPending(nodes: CliCommand): void {
+  nodes
     .command('pending')
     .description('list the nodes that are waiting for approval to join')
-    .action(
-      withSession(host, async session => {
-        const { items } = await session.client.request('GET /fnd/v1/nodes/pending')
-        await session.print(items, () =>
-          items.length === 0
-            ? 'no node is waiting to join; a node with a token from `fnd token` needs no approval'
-            : formatTable(
-                ['FINGERPRINT', 'NAME', 'ADDRESS', 'FROM', 'VERSION', 'SINCE'],
-                items.map(one => [
-                  one.fingerprint,
-                  one.name,
-                  one.address,
-                  one.remote_address,
-                  one.version,
-                  one.asked_at,
-                ]),
-              ),
-        )
-      }),
-    )
-  addExamples(command, [['fnd nodes pending', 'compare the fingerprint with what the node prints']])
+    .example('fnd nodes pending', 'compare the fingerprint with what the node prints')
+    .run(async session => {
+      const { items } = await session.client.request('GET /fnd/v1/nodes/pending')
+      await session.print(items, () =>
+        items.length === 0
+          ? 'no node is waiting to join; a node with a token from `fnd token` needs no approval'
+          : formatTable(
+              ['FINGERPRINT', 'NAME', 'ADDRESS', 'FROM', 'VERSION', 'SINCE'],
+              items.map(one => [
+                one.fingerprint,
+                one.name,
+                one.address,
+                one.remote_address,
+                one.version,
+                one.asked_at,
+              ]),
+            ),
+      )
+    })
 }
 
-function addApprove(nodes: Command, host: Host): void {
-  const command = nodes
+function addApprove(nodes: CliCommand): void {
+  nodes
     .command('approve')
     .description('admit a node that is waiting to join')
     .argument('<fingerprint>', 'the fingerprint that the joining node prints')
-    .action(
-      withSession(host, async (session, fingerprint: string) => {
-        const response = await session.client.request('POST /fnd/v1/nodes/approve', {
-          body: { fingerprint },
-        })
-        await session.print(response, () => `node ${response.node_id} is joining`)
-      }),
-    )
-  addExamples(command, [['fnd nodes approve ab12-cd34', 'admit the node with this fingerprint']])
+    .example('fnd nodes approve ab12-cd34', 'admit the node with this fingerprint')
+    .run(async (session, fingerprint: string) => {
+      const response = await session.client.request('POST /fnd/v1/nodes/approve', {
+        body: { fingerprint },
+      })
+      await session.print(response, () => `node ${response.node_id} is joining`)
+    })
 }

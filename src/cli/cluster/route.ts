@@ -1,27 +1,21 @@
-import type { Command } from 'commander'
 import type { WireRoute } from '../../wire/functions.ts'
 import { requireFn } from '../objects.ts'
-import { addExamples } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import type { CliCommand } from '../session.ts'
 import { formatTable } from '../table.ts'
 
-export function addRoute(program: Command, host: Host): void {
-  const command = program
+export function addRoute(program: CliCommand): void {
+  program
     .command('route')
     .description('show on which node the next call of a function would run, and why')
     .argument('<app/fn>', 'function, as app/name or just its name')
-    .action(
-      withSession(host, async (session, path: string) => {
-        const { client } = session
-        const { fn } = await requireFn(client, path)
-        const route = await client.request('GET /fnd/v1/fns/:fn_id/route', { fn_id: fn.id })
-        await session.print(route, () => textOf(path, route))
-      }),
-    )
-  addExamples(command, [
-    ['fnd route shop/pay', 'for a call that arrives at this node'],
-    ['fnd route shop/pay --url http://10.0.0.2:8080', 'or at another node'],
-  ])
+    .example('fnd route shop/pay', 'for a call that arrives at this node')
+    .example('fnd route shop/pay --url http://10.0.0.2:8080', 'or at another node')
+    .run(async (session, path: string) => {
+      const { client } = session
+      const { fn } = await requireFn(client, path)
+      const route = await client.request('GET /fnd/v1/fns/:fn_id/route', { fn_id: fn.id })
+      await session.print(route, () => textOf(path, route))
+    })
 }
 
 function textOf(path: string, { node, reason, seen_by: by, items }: WireRoute): string {

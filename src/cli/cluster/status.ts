@@ -1,16 +1,15 @@
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import type { WireRedisStatus, WireScale, WireStatus, WireVirtualIp } from '../../wire/status.ts'
 import { mebibytes } from '../apps/redis.ts'
 import type { FndClient } from '../client.ts'
-import { addExamples, collectValues } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import { collectValues } from '../options.ts'
+import type { CliCommand } from '../session.ts'
 import { formatFields } from '../table.ts'
 import { printable } from '../terminal-text.ts'
 
-export function addStatus(program: Command, host: Host): void {
-  const command = program
+export function addStatus(program: CliCommand): void {
+  program
     .command('status')
     .description("show the cluster's health, its warnings and how to fix them")
     .option(
@@ -18,39 +17,35 @@ export function addStatus(program: Command, host: Host): void {
       'show this warning, but do not exit with 6 for it; repeatable',
       collectValues,
     )
-    .action(
-      withSession(host, async (session, options: { readonly ignore?: readonly string[] }) => {
-        const { client } = session
-        const [status, scale] = await Promise.all([
-          client.request('GET /fnd/v1/status', { query: { check: 'true' } }),
-          scaleFrom(client),
-        ])
-        await session.print({ ...status, scale }, () => statusText(status, scale, client.url))
-        const { health, warnings } = status.cluster
-        if (health === 'no-quorum')
-          throw new CliError('no-quorum', 'the cluster has no quorum and accepts no changes')
-        const counted = warnings.filter(
-          ({ code, expected }) => !expected && !options.ignore?.includes(code),
+    .example('fnd status', 'exits with 0 if the cluster is healthy')
+    .example('fnd status --url http://10.0.0.2:8080', 'as another node sees it')
+    .example('fnd status --ignore disk-low', 'exits with 0 despite that warning')
+    .example('fnd status --json', 'for scripts')
+    .run(async (session, options: { readonly ignore?: readonly string[] }) => {
+      const { client } = session
+      const [status, scale] = await Promise.all([
+        client.request('GET /fnd/v1/status', { query: { check: 'true' } }),
+        scaleFrom(client),
+      ])
+      await session.print({ ...status, scale }, () => statusText(status, scale, client.url))
+      const { health, warnings } = status.cluster
+      if (health === 'no-quorum')
+        throw new CliError('no-quorum', 'the cluster has no quorum and accepts no changes')
+      const counted = warnings.filter(
+        ({ code, expected }) => !expected && !options.ignore?.includes(code),
+      )
+      if (counted.length > 0 && warnings.some(({ code }) => code === 'node-wiped')) {
+        throw new CliError('degraded', 'this node lost its data, and refuses calls and changes', {
+          hint: 'rejoin it as the node-wiped warning describes',
+        })
+      }
+      if (counted.length > 0) {
+        throw new CliError(
+          'degraded',
+          `the cluster works, with ${countOf(counted.length, 'warning')}`,
         )
-        if (counted.length > 0 && warnings.some(({ code }) => code === 'node-wiped')) {
-          throw new CliError('degraded', 'this node lost its data, and refuses calls and changes', {
-            hint: 'rejoin it as the node-wiped warning describes',
-          })
-        }
-        if (counted.length > 0) {
-          throw new CliError(
-            'degraded',
-            `the cluster works, with ${countOf(counted.length, 'warning')}`,
-          )
-        }
-      }),
-    )
-  addExamples(command, [
-    ['fnd status', 'exits with 0 if the cluster is healthy'],
-    ['fnd status --url http://10.0.0.2:8080', 'as another node sees it'],
-    ['fnd status --ignore disk-low', 'exits with 0 despite that warning'],
-    ['fnd status --json', 'for scripts'],
-  ])
+      }
+    })
 }
 
 /** Returns undefined if the server gives no hint. */

@@ -1,11 +1,10 @@
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { joinTokenKeyOf } from '../../model/access.ts'
-import { addExamples, wholeSeconds } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import { wholeSeconds } from '../options.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { formatTable } from '../table.ts'
 
-export function addToken(program: Command, host: Host): void {
+export function addToken(program: CliCommand): void {
   const command = program
     .command('token')
     .description('create a token with which a new node joins the cluster')
@@ -15,41 +14,35 @@ export function addToken(program: Command, host: Host): void {
       wholeSeconds,
     )
     .showHelpAfterError('for an access token, run: fnd tokens create')
-    .action(
-      withSession(host, async (session, options: { ttl?: number }) => {
-        const body = options.ttl === undefined ? {} : { ttl_s: options.ttl }
-        const created = await session.client.request('POST /fnd/v1/token', { body })
-        await session.print(created, () => created.token)
-        if (!session.isJson && session.terminal.isOutTty) {
-          session.terminal.note(
-            `\nRun this on the new node; the token is valid until ${created.expires_at}:\n\n` +
-              `  FND_JOIN_TOKEN=${created.token} fnd --join ${created.address}\n\n` +
-              'Anyone who has the token can join the cluster and read all its data.',
-          )
-        }
-      }),
-    )
-  addExamples(command, [
-    ['fnd token', 'on a terminal, also prints the join command'],
-    ['fnd token --ttl 1h > token', 'save it for FND_JOIN_TOKEN_FILE'],
-  ])
-  const list = command
+    .example('fnd token', 'on a terminal, also prints the join command')
+    .example('fnd token --ttl 1h > token', 'save it for FND_JOIN_TOKEN_FILE')
+    .run(async (session, options: { ttl?: number }) => {
+      const body = options.ttl === undefined ? {} : { ttl_s: options.ttl }
+      const created = await session.client.request('POST /fnd/v1/token', { body })
+      await session.print(created, () => created.token)
+      if (!session.isJson && session.terminal.isOutTty) {
+        session.terminal.note(
+          `\nRun this on the new node; the token is valid until ${created.expires_at}:\n\n` +
+            `  FND_JOIN_TOKEN=${created.token} fnd --join ${created.address}\n\n` +
+            'Anyone who has the token can join the cluster and read all its data.',
+        )
+      }
+    })
+  command
     .command('list')
     .alias('ls')
     .description('list the join tokens that have not expired')
-    .action(withSession(host, listJoinTokens))
-  addExamples(list, [['fnd token list', 'with their ids, and how many nodes used each']])
-  const revoke = command
+    .example('fnd token list', 'with their ids, and how many nodes used each')
+    .run(listJoinTokens)
+  command
     .command('revoke')
     .alias('rm')
     .description('revoke a join token; nodes that have joined stay')
     .argument('[id]', 'its id from fnd token list, or the token itself')
     .option('--all', 'revoke every join token, also those that are not listed')
-    .action(withSession(host, revokeJoinToken))
-  addExamples(revoke, [
-    ['fnd token revoke 3f9a1c0e57b2', 'one token'],
-    ['fnd token revoke --all', 'including those from before an upgrade'],
-  ])
+    .example('fnd token revoke 3f9a1c0e57b2', 'one token')
+    .example('fnd token revoke --all', 'including those from before an upgrade')
+    .run(revokeJoinToken)
 }
 
 async function listJoinTokens(session: Session): Promise<void> {

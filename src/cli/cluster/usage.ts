@@ -1,23 +1,19 @@
-import type { Command } from 'commander'
 import type { WireUsage } from '../../wire/status.ts'
-import { addExamples } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import type { CliCommand } from '../session.ts'
 import { formatTable } from '../table.ts'
 
-export function addUsage(nodes: Command, host: Host): void {
-  const command = nodes
+export function addUsage(nodes: CliCommand): void {
+  nodes
     .command('usage')
     .description('show the load of each node, and which functions are warm on it')
     .option('--search <words>', 'only functions whose app/name contains these words')
-    .action(
-      withSession(host, async (session, { search = '' }: { search?: string }) => {
-        const query = { search, limit: 1000 }
-        const usage = await session.client.request('GET /fnd/v1/usage', { query })
-        await session.print(usage, () => `${loadText(usage)}\n\n${warmText(usage)}`)
-        if (usage.count > usage.items.length) session.terminal.note('there are more; use --search')
-      }),
-    )
-  addExamples(command, [['fnd nodes usage --search shop/', 'where the instances of an app are']])
+    .example('fnd nodes usage --search shop/', 'where the instances of an app are')
+    .run(async (session, { search = '' }: { search?: string }) => {
+      const query = { search, limit: 1000 }
+      const usage = await session.client.request('GET /fnd/v1/usage', { query })
+      await session.print(usage, () => `${loadText(usage)}\n\n${warmText(usage)}`)
+      if (usage.count > usage.items.length) session.terminal.note('there are more; use --search')
+    })
 }
 
 function loadText({ nodes }: WireUsage): string {

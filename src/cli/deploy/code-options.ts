@@ -2,7 +2,7 @@
 import { type Command, Option } from 'commander'
 import { collectValues, keyJson } from '../options.ts'
 
-export function addCodeOptions(command: Command): Command {
+export function addCodeOptions<C extends Command>(command: C): C {
   const mode = new Option('--mode <mode>', 'how a directory runs (default: detected)')
   return command
     .option('--start <command>', 'run the directory as a web service with this shell command')

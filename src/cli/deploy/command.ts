@@ -1,6 +1,5 @@
 import { statSync } from 'node:fs'
 import { basename, dirname, extname, resolve } from 'node:path'
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { buildBundleContent, configOf } from '../../bundler/content.ts'
@@ -10,9 +9,9 @@ import { addFnOptions, fnFieldsFrom } from '../function-options.ts'
 import { lostLetterWarnings } from '../input-warnings.ts'
 import { curlOf, privateNotes } from '../limits/text.ts'
 import { storedAnnotations } from '../objects.ts'
-import { addExamples, noWaitOption } from '../options.ts'
+import { noWaitOption } from '../options.ts'
 import { describeScheduleWrite } from '../schedule-text.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { warnOfSettings } from '../setting-warnings.ts'
 import { checkPathFlag } from './address-check.ts'
 import { addCodeOptions } from './code-options.ts'
@@ -26,7 +25,7 @@ import type { Deployed, DeployOptions } from './types.ts'
 import { percentage } from './versions.ts'
 import type { Sources } from './watch.ts'
 
-export function addDeploy(program: Command, host: Host): void {
+export function addDeploy(program: CliCommand): void {
   const command = program
     .command('deploy')
     .description('deploy a function, a web service, a static site, an image or a project')
@@ -49,33 +48,32 @@ export function addDeploy(program: Command, host: Host): void {
     .option('--no-traffic', 'serve the new version only at its own URL')
     .option('--push', 'push the images that a project builds')
     .addOption(noWaitOption())
-  addFnOptions(addProjectOptions(command)).action(withSession(host, deployAny))
-  addExamples(command, [
-    ['fnd deploy hello.ts', 'function default/hello at /t/default/hello'],
-    ['fnd deploy ./shop --memory 256MiB', 'a directory with its npm dependencies'],
-    ['fnd deploy ./site --build', 'install, build, and run its start script'],
-    ["fnd deploy . --start 'gunicorn app:app'", 'a web service in any language'],
-    ['fnd deploy ./dist --app shop --spa', 'the built files of a single-page app'],
-    ['fnd deploy hello.ts --app shop --path /greet', 'in app shop at /t/shop/greet'],
-    ['fnd deploy ./shop --host shop.example', 'at http://shop.example/ too'],
-    ['fnd deploy --exec ./program --concurrency 4', 'an executable that uses http-stream'],
-    ['fnd deploy --watch hello.ts', 'redeploy on every save'],
-    ['fnd deploy --image registry.example/pay:3 --app shop', 'a container, as shop/pay'],
-    ['fnd deploy --stage production --prune', 'the project in this directory'],
-  ])
-  addDiff(program, host)
+  addFnOptions(addProjectOptions(command))
+    .example('fnd deploy hello.ts', 'function default/hello at /t/default/hello')
+    .example('fnd deploy ./shop --memory 256MiB', 'a directory with its npm dependencies')
+    .example('fnd deploy ./site --build', 'install, build, and run its start script')
+    .example("fnd deploy . --start 'gunicorn app:app'", 'a web service in any language')
+    .example('fnd deploy ./dist --app shop --spa', 'the built files of a single-page app')
+    .example('fnd deploy hello.ts --app shop --path /greet', 'in app shop at /t/shop/greet')
+    .example('fnd deploy ./shop --host shop.example', 'at http://shop.example/ too')
+    .example('fnd deploy --exec ./program --concurrency 4', 'an executable that uses http-stream')
+    .example('fnd deploy --watch hello.ts', 'redeploy on every save')
+    .example('fnd deploy --image registry.example/pay:3 --app shop', 'a container, as shop/pay')
+    .example('fnd deploy --stage production --prune', 'the project in this directory')
+    .run(deployAny)
+  addDiff(program)
 }
 
-function addDiff(program: Command, host: Host): void {
+function addDiff(program: CliCommand): void {
   const command = program
     .command('diff')
     .description('show what deploying a project would change')
     .argument('[dir]', 'directory with app.yaml or func.yaml (default: this directory)')
     .option('--app <app>', 'app name (default: from app.yaml)')
     .option('--exit-code', 'exit with 1 if there are changes')
-  addFnOptions(addProjectOptions(command)).action(
-    withSession(
-      host,
+  addFnOptions(addProjectOptions(command))
+    .example('fnd diff --stage production --prune', 'include what would be removed')
+    .run(
       async (
         session,
         path: string | undefined,
@@ -92,12 +90,10 @@ function addDiff(program: Command, host: Host): void {
         if (hasChanges && options.exitCode)
           throw new CliError('failed', 'the server differs from the files')
       },
-    ),
-  )
-  addExamples(command, [['fnd diff --stage production --prune', 'include what would be removed']])
+    )
 }
 
-function addProjectOptions(command: Command): Command {
+function addProjectOptions(command: CliCommand): CliCommand {
   return command
     .option('--stage <name>', 'use this stage of the project')
     .option('--prune', 'remove everything that the project does not mention')

@@ -1,21 +1,15 @@
-import type { Command } from 'commander'
-import { addExamples } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import type { CliCommand } from '../session.ts'
 
-export function addExport(program: Command, host: Host): void {
-  const command = program
+export function addExport(program: CliCommand): void {
+  program
     .command('export')
     .description('export apps and their code as projects that fnd deploy accepts')
     .argument('[dir]', 'a new or empty directory', 'fnd-export')
     .option('--app <app>', 'export only this app')
-    .action(
-      withSession(host, async (session, dir: string, options: { readonly app?: string }) => {
-        const { exportApps } = await import('../project/export.ts')
-        await exportApps(session, dir, options.app)
-      }),
-    )
-  addExamples(command, [
-    ['fnd export apps', 'write one directory per app'],
-    ['fnd export apps --app shop', 'write only apps/shop'],
-  ])
+    .example('fnd export apps', 'write one directory per app')
+    .example('fnd export apps --app shop', 'write only apps/shop')
+    .run(async (session, dir: string, options: { readonly app?: string }) => {
+      const { exportApps } = await import('../project/export.ts')
+      await exportApps(session, dir, options.app)
+    })
 }

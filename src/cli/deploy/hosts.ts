@@ -11,7 +11,7 @@ import type { WireTrigger } from '../../wire/objects.ts'
 import { endpointOf, httpEndpoint } from '../objects.ts'
 import type { Deployed, HostOptions } from './types.ts'
 
-export function addHostOptions(command: Command): Command {
+export function addHostOptions<C extends Command>(command: C): C {
   return command
     .option('--host <name>', 'also serve at this host name or *.domain; repeatable', collectHosts)
     .option('--share-host', "allow --host to be a path under another app's host name")

@@ -1,7 +1,6 @@
-import type { Command } from 'commander'
 import { requireFn } from '../objects.ts'
-import { addExamples, noWaitOption } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import { noWaitOption } from '../options.ts'
+import type { CliCommand } from '../session.ts'
 
 interface RestartOptions {
   readonly stopFirst?: boolean
@@ -13,25 +12,21 @@ function resultOf(path: string, { stopFirst, wait }: RestartOptions): string {
   return `stopped the old instances of ${path}; see whether new ones start: fnd logs ${path}`
 }
 
-export function addRestart(program: Command, host: Host): void {
-  const command = program
+export function addRestart(program: CliCommand): void {
+  program
     .command('restart')
     .description("replace a function's instances and workers, without a pause")
     .argument('<app/fn>', 'function, as app/name or just its name')
     .option('--stop-first', 'stop the old instances at once; calls wait for the new ones')
     .addOption(noWaitOption())
-    .action(
-      withSession(host, async (session, given: string, options: RestartOptions) => {
-        const { client } = session
-        const { app, fn } = await requireFn(client, given)
-        const body = { stop_first: options.stopFirst === true }
-        await client.request('POST /fnd/v1/fns/:fn_id/restart', { fn_id: fn.id, body })
-        const result = { app: app.name, fn: fn.name, fn_id: fn.id }
-        await session.print(result, () => resultOf(`${app.name}/${fn.name}`, options))
-      }),
-    )
-  addExamples(command, [
-    ['fnd restart shop/web', 'the old instances serve until the new ones are ready'],
-    ['fnd restart shop/web --stop-first', 'for a service that cannot run twice at a time'],
-  ])
+    .example('fnd restart shop/web', 'the old instances serve until the new ones are ready')
+    .example('fnd restart shop/web --stop-first', 'for a service that cannot run twice at a time')
+    .run(async (session, given: string, options: RestartOptions) => {
+      const { client } = session
+      const { app, fn } = await requireFn(client, given)
+      const body = { stop_first: options.stopFirst === true }
+      await client.request('POST /fnd/v1/fns/:fn_id/restart', { fn_id: fn.id, body })
+      const result = { app: app.name, fn: fn.name, fn_id: fn.id }
+      await session.print(result, () => resultOf(`${app.name}/${fn.name}`, options))
+    })
 }

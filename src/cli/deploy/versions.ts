@@ -1,11 +1,11 @@
-import { type Command, InvalidArgumentError } from 'commander'
+import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { assert } from '../../base/errors.ts'
 import { shortImage } from '../../base/format.ts'
 import type { WireVersion } from '../../wire/versions.ts'
 import { requireFn } from '../objects.ts'
-import { addExamples, noWaitOption } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import { noWaitOption } from '../options.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { formatTable } from '../table.ts'
 
 type Shares = Readonly<Record<number, number>>
@@ -16,52 +16,42 @@ interface History {
   readonly versions: readonly WireVersion[]
 }
 
-export function addVersions(program: Command, host: Host): void {
-  const versions = program
+export function addVersions(program: CliCommand): void {
+  program
     .command('versions')
     .description('list the versions of a function and their URLs')
     .argument('<app/fn>', 'function, as app/name or just its name')
-    .action(
-      withSession(host, async (session, path: string) => {
-        const { versions } = await historyOf(session, path)
-        await session.print(versions, () => tableOf(versions))
-      }),
-    )
-  addExamples(versions, [['fnd versions shop/pay', 'newest first']])
-  const rollback = program
+    .example('fnd versions shop/pay', 'newest first')
+    .run(async (session, path: string) => {
+      const { versions } = await historyOf(session, path)
+      await session.print(versions, () => tableOf(versions))
+    })
+  program
     .command('rollback')
     .description('roll back to an earlier version, with its config and limits')
     .argument('<app/fn>', 'function, as app/name or just its name')
     .argument('[version]', 'version or code hash (default: the previous version)', versionOrCode)
     .addOption(noWaitOption())
-    .action(
-      withSession(host, async (session, path: string, given: number | string | undefined) => {
-        const history = await historyOf(session, path)
-        const version = typeof given === 'string' ? newestWith(history, given) : given
-        await setShares(session, history, { [version ?? rollbackTarget(history)]: 100 })
-      }),
-    )
-  addExamples(rollback, [
-    ['fnd rollback shop/pay', 'undo the last deploy'],
-    ['fnd rollback shop/pay v3', 'roll back to version 3'],
-  ])
-  const traffic = program
+    .example('fnd rollback shop/pay', 'undo the last deploy')
+    .example('fnd rollback shop/pay v3', 'roll back to version 3')
+    .run(async (session, path: string, given: number | string | undefined) => {
+      const history = await historyOf(session, path)
+      const version = typeof given === 'string' ? newestWith(history, given) : given
+      await setShares(session, history, { [version ?? rollbackTarget(history)]: 100 })
+    })
+  program
     .command('traffic')
     .description('show or set how calls are split between versions')
     .argument('<app/fn>', 'function, as app/name or just its name')
     .argument('[version=percent...]', 'shares to set; the current version gets the rest', share)
     .addOption(noWaitOption())
-    .action(
-      withSession(host, async (session, path: string, shares: Shares) => {
-        const history = await historyOf(session, path)
-        if (Object.keys(shares).length > 0) await setShares(session, history, shares)
-        else await printShares(session, history)
-      }),
-    )
-  addExamples(traffic, [
-    ['fnd traffic shop/pay v7=10%', 'send one call in ten to v7'],
-    ['fnd traffic shop/pay v7=100%', 'make it the current version'],
-  ])
+    .example('fnd traffic shop/pay v7=10%', 'send one call in ten to v7')
+    .example('fnd traffic shop/pay v7=100%', 'make it the current version')
+    .run(async (session, path: string, shares: Shares) => {
+      const history = await historyOf(session, path)
+      if (Object.keys(shares).length > 0) await setShares(session, history, shares)
+      else await printShares(session, history)
+    })
 }
 
 function versionNumber(text: string): number {

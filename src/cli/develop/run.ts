@@ -1,6 +1,5 @@
 /** `fnd run` deploys one function to a private node, and calls or serves it. */
 
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { buildBundleContent, type CodeOptions, configOf } from '../../bundler/content.ts'
@@ -15,8 +14,8 @@ import type { Deployed } from '../deploy/types.ts'
 import { addFnOptions } from '../function-options.ts'
 import { withCallToken } from '../limits/callee.ts'
 import { outputOf, portNumber, withPrivateNode } from '../local/private-node.ts'
-import { addExamples, type FnOptions } from '../options.ts'
-import { type Host, type Session, withSession } from '../session.ts'
+import type { FnOptions } from '../options.ts'
+import type { CliCommand, Session } from '../session.ts'
 
 interface RunOptions extends CallOptions, FnOptions, Omit<CodeOptions, keyof FnOptions> {
   readonly port: number
@@ -24,7 +23,7 @@ interface RunOptions extends CallOptions, FnOptions, Omit<CodeOptions, keyof FnO
   readonly watch?: boolean
 }
 
-export function addRun(program: Command, host: Host): void {
+export function addRun(program: CliCommand): void {
   const command = program
     .command('run')
     .description('run one function or web service locally, without setting up a server')
@@ -40,13 +39,12 @@ export function addRun(program: Command, host: Host): void {
     .option('--content-type <type>', 'content type of the body (default: detected)')
     .option('--port <port>', 'port to listen on; 0 picks a free one', portNumber, 0)
     .option('--watch', 'reload whenever a source file changes')
-  addFnOptions(addCodeOptions(command)).action(withSession(host, run))
-  addExamples(command, [
-    ['fnd run hello.ts', 'serve it and show its output'],
-    ['echo \'{"name":"Ada"}\' | fnd run hello.ts', 'call it once'],
-    ['fnd run hello.ts -d @big.csv > out.json', 'call it once with a file'],
-    ['fnd run --watch ./shop', 'reload on every save'],
-  ])
+  addFnOptions(addCodeOptions(command))
+    .example('fnd run hello.ts', 'serve it and show its output')
+    .example('echo \'{"name":"Ada"}\' | fnd run hello.ts', 'call it once')
+    .example('fnd run hello.ts -d @big.csv > out.json', 'call it once with a file')
+    .example('fnd run --watch ./shop', 'reload on every save')
+    .run(run)
 }
 
 async function run(session: Session, path: string, options: RunOptions): Promise<void> {

@@ -1,12 +1,10 @@
-import type { Command } from 'commander'
 import { addCodeOptions } from '../deploy/code-options.ts'
 import { addFnOptions } from '../function-options.ts'
-import { addExamples } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import type { CliCommand } from '../session.ts'
 import type { DevOptions } from './dev.ts'
 import { portNumber } from './private-node.ts'
 
-export function addDev(program: Command, host: Host): void {
+export function addDev(program: CliCommand): void {
   const command = program
     .command('dev')
     .description('run a project locally with queue, schedules and Redis, and redeploy it on save')
@@ -14,14 +12,11 @@ export function addDev(program: Command, host: Host): void {
     .option('--port <port>', 'port to listen on (default: 8700, or else a free one)', portNumber)
     .option('--data <dir>', 'keep the queue and Redis in this directory (default: temporary)')
     .option('--stage <name>', 'use this stage of the project')
-  addFnOptions(addCodeOptions(command)).action(
-    withSession(host, async (session, path: string, options: DevOptions) =>
+  addFnOptions(addCodeOptions(command))
+    .example('fnd dev', 'the project in this directory, with its .env')
+    .example('fnd dev hello.ts --port 3000', 'one function')
+    .example('fnd dev --data .fnd', 'keep its data for the next run')
+    .run(async (session, path: string, options: DevOptions) =>
       (await import('./dev.ts')).dev(session, path, options),
-    ),
-  )
-  addExamples(command, [
-    ['fnd dev', 'the project in this directory, with its .env'],
-    ['fnd dev hello.ts --port 3000', 'one function'],
-    ['fnd dev --data .fnd', 'keep its data for the next run'],
-  ])
+    )
 }

@@ -1,13 +1,13 @@
 import { randomBytes } from 'node:crypto'
-import { type Command, InvalidArgumentError, Option } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import { isHostPort, isLoopback, parseListen } from '../../base/address.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { parseDuration } from '../../base/duration.ts'
 import type { LbOptions, Listen } from '../../compat/fnlb/server.ts'
 import { readClientConfig, readConfig } from '../../config/config.ts'
-import { addExamples, wholeNumber } from '../options.ts'
+import { wholeNumber } from '../options.ts'
 import { onHangUp, stopOnSignals } from '../server/serve.ts'
-import type { Host } from '../session.ts'
+import type { CliCommand, Host } from '../session.ts'
 
 interface Flags {
   readonly nodes?: readonly string[]
@@ -26,7 +26,8 @@ interface Flags {
 
 const ignoredFlags = ['db', 'zipkin', 'namespace', 'label-selector', 'target-port']
 
-export function addLb(program: Command, host: Host): void {
+export function addLb(program: CliCommand): void {
+  const { host } = program
   const command = program
     .command('lb')
     .description('run a standalone load balancer that replaces fnlb')
@@ -83,10 +84,9 @@ export function addLb(program: Command, host: Host): void {
     }
     return balance(host, command.optsWithGlobals<Flags>())
   })
-  addExamples(command, [
-    ['fnd lb --nodes a:8080,b:8080', 'listen on port 8081'],
-    ['fnd lb --mgmt-listen 127.0.0.1:8082 --no-auth', 'manage it locally, without a token'],
-  ])
+  command
+    .example('fnd lb --nodes a:8080,b:8080', 'listen on port 8081')
+    .example('fnd lb --mgmt-listen 127.0.0.1:8082 --no-auth', 'manage it locally, without a token')
 }
 
 /** Accepts long flags with a single dash, as fnlb does. */

@@ -1,46 +1,39 @@
-import { Argument, type Command } from 'commander'
+import { Argument } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { selectServer } from '../../config/contexts.ts'
 import { FndClient } from '../client.ts'
 import { listNodes } from '../cluster/nodes.ts'
 import { findApp, listApps, listFns, listTriggers } from '../objects.ts'
-import { addExamples } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import type { CliCommand, Host } from '../session.ts'
 import { completionsOf, type NameSource } from './complete.ts'
 import { completionScripts } from './completion-scripts.ts'
 
 /** The user is waiting after TAB, so returning no names is better than a long delay. */
 const namesTimeoutMs = 1500
 
-export function addCompletion(program: Command, host: Host): void {
-  const command = program
+export function addCompletion(program: CliCommand): void {
+  program
     .command('completion')
     .description('print a shell completion script')
     .addArgument(new Argument('<shell>', 'your shell').choices(['bash', 'zsh', 'fish']))
-    .action(
-      withSession(host, async (session, shell: keyof typeof completionScripts) => {
-        const script = completionScripts[shell]
-        await session.print({ shell, script }, () => script.trimEnd())
-      }),
-    )
-  addExamples(command, [
-    ["echo 'source <(fnd completion bash)' >> ~/.bashrc", 'bash'],
-    ["echo 'source <(fnd completion zsh)' >> ~/.zshrc", 'zsh'],
-    ['fnd completion fish > ~/.config/fish/completions/fnd.fish', 'fish'],
-  ])
+    .example("echo 'source <(fnd completion bash)' >> ~/.bashrc", 'bash')
+    .example("echo 'source <(fnd completion zsh)' >> ~/.zshrc", 'zsh')
+    .example('fnd completion fish > ~/.config/fish/completions/fnd.fish', 'fish')
+    .run(async (session, shell: keyof typeof completionScripts) => {
+      const script = completionScripts[shell]
+      await session.print({ shell, script }, () => script.trimEnd())
+    })
   // The command that the scripts call. Everything after `complete` is data.
   program
     .command('complete', { hidden: true })
     .argument('[words...]')
     .helpOption(false)
     .allowUnknownOption()
-    .action(
-      withSession(host, async (session, words: string[]) => {
-        const found = await completionsOf(program, words, namesFrom(host, words))
-        const lines = found.items.map(item => `${item.value}\t${item.note.replace(/\s+/g, ' ')}`)
-        await session.terminal.line([...lines, `:${found.ending}`].join('\n'))
-      }),
-    )
+    .run(async (session, words: string[]) => {
+      const found = await completionsOf(program, words, namesFrom(session.host, words))
+      const lines = found.items.map(item => `${item.value}\t${item.note.replace(/\s+/g, ' ')}`)
+      await session.terminal.line([...lines, `:${found.ending}`].join('\n'))
+    })
 }
 
 /** Fetches names from the server that the typed words select. Errors yield no names. */

@@ -1,30 +1,24 @@
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { commit, version } from '../../base/version.ts'
 import type { FndClient } from '../client.ts'
-import { addExamples } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import type { CliCommand } from '../session.ts'
 
-export function addVersion(program: Command, host: Host): void {
-  const command = program
+export function addVersion(program: CliCommand): void {
+  program
     .command('version')
     .description('print the client and server versions')
     .option('--client', 'print only the client version')
-    .action(
-      withSession(host, async (session, options: { client?: boolean }) => {
-        const client = { version, commit }
-        const text = `fnd ${version} (${commit})`
-        if (options.client === true) return session.print({ client }, () => text)
-        const server = await serverVersion(session.client)
-        const at = session.client.url
-        const line = server === undefined ? `no server at ${at}` : `server ${server} at ${at}`
-        await session.print({ client, server: server ?? null }, () => `${text}\n${line}`)
-      }),
-    )
-  addExamples(command, [
-    ['fnd version', 'both versions'],
-    ['fnd version --json', 'for scripts'],
-  ])
+    .example('fnd version', 'both versions')
+    .example('fnd version --json', 'for scripts')
+    .run(async (session, options: { client?: boolean }) => {
+      const client = { version, commit }
+      const text = `fnd ${version} (${commit})`
+      if (options.client === true) return session.print({ client }, () => text)
+      const server = await serverVersion(session.client)
+      const at = session.client.url
+      const line = server === undefined ? `no server at ${at}` : `server ${server} at ${at}`
+      await session.print({ client, server: server ?? null }, () => `${text}\n${line}`)
+    })
 }
 
 async function serverVersion(client: FndClient): Promise<string | undefined> {

@@ -1,36 +1,30 @@
-import type { Command } from 'commander'
 import type { WireCertificate } from '../../wire/cluster.ts'
-import { addExamples } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import type { CliCommand } from '../session.ts'
 import { formatTable } from '../table.ts'
 
-export function addCerts(program: Command, host: Host): void {
+export function addCerts(program: CliCommand): void {
   const certs = program
     .command('certs')
     .description("list and renew the server's HTTPS certificates")
-  addExamples(certs, [['fnd certs', 'list the certificates']])
-  const list = certs
+    .example('fnd certs', 'list the certificates')
+  certs
     .command('list', { isDefault: true })
     .alias('ls')
     .description('list certificates with their expiry dates and ACME errors')
-    .action(
-      withSession(host, async session => {
-        const { items } = await session.client.request('GET /fnd/v1/certificates')
-        await session.print(items, () => textOf(items))
-      }),
-    )
-  addExamples(list, [['fnd certs list --json', 'for scripts']])
-  const renew = certs
+    .example('fnd certs list --json', 'for scripts')
+    .run(async session => {
+      const { items } = await session.client.request('GET /fnd/v1/certificates')
+      await session.print(items, () => textOf(items))
+    })
+  certs
     .command('renew')
     .description('order a new ACME certificate now')
     .argument('<host>', 'host name of the certificate')
-    .action(
-      withSession(host, async (session, name: string) => {
-        await session.client.request('POST /fnd/v1/certificates/:name/renew', { name })
-        await session.print({ name }, () => `ordering a certificate for ${name}; see: fnd certs`)
-      }),
-    )
-  addExamples(renew, [['fnd certs renew shop.example.com', 'after its DNS record was corrected']])
+    .example('fnd certs renew shop.example.com', 'after its DNS record was corrected')
+    .run(async (session, name: string) => {
+      await session.client.request('POST /fnd/v1/certificates/:name/renew', { name })
+      await session.print({ name }, () => `ordering a certificate for ${name}; see: fnd certs`)
+    })
 }
 
 function textOf(items: readonly WireCertificate[]): string {

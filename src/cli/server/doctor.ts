@@ -1,29 +1,23 @@
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { localContext } from '../../config/contexts.ts'
 import type { Check } from '../../health/checks.ts'
-import { addExamples } from '../options.ts'
-import { type Host, Session, withSession } from '../session.ts'
+import { type CliCommand, Session } from '../session.ts'
 import { printable } from '../terminal-text.ts'
 
-export function addDoctor(program: Command, host: Host): void {
-  const command = program
+export function addDoctor(program: CliCommand): void {
+  program
     .command('doctor')
     .description('check the server, or this machine if no server is running')
-    .action(
-      withSession(host, async session => {
-        const report = await reportOf(withoutAmbientContext(session))
-        await session.print(report, () => describe(report))
-        const failed = report.checks.filter(check => check.status === 'fail')
-        if (failed.length > 0) {
-          throw new CliError('failed', `${failed.length} of ${report.checks.length} checks failed`)
-        }
-      }),
-    )
-  addExamples(command, [
-    ['fnd doctor', 'run the checks, including a test function'],
-    ['fnd doctor --json', 'for scripts'],
-  ])
+    .example('fnd doctor', 'run the checks, including a test function')
+    .example('fnd doctor --json', 'for scripts')
+    .run(async session => {
+      const report = await reportOf(withoutAmbientContext(session))
+      await session.print(report, () => describe(report))
+      const failed = report.checks.filter(check => check.status === 'fail')
+      if (failed.length > 0) {
+        throw new CliError('failed', `${failed.length} of ${report.checks.length} checks failed`)
+      }
+    })
 }
 
 interface Report {

@@ -1,5 +1,4 @@
 import { isatty } from 'node:tty'
-import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { hasFaultListener, reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
@@ -9,8 +8,8 @@ import type { Listen } from '../../node/listener.ts'
 import type { FndNode } from '../../node/node.ts'
 import type { Systemd } from '../../systemd/systemd.ts'
 import { unknownCommand } from '../machine.ts'
-import { addExamples, joinValues } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import { joinValues } from '../options.ts'
+import type { CliCommand, Host } from '../session.ts'
 import { makeReload } from './reload.ts'
 
 /** Each description names its environment variable, which `fnd service install` reads from it. */
@@ -68,7 +67,7 @@ const serveOptions = [
   ['--log-format <format>', 'json, pretty or auto (env: FND_LOG_FORMAT, default: auto)'],
 ] as const
 
-export function addServe(program: Command, host: Host): void {
+export function addServe(program: CliCommand): void {
   const command = program
     .command('serve', { isDefault: true })
     .description('start a server (the default command)')
@@ -78,20 +77,20 @@ export function addServe(program: Command, host: Host): void {
     if (description.includes('repeatable')) command.option(flags, description, joinValues)
     else command.option(flags, description)
   }
-  command.action(
-    withSession(host, async (session, words: string[], flags: ConfigFlags) => {
-      const word = words[0]
-      if (word !== undefined) throw unknownCommand(program, word)
-      await serve(session.host, flags)
-    }),
-  )
+  command.run(async (session, words: string[], flags: ConfigFlags) => {
+    const word = words[0]
+    if (word !== undefined) throw unknownCommand(program, word)
+    await serve(session.host, flags)
+  })
   command.configureHelp({ visibleArguments: () => [], showGlobalOptions: false })
-  addExamples(command, [
-    ['fnd', 'listen on 0.0.0.0:8080, data in ./fnd-data'],
-    ['fnd serve --listen 127.0.0.1:9000 --data /var/lib/fnd', 'another address and directory'],
-    ['fnd --join 10.0.0.1:8081', 'join a cluster, with FND_JOIN_TOKEN set'],
-    ['fnd --no-auth --listen 127.0.0.1:8080', 'no token, for local development'],
-  ])
+  command
+    .example('fnd', 'listen on 0.0.0.0:8080, data in ./fnd-data')
+    .example(
+      'fnd serve --listen 127.0.0.1:9000 --data /var/lib/fnd',
+      'another address and directory',
+    )
+    .example('fnd --join 10.0.0.1:8081', 'join a cluster, with FND_JOIN_TOKEN set')
+    .example('fnd --no-auth --listen 127.0.0.1:8080', 'no token, for local development')
 }
 
 async function serve(host: Host, flags: ConfigFlags): Promise<void> {

@@ -1,18 +1,18 @@
-import { type Command, Option } from 'commander'
+import { Option } from 'commander'
 import { servicePaths } from '../../config/service.ts'
-import { addExamples, wholeSeconds } from '../options.ts'
-import { type Host, withSession } from '../session.ts'
+import { wholeSeconds } from '../options.ts'
+import type { CliCommand } from '../session.ts'
 
 const readyTimeoutSDefault = 120
 
 /** `service install` takes every option of `serve`. */
-export function addService(program: Command, host: Host): void {
+export function addService(program: CliCommand): void {
   const serve = program.commands.find(command => command.name() === 'serve')
-  const service = program.command('service').description('run fnd as a systemd service')
-  addExamples(service, [
-    ['sudo ./fnd service install', 'install and start it, or upgrade it'],
-    ['sudo fnd service uninstall', 'remove it and keep the data'],
-  ])
+  const service = program
+    .command('service')
+    .description('run fnd as a systemd service')
+    .example('sudo ./fnd service install', 'install and start it, or upgrade it')
+    .example('sudo fnd service uninstall', 'remove it and keep the data')
   const install = service
     .command('install')
     .description(
@@ -30,28 +30,20 @@ export function addService(program: Command, host: Host): void {
       'how long to wait for the node to be ready (default: 2m)',
       wholeSeconds,
     )
-    .action(
-      withSession(host, async (session, options: { timeout?: number }) => {
-        const { installService } = await import('./install.ts')
-        await installService(session, install, (options.timeout ?? readyTimeoutSDefault) * 1000)
-      }),
-    )
-  addExamples(install, [
-    ['sudo ./fnd service install', 'the first node; run it again to upgrade'],
-    ['sudo ./fnd service install --join 10.0.0.1:8081 --join-token fnd-…', 'another node'],
-    ['sudo fnd service install --acme fn.example.com', 'change one setting and restart'],
-  ])
-  const uninstall = service
+    .example('sudo ./fnd service install', 'the first node; run it again to upgrade')
+    .example('sudo ./fnd service install --join 10.0.0.1:8081 --join-token fnd-…', 'another node')
+    .example('sudo fnd service install --acme fn.example.com', 'change one setting and restart')
+    .run(async (session, options: { timeout?: number }) => {
+      const { installService } = await import('./install.ts')
+      await installService(session, install, (options.timeout ?? readyTimeoutSDefault) * 1000)
+    })
+  service
     .command('uninstall')
     .description('stop and remove the service, but keep its data, settings and backups')
     .configureHelp({ showGlobalOptions: false })
-    .action(
-      withSession(host, async session => {
-        const { uninstallService } = await import('./uninstall.ts')
-        await uninstallService(session)
-      }),
-    )
-  addExamples(uninstall, [
-    ['sudo fnd service uninstall', 'on a cluster member, run fnd leave first'],
-  ])
+    .example('sudo fnd service uninstall', 'on a cluster member, run fnd leave first')
+    .run(async session => {
+      const { uninstallService } = await import('./uninstall.ts')
+      await uninstallService(session)
+    })
 }

@@ -1,27 +1,22 @@
-/** `fnd exec`: runs a one-off command on the server, connected to this process's streams. */
-import type { Command } from 'commander'
 import { CliError, CommandExit } from '../../../base/cli-error.ts'
 import { requireFn } from '../../objects.ts'
-import { addExamples } from '../../options.ts'
-import { type Host, type Session, withSession } from '../../session.ts'
+import type { CliCommand, Session } from '../../session.ts'
 import { Input, windowSize } from './input.ts'
 
 /** The server sends an empty line every few seconds. */
 const silenceMsMax = 60_000
 
-export function addExec(program: Command, host: Host): void {
-  const command = program
+export function addExec(program: CliCommand): void {
+  program
     .command('exec')
     .description("run a one-off command with a service's code, config and secrets")
     .usage('[options] <app/fn> -- <command...>')
     .argument('<app/fn>', 'web service or function, as app/name or just its name')
     .argument('<command...>', 'a program and its arguments, or one quoted shell command line')
-    .action(withSession(host, run))
-  addExamples(command, [
-    ['fnd exec shop/web -- sh', 'a shell in a new sandbox'],
-    ['fnd exec shop/web -- node import.js < rows.csv', 'a script that reads a local file'],
-    ["fnd exec shop/web -- 'pg_dump $DATABASE_URL' > dump.sql", 'variables of the service'],
-  ])
+    .example('fnd exec shop/web -- sh', 'a shell in a new sandbox')
+    .example('fnd exec shop/web -- node import.js < rows.csv', 'a script that reads a local file')
+    .example("fnd exec shop/web -- 'pg_dump $DATABASE_URL' > dump.sql", 'variables of the service')
+    .run(run)
 }
 
 async function run(session: Session, name: string, command: readonly string[]): Promise<void> {

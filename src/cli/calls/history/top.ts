@@ -1,11 +1,10 @@
-import type { Command } from 'commander'
 import { CliError } from '../../../base/cli-error.ts'
 import type { QueryOf } from '../../../wire/client.ts'
 import type { WireTop } from '../../../wire/history.ts'
 import type { FndClient } from '../../client.ts'
 import { requireApp } from '../../objects.ts'
-import { addExamples, wholeNumber } from '../../options.ts'
-import { type Host, type Session, withSession } from '../../session.ts'
+import { wholeNumber } from '../../options.ts'
+import type { CliCommand, Session } from '../../session.ts'
 import { plainText } from '../../terminal-text.ts'
 import { topText } from './text.ts'
 
@@ -17,31 +16,27 @@ interface TopOptions {
 
 const redrawMs = 2000
 
-export function addTop(program: Command, host: Host): void {
-  const command = program
+export function addTop(program: CliCommand): void {
+  program
     .command('top')
     .description('show calls, errors, latency and queues live, the worst function first')
     .argument('[app]', 'app name')
     .option('--window <duration>', 'period to cover, from 1m to 24h', '5m')
     .option('-n, --limit <count>', 'number of functions to show', wholeNumber(1), 50)
     .option('--once', 'print once, as when the output is not a terminal')
-    .action(
-      withSession(host, async (session, name: string | undefined, options: TopOptions) => {
-        const { client, terminal, isJson } = session
-        const app_id = name === undefined ? undefined : (await requireApp(client, name)).id
-        const query = { window: options.window, limit: options.limit, app_id }
-        const read = () => fetchTop(client, query)
-        const top = await read()
-        const isLive = terminal.isOutTty && !isJson && !options.once && host.env.TERM !== 'dumb'
-        if (isLive) await redraw(session, top, read, options.window)
-        else await session.print(top, () => topText(top, options.window))
-      }),
-    )
-  addExamples(command, [
-    ['fnd top', 'which function is failing right now?'],
-    ['fnd top shop --window 1h', 'one app, over the last hour'],
-    ['fnd top --json -n 1', 'the worst function, for a script'],
-  ])
+    .example('fnd top', 'which function is failing right now?')
+    .example('fnd top shop --window 1h', 'one app, over the last hour')
+    .example('fnd top --json -n 1', 'the worst function, for a script')
+    .run(async (session, name: string | undefined, options: TopOptions) => {
+      const { client, terminal, host, isJson } = session
+      const app_id = name === undefined ? undefined : (await requireApp(client, name)).id
+      const query = { window: options.window, limit: options.limit, app_id }
+      const read = () => fetchTop(client, query)
+      const top = await read()
+      const isLive = terminal.isOutTty && !isJson && !options.once && host.env.TERM !== 'dumb'
+      if (isLive) await redraw(session, top, read, options.window)
+      else await session.print(top, () => topText(top, options.window))
+    })
 }
 
 async function fetchTop(client: FndClient, query: QueryOf<'GET /fnd/v1/top'>): Promise<WireTop> {

@@ -1,5 +1,3 @@
-/** `fnd login`, `fnd logout` and `fnd context`. */
-import type { Command } from 'commander'
 import { CliError } from '../../../base/cli-error.ts'
 import {
   localContext,
@@ -8,69 +6,60 @@ import {
   requireContext,
   writeContexts,
 } from '../../../config/contexts.ts'
-import { addExamples } from '../../options.ts'
-import { type Host, type Session, withSession } from '../../session.ts'
+import type { CliCommand, Session } from '../../session.ts'
 import { formatTable } from '../../table.ts'
 import { explainUnknownCommands } from '../../unknown-command.ts'
 import type { LoginOptions } from './login.ts'
 
-export function addContexts(program: Command, host: Host): void {
-  const login = program
+export function addContexts(program: CliCommand): void {
+  program
     .command('login')
     .description("store a server's token as a context, and make that the current one")
     .argument('<url>', 'server URL; the token comes from a prompt, standard input or --token')
     .option('--name <name>', "name of the context (default: the URL's host)")
     .option('--ca-file <file>', 'certificate of a private CA to trust (env: FND_CA_FILE)')
-    .action(
-      withSession(host, async (session, url: string, options: LoginOptions) => {
-        await (await import('./login.ts')).login(session, url, options)
-        warnOfOverride(session)
-      }),
-    )
-  addExamples(login, [
-    ['fnd login https://fn.example.com --name prod', 'prompt for the token'],
-    ['fnd login https://10.0.0.1 --ca-file ca.pem < token', 'with a private CA'],
-  ])
-  const logout = program
+    .example('fnd login https://fn.example.com --name prod', 'prompt for the token')
+    .example('fnd login https://10.0.0.1 --ca-file ca.pem < token', 'with a private CA')
+    .run(async (session, url: string, options: LoginOptions) => {
+      await (await import('./login.ts')).login(session, url, options)
+      warnOfOverride(session)
+    })
+  program
     .command('logout')
     .description('delete the stored token of a context')
     .argument('[context]', 'name of the context (default: the one in use)')
-    .action(withSession(host, logOut))
-  addExamples(logout, [['fnd logout prod', 'the token stays valid on the server']])
-  addContext(program, host)
+    .example('fnd logout prod', 'the token stays valid on the server')
+    .run(logOut)
+  addContext(program)
 }
 
-function addContext(program: Command, host: Host): void {
+function addContext(program: CliCommand): void {
   const group = program
     .command('context')
     .alias('contexts')
     .description('list the servers that you logged in to, and switch between them')
-  addExamples(group, [
-    ['fnd context', 'list them; * marks the current one'],
-    ['fnd deploy --context staging', 'use another for one command'],
-  ])
-  const list = group
+    .example('fnd context', 'list them; * marks the current one')
+    .example('fnd deploy --context staging', 'use another for one command')
+  group
     .command('list', { isDefault: true })
     .alias('ls')
     .description('list the contexts, without their tokens')
-    .action(withSession(host, listContexts))
-  addExamples(list, [['fnd context list --json', 'for scripts']])
-  const use = group
+    .example('fnd context list --json', 'for scripts')
+    .run(listContexts)
+  group
     .command('use')
     .description('make a context the current one')
     .argument('<context>', `name of the context, or ${localContext} for none`)
-    .action(withSession(host, useContext))
-  addExamples(use, [
-    ['fnd context use prod', 'commands go to that server'],
-    [`fnd context use ${localContext}`, 'commands go to the server on this machine'],
-  ])
-  const remove = group
+    .example('fnd context use prod', 'commands go to that server')
+    .example(`fnd context use ${localContext}`, 'commands go to the server on this machine')
+    .run(useContext)
+  group
     .command('remove')
     .alias('rm')
     .description('remove a context with its token')
     .argument('<context>', 'name of the context')
-    .action(withSession(host, removeContext))
-  addExamples(remove, [['fnd context remove staging', 'forget that server']])
+    .example('fnd context remove staging', 'forget that server')
+    .run(removeContext)
   explainUnknownCommands(group, { switch: 'use', set: 'use', delete: 'remove' })
 }
 

@@ -1,13 +1,11 @@
 import { lstatSync, mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
-import type { Command } from 'commander'
 import { CliError } from '../../../base/cli-error.ts'
 import { nameFrom } from '../../deploy/command.ts'
-import { addExamples } from '../../options.ts'
-import { type Host, type Session, withSession } from '../../session.ts'
+import type { CliCommand, Session } from '../../session.ts'
 
-export function addInit(program: Command, host: Host): void {
-  const command = program
+export function addInit(program: CliCommand): void {
+  program
     .command('init')
     .description('write a small working project')
     .argument(
@@ -16,12 +14,10 @@ export function addInit(program: Command, host: Host): void {
       'function',
     )
     .argument('[dir]', 'its directory, which names the app', '.')
-    .action(withSession(host, init))
-  addExamples(command, [
-    ['fnd init', 'a function in this directory'],
-    ['fnd init service site', 'a web service in ./site'],
-    ['fnd init job reports', 'a queued job with a schedule'],
-  ])
+    .example('fnd init', 'a function in this directory')
+    .example('fnd init service site', 'a web service in ./site')
+    .example('fnd init job reports', 'a queued job with a schedule')
+    .run(init)
 }
 
 async function init(session: Session, name: string, dir: string): Promise<void> {

@@ -1,9 +1,9 @@
-import { Argument, type Command, InvalidArgumentError } from 'commander'
+import { Argument, InvalidArgumentError } from 'commander'
 import { CliError } from '../../../base/cli-error.ts'
 import { readJwtKey } from '../../../config/legacy.ts'
 import type { Dialect } from '../../../model/settings.ts'
-import { addExamples, collectValues } from '../../options.ts'
-import { type Host, type Session, withSession } from '../../session.ts'
+import { collectValues } from '../../options.ts'
+import type { CliCommand, Host, Session } from '../../session.ts'
 import { formatTable } from '../../table.ts'
 import type { Result } from './copy.ts'
 import { readApps } from './source.ts'
@@ -15,8 +15,8 @@ interface Flags {
   readonly dryRun?: boolean
 }
 
-export function addImport(program: Command, host: Host): void {
-  const command = program
+export function addImport(program: CliCommand): void {
+  program
     .command('import')
     .description('copy apps, functions and routes from a running Fn or IronFunctions server')
     .addArgument(new Argument('<system>', 'type of the source server').choices(['fn', 'iron']))
@@ -27,11 +27,9 @@ export function addImport(program: Command, host: Host): void {
     )
     .option('--app <name>', 'import only this app; repeatable', collectValues)
     .option('--dry-run', 'print the differences without changing anything')
-    .action(withSession(host, runImport))
-  addExamples(command, [
-    ['fnd import fn --from http://old:8080', 'copy everything; run it again to catch up'],
-    ['fnd import iron --from old:8080 --dry-run', 'see what would change'],
-  ])
+    .example('fnd import fn --from http://old:8080', 'copy everything; run it again to catch up')
+    .example('fnd import iron --from old:8080 --dry-run', 'see what would change')
+    .run(runImport)
 }
 
 async function runImport(session: Session, dialect: Dialect, flags: Flags): Promise<void> {
