@@ -12,7 +12,8 @@ import { floorTo, minuteMs } from '../src/history/query.ts'
 import { encodeRow } from '../src/history/rows.ts'
 import { Tally } from '../src/history/tally.ts'
 import { annotationsFrom, type Fnd, randomFrom } from '../test/e2e/fnd.ts'
-import { enqueue, loginLink, startBrowser, startCluster } from '../test/system/console/setup.ts'
+import { startBrowser } from '../test/system/clients/browser.ts'
+import { enqueue, loginLink, startCluster } from '../test/system/console/setup.ts'
 
 const [directory = 'console-shots', ...wanted] = process.argv.slice(2)
 const random = randomFrom(7)

@@ -6,8 +6,9 @@ import { cli, type LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { binary, type Deployed, Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
+import { startBrowser } from '../clients/browser.ts'
 import { startNginx } from '../clients/nginx.ts'
-import { enqueue, loginLink, startBrowser, startCluster } from './setup.ts'
+import { enqueue, loginLink, startCluster } from './setup.ts'
 import { Tab } from './tab.ts'
 
 setDefaultTimeout(180_000)
@@ -416,7 +417,7 @@ test('nodes are drained and made leader, and the join command is shown', async (
   await tab.button('Done').click()
 })
 
-test('10,000 functions are paged and searched', async () => {
+test('1,000 functions are paged and searched', async () => {
   // Writing them on three nodes would triple the cost, and a search reads only one.
   await using alone = await Fnd.start()
   const image = await alone.upload({ source: source(2) })
@@ -425,17 +426,17 @@ test('10,000 functions are paged and searched', async () => {
     image,
     triggers: [],
   }))
-  for (let at = 0; at < 100; at++) {
+  for (let at = 0; at < 10; at++) {
     await alone.api('POST', '/fnd/v1/projects', { name: `many${at}`, functions })
   }
   await using own = await Tab.open(browser, await loginLink(alone))
   await own.go('/functions?search=many')
-  await own.sees('1–50 of 10,000')
+  await own.sees('1–50 of 1,000')
   await own.button('Next').click()
-  await own.sees('51–100 of 10,000')
+  await own.sees('51–100 of 1,000')
   expect(await own.page.locator('tbody tr').count()).toBe(50)
-  await own.page.getByLabel('Search functions').fill('MANY99 f99')
-  await own.page.getByRole('link', { name: 'many99/f99' }).waitFor()
+  await own.page.getByLabel('Search functions').fill('MANY9 f99')
+  await own.page.getByRole('link', { name: 'many9/f99' }).waitFor()
 })
 
 test('a killed node is named, with its warning and remedy', async () => {

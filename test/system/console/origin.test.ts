@@ -5,7 +5,8 @@ import type { Browser, BrowserContext, Page } from 'playwright-core'
 import { cli } from '../../cluster-e2e/local-cluster.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { enqueue } from '../../e2e/queued.ts'
-import { loginLink, startBrowser } from './setup.ts'
+import { startBrowser } from '../clients/browser.ts'
+import { loginLink } from './setup.ts'
 import { Tab } from './tab.ts'
 
 /** Collects all that it can learn about the page at `target`. */

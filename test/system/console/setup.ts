@@ -1,5 +1,4 @@
-/** Three named nodes, and Debian's Chromium, which can reach only loopback. */
-import { type Browser, chromium } from 'playwright-core'
+/** Named nodes for the console, and requests to them. */
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { binary, type Fnd } from '../../e2e/fnd.ts'
 
@@ -14,18 +13,6 @@ export async function startCluster(names: readonly string[]): Promise<LocalClust
     await cluster[Symbol.asyncDispose]()
     throw error
   }
-}
-
-export function startBrowser(): Promise<Browser> {
-  return chromium.launch({
-    executablePath: '/usr/bin/chromium',
-    args: [
-      '--disable-gpu',
-      '--disable-quic',
-      '--no-proxy-server',
-      '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
-    ],
-  })
 }
 
 /** A one-time link, as `fnd console` opens it. */
