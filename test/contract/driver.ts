@@ -20,6 +20,8 @@ export interface DriverUnderTest {
   readonly missingImage: string
   /** A memory limit that is enough for the function, and that it must not exceed. */
   readonly memoryMb: number
+  /** Set if another run has tested how this driver validates and calls an instance's socket. */
+  readonly isSocketCovered?: boolean
 }
 
 /** Collects the beginning of the instances' output, and counts the rest. */
@@ -149,7 +151,10 @@ export function testDriver(under: DriverUnderTest): void {
   })
 
   describe(`driver contract: ${under.name}`, () => {
-    testCalls(startInstance)
+    if (!under.isSocketCovered) {
+      testCalls(startInstance)
+      testSockets(startInstance)
+    }
     testStarts({ driverWith, started: startInstance, spec, under })
     testEnds({ started: startInstance, driver: () => open.driver, output: () => output })
     testOutput(startInstance, () => output)
@@ -164,24 +169,6 @@ function testCalls(startInstance: StartInstance): void {
     const response = await call(instance, {}, { body: 'hello' })
     expect(response.status).toBe(200)
     expect(await response.text()).toBe('hello')
-  })
-
-  test('the environment is that of the spec, with a working FN_LISTENER', async () => {
-    const instance = await startInstance({ COLOUR: 'grün', EMPTY: '', MULTI: 'a\nb=c' })
-    const response = await call(instance, { 'x-do': 'env' })
-    const env = (await response.json()) as Record<string, string>
-    expect(env).toMatchObject({
-      COLOUR: 'grün',
-      EMPTY: '',
-      MULTI: 'a\nb=c',
-      FN_FN_ID: 'fn-1',
-      FN_FORMAT: 'http-stream',
-    })
-    expect(env.FN_LISTENER).toMatch(/^unix:\/.*\/lsnr\.sock$/)
-    const ours = Object.keys(env).filter(name =>
-      /^(FND_|BUN_(?!BE_BUN$)|npm_|SSH_|HOSTNAME)/.test(name),
-    )
-    expect(ours).toEqual([])
   })
 
   test('headers arrive as they were sent', async () => {
@@ -237,18 +224,31 @@ function testCalls(startInstance: StartInstance): void {
     expect(texts).toEqual(Array.from({ length: 20 }, (_, i) => `call ${i}`))
   })
 
-  test('instances of one spec are separate', async () => {
-    const [a, b] = await Promise.all([startInstance(), startInstance()])
-    expect(a.pid).not.toBe(b.pid)
-    await a.stop(0)
-    expect((await call(b)).status).toBe(200)
-  })
-
   test('a large body passes intact in both directions', async () => {
     const instance = await startInstance()
     const body = Buffer.alloc(20 << 20, 'abcdefg')
     const back = Buffer.from(await (await call(instance, {}, { body })).arrayBuffer())
     expect(back.equals(body)).toBe(true)
+  })
+}
+
+function testSockets(startInstance: StartInstance): void {
+  for (const mode of ['link-absolute', 'link-up', 'link-slash', 'link-file', 'link-chain']) {
+    test(`an invalid socket fails with init-failed (${mode})`, async () => {
+      const { code } = await refusal(startInstance({ MODE: mode }))
+      expect(code).toBe('init-failed')
+    })
+  }
+
+  test('a dangling link fails with init-failed', async () => {
+    const { code } = await refusal(startInstance({ MODE: 'link-nothing' }))
+    expect(code).toBe('init-failed')
+  })
+
+  test('the validated socket stays in use, even if the link changes later', async () => {
+    const instance = await startInstance()
+    expect(await (await call(instance, { 'x-do': 'relink' })).text()).toBe('relinked')
+    expect((await call(instance)).status).toBe(200)
   })
 }
 
@@ -286,18 +286,6 @@ function testStarts({ driverWith, started: startInstance, spec, under }: StartTe
     expect(text).toContain('exit code 3')
   })
 
-  for (const mode of ['link-absolute', 'link-up', 'link-slash', 'link-file', 'link-chain']) {
-    test(`an invalid socket fails with init-failed (${mode})`, async () => {
-      const { code } = await refusal(startInstance({ MODE: mode }))
-      expect(code).toBe('init-failed')
-    })
-  }
-
-  test('a dangling link fails with init-failed', async () => {
-    const { code } = await refusal(startInstance({ MODE: 'link-nothing' }))
-    expect(code).toBe('init-failed')
-  })
-
   test('a start can be cancelled', async () => {
     const driver = await driverWith()
     const cancel = new AbortController()
@@ -306,10 +294,29 @@ function testStarts({ driverWith, started: startInstance, spec, under }: StartTe
     expect((await refusal(starting)).code).toBe('init-failed')
   })
 
-  test('the validated socket stays in use, even if the link changes later', async () => {
-    const instance = await startInstance()
-    expect(await (await call(instance, { 'x-do': 'relink' })).text()).toBe('relinked')
-    expect((await call(instance)).status).toBe(200)
+  test('the environment is that of the spec, with a working FN_LISTENER', async () => {
+    const instance = await startInstance({ COLOUR: 'grün', EMPTY: '', MULTI: 'a\nb=c' })
+    const response = await call(instance, { 'x-do': 'env' })
+    const env = (await response.json()) as Record<string, string>
+    expect(env).toMatchObject({
+      COLOUR: 'grün',
+      EMPTY: '',
+      MULTI: 'a\nb=c',
+      FN_FN_ID: 'fn-1',
+      FN_FORMAT: 'http-stream',
+    })
+    expect(env.FN_LISTENER).toMatch(/^unix:\/.*\/lsnr\.sock$/)
+    const ours = Object.keys(env).filter(name =>
+      /^(FND_|BUN_(?!BE_BUN$)|npm_|SSH_|HOSTNAME)/.test(name),
+    )
+    expect(ours).toEqual([])
+  })
+
+  test('instances of one spec are separate', async () => {
+    const [a, b] = await Promise.all([startInstance(), startInstance()])
+    expect(a.pid).not.toBe(b.pid)
+    await a.stop(0)
+    expect((await call(b)).status).toBe(200)
   })
 
   test('isolation lists its measures', async () => {

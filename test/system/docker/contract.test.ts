@@ -36,6 +36,8 @@ for (const [way, env] of Object.entries(ways)) {
     image: 'fn-contract:1',
     missingImage: 'fn-missing:1',
     memoryMb: 128,
+    // Calls go straight to the instance, whichever way leads to the daemon.
+    isSocketCovered: way.startsWith('TCP'),
     open: async ({ output, startTimeoutMs }) => {
       const timeout = { FND_HOT_START_TIMEOUT_MSECS: String(startTimeoutMs) }
       const { driver } = await openDockerDriver({ env: { ...env(), ...timeout }, output })

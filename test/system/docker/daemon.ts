@@ -19,6 +19,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Subprocess } from 'bun'
 import Docker from 'dockerode'
+import { freePort } from '../../launcher.ts'
 import { until } from '../../until.ts'
 import { makeCerts } from './certs.ts'
 import {
@@ -37,11 +38,7 @@ export interface DaemonOptions {
   readonly bridge?: boolean
   /** Also listens on loopback TCP, for clients with a certificate from `certDir`. */
   readonly tls?: boolean
-  /** The storage driver. By default the daemon picks overlay2 if the file system supports it. */
-  readonly storage?: 'overlay2' | 'vfs'
-  /**
-   * The size of a separate file system for images and containers. By default the host's is used.
-   */
+  /** The size of the file system for images and containers. */
   readonly diskMb?: number
   /** `userns-remap`: container users map to different users on the host. */
   readonly isRemapped?: boolean
@@ -53,6 +50,11 @@ export interface DaemonOptions {
   readonly insecureRegistries?: readonly string[]
 }
 
+/**
+ * Under `bun test`, a daemon keeps its data in memory and collects garbage less often, which saves
+ * a quarter of its CPU time. Benchmarks get an ordinary daemon.
+ */
+const isTuned = process.env.NODE_ENV === 'test'
 const startTimeoutMs = 60_000
 const stopTimeoutMs = 20_000
 /** sun_path holds 107 bytes; containerd's own socket is the longest below a daemon's directory. */
@@ -75,7 +77,7 @@ export class Daemon implements AsyncDisposable {
   readonly #arguments: readonly string[]
   #process: Subprocess | undefined
 
-  private constructor(dir: string, options: DaemonOptions) {
+  private constructor(dir: string, options: DaemonOptions, tcpPort: number | undefined) {
     this.dir = dir
     this.socketPath = join(dir, 'docker.sock')
     this.host = `unix://${this.socketPath}`
@@ -83,14 +85,13 @@ export class Daemon implements AsyncDisposable {
     this.certDir = join(dir, 'certs')
     const bridge = options.bridge === true ? addBridge() : undefined
     this.gateway = bridge?.gateway
-    const tcpPort = options.tls === true ? freePort() : undefined
     this.tcpHost = tcpPort === undefined ? undefined : `tcp://127.0.0.1:${tcpPort}`
     const owner = ownerText(bridge === undefined ? {} : { bridge: bridge.name })
     writeFileSync(join(dir, ownerFile), owner)
     writeFileSync(join(dir, 'daemon.json'), process.env.FND_TEST_DAEMON ?? '{}')
     mkdirSync(join(dir, 'data'))
-    if (options.diskMb !== undefined) {
-      const size = `size=${options.diskMb}m`
+    if (isTuned || options.diskMb !== undefined) {
+      const size = `size=${options.diskMb ?? 2048}m`
       runOrThrow('mount', '-t', 'tmpfs', '-o', size, 'fnd-test', join(dir, 'data'))
     }
     this.#arguments = [
@@ -101,7 +102,6 @@ export class Daemon implements AsyncDisposable {
       ...(bridge === undefined
         ? ['--bridge=none']
         : [`--bridge=${bridge.name}`, `--fixed-cidr=${bridge.subnet}`]),
-      ...(options.storage === undefined ? [] : ['--storage-driver', options.storage]),
       ...(options.liveRestore === true ? ['--live-restore'] : []),
       ...(options.insecureRegistries ?? []).flatMap(name => ['--insecure-registry', name]),
       ...(this.tcpHost === undefined ? [] : this.#tlsArguments(this.tcpHost)),
@@ -114,7 +114,7 @@ export class Daemon implements AsyncDisposable {
     removeLeftovers()
     const dir = mkdtempSync(join(tmpdir(), dirPrefix))
     if (dir.length > dirBytesMax) throw new Error(`TMPDIR is too long for socket paths: ${dir}`)
-    const daemon = new Daemon(dir, options)
+    const daemon = new Daemon(dir, options, options.tls === true ? await freePort() : undefined)
     try {
       await daemon.start()
     } catch (cause) {
@@ -142,7 +142,7 @@ export class Daemon implements AsyncDisposable {
       stdin: 'ignore',
       stdout: log,
       stderr: log,
-      env: environment,
+      env: { ...environment, ...(isTuned && { GOGC: '800' }) },
     })
     closeSync(log)
     this.#process = child
@@ -284,11 +284,4 @@ function addBridge(): Bridge {
     return { name, gateway, subnet: `10.213.${number}.0/24` }
   }
   throw new Error('all bridge numbers are in use')
-}
-
-/** Returns a loopback port that was free a moment ago. */
-export function freePort(): number {
-  const listener = Bun.listen({ hostname: '127.0.0.1', port: 0, socket: { data: () => {} } })
-  listener.stop()
-  return listener.port
 }

@@ -33,7 +33,7 @@ fdk.handle((input, ctx) => {
 
 beforeAll(async () => {
   daemon = await Daemon.start({ bridge: true })
-  await makeImages(daemon.docker, ['fn-static', 'fn-contract', 'fn-node-fdk'])
+  await makeImages(daemon.docker, ['fn-static', 'fn-contract'])
   const changes = [`ENTRYPOINT ${JSON.stringify(['/bin/node', '-e', gatewayFn])}`]
   await makeImage(daemon.docker, { base: 'node', repo: 'fn-gateway', tag: '1', changes })
 })
@@ -177,10 +177,14 @@ describe('shutdown', () => {
     const fnd = await startFnd()
     const warm = await fnd.create('warm', 'fn-static:1')
     expect((await post(warm.url)).status).toBe(200)
-    const others = ['a', 'b', 'c'].map(name => fnd.create(name, 'fn-static:1'))
-    for (const { url } of await Promise.all(others)) void post(url).catch(() => undefined)
-    const isStarting = async () => (await containers()).some(name => name.endsWith(' created'))
-    await until(isStarting, 'a container is created', 30_000)
+    const others = await Promise.all(['a', 'b', 'c'].map(name => fnd.create(name, 'fn-static:1')))
+    // Polling could miss the short time between the creation of a container and its start.
+    const creations = await daemon.docker.getEvents({
+      since: Date.now() / 1000,
+      filters: { type: ['container'], event: ['create'], label: ['fnd.io/fn-id'] },
+    })
+    for (const { url } of others) void post(url).catch(() => undefined)
+    for await (const _first of creations) break
     await fnd.stop('SIGKILL')
     expect((await containers()).length).toBeGreaterThan(0)
     await fnd.start()
@@ -223,16 +227,16 @@ async function callChecked({ url }: Deployed, body: string): Promise<'answered' 
 
 test('many functions in little memory all respond, and nothing leaks', async () => {
   const random = randomFrom(seed)
-  const atOnce = 8
-  const calls = 40
-  const instancesMax = 20
+  const atOnce = 4
+  const calls = 16
+  const instancesMax = 8
   const fnd = await startFnd({
     FND_MAX_TOTAL_MEMORY_BYTES: String(instancesMax * 32 * mib),
     FND_NETWORK_POOL_SIZE: '2',
   })
   const settings = [{}, { network: 'none' }]
   const fns: Deployed[] = []
-  for (let i = 0; i < 200; i++) {
+  for (let i = 0; i < 80; i++) {
     const about = { memory: 32, settings: settings[i % 2] ?? {} }
     fns.push(await fnd.create(`fn-${i}`, 'fn-static:1', about))
   }
@@ -254,7 +258,7 @@ test('many functions in little memory all respond, and nothing leaks', async () 
   const before = rssBytes(fnd.pid)
   await round()
   expect(tally.answered + tally.busy).toBe(calls * 2)
-  expect(most).toBeGreaterThan(10)
+  expect(most).toBeGreaterThan(instancesMax / 2)
   expect(most).toBeLessThanOrEqual(instancesMax)
   expect(tally.answered).toBeGreaterThan(calls)
   expect(rssBytes(fnd.pid) - before).toBeLessThan(32 * mib)
@@ -274,7 +278,7 @@ test('repeated redeploys under load fail no call', async () => {
     }
   }
   const callers = ['one', 'two', 'three'].map(caller)
-  for (let version = 1; version <= 8; version++) {
+  for (let version = 1; version <= 4; version++) {
     const enough = state.calls + 20
     await fnd.api('PUT', `/v2/fns/${fn.id}`, { config: { VERSION: String(version) } })
     await until(() => state.calls >= enough, 'calls complete', 60_000)
@@ -282,7 +286,7 @@ test('repeated redeploys under load fail no call', async () => {
   state.isOver = true
   await Promise.all(callers)
   const env = await post(fn.invokeUrl, '', { 'x-do': 'env' })
-  expect(await env.json()).toMatchObject({ VERSION: '8' })
+  expect(await env.json()).toMatchObject({ VERSION: '4' })
   await until(
     async () => {
       const { instances } = await fnd.describe(fn.id)

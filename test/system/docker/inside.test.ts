@@ -6,13 +6,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type Docker from 'dockerode'
 import { binary } from '../../e2e/fnd.ts'
+import { freePort } from '../../launcher.ts'
 import { until } from '../../until.ts'
-import { Daemon, freePort } from './daemon.ts'
+import { Daemon } from './daemon.ts'
 import { makeImages } from './images.ts'
 
 const setUpMs = 120_000
 const dir = mkdtempSync(join(tmpdir(), 'fnd-in-'))
-const port = freePort()
+const port = await freePort()
 const url = `http://127.0.0.1:${port}`
 let daemon: Daemon
 let outer: Docker.Container

@@ -1,6 +1,6 @@
 /** Finds and removes the resources of a test's Docker daemon, from this run or an earlier one. */
 import { spawnSync } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
@@ -39,9 +39,18 @@ export function isOwned(text: string): boolean {
   return startTimeOf(owner.pid) === owner.startTime
 }
 
+/** Returns '' for a missing file. Other tests remove theirs at any moment. */
+export function readIfPresent(path: string): string {
+  try {
+    return readFileSync(path, 'utf8')
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return ''
+    throw cause
+  }
+}
+
 function ownerOf(dir: string): string {
-  const file = join(dir, ownerFile)
-  return existsSync(file) ? readFileSync(file, 'utf8') : ''
+  return readIfPresent(join(dir, ownerFile))
 }
 
 /** Removes the daemons of tests that exited without cleaning up. */

@@ -6,8 +6,9 @@
 import { afterAll, afterEach, beforeAll, expect, test } from 'bun:test'
 import type { Instance } from '../../../src/exec/driver.ts'
 import { Collector, call, noSignal, refusal, specOf } from '../../contract/driver.ts'
+import { freePort } from '../../launcher.ts'
 import { until } from '../../until.ts'
-import { Daemon, freePort } from './daemon.ts'
+import { Daemon } from './daemon.ts'
 import { openDockerDriver } from './docker-driver.ts'
 import { followProgress, makeImages } from './images.ts'
 import { startPodman } from './podman.ts'
@@ -77,6 +78,8 @@ test('a crash and a failed start are reported with their reasons', async () => {
 })
 
 test('a missing image is refused', async () => {
-  const { code } = await refusal(docker.driver.prepare(specOf(`127.0.0.1:${freePort()}/missing:1`)))
+  const { code } = await refusal(
+    docker.driver.prepare(specOf(`127.0.0.1:${await freePort()}/missing:1`)),
+  )
   expect(code).not.toBe('internal')
 })

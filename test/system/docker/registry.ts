@@ -23,10 +23,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Subprocess } from 'bun'
 import type Docker from 'dockerode'
+import { freePort } from '../../launcher.ts'
 import { makeCerts } from './certs.ts'
-import { freePort } from './daemon.ts'
 import { followProgress } from './images.ts'
-import { isOwned, ownerText } from './leftovers.ts'
+import { isOwned, ownerText, readIfPresent } from './leftovers.ts'
 
 export interface RegistryOptions {
   /** An address of this host. The default is loopback. */
@@ -52,12 +52,11 @@ export class Registry implements AsyncDisposable {
   readonly #trustDir: string
   #gate: PromiseWithResolvers<void> | undefined
 
-  private constructor(dir: string, options: RegistryOptions) {
+  private constructor(dir: string, port: number, options: RegistryOptions) {
     this.#dir = dir
     const address = options.address ?? '127.0.0.1'
     const certs = join(dir, 'certs')
     makeCerts(certs, [address])
-    const port = freePort()
     this.#registry = runRegistry(dir, port, `${this.username}:${hashOf(this.password)}`)
     this.#proxy = Bun.serve({
       hostname: address,
@@ -86,7 +85,8 @@ export class Registry implements AsyncDisposable {
       throw new Error('missing: docker-registry. Install it (see .ci/run).')
     }
     removeOldTrust()
-    const registry = new Registry(mkdtempSync(join(tmpdir(), 'fnd-registry-')), options)
+    const dir = mkdtempSync(join(tmpdir(), 'fnd-registry-'))
+    const registry = new Registry(dir, await freePort(), options)
     try {
       await registry.#isResponding()
     } catch (cause) {
@@ -221,7 +221,7 @@ function removeOldTrust(): void {
   if (!existsSync(trustRoot)) return
   for (const name of readdirSync(trustRoot)) {
     const file = join(trustRoot, name, ownerFile)
-    if (existsSync(file) && !isOwned(readFileSync(file, 'utf8'))) {
+    if (!isOwned(readIfPresent(file))) {
       rmSync(join(trustRoot, name), { recursive: true, force: true })
     }
   }
