@@ -25,9 +25,14 @@ const randomTests = {
   models: [
     'test/store/state/apply-model.test.ts',
     'test/store/state/versions.test.ts',
+    'test/system/long/balancer-model.test.ts',
     'test/system/long/log-model.test.ts',
+    'test/system/long/pool-model.test.ts',
+    'test/system/long/queue-model.test.ts',
+    'test/system/long/scale-model.test.ts',
+    'test/system/long/store-crash.test.ts',
   ],
-  admin: ['test/cluster-e2e/admin-model.test.ts'],
+  admin: ['test/cluster-e2e/admin-model.test.ts', 'test/system/long/fuzz-api.test.ts'],
   injection: ['test/system/injection/injection.test.ts'],
 }
 const testRounds = 10

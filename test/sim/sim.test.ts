@@ -1,4 +1,4 @@
-/** A sample of the simulation. test/system/long/sim.test.ts runs hundreds of seeds. */
+/** A sample of the simulation. test/system/long/sim.test.ts runs many more seeds. */
 import { expect, test } from 'bun:test'
 import { allCommands } from '../store/sample.ts'
 import { runSeed } from './run-seed.ts'

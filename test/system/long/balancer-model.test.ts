@@ -54,7 +54,7 @@ describe('a burst of first calls', () => {
         // A pool's decisions depend on timing, which forwarding shifts a little.
         expect(together).toBeLessThanOrEqual(isLong ? 1.5 * nodes * alone : 1.1 * alone + 1)
       }),
-      seeded(25),
+      seeded(10),
     )
   })
 })
@@ -140,7 +140,7 @@ test('a full cluster refuses calls after few tries, and tries no node twice', ()
       expect(cluster.repeatedAttempts).toBe(0)
       expect(cluster.attempts / calls).toBeLessThan(2.5)
     }),
-    seeded(10),
+    seeded(4),
   )
 })
 

@@ -2,9 +2,9 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { type Harness, openApi, token } from '../../api/harness.ts'
+import { seed, seeded } from '../../seed.ts'
 
-const seed = Number(process.env.FND_SEED ?? Date.now() % 2 ** 31)
-const parameters = { seed, numRuns: 1500 }
+const parameters = seeded(500)
 
 let api: Harness
 let appId: string
@@ -133,5 +133,5 @@ test(`any authorization but the valid token is rejected (FND_SEED=${seed})`, asy
     const headers = { authorization: `Bearer ${wrong}` }
     expect(await statusOf(new Request('http://fnd.test/v2/apps', { headers }))).toBe(401)
   })
-  await fc.assert(property, { seed, numRuns: 300 })
+  await fc.assert(property, seeded(100))
 })

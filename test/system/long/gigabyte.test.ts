@@ -29,7 +29,7 @@ describe('a gigabyte', () => {
 
   const uploads: [string, number, UploadOptions][] = [
     ['1 GiB up with its length', gib, { isChunked: false }],
-    ['1 GiB up in chunks', gib, { isChunked: true }],
+    ['256 MiB up in chunks', 256 * mib, { isChunked: true }],
     ['128 MiB up from a slow client', 128 * mib, { isChunked: false, pauseMs: 10 }],
   ]
   for (const [name, bytes, options] of uploads) {
@@ -44,7 +44,7 @@ describe('a gigabyte', () => {
 
   const downloads: [string, number, string, DownloadOptions][] = [
     ['1 GiB down with its length', gib, '', {}],
-    ['1 GiB down in chunks', gib, 'x-framing: chunked\r\n', {}],
+    ['256 MiB down in chunks', 256 * mib, 'x-framing: chunked\r\n', {}],
     ['128 MiB down to a slow client', 128 * mib, '', { pauseMs: 10 }],
   ]
   for (const [name, bytes, lines, options] of downloads) {

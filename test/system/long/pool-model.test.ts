@@ -4,9 +4,10 @@ import fc from 'fast-check'
 import type { Step, StepKind } from '../../exec/pool/demands.ts'
 import { takeStep } from '../../exec/pool/steps.ts'
 import { World } from '../../exec/pool/world.ts'
+import { seed as freshSeed, rounds } from '../../seed.ts'
 
 /** The first seed is fixed, so that a regression can be distinguished from bad luck. */
-const seeds = [1, Number(process.env.FND_SEED ?? Date.now() % 2 ** 31)]
+const seeds = [1, freshSeed]
 
 /** The weights favour the most common events: arrivals, completions and starts. */
 const step: fc.Arbitrary<Step> = fc.record({
@@ -45,7 +46,7 @@ for (const seed of seeds) {
         for (const each of steps) takeStep(world, each)
         world.finish()
       }),
-      { seed, numRuns: 1000, examples: [[found]] },
+      { seed, numRuns: 250 * rounds, examples: [[found]] },
     )
   })
 }
@@ -68,6 +69,6 @@ test.each([...seeds])('they also keep an app within its memory quota (FND_SEED=%
       for (const each of steps) takeStep(world, each)
       world.finish()
     }),
-    { seed, numRuns: 300, examples: [[90, foundAtQuota]] },
+    { seed, numRuns: 100 * rounds, examples: [[90, foundAtQuota]] },
   )
 })

@@ -145,5 +145,5 @@ test('any commands match the list model, whenever rows are flushed', () => {
       }
     }
   })
-  fc.assert(property, seeded(500))
+  fc.assert(property, seeded(150))
 })

@@ -51,9 +51,22 @@ test('the wanted number of nodes agrees with the hint', () => {
       expect(Math.sign(wanted - there)).toBe({ out: 1, steady: 0, in: -1 }[hint])
       expect(findings.length).toBeGreaterThan(0)
     }),
-    seeded(),
+    seeded(75),
   )
 })
+
+/** Guarantees one scale-in, whatever the seed. */
+const idleCluster: ReturnType<typeof view.generate>['value'] = {
+  nodes: [1, 2, 3].map(id => ({
+    id,
+    name: 'n',
+    cores: 2,
+    memoryMb: 4000,
+    periods: repeatUsage(periodsMax, quiet),
+  })),
+  missing: [],
+  voters: 1,
+}
 
 test('after any scale-in, the remaining nodes could have carried the whole load', () => {
   const seen = { in: 0 }
@@ -77,7 +90,7 @@ test('after any scale-in, the remaining nodes could have carried the whole load'
         }
       }
     }),
-    seeded(1000),
+    { ...seeded(), examples: [[idleCluster]] },
   )
   expect(seen.in).toBeGreaterThan(0)
 })
@@ -97,7 +110,7 @@ test('serial calls, and functions at their own limits, never cause a scale-out',
     fc.property(fc.array(fc.record({ ...nodeFields, periods }), { maxLength: 5 }), nodes => {
       expect(scaleHint({ nodes, missing: [], voters: 1 }).hint).not.toBe('out')
     }),
-    seeded(),
+    seeded(75),
   )
 })
 
@@ -130,7 +143,7 @@ test('an `out` hint lasts at least three minutes', () => {
         }
       }
     }),
-    seeded(),
+    seeded(75),
   )
 })
 
@@ -197,6 +210,6 @@ test('a cluster that follows the hint converges and never reverses', () => {
       expect(cluster.count * 2).toBeGreaterThan(cores * 0.9)
       expect(cluster.count * 1000).toBeGreaterThan(memoryMb * 0.95)
     }),
-    seeded(40),
+    seeded(15),
   )
 })

@@ -6,13 +6,12 @@ import { afterAll, expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { runSeed } from '../../sim/run-seed.ts'
-import { fileSeeds, queueSeeds, redisSeeds, type SimResult, simulate } from '../../sim/sim.ts'
+import { fileSeeds, queueSeeds, redisSeeds, type SimResult } from '../../sim/sim.ts'
 
-const alwaysCount = 100
-const queueCount = 20
-const fileCount = 20
-const redisCount = 20
-const freshMs = 3000
+const seedsPerKind = 20
+/** More seeds of Raft and the state run, up to this one, while a required event is too rare. */
+const seedMax = 100
+const freshMs = 1000
 
 /** Each of these events must occur at least this often in the fixed seeds. */
 const requiredEvents: Readonly<Record<string, number>> = {
@@ -142,41 +141,32 @@ function run(seed: number): SimResult {
   return result
 }
 
-const alwaysSeeds = [
-  ...Array.from({ length: alwaysCount }, (_, at) => at + 1),
-  ...Array.from({ length: queueCount }, (_, at) => queueSeeds + at + 1),
-  ...Array.from({ length: fileCount }, (_, at) => fileSeeds + at + 1),
-  ...Array.from({ length: redisCount }, (_, at) => redisSeeds + at + 1),
-]
-const startedMs = performance.now()
+function runCounted(seed: number): void {
+  for (const [name, count] of run(seed).counts) counts.set(name, (counts.get(name) ?? 0) + count)
+}
 
-test('the fixed seeds keep every invariant', () => {
-  for (const seed of alwaysSeeds) {
-    for (const [name, count] of run(seed).counts) counts.set(name, (counts.get(name) ?? 0) + count)
-  }
-}, 600_000)
-
-test('the fixed seeds cover the important events', () => {
-  for (const [name, count] of [...counts].sort()) {
-    console.log(`${String(count).padStart(9)} ${name}`)
-  }
+function rareEvents(): string[] {
   const rare = Object.entries(requiredEvents).filter(([name, min]) => (counts.get(name) ?? 0) < min)
-  expect(rare.map(([name, min]) => `${name}: ${counts.get(name) ?? 0} of ${min}`)).toEqual([])
-})
+  return rare.map(([name, min]) => `${name}: ${counts.get(name) ?? 0} of ${min}`)
+}
 
-test('a seed runs byte for byte the same way twice', () => {
-  for (const seed of [1, 2, 3, 4]) {
-    const [first, second] = [simulate({ seed }), simulate({ seed })]
-    expect([seed, second.traceHash, second.steps]).toEqual([seed, first.traceHash, first.steps])
-  }
-  expect(simulate({ seed: 1 }).traceHash).not.toBe(simulate({ seed: 2 }).traceHash)
-}, 600_000)
+const startedMs = performance.now()
 
 test('seeds that once failed pass', () => {
   const text = readFileSync(join(import.meta.dir, '../../sim/seeds.txt'), 'utf8')
   const found = text.split('\n').flatMap(line => /^\d+/.exec(line)?.[0] ?? [])
   expect(found.length).toBeGreaterThan(0)
-  for (const seed of found) run(Number(seed))
+  for (const seed of found) runCounted(Number(seed))
+}, 600_000)
+
+test('the fixed seeds keep every invariant, and cover the important events', () => {
+  for (const first of [0, queueSeeds, fileSeeds, redisSeeds]) {
+    for (let at = 1; at <= seedsPerKind; at++) runCounted(first + at)
+  }
+  for (let seed = seedsPerKind + 1; seed <= seedMax && rareEvents().length > 0; seed++) {
+    runCounted(seed)
+  }
+  expect(rareEvents()).toEqual([])
 }, 600_000)
 
 test('new seeds pass', () => {

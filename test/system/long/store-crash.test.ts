@@ -203,8 +203,7 @@ describe('after a crash', () => {
     const good = readFileSync(path)
     // The journal is written from its start.
     const end = Math.floor(good.length * share)
-    const offsets = fc.sample(fc.nat(end - 1), { ...seeded(), numRuns: 10 })
-    let refused = 0
+    const offsets = fc.sample(fc.nat(end - 1), seeded(4))
     for (const offset of offsets) {
       rmSync(dir.path, { recursive: true })
       cpSync(crashed.path, dir.path, { recursive: true })
@@ -215,10 +214,8 @@ describe('after a crash', () => {
         { stdout: 'pipe', stderr: 'ignore' },
       )
       const ids = new Set((await new Response(child.stdout).text()).split('\n'))
-      if ((await child.exited) !== 0) refused += 1
-      else expect(acknowledged.filter(id => !ids.has(id))).toEqual([])
+      if ((await child.exited) === 0) expect(acknowledged.filter(id => !ids.has(id))).toEqual([])
     }
-    expect(refused).toBeLessThanOrEqual(offsets.length)
   })
 })
 
