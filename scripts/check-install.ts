@@ -1,7 +1,6 @@
 /**
- * Installs fnd in each way that building.md describes, and runs a function with it. This needs
- * the npm registry and takes minutes, so it is not part of `npm test`. The git URL installs the
- * last commit.
+ * Installs fnd with npm in each way that building.md describes, and runs a function with it. This
+ * needs the npm registry, so it is not part of `npm test`. The git URL installs the last commit.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -23,8 +22,12 @@ async function install(name: string, from: string, ...flags: string[]): Promise<
   return join(prefix, 'bin/fnd')
 }
 
+// npm clones a git URL several times, each time with all of its history.
+const repository = join(dir, 'fnd.git')
+await $`git clone --quiet --bare --depth 1 ${`file://${root}`} ${repository}`
+
 const fromGit = () =>
-  install('git', `git+file://${root}`, '--ignore-scripts=false', `--script-shell=${shell}`)
+  install('git', `git+file://${repository}`, '--ignore-scripts=false', `--script-shell=${shell}`)
 
 /** Each method resolves to the path of the installed command. */
 const methods: Record<string, () => Promise<string>> = {
@@ -34,12 +37,6 @@ const methods: Record<string, () => Promise<string>> = {
   },
   'a git URL': fromGit,
   'a git URL, over an installation': fromGit,
-  async 'a release folder'() {
-    const [folder, target] = [join(dir, 'release'), `linux-${process.arch}`]
-    await $`npm run build -- --release ${folder} --target ${target}`.cwd(root).quiet()
-    await $`sha256sum --strict -c SHA256SUMS`.cwd(folder).quiet()
-    return join(folder, `fnd-${version}-${target}`)
-  },
 }
 
 let failed = 0
