@@ -65,7 +65,9 @@ const bootScript = `
     echo $$ > "$group/cgroup.procs"
   done
   mkdir upper work root
-  mount -t overlay overlay -o "lowerdir=$BASE,upperdir=upper,workdir=work" root
+  mount -t overlay overlay -o "lowerdir=$BASE,upperdir=upper,workdir=work,volatile" root
+  # Every daemon-reload would run a dozen generators, and Debian's timers could fire during a test.
+  rm -r root/lib/systemd/system-generators root/etc/systemd/system/timers.target.wants
   echo "$NAME" > root/etc/hostname
   echo "127.0.0.1 localhost $NAME" > root/etc/hosts
   exec systemd-nspawn --quiet --boot --directory root --machine "$NAME" --private-network \\
@@ -76,6 +78,8 @@ export class Machine implements AsyncDisposable {
   readonly #dir = mkdtempSync(join(tmpdir(), 'fnd-machine-'))
   readonly #cgroups = ownCgroups().map(group => join(group, basename(this.#dir)))
   readonly #nspawn: Bun.Subprocess
+  /** The pid of the machine's systemd, as this process sees it. */
+  #init = ''
 
   static async boot(name = 'node1'): Promise<Machine> {
     await installDebian()
@@ -102,8 +106,8 @@ export class Machine implements AsyncDisposable {
     })
   }
 
-  /** The pid of the machine's systemd, as this process sees it; `''` before it runs. */
-  get #init(): string {
+  /** Returns `''` while systemd does not run. */
+  #findInit(): string {
     const found = Bun.spawnSync(['pgrep', '-P', String(this.#nspawn.pid), '-x', 'systemd'])
     return found.stdout.toString().trim()
   }
@@ -111,6 +115,7 @@ export class Machine implements AsyncDisposable {
   async #booted(): Promise<void> {
     const isUp = async (): Promise<boolean> => {
       if (this.#nspawn.exitCode !== null) throw new Error('systemd-nspawn exited')
+      this.#init ||= this.#findInit()
       const { text } = await this.attempt('systemctl is-system-running --wait')
       return /^(running|degraded)$/.test(text)
     }
@@ -153,7 +158,7 @@ export class Machine implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const init = this.#init
+    const init = this.#findInit()
     // The kernel kills all processes of a pid namespace when its first process exits.
     if (init === '') this.#nspawn.kill('SIGKILL')
     else process.kill(Number(init), 'SIGKILL')

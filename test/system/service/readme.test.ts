@@ -1,6 +1,6 @@
 /** Runs the README's quick start and the guide's first page verbatim, in a fresh clone. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
@@ -52,8 +52,15 @@ beforeAll(async () => {
     FND_URL: `http://127.0.0.1:${port}`,
     XDG_STATE_HOME: join(dir, 'state'),
     FND_DATA: undefined,
+    npm_config_prefer_offline: 'true',
   }
   Bun.spawnSync(['git', 'clone', '--quiet', root, clone], { stderr: 'inherit' })
+  // Unpacking every package again would be most of this test. The build still has to install Bun.
+  const omitted = ['bun', '@oven', '.cache']
+  const packages = readdirSync(join(root, 'node_modules'))
+    .filter(name => !omitted.includes(name))
+    .map(name => join(root, 'node_modules', name))
+  await Bun.$`mkdir node_modules && cp -a ${packages} node_modules`.cwd(clone)
 })
 
 afterAll(async () => {
