@@ -1,12 +1,14 @@
 /**
- * Runs the Redis scenarios of real libraries on three nodes: with the leader's URL first, and then
- * with a follower's. Arguments: the suite's run.mjs, the binary, and further arguments for the suite.
+ * Runs the Redis scenarios of real libraries on three nodes: with the leader's URL first, and at the
+ * same time with a follower's. Arguments: the suite's run.mjs, the binary, and further arguments
+ * for the suite.
  */
 import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 const [suite, binary, ...suiteArgs] = process.argv.slice(2)
@@ -32,6 +34,8 @@ async function startNode(name) {
     FND_PEER_LISTEN: '127.0.0.1:0',
     FND_LOG_FORMAT: 'json',
     FND_SPARE_WORKERS: '0',
+    // Other suites on the same cores must not cause elections, which clients see as errors.
+    FND_ELECTION_TIMEOUT: '5s',
     FND_JOIN: nodes[0]?.peers ?? '',
   }
   const output = openSync(log, 'a')
@@ -52,24 +56,28 @@ function statusOf({ env, url }) {
   return stdout.length > 0 ? JSON.parse(stdout) : undefined
 }
 
+/** Each role has an app, and so keys and channels, of its own. Resolves to the summary. */
+async function runSuite(role) {
+  const first = await until(() => nodes.find(node => statusOf(node)?.role === role), role)
+  cli(first, 'apps', 'create', role)
+  cli(first, 'redis', 'enable', role)
+  const ordered = [first, ...nodes.filter(node => node !== first)]
+  const urls = ordered.map(node => cli(node, 'redis', 'url', role))
+  const child = spawn('node', [suite, urls.join(), ...suiteArgs], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
+  const [stdout, [status]] = await Promise.all([text(child.stdout), once(child, 'exit')])
+  console.log(stdout)
+  if (status !== 0) process.exitCode = 1
+  return `${role} first, ${stdout.trim().split('\n').at(-1)}`
+}
+
 try {
+  // Otherwise both runs would install the libraries.
+  execFileSync('node', [suite, '--install', ...suiteArgs])
   for (const name of ['a', 'b', 'c']) await startNode(name)
   await until(() => statusOf(nodes[0])?.cluster.voters.length === 3, 'there are three voters')
-  cli(nodes[0], 'apps', 'create', 'libraries')
-  cli(nodes[0], 'redis', 'enable', 'libraries')
-  const summaries = []
-  for (const role of ['leader', 'follower']) {
-    const first = await until(() => nodes.find(node => statusOf(node)?.role === role), role)
-    const ordered = [first, ...nodes.filter(node => node !== first)]
-    const urls = ordered.map(node => cli(node, 'redis', 'url', 'libraries'))
-    const { stdout, status } = spawnSync('node', [suite, urls.join(), ...suiteArgs], {
-      encoding: 'utf8',
-      stdio: ['ignore', 'pipe', 'inherit'],
-    })
-    console.log(stdout)
-    summaries.push(`${role} first, ${stdout.trim().split('\n').at(-1)}`)
-    if (status !== 0) process.exitCode = 1
-  }
+  const summaries = await Promise.all(['leader', 'follower'].map(runSuite))
   console.log(summaries.join('; '))
 } finally {
   for (const { child } of nodes) child.kill()
