@@ -4,10 +4,10 @@ import { assert, FndError } from '../base/errors.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { Config } from '../config/config.ts'
 import { callsBaseOf } from '../http/server/request.ts'
-import { baseOf } from '../http/url.ts'
+import { baseOf, idFrom } from '../http/url.ts'
 import type { App, Fn, Trigger } from '../model/objects.ts'
 import type { Outcome } from '../store/state/applied.ts'
-import type { State } from '../store/state/state.ts'
+import type { Reads, State } from '../store/state/state.ts'
 import type { Guard } from './access/guard.ts'
 import type { Visit } from './access/visit.ts'
 import type { Stamp } from './objects/validate.ts'
@@ -35,6 +35,19 @@ export function stampFrom(deps: AdminDeps): Stamp {
 /** The base URL to show in derived annotations. */
 export function publicBase(config: Config, request: Request): string {
   return config.publicUrl || (callsBaseOf(request) ?? baseOf(request))
+}
+
+/** Returns the app whose id a request names. */
+export function requireApp(state: Reads, id: unknown): App {
+  const app = state.app(idFrom(id))
+  if (app === undefined) throw new FndError('app-not-found')
+  return app
+}
+
+export function requireFn(state: Reads, id: unknown): Fn {
+  const fn = state.fn(idFrom(id))
+  if (fn === undefined) throw new FndError('fn-not-found')
+  return fn
 }
 
 /** Returns the object that a change produced. Throws `FndError` if the change was rejected. */

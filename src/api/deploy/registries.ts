@@ -3,12 +3,11 @@
  * Responses contain only the host and the username.
  */
 import { FndError } from '../../base/errors.ts'
-import { idFrom } from '../../http/url.ts'
 import { isDomain } from '../../model/image-reference.ts'
-import { type App, ownerOfLogin, type RegistryLogin } from '../../model/objects.ts'
+import { ownerOfLogin, type RegistryLogin } from '../../model/objects.ts'
 import { hostOf } from '../../model/registry-auth.ts'
 import type { RegistryInput, WireRegistry } from '../../wire/images.ts'
-import { type AdminDeps, deletedResponse } from '../admin.ts'
+import { type AdminDeps, deletedResponse, requireApp } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 
@@ -51,12 +50,6 @@ function registryToWire({ host, username, updatedMs }: RegistryLogin): WireRegis
 export function registriesApi(deps: AdminDeps & { readonly secrets: Encrypter }): RouteHandlers {
   const { state, secrets, clock } = deps
 
-  const mustFindApp = (parameter: unknown): App => {
-    const app = state.app(idFrom(parameter))
-    if (app === undefined) throw new FndError('app-not-found')
-    return app
-  }
-
   const mustFind = (appId: string, host: string): RegistryLogin => {
     const found = state.registries(appId).find(one => one.host === host)
     if (found === undefined) throw new FndError('registry-not-found')
@@ -65,15 +58,15 @@ export function registriesApi(deps: AdminDeps & { readonly secrets: Encrypter })
 
   return {
     'GET /fnd/v1/apps/:app_id/registries': ({ params }) => {
-      const { id } = mustFindApp(params.app_id)
+      const { id } = requireApp(state, params.app_id)
       return jsonResponse({ items: state.registries(id).map(registryToWire) })
     },
     'GET /fnd/v1/apps/:app_id/registries/:host': ({ params }) => {
-      const { id } = mustFindApp(params.app_id)
+      const { id } = requireApp(state, params.app_id)
       return jsonResponse(registryToWire(mustFind(id, hostFrom(params.host))))
     },
     'PUT /fnd/v1/apps/:app_id/registries/:host': async ({ params, body, request }) => {
-      const appId = mustFindApp(params.app_id).id
+      const appId = requireApp(state, params.app_id).id
       const host = hostFrom(params.host)
       const { username, secret } = secretFrom(body)
       // Encrypted before the proposal, because the Raft log is retained and replicated.
@@ -84,7 +77,7 @@ export function registriesApi(deps: AdminDeps & { readonly secrets: Encrypter })
       return jsonResponse(registryToWire(login))
     },
     'DELETE /fnd/v1/apps/:app_id/registries/:host': async ({ params, request }) => {
-      const appId = mustFindApp(params.app_id).id
+      const appId = requireApp(state, params.app_id).id
       const host = hostFrom(params.host)
       return deletedResponse(
         await deps.guard.visitOf(request).propose({ type: 'registry.delete', appId, host }),

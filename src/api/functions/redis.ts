@@ -1,11 +1,10 @@
 /** Enables Redis for an app, and reports on it. */
 import { randomBytes } from 'node:crypto'
 import { FndError } from '../../base/errors.ts'
-import { idFrom } from '../../http/url.ts'
 import type { Command } from '../../store/state/commands.ts'
 import { ownerOfRedisPassword } from '../../store/state/kinds/redis.ts'
 import type { RedisReport, RedisUrls } from '../../wire/redis.ts'
-import { type AdminDeps, type WithVisit, withVisit } from '../admin.ts'
+import { type AdminDeps, requireApp, type WithVisit, withVisit } from '../admin.ts'
 import type { Encrypter } from '../deploy/registries.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, noStore, withHeaders } from '../objects/json.ts'
@@ -52,11 +51,7 @@ type Context = { readonly params: { readonly app_id: unknown }; readonly request
 
 export function redisApi(deps: RedisDeps): RouteHandlers {
   const { state, redis } = deps
-  const appIdOf = ({ params }: Context): string => {
-    const app = state.app(idFrom(params.app_id))
-    if (app === undefined) throw new FndError('app-not-found')
-    return app.id
-  }
+  const appIdOf = ({ params }: Context): string => requireApp(state, params.app_id).id
   const describe = async (context: Context) => {
     const appId = appIdOf(context)
     if (state.redisApp(appId) === undefined) return jsonResponse({ enabled: false })

@@ -1,8 +1,6 @@
-/** The progress of rollouts, and the restart of a function. */
-import { FndError } from '../../base/errors.ts'
 import { idFrom } from '../../http/url.ts'
 import type { RolloutService } from '../../rollout/service.ts'
-import { type AdminDeps, deletedResponse } from '../admin.ts'
+import { type AdminDeps, deletedResponse, requireApp, requireFn } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
 
@@ -12,13 +10,11 @@ export function rolloutsApi(
   const { state, rollouts, guard, clock } = deps
   return {
     'GET /fnd/v1/apps/:app_id/rollouts': async ({ params }) => {
-      const app = state.app(idFrom(params.app_id))
-      if (app === undefined) throw new FndError('app-not-found')
+      const app = requireApp(state, params.app_id)
       return jsonResponse({ items: await rollouts.list(app.id) })
     },
     'GET /fnd/v1/fns/:fn_id/rollouts': async ({ params }) => {
-      const fn = state.fn(idFrom(params.fn_id))
-      if (fn === undefined) throw new FndError('fn-not-found')
+      const fn = requireFn(state, params.fn_id)
       const all = await rollouts.list(fn.appId)
       return jsonResponse({ items: all.filter(({ fn_id }) => fn_id === fn.id) })
     },

@@ -1,9 +1,8 @@
 /** Secrets of apps and functions. They can be set and removed; responses hold only their names. */
 import { FndError } from '../../base/errors.ts'
-import { idFrom } from '../../http/url.ts'
 import { ownerOfSecret, type SecretScope } from '../../store/state/kinds/secrets.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
-import type { AdminDeps } from '../admin.ts'
+import { type AdminDeps, requireApp, requireFn } from '../admin.ts'
 import type { Encrypter } from '../deploy/registries.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
@@ -13,13 +12,11 @@ const valueBytesMax = 64 * 1024
 export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }): RouteHandlers {
   const { state, secrets, clock } = deps
   const appScope = (parameter: unknown): SecretScope => {
-    const app = state.app(idFrom(parameter))
-    if (app === undefined) throw new FndError('app-not-found')
+    const app = requireApp(state, parameter)
     return { appId: app.id, fnId: '' }
   }
   const fnScope = (parameter: unknown): SecretScope => {
-    const fn = state.fn(idFrom(parameter))
-    if (fn === undefined) throw new FndError('fn-not-found')
+    const fn = requireFn(state, parameter)
     return { appId: fn.appId, fnId: fn.id }
   }
   const list = (scope: SecretScope) => {

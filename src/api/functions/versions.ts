@@ -1,11 +1,10 @@
 /** The retained versions of a function, and the traffic split between them. */
 import { FndError } from '../../base/errors.ts'
 import { type Signer, versionSuffix } from '../../gateway/version-url.ts'
-import { idFrom } from '../../http/url.ts'
 import type { Fn } from '../../model/objects.ts'
 import { currentOf, type Traffic, type Version } from '../../store/state/kinds/versions.ts'
 import type { WireVersion } from '../../wire/versions.ts'
-import { type AdminDeps, fnOf, publicBase } from '../admin.ts'
+import { type AdminDeps, fnOf, publicBase, requireFn } from '../admin.ts'
 import type { ReadBarrier } from '../consistency.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, shownPath, timeText } from '../objects/json.ts'
@@ -17,11 +16,6 @@ export type VersionDeps = AdminDeps & {
 
 export function versionsApi(deps: VersionDeps): RouteHandlers {
   const { state, clock, config, readBarrier } = deps
-  const mustFind = (parameter: unknown): Fn => {
-    const fn = state.fn(idFrom(parameter))
-    if (fn === undefined) throw new FndError('fn-not-found')
-    return fn
-  }
   const list = (fn: Fn, request: Request) => {
     const base = publicBase(config, request)
     return jsonResponse({
@@ -30,17 +24,17 @@ export function versionsApi(deps: VersionDeps): RouteHandlers {
   }
   return {
     'GET /fnd/v1/fns/:fn_id/versions': ({ params, request }) =>
-      list(mustFind(params.fn_id), request),
+      list(requireFn(state, params.fn_id), request),
     'PUT /fnd/v1/fns/:fn_id/traffic': async ({ params, body, request }) => {
       await readBarrier.linearize()
-      const fn = mustFind(params.fn_id)
+      const fn = requireFn(state, params.fn_id)
       const shares = sharesFrom(body.shares, currentOf(state.versions(fn)).number)
       fnOf(
         await deps.guard
           .visitOf(request)
           .propose({ type: 'fn.traffic', id: fn.id, atMs: clock.nowMs(), shares }),
       )
-      return list(mustFind(fn.id), request)
+      return list(requireFn(state, fn.id), request)
     },
   }
 }

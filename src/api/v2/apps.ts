@@ -1,7 +1,5 @@
-import { FndError } from '../../base/errors.ts'
 import { idFrom } from '../../http/url.ts'
-import type { App } from '../../model/objects.ts'
-import { type AdminDeps, appOf, deletedResponse, stampFrom } from '../admin.ts'
+import { type AdminDeps, appOf, deletedResponse, requireApp, stampFrom } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { checkAppStarts, type EnvironmentDeps } from '../objects/environment.ts'
 import { appToWire, jsonResponse } from '../objects/json.ts'
@@ -10,12 +8,6 @@ import { appPatch, checkSameId, newApp } from '../objects/validate.ts'
 
 export function appsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
   const { state } = deps
-
-  const mustFind = (id: string): App => {
-    const app = state.app(id)
-    if (app === undefined) throw new FndError('app-not-found')
-    return app
-  }
 
   return {
     'GET /v2/apps': ({ request }) => {
@@ -32,11 +24,11 @@ export function appsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       )
     },
     'GET /v2/apps/:app_id': ({ params }) =>
-      jsonResponse(appToWire(mustFind(idFrom(params.app_id)))),
+      jsonResponse(appToWire(requireApp(state, params.app_id))),
     'PUT /v2/apps/:app_id': async ({ params, body, request }) => {
       const id = idFrom(params.app_id)
       checkSameId(body, id, 'app')
-      const old = mustFind(id)
+      const old = requireApp(state, id)
       const patch = appPatch(body, old)
       if (patch.config !== undefined) {
         checkAppStarts(deps, { id, config: { ...old.config, ...patch.config } })
@@ -48,7 +40,7 @@ export function appsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       return jsonResponse(appToWire(appOf(outcome)))
     },
     'DELETE /v2/apps/:app_id': async ({ params, request }) => {
-      const { id } = mustFind(idFrom(params.app_id))
+      const { id } = requireApp(state, params.app_id)
       return deletedResponse(await deps.guard.visitOf(request).propose({ type: 'app.delete', id }))
     },
   }

@@ -1,7 +1,13 @@
 import { FndError } from '../../base/errors.ts'
 import { idFrom } from '../../http/url.ts'
-import type { Fn } from '../../model/objects.ts'
-import { type AdminDeps, deletedResponse, fnOf, publicBase, stampFrom } from '../admin.ts'
+import {
+  type AdminDeps,
+  deletedResponse,
+  fnOf,
+  publicBase,
+  requireFn,
+  stampFrom,
+} from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import {
   checkFnStarts,
@@ -15,12 +21,6 @@ import { checkSameId, fnPatch, newFn } from '../objects/validate.ts'
 
 export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
   const { state, config } = deps
-
-  const mustFind = (id: string): Fn => {
-    const fn = state.fn(id)
-    if (fn === undefined) throw new FndError('fn-not-found')
-    return fn
-  }
 
   return {
     'GET /v2/fns': ({ request }) => {
@@ -46,13 +46,13 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       return jsonResponse(fnToWire(fnOf(outcome), publicBase(config, request)))
     },
     'GET /v2/fns/:fn_id': ({ params, request }) => {
-      const fn = mustFind(idFrom(params.fn_id))
+      const fn = requireFn(state, params.fn_id)
       return jsonResponse(fnToWire(fn, publicBase(config, request)))
     },
     'PUT /v2/fns/:fn_id': async ({ params, body, request }) => {
       const id = idFrom(params.fn_id)
       checkSameId(body, id, 'fn')
-      const old = mustFind(id)
+      const old = requireFn(state, id)
       const patch = fnPatch(body, old)
       if (patch.config !== undefined || patch.image !== undefined) {
         const config = { ...old.config, ...patch.config }
@@ -66,7 +66,7 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       return jsonResponse(fnToWire(fnOf(outcome), undefined))
     },
     'DELETE /v2/fns/:fn_id': async ({ params, request }) => {
-      const { id } = mustFind(idFrom(params.fn_id))
+      const { id } = requireFn(state, params.fn_id)
       return deletedResponse(await deps.guard.visitOf(request).propose({ type: 'fn.delete', id }))
     },
   }
