@@ -3,8 +3,9 @@
  * state, even without a quorum. A minimum index waits until this node has applied what an earlier
  * response showed, so a client never reads older state. Calls are not affected.
  */
+
 import { type AnyElysia, Elysia } from 'elysia'
-import { FndError } from '../base/errors.ts'
+import { invalidField } from '../gateway/queued/options.ts'
 import { queryOf } from '../http/url.ts'
 import type { Reads } from '../store/state/state.ts'
 
@@ -30,17 +31,14 @@ function parseConsistency(request: Request): Consistency {
   const consistency = query.get('consistency') ?? request.headers.get(consistencyHeader) ?? ''
   const minIndex = query.get('min-index') ?? request.headers.get(minIndexHeader) ?? ''
   if (!['', 'linear', 'local'].includes(consistency)) {
-    throw new FndError('invalid-field', {
-      field: 'consistency',
-      message: 'consistency must be linear or local',
-    })
+    throw invalidField('consistency', 'must be linear or local')
   }
   const index = Number(minIndex)
   if (!/^\d*$/.test(minIndex) || !Number.isSafeInteger(index)) {
-    throw new FndError('invalid-field', {
-      field: 'min-index',
-      message: 'min-index must be a number, such as Fnd-Applied-Index of an earlier response',
-    })
+    throw invalidField(
+      'min-index',
+      'must be a number, such as Fnd-Applied-Index of an earlier response',
+    )
   }
   // A minimum index alone requires only what the client has already seen.
   const isLinear = consistency === 'linear' || (consistency === '' && minIndex === '')

@@ -69,11 +69,7 @@ export function readCluster(
 }
 
 function readJoin(read: Reader, flags: ClusterFlags): Address[] {
-  const texts = (flags.join ?? read.text(['FND_JOIN'], ''))
-    .split(',')
-    .map(part => part.trim())
-    .filter(part => part !== '')
-  return texts.flatMap(text => {
+  return read.list(['FND_JOIN'], flags.join).flatMap(text => {
     const address = parseAddress(text, peerPortDefault)
     if (address !== undefined && address.port !== 0) return [address]
     read.errors.push(`--join: "${text}" is not host:port of a member, for example 10.0.0.1:8081`)

@@ -7,6 +7,7 @@
 import { FndError } from '../base/errors.ts'
 import { asFndError, contain, reportFault, type Unit, unitOfRoute } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
+import { SingleFlight } from '../base/serial.ts'
 import type { ReadConsistency } from '../cluster/read-consistency.ts'
 import type { Policy } from '../model/retry-policy.ts'
 import type { AttemptEnd } from '../store/queue/commands.ts'
@@ -56,7 +57,7 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
   readonly #reports = new Batcher<AttemptReport>(reports => this.#report(reports), reportBytes)
   #term = 0
   #confirmedMs = Number.NEGATIVE_INFINITY
-  #confirming: Promise<void> | undefined
+  readonly #confirming = new SingleFlight(() => this.#confirm())
   #nextWarningMs = 0
   #isClosed = false
 
@@ -116,7 +117,7 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
     this.#admission.tick()
     const isDue = this.#held.size > 0 && this.#confirmedAgoMs > confirmedMsMax / 2
     // Without a leader this fails, and attempts are returned instead of started.
-    if (isDue && this.#confirming === undefined) void Promise.allSettled([this.#confirm()])
+    if (isDue && !this.#confirming.isRunning) void Promise.allSettled([this.#confirming.run()])
   }
 
   get #confirmedAgoMs(): number {
@@ -124,17 +125,10 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
   }
 
   /** A node that was paused or cut off must not begin calls that have finished meanwhile. */
-  #confirm(): Promise<void> {
+  async #confirm(): Promise<void> {
     const startedMs = performance.now()
-    this.#confirming ??= this.#deps.consistency
-      .linearize()
-      .then(() => {
-        this.#confirmedMs = startedMs
-      })
-      .finally(() => {
-        this.#confirming = undefined
-      })
-    return this.#confirming
+    await this.#deps.consistency.linearize()
+    this.#confirmedMs = startedMs
   }
 
   /** Gives the last reports time to reach a leader, so that those calls do not run again. */
@@ -156,7 +150,7 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
     let started = 0
     try {
       if (consistency.appliedIndex < index) await consistency.atLeast(index)
-      while (this.#confirmedAgoMs > confirmedMsMax) await this.#confirm()
+      while (this.#confirmedAgoMs > confirmedMsMax) await this.#confirming.run()
       for (const grant of grants) {
         if (this.#holds(grant)) this.#guard(grant, () => this.#startOne(grant))
         started += 1

@@ -6,14 +6,10 @@ import type { Command } from '../../store/state/commands.ts'
 import { newImagesOf } from '../../store/state/features.ts'
 import type { Reads } from '../../store/state/state.ts'
 import { whyQuotaChange } from '../limits/quota-check.ts'
-import { stepsOf } from './summary.ts'
+import { stepsIn, stepsOf } from './summary.ts'
 
 const { onSuccess, onFailure } = functionSettings.queue
 const bundlePrefix = 'bundle:'
-
-function stepsIn(command: Command): readonly Command[] {
-  return command.type === 'batch' ? command.commands : [command]
-}
 
 /** Why only an admin may make the change; undefined if others may. */
 export function whyAdminOnly(state: Reads, command: Command): string | undefined {

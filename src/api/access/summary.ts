@@ -26,18 +26,21 @@ export function describeCommand(state: Reads, command: Command): Description {
 
 /** One description for each step. `app` is `''` for a step that concerns no existing app. */
 export function stepsOf(state: Reads, command: Command): Description[] {
-  const steps: readonly Command[] = command.type === 'batch' ? command.commands : [command]
   // A step may refer to what an earlier step of the batch creates.
   const created = new Map<string, string>()
   const names = {
     app: (id = '') => state.app(id)?.name ?? created.get(id) ?? '',
     fn: (id = '') => state.fn(id)?.name ?? created.get(id) ?? '',
   }
-  return steps.map(step => {
+  return stepsIn(command).map(step => {
     if (step.type === 'app.create') created.set(step.app.id, step.app.name)
     if (step.type === 'fn.create') created.set(step.fn.id, step.fn.name)
     return describeObject(state, names, step) ?? describeOther(state, names, step)
   })
+}
+
+export function stepsIn(command: Command): readonly Command[] {
+  return command.type === 'batch' ? command.commands : [command]
 }
 
 type Names = Readonly<Record<'app' | 'fn', (id: string | undefined) => string>>

@@ -5,6 +5,7 @@ import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import type { ImageSpec } from '../../exec/docker/images/images.ts'
 import type { PullStatus } from '../../exec/docker/images/pulls.ts'
+import { invalidField } from '../../gateway/queued/options.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { isReference } from '../../model/image-reference.ts'
 import type { PullEvent } from '../../wire/images.ts'
@@ -30,10 +31,7 @@ const progressEveryMs = 250
 function pullFrom(text: string | undefined): ImageSpec['pull'] {
   if (text === undefined || text === '' || text === 'missing') return 'missing'
   if (text === 'always' || text === 'never') return text
-  throw new FndError('invalid-field', {
-    field: 'pull',
-    message: 'pull must be missing, always or never',
-  })
+  throw invalidField('pull', 'must be missing, always or never')
 }
 
 export function imagesApi(deps: AdminDeps & { readonly images: Images }): RouteHandlers {

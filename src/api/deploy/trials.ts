@@ -1,6 +1,7 @@
 /** Trial starts: runs code once with a function's settings, before the function is changed. */
-import { FndError } from '../../base/errors.ts'
+
 import type { TryStart } from '../../exec/trial.ts'
+import { invalidField } from '../../gateway/queued/options.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { hostAddresses } from '../../model/hosts.ts'
 import type { FnInput } from '../../model/inputs.ts'
@@ -24,8 +25,7 @@ export function trialsApi(
       holdConnection(request)
       const hosts = query.host ? query.host.split(',') : undefined
       const hostError = hosts && hostAddresses(hosts)
-      if (hostError)
-        throw new FndError('invalid-field', { field: 'host', message: `host ${hostError}` })
+      if (hostError) throw invalidField('host', hostError)
       await fetchBundles(deps, [body])
       const stamp = stampFrom(deps)
       const name = query.app

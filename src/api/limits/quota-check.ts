@@ -1,4 +1,5 @@
 /** Checks changes against the memory quotas of apps. */
+
 import { FndError } from '../../base/errors.ts'
 import type { BundleManifest } from '../../model/manifest.ts'
 import {
@@ -16,6 +17,7 @@ import { patchedApp } from '../../store/state/kinds/apps.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { contentOf, type VersionContent, withContent } from '../../store/state/kinds/versions.ts'
 import type { Reads } from '../../store/state/state.ts'
+import { stepsIn } from '../access/summary.ts'
 
 export interface QuotaDeps {
   readonly state: Reads
@@ -29,10 +31,6 @@ interface Running {
 }
 
 const all = { after: '', limit: 2 ** 31 - 1 }
-
-function stepsIn(command: Command): readonly Command[] {
-  return command.type === 'batch' ? command.commands : [command]
-}
 
 /** Why only an admin may take this step; undefined if it leaves the quota as it is. */
 export function whyQuotaChange(state: Reads, step: Command): string | undefined {

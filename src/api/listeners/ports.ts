@@ -1,9 +1,7 @@
-/** The listeners for the admin API and the console, and where a browser finds the console. */
-import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Address, formatAddress, isEveryAddress, isLoopback } from '../../base/address.ts'
 import { FndError, StartError } from '../../base/errors.ts'
-import { writePrivateFile } from '../../base/fsync.ts'
+import { readTextIfExists, writePrivateFile } from '../../base/fsync.ts'
 import type { Logger } from '../../base/log.ts'
 import { Serial } from '../../base/serial.ts'
 import { consolePortFor } from '../../config/admin.ts'
@@ -174,16 +172,11 @@ export class AdminPorts {
 
   #remembered(): Address | undefined {
     const { dataDir, host } = this.#config
-    try {
-      const [digits, where] = readFileSync(join(dataDir, portFile), 'utf8').trim().split(' ')
-      const port = Number(digits)
-      if (!(Number.isInteger(port) && port > 0 && port <= 65_535)) return undefined
-      if (where === undefined || isLoopback(host)) return { host, port }
-      return isEveryAddress(host) ? { host: loopback, port } : undefined
-    } catch (cause) {
-      if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-      throw cause
-    }
+    const [digits, where] = (readTextIfExists(join(dataDir, portFile)) ?? '').trim().split(' ')
+    const port = Number(digits)
+    if (!(Number.isInteger(port) && port > 0 && port <= 65_535)) return undefined
+    if (where === undefined || isLoopback(host)) return { host, port }
+    return isEveryAddress(host) ? { host: loopback, port } : undefined
   }
 }
 

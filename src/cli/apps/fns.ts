@@ -168,19 +168,15 @@ function addRemove(fns: CliCommand): void {
 function imageFields(status: RunningFn['image_status']): [string, string][] {
   if (status === undefined || status.pinned === null) return []
   const moved = `the tag now points to ${status.tag}; update with: fnd deploy --image`
-  return [
-    ['pinned to', status.pinned],
-    ...(status.has_moved ? [['moved', moved] as const] : []),
-  ].map(([name = '', text = '']) => [name, text])
+  const pinned: [string, string] = ['pinned to', status.pinned]
+  return status.has_moved ? [pinned, ['moved', moved]] : [pinned]
 }
 
 /** Counts the function's instances per node. */
 function nodesOf({ instances }: RunningFn): [string, string][] {
-  const counts = new Map<number, number>()
-  for (const { node } of instances) {
-    if (node !== undefined) counts.set(node, (counts.get(node) ?? 0) + 1)
-  }
-  const texts = [...counts].map(([node, count]) => `${count} on node ${node}`)
+  const byNode = Map.groupBy(instances, one => one.node)
+  byNode.delete(undefined)
+  const texts = [...byNode].map(([node, { length }]) => `${length} on node ${node}`)
   return texts.length === 0 ? [] : [['where', texts.join(', ')]]
 }
 

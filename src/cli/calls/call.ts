@@ -1,5 +1,6 @@
 import { InvalidArgumentError, Option } from 'commander'
 import { CliError, type ExitReason } from '../../base/cli-error.ts'
+import { strictTextOf } from '../../base/text.ts'
 import { bodyFrom, detectContentType } from '../body.ts'
 import { messageOf } from '../client.ts'
 import { queueHeaderWarnings } from '../input-warnings.ts'
@@ -205,13 +206,6 @@ async function responseJson(response: Response): Promise<ResponseJson> {
     headers: Object.fromEntries(response.headers),
     call_id: response.headers.get('fn-call-id'),
   }
-  try {
-    return {
-      ...common,
-      body: new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes),
-    }
-  } catch (cause) {
-    if (!(cause instanceof TypeError)) throw cause
-    return { ...common, body_base64: Buffer.from(bytes).toString('base64') }
-  }
+  const body = strictTextOf(bytes, '')
+  return body === undefined ? { ...common, body_base64: bytes.toBase64() } : { ...common, body }
 }

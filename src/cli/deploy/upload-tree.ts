@@ -1,4 +1,5 @@
 /** Uploads a web service file by file: only what the server lacks, compressed. */
+
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { HashCache } from '../../bundler/directory/hash-cache.ts'
@@ -20,14 +21,9 @@ import {
   packBlock,
 } from '../../store/bundles/trees/frames.ts'
 import type { FndClient } from '../client.ts'
-import type { Terminal } from '../terminal.ts'
+import type { Session } from '../session.ts'
 import { checkBytes } from './bundle-size.ts'
 import { ProgressBar } from './progress.ts'
-
-interface Target {
-  readonly client: FndClient
-  readonly terminal: Terminal
-}
 
 interface Tree {
   readonly hash: string
@@ -39,7 +35,7 @@ const compressingMax = 2
 
 /** Returns the bundle's hash. A dry run only computes it. */
 export async function uploadTree(
-  target: Target,
+  target: Pick<Session, 'client' | 'terminal'>,
   content: BundleContent,
   isDry: boolean,
 ): Promise<string> {

@@ -1,10 +1,11 @@
 import { randomBytes } from 'node:crypto'
 import { InvalidArgumentError, Option } from 'commander'
-import { isHostPort, isLoopback, parseListen } from '../../base/address.ts'
+import { type Address, isHostPort, isLoopback, parseListen } from '../../base/address.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { parseDuration } from '../../base/duration.ts'
-import type { LbOptions, Listen } from '../../compat/fnlb/server.ts'
-import { readClientConfig, readConfig } from '../../config/config.ts'
+import type { LbOptions } from '../../compat/fnlb/server.ts'
+import { readConfig } from '../../config/config.ts'
+import { configOf } from '../../config/contexts.ts'
 import { wholeNumber } from '../options.ts'
 import { onHangUp, stopOnSignals } from '../server/serve.ts'
 import type { CliCommand, Host } from '../session.ts'
@@ -141,9 +142,8 @@ function optionsOf(host: Host, flags: Flags): LbOptions {
 }
 
 function tokenOf(host: Host, flags: Flags): string {
-  const read = readClientConfig(flags, host.env)
-  if (!read.ok) throw new CliError('usage', read.errors.join('\n'))
-  if (read.config.token !== undefined) return read.config.token
+  const given = configOf(flags, host.env).token
+  if (given !== undefined) return given
   const token = randomBytes(24).toString('hex')
   host.terminal.note(
     `FND_TOKEN is not set; until this process exits, the token for /1/lb is ${token}`,
@@ -151,7 +151,7 @@ function tokenOf(host: Host, flags: Flags): string {
   return token
 }
 
-function listenOf(flag: string, text: string): Listen {
+function listenOf(flag: string, text: string): Address {
   const listen = parseListen(text)
   if (listen === undefined) throw new CliError('usage', `${flag}: "${text}" is not host:port`)
   return listen

@@ -5,7 +5,7 @@ import { errorResponseTo } from '../../api/errors.ts'
 import { routerOf } from '../../api/handlers.ts'
 import { makeNoRoute } from '../../api/not-found.ts'
 import { jsonResponse } from '../../api/objects/json.ts'
-import { describeListen, formatAddress } from '../../base/address.ts'
+import { type Address, describeListen, formatAddress } from '../../base/address.ts'
 import { systemClock } from '../../base/clock.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
@@ -19,16 +19,11 @@ import { HealthChecks, type HealthOptions } from './health.ts'
 import { ReverseProxy } from './proxy.ts'
 import { Upstreams } from './upstreams.ts'
 
-export interface Listen {
-  readonly host: string
-  readonly port: number
-}
-
 export interface LbOptions {
   readonly nodes: readonly string[]
-  readonly listen: Listen
+  readonly listen: Address
   /** Undefined: `/1/lb` is served at `listen`. */
-  readonly managementListen: Listen | undefined
+  readonly managementListen: Address | undefined
   /** Undefined: `/1/lb` requires no token. */
   readonly token: string | undefined
   readonly health: HealthOptions
@@ -83,7 +78,7 @@ export async function startLb(
   return { stop, closed: closed.promise }
 }
 
-async function serve({ host, port }: Listen, log: Logger, handle: Handler) {
+async function serve({ host, port }: Address, log: Logger, handle: Handler) {
   const server = await listenHttp({
     hostname: host,
     port,

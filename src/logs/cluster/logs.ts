@@ -1,5 +1,5 @@
 /** Searches and follows the output of functions on all nodes; each node keeps only its own. */
-import { FndError } from '../../base/errors.ts'
+import { FndError, ignoreOperational } from '../../base/errors.ts'
 import type { PeerHandlers } from '../../cluster/link/types.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { noticeText, weightOf } from '../local/log-line.ts'
@@ -51,7 +51,7 @@ export class ClusterLogs {
       const all = [{ id: nodeId, isConnected: true }, ...peers.states()].sort((a, b) => a.id - b.id)
       const opening = all
         .filter(({ isConnected }) => isConnected)
-        .map(({ id }) => openReader(this.#deps, id, query).catch(ignoreNodeFailure))
+        .map(({ id }) => openReader(this.#deps, id, query).catch(ignoreOperational))
       const readers = (await Promise.all(opening)).filter(reader => reader !== undefined)
       const search = new Search(nodeId, readers, query, signal)
       const { isCut, isEmpty, kept, bounds } = await search.findStart()
@@ -179,7 +179,7 @@ class Search {
     })
     const fill = async (one: (typeof nodes)[number]) => {
       if (one.lines.length > 0 || one.rest === undefined) return
-      const page = await one.reader.page({ ...request, range: one.rest }).catch(ignoreNodeFailure)
+      const page = await one.reader.page({ ...request, range: one.rest }).catch(ignoreOperational)
       if (page === undefined) this.readers = this.readers.filter(reader => reader !== one.reader)
       one.lines = page?.lines.toReversed() ?? []
       one.rest = page?.rest
@@ -190,8 +190,4 @@ class Search {
       yield takeInOrder(nodes, isBackward)
     }
   }
-}
-
-function ignoreNodeFailure(cause: unknown): undefined {
-  if (!(cause instanceof FndError)) throw cause
 }

@@ -10,7 +10,6 @@ import { assert } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { SingleFlight } from '../../base/serial.ts'
 import type { SyslogTarget } from '../../model/syslog-url.ts'
-import { concatBytes } from './message.ts'
 import {
   isDatagram,
   openSyslogSocket,
@@ -250,7 +249,7 @@ export class SyslogEndpoint {
     const [only] = messages
     if (only === undefined) return undefined
     this.#progressMs = this.#shared.nowMs()
-    return { messages, bytes: messages.length === 1 ? only : concatBytes(messages), written: 0 }
+    return { messages, bytes: messages.length === 1 ? only : Buffer.concat(messages), written: 0 }
   }
 
   /** The receiver discards a partial message, so it is sent again in full. */

@@ -7,8 +7,9 @@
  * in Docker. The text is passed on byte for byte: RFC 5424 allows any octets if there is no BOM.
  */
 
+import type { NewLine } from '../local/block.ts'
 import { isInsideCharacter } from '../local/lines.ts'
-import type { LogSource, Stream } from '../local/log-line.ts'
+import type { LogSource } from '../local/log-line.ts'
 
 /** The fields that all messages of an instance share. */
 export interface SyslogSource extends LogSource {
@@ -17,16 +18,8 @@ export interface SyslogSource extends LogSource {
   readonly instanceId: string
 }
 
-export interface SyslogLine {
-  /** '' for output before the instance's first call. */
-  readonly callId: string
-  readonly stream: Stream
-  readonly timeMs: number
-  readonly bytes: Uint8Array
-}
-
 /** Formats the header between a message's priority and its text. */
-export type SyslogHead = (line: SyslogLine) => string
+export type SyslogHead = (line: NewLine) => string
 
 /**
  * `octets`: its length precedes each message (RFC 6587 §3.4.1, RFC 5425). `datagram`: each message
@@ -85,7 +78,7 @@ export function bsdSyslogHead({ hostname, appName, fnName }: SyslogSource): Sysl
 /** One message, or several where the line is longer than a datagram may be. */
 export function syslogMessages(
   head: SyslogHead,
-  line: SyslogLine,
+  line: NewLine,
   framing: SyslogFraming,
 ): Uint8Array[] {
   const { stream, bytes } = line
@@ -93,22 +86,10 @@ export function syslogMessages(
   const prefix = encoder.encode(bytes.length === 0 ? text : `${text} `)
   if (framing === 'octets') {
     const length = encoder.encode(`${prefix.length + bytes.length} `)
-    return [concatBytes([length, prefix, bytes])]
+    return [Buffer.concat([length, prefix, bytes])]
   }
   const pieceMax = Math.max(datagramBytesMax - prefix.length, pieceBytesMin)
-  return splitUtf8(bytes, pieceMax).map(piece => concatBytes([prefix, piece]))
-}
-
-export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
-  let length = 0
-  for (const part of parts) length += part.length
-  const whole = new Uint8Array(length)
-  let at = 0
-  for (const part of parts) {
-    whole.set(part, at)
-    at += part.length
-  }
-  return whole
+  return splitUtf8(bytes, pieceMax).map(piece => Buffer.concat([prefix, piece]))
 }
 
 /** Splits between characters, or anywhere if not UTF-8. Empty input gives one empty piece. */
