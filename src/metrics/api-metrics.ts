@@ -16,16 +16,12 @@ interface ResponseStats {
 }
 
 export class RouteMetrics {
-  readonly #method: string
-  readonly #path: string
   /** By status and blame: `status * 4 + index of the blame`. */
   readonly #responses = new Map<number, ResponseStats>()
   readonly labels: { readonly method: string; readonly path: string }
   requests = 0
 
   constructor(method: string, path: string) {
-    this.#method = method
-    this.#path = path
     this.labels = { method, path }
   }
 
@@ -47,7 +43,7 @@ export class RouteMetrics {
   }
 
   #add(key: number, status: number, blame: Blame): ResponseStats {
-    const labels = { method: this.#method, path: this.#path, status, blame }
+    const labels = { ...this.labels, status, blame }
     const stats = { labels, latencyMs: new Buckets(boundsMs), count: 0 }
     this.#responses.set(key, stats)
     return stats
@@ -69,9 +65,7 @@ export class ApiMetrics {
     if (this.#routes.length >= routesMax && path !== 'other') return this.route(method, 'other')
     const route = new RouteMetrics(method, path)
     this.#routes.push(route)
-    const byMethod = this.#byPath.get(path)
-    if (byMethod === undefined) this.#byPath.set(path, new Map([[method, route]]))
-    else byMethod.set(method, route)
+    this.#byPath.getOrInsert(path, new Map()).set(method, route)
     return route
   }
 

@@ -3,7 +3,7 @@
  * of its methods writes a few numbers and allocates nothing. The size of a scrape is bounded:
  * functions beyond the limit share counters and histograms, labelled `other`.
  */
-import { Buckets, type Sample, type SeriesRegistry } from './series.ts'
+import { Buckets, type Row, type Sample, type SeriesRegistry } from './series.ts'
 
 export interface FnLabels {
   readonly appId: string
@@ -183,9 +183,7 @@ export class FnMetricsTable {
   }
 }
 
-type Count = (fn: FnMetrics) => number
-
-const counts: readonly (readonly [string, 'counter' | 'gauge', string, Count])[] = [
+const counts: readonly Row<FnMetrics>[] = [
   ['fn_queued', 'gauge', 'Calls waiting for a slot', fn => fn.waiting],
   ['fn_calls', 'counter', 'Calls received', fn => fn.calls],
   ['fn_running', 'gauge', 'Calls running', fn => fn.running],

@@ -1,12 +1,11 @@
 /** Gauges and counters of the node's components, read from them at scrape time. */
 
-import { registerBundles, registerPeers, registerRaft } from './raft-metrics.ts'
+import { bundleRows, raftRows, registerPeers } from './raft-metrics.ts'
 import { type Row, registerRows, type Sample, type SeriesRegistry } from './series.ts'
 import type {
   BalancerStats,
   FnInstances,
   ImageStats,
-  InstanceCounts,
   LogStats,
   MetricSources,
   PoolStats,
@@ -130,10 +129,10 @@ export function registerNodeMetrics(registry: SeriesRegistry, sources: MetricSou
   const { balancer, scale } = sources
   if (pool !== undefined) registerPool(registry, pool)
   if (raft !== undefined) {
-    registerRaft(registry, raft)
+    registerRows(registry, raftRows, raft)
     registerPeers(registry, peers ?? noPeers)
   }
-  if (bundles !== undefined) registerBundles(registry, bundles)
+  if (bundles !== undefined) registerRows(registry, bundleRows, bundles)
   if (queue !== undefined) registerRows(registry, queueRows, queue)
   if (logs !== undefined) registerRows(registry, logRows, logs)
   if (syslog !== undefined) registerRows(registry, syslogRows, syslog)
@@ -202,7 +201,13 @@ function registerPool(registry: SeriesRegistry, source: () => PoolStats): void {
     samples: () => [{ value: source().evictionsTotal, labels: { container_state: 'idle' } }],
   })
   for (const state of instanceStates) {
-    registerContainers(registry, state, source, counts => counts[state])
+    registry.add({
+      name: `fn_container_${state}_total`,
+      type: 'gauge',
+      help: `Instances in state ${state}`,
+      samples: () =>
+        containerRows(source().fns).map(fn => ({ value: fn[state], labels: containerLabels(fn) })),
+    })
   }
 }
 
@@ -230,24 +235,6 @@ function addCounts(one: FnInstances, other: FnInstances): FnInstances {
   const sum = { ...one }
   for (const state of instanceStates) sum[state] += other[state]
   return sum
-}
-
-function registerContainers(
-  registry: SeriesRegistry,
-  state: string,
-  source: () => PoolStats,
-  read: (counts: InstanceCounts) => number,
-): void {
-  registry.add({
-    name: `fn_container_${state}_total`,
-    type: 'gauge',
-    help: `Instances in state ${state}`,
-    *samples(): Generator<Sample> {
-      for (const fn of containerRows(source().fns)) {
-        yield { value: read(fn), labels: containerLabels(fn) }
-      }
-    },
-  })
 }
 
 function containerLabels(fn: FnInstances): Readonly<Record<string, string>> {

@@ -4,30 +4,31 @@
  * monitor wakes an idle process a hundred times a second.
  */
 import { readdirSync, readFileSync } from 'node:fs'
-import type { Series, SeriesRegistry } from './series.ts'
+import { type Row, registerRows, type SeriesRegistry } from './series.ts'
+
+const cpuRows: readonly Row<NodeJS.CpuUsage>[] = [
+  ['process_cpu_user_seconds_total', 'counter', 'User CPU time', cpu => cpu.user / 1e6],
+  ['process_cpu_system_seconds_total', 'counter', 'System CPU time', cpu => cpu.system / 1e6],
+  [
+    'process_cpu_seconds_total',
+    'counter',
+    'User and system CPU time',
+    cpu => (cpu.user + cpu.system) / 1e6,
+  ],
+]
 
 export function registerProcessMetrics(registry: SeriesRegistry): void {
   const startS = Date.now() / 1000 - process.uptime()
   const filesMax = openFilesMax()
-  gauge(registry, 'process_start_time_seconds', 'Process start, as Unix time', () => startS)
-  gauge(registry, 'process_resident_memory_bytes', 'Resident memory', () =>
-    process.memoryUsage.rss(),
-  )
-  gauge(registry, 'process_open_fds', 'Open file descriptors', openFiles)
-  gauge(registry, 'process_max_fds', 'Limit of open file descriptors', () => filesMax)
-  gauge(registry, 'fnd_heap_used_bytes', 'JavaScript heap in use', () => {
-    return process.memoryUsage().heapUsed
-  })
-  counter(registry, 'process_cpu_user_seconds_total', 'User CPU time', () => {
-    return process.cpuUsage().user / 1e6
-  })
-  counter(registry, 'process_cpu_system_seconds_total', 'System CPU time', () => {
-    return process.cpuUsage().system / 1e6
-  })
-  counter(registry, 'process_cpu_seconds_total', 'User and system CPU time', () => {
-    const { user, system } = process.cpuUsage()
-    return (user + system) / 1e6
-  })
+  const rows: readonly Row<NodeJS.Process>[] = [
+    ['process_start_time_seconds', 'gauge', 'Process start, as Unix time', () => startS],
+    ['process_resident_memory_bytes', 'gauge', 'Resident memory', own => own.memoryUsage.rss()],
+    ['process_open_fds', 'gauge', 'Open file descriptors', openFiles],
+    ['process_max_fds', 'gauge', 'Limit of open file descriptors', () => filesMax],
+    ['fnd_heap_used_bytes', 'gauge', 'JavaScript heap in use', own => own.memoryUsage().heapUsed],
+  ]
+  registerRows(registry, rows, () => process)
+  registerRows(registry, cpuRows, () => process.cpuUsage())
 }
 
 /** Measures how late a timer fires, which is how long a call arriving now would wait. */
@@ -35,22 +36,6 @@ export async function eventLoopLagS(): Promise<number> {
   const startMs = performance.now()
   await new Promise(resolve => setTimeout(resolve, 1))
   return Math.max(0, performance.now() - startMs - 1) / 1000
-}
-
-function gauge(registry: SeriesRegistry, name: string, help: string, read: () => number): void {
-  registerSingle(registry, { name, help, type: 'gauge' }, read)
-}
-
-function counter(registry: SeriesRegistry, name: string, help: string, read: () => number): void {
-  registerSingle(registry, { name, help, type: 'counter' }, read)
-}
-
-function registerSingle(
-  registry: SeriesRegistry,
-  series: Omit<Series, 'samples'>,
-  read: () => number,
-): void {
-  registry.add({ ...series, samples: () => [{ value: read() }] })
 }
 
 function openFiles(): number {

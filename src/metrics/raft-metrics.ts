@@ -4,7 +4,7 @@ import type { RaftRecorder } from './raft-recorder.ts'
 import { type Row, registerRows, type Sample, type SeriesRegistry } from './series.ts'
 import type { BundleStats, RaftPeerStats, RaftStats } from './sources.ts'
 
-const statRows: readonly Row<RaftStats>[] = [
+export const raftRows: readonly Row<RaftStats>[] = [
   ['fnd_raft_term', 'gauge', 'Current term', raft => raft.term],
   ['fnd_raft_is_leader', 'gauge', '1 on the leader', raft => Number(raft.isLeader)],
   ['fnd_raft_has_leader', 'gauge', '0 while no leader is known', raft => Number(raft.hasLeader)],
@@ -58,7 +58,7 @@ const recorderRows: readonly Row<RaftRecorder>[] = [
   ],
 ]
 
-const bundleRows: readonly Row<BundleStats>[] = [
+export const bundleRows: readonly Row<BundleStats>[] = [
   ['fnd_bundles_sent_total', 'counter', 'Bundles sent to other nodes', stats => stats.sentTotal],
   [
     'fnd_bundles_sent_bytes_total',
@@ -134,10 +134,6 @@ export function registerRecorder(registry: SeriesRegistry, recorder: RaftRecorde
   })
 }
 
-export function registerRaft(registry: SeriesRegistry, source: () => RaftStats): void {
-  registerRows(registry, statRows, source)
-}
-
 export function registerPeers(
   registry: SeriesRegistry,
   source: () => readonly RaftPeerStats[],
@@ -148,12 +144,7 @@ export function registerPeers(
     help: 'Other nodes that this one is connected to',
     samples: () => [{ value: source().filter(({ isConnected }) => isConnected).length }],
   })
-  const rows: readonly (readonly [
-    string,
-    'counter' | 'gauge',
-    string,
-    (peer: RaftPeerStats) => number | undefined,
-  ])[] = [
+  const rows: readonly Row<RaftPeerStats, number | undefined>[] = [
     ['fnd_raft_peer_connected', 'gauge', '1 if connected', peer => Number(peer.isConnected)],
     [
       'fnd_raft_peer_match_lag',
@@ -181,10 +172,6 @@ export function registerPeers(
       },
     })
   }
-}
-
-export function registerBundles(registry: SeriesRegistry, source: () => BundleStats): void {
-  registerRows(registry, bundleRows, source)
 }
 
 const noLabels = {}

@@ -119,11 +119,11 @@ function boundText(bound: number): string {
 }
 
 /** A series with one sample and no labels. */
-export type Row<T> = readonly [
+export type Row<T, Value = number> = readonly [
   name: string,
   type: 'counter' | 'gauge',
   help: string,
-  read: (from: T) => number,
+  read: (from: T) => Value,
 ]
 
 export function registerRows<T>(
