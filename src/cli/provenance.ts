@@ -44,3 +44,14 @@ export function notFndError(url: string, response: Response): CliError {
     hint: 'check --url (or FND_URL), and that a proxy passes /fnd and /v2 on to the admin API',
   })
 }
+
+/** Whether the server lacks the route, as one of an older release does. */
+export function isUnknownRoute(error: unknown): boolean {
+  return error instanceof CliError && error.message.startsWith('Path not found')
+}
+
+/** `purpose` follows "is too old", as in "for projects". */
+export function tooOldError(url: string, purpose: string, advice?: string): CliError {
+  const hint = advice ?? 'upgrade fnd on every node and retry'
+  return new CliError('failed', `the server at ${url} is too old ${purpose}`, { hint })
+}

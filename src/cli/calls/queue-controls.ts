@@ -1,4 +1,5 @@
 /** The subcommands of `fnd calls` that change calls, or pause and resume them. */
+
 import { Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { FndError } from '../../base/errors.ts'
@@ -8,6 +9,7 @@ import type { InputOf } from '../../wire/client.ts'
 import { listBacklogs } from '../backlogs.ts'
 import { bodyFrom } from '../body.ts'
 import { requireFn } from '../objects.ts'
+import { tooOldError } from '../provenance.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { printAccepted } from './call.ts'
 import {
@@ -85,11 +87,7 @@ async function targetIdOf({ client }: Session, to: string): Promise<string> {
   // An older server would ignore the parameter, and run the call in its own function.
   const response = await client.open('GET /fnd/v1/queues')
   await response.body?.cancel()
-  if (response.status === 404) {
-    throw new CliError('failed', `the server at ${client.url} is too old for --to`, {
-      hint: 'upgrade it',
-    })
-  }
+  if (response.status === 404) throw tooOldError(client.url, 'for --to', 'upgrade it')
   return (await requireFn(client, to)).fn.id
 }
 

@@ -8,6 +8,7 @@ import type { WireSchedule } from '../../wire/schedules.ts'
 import { idPattern } from '../backlogs.ts'
 import { readTextFile } from '../env-file.ts'
 import { requireFn } from '../objects.ts'
+import { isUnknownRoute, tooOldError } from '../provenance.ts'
 import { describeSchedule, localTime, misreadWarnings, upcomingStarts } from '../schedule-text.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { formatTable } from '../table.ts'
@@ -231,11 +232,6 @@ async function show(session: Session, path: string, given: string | undefined): 
   await printSchedule(session, { ...schedule, ...details }, rows.length > 0 ? table : [])
 }
 
-/** An older server lacks the route. */
-function isUnknownRoute(error: unknown): boolean {
-  return error instanceof CliError && error.message.startsWith('Path not found')
-}
-
 async function remove(session: Session, path: string, given: string | undefined): Promise<void> {
   const schedule = await requireSchedule(session, path, given)
   const { fn_id, name } = schedule
@@ -266,13 +262,7 @@ function pauseOrResume(verb: 'pause' | 'resume') {
       .request(`POST /fnd/v1/fns/:fn_id/schedules/:name/${verb}`, { fn_id, name })
       .catch(error => {
         if (!isUnknownRoute(error)) throw error
-        throw new CliError(
-          'failed',
-          `the server at ${client.url} is too old to ${verb} a schedule`,
-          {
-            hint: 'upgrade fnd on every node and retry',
-          },
-        )
+        throw tooOldError(client.url, `to ${verb} a schedule`)
       })
     const { unfinished = 0 } = schedule
     const note = `${countOf(unfinished, 'queued call')} will still run; see: fnd calls ${path}`

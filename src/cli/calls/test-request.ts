@@ -1,7 +1,9 @@
 /** `fnd call` with a method or a path, which goes through the admin API. */
+
 import { CliError } from '../../base/cli-error.ts'
 import { detectContentType } from '../body.ts'
 import { requireFn } from '../objects.ts'
+import { isUnknownRoute, tooOldError } from '../provenance.ts'
 import type { Session } from '../session.ts'
 
 export interface RequestOptions {
@@ -34,11 +36,9 @@ export async function sendTestRequest(
   const result = await client
     .request('POST /fnd/v1/fns/:fn_id/test', { fn_id: fn.id, body: request })
     .catch(error => {
-      if (!(error instanceof CliError && error.message.startsWith('Path not found'))) throw error
-      const message = `the server at ${client.url} is too old for --method and --path`
-      throw new CliError('failed', message, {
-        hint: "upgrade it, or use curl with the trigger's URL",
-      })
+      if (!isUnknownRoute(error)) throw error
+      const hint = "upgrade it, or use curl with the trigger's URL"
+      throw tooOldError(client.url, 'for --method and --path', hint)
     })
   if (session.isJson) {
     const pairs = result.headers.map(([name = '', value = '']): [string, string] => [name, value])

@@ -1,6 +1,6 @@
 /** A server of the first release accepts any bundle, so the client refuses what it cannot run. */
+
 import { readFileSync } from 'node:fs'
-import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent, BundleFile } from '../../bundler/bundle.ts'
 import type { Platform } from '../../bundler/native/binary.ts'
 import {
@@ -10,6 +10,7 @@ import {
   webServices,
 } from '../../store/bundles/features.ts'
 import type { FndClient } from '../client.ts'
+import { tooOldError } from '../provenance.ts'
 import type { ReleaseOptions } from './types.ts'
 
 /** The command version of servers that have no `/fnd/v1/deploys`. */
@@ -27,13 +28,7 @@ export function checkFirstReleaseRuns(
     ...(content === undefined ? [] : newerFeaturesOf(content)),
   ])
   if (unsupported.size === 0) return
-  throw new CliError(
-    'failed',
-    `the server at ${url} is too old for ${[...unsupported].join(', ')}`,
-    {
-      hint: 'upgrade fnd on every node and retry',
-    },
-  )
+  throw tooOldError(url, `for ${[...unsupported].join(', ')}`)
 }
 
 function newerFeaturesOf({ manifest, files, links = [] }: BundleContent): string[] {

@@ -21,6 +21,7 @@ import {
   packBlock,
 } from '../../store/bundles/trees/frames.ts'
 import type { FndClient } from '../client.ts'
+import { tooOldError } from '../provenance.ts'
 import type { Session } from '../session.ts'
 import { checkBytes } from './bundle-size.ts'
 import { ProgressBar } from './progress.ts'
@@ -62,11 +63,7 @@ export async function uploadTree(
 
 async function checkLimits(client: FndClient, content: BundleContent): Promise<void> {
   const response = await client.open('GET /fnd/v1/trees')
-  if (response.status === 404) {
-    throw new CliError('failed', `the server at ${client.url} is too old for web services`, {
-      hint: 'upgrade fnd on every node and retry',
-    })
-  }
+  if (response.status === 404) throw tooOldError(client.url, 'for web services')
   if (!response.ok) throw await client.failure(response)
   const limits = await response.json()
   const { files, links = [], dirs = [] } = content

@@ -20,6 +20,7 @@ import type { Sources } from '../deploy/watch.ts'
 import { fnFieldsFrom } from '../function-options.ts'
 import { privateNotes } from '../limits/text.ts'
 import { findApp, listFns } from '../objects.ts'
+import { isUnknownRoute, tooOldError } from '../provenance.ts'
 import { describeScheduleWrite, type ScheduleWrite } from '../schedule-text.ts'
 import type { Session } from '../session.ts'
 import { type SettingsWrite, warnOfSettings } from '../setting-warnings.ts'
@@ -227,10 +228,8 @@ async function send(session: Session, { body, candidates }: Prepared): Promise<R
   })
   if (!response.ok) {
     const failure = await client.failure(response)
-    if (!failure.message.startsWith('Path not found')) throw failure
-    throw new CliError('failed', `the server at ${client.url} is too old for projects`, {
-      hint: 'upgrade it, or name the file of a function',
-    })
+    if (!isUnknownRoute(failure)) throw failure
+    throw tooOldError(client.url, 'for projects', 'upgrade it, or name the file of a function')
   }
   const { changes, functions } = await response.json()
   return { changes: [...changes], functions: functions.map(one => deployedFrom(client, one)) }

@@ -1,5 +1,6 @@
 import { CliError, CommandExit } from '../../../base/cli-error.ts'
 import { requireFn } from '../../objects.ts'
+import { isUnknownRoute, tooOldError } from '../../provenance.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { Input, windowSize } from './input.ts'
 
@@ -30,10 +31,8 @@ async function run(session: Session, name: string, command: readonly string[]): 
   })
   if (!response.ok || response.body === null) {
     const failure = await client.failure(response)
-    if (!failure.message.startsWith('Path not found')) throw failure
-    throw new CliError('failed', `the server at ${client.url} is too old for fnd exec`, {
-      hint: 'upgrade fnd on every node and retry',
-    })
+    if (!isUnknownRoute(failure)) throw failure
+    throw tooOldError(client.url, 'for fnd exec')
   }
   using input = new Input(client, hasTerminal)
   for await (const line of response.lines(untilLost(response.body, input.refused))) {
