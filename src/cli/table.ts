@@ -1,3 +1,4 @@
+import type { Session } from './session.ts'
 import { printable } from './terminal-text.ts'
 
 /** Formats aligned columns under a heading, two spaces apart and without trailing spaces. */
@@ -25,4 +26,15 @@ export function formatFields(fields: readonly (readonly [string, string])[]): st
   return fields
     .map(([name, value]) => `${printable(name).padEnd(width)}  ${printable(value)}`.trimEnd())
     .join('\n')
+}
+
+/** Prints `value` with `--json`, otherwise the table, or `empty` if it has no rows. */
+export function printTable(
+  session: Session,
+  value: unknown,
+  heading: readonly string[],
+  rows: readonly (readonly string[])[],
+  empty: string,
+): Promise<void> {
+  return session.print(value, () => (rows.length === 0 ? empty : formatTable(heading, rows)))
 }

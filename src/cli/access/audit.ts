@@ -4,7 +4,7 @@ import type { WireAuditRecord } from '../../wire/access.ts'
 import type { QueryOf } from '../../wire/client.ts'
 import { addTimeOptions, wholeNumber } from '../options.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatTable } from '../table.ts'
+import { printTable } from '../table.ts'
 
 const filters = ['actor', 'app', 'action', 'since', 'until'] as const
 
@@ -55,6 +55,6 @@ async function list(session: Session, target: string | undefined, options: Audit
     summary,
   ])
   const heading = ['TIME', 'ACTOR', 'FROM', 'ACTION', 'TARGET', 'SUMMARY']
-  await session.print(shown, () => (rows.length === 0 ? 'no records' : formatTable(heading, rows)))
+  await printTable(session, shown, heading, rows, 'no records')
   if (found.length > shown.length) session.terminal.note('there are more; raise --limit')
 }

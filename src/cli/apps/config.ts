@@ -4,7 +4,7 @@ import { spacedNameWarnings } from '../input-warnings.ts'
 import { listSecrets, requireFn, requireOwnerApp } from '../objects.ts'
 import { keyValue, noWaitOption } from '../options.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatTable } from '../table.ts'
+import { printTable } from '../table.ts'
 import { canariesOf, noteCanaries, versionsOf } from './canaries.ts'
 
 type Values = Readonly<Record<string, string>>
@@ -30,9 +30,7 @@ function addRead(config: CliCommand): void {
     .run(async (session, path: string) => {
       const { values } = await targetOf(session, path)
       const rows = Object.entries(values).sort(([a], [b]) => (a < b ? -1 : 1))
-      await session.print(values, () =>
-        rows.length === 0 ? 'no variables' : formatTable(['KEY', 'VALUE'], rows),
-      )
+      await printTable(session, values, ['KEY', 'VALUE'], rows, 'no variables')
     })
   config
     .command('get')

@@ -21,7 +21,7 @@ import { type FnOptions, noWaitOption } from '../options.ts'
 import { describeScheduleWrite } from '../schedule-text.ts'
 import type { CliCommand } from '../session.ts'
 import { warnOfUpdate } from '../setting-warnings.ts'
-import { formatFields, formatTable } from '../table.ts'
+import { formatFields, printTable } from '../table.ts'
 import { entries } from './apps.ts'
 import { noteCanaries } from './canaries.ts'
 import { addScale, processFields } from './processes.ts'
@@ -55,22 +55,17 @@ function addList(fns: CliCommand): void {
       const fns = await listFns(client, name === undefined ? undefined : apps[0]?.id)
       const byApp = Map.groupBy(fns, fn => fn.app_id)
       const found = apps.flatMap(app => (byApp.get(app.id) ?? []).map(fn => ({ app, fn })))
-      await session.print(
-        found.map(({ fn }) => fn),
-        () =>
-          found.length === 0
-            ? 'no functions yet; deploy one with: fnd deploy <file>'
-            : formatTable(
-                ['FUNCTION', 'MEMORY', 'TIMEOUT', 'IMAGE', 'UPDATED'],
-                found.map(({ app, fn }) => [
-                  `${app.name}/${fn.name}`,
-                  `${fn.memory} MiB`,
-                  `${fn.timeout} s`,
-                  shortImageReference(fn.image),
-                  fn.updated_at ?? '',
-                ]),
-              ),
-      )
+      const rows = found.map(({ app, fn }) => [
+        `${app.name}/${fn.name}`,
+        `${fn.memory} MiB`,
+        `${fn.timeout} s`,
+        shortImageReference(fn.image),
+        fn.updated_at ?? '',
+      ])
+      const heading = ['FUNCTION', 'MEMORY', 'TIMEOUT', 'IMAGE', 'UPDATED']
+      const empty = 'no functions yet; deploy one with: fnd deploy <file>'
+      const listed = found.map(({ fn }) => fn)
+      await printTable(session, listed, heading, rows, empty)
     })
 }
 
@@ -84,8 +79,12 @@ function addSearch(fns: CliCommand): void {
       const query = { search: words.join(' '), limit: 1000 }
       const { count, items } = await session.client.request('GET /fnd/v1/fns/search', { query })
       const rows = items.map(fn => [fn.function, shortImageReference(fn.image), fn.updated_at])
-      await session.print(items, () =>
-        count === 0 ? 'no function matches' : formatTable(['FUNCTION', 'IMAGE', 'UPDATED'], rows),
+      await printTable(
+        session,
+        items,
+        ['FUNCTION', 'IMAGE', 'UPDATED'],
+        rows,
+        'no function matches',
       )
       if (count > items.length) session.terminal.note(`${count} match; add a word to see others`)
     })

@@ -3,7 +3,7 @@ import type { WireRedis } from '../../wire/redis.ts'
 import { requireApp } from '../objects.ts'
 import { noWaitOption } from '../options.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatFields, formatTable } from '../table.ts'
+import { formatFields, printTable } from '../table.ts'
 
 const changes = [
   {
@@ -78,9 +78,7 @@ async function listUsage(session: Session): Promise<void> {
     String(one.connections),
   ])
   const heading = ['APP', 'KEYS', 'SIZE', 'CONNECTIONS']
-  await session.print(usage.items, () =>
-    rows[0] ? formatTable(heading, rows) : 'no app has Redis',
-  )
+  await printTable(session, usage.items, heading, rows, 'no app has Redis')
   if (usage.count > rows.length) session.terminal.note(`${usage.count} apps have Redis`)
 }
 

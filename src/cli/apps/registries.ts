@@ -2,7 +2,7 @@ import { CliError } from '../../base/cli-error.ts'
 import { readTextFile } from '../env-file.ts'
 import { requireApp } from '../objects.ts'
 import type { CliCommand } from '../session.ts'
-import { formatTable } from '../table.ts'
+import { printTable } from '../table.ts'
 
 interface SetOptions {
   readonly username?: string
@@ -68,14 +68,9 @@ function addList(registries: CliCommand): void {
       const { items } = await session.client.request('GET /fnd/v1/apps/:app_id/registries', {
         app_id: app.id,
       })
-      await session.print(items, () =>
-        items.length === 0
-          ? `app ${name} has no registry credentials`
-          : formatTable(
-              ['REGISTRY', 'USERNAME', 'UPDATED'],
-              items.map(one => [one.host, one.username, one.updated_at]),
-            ),
-      )
+      const rows = items.map(one => [one.host, one.username, one.updated_at])
+      const empty = `app ${name} has no registry credentials`
+      await printTable(session, items, ['REGISTRY', 'USERNAME', 'UPDATED'], rows, empty)
     })
 }
 

@@ -5,7 +5,7 @@ import { type EnvFiles, envFile, readTextFile } from '../env-file.ts'
 import { listSecrets, type Owner, requireFn, requireOwnerApp } from '../objects.ts'
 import { noWaitOption } from '../options.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatTable } from '../table.ts'
+import { printTable } from '../table.ts'
 
 interface SetOptions {
   readonly envFile?: EnvFiles
@@ -37,9 +37,7 @@ export function addSecrets(program: CliCommand): void {
     .run(async (session, owner: string) => {
       const items = await listSecrets(session.client, await requireOwner(session, owner))
       const rows = items.map(one => [one.name, one.updated_at])
-      await session.print(items, () =>
-        rows.length === 0 ? 'no secrets' : formatTable(['NAME', 'UPDATED'], rows),
-      )
+      await printTable(session, items, ['NAME', 'UPDATED'], rows, 'no secrets')
     })
   secrets
     .command('unset')

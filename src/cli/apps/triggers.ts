@@ -15,7 +15,7 @@ import {
 } from '../objects.ts'
 import { collectValues } from '../options.ts'
 import type { CliCommand } from '../session.ts'
-import { formatFields, formatTable } from '../table.ts'
+import { formatFields, printTable } from '../table.ts'
 import { entries } from './apps.ts'
 
 interface TriggerOptions extends HostOptions {
@@ -58,18 +58,13 @@ function addList(triggers: CliCommand): void {
       const found = await listTriggers(client, app.id, fn?.id)
       const fns = fn === undefined ? await listFns(client, app.id) : [fn]
       const fnNames = new Map(fns.map(one => [one.id, one.name]))
-      await session.print(found, () =>
-        found.length === 0
-          ? `no triggers; create one with: fnd triggers create ${app.name}/<fn> <name> --path /x`
-          : formatTable(
-              ['TRIGGER', 'PATH', 'URL'],
-              found.map(one => [
-                `${app.name}/${fnNames.get(one.fn_id) ?? one.fn_id}/${one.name}`,
-                addressText(one),
-                endpointOf(one, httpEndpoint) ?? '',
-              ]),
-            ),
-      )
+      const rows = found.map(one => [
+        `${app.name}/${fnNames.get(one.fn_id) ?? one.fn_id}/${one.name}`,
+        addressText(one),
+        endpointOf(one, httpEndpoint) ?? '',
+      ])
+      const empty = `no triggers; create one with: fnd triggers create ${app.name}/<fn> <name> --path /x`
+      await printTable(session, found, ['TRIGGER', 'PATH', 'URL'], rows, empty)
     })
 }
 

@@ -3,7 +3,7 @@ import type { WireCall } from '../../wire/calls.ts'
 import { idPattern } from '../backlogs.ts'
 import { wholeNumber } from '../options.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatFields, formatTable } from '../table.ts'
+import { formatFields, formatTable, printTable } from '../table.ts'
 import { explainUnknownCommands } from '../unknown-command.ts'
 import { notePause, printResponse } from './call.ts'
 import {
@@ -70,11 +70,9 @@ async function list(
     String(call.attempts.length),
     call.attempts.at(-1)?.error ?? '',
   ])
-  await session.print(shown, () =>
-    rows.length === 0
-      ? `no ${options.failed ? 'failed' : isFiltered ? 'matching' : 'queued'} calls`
-      : formatTable(['CALL', 'FUNCTION', 'STATE', 'CREATED', 'ATTEMPTS', 'ERROR'], rows),
-  )
+  const empty = `no ${options.failed ? 'failed' : isFiltered ? 'matching' : 'queued'} calls`
+  const heading = ['CALL', 'FUNCTION', 'STATE', 'CREATED', 'ATTEMPTS', 'ERROR']
+  await printTable(session, shown, heading, rows, empty)
   if (found.length > shown.length) session.terminal.note('there are more; raise --limit')
 }
 

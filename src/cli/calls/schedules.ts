@@ -11,7 +11,7 @@ import { requireFn } from '../objects.ts'
 import { isUnknownRoute, tooOldError } from '../provenance.ts'
 import { describeSchedule, localTime, misreadWarnings, upcomingStarts } from '../schedule-text.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatTable } from '../table.ts'
+import { formatTable, printTable } from '../table.ts'
 import { explainUnknownCommands } from '../unknown-command.ts'
 import { headerLine, notePause, printAccepted } from './call.ts'
 
@@ -206,11 +206,8 @@ function nextText({ next_at: next, zone, paused }: WireSchedule): string {
 async function list(session: Session, path: string | undefined): Promise<void> {
   const all = await fetchAll(session, path)
   const rows = all.map(one => [one.function, one.name, one.cron, one.zone, nextText(one)])
-  await session.print(all, () =>
-    rows.length === 0
-      ? 'no schedules'
-      : formatTable(['FUNCTION', 'NAME', 'CRON', 'ZONE', 'NEXT'], rows),
-  )
+  const heading = ['FUNCTION', 'NAME', 'CRON', 'ZONE', 'NEXT']
+  await printTable(session, all, heading, rows, 'no schedules')
   for (const warning of all.flatMap(one => misreadWarnings(one.function, one)))
     session.terminal.note(warning)
   for (const name of new Set(all.filter(one => one.queue_paused).map(one => one.function)))

@@ -3,7 +3,7 @@ import { nearNames } from '../../base/near.ts'
 import type { WireNode, WireNodes } from '../../wire/cluster.ts'
 import type { FndClient } from '../client.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatTable } from '../table.ts'
+import { formatTable, printTable } from '../table.ts'
 import { printable } from '../terminal-text.ts'
 import { addUsage } from './usage.ts'
 
@@ -223,21 +223,18 @@ function addPending(nodes: CliCommand): void {
     .example('fnd nodes pending', 'compare the fingerprint with what the node prints')
     .run(async session => {
       const { items } = await session.client.request('GET /fnd/v1/nodes/pending')
-      await session.print(items, () =>
-        items.length === 0
-          ? 'no node is waiting to join; a node with a token from `fnd token` needs no approval'
-          : formatTable(
-              ['FINGERPRINT', 'NAME', 'ADDRESS', 'FROM', 'VERSION', 'SINCE'],
-              items.map(one => [
-                one.fingerprint,
-                one.name,
-                one.address,
-                one.remote_address,
-                one.version,
-                one.asked_at,
-              ]),
-            ),
-      )
+      const rows = items.map(one => [
+        one.fingerprint,
+        one.name,
+        one.address,
+        one.remote_address,
+        one.version,
+        one.asked_at,
+      ])
+      const empty =
+        'no node is waiting to join; a node with a token from `fnd token` needs no approval'
+      const heading = ['FINGERPRINT', 'NAME', 'ADDRESS', 'FROM', 'VERSION', 'SINCE']
+      await printTable(session, items, heading, rows, empty)
     })
 }
 

@@ -2,7 +2,7 @@ import { CliError } from '../../base/cli-error.ts'
 import { joinTokenKeyOf } from '../../model/access.ts'
 import { wholeSeconds } from '../options.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatTable } from '../table.ts'
+import { printTable } from '../table.ts'
 
 export function addToken(program: CliCommand): void {
   const command = program
@@ -56,9 +56,7 @@ async function listJoinTokens(session: Session): Promise<void> {
     String(one.uses),
   ])
   const heading = ['ID', 'CREATED', 'CREATED BY', 'EXPIRES', 'USES']
-  await session.print(items, () =>
-    rows.length === 0 ? 'no join tokens' : formatTable(heading, rows),
-  )
+  await printTable(session, items, heading, rows, 'no join tokens')
 }
 
 async function revokeJoinToken(

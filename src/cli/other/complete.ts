@@ -118,20 +118,10 @@ async function valuesOf(
   current: string,
   names: NameSource,
 ): Promise<Completions> {
-  if (wanted.argChoices !== undefined) {
-    return matching(
-      wanted.argChoices.map(value => ({ value, note: '' })),
-      current,
-    )
-  }
+  if (wanted.argChoices !== undefined) return matchingNames(wanted.argChoices, current)
   const kind = 'flags' in wanted ? (/<([^>]+)>/.exec(wanted.flags)?.[1] ?? '') : wanted.name()
   if (/^(file|dir|path|file-or-dir)$/.test(kind)) return { items: [], ending: 'files' }
-  if (kind === 'node') {
-    return matching(
-      (await names.nodes()).map(value => ({ value, note: '' })),
-      current,
-    )
-  }
+  if (kind === 'node') return matchingNames(await names.nodes(), current)
   return namesOf(kind, current, names)
 }
 
@@ -151,14 +141,16 @@ async function namesOf(kind: string, current: string, names: NameSource): Promis
   // `config set shop …` also accepts just the app.
   const alone = isMore && /^app\|/.test(kind) ? found.map(name => name.slice(0, -1)) : []
   return {
-    ...matching(
-      [...alone, ...found].map(value => ({ value, note: '' })),
-      current,
-    ),
+    ...matchingNames([...alone, ...found], current),
     ending: isMore ? 'more' : 'space',
   }
 }
 
 function matching(items: readonly Completion[], current: string): Completions {
   return { items: items.filter(item => item.value.startsWith(current)), ending: 'space' }
+}
+
+function matchingNames(names: readonly string[], current: string): Completions {
+  const items = names.map(value => ({ value, note: '' }))
+  return matching(items, current)
 }

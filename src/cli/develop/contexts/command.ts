@@ -7,7 +7,7 @@ import {
   writeContexts,
 } from '../../../config/contexts.ts'
 import type { CliCommand, Session } from '../../session.ts'
-import { formatTable } from '../../table.ts'
+import { printTable } from '../../table.ts'
 import { explainUnknownCommands } from '../../unknown-command.ts'
 import type { LoginOptions } from './login.ts'
 
@@ -77,11 +77,8 @@ async function listContexts(session: Session): Promise<void> {
     one.app ?? '-',
     one.expires_at ?? '-',
   ])
-  await session.print(items, () =>
-    rows.length === 0
-      ? 'no contexts; add one with: fnd login <url>'
-      : formatTable(['', 'NAME', 'URL', 'ROLE', 'APP', 'EXPIRES'], rows),
-  )
+  const empty = 'no contexts; add one with: fnd login <url>'
+  await printTable(session, items, ['', 'NAME', 'URL', 'ROLE', 'APP', 'EXPIRES'], rows, empty)
   if (current !== undefined) warnOfOverride(session)
 }
 
