@@ -1,6 +1,6 @@
 /** Runs the trial start of a web service on a node whose runtime fits it. */
 
-import { FndError, isErrorCode, type StartFailure } from '../base/errors.ts'
+import { FndError, isErrorCode } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
 import { fitsNode, noNodeError } from '../exec/host-node.ts'
 import type { ExecParts } from '../exec/parts.ts'
@@ -8,7 +8,8 @@ import { asServiceError } from '../exec/service-error.ts'
 import type { Trial, TryStart } from '../exec/trial.ts'
 import { functionSettings, readSettings } from '../model/function-settings.ts'
 import { appShape, fnShape } from '../model/objects.ts'
-import { inBody, inHead, nothing, openEnum } from './link/formats.ts'
+import { isStartFailure } from '../model/start-failure.ts'
+import { inBody, inHead, nothing } from './link/formats.ts'
 import { PeerMethod } from './link/peer-method.ts'
 import type { ClusterParts } from './parts.ts'
 
@@ -18,24 +19,17 @@ export interface Trials {
   nodesWithNode(range: string | undefined): Promise<readonly number[]>
 }
 
-const runtimeFields = {
+const isTrial = is.objectOf<Trial>({
+  isApp: is.boolean,
   status: is.optional(is.number),
   runtime: is.optional(is.text),
   node: is.optional(is.text),
-}
-
-const isFailure = is.objectOf<StartFailure>({
-  ...runtimeFields,
-  cause: openEnum(),
-  reason: is.text,
-  output: is.text,
-  exit_code: is.optional(is.number),
 })
 
 /** A failure is a response, because an error between nodes has only a code and a detail. */
 const isOutcome = is.union(
-  is.object({ trial: is.objectOf<Trial>({ ...runtimeFields, isApp: is.boolean }) }),
-  is.object({ code: isErrorCode, detail: is.text, failure: isFailure }),
+  is.object({ trial: isTrial }),
+  is.object({ code: isErrorCode, detail: is.text, failure: isStartFailure }),
 )
 type Outcome = is.Infer<typeof isOutcome>
 

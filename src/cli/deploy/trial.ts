@@ -1,7 +1,11 @@
 /** Sends the requests for trial starts, and repeats them on Node for a service that needs it. */
+
 import type { CliError } from '../../base/cli-error.ts'
 import type { StartFailure } from '../../base/errors.ts'
+import { tryParseJson } from '../../base/json-text.ts'
+import { fieldsOf } from '../../base/shape.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
+import { isStartFailure } from '../../model/start-failure.ts'
 import { fnFieldsFrom } from '../function-options.ts'
 import type { Session } from '../session.ts'
 import { annotationsOf } from './conflicts.ts'
@@ -102,12 +106,9 @@ function switchNote(subject: string, node = ''): string {
 }
 
 function failureIn(text: string): StartFailure | undefined {
-  try {
-    return JSON.parse(text).failure
-  } catch {
-    // A proxy's error page.
-    return undefined
-  }
+  // The text may be a proxy's error page.
+  const { failure } = fieldsOf(tryParseJson(text))
+  return isStartFailure(failure) ? failure : undefined
 }
 
 /** The user has chosen no runtime, and the service is in JavaScript. */
