@@ -3,7 +3,6 @@
  * state, even without a quorum. A minimum index waits until this node has applied what an earlier
  * response showed, so a client never reads older state. Calls are not affected.
  */
-
 import { type AnyElysia, Elysia } from 'elysia'
 import { invalidField } from '../gateway/queued/options.ts'
 import { queryOf } from '../http/url.ts'
@@ -35,10 +34,8 @@ function parseConsistency(request: Request): Consistency {
   }
   const index = Number(minIndex)
   if (!/^\d*$/.test(minIndex) || !Number.isSafeInteger(index)) {
-    throw invalidField(
-      'min-index',
-      'must be a number, such as Fnd-Applied-Index of an earlier response',
-    )
+    const rule = 'must be a number, such as Fnd-Applied-Index of an earlier response'
+    throw invalidField('min-index', rule)
   }
   // A minimum index alone requires only what the client has already seen.
   const isLinear = consistency === 'linear' || (consistency === '' && minIndex === '')

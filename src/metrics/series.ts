@@ -118,7 +118,7 @@ function boundText(bound: number): string {
   return String(Number(bound.toPrecision(12)))
 }
 
-/** A series with one sample and no labels. */
+/** A series that reads one value from each `T`. */
 export type Row<T, Value = number> = readonly [
   name: string,
   type: 'counter' | 'gauge',

@@ -1,3 +1,4 @@
+/** The progress of rollouts, and the restart of a function. */
 import { idFrom } from '../../http/url.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import { type AdminDeps, deletedResponse, requireApp, requireFn } from '../admin.ts'

@@ -1,5 +1,4 @@
 /** Checks changes against the memory quotas of apps. */
-
 import { FndError } from '../../base/errors.ts'
 import type { BundleManifest } from '../../model/manifest.ts'
 import {

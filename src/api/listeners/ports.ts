@@ -1,3 +1,4 @@
+/** The listeners for the admin API and the console, and where a browser finds the console. */
 import { join } from 'node:path'
 import { type Address, formatAddress, isEveryAddress, isLoopback } from '../../base/address.ts'
 import { FndError, StartError } from '../../base/errors.ts'

@@ -79,13 +79,8 @@ function addSearch(fns: CliCommand): void {
       const query = { search: words.join(' '), limit: 1000 }
       const { count, items } = await session.client.request('GET /fnd/v1/fns/search', { query })
       const rows = items.map(fn => [fn.function, shortImageReference(fn.image), fn.updated_at])
-      await printTable(
-        session,
-        items,
-        ['FUNCTION', 'IMAGE', 'UPDATED'],
-        rows,
-        'no function matches',
-      )
+      const heading = ['FUNCTION', 'IMAGE', 'UPDATED']
+      await printTable(session, items, heading, rows, 'no function matches')
       if (count > items.length) session.terminal.note(`${count} match; add a word to see others`)
     })
 }

@@ -1,3 +1,4 @@
+/** `fnd fns scale`, and the process types in the output of other commands. */
 import { CliError } from '../../base/cli-error.ts'
 import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
 import type { WireProcessType } from '../../wire/functions.ts'

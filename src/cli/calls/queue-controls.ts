@@ -1,5 +1,4 @@
 /** The subcommands of `fnd calls` that change calls, or pause and resume them. */
-
 import { Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { FndError } from '../../base/errors.ts'

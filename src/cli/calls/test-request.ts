@@ -1,5 +1,4 @@
 /** `fnd call` with a method or a path, which goes through the admin API. */
-
 import { CliError } from '../../base/cli-error.ts'
 import { detectContentType } from '../body.ts'
 import { requireFn } from '../objects.ts'

@@ -1,5 +1,4 @@
 /** A server of the first release accepts any bundle, so the client refuses what it cannot run. */
-
 import { readFileSync } from 'node:fs'
 import type { BundleContent, BundleFile } from '../../bundler/bundle.ts'
 import type { Platform } from '../../bundler/native/binary.ts'

@@ -1,5 +1,4 @@
 /** Sends the requests for trial starts, and repeats them on Node for a service that needs it. */
-
 import type { CliError } from '../../base/cli-error.ts'
 import type { StartFailure } from '../../base/errors.ts'
 import { tryParseJson } from '../../base/json-text.ts'

@@ -1,5 +1,4 @@
 /** Uploads a web service file by file: only what the server lacks, compressed. */
-
 import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { HashCache } from '../../bundler/directory/hash-cache.ts'

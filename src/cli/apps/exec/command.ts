@@ -1,3 +1,4 @@
+/** `fnd exec`: runs a one-off command on the server, connected to this process's streams. */
 import { CliError, CommandExit } from '../../../base/cli-error.ts'
 import { requireFn } from '../../objects.ts'
 import { isUnknownRoute, tooOldError } from '../../provenance.ts'

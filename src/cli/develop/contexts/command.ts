@@ -1,3 +1,4 @@
+/** `fnd login`, `fnd logout` and `fnd context`. */
 import { CliError } from '../../../base/cli-error.ts'
 import {
   localContext,
