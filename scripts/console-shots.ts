@@ -1,6 +1,6 @@
 /**
  * Takes screenshots of every view of the console, on a cluster with an invented shop and an
- * invented history. Needs dist/fnd and /usr/bin/chromium.
+ * invented history. Needs dist/fnd and chromium-headless-shell.
  *
  *   node scripts/bun.mjs scripts/console-shots.ts <directory> [part of a name]...
  */

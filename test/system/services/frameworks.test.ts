@@ -1,5 +1,8 @@
 /** Real applications on three nodes, as Chromium renders them at the printed address. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { mkdtempSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { cli, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { until } from '../../until.ts'
 import { inPage } from '../clients/browser.ts'
@@ -28,11 +31,21 @@ const next = `echo '{ "scripts": { "build": "next build", "start": "next start" 
     }' > app/page.js
   ${offline} npm run build`
 
+const memoryDir = mkdtempSync(join(tmpdir(), 'fnd-apps-'))
 let cluster: LocalCluster
 beforeAll(async () => {
+  // The nodes store 1.5 GB in small files, which a busy disk takes a minute to delete.
+  await Bun.$`mount -t tmpfs -o size=8g none ${memoryDir}`
+  process.env.TMPDIR = memoryDir
   cluster = await LocalCluster.start(3)
 })
-afterAll(() => cluster[Symbol.asyncDispose]())
+afterAll(async () => {
+  try {
+    await cluster[Symbol.asyncDispose]()
+  } finally {
+    await Bun.$`umount --lazy ${memoryDir} && rmdir ${memoryDir}`
+  }
+})
 
 const origins = 'sails_sockets__onlyAllowOrigins=["http://localhost"]'
 
