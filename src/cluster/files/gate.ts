@@ -82,7 +82,9 @@ export class FileGate {
     }
   }
 
-  async #write<T>(files: readonly FileRef[], propose: () => Promise<T>): Promise<T> {
+  async #write<T>(all: readonly FileRef[], propose: () => Promise<T>): Promise<T> {
+    // Thousands of functions may share one bundle.
+    const files = [...new Map(all.map(file => [file.kind + file.hash, file])).values()]
     const { term } = await this.#waitForLogApplied()
     for (let at = 0; at < files.length; at += checksAtOnce) {
       await Promise.all(
