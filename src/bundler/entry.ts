@@ -22,7 +22,7 @@ export function findEntryFile(path: string): string {
   throw new CliError('usage', `${path} has no index.ts, main.ts, func.js or other entry file`, {
     hint: existsSync(resolve(path, 'index.html'))
       ? "for a static site, deploy the directory that its build writes, or publish all of this one with --mode static; for a server, pass --start '<command>'"
-      : "select the file with --entry; for a server, pass --start '<command>'; for an executable, --exec",
+      : "select the file with --entry; for a server, pass --start '<command>'; for an executable, --exec; for a static site, deploy the directory that its build writes",
   })
 }
 

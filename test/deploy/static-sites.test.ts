@@ -209,3 +209,8 @@ test('a server without names greets under any, until it has had a site', async (
   await site.ok('apps delete shop --recursive')
   expect(await status()).toBe(404)
 })
+
+test("a generator's source is not published as a site", async () => {
+  work.write({ 'source/package.json': '{}', 'source/_site/index.html': '' })
+  expect(await work.fails('deploy source --app shop --mode static')).toContain('its build writes')
+})

@@ -21,6 +21,13 @@ test.each([
   expect(isHashed(path)).toBe(false)
 })
 
+test.each([
+  ...['/report-FY2024Q3.pdf', '/assets/resume-McDonald.pdf', '/invoice-4f3a9c1b.pdf'],
+  ...['/hero-iPhone15.png', '/assets/photo-DSC01234.jpg', '/old-tracking.js'],
+])('%s is gone once it is deleted', path => {
+  expect(mayBeHashed(path)).toBe(false)
+})
+
 test('the cache keeps what is in use, drops the rest, and keeps no failure', async () => {
   const cache = new Cache<string>(100_000, () => 10_000)
   const loads: string[] = []

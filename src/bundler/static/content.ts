@@ -32,6 +32,11 @@ export async function bundleSite(
   try {
     const { files, leftOut } = listSite(dir, options.envFiles ?? [])
     if (files.size === 0) throw new CliError('usage', `${dir} has no files to serve`)
+    if (files.has('package.json') && !files.has('index.html')) {
+      throw new CliError('usage', `${dir} looks like the source of a site: it has no index.html`, {
+        hint: 'deploy the directory that its build writes, or name package.json in .fndignore',
+      })
+    }
     const lanes = new Lanes(availableParallelism())
     const stored = [...files].map(([path, file]) => lanes.run(() => withCopies(path, file)))
     const warnings = files.has('index.html') ? [] : [`warning: ${dir} has no index.html`]

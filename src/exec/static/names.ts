@@ -18,6 +18,9 @@ const shortHash = /(?:[.-]|\/_nuxt\/)([\w-]{8})(?:\.chunk)?\.\w+(?:\.map)?$/
 /** Such as `SemiBold`, `IMG_2041` and `1200x630`. */
 const words = /^(?:[A-Z]?[a-z]{2,}|[A-Z]{2,}(?![a-z])|[_-])*(?:[A-Za-z]?[\dx_-]+)?$/
 const code = /\.(?:m?js|css)$/
+/** Documents and downloads are named by people, and must be gone once they are deleted. */
+const assets = /\.(?:m?js|css|map|wasm|woff2?|[ot]tf|eot|svg|png|jpe?g|gif|webp|avif|ico)$/
+const buildDirs = /\/(?:assets|_nuxt)\/(?:(?:chunks|js|css)\/)?[^/]+$/
 
 /**
  * Whether the name contains a hash of the content. A browser keeps such a file for a year, so a
@@ -25,15 +28,18 @@ const code = /\.(?:m?js|css)$/
  */
 export function isHashed(path: string): boolean {
   if (path.endsWith('.html')) return false
-  if (hashedDirs.test(path) || hexHash.test(path)) return true
+  if (hashedDirs.test(path)) return true
+  if (!assets.test(path)) return false
+  if (hexHash.test(path)) return true
   const hash = shortHash.exec(path)?.[1] ?? ''
-  if (/\/assets\/[^/]+$/.test(path) && code.test(path) && /.[A-Z]/.test(hash)) return true
-  return /[A-Z]/.test(hash) && !words.test(hash)
+  if (buildDirs.test(path) && code.test(path) && /.[A-Z]/.test(hash)) return true
+  const isGenerated = buildDirs.test(path) || (code.test(path) && /^[A-Z2-7]+$/.test(hash))
+  return isGenerated && /[A-Z]/.test(hash) && !words.test(hash)
 }
 
-/** Also true for a hash that happens to look like a word, which an open page needs just as much. */
+/** Also true for a chunk whose hash looks like a word, which an open page needs just as much. */
 export function mayBeHashed(path: string): boolean {
-  const hash = shortHash.exec(path)?.[1]
-  if (hash === undefined) return isHashed(path)
-  return isHashed(path) || code.test(path) || (path.includes('/assets/') && /[A-Z]/.test(hash))
+  if (isHashed(path)) return true
+  const hash = code.test(path) ? shortHash.exec(path)?.[1] : undefined
+  return hash !== undefined && (buildDirs.test(path) || /[A-Z\d]/.test(hash))
 }

@@ -41,6 +41,8 @@ export class Compressor {
     request: Pick<HttpRequest, 'method' | 'headers'>,
     given: RawResponse,
   ): Promise<RawResponse> {
+    // A cache replaces the stored headers with those of a 304.
+    if (given.status === 304) return { ...given, lines: withVary(given.lines) }
     if (!mayCompress(given)) return given
     const plain = { ...given, lines: withVary(given.lines) }
     const [coding] = acceptedCodings(request.headers.get('accept-encoding') ?? '')
