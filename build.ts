@@ -223,6 +223,10 @@ async function programsPlugin({ isClient }: Target): Promise<BunPlugin> {
       'src/redis/replication/thread-source.ts': `export const executorThreadUrl =
         './${executorThread}'`,
       'src/store/disk/thread-source.ts': await threadModule('diskThreadUrl', diskThread),
+      'src/volumes/disk/thread-source.ts': await threadModule(
+        'volumeThreadUrl',
+        'src/volumes/disk/thread.ts',
+      ),
       'src/history/thread-source.ts': await threadModule('threadUrl', 'src/history/thread.ts'),
       'src/logs/local/thread-source.ts': await threadModule(
         'searchThreadUrl',

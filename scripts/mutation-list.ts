@@ -651,4 +651,20 @@ export const mutations: readonly Mutation[] = [
     "if (id >= rows.nextNodeId()) throw new FndError('node-behind')",
     '',
   ),
+  singleEdit(
+    '61',
+    'a home that is cut off writes on after its lease',
+    ['control'],
+    'src/volumes/decide.ts',
+    'confirmedAgoMs >= leaseMs',
+    'false',
+  ),
+  singleEdit(
+    '62',
+    'a volume is handed over while its app still writes',
+    ['control'],
+    'src/volumes/home.ts',
+    'await this.#close()\n    await this.#stage(',
+    'await this.#stage(',
+  ),
 ]

@@ -29,6 +29,7 @@ const folderOrder = [
   'cluster',
   'logs',
   'rollout',
+  'volumes',
   'queue',
   'history',
   'redis',
@@ -64,6 +65,7 @@ const coreFiles = [
   /^src\/cluster\/members\/(autopilot|advice|upgrade)\.ts$/,
   /^src\/cluster\/virtual-ip\/(lease|packets)\.ts$/,
   /^src\/rollout\/decide\.ts$/,
+  /^src\/volumes\/(decide|retention)\.ts$/,
   /^src\/queue\/(dispatch|growth|start-rate)\.ts$/,
 ]
 /** Pure helper files that a core may import. They obey the same rules. */
@@ -85,6 +87,7 @@ const coreHelpers = [
   'src/model/methods.ts',
   'src/model/objects.ts',
   'src/model/patterns.ts',
+  'src/model/volume.ts',
   'src/store/state/rows.ts',
   'src/lb/load-report.ts',
   'src/lb/node-view.ts',
@@ -104,6 +107,7 @@ const simulatedFiles = [
   /^src\/cluster\/members\/(announcer|cluster-rpc|cluster-view|departure|leadership-transfer)\.ts$/,
   /^src\/cluster\/members\/(members|node-rows|reconfigurer|upgrade-gate)\.ts$/,
   /^src\/keys\/(reseal|rotation)\.ts$/,
+  /^src\/volumes\/(arrivals|control|evacuation|gate|home|view)\.ts$/,
   /^src\/processes\/(coordinator|formations|supervisor)\.ts$/,
 ]
 
@@ -121,6 +125,7 @@ const entryFiles = [
   'src/store/disk/lmdb-addon.ts',
   'src/store/disk/thread.ts',
   'src/history/thread.ts',
+  'src/volumes/disk/thread.ts',
   'src/logs/local/thread.ts',
   'src/redis/replication/thread.ts',
   'build.ts',

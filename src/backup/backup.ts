@@ -1,5 +1,6 @@
 /** Wires backups: a snapshot of the state, the bundles that it needs, and the keys. */
 
+import { Database } from 'bun:sqlite'
 import { tokenFile } from '../api/auth.ts'
 import type { Backup, Backups } from '../api/cluster/backup.ts'
 import { systemClock } from '../base/clock.ts'
@@ -10,6 +11,7 @@ import type { Logger } from '../base/log.ts'
 import { version } from '../base/version.ts'
 import type { ReplicatedBodies } from '../cluster/files/bodies.ts'
 import type { ReplicatedBundles } from '../cluster/files/bundles.ts'
+import type { Packs } from '../cluster/files/packs.ts'
 import type { NodeKeys } from '../keys/keys.ts'
 import type { Store } from '../store/replica.ts'
 import { secretsKeyFile } from '../store/secrets.ts'
@@ -21,12 +23,16 @@ import {
   partOfBytes,
 } from '../store/snapshot/backup.ts'
 import type { TakenSnapshot } from '../store/snapshot/snapshots.ts'
+import { lastSnapshotsSql } from '../store/state/kinds/volumes.ts'
 
 interface BackupSources {
   readonly store: Store
   readonly keys: NodeKeys
   readonly replicator: ReplicatedBundles
   readonly bodies: ReplicatedBodies
+  readonly packs: Packs
+  /** Returns the volumes of which it could not take a snapshot. */
+  readonly snapshotVolumes: () => Promise<readonly string[] | undefined>
   readonly log: Logger
 }
 
@@ -36,12 +42,13 @@ const keepEveryMs = 5 * 60_000
 export function makeBackups(sources: BackupSources): Backups {
   return {
     open: async () => {
+      const staleVolumes = (await sources.snapshotVolumes()) ?? []
       // A call that is waiting in the snapshot may finish and be deleted meanwhile; keep its body.
       const { queue } = sources.store
       const bodies = [...queue.files()].filter(hash => queue.bodies.touch(hash))
       const snapshot = await sources.store.snapshots.take()
       try {
-        return await buildBackup(sources, snapshot, bodies)
+        return { ...(await buildBackup(sources, snapshot, bodies)), staleVolumes }
       } catch (cause) {
         await snapshot[Symbol.asyncDispose]()
         throw cause
@@ -57,6 +64,8 @@ async function buildBackup(
 ): Promise<Backup> {
   const { store, keys } = sources
   const damaged: string[] = []
+  await using held = new AsyncDisposableStack()
+  const packs = await collectPacks(sources, snapshot, held, damaged)
   const { bundles, missing } = await collectBundles(sources, snapshot.bundles, damaged)
   const bodies = await collectBodies(sources, bodiesBefore, damaged)
   if (damaged.length > 0) sources.log.error({ damaged }, 'backup omits damaged files')
@@ -66,10 +75,10 @@ async function buildBackup(
     partOfBytes(secretsKeyFile, keys.secrets.exportKey()),
     partOfBytes(tokenFile, new TextEncoder().encode(`${keys.adminTokens.current.text}\n`)),
     ...bundles,
+    ...packs,
     ...bodies.map(hash => partOfBody(hash, files.sizeOf(hash) ?? 0, () => files.read(hash))),
   ]
   const origin = { version, clusterId, nodeId, createdMs: Date.now() }
-  const held = new AsyncDisposableStack()
   held.use(snapshot)
   const keepFiles = (): void => {
     for (const hash of snapshot.bundles) store.bundles.touch(hash)
@@ -77,7 +86,7 @@ async function buildBackup(
   }
   held.use(every(systemClock, 'keeping the files of a backup', keepEveryMs, keepFiles))
   return {
-    body: disposeAfter(exportBackup(snapshot, origin, parts, missing), held),
+    body: disposeAfter(exportBackup(snapshot, origin, parts, missing), held.move()),
     index: snapshot.index,
     fileName: `fnd-${snapshot.index}.backup`,
     missing,
@@ -131,6 +140,32 @@ async function collectBodies(
   const count = hashes.length - held.length
   if (count > 0) log.warn({ count }, 'backup omits call bodies that no node has')
   return held
+}
+
+/** The last snapshot of each volume. `held` protects its packs from collection. */
+async function collectPacks(
+  { packs }: BackupSources,
+  snapshot: TakenSnapshot,
+  held: AsyncDisposableStack,
+  damaged: string[],
+): Promise<BackupPart[]> {
+  using db = new Database(snapshot.path, { readonly: true })
+  const rows = db.query<{ record: string }, []>(lastSnapshotsSql).all()
+  const sizes = new Map(
+    rows.flatMap(({ record }) => Object.entries<number>(JSON.parse(record).packs)),
+  )
+  held.use(packs.keep([...sizes.keys()]))
+  const parts: BackupPart[] = []
+  for (const [sha256, bytes] of sizes) {
+    try {
+      await packs.ensure(sha256)
+      parts.push({ path: `packs/${sha256}`, bytes, sha256, chunks: () => packs.files.read(sha256) })
+    } catch (cause) {
+      if (!['pack-damaged', 'pack-not-found'].includes(Object(cause).code)) throw cause
+      damaged.push(packs.replicator.kind.describe(sha256))
+    }
+  }
+  return parts
 }
 
 /** False if no node has a good copy. Adds the description of a damaged file to `damaged`. */

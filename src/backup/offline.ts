@@ -33,6 +33,7 @@ import { revokeJoinTokens } from '../store/state/kinds/join-tokens.ts'
 import { setQueuePaused } from '../store/state/kinds/pause.ts'
 import { addRecovery, forgetRecoveries } from '../store/state/kinds/recoveries.ts'
 import { findSecretsKey } from '../store/state/kinds/secrets-key.ts'
+import { adoptVolumes } from '../store/state/kinds/volumes.ts'
 import { imagesSql, referencedBundles } from '../store/state/references.ts'
 import { map, type Tx, text } from '../store/state/rows.ts'
 
@@ -143,7 +144,8 @@ export async function restoreBackup(
   const { head, recovered } = await restore(createReadStream(file), dataDir, {
     clusterId,
     uuid: randomUUID(),
-    amend: tx => {
+    amend: (tx, nodeId) => {
+      adoptVolumes(tx, nodeId)
       setQueuePaused(tx, isPaused)
       // A copy must not contact the machines of the original.
       forgetRecoveries(tx)

@@ -41,6 +41,25 @@ export const errorTable = {
   },
   'write-overload': { status: 503, message: 'Too many pending changes', retryAfterS: 1 },
 
+  // Volumes.
+  'volume-busy': {
+    status: 503,
+    message: 'The volume is being moved, or is changing to another version',
+    retryAfterS: 5,
+  },
+  'volume-unavailable': { status: 503, message: 'The volume is unavailable', retryAfterS: 10 },
+  'volume-full': { status: 507, message: 'The volume is full', retryAfterS: 60 },
+  'volume-one-version': {
+    status: 409,
+    message: 'A function with a volume runs only its current version, which gets all calls',
+  },
+  'volume-not-found': { status: 404, message: 'Not found' },
+  'volume-changed': { status: 409, message: 'The volume has changed meanwhile; try again' },
+  'volume-refused': { status: 409, message: 'Cannot change the volume' },
+  'volume-failed': { status: 500, message: "Cannot copy the volume's files" },
+  'pack-not-found': { status: 404, message: 'No node has a part of the snapshot' },
+  'pack-damaged': { status: 500, message: 'A part of the snapshot is damaged' },
+
   // Access.
   forbidden: { status: 403, message: 'Forbidden' },
   'token-invalid': { status: 401, message: 'The token is unknown, expired or revoked' },

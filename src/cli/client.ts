@@ -47,6 +47,8 @@ export interface ClientEvents {
   missing(nodes: string): void
   /** The server has damaged rows, which its lists leave out. */
   damaged(): void
+  /** What a change has done to the files of a function. */
+  notice?(text: string): void
   /** A change has started the rollouts that this path lists. Its response waits for the result. */
   rollouts(path: string): Promise<void>
 }
@@ -113,6 +115,8 @@ export class FndClient {
     // A change is checked first, because it may hold a secret or end the server.
     if (isChange(request)) this.#version ??= await this.#identify(request)
     const response = await this.#fetch(target, request)
+    const notices = response.headers.get('fnd-notices')
+    if (notices !== null) this.#events?.notice?.(decodeURIComponent(notices))
     const rollouts = response.headers.get('fnd-rollout-path')
     if (rollouts?.startsWith('/fnd/v1/')) await this.#events?.rollouts(rollouts)
     const shown = versionShownBy(response)

@@ -32,7 +32,7 @@ export function addFnOptions<C extends Command>(command: C): C {
 
 /** The default is only displayed: an update must not reset a setting that it does not mention. */
 function optionsOf(setting: Setting): Option[] {
-  const { name, type, help } = setting
+  const { flag: name = setting.name, type, help } = setting
   if (type.placeholder === undefined) {
     return [
       new Option(`--${name}`, `${help} (default: ${setting.default ? 'on' : 'off'})`),
@@ -62,7 +62,9 @@ function parseFlag(setting: Setting, text: string): unknown {
 }
 
 function settingsOf(options: FnOptions) {
-  return toApiSettings(({ name }) => Reflect.get(options, new Option(`--${name}`).attributeName()))
+  return toApiSettings(({ name, flag = name }) =>
+    Reflect.get(options, new Option(`--${flag}`).attributeName()),
+  )
 }
 
 /** Warns of what `--env-file`, `--config` and `--annotation` accept, but is likely a mistake. */

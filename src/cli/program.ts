@@ -14,6 +14,7 @@ import { addRedis } from './apps/redis.ts'
 import { addRegistries } from './apps/registries.ts'
 import { addSecrets } from './apps/secrets.ts'
 import { addTriggers } from './apps/triggers.ts'
+import { addVolumes } from './apps/volumes/command.ts'
 import { addBackup } from './backup/backup.ts'
 import { addCall } from './calls/call.ts'
 import { addCalls } from './calls/calls.ts'
@@ -140,6 +141,7 @@ const commandGroups: Readonly<Record<string, Readonly<Record<string, AddCommand>
     config: addConfig,
     secrets: addSecrets,
     redis: addRedis,
+    volumes: addVolumes,
     registries: addRegistries,
   },
   'Control access:': { tokens: addTokens, audit: addAudit, rotate: addRotate },

@@ -57,9 +57,17 @@ async function poll(client: FndClient, path: string): Promise<readonly RolloutSt
   }
 }
 
-export function progressOf({ app, fn, state, has_pause, nodes }: RolloutStatus): string {
+export function progressOf({
+  app,
+  fn,
+  state,
+  has_pause,
+  has_volume,
+  nodes,
+}: RolloutStatus): string {
   const count = (...states: string[]) => nodes.filter(one => states.includes(one.state)).length
   if (state === 'warming') return `${app}/${fn}: starting`
+  if (has_volume) return `${app}/${fn}: handing the volume to the new version; requests wait`
   if (has_pause) {
     return `${app}/${fn}: memory or the quota does not allow both versions at once, so there is a pause until the new one has started`
   }

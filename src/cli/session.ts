@@ -72,6 +72,7 @@ export class Session {
     const { config } = this
     return new FndClient(config, this.host.machine, {
       changing: context => this.terminal.note(`using context ${context} (${config.url})`),
+      notice: text => this.terminal.note(text),
       stale: reason =>
         this.#warnOnce('stale', `${reason}; showing possibly stale data from ${config.url}`),
       rollouts: async path =>

@@ -4,6 +4,7 @@ import type { Tickets } from '../runtime/tickets.ts'
 import type { Secret } from '../store/state/kinds/secrets.ts'
 import type { ThreadReading } from './pool/blocking.ts'
 import type { SiteSpec } from './static/spec.ts'
+import type { VolumeMount, VolumeSpec } from './volume.ts'
 
 /** Everything needed to start an instance. Two specs with the same `key` may share instances. */
 export interface FnSpec {
@@ -33,6 +34,9 @@ export interface FnSpec {
   readonly listenInside?: (pid: number) => Disposable | undefined
   /** Set at a start. Where visitors reach a web service now, for its health checks. */
   readonly site?: () => Site
+  readonly volume?: VolumeSpec
+  /** Set at a start, if it has a volume. */
+  readonly mount?: VolumeMount
   /** Calls that one instance takes at a time. */
   readonly concurrency: number
   /** It is a web service, so `timeoutMs` limits silence. */

@@ -1,5 +1,7 @@
+import type { FndError } from '../base/errors.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { DockerRuntime } from './docker/open.ts'
+import type { FnSpec } from './driver.ts'
 import type { Invocations } from './invocations.ts'
 import type { ProcessDriver } from './process/driver.ts'
 import type { FunctionProbe } from './process/probe.ts'
@@ -7,9 +9,25 @@ import type { Runner } from './runner.ts'
 import type { ServiceProcess } from './service/service-process.ts'
 import type { CommandOptions } from './service/services.ts'
 import type { Specs } from './specs/specs.ts'
+import type { VolumeMount, VolumeSpec } from './volume.ts'
+
+/** What features need to know about functions with a volume. Promises reject with `FndError`. */
+export interface VolumeAccess {
+  /** Undefined for a function without a volume, and 0 until its volume has been created. */
+  homeOf(route: FnRoute): number | undefined
+  /** Creates the volume if necessary, and returns its home, which is reachable. */
+  requireHome(route: FnRoute): Promise<number>
+  /** Whether the spec may run on this node now. */
+  admits(spec: FnSpec): boolean
+  /** Why it may not. `volume-busy` passes by itself. */
+  refusalOf(volume: VolumeSpec): FndError | undefined
+  /** On the home: runs a command of a new version, while nothing else has the volume. */
+  alone<T>(route: FnRoute, run: (mount: VolumeMount) => Promise<T>): Promise<T>
+}
 
 /** The parts that run code, which features build on. */
 export interface ExecParts {
+  readonly volumes: VolumeAccess
   readonly driver: ProcessDriver
   readonly docker: DockerRuntime
   readonly runner: Runner
@@ -23,6 +41,6 @@ export interface ExecParts {
   startProcess(
     route: FnRoute,
     type: string,
-    options?: Partial<CommandOptions>,
+    options?: Partial<CommandOptions> & { readonly mount?: VolumeMount | undefined },
   ): Promise<ServiceProcess>
 }

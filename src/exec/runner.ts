@@ -35,13 +35,16 @@ import { errorOfResponse } from './response-error.ts'
 import { asServiceError } from './service-error.ts'
 import type { SiteCalls } from './static/calls.ts'
 import { lastGraceMsMax, shortGraceMs } from './stops.ts'
-import { Streams } from './streams.ts'
+import { finishBeforeEviction, Streams } from './streams.ts'
+import type { VolumeSpec } from './volume.ts'
 
 export interface RunnerOptions extends LifecycleOptions {
   readonly pool: PoolLimits
   /** Whether the cores were saturated since the previous check. */
   readonly isSaturated: () => boolean
   readonly sites?: SiteCalls
+  /** Why the volume of a spec admits no call now. */
+  readonly volumeRefusalOf?: (volume: VolumeSpec) => FndError | undefined
   readonly calls: CallObserver
 }
 
@@ -187,7 +190,10 @@ export class Runner {
    * synchronously. Callbacks are used because each promise would cost as much as the pool does.
    */
   call(spec: FnSpec, request: CallRequest): void {
-    const call = this.#createCall(request.isIsolated ? this.#isolated.define(spec) : spec, request)
+    const call = this.#createCall(
+      request.isIsolated && !spec.volume ? this.#isolated.define(spec) : spec,
+      request,
+    )
     try {
       if (this.#isDraining) return this.#refuse(call, new FndError('shutting-down'))
       if (spec.staticSite)
@@ -212,6 +218,8 @@ export class Runner {
   }
 
   #place(call: ActiveCall, nowMs: number): void {
+    const refusal = call.spec.volume && this.#options.volumeRefusalOf?.(call.spec.volume)
+    if (refusal) return this.#refuse(call, refusal)
     if (call.request.pin !== undefined && this.#pins.place(call, nowMs))
       return this.#calls.add(call)
     const { spec } = call
@@ -473,6 +481,16 @@ export class Runner {
   /** Ends the streams that are open now, so that their clients connect to another node. */
   endStreams(): void {
     for (const call of this.#calls.copy()) call.limitDuration()
+  }
+
+  /** Stops the instances that mount a volume, once their calls have finished. */
+  async evict(volume: string): Promise<void> {
+    const isOwn = ({ spec }: { spec: FnSpec }) => spec.volume?.name === volume
+    const calls = () => this.#calls.copy().filter(isOwn)
+    for (const call of calls()) this.#cancel(call, () => new FndError('volume-busy'))
+    await finishBeforeEviction(calls)
+    const own = [...this.#lifecycle.running.values()].filter(isOwn)
+    await Promise.all(own.map(({ id }) => this.#lifecycle.stop(id, 'draining')))
   }
 
   /** Only older calls are watched; short ones finish before a disconnect would matter. */

@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto'
 import { defaultsOf, functionSettings, readSettings } from '../model/function-settings.ts'
 import type { App, Fn } from '../model/objects.ts'
 import { type FnSettings, routeSettings } from '../model/settings.ts'
+import { volumeNameOf, volumeSettings } from '../model/volume-settings.ts'
 import { identityOfSealed } from '../store/state/kinds/sealed.ts'
 import type { FnSpec, Format } from './driver.ts'
 
@@ -35,6 +36,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
   const { format } = settings
   const { hotInstancesMax, jwtKey, headers, ...route } = routeSettings(fn.annotations)
   const routeMax = format === 'default' ? undefined : hotInstancesMax
+  const { paths } = volumeSettings(fn.annotations)
   const spec = {
     ...settings,
     fnId: fn.id,
@@ -60,7 +62,12 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     ...(secrets?.length ? { secrets } : {}),
     ...(redis === undefined ? {} : { redis }),
   } as const
-  return { ...spec, key: keyOf(spec) }
+  if (paths.length === 0) return { ...spec, key: keyOf(spec) }
+  const volume = { name: volumeNameOf({ app, fn }), paths, version: '' }
+  const key = keyOf({ ...spec, volume })
+  const instancesMax = settings.instancesMax ?? Math.max(1, settings.instancesMin)
+  // Only snapshots pause its containers.
+  return { ...spec, key, instancesMax, pauseAfterMs: Infinity, volume: { ...volume, version: key } }
 }
 
 /** A new key replaces the instances, so it leaves out the limits that fnd applies from outside. */

@@ -4,7 +4,7 @@ import type { Logger } from '../base/log.ts'
 import type { Series } from '../metrics/series.ts'
 import type { Warning } from '../model/health.ts'
 
-const kinds = ['bundle', 'body', 'key', 'state', 'queue', 'redis'] as const
+const kinds = ['bundle', 'body', 'pack', 'key', 'state', 'queue', 'redis'] as const
 export type DamageKind = (typeof kinds)[number]
 
 export interface DamagedItem {

@@ -28,7 +28,16 @@ export interface LocalExecutor {
   sizeOf(route: FnRoute): Omit<FnFootprint, 'id'>
 }
 
+/** Locates the functions that have a volume. */
+export interface VolumeHomes {
+  /** Undefined for any other function, and 0 until its volume has been created. */
+  homeOf(route: FnRoute): number | undefined
+  /** Why a call should not wait for the home. */
+  failureOf(route: FnRoute): FndError | undefined
+}
+
 export interface BalancerDeps {
+  readonly volumes?: VolumeHomes | undefined
   readonly selfId: number
   readonly local: LocalExecutor
   readonly loads: ClusterLoad
@@ -53,6 +62,9 @@ export const balancerTickMs = 50
 const watchedFromMs = 100
 /** A wait shorter than this is not worth a move. */
 const movedFromMs = 50
+
+/** With more calls than this in placement, none waits for a volume. */
+const heldMax = 2000
 
 export class Balancer implements Placer {
   readonly #deps: BalancerDeps
@@ -91,6 +103,8 @@ export class Balancer implements Placer {
   call(route: FnRoute, request: CallRequest): void {
     const { local } = this.#deps
     this.arrived += 1
+    // Even on its home, the call may have to wait for another version or follow a move.
+    if (this.#homeOf(route) !== undefined) return this.#place(route, request)
     if (this.isAlone) return local.call(route, request)
     const load = local.loadOf(route)
     const isWarm = load !== undefined && load.free > 0 && !this.isDraining
@@ -99,6 +113,14 @@ export class Balancer implements Placer {
       return local.call(route, request)
     }
     if (this.#sizeOf(route).isStatic) return local.call(route, request)
+    this.#place(route, request)
+  }
+
+  #homeOf(route: FnRoute): number | undefined {
+    return this.#deps.volumes?.homeOf(route)
+  }
+
+  #place(route: FnRoute, request: CallRequest): void {
     const call = new PlacedCall(this, this.#deps.newCallId(), route, request)
     this.#placed.add(call)
     call.place()
@@ -106,6 +128,8 @@ export class Balancer implements Placer {
 
   /** The node for a queued call; undefined when only the nodes in `avoid` are left. */
   placeQueued(route: FnRoute, avoid: readonly number[]): number | undefined {
+    const home = this.#homeOf(route)
+    if (home !== undefined) return this.#decideHome(home, avoid)?.to
     if (this.isAlone) return this.#decideLocal(avoid)?.to
     const request = this.#placementRequest(route, avoid)
     if (request.own !== undefined) {
@@ -145,7 +169,9 @@ export class Balancer implements Placer {
     if (route === undefined || stampOf(route) < head.stamp) {
       return request.fail(new FndError('version-unknown'), false)
     }
-    if (this.isDraining) return request.fail(new FndError('shutting-down'), false)
+    // A drained node serves a volume until it has moved.
+    if (this.isDraining && this.#homeOf(route) !== this.selfId)
+      return request.fail(new FndError('shutting-down'), false)
     if (head.hasOtherRoom && this.#lacksRoom(route)) {
       return request.fail(new FndError('call-moved'), false)
     }
@@ -171,7 +197,13 @@ export class Balancer implements Placer {
 
   /** Returns where the next call would run, and the figures behind that decision. */
   explain(route: FnRoute): Explanation {
-    return this.#deps.loads.explain(this.#sizeOf(route), this.#placementRequest(route, []))
+    const all = this.#deps.loads.explain(this.#sizeOf(route), this.#placementRequest(route, []))
+    const home = this.#homeOf(route)
+    if (home === undefined) return all
+    return {
+      decision: this.#decideHome(home, []),
+      seen: all.seen.filter(({ node }) => node === home),
+    }
   }
 
   /** Whether any node has instances of the function, as far as this one knows. */
@@ -184,7 +216,7 @@ export class Balancer implements Placer {
   failoverNodeFor(fnId: string): number | undefined {
     const { loads, routeOf, selfId } = this.#deps
     const route = routeOf(fnId)
-    if (route === undefined) return undefined
+    if (route === undefined || this.#homeOf(route) !== undefined) return undefined
     const request = { own: undefined, tried: [selfId], random: 0, nowMs: this.nowMs() }
     return loads.place(this.#sizeOf(route), request)?.to
   }
@@ -209,7 +241,8 @@ export class Balancer implements Placer {
     if (!call.isWatched && ageMs >= watchedFromMs) this.#watch(call)
     if (!call.isWaiting) return
     if (call.isOverdue) call.recall()
-    else if (ageMs >= movedFromMs) this.#moveIfBetter(call, nowMs)
+    else if (ageMs >= movedFromMs && call.decision?.why !== 'volume')
+      this.#moveIfBetter(call, nowMs)
   }
 
   #watch(call: PlacedCall): void {
@@ -259,9 +292,22 @@ export class Balancer implements Placer {
     return this.#deps.nowMs()
   }
 
-  decide(call: PlacedCall): Decision | undefined {
+  decide(call: PlacedCall): Decision | FndError | undefined {
+    const { loads, volumes, routeOf } = this.#deps
+    if (this.#homeOf(call.route) !== undefined) {
+      // The version that the call arrived for may never run again.
+      const current = routeOf(call.route.fn.id)
+      if (current === undefined) return new FndError('fn-not-found')
+      if (call.route.id && call.route.fn.image !== current.fn.image)
+        return new FndError('volume-one-version')
+      call.route = current
+    }
     const { route, tried, pin } = call
-    const { loads } = this.#deps
+    const home = this.#homeOf(route)
+    if (home !== undefined) {
+      const decision = this.#decideHome(home, tried) ?? volumes?.failureOf(route)
+      return decision ?? (this.#placed.size > heldMax ? new FndError('volume-busy') : undefined)
+    }
     if (pin?.node && !tried.includes(pin.node) && this.#isReachable(pin.node)) {
       return { to: pin.node, why: 'affinity' }
     }
@@ -271,6 +317,11 @@ export class Balancer implements Placer {
     call.hasOtherRoom = decision !== undefined && loads.hasOtherRoom(fn, decision, request)
     if (decision?.prewarm !== undefined) void this.#prewarm(decision.prewarm, fn.id)
     return decision ?? this.#decideLocal(tried) ?? this.#lastResort(fn, call)
+  }
+
+  #decideHome(home: number, tried: readonly number[]): Decision | undefined {
+    const isReachable = home === this.selfId || this.#isReachable(home)
+    return isReachable && !tried.includes(home) ? { to: home, why: 'volume' } : undefined
   }
 
   #isReachable(node: number): boolean {

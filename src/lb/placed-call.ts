@@ -9,6 +9,7 @@ import type { ActiveCall, Caller, CallRequest, FinishedCall } from '../exec/acti
 import type { Phases } from '../exec/call.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { routeId } from '../model/objects.ts'
+import { hasVolume } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { encodeCallHead, stampOf } from './call-wire.ts'
 import type { Decision } from './cluster-load.ts'
@@ -27,7 +28,8 @@ export interface Placer {
   /** How long a call may wait for a slot, on all nodes together. */
   readonly waitMs: number
   nowMs(): number
-  decide(call: PlacedCall): Decision | undefined
+  /** An error ends the call. */
+  decide(call: PlacedCall): Decision | FndError | undefined
   runLocally(call: PlacedCall): void
   /** Undefined if the node cannot be reached now. */
   send(call: PlacedCall, to: number): ForwardedRequest | undefined
@@ -55,6 +57,7 @@ export const retryableElsewhere: ReadonlySet<ErrorCode> = new Set([
   'shutting-down',
   'safe-mode',
   'call-moved',
+  'volume-busy',
   'version-unknown',
   'node-too-small',
   'peer-unreachable',
@@ -78,7 +81,7 @@ const roundsMax = 50
 
 export class PlacedCall implements CallRequest, FinishedCall {
   readonly #placer: Placer
-  readonly route: FnRoute
+  route: FnRoute
   readonly request: CallRequest
   readonly callId: string
   readonly arrivedMs: number
@@ -197,6 +200,7 @@ export class PlacedCall implements CallRequest, FinishedCall {
     for (;;) {
       const decision = this.#next ?? placer.decide(this)
       this.#next = undefined
+      if (decision instanceof FndError) return this.#fail(decision)
       if (decision === undefined) return this.#retryOrFail(lastError ?? new FndError('busy'))
       this.decision = decision
       this.at = decision.to
@@ -213,7 +217,7 @@ export class PlacedCall implements CallRequest, FinishedCall {
   /** All nodes refused. Overload is final; a restart or a missing version may pass in a moment. */
   #retryOrFail(lastError: FndError): void {
     this.#rounds += 1
-    const isLate = this.#rounds > roundsMax || this.isOverdue
+    const isLate = (this.#rounds > roundsMax && !hasVolume(this.route)) || this.isOverdue
     const isFull = overloads.includes(lastError.code)
     if (isLate || (isFull && !this.#wasDeclined)) return this.#fail(lastError)
     this.#wasDeclined = false

@@ -81,6 +81,7 @@ export type PlacementReason =
   | 'soonest'
   | 'make-room'
   | 'affinity'
+  | 'volume'
 
 export const reasons: Readonly<Record<PlacementReason, string>> = {
   'warm-here': 'it is warm on the receiving node',
@@ -94,6 +95,7 @@ export const reasons: Readonly<Record<PlacementReason, string>> = {
   soonest: 'no slot is free, and that node has the shortest wait',
   'make-room': 'no node has room, and that node has the longest-idle instance to evict',
   affinity: "the caller's session is there",
+  volume: 'its volume is there',
 }
 
 export interface Choice {

@@ -26,11 +26,14 @@ import {
   type SettingType,
   seconds,
   string,
+  volumePaths,
 } from './setting-types.ts'
 
 export interface Setting {
   /** `max-running` gives `--max-running`, `max_running` in YAML, and `fnd.io/max-running`. */
   readonly name: string
+  /** The flag's name, where it is the singular of `name`. */
+  readonly flag?: string
   /** The command version that introduced it. A cluster with an older node refuses it. */
   readonly since: number
   /** The same for values that were added later. */
@@ -68,6 +71,7 @@ export interface FnFacts {
 type Section = Readonly<Record<string, Setting>>
 
 export const formats = ['http-stream', 'http', 'json', 'cloudevent', 'default'] as const
+export const volumeMbMax = 102_400
 export const milliCpusMax = 1_024_000
 
 /** Fields of Fn's function object. The settings of all other sections are annotations. */
@@ -134,7 +138,7 @@ const instance = {
     name: 'max-instances',
     since: 3,
     type: integer(1, 1000),
-    defaultText: 'no limit',
+    defaultText: 'no limit; 1 with a volume',
     help: 'maximum number of instances; further calls wait',
     restarts: false,
   },
@@ -317,6 +321,37 @@ const service = {
     help: 'size limit of what an instance of a web service writes, in MiB or with a unit',
     restarts: true,
     ignoredWhen: hasNoDirectory,
+  },
+} as const satisfies Section
+
+const volume = {
+  paths: {
+    name: 'volumes',
+    flag: 'volume',
+    since: 7,
+    type: volumePaths,
+    help: 'keep the files in this directory, which is relative to the project or absolute',
+    note: 'See [Volumes](volumes.md). In YAML, it is a list.',
+    restarts: true,
+  },
+  sizeMb: {
+    name: 'volume-size',
+    since: 7,
+    type: mebibytes(1, volumeMbMax),
+    default: 10_240,
+    help: 'size limit of all --volume directories together, in MiB or with a unit',
+    restarts: false,
+    ignoredWhen: hasNoVolume,
+  },
+  failsOver: {
+    name: 'volume-failover',
+    since: 7,
+    type: boolean,
+    default: false,
+    help: "if the volume's node is lost, go on from the last snapshot without asking",
+    note: 'See [Losing a node](volumes.md#losing-a-node).',
+    restarts: false,
+    ignoredWhen: hasNoVolume,
   },
 } as const satisfies Section
 
@@ -532,6 +567,7 @@ export const functionSettings = {
   access,
   responses,
   service,
+  volume,
   processes,
   queue,
   route,
@@ -623,7 +659,7 @@ function isPrecompressed({ kind }: FnFacts): Reason {
 }
 
 function needsInstances(setting: Setting, { kind }: FnFacts): Reason {
-  const isOfInstances = Object.values<Setting>(instance).includes(setting)
+  const isOfInstances = Object.values<Setting>({ ...instance, ...volume }).includes(setting)
   // Its cookie also keeps a visitor on one version.
   if (!isOfInstances || setting === instance.isSticky) return false
   return kind === 'static' && 'a static site has no instances'
@@ -650,6 +686,10 @@ function formatNeedsImage(facts: FnFacts): Reason {
 function isNeverPaused(facts: FnFacts): Reason {
   const { isSticky } = readSettings(instance, facts.annotations)
   return isNotImage(facts) || (isSticky && 'sticky containers are not paused')
+}
+
+function hasNoVolume({ annotations }: FnFacts): Reason {
+  return !readSettings(volume, annotations).paths && 'it needs a volume'
 }
 
 function hasNoRateLimit({ annotations }: FnFacts): Reason {

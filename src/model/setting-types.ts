@@ -265,3 +265,31 @@ export const processCounts: SettingType<string, ProcessCounts> = {
   isList: true,
   read: parseProcessCounts,
 }
+
+const volumesMax = 8
+
+function areVolumePaths(text: string): boolean {
+  const paths = text.split(',')
+  const isValid = (path: string, at: number) =>
+    /^\/?[\w.@+-]+(\/[\w.@+-]+)*$/.test(path) &&
+    path.length <= 80 &&
+    !/(^|\/)\.\.?(\/|$)|^\/(proc|sys|dev|\.fnd|tmp\/iofs)(\/|$)|^\/tmp$/.test(path) &&
+    !paths.some((other, index) => index !== at && `${path}/`.startsWith(`${other}/`))
+  return paths.length <= volumesMax && paths.every(isValid)
+}
+
+/** Stored as `data,/var/lib/app`. */
+export const volumePaths: SettingType<string, readonly string[]> = {
+  ...string(
+    'path',
+    `up to ${volumesMax} directories such as data or /data, none inside another, without .. or spaces`,
+    areVolumePaths,
+  ),
+  isList: true,
+  parse: text => {
+    const paths = text.split(',').map(path => path.trim().replace(/^\.\/|\/+$/g, ''))
+    const stored = [...new Set(paths)].join()
+    return areVolumePaths(stored) ? stored : undefined
+  },
+  read: stored => (areVolumePaths(stored) ? stored.split(',') : undefined),
+}

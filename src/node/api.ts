@@ -29,6 +29,7 @@ import { redisApi } from '../api/functions/redis.ts'
 import { rolloutsApi } from '../api/functions/rollouts.ts'
 import { secretsApi } from '../api/functions/secrets.ts'
 import { versionsApi } from '../api/functions/versions.ts'
+import { volumesApi } from '../api/functions/volumes.ts'
 import { healthApi } from '../api/health.ts'
 import { historyApi } from '../api/history/routes.ts'
 import { searchApi } from '../api/inspection/search.ts'
@@ -185,6 +186,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       rolloutsApi(admin),
       secretsApi(admin),
       redisApi(admin),
+      volumesApi(exec.volumes, guard),
       registriesApi(admin),
       fnReportApi(admin),
       auditApi(admin),

@@ -17,7 +17,7 @@ import type { Runner } from '../exec/runner.ts'
 import { Affinity } from '../gateway/affinity.ts'
 import { Sessions } from '../gateway/sessions.ts'
 import { WebSockets } from '../gateway/websockets.ts'
-import { Balancer, balancerTickMs, type LocalExecutor } from '../lb/balancer.ts'
+import { Balancer, balancerTickMs, type LocalExecutor, type VolumeHomes } from '../lb/balancer.ts'
 import { ClusterLoad } from '../lb/cluster-load.ts'
 import { Draining } from '../lb/drain.ts'
 import { handOff, type PrewarmTarget } from '../lb/hand-off.ts'
@@ -54,6 +54,7 @@ export interface BalancerNodeDeps {
   readonly runner: Runner
   readonly cores: Cores
   readonly hostNode?: HostNode
+  readonly volumes?: VolumeHomes
   readonly ids: IdSource
 }
 
@@ -80,6 +81,7 @@ export function openBalancer(
     loads,
     nowMs,
     prewarm: prewarmOn,
+    volumes: deps.volumes,
     takesCalls: node => peerCalls.ready.has(node),
     random: Math.random,
     newCallId: () => ids.next(),

@@ -33,6 +33,7 @@ import type { Metrics } from '../metrics/metrics.ts'
 import { quotaMbOf } from '../model/memory-quota.ts'
 import { withoutRollout } from '../model/rollout.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import type { Volumes } from '../volumes/volumes.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { OwnUrls } from './own-url.ts'
 import type { RedisNode } from './redis.ts'
@@ -45,11 +46,13 @@ export interface ExecNodeDeps {
   readonly metrics: Metrics
   readonly callObservers: readonly CallObserver[]
   readonly redis: Pick<RedisNode, 'connect'>
+  readonly volumes: Volumes
   /** Settles once the node listens; undefined if it failed to. */
   readonly ownUrls: Promise<OwnUrls | undefined>
 }
 
 export interface ExecNode extends ExecParts, AsyncDisposable {
+  readonly volumes: Volumes
   readonly output: CallOutput
   /** The ids and names that a function's output is stored under; undefined if it is deleted. */
   logSourceOf(fnId: string): LogSource | undefined
@@ -66,7 +69,7 @@ export interface ExecNode extends ExecParts, AsyncDisposable {
 const spareRuntimeMb = 24
 
 export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
-  const { config, log, cluster, ids, metrics } = deps
+  const { config, log, cluster, ids, metrics, volumes } = deps
   const { store, secrets, replicator } = cluster
   const { dataDir, limits } = config
   const newId = () => ids.next()
@@ -117,7 +120,9 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       log,
     }),
   )
-  const reveal = async (spec: FnSpec) => {
+  const reveal = async (given: FnSpec, isOneOff = false) => {
+    const needsMount = given.volume !== undefined && given.mount === undefined
+    const spec = needsMount ? { ...given, mount: await volumes.mount(given, isOneOff) } : given
     store.quarantine.throwIfDamaged(spec.appId, spec.fnId)
     cluster.safeMode.throwIfOn()
     const url = (await deps.ownUrls)?.[driver.takes(spec.image) ? 'process' : 'container']
@@ -154,6 +159,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     isSaturated: () => cores.areFull(),
     calls: deps.callObservers.reduce(bothObservers, legacyCounts),
     instances: instanceWatch,
+    volumeRefusalOf: volume => volumes.callRefusalOf(volume),
     sites: new SiteCalls(siteDepsOf(cluster), systemClock),
   })
   const specs = new Specs(cluster, config.docker.pauseAfterMs)
@@ -162,7 +168,11 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     route.rollout?.steps[store.identity.nodeId] === 'replace' ? withoutRollout(route) : route
   const invocations = new Invocations({
     runner,
-    specOf: route => specs.of(here(route)),
+    specOf(route) {
+      const spec = specs.of(here(route))
+      // Another key retires the instances of a volume that closes, and none is kept warm.
+      return volumes.admits(spec) ? spec : { ...spec, key: `${spec.key}-closed`, instancesMin: 0 }
+    },
     code: {
       isLocal: route => specs.isLocal(here(route)),
       fetch: route => specs.fetch(here(route)),
@@ -191,6 +201,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
 
   const resources = opening.move()
   return {
+    volumes,
     driver,
     docker,
     runner,
@@ -209,10 +220,14 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     tryStart(app, fn, hosts) {
       const spec = specs.of({ app, fn })
       const site = () => siteOf(spec, store, config, hosts)
-      return tryStart({ ...spec, site }, { drivers, newId })
+      const start = (more = {}) => tryStart({ ...spec, site, ...more }, { drivers, newId })
+      return spec.volume ? volumes.tryOnCopy(spec, mount => start({ mount })) : start()
     },
-    async startProcess(route, type, { id = newId(), ...options } = {}) {
-      const spec = await reveal(specs.of(route))
+    async startProcess(route, type, { id = newId(), mount, ...options } = {}) {
+      const spec = await reveal(
+        { ...specs.of(route), ...(mount && { mount }) },
+        'oneOff' in options,
+      )
       if (options.oneOff) return driver.startCommand(spec, type, { id, ...options })
       output.open(id, spec, syslog.copyFor(spec, id))
       const starting = driver.startCommand(spec, type, { id, ...options })

@@ -27,6 +27,7 @@ import { diskCheck, dockerCheck, membershipCheck } from '../status/ready-checks.
 import { openScale } from '../status/scale.ts'
 import { openUsage } from '../status/usage.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
+import { Volumes } from '../volumes/volumes.ts'
 import { makeHandlers } from './api.ts'
 import { openBalancer } from './balancer.ts'
 import { openAccess } from './cluster/access.ts'
@@ -106,6 +107,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const monitoring = opening.use(await openMonitoring({ config, log, cluster, handlers, metrics }))
   const { callObservers } = monitoring
   const listening = Promise.withResolvers<OwnUrls | undefined>()
+  const volumes = new Volumes(cluster)
   const exec = opening.use(
     await openExec({
       config,
@@ -115,6 +117,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
       metrics,
       callObservers,
       redis,
+      volumes,
       ownUrls: listening.promise,
     }),
   )
@@ -126,6 +129,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
       cores,
       ids,
       hostNode: exec.driver.hostNode,
+      volumes,
     }),
   )
   const scale = opening.use(openScale(cluster, handlers, runner))
@@ -133,7 +137,9 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const rollouts = opening.use(
     openRollouts({ config, log, ids, cluster, handlers, exec, balancing, catchUp }),
   )
-  const access = opening.use(openAccess({ config, log, cluster, handlers, catchUp, rollouts }))
+  const access = opening.use(
+    openAccess({ config, log, cluster, handlers, catchUp, rollouts, exec }),
+  )
   const { drainMs } = config.limits
   const lifecycle = new Lifecycle({ cluster, balancing, catchUp, runner, virtualIp, drainMs })
   const queue = opening.use(
@@ -153,6 +159,18 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
 
   const queries = openClusterQueries({ cluster, handlers, exec })
   const isDraining = () => lifecycle.isDraining || balancing.balancer.isDraining
+  // Closed after the processes, so that the last snapshot has all that they wrote.
+  opening.use(volumes).start({
+    cluster,
+    exec,
+    queries,
+    metrics,
+    log,
+    config,
+    packs: cluster.files.packs,
+    isStopping: () => lifecycle.isStopping,
+  })
+  cluster.useVolumes(volumes)
   const processes = opening.use(
     openProcesses({ cluster, handlers, exec, queries, log, isDraining }),
   )

@@ -112,10 +112,12 @@ function standbysOf({ cluster, exec, balancing }: RolloutsDeps): Standbys {
     servingSpecOf: route => invocations.specOf(route),
     async loadSpec(route) {
       await specs.fetch(route)
+      await exec.volumes.copyAhead(route)
       const spec = specs.of(route)
       if (spec.nodeRange !== undefined) await hostNode.find()
       return specs.needsInstances(route) ? { ...spec, isStandby: true } : undefined
     },
+    volumes: exec.volumes,
     canariesOf: fnId => store.versions.canariesOf(fnId),
     whyUnfit: ({ nodeRange }) =>
       nodeRange === undefined || fitsNode(hostNode.version, nodeRange)
@@ -130,7 +132,10 @@ function keptInstancesOf({ exec, balancing }: RolloutsDeps): KeptInstances {
   return new KeptInstances({
     runner,
     isLocal: route => specs.isLocal(route),
-    specOf: route => (specs.needsInstances(route) ? invocations.specOf(route) : undefined),
+    specOf(route) {
+      const spec = specs.needsInstances(route) ? invocations.specOf(route) : undefined
+      return spec && exec.volumes.admits(spec) ? spec : undefined
+    },
     nodesOf: route => balancing.balancer.explain(route).seen,
     nowMs: () => performance.now(),
   })

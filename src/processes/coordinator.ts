@@ -15,6 +15,7 @@ import type { Warning } from '../model/health.ts'
 import { callsNeedOf, quotaMbOf } from '../model/memory-quota.ts'
 import { givenCountsOf } from '../model/process-types.ts'
 import { fnSettings } from '../model/settings.ts'
+import { hasVolume } from '../model/volume-settings.ts'
 import type { WireProcessType } from '../wire/functions.ts'
 import { type ProcessReport, Supervisor } from './supervisor.ts'
 import type { Formation, ProcessesDeps } from './types.ts'
@@ -149,7 +150,10 @@ export class Coordinator {
     if (this.#isClosed || !this.#isComplete(reports)) return
     const formations = [...this.#formations.values()]
     const quotas = this.#quotas()
-    const wanted = formations.flatMap(one => wantedOf(one, reports, quotas.get(one.route.app.id)))
+    const wanted = formations.flatMap(one => {
+      const home = hasVolume(one.route) ? this.#deps.exec.volumes.homeOf(one.route) : undefined
+      return wantedOf(one, reports, quotas.get(one.route.app.id), home)
+    })
     const { changes, unplaced } = assignProcesses(wanted, reports)
     const missing = Map.groupBy(unplaced, ({ formation }) => formation)
     this.#warnings = [
@@ -217,11 +221,20 @@ function usesNode({ route }: Formation): boolean {
   return readSettings(functionSettings.service, route.fn.annotations).runtime === 'node'
 }
 
-function wantedOf(formation: Formation, reports: readonly NodeReport[], quota?: ProcessQuota) {
+function wantedOf(
+  formation: Formation,
+  reports: readonly NodeReport[],
+  quota?: ProcessQuota,
+  home?: number,
+) {
+  // The warnings of its volume say why it does not run.
+  if (home !== undefined && !reports.some(one => one.node === home && !one.isDraining)) return []
   const { route, manifest, counts } = formation
   const { id: fnId, memoryMb } = route.fn
-  const unfit = (usesNode(formation) ? reports : [])
-    .filter(({ nodeVersion }) => !fitsNode(nodeVersion, manifest.engines?.node))
+  const lacksNode = (version?: string) =>
+    usesNode(formation) && !fitsNode(version, manifest.engines?.node)
+  const unfit = reports
+    .filter(({ node, nodeVersion }) => node !== (home ?? node) || lacksNode(nodeVersion))
     .map(({ node }) => node)
   return [...counts].flatMap(([type, length]) =>
     Array.from({ length }, (_, at) => ({

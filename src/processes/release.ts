@@ -6,10 +6,12 @@ import { FndError } from '../base/errors.ts'
 import { type LineWriter, readJsonLines, writeJsonLines } from '../base/json-lines.ts'
 import * as is from '../base/shape.ts'
 import { withTimeout } from '../base/wait.ts'
+import type { VolumeMount } from '../exec/volume.ts'
 import { defaultsOf, functionSettings, readSettings } from '../model/function-settings.ts'
 import { appShape, fnShape } from '../model/objects.ts'
 import type { ServiceManifest } from '../model/service-manifest.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
+import { hasVolume } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { ReleaseEvent } from '../wire/deploys.ts'
 import { exitText } from './supervisor.ts'
@@ -86,7 +88,7 @@ async function takeTurn({ releasing, holders }: ReleaseDeps, app: string, writer
   throw new FndError('client-gone')
 }
 
-/** Uses another node only if this one lacks the runtime. Returns why the command failed. */
+/** Uses another node only if this one lacks the runtime or the volume. Returns why it failed. */
 async function runAnywhere(
   deps: ReleaseDeps,
   route: FnRoute,
@@ -95,7 +97,8 @@ async function runAnywhere(
 ): Promise<string | undefined> {
   const { store, peers } = deps.cluster
   const { runtime } = readSettings(functionSettings.service, route.fn.annotations)
-  const [node] = runtime === 'node' ? await deps.queries.nodesWithNode(engines?.node) : []
+  const [fitting] = runtime === 'node' ? await deps.queries.nodesWithNode(engines?.node) : []
+  const node = hasVolume(route) ? await deps.exec.volumes.requireHome(route) : fitting
   if (node === undefined || node === store.identity.nodeId) return runHere(deps, route, writer)
   const { body } = await peers.download(node, 'release.run', route)
   for await (const line of readJsonLines(body)) {
@@ -118,8 +121,23 @@ export function serveRelease(deps: ProcessesDeps, head: unknown) {
   return { head: {}, body }
 }
 
+async function runHere(deps: ProcessesDeps, route: FnRoute, writer: Writer) {
+  if (!hasVolume(route)) return runCommand(deps, route, writer)
+  try {
+    return await deps.exec.volumes.alone(route, mount => runCommand(deps, route, writer, mount))
+  } catch (error) {
+    if (error instanceof FndError) return error.message
+    throw error
+  }
+}
+
 /** A client that goes away does not stop the command: half a migration is worse than a whole. */
-async function runHere({ exec }: ProcessesDeps, route: FnRoute, writer: Writer) {
+async function runCommand(
+  { exec }: ProcessesDeps,
+  route: FnRoute,
+  writer: Writer,
+  mount?: VolumeMount,
+) {
   const { memoryMb, annotations } = route.fn
   const section = functionSettings.processes
   const { releaseTimeoutS } = { ...defaultsOf(section), ...readSettings(section, annotations) }
@@ -130,6 +148,7 @@ async function runHere({ exec }: ProcessesDeps, route: FnRoute, writer: Writer) 
   try {
     const process = await exec.startProcess(route, 'release', {
       env: { FND_PROCESS: 'release' },
+      mount,
       onOutput: (stream, chunk) => {
         const text = decoders[stream].decode(chunk, { stream: true })
         if (!writer.isBacklogged) writer.write({ event: 'output', text })

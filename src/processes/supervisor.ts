@@ -10,6 +10,7 @@ import { lastGraceMsMax } from '../exec/stops.ts'
 import { keyOf, type ProcessId } from '../lb/process-assignment.ts'
 import type { Warning } from '../model/health.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
+import { hasVolume } from '../model/volume-settings.ts'
 import type { Formation, ProcessesDeps } from './types.ts'
 
 export interface ProcessReport extends ProcessId {
@@ -120,6 +121,9 @@ export class Supervisor {
   /** Undefined if the process must not run here. */
   #formationOf({ fnId, name }: ProcessId): Formation | undefined {
     const formation = this.#deps.isDraining() ? undefined : this.#formations.get(fnId)
+    const { volumes, specs } = this.#deps.exec
+    if (formation && hasVolume(formation.route) && !volumes.admits(specs.of(formation.route)))
+      return undefined
     const [type = '', number] = name.split('.')
     return Number(number) <= (formation?.counts.get(type) ?? 0) ? formation : undefined
   }
@@ -156,7 +160,7 @@ export class Supervisor {
     one.startedMs = this.#clock.monotonicMs()
     const reason = await this.#run(one, formation, interrupted)
     report.pid = null
-    if (reason === undefined) return
+    if (reason === undefined || this.#formationOf(report) === undefined) return
     one.crashes = this.#clock.monotonicMs() - one.startedMs < stableMs ? one.crashes + 1 : 1
     Object.assign(report, { state: 'backoff', lastExit: reason, restarts: report.restarts + 1 })
     const delayMs = backoffMs(one.crashes, backoffMsMin, backoffMsMax)

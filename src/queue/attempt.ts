@@ -44,6 +44,7 @@ const routineRefusals: readonly ErrorCode[] = [
   'busy',
   'quota-reached',
   'call-moved',
+  'volume-busy',
   'shutting-down',
   'safe-mode',
 ]
@@ -55,6 +56,8 @@ export const transientRefusals: ReadonlySet<ErrorCode> = new Set([
   'peer-unreachable',
   'docker-unavailable',
   'docker-disk-full',
+  'volume-unavailable',
+  'volume-full',
   'disk-full',
 ])
 const deliveryTimeoutMs = 30_000

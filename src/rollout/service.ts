@@ -3,6 +3,7 @@ import type { IdSource } from '../base/ids.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import type { Fn } from '../model/objects.ts'
+import { hasVolume } from '../model/volume-settings.ts'
 import type { Command } from '../store/state/commands.ts'
 import { rolloutsSince } from '../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -95,6 +96,7 @@ function statusOf(
   return {
     ...base,
     state: 'running',
+    ...(hasVolume(route) && { has_volume: true }),
     has_pause: own.some(({ node }) => isReplaced(node)) && others.length === 0,
     nodes: own.map(({ node, state }) => ({
       id: node,

@@ -2,8 +2,10 @@
 import { FndError } from '../base/errors.ts'
 import { contain, unitOfRoute } from '../base/faults.ts'
 import type { FnSpec } from '../exec/driver.ts'
+import type { VolumeAccess } from '../exec/parts.ts'
 import type { Runner } from '../exec/runner.ts'
 import { type Rollout, withoutRollout } from '../model/rollout.ts'
+import { hasVolume } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { instancesWanted, type NodeReport, nodeStateOf } from './decide.ts'
 
@@ -21,6 +23,7 @@ export interface StandbyDeps {
   /** Undefined if this node can run the spec. */
   readonly whyUnfit: (spec: FnSpec) => string | undefined
   readonly isDraining: () => boolean
+  readonly volumes?: Pick<VolumeAccess, 'homeOf' | 'refusalOf'>
 }
 
 export interface StandbyReport extends NodeReport {
@@ -90,7 +93,10 @@ export class Standbys {
       awaitsOthers ||= this.#holdsMemory(standby)
     }
     const expectsRoom = awaitsOthers || this.#deps.runner.stats().fns.some(one => one.isRetired)
-    return inOrder.map(({ report }) => ({ ...report, expectsRoom }))
+    return inOrder.map(({ report, route }) => ({
+      ...report,
+      expectsRoom: expectsRoom && !hasVolume(route),
+    }))
   }
 
   #holdsMemory({ specs = [], oldKey }: Standby): boolean {
@@ -121,7 +127,7 @@ export class Standbys {
     this.#all.set(fnId, standby)
     try {
       const [spec, ...canaries] = await Promise.all(
-        [withoutRollout(route), ...canariesOf(fnId)].map(loadSpec),
+        [withoutRollout(route), ...(hasVolume(route) ? [] : canariesOf(fnId))].map(loadSpec),
       )
       standby.specs = spec === undefined ? [] : [spec, ...canaries.flatMap(one => one ?? [])]
     } catch (error) {
@@ -131,9 +137,11 @@ export class Standbys {
   }
 
   #advance(standby: Standby, awaitsOthers: boolean): Partial<StandbyReport> {
-    const { runner, nodeId, whyUnfit, isDraining } = this.#deps
+    const { runner, nodeId, whyUnfit, isDraining, volumes } = this.#deps
     const { specs, oldKey, route, error } = standby
-    if (isDraining()) return { state: 'unable', old: 'idle' }
+    const home = volumes?.homeOf(route)
+    if (home === 0) return { state: 'starting' }
+    if (home === undefined ? isDraining() : home !== nodeId) return { state: 'unable', old: 'idle' }
     const step = route.rollout.steps[nodeId]
     if (runner.holdingOf(oldKey).ready > 0) runner.keep(oldKey, { floor: 1 })
     const before = runner.holdingOf(oldKey)
@@ -144,6 +152,15 @@ export class Standbys {
     if (spec === undefined) return { state: 'ready', old }
     const unfit = whyUnfit(spec)
     if (unfit !== undefined) return { state: 'unable', old, reason: unfit }
+    // Two versions never share a volume, so its home replaces the old one first.
+    if (home !== undefined && step !== 'replace') return { state: 'blocked', old }
+    const refusal = spec.volume && volumes?.refusalOf(spec.volume)
+    if (refusal)
+      return {
+        state: refusal.code === 'volume-busy' ? 'starting' : 'failed',
+        old,
+        reason: refusal.message,
+      }
     standby.wanted ||= Math.min(instancesWanted(before, spec.instancesMin, step), spec.instancesMax)
     const { wanted } = standby
     const mustWait = step !== 'replace' && !this.#holdsMemory(standby) && this.#isReplacing()

@@ -18,6 +18,7 @@ import { scheduleRoutes } from './schedules.ts'
 import { secretRoutes } from './secrets.ts'
 import { statusRoutes } from './status.ts'
 import { versionRoutes } from './versions.ts'
+import { volumeRoutes } from './volumes.ts'
 
 export const adminRoutes = {
   ...objectRoutes,
@@ -30,6 +31,7 @@ export const adminRoutes = {
   ...execRoutes,
   ...logRoutes,
   ...redisRoutes,
+  ...volumeRoutes,
   ...callRoutes,
   ...scheduleRoutes,
   ...accessRoutes,

@@ -54,6 +54,7 @@ const rolloutSchema = () =>
         description:
           '`warming`: the new version serves, and its kept instances are still starting.',
       }),
+      has_volume: t.Optional(t.Boolean({ description: 'The old version stops first.' })),
       has_pause: t.Boolean({
         description: 'Calls wait, because both versions do not fit at once.',
       }),

@@ -34,6 +34,8 @@ test('the control plane keeps its invariants with every kind of command, and rep
   const types = allCommands.map(({ type }) => type).filter(type => type !== 'cluster.note')
   const required = [
     ...types.map(type => `committed ${type}`),
+    'volume moved',
+    'volume failed over',
     'error outcome-unknown',
     'error upgrade-pending',
     'outcome secrets-key-replaced',

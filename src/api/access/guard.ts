@@ -25,6 +25,7 @@ export interface GuardDeps extends AuditorDeps, Pick<Owners, 'fnOfCall'> {
   readonly catchUp: () => Promise<void>
   readonly manifestOf: VisitDeps['manifestOf']
   readonly rollouts: VisitDeps['rollouts']
+  readonly review?: VisitDeps['review']
   readonly table?: AccessTable
 }
 
@@ -82,7 +83,7 @@ export class Guard implements CallTokens {
       })
       .onAfterHandle(async ({ request, responseValue }) => {
         const visit = this.#visits.get(request)
-        if (responseValue instanceof Response) visit?.rollouts.addHeaders(responseValue.headers)
+        if (responseValue instanceof Response) visit?.addHeaders(responseValue.headers)
         const validity = visit && this.#validityOf(visit.identity)
         if (visit === undefined || validity === undefined) return undefined
         return await this.#limitResponse(visit, validity, responseValue)

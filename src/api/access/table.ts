@@ -156,6 +156,16 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'PUT /fnd/v1/apps/:app_id/registries/:host': deploy(app, 'registry.set'),
   'DELETE /fnd/v1/apps/:app_id/registries/:host': deploy(app, 'registry.delete'),
 
+  // Volumes.
+  'GET /fnd/v1/volumes': read(limitedByHandler),
+  'DELETE /fnd/v1/volumes/:app/:fn': deploy(appName, 'volume.delete'),
+  'GET /fnd/v1/volumes/:app/:fn/snapshots': read(appName),
+  'POST /fnd/v1/volumes/:app/:fn/snapshots': deploy(appName, 'volume.snapshot'),
+  'POST /fnd/v1/volumes/:app/:fn/restore': deploy(appName, 'volume.restore'),
+  'POST /fnd/v1/volumes/:app/:fn/move': admin('volume.move'),
+  'GET /fnd/v1/volumes/:app/:fn/files': deploy(appName, 'volume.download'),
+  'PUT /fnd/v1/volumes/:app/:fn/files': deploy(appName, 'volume.upload'),
+
   // Queued calls.
   'GET /fnd/v1/calls': read(someFns),
   'GET /fnd/v1/calls/:call_id': signed(read(call)),

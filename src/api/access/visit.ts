@@ -29,7 +29,12 @@ export interface VisitDeps extends Owners, QuotaDeps {
   readonly auditor: Auditor
   readonly log: Logger
   readonly rollouts: RolloutService
+  /** Returns what a change does to files that its author should know. Rejects to refuse it. */
+  readonly review?: ((command: Command) => Promise<readonly string[]>) | undefined
 }
+
+/** Proxies limit the size of headers. */
+const noticesMax = 5
 
 export class Visit {
   readonly identity: Identity
@@ -39,6 +44,7 @@ export class Visit {
   readonly rollouts: RequestRollouts
   readonly #deps: VisitDeps
   readonly #route: string
+  readonly #notices: string[] = []
 
   constructor(deps: VisitDeps, identity: Identity, rule: Rule, route: string, parts: RequestParts) {
     this.#deps = deps
@@ -121,12 +127,20 @@ export class Visit {
     const limited = this.has('admin') ? given : withoutQuota(given)
     const command = this.app === undefined ? limited : withWholeHosts(state, limited)
     const audit = this.audit(describeCommand(state, command))
+    const notices = (await this.#deps.review?.(command)) ?? []
     const outcome = await this.rollouts.propose(
       audit === undefined ? command : { ...command, audit },
       state,
     )
     if (!outcome.ok && outcome.code === 'token-invalid') throw new FndError(outcome.code)
+    if (outcome.ok) this.#notices.push(...notices)
     return outcome
+  }
+
+  addHeaders(headers: Headers): void {
+    this.rollouts.addHeaders(headers)
+    const text = this.#notices.slice(0, noticesMax).join('\n').toWellFormed()
+    if (text !== '') headers.set('fnd-notices', encodeURIComponent(text))
   }
 
   /** The record for a change that another part proposes. Undefined while there is no audit log. */

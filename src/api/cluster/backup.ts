@@ -9,6 +9,8 @@ export interface Backup extends DownloadStream {
   readonly missing: readonly string[]
   /** Describes the files that were left out because no node has a good copy. */
   readonly damaged?: readonly string[]
+  /** Describes the volumes whose latest writes are not included. */
+  readonly staleVolumes?: readonly string[]
 }
 
 export interface Backups {
@@ -36,6 +38,9 @@ export function backupApi(deps: AdminDeps & { readonly backups: Backups }): Rout
         .join('; ')
         .slice(0, damagedLengthMax)
       if (damaged) response.headers.set(damagedHeader, encodeURIComponent(damaged.toWellFormed()))
+      const stale = backup.staleVolumes?.slice(0, damagedNamedMax).join(', ')
+      const notice = `warning: the backup lacks the latest writes to the volume of ${stale}`
+      if (stale) response.headers.set('fnd-notices', encodeURIComponent(notice))
       return response
     },
   }

@@ -1,4 +1,6 @@
 /** Streams a download that is generated while the client reads it. */
+
+import { streamOf } from '../../base/streams.ts'
 import { appliedIndexHeader } from '../consistency.ts'
 
 export interface DownloadStream {
@@ -10,18 +12,7 @@ export interface DownloadStream {
 
 /** A client that disconnects stops the iteration. An error in the iteration aborts the response. */
 export function downloadResponse({ body, index, fileName }: DownloadStream): Response {
-  const iterator = body[Symbol.asyncIterator]()
-  const stream = new ReadableStream<Uint8Array>({
-    async pull(controller) {
-      const part = await iterator.next()
-      if (part.done === true) controller.close()
-      else controller.enqueue(part.value)
-    },
-    async cancel() {
-      await iterator.return?.()
-    },
-  })
-  return new Response(stream, {
+  return new Response(streamOf(body), {
     headers: {
       'content-type': 'application/octet-stream',
       'content-disposition': `attachment; filename="${fileName}"`,

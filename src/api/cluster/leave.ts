@@ -1,5 +1,6 @@
 /** The route that makes this node leave its cluster. */
 import type { ClusterControl } from '../../cluster/members/control.ts'
+import { holdConnection } from '../../http/server/request.ts'
 import type { AdminDeps } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
@@ -8,6 +9,8 @@ export function leaveApi(deps: AdminDeps & { readonly cluster: ClusterControl })
   const { cluster } = deps
   return {
     'POST /fnd/v1/leave': async ({ request }) => {
+      // Its volumes move first.
+      holdConnection(request)
       await cluster.leave(deps.guard.visitOf(request).audit())
       return jsonResponse({ state: 'leaving' }, 202)
     },

@@ -7,6 +7,7 @@ import type {
   NodeReport,
   PendingJoin,
 } from '../../cluster/members/control.ts'
+import { holdConnection } from '../../http/server/request.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'
 import type { WireNode, WirePending } from '../../wire/cluster.ts'
 import type { WireCluster } from '../../wire/status.ts'
@@ -115,6 +116,8 @@ export function nodesApi(deps: NodesApiDeps): RouteHandlers {
       const force = isForced(query.force)
       const node = await nodeBody(cluster, id)
       const audit = deps.guard.visitOf(request).audit({ summary: force ? 'forced' : '' })
+      // Its volumes move first.
+      holdConnection(request)
       const lost = await cluster.remove(id, force, audit)
       return jsonResponse({ ...node, state: 'leaving', lost }, 202)
     },

@@ -1,7 +1,7 @@
 import { resolve } from 'node:path'
 import type { DataSummary } from '../../backup/offline.ts'
-import { CliError } from '../../base/cli-error.ts'
-import type { CliCommand, Session } from '../session.ts'
+import { confirmLoss } from '../confirm.ts'
+import type { CliCommand } from '../session.ts'
 import { warnOfMissing } from './restore.ts'
 
 /** The word that an operator types to accept the possible loss. */
@@ -28,7 +28,7 @@ export function addRecover(program: CliCommand): void {
       const { inspectData, recoverData } = await import('../../backup/offline.ts')
       const found = await inspectData(dataDir)
       session.terminal.note(warningText(found, dataDir))
-      if (options.yes !== true) await confirm(session)
+      if (options.yes !== true) await confirmLoss(session.terminal, 'recover', confirmation)
       const done = await recoverData(dataDir)
       await session.print(
         done,
@@ -62,24 +62,4 @@ function warningText(found: DataSummary, dataDir: string): string {
     '- the other nodes stop when they reach it: empty their data directories and join them again.',
     'Recover the node with the highest term and entry, and make a copy of its directory first.',
   ].join('\n')
-}
-
-async function confirm({ terminal }: Session): Promise<void> {
-  if (!terminal.isInTty) {
-    throw new CliError(
-      'usage',
-      'recover needs confirmation, but standard input is not a terminal',
-      {
-        hint: 'if you accept the possible loss, pass --yes',
-      },
-    )
-  }
-  const { createInterface } = await import('node:readline/promises')
-  const lines = createInterface({ input: process.stdin, output: process.stderr })
-  try {
-    const typed = await lines.question(`\nType "${confirmation}" to continue: `)
-    if (typed.trim() !== confirmation) throw new CliError('usage', 'nothing was changed')
-  } finally {
-    lines.close()
-  }
 }

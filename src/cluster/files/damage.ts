@@ -7,7 +7,7 @@ import type { FileDamage } from '../../store/damaged-files.ts'
 import type { FileReplicator } from './replicator.ts'
 
 export interface DamageWatch {
-  readonly name: 'bundle' | 'body'
+  readonly name: 'bundle' | 'body' | 'pack'
   readonly replicator: FileReplicator
   readonly reports: DamageReports
   /** What to do if no other node has a good copy. */

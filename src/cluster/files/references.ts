@@ -15,6 +15,9 @@ export function filesOfCommand(command: Command): readonly FileRef[] {
     case 'fn.update':
     case 'fn.deploy':
       return filesOfImage(command.patch.image)
+    case 'volume.change':
+      if (command.change.do !== 'snapshot') return none
+      return Object.keys(command.change.packs).map(hash => ({ kind: 'pack', hash }))
     default:
       return none
   }

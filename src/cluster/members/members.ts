@@ -3,7 +3,7 @@
  * requested changes are written into a node's row, and a timer acts on the rows.
  */
 
-import { FndError } from '../../base/errors.ts'
+import { FndError, ignoreOperational } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import type { Node } from '../../model/objects.ts'
 import type { NodeId } from '../../raft/core/types.ts'
@@ -98,7 +98,12 @@ export class Members implements ClusterControl, AsyncDisposable {
     if (id === nodeId) return this.leave(audit).then(() => [])
     if (!this.#hasOtherMember(id)) throw new FndError('last-node')
     const isReachable = this.#isReachable(id)
-    const lost = isReachable ? [] : await files.lost()
+    const volumes = this.#deps.volumes?.()
+    if (volumes !== undefined && isReachable) {
+      if (row.state === 'active') await rows.setState(id, 'draining')
+      await volumes.evacuate(id).catch(isForced ? ignoreOperational : undefined)
+    }
+    const lost = [...(volumes?.lostWith(id) ?? []), ...(isReachable ? [] : await files.lost())]
     if (!isForced && !isReachable) {
       const loss =
         lost.length === 0
@@ -172,6 +177,7 @@ export class Members implements ClusterControl, AsyncDisposable {
     if (state === 'active' || (state === 'draining' && audit !== undefined)) {
       await rows.setState(nodeId, 'draining', audit)
     }
+    await this.#deps.volumes?.()?.evacuate(nodeId)
     this.#departure.begin()
   }
 

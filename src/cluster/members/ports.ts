@@ -51,7 +51,17 @@ export interface JoinControl {
   mint(ttlMs: number): JoinToken
 }
 
+/** The leader moves the volumes off a node that is drained. */
+export interface VolumesPort {
+  /** What would be lost with the node. */
+  lostWith(id: NodeId): string[]
+  /** Rejects with `FndError` if a volume cannot leave the node. */
+  evacuate(id: NodeId): Promise<void>
+}
+
 export interface MembersDeps {
+  /** Undefined in a cluster without volumes. */
+  readonly volumes?: () => VolumesPort | undefined
   readonly nodeId: NodeId
   readonly clusterId: string
   readonly name: string

@@ -2,6 +2,8 @@
  * Builds the Docker options of a function's container, as Fn sets them. Pure. KernelMemory and
  * swappiness are omitted on purpose, because cgroup v2 and newer runtimes refuse them.
  */
+
+import { resolve } from 'node:path'
 import type { ContainerCreateOptions, HostConfig } from 'dockerode'
 import type { DockerConfig } from '../../config/docker.ts'
 import { cpuPeriodUs, cpuQuotaUs } from '../cpu-quota.ts'
@@ -42,9 +44,18 @@ export interface ContainerPlan {
    */
   readonly userProcessesMax: number | undefined
   readonly cpuShares?: number | undefined
+  /** The image's, to which the paths of a volume are relative. */
+  readonly workingDir?: string | undefined
 }
 
 const mib = 1024 * 1024
+
+export const containerUid = 1000
+
+/** Without root, fnd can read a volume's files only if they are its own. */
+function uidOf({ mount }: FnSpec): number {
+  return mount?.uid ?? containerUid
+}
 
 function containerName(containerId: string): string {
   return `fnd-${containerId.toLowerCase()}`
@@ -84,7 +95,7 @@ export function createOptions(plan: ContainerPlan): ContainerCreateOptions {
     ...(joinsNetwork ? {} : { Hostname: containerName(containerId) }),
     Image: plan.image,
     Env: Object.entries(plan.env).map(([name, value]) => `${name}=${value}`),
-    ...(isConfined(spec, config) ? { User: '1000:1000' } : {}),
+    ...(isConfined(spec, config) ? { User: `${uidOf(spec)}:${containerUid}` } : {}),
     OpenStdin: isStdio,
     StdinOnce: isStdio,
     AttachStdin: isStdio,
@@ -103,14 +114,21 @@ export function createOptions(plan: ContainerPlan): ContainerCreateOptions {
 /** Older runc gives a tmpfs the mode of the image's directory, so its owner must be the user. */
 function tmpOwner({ spec, config, daemon }: ContainerPlan): string {
   if (daemon.isPodman) return ',U'
-  return isConfined(spec, config) ? ',uid=1000,gid=1000' : ''
+  return isConfined(spec, config) ? `,uid=${uidOf(spec)},gid=${containerUid}` : ''
 }
 
 /** Only `Binds` can ask for an SELinux label; only `Mounts` reports a source that is missing. */
-function iofsMount({ iofsSource, daemon }: ContainerPlan): HostConfig {
-  if (iofsSource === undefined) return {}
-  if (daemon.hasSelinux) return { Binds: [`${iofsSource}:${iofsTarget}:Z`] }
-  return { Mounts: [{ Type: 'bind', Source: iofsSource, Target: iofsTarget }] }
+function bindMounts({ spec, iofsSource, daemon, workingDir = '' }: ContainerPlan): HostConfig {
+  const binds = (spec.mount?.dirs ?? []).map(({ path, source }) => ({
+    Source: source,
+    Target: resolve('/', workingDir, path),
+    label: 'z',
+  }))
+  if (iofsSource !== undefined) binds.push({ Source: iofsSource, Target: iofsTarget, label: 'Z' })
+  if (binds.length === 0) return {}
+  if (daemon.hasSelinux)
+    return { Binds: binds.map(one => `${one.Source}:${one.Target}:${one.label}`) }
+  return { Mounts: binds.map(({ Source, Target }) => ({ Type: 'bind', Source, Target })) }
 }
 
 function hostConfig(plan: ContainerPlan): HostConfig {
@@ -123,7 +141,7 @@ function hostConfig(plan: ContainerPlan): HostConfig {
     Init: true,
     ReadonlyRootfs: !config.isRootWritable && spec.dialect !== 'iron',
     Tmpfs: { '/tmp': `size=${tmpBytes},exec,mode=1777${tmpOwner(plan)}${inodes}` },
-    ...iofsMount(plan),
+    ...bindMounts(plan),
     ...(isConfined(spec, config) ? { CapDrop: ['ALL'], SecurityOpt: ['no-new-privileges'] } : {}),
     Memory: spec.memoryMb * mib,
     MemorySwap: spec.memoryMb * mib,

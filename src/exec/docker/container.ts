@@ -9,7 +9,7 @@ import type { Container as Handle } from 'dockerode'
 import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
-import { withTimeout } from '../../base/wait.ts'
+import { resolvesWithin, withTimeout } from '../../base/wait.ts'
 import type { Exit, OutputSink } from '../driver.ts'
 import { signalName } from '../process/child.ts'
 import { DockerError, type Engine } from './engine.ts'
@@ -180,6 +180,22 @@ export class Container {
   async resume(): Promise<void> {
     await this.#change(handle => handle.unpause())
     this.#isPaused = false
+  }
+
+  get released(): Promise<Exit> {
+    return this.removed
+  }
+
+  async freeze(): Promise<AsyncDisposable> {
+    const thaw = new AsyncDisposableStack()
+    try {
+      await this.pause()
+      thaw.defer(() => this.resume().catch(() => this.remove()))
+    } catch (cause) {
+      // One that has just exited cannot be paused, and writes nothing more.
+      if (!(await resolvesWithin(systemClock, this.exited, exitStatusWaitMs))) throw cause
+    }
+    return thaw
   }
 
   get isActive(): boolean {

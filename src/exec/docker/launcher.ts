@@ -53,7 +53,10 @@ export class ContainerLauncher {
 
   /** Creates, attaches to and starts a container. Rejects with `FndError` or `DockerError`. */
   launch(request: LaunchRequest): Promise<Container> {
-    const launch = this.#launch(request).finally(() => this.#launches.delete(launch))
+    const start = () => this.#launch(request)
+    const launch = (request.spec.mount?.start(start) ?? start()).finally(() =>
+      this.#launches.delete(launch),
+    )
     this.#launches.add(launch)
     return launch
   }
@@ -85,7 +88,10 @@ export class ContainerLauncher {
       this.#throwIfClosed()
       const daemon = await engine.facts()
       if (daemon.hasCpuWeights) weight = this.#weights.add(spec.appId)
+      const inspected =
+        spec.mount && (await engine.request(docker => docker.getImage(image).inspect()))
       const options = createOptions({
+        workingDir: inspected?.Config.WorkingDir,
         spec,
         containerId,
         nodeId,

@@ -115,7 +115,10 @@ export class ProcessDriver implements Driver {
     this.#spares = new Spares({
       count: options.config.spareRuntimes,
       start: sizeMb =>
-        this.#startRuntime(undefined, 'host', undefined, { env: bunHeapEnv(sizeMb) }),
+        this.#spawn({
+          ...this.#runtimeSpec(undefined, 'host', undefined, { env: bunHeapEnv(sizeMb) }),
+          name: this.#newName(),
+        }),
       onGivenUp: options.onSparesGivenUp,
     })
     if (host.cgroups?.hasMemory !== true) {
@@ -153,11 +156,13 @@ export class ProcessDriver implements Driver {
       return this.#withServices(all => all.startWeb(spec, service, instanceId, signal))
     }
     const bundle = { ...files, manifest }
-    const writable = manifest.writable && (await this.#startWritable(spec, bundle, instanceId))
+    // A volume needs a mount point, which a read-only bundle may lack.
+    const writable =
+      (manifest.writable || spec.mount) && (await this.#startWritable(spec, bundle, instanceId))
     const sandboxed = writable?.sandboxed ?? (await this.#startProcess(spec, bundle, instanceId))
     try {
       const endpoint = await waitUntilReady(sandboxed, deadlineMs, signal, spec.env.FND_URL)
-      if (writable && spec.isTrial && sandboxed.port() !== undefined) {
+      if (writable && manifest.writable && spec.isTrial && sandboxed.port() !== undefined) {
         // It may listen before it has loaded its code, so the trial sends it a request.
         const web = { id: instanceId, port: Number(spec.env.PORT ?? programEnv.PORT), signal }
         return await this.#withServices(all => all.serve(writable, spec, web))
@@ -289,21 +294,24 @@ export class ProcessDriver implements Driver {
     }
   }
 
-  #startWritable(spec: FnSpec, bundle: FunctionBundle, id: string): Promise<ServiceProcess> {
-    return this.#withServices(all =>
+  async #startWritable(spec: FnSpec, bundle: FunctionBundle, id: string): Promise<ServiceProcess> {
+    const isProgram = bundle.manifest.kind === 'program'
+    checkEnv({ ...bundle.manifest.env, ...spec.env })
+    const started = await this.#withServices(all =>
       all.run(spec, bundle, { id }, ({ root, home, tmp }) =>
-        this.#programSpec(spec, bundle, root, { HOME: home, TMPDIR: tmp }),
+        isProgram
+          ? this.#programSpec(spec, bundle, root, { HOME: home, TMPDIR: tmp })
+          : this.#moduleSpec(spec, bundle, root),
       ),
     )
+    if (!isProgram) this.#sendJob(started.sandboxed, spec, bundle, started.workspace.root)
+    return started
   }
 
   #startModule(spec: FnSpec, bundle: FunctionBundle): SandboxedProcess {
-    const memoryBytesMax = spec.memoryMb * mib
     // The runtime reads its compiler options only at startup, so a spare cannot use a tsconfig.
     const { tsconfig } = bundle.manifest
-    const path = `${baseEnv.PATH}:${this.#host.sandbox.binDir}`
-    const env = { ...moduleEnv, PATH: path, ...bundle.manifest.env, ...spec.env }
-    const atStart = startEnvOf(bundle.manifest, env)
+    const atStart = startEnvOf(bundle.manifest, this.#moduleEnv(spec, bundle))
     const { network, concurrency } = spec
     // A running process cannot be given a higher limit.
     const needsMoreFiles = openFilesMaxOn(this.#host, concurrency) > this.#host.limits.openFilesMax
@@ -311,23 +319,37 @@ export class ProcessDriver implements Driver {
       network === 'host' && tsconfig === undefined && atStart === undefined && !needsMoreFiles
     const spare = canUseSpare ? this.#claimSpare(spec, bundle.dir) : undefined
     const dir = this.#isNamespaced ? '/fn' : bundle.dir
-    const flags = tsconfig === undefined ? [] : [`--tsconfig-override=${join(dir, tsconfig)}`]
-    const options = {
-      flags,
+    const sandboxed =
+      spare ?? this.#spawn({ ...this.#moduleSpec(spec, bundle, dir), name: this.#newName() })
+    this.#sendJob(sandboxed, spec, bundle, dir)
+    return sandboxed
+  }
+
+  #moduleEnv(spec: FnSpec, { manifest }: FunctionBundle): Env {
+    const path = `${baseEnv.PATH}:${this.#host.sandbox.binDir}`
+    return { ...moduleEnv, PATH: path, ...manifest.env, ...spec.env }
+  }
+
+  #moduleSpec(spec: FnSpec, bundle: FunctionBundle, root: string): Omit<ProcessSpec, 'name'> {
+    const { tsconfig } = bundle.manifest
+    const atStart = startEnvOf(bundle.manifest, this.#moduleEnv(spec, bundle))
+    return this.#runtimeSpec(bundle.dir, spec.network, spec.memoryMb * mib, {
+      flags: tsconfig === undefined ? [] : [`--tsconfig-override=${join(root, tsconfig)}`],
       env: { ...bunHeapEnv(spec.memoryMb), ...atStart },
-      concurrency,
+      concurrency: spec.concurrency,
       owner: spec,
-    }
-    const sandboxed = spare ?? this.#startRuntime(bundle.dir, network, memoryBytesMax, options)
+    })
+  }
+
+  #sendJob(sandboxed: SandboxedProcess, spec: FnSpec, bundle: FunctionBundle, dir: string): void {
     const job: RuntimeJob = {
-      env: { ...env, FN_LISTENER: sandboxed.listener },
+      env: { ...this.#moduleEnv(spec, bundle), FN_LISTENER: sandboxed.listener },
       cwd: dir,
       manifest: bundle.manifest,
       version: this.#options.version,
       hasTickets: sandboxed.tickets !== undefined,
     }
     void sandboxed.sendJob(`${JSON.stringify(job)}\n`)
-    return sandboxed
   }
 
   /** Claims a spare and attaches the bundle. Undefined if there is none, or it just exited. */
@@ -346,16 +368,15 @@ export class ProcessDriver implements Driver {
     }
   }
 
-  #startRuntime(
+  #runtimeSpec(
     fnDir: string | undefined,
     network: 'host' | 'none',
     memoryBytesMax: number | undefined,
     { flags = [], env, concurrency, owner }: RuntimeOptions = {},
-  ): SandboxedProcess {
+  ): Omit<ProcessSpec, 'name'> {
     const { fndPath, runtimePath } = this.#host.sandbox
     const { requestHeadBytesMax = runtimeHeadBytes } = this.#options
-    return this.#spawn({
-      name: this.#newName(),
+    return {
       path: fndPath,
       // Code runs as it was deployed: Bun would fetch what an import does not find.
       argv: ['fnd', '--no-install', headSizeFlag(requestHeadBytesMax), ...flags, runtimePath],
@@ -367,7 +388,7 @@ export class ProcessDriver implements Driver {
       owner,
       concurrency,
       hasStdin: true,
-    })
+    }
   }
 
   async #spawnInCgroup(spec: Omit<ProcessSpec, 'name'>): Promise<SandboxedProcess> {

@@ -83,7 +83,7 @@ interface ProcessEntry {
   readonly session: number
 }
 
-function scanProcesses(): ProcessEntry[] {
+export function scanProcesses(): ProcessEntry[] {
   return numbersIn('/proc').flatMap(pid => {
     const [state, parent, , session] = statFields(`/proc/${pid}/stat`)
     const isRunning = session !== undefined && state !== 'Z'
@@ -153,9 +153,15 @@ export function reachedFileLimit(pid: number): number | undefined {
   return children.map(child => reachedFileLimit(Number(child))).find(one => one !== undefined)
 }
 
-/** Sends SIGKILL to each process, ignoring those that have already exited. */
-export function killAll(pids: readonly number[]): void {
+/** Whether all its threads are stopped or have exited. */
+export function isStopped(pid: number): boolean {
+  const stateOf = (thread: number) => statFields(`/proc/${pid}/task/${thread}/stat`)[0] ?? ''
+  return numbersIn(`/proc/${pid}/task`).every(thread => /^[TtZX]?$/.test(stateOf(thread)))
+}
+
+/** Signals each process, ignoring those that have already exited. */
+export function killAll(pids: readonly number[], signal: NodeJS.Signals = 'SIGKILL'): void {
   for (const pid of pids) {
-    ignoreCodes(['ESRCH'], () => process.kill(pid, 'SIGKILL'))
+    ignoreCodes(['ESRCH'], () => process.kill(pid, signal))
   }
 }

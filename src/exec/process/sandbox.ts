@@ -12,6 +12,7 @@
 
 import { closeSync, existsSync, lstatSync, mkdirSync, readlinkSync, realpathSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { processesHardMax } from '../host.ts'
 import { addBindWatch } from './binds.ts'
 import { etcPaths, etcStamp } from './etc.ts'
 import { launchWithInit, type Spawned } from './init.ts'
@@ -52,7 +53,7 @@ const readOnlyNoDevAttr = BigUint64Array.from([
 const noDevAttr = BigUint64Array.from([BigInt(mountNoDev), 0n, 0n, 0n])
 const attrBytes = 32
 
-const systemDirs = ['/usr', '/bin', '/sbin', '/lib', '/lib32', '/lib64', '/libx32', '/nix']
+export const systemDirs = ['/usr', '/bin', '/sbin', '/lib', '/lib32', '/lib64', '/libx32', '/nix']
 /** Every host's name service resolves it, as Java needs for the machine's own name. */
 const hostName = 'localhost'
 const serviceMountPoints = [
@@ -80,6 +81,8 @@ export interface ChildLimits {
 export interface Mounts {
   /** Namespaces that they need at level `process`. */
   readonly cloneFlags: number
+  /** Further directories that the read-only root must have. */
+  readonly mountPoints?: readonly string[]
   /** `fds` is disposed of once the script has run. */
   add(script: Script, uid: number, fds: DisposableStack): void
 }
@@ -104,6 +107,7 @@ export interface ChildSpec {
   readonly bindsFd: number
   /** Used by level `namespaces` only. */
   readonly uid: number
+  readonly sharedUid?: number | undefined
   readonly needsInit?: boolean
   readonly network: 'host' | 'none'
   /** The host directory to mount at /fn. */
@@ -214,7 +218,7 @@ class NamespaceSandbox implements Sandbox {
     const fnFd = child.fnDir === undefined ? -1 : openTree(child.fnDir)
     try {
       script.maybe('unshare', cloneNewCgroup)
-      this.#addRoot(script, child.limits.tmpBytesMax, child.mounts !== undefined)
+      this.#addRoot(script, child.limits.tmpBytesMax, this.#rootFor(child.mounts, fds))
       child.mounts?.add(script, child.uid, fds)
       if (fnFd >= 0) script.must('move_mount', fnFd, '', atCwd, '/fn', 4)
       script.must('sethostname', hostName, hostName.length)
@@ -262,13 +266,20 @@ class NamespaceSandbox implements Sandbox {
     return fd
   }
 
-  #addRoot(script: Script, tmpBytesMax: number, isService = false): void {
-    const flags = mountNoSuid | mountNoDev
+  #rootFor(mounts: Mounts | undefined, fds: DisposableStack): number {
     const stamp = etcStamp()
     if (stamp !== this.#etcStamp) this.close()
     this.#etcStamp = stamp
+    if (!mounts?.mountPoints?.length) return this.#templateFd(mounts ? 'service' : 'function')
+    const own = mounts.mountPoints.filter(path => path !== '/tmp').map(path => `${path.slice(1)}/`)
+    const all = [...new Set([...serviceMountPoints, ...own])]
+    return fds.adopt(openTemplate(this.#options, all), closeSync)
+  }
+
+  #addRoot(script: Script, tmpBytesMax: number, rootFd: number): void {
+    const flags = mountNoSuid | mountNoDev
     script
-      .must('setns', this.#templateFd(isService ? 'service' : 'function'), cloneNewMount)
+      .must('setns', rootFd, cloneNewMount)
       .must('unshare', cloneNewMount)
       .must('mount', 'proc', '/proc', 'proc', flags | mountNoExec, 0)
       .must(
@@ -284,7 +295,8 @@ class NamespaceSandbox implements Sandbox {
   /** Runs only the setup in a child, so that a refusal shows now and not at the first call. */
   #probe(): void {
     const script = new Script()
-    this.#addRoot(script, 65_536)
+    using fds = new DisposableStack()
+    this.#addRoot(script, 65_536, this.#rootFor(undefined, fds))
     const { pid } = script.launch(cloneNewPid | cloneNewIpc | cloneNewUts)
     reap(pid, true)
   }
@@ -381,6 +393,8 @@ function addBind(script: Script, source: string, target: string): void {
 }
 
 const capabilityLast = 40
+/** Instances that share a uid also share its limit. Their cgroups still limit each of them. */
+const uidSharersMax = 16
 
 function addLimits(script: Script, child: ChildSpec, level: Sandbox['level']): void {
   const resource = { core: 4, processes: 6, openFiles: 7, lockedMemory: 8 }
@@ -391,7 +405,9 @@ function addLimits(script: Script, child: ChildSpec, level: Sandbox['level']): v
   limit(resource.lockedMemory, 65_536)
   // The kernel counts the processes of a uid, which at level `process` is fnd's own.
   if (level === 'namespaces') {
-    limit(resource.processes, child.limits.pidsMax)
+    const { pidsMax } = child.limits
+    const sharedMax = child.sharedUid && Math.min(pidsMax * uidSharersMax, processesHardMax())
+    limit(resource.processes, sharedMax || pidsMax)
     for (let cap = 0; cap <= capabilityLast; cap++) script.maybe('prctl', 24, cap, 0, 0, 0)
   } else {
     // A child of root keeps its capabilities, but not those that fnd has for the virtual IP.

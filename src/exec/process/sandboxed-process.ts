@@ -18,6 +18,7 @@ import { removeTree } from '../remove-tree.ts'
 import { BindWatch, isListening, openChannel, receiveWatch } from './binds.ts'
 import type { Cgroup, Cgroups } from './cgroup.ts'
 import { Child, type Reaper } from './child.ts'
+import { freezeProcesses } from './freeze.ts'
 import { isSystemError, makePipe, makeSharedMemory } from './libc.ts'
 import {
   catchesTermination,
@@ -26,6 +27,7 @@ import {
   namespaceCpuMs,
   pidsWithEnv,
   processCpuMs,
+  scanProcesses,
   sessionBytes,
   sessionPids,
 } from './proc.ts'
@@ -70,6 +72,8 @@ export interface ProcessSpec
   readonly hasLifeline?: boolean
   readonly stdio?: Stdio | undefined
   readonly pidsMax?: number
+  /** The owner of its volume, which it shares with the function's other processes. */
+  readonly sharedUid?: number | undefined
   /** Calls that it takes at a time, from which its limit of open files follows. */
   readonly concurrency?: number | undefined
   /** A port that it may listen on as it is. */
@@ -122,7 +126,7 @@ export class SandboxedProcess {
     const isNamespaced = host.sandbox.level === 'namespaces'
     this.#socketsDir = isNamespaced ? undefined : join(host.socketsDir, spec.name)
     this.listener = `unix:${this.#socketsDir ?? '/tmp/iofs'}/lsnr.sock`
-    this.#uid = host.uids.take()
+    this.#uid = spec.sharedUid ?? host.uids.take()
     this.#cgroup = cgroup
     try {
       if (this.#socketsDir !== undefined) mkdirSync(this.#socketsDir, { mode: 0o700 })
@@ -367,6 +371,18 @@ export class SandboxedProcess {
   /** Keeps a descriptor open until the process is released. */
   keep(fd: number): void {
     this.#descriptors.add(fd)
+  }
+
+  freeze(): Promise<AsyncDisposable> {
+    const isNamespaced = this.#host.sandbox.level === 'namespaces'
+    // Orphans become children of the init, and without one they keep their environment.
+    const others = isNamespaced
+      ? [this.#initPid ?? []].flat()
+      : pidsWithEnv(`FN_LISTENER=${this.listener}`)
+    return freezeProcesses(() => {
+      const all = scanProcesses()
+      return [...new Set([this.child.pid, ...others].flatMap(pid => sessionPids(pid, all)))]
+    })
   }
 
   kill(): void {

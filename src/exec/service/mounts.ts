@@ -1,8 +1,10 @@
 /** The system calls that give an instance of a web service its writable directories. */
 import { closeSync, existsSync, openSync, readFileSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { mustSyscall, reap, Script } from '../process/libc.ts'
 import type { Mounts } from '../process/sandbox.ts'
+import type { VolumeDir } from '../volume.ts'
+import { addHostVolumes, stepsTo } from './volume-mounts.ts'
 
 const cloneNewMount = 0x0002_0000
 const cloneNewUser = 0x1000_0000
@@ -14,6 +16,7 @@ const atCwd = -100
 const emptyPath = 0x1000
 const cloneCloseOnExec = 0o2000001
 const fromEmptyPath = 4
+const noFollow = 0x100
 const createForWriting = 0o101
 
 /** A tmpfs, of which the instance sees only the parts that are mounted elsewhere. */
@@ -32,10 +35,11 @@ export interface SandboxFiles {
   readonly bytesMax: number
   /** Host paths to mount read-only, by their path in the sandbox, below `/.fnd`. */
   readonly tools: Readonly<Record<string, string>>
+  readonly volumes?: readonly VolumeDir[] | undefined
 }
 
 /** For level `namespaces`. All that the instance writes is in one tmpfs, and goes with it. */
-export function sandboxMounts({ project, bytesMax, tools }: SandboxFiles): Mounts {
+export function sandboxMounts({ project, bytesMax, tools, volumes = [] }: SandboxFiles): Mounts {
   const add: Mounts['add'] = (script, uid, fds) => {
     const makeOwn = (name: string) =>
       script
@@ -60,35 +64,53 @@ export function sandboxMounts({ project, bytesMax, tools }: SandboxFiles): Mount
     addAccount(script, 'passwd', `app:x:${uid}:${uid}::${sandboxHome}:/bin/sh`)
     addAccount(script, 'group', `app:x:${uid}:`)
     for (const [target, source] of Object.entries(tools)) attach(source, target, readOnly)
-    if ('copy' in project) return attach(project.copy, '/fn', 0)
-    const usersFd = fds.adopt(openUserMapping(uid), closeSync)
-    const lower = project.layers.map((layer, index) => {
-      makeOwn(`lower${index}`)
-      attach(layer, join(scratchDir, `lower${index}`), readOnly | idMapped, usersFd)
-      return join(scratchDir, `lower${index}`)
-    })
-    for (const name of ['upper', 'work']) makeOwn(name)
-    addOverlay(script, lower, scratchDir, '/fn', 'redirect_dir=on')
+    if ('copy' in project) attach(project.copy, '/fn', 0)
+    else {
+      const usersFd = fds.adopt(openUserMapping(uid), closeSync)
+      const lower = project.layers.map((layer, index) => {
+        makeOwn(`lower${index}`)
+        attach(layer, join(scratchDir, `lower${index}`), readOnly | idMapped, usersFd)
+        return join(scratchDir, `lower${index}`)
+      })
+      for (const name of ['upper', 'work']) makeOwn(name)
+      addOverlay(script, lower, scratchDir, '/fn', 'redirect_dir=on')
+    }
+    for (const { path, source } of volumes) {
+      const target = resolve('/fn', path)
+      for (const step of stepsTo(target)) {
+        script
+          .maybe('mkdirat', atCwd, step, 0o755)
+          .maybe('fchownat', atCwd, step, uid, uid, noFollow)
+      }
+      attach(source, target, 0)
+    }
   }
-  return { cloneFlags: 0, add }
+  const mountPoints = volumes.flatMap(({ path }) => (path.startsWith('/') ? stepsTo(path) : []))
+  return { cloneFlags: 0, mountPoints, add }
 }
 
 /**
  * For level `process`: an overlay at `<dir>/app`, which only the instance sees. The user namespace
  * maps fnd's user to itself, and only serves to allow the mount.
  */
-export function overlayMounts(layers: readonly string[], dir: string): Mounts {
+export function overlayMounts(
+  layers: readonly string[],
+  dir: string,
+  volumes: readonly VolumeDir[] = [],
+): Mounts {
   const add = (script: Script) => {
     const [uid, gid] = ownIds()
     addWrite(script, '/proc/self/setgroups', 'deny')
     addWrite(script, '/proc/self/uid_map', `${uid} ${uid} 1`)
     addWrite(script, '/proc/self/gid_map', `${gid} ${gid} 1`)
+    if (layers.length === 0) return addHostVolumes(script, dir, volumes)
     // Without `volatile`, the instance's exit would flush the whole file system.
     addOverlay(script, layers, dir, join(dir, 'app'), 'userxattr,volatile')
     // The kernel creates these with mode 0, so after a crash `rm -r` would fail on the data.
     for (const name of ['', 'incompat', 'incompat/volatile']) {
       script.maybe('fchmodat', atCwd, join(dir, 'work/work', name), 0o700)
     }
+    addHostVolumes(script, dir, volumes)
   }
   return { cloneFlags: cloneNewUser | cloneNewMount, add }
 }

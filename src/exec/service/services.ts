@@ -15,6 +15,7 @@ import type { Sandbox } from '../process/sandbox.ts'
 import type { ProcessSpec, SandboxedProcess } from '../process/sandboxed-process.ts'
 import type { Stdio } from '../process/stdio.ts'
 import { unbufferedEnv } from '../process/unbuffered.ts'
+import type { VolumeMount } from '../volume.ts'
 import {
   nodeMounts,
   sandboxCommandsDir,
@@ -226,7 +227,7 @@ export class Services {
     const { diskMb } = { ...defaults, ...spec.service }
     const layers = base === undefined ? [dir] : [dir, base]
     const request = { image: spec.image, layers, bytesMax: diskMb * mib, tools }
-    const { sandboxed, workspace } = await this.#spawnIn(request, specOf)
+    const { sandboxed, workspace } = await this.#spawnIn(request, specOf, spec.mount)
     const memory = spec.isTrial || oneOff ? undefined : this.#memoryOf(spec)
     const onData = (path: string) => {
       if (memory === undefined || memory.dataFile !== undefined) return false
@@ -281,20 +282,28 @@ export class Services {
   async #spawnIn(
     request: WorkspaceRequest,
     specOf: (workspace: Workspace) => Omit<ProcessSpec, 'name'>,
+    mount: VolumeMount | undefined,
   ): Promise<{ sandboxed: SandboxedProcess; workspace: Workspace }> {
     const isOverlay = this.#workspaces.hasOverlay
-    const workspace = await this.#workspaces.create(request)
+    const workspace = await this.#workspaces.create({ ...request, volumes: mount?.dirs })
     try {
       const spec = { ...specOf(workspace), fnDir: undefined, mounts: workspace.mounts }
-      return { sandboxed: await this.#deps.spawn(spec), workspace }
+      const spawn = () => this.#deps.spawn({ ...spec, sharedUid: mount?.uid })
+      return { sandboxed: await (mount?.start(spawn) ?? spawn()), workspace }
     } catch (cause) {
       workspace.remove()
       const isRefusal =
         isSystemError(cause) && !/^(?:execve|chdir)|EAGAIN|ENOMEM|E[MN]FILE/.test(cause.message)
+      if (!isOverlay && isRefusal && mount !== undefined) {
+        // The volume is the likely cause, and must not cost other services their overlay.
+        this.#workspaces.hasOverlay = true
+        const detail = `its volume cannot be mounted (${cause.message}); try a relative path`
+        throw new FndError('init-failed', { detail, cause })
+      }
       if (!isOverlay || !isRefusal) throw cause
       this.#workspaces.hasOverlay = false
       this.#deps.onOverlayRefused(cause.message)
-      return this.#spawnIn(request, specOf)
+      return this.#spawnIn(request, specOf, mount)
     }
   }
 }

@@ -3,8 +3,10 @@ import { closeSync, mkdirSync, openSync, renameSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { isSystemError } from '../process/libc.ts'
 import type { Mounts } from '../process/sandbox.ts'
+import type { VolumeDir } from '../volume.ts'
 import { type Copier, Copies, openToAll } from './copies.ts'
 import { overlayMounts, sandboxHome, sandboxMounts, scratchDir } from './mounts.ts'
+import { linkVolume } from './volume-mounts.ts'
 import type { WritableDir } from './written.ts'
 
 export interface WorkspaceRequest {
@@ -13,6 +15,7 @@ export interface WorkspaceRequest {
   readonly layers: readonly string[]
   readonly bytesMax: number
   readonly tools: Readonly<Record<string, string>>
+  readonly volumes?: readonly VolumeDir[] | undefined
 }
 
 /** `root`, `home` and `tmp` are paths as the instance sees them. */
@@ -118,13 +121,20 @@ function inSandbox(
   }
 }
 
+/** Only absolute paths need a namespace. */
+function addToCopy(dir: string, volumes: readonly VolumeDir[]): Mounts | undefined {
+  const absolute = volumes.filter(({ path }) => path.startsWith('/'))
+  for (const one of volumes) if (!absolute.includes(one)) linkVolume(join(dir, 'app'), one)
+  return absolute.length === 0 ? undefined : overlayMounts([], dir, absolute)
+}
+
 function onHost(dir: string): typeof inSandbox {
   const at = (name: string, label: string) => ({ path: join(dir, name), label })
-  return ({ layers }, copy, remove) => ({
+  return ({ layers, volumes = [] }, copy, remove) => ({
     root: join(dir, 'app'),
     home: join(dir, 'home'),
     tmp: join(dir, 'tmp'),
-    mounts: copy === undefined ? overlayMounts(layers, dir) : undefined,
+    mounts: copy === undefined ? overlayMounts(layers, dir, volumes) : addToCopy(dir, volumes),
     open: () => [copy ?? at('upper', ''), at('home', '~/'), at('tmp', '/tmp/')],
     tmpOnHost: () => join(dir, 'tmp'),
     remove,

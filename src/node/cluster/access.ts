@@ -16,6 +16,8 @@ import type { NodeCatchUp } from '../../gateway/node-catch-up.ts'
 import { Rotation } from '../../keys/rotation.ts'
 import { fnIdOf } from '../../queue/envelope.ts'
 import type { RolloutService } from '../../rollout/service.ts'
+import { reviewChange } from '../../volumes/review.ts'
+import type { ExecNode } from '../exec.ts'
 import type { ClusterNode } from './cluster.ts'
 
 export interface AccessNode extends Disposable {
@@ -35,6 +37,7 @@ export function openAccess(deps: {
   readonly handlers: PeerHandlerRegistry
   readonly catchUp: NodeCatchUp
   readonly rollouts: RolloutService
+  readonly exec: ExecNode
 }): AccessNode {
   const { config, log, cluster, handlers, catchUp } = deps
   const { store, state, peers, readBarrier, keys } = cluster
@@ -70,6 +73,7 @@ export function openAccess(deps: {
     tokens,
     catchUp: () => catchUp.confirm(),
     rollouts: deps.rollouts,
+    review: command => reviewChange({ store }, command),
     manifestOf: fn => manifestOf(store, fn),
     fnOfCall(id) {
       const row = idForm.test(id) ? store.queue.call(id) : undefined

@@ -53,6 +53,7 @@ import type { Store } from '../../store/replica.ts'
 import type { SecretBox } from '../../store/secrets.ts'
 import { framesOf } from '../../store/snapshot/frames.ts'
 import type { Command } from '../../store/state/commands.ts'
+import type { Volumes } from '../../volumes/volumes.ts'
 import { type FilesNode, openFiles } from './files.ts'
 import { makeJoins } from './joins.ts'
 import { apiUrlOf, makeRaftObserver, openMember, ownBuild } from './member.ts'
@@ -89,6 +90,8 @@ export interface ClusterNode extends ClusterParts, AsyncDisposable {
   readonly stopRequested: Promise<StartError | undefined>
   /** Registers work that a node finishes before it leaves the cluster, such as running calls. */
   beforeLeaving(drain: () => Promise<void>): void
+  /** Lets backups and the removal of nodes take care of volumes, which are opened later. */
+  useVolumes(volumes: Volumes): void
   /** Publishes the URL of the HTTP API to the cluster, once its port is open. */
   announce(apiPort: number): void
   /** Does nothing unless this node is the leader and another voter can take over. */
@@ -104,6 +107,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
   const { electionTimeoutMs, name } = config.cluster
   const stopRequest = Promise.withResolvers<StartError | undefined>()
   const drains: (() => Promise<void>)[] = []
+  let volumes: Volumes | undefined
   const damage = new DamageReports(log, clock)
   await using opening = new AsyncDisposableStack()
 
@@ -233,6 +237,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     },
     rows: makeNodeRows(store, forwarder, clock),
     files: files.forMembers,
+    volumes: () => volumes?.evacuation,
     joins: {
       pending: () => joins.pending(),
       approve: fingerprint => joins.approve(fingerprint),
@@ -333,7 +338,18 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     state,
     secrets,
     keys,
-    backups: makeBackups({ store, keys, replicator, bodies, log }),
+    backups: makeBackups({
+      store,
+      keys,
+      replicator,
+      bodies,
+      log,
+      packs: files.packs,
+      snapshotVolumes: async () => volumes?.snapshotAll(),
+    }),
+    useVolumes(opened) {
+      volumes = opened
+    },
     peers,
     members,
     readBarrier,

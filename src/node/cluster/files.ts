@@ -6,6 +6,7 @@ import { bundleKind, ReplicatedBundles } from '../../cluster/files/bundles.ts'
 import { type FileControl, openFileControl } from '../../cluster/files/control.ts'
 import { watchDamage } from '../../cluster/files/damage.ts'
 import type { FileKind } from '../../cluster/files/kind.ts'
+import { Packs } from '../../cluster/files/packs.ts'
 import { FileReplicator } from '../../cluster/files/replicator.ts'
 import { Scrub } from '../../cluster/files/scrub.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
@@ -29,6 +30,7 @@ export interface FilesNodeDeps {
 export interface FilesNode extends FileControl, AsyncDisposable {
   readonly bundles: ReplicatedBundles
   readonly bodies: ReplicatedBodies
+  readonly packs: Packs
 }
 
 export function openFiles(deps: FilesNodeDeps): FilesNode {
@@ -54,12 +56,16 @@ export function openFiles(deps: FilesNodeDeps): FilesNode {
   const drop = 'cancel or drop the call that the warning files-missing names, with fnd calls'
   opened.use(watchDamage({ name: 'body', replicator: bodies, reports, remedy: drop }))
 
+  const packs = opened.use(new Packs(dataDir, store.state, replicate))
+  const remedy = 'take a new snapshot with fnd volumes snapshot'
+  opened.use(watchDamage({ name: 'pack', replicator: packs.replicator, reports, remedy }))
   opened.use(new Scrub(replicators.map(({ kind }) => kind)))
   const control = openFileControl({ ...deps, nodeId, replicators })
   opened.use(control.monitor)
   return {
     bundles: new ReplicatedBundles(store.bundles, bundles),
     bodies: new ReplicatedBodies(queue.bodies, bodies),
+    packs,
     ...control,
     [Symbol.asyncDispose]: () => opened.disposeAsync(),
   }

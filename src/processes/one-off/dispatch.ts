@@ -4,7 +4,8 @@ import { assert, FndError } from '../../base/errors.ts'
 import { writeJsonLines } from '../../base/json-lines.ts'
 import * as is from '../../base/shape.ts'
 import { quotaMbOf } from '../../model/memory-quota.ts'
-import { withoutRollout } from '../../model/rollout.ts'
+import { served, withoutRollout } from '../../model/rollout.ts'
+import { hasVolume } from '../../model/volume-settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { ExecEvent, ExecInput, ExecRequest } from '../../wire/exec.ts'
 import { type CommandDeps, inputWaitMs, OneOffCommand } from './command.ts'
@@ -26,14 +27,15 @@ export async function start(
 ): Promise<ReadableStream<Uint8Array>> {
   const { store, peers } = deps.cluster
   const { nodeId } = store.identity
-  const { nodeRange } = deps.exec.invocations.specOf(await prepare(deps, request.fnId))
+  const route = await prepare(deps, request.fnId)
+  const { nodeRange } = deps.exec.invocations.specOf(route)
   const connected = peers.states().filter(({ isConnected }) => isConnected)
   const nodes =
     nodeRange === undefined
       ? [nodeId, ...connected.map(({ id }) => id)]
       : await deps.queries.nodesWithNode(nodeRange)
   let refusal: FndError | undefined
-  for (const node of nodes) {
+  for (const node of hasVolume(route) ? [await deps.exec.volumes.requireHome(route)] : nodes) {
     try {
       if (node === nodeId) return await startHere(deps, request)
       const { body } = await peers.download(node, 'exec.start', request)
@@ -104,7 +106,8 @@ async function prepare({ cluster }: OneOffDeps, fnId: string): Promise<FnRoute> 
   await cluster.readBarrier.linearize()
   const found = cluster.store.routes.fnById(fnId)
   if (found === undefined) throw new FndError('fn-not-found')
-  const route = withoutRollout(found)
+  // Only the version that serves may use a volume.
+  const route = hasVolume(found) ? served(found) : withoutRollout(found)
   const hash = /^bundle:(.*)/.exec(route.fn.image)?.[1]
   if (hash === undefined) throw new FndError('exec-image')
   const { manifest } = await cluster.replicator.ensure(hash)

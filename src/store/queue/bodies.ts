@@ -20,7 +20,7 @@ const draftsName = 'drafts'
 const recentMax = 1000
 
 export class Bodies implements Disposable {
-  readonly damaged = new DamagedFiles()
+  readonly damaged: DamagedFiles
   readonly #threads = new CheckThreads()
   /** The files that were last written here. Their replication need not hash them again. */
   readonly #recent = new Set<string>()
@@ -31,7 +31,8 @@ export class Bodies implements Disposable {
   readonly #unsynced = new Set<string>()
 
   /** `isUsed` returns whether a queued call refers to the file. */
-  constructor(dir: string, isUsed: (hash: string) => boolean) {
+  constructor(dir: string, isUsed: (hash: string) => boolean, damaged = new DamagedFiles()) {
+    this.damaged = damaged
     this.#dir = dir
     this.#drafts = join(dir, draftsName)
     this.#isUsed = isUsed

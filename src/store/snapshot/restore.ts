@@ -15,7 +15,15 @@ import { type RecoverOptions, type RecoverResult, recoverStore } from './recover
 
 const draftName = '.restoring'
 /** Entries of a restored directory. The store is moved last: without it no server starts. */
-const restoredNames = ['secrets.key', 'admin.token', 'cluster', 'bundles', 'bodies', 'store']
+const restoredNames = [
+  'secrets.key',
+  'admin.token',
+  'cluster',
+  'bundles',
+  'bodies',
+  'packs',
+  'store',
+]
 /** Generous: these bundles passed a server's limits when they were deployed. */
 const bundleLimits = { bytesMax: 1024 ** 4, filesMax: 1_000_000 }
 

@@ -52,6 +52,7 @@ const commandNames: Partial<Record<Command['type'], string>> = {
   'fn.restart': 'restarting a function',
   'secrets.update': 'secrets',
   'redis.enable': 'Redis',
+  'volume.create': 'volumes',
   'token.create': 'access tokens',
   'token.delete': 'access tokens',
   'admin-token.rotate': 'rotating the admin token',

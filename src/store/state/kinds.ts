@@ -22,6 +22,7 @@ import { tokens } from './kinds/tokens.ts'
 import { triggers } from './kinds/triggers.ts'
 import { uploads } from './kinds/uploads.ts'
 import { versions } from './kinds/versions.ts'
+import { volumes } from './kinds/volumes.ts'
 import type { Rows } from './rows.ts'
 
 const kinds = [
@@ -46,6 +47,7 @@ const kinds = [
   joinTokens,
   comparison,
   rollouts,
+  volumes,
 ] as const satisfies readonly Kind[]
 
 type AnyKind = (typeof kinds)[number]

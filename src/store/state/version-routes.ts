@@ -2,6 +2,8 @@
  * Routes to single versions of functions, with the id `<function id>@v<number>`. The versions of a
  * function are read at the first call that needs one, and follow its changes from then on.
  */
+
+import { hasVolume } from '../../model/volume-settings.ts'
 import { type Version, withContent } from './kinds/versions.ts'
 import type { RouteTable } from './routes.ts'
 import type { FnRoute, Reads } from './state.ts'
@@ -57,7 +59,7 @@ export class VersionRoutes {
   /** The version that the next call runs in, by the shares. They wait for a rollout to finish. */
   choose(route: FnRoute): FnRoute {
     if (route.id !== undefined || !this.#split.has(route.fn.id)) return route
-    if (route.rollout !== undefined) return route
+    if (route.rollout !== undefined || hasVolume(route)) return route
     return this.#load(route.fn.id)?.slots[Math.floor(Math.random() * 100)] ?? route
   }
 

@@ -29,6 +29,8 @@ import { type Store, viewsOf } from '../../../src/store/replica.ts'
 import { ownCommandVersion } from '../../../src/store/state/codec.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
 import type { State } from '../../../src/store/state/state.ts'
+import type { VolumeControl } from '../../../src/volumes/control.ts'
+import { Evacuation } from '../../../src/volumes/evacuation.ts'
 import { type Process, timerClockOf } from '../clock.ts'
 import type { SimNode } from '../node.ts'
 import { StateDbMachine } from '../state-db-machine.ts'
@@ -36,6 +38,7 @@ import { announcedBy, bundlesOf, type Host } from './host.ts'
 import type { Oracle } from './oracle.ts'
 import { partOf } from './partial.ts'
 import { type PeerWorld, SimPeers } from './peers.ts'
+import type { SimVolumes } from './volumes.ts'
 import type { SimWorkers } from './workers.ts'
 
 export interface ControlWorld extends PeerWorld {
@@ -43,6 +46,7 @@ export interface ControlWorld extends PeerWorld {
   readonly hosts: ReadonlyMap<NodeId, Host>
   readonly oracle: Oracle
   readonly workers: SimWorkers
+  readonly volumes: SimVolumes
   readonly caKey: string
 }
 
@@ -57,6 +61,7 @@ export interface Plane {
   readonly replicator: FileReplicator
   readonly keys: NodeKeys
   readonly rotation: Rotation
+  readonly volumes: VolumeControl
 }
 
 const log = pino({ level: 'silent' })
@@ -130,6 +135,7 @@ export function openPlane(
       },
     },
     joins: partOf({}),
+    volumes: (): Evacuation => new Evacuation(cluster, volumes.view),
     drainCalls: async () => undefined,
     onOut: () => clock.soon(() => node.crash('kill')),
   })
@@ -159,7 +165,20 @@ export function openPlane(
     formations,
   )
   followFormations(store, formations, () => queueMicrotask(() => coordinator.wake()))
-  return { nodeId, process, clock, peers, state, members, gate, replicator, keys, rotation }
+  const volumes: VolumeControl = shared.volumes.open(cluster)
+  return {
+    nodeId,
+    process,
+    volumes,
+    clock,
+    peers,
+    state,
+    members,
+    gate,
+    replicator,
+    keys,
+    rotation,
+  }
 }
 
 function storeOf({ member, machine, disk }: SimNode, host: Host, machines: Machines): Store {

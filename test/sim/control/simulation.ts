@@ -26,6 +26,7 @@ import { ControlClients, plaintext, serviceApp, serviceIds } from './clients.ts'
 import { announcedBy, type Host } from './host.ts'
 import { Oracle } from './oracle.ts'
 import { type ControlWorld, openPlane, type Plane } from './plane.ts'
+import { SimVolumes } from './volumes.ts'
 import { SimWorkers } from './workers.ts'
 
 type ClientRequest = (plane: Plane) => Promise<unknown>
@@ -37,6 +38,7 @@ export class ControlSimulation implements ControlWorld, Disposable {
   readonly cluster: Cluster
   readonly oracle: Oracle
   readonly workers: SimWorkers
+  readonly volumes: SimVolumes
   readonly planes = new Map<NodeId, Plane>()
   readonly hosts = new Map<NodeId, Host>()
   readonly caKey = makeKeyPair().privateKey
@@ -57,6 +59,7 @@ export class ControlSimulation implements ControlWorld, Disposable {
     this.cluster.attach = (node, machines) => this.#attach(node, machines)
     this.oracle = this.#resources.use(new Oracle(this.cluster, this.hosts))
     this.workers = new SimWorkers(this.cluster)
+    this.volumes = new SimVolumes(this.cluster)
     this.#resources.use(onFault(this.#onBug))
     process.on('unhandledRejection', this.#onBug)
   }
@@ -92,6 +95,7 @@ export class ControlSimulation implements ControlWorld, Disposable {
     this.#startLoad()
     this.#runFor(this.cluster.options.faultsMs)
     nemesis.isOver = true
+    this.#cutOffVolume()
     this.#heal()
     this.#await(() => this.#divergence())
     this.#verifyKeys()
@@ -155,6 +159,7 @@ export class ControlSimulation implements ControlWorld, Disposable {
       [500, plane => clients.setSecret(plane)],
       [2000, plane => clients.deploy(plane)],
       [2500, plane => clients.changeSetting(plane)],
+      [2500, plane => this.volumes.act(plane.volumes, plane.state)],
       [6000, plane => clients.rotateSecretsKey(plane)],
       [10_000, plane => clients.rotateAdminToken(plane)],
       [10_000, plane => clients.drainOrUndrain(plane)],
@@ -239,6 +244,20 @@ export class ControlSimulation implements ControlWorld, Disposable {
     }
   }
 
+  /** Random partitions rarely outlast a lease. */
+  #cutOffVolume(): void {
+    const { net, nodes } = this.cluster
+    const { home = 0 } = this.oracle.state.volumes().find(({ id }) => id === 'db') ?? {}
+    this.#isHealed = true
+    for (let second = 0; second < 30; second++) {
+      for (const id of nodes.keys()) {
+        net.cut(home, id)
+        net.cut(id, home)
+      }
+      this.#runFor(1000)
+    }
+  }
+
   #heal(): void {
     this.world.note('heal')
     this.#isHealed = true
@@ -263,6 +282,9 @@ export class ControlSimulation implements ControlWorld, Disposable {
       if (nodes.get(id)?.appliedIndex !== checker.committedIndex) return `node ${id} is behind`
       if (files.some(hash => !this.hosts.get(id)?.files.has(hash))) return `node ${id} lacks files`
     }
+    const volume = state.volumes().find(({ id }) => id === 'db')
+    if (volume && (volume.phase !== 'open' || !this.volumes.isWritten))
+      return `the volume is not in use: ${JSON.stringify(volume)}`
     const [running, wanted] = [this.workers.list().join(), this.#wantedWorkers().join()]
     return running === wanted ? undefined : `the workers are [${running}], not [${wanted}]`
   }

@@ -158,6 +158,10 @@ class Model {
       case 'certificate.delete':
       case 'acme.account':
         throw new Error(`${given.type} is tested in tls/acme.test.ts`)
+      case 'volume.create':
+      case 'volume.change':
+      case 'volume.delete':
+        throw new Error(`${given.type} is tested by the simulation`)
       case 'redis.enable':
       case 'redis.rotate':
       case 'redis.flush':

@@ -13,6 +13,7 @@ import { openDialog } from '../../ui/dialog.tsx'
 import { Filter } from '../../ui/fields.tsx'
 import { Card, Empty, Loaded, View } from '../../ui/layout.tsx'
 import { type Column, currentOffset, Pager, Table } from '../../ui/table.tsx'
+import { Volumes } from '../volumes.tsx'
 import { AddNode, Nodes } from './nodes.tsx'
 
 const size = 20
@@ -31,6 +32,7 @@ export function Cluster() {
   return (
     <View title="Cluster" command={commands.nodes()} actions={add}>
       <Nodes loads={usage.data?.nodes ?? []} />
+      <Volumes />
       <div class="columns">
         <WarmMap usage={usage} />
         <div class="stack">

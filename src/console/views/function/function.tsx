@@ -15,6 +15,7 @@ import { Card, Choice, Empty, Loaded, View } from '../../ui/layout.tsx'
 import { LogCard } from '../../ui/message.tsx'
 import { Table } from '../../ui/table.tsx'
 import { RangeChoice, TrafficCharts } from '../charts.tsx'
+import { Snapshots, Volumes } from '../volumes.tsx'
 import { Processes } from './processes.tsx'
 import { Settings } from './settings.tsx'
 import { Test } from './test.tsx'
@@ -61,6 +62,7 @@ function Tabs({ fn }: { fn: WireFnMatch }) {
   const tabs = {
     activity: 'Activity',
     versions: 'Versions',
+    ...(details.data?.annotations?.['fnd.io/volumes'] !== undefined && { volume: 'Volume' }),
     settings: 'Settings',
     ...(can('deploy') && { test: 'Test' }),
   }
@@ -85,6 +87,12 @@ function Tabs({ fn }: { fn: WireFnMatch }) {
         </>
       )}
       {tab === 'versions' && <Versions fn={fn} />}
+      {tab === 'volume' && (
+        <>
+          <Volumes name={fn.function} />
+          <Snapshots name={fn.function} />
+        </>
+      )}
       {tab === 'settings' && (
         <Loaded query={details}>{data => <Settings fn={fn} details={data} />}</Loaded>
       )}

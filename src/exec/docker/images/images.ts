@@ -30,7 +30,7 @@ import { ImageRecords, type PendingPull } from './records.ts'
 export type ImageInfo = Pick<FoundImage, 'id' | 'digest' | 'env' | 'entrypoint' | 'cmd' | 'user'>
 
 /** The fields of a spec that select the image. */
-export type ImageSpec = Pick<FnSpec, 'appId' | 'fnId' | 'image' | 'pull' | 'digest'>
+export type ImageSpec = Pick<FnSpec, 'appId' | 'fnId' | 'image' | 'pull' | 'digest' | 'volume'>
 
 export interface ImagesOptions {
   readonly engine: Engine
@@ -114,7 +114,8 @@ export class Images {
       if (!isSystemError(cause)) throw cause
       throw new FndError('pull-failed', { detail: `'${spec.image}': ${cause.message}`, cause })
     })
-    const { volumes, ...info } = await found
+    const { volumes: declared, ...info } = await found
+    const volumes = declared.filter(path => !spec.volume?.paths.includes(path.replace(/\/$/, '')))
     if (volumes.length > 0 && !this.#options.config.areVolumesAllowed) {
       throw new FndError('image-has-volume', { detail: `${spec.image} has ${volumes.join(', ')}` })
     }

@@ -1,0 +1,118 @@
+/** Volumes on three nodes: SQLite beside a plain directory, a snapshot's cost, and a move's pause. */
+
+import type { WireVolumeSnapshot } from '../src/wire/volumes.ts'
+import { LocalCluster } from '../test/cluster-e2e/local-cluster.ts'
+import { Workspace } from '../test/deploy/workspace.ts'
+import { binary, rssBytes } from '../test/e2e/fnd.ts'
+import { freePort } from '../test/launcher.ts'
+import { until } from '../test/until.ts'
+import { printFigures, quantile } from './figures.ts'
+
+const server = `
+  const fs = require('fs'), { randomBytes } = require('crypto')
+  const db = new (require('bun:sqlite').Database)('data/app.db')
+  db.run('PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; CREATE TABLE IF NOT EXISTS t (v)')
+  const update = db.query('UPDATE t SET v = randomblob(1000) WHERE rowid = ?')
+  const change = () => update.run(1 + Math.floor(Math.random() * 200000))
+  const actions = {
+    rows() {
+      db.run('WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 200000) ' +
+        'INSERT INTO t SELECT randomblob(1000) FROM n; PRAGMA wal_checkpoint(TRUNCATE)')
+    },
+    files(dir) {
+      fs.mkdirSync('data/' + dir)
+      for (let i = 0; i < 250; i++) fs.writeFileSync('data/' + dir + '/' + i, randomBytes(36000))
+    },
+    change() {
+      for (let i = 0; i < 100; i++) change()
+      db.run('PRAGMA wal_checkpoint')
+    },
+    commit(ms) {
+      let count = 0
+      for (const end = Date.now() + Number(ms); Date.now() < end; count++) change()
+      return count
+    },
+  }
+  require('http').createServer((request, response) => {
+    const [, name, argument] = request.url.split('/')
+    response.end(String(actions[name]?.(argument)))
+  }).listen(process.env.PORT)`
+
+/** The time for commits on each side. A volume gets one snapshot in a minute. */
+const commitS = Number(process.argv[2] ?? 60)
+
+await using cluster = await LocalCluster.start(3)
+const node = cluster.node(0)
+using user = new Workspace(node, { 'server.js': server, Procfile: 'web: node server.js' })
+await user.ok('deploy . --app shop --name web --volume data --timeout 300 --memory 2048')
+const url = `${node.url}/t/shop/web`
+const route = '/fnd/v1/volumes/shop/web'
+const snapshot = (): Promise<WireVolumeSnapshot> => node.api('POST', `${route}/snapshots`)
+const memoryMb = () => Math.max(...cluster.nodes.map(({ pid }) => rssBytes(pid))) / 2 ** 20
+
+async function get(target: string): Promise<number> {
+  const response = await fetch(target)
+  if (!response.ok) throw new Error(await response.text())
+  return Number(await response.text())
+}
+
+/** Takes a sample again and again during the work, and returns the largest. */
+async function peakDuring(work: Promise<unknown>, sample: () => number | Promise<number>) {
+  let peak = 0
+  for (; Bun.peek.status(work) === 'pending'; await Bun.sleep(10))
+    peak = Math.max(peak, await sample())
+  await work
+  return Math.max(peak, await sample())
+}
+
+async function requestMs(): Promise<number> {
+  const startMs = performance.now()
+  await get(url)
+  return performance.now() - startMs
+}
+
+/** The sides take turns, so that both meet the same disk. */
+async function commitRatio(): Promise<number> {
+  user.write({ 'data/empty': '' })
+  const env = { BUN_BE_BUN: '1', PORT: String(await freePort()) }
+  await using _ = Bun.spawn([binary, 'server.js'], { cwd: user.dir, env })
+  const plainUrl = `http://127.0.0.1:${env.PORT}`
+  await until(() => get(`${plainUrl}/rows`).catch(() => undefined))
+  await snapshot()
+  let [plain, inVolume] = [0, 0]
+  for (let round = 0; round < 6; round++) {
+    const action = `commit/${(commitS * 1000) / 6}`
+    plain += await get(`${plainUrl}/${action}`)
+    const [count] = await Promise.all([get(`${url}/${action}`), round % 2 === 1 && snapshot()])
+    inVolume += count
+  }
+  console.log(
+    `commits a second: ${Math.round(inVolume / commitS)}, plain ${Math.round(plain / commitS)}`,
+  )
+  return inVolume / plain
+}
+
+await get(`${url}/rows`)
+const smallMb = await peakDuring(snapshot(), memoryMb)
+for (let dir = 0; dir < 200; dir++) await get(`${url}/files/${dir}`)
+const largeMb = await peakDuring(snapshot(), memoryMb)
+const taken: WireVolumeSnapshot[] = []
+for (let round = 0; round < 9; round++) {
+  await get(`${url}/change`)
+  taken.push(await snapshot())
+}
+const pauses = taken.map(one => one.pause_ms)
+const copiedBytes = Math.max(...taken.map(one => one.copied_bytes))
+const moveMs = await peakDuring(node.api('POST', `${route}/move`, { node: 2 }), requestMs)
+printFigures([
+  { name: 'pause of a snapshot, median', value: quantile(pauses, 0.5), unit: 'ms', targetMax: 300 },
+  { name: 'pause of a snapshot, longest', value: Math.max(...pauses), unit: 'ms', targetMax: 300 },
+  { name: 'copied, of the database', value: copiedBytes / 2e6, unit: '%', targetMax: 1 },
+  { name: 'longest request in a move', value: moveMs, unit: 'ms', targetMax: 2000 },
+  { name: 'peak memory, copying 0.2 GB', value: smallMb, unit: 'MiB' },
+  { name: 'peak memory, copying 1.8 GB', value: largeMb, unit: 'MiB' },
+])
+if (commitS > 0)
+  printFigures([
+    { name: 'commits, of a plain directory', value: await commitRatio(), unit: '', targetMin: 0.9 },
+  ])

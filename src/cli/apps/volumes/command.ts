@@ -1,0 +1,211 @@
+import { InvalidArgumentError } from 'commander'
+import { ageText, sizeText } from '../../../volumes/texts.ts'
+import type { WireVolumeSnapshot } from '../../../wire/volumes.ts'
+import { requireNode } from '../../cluster/nodes.ts'
+import { confirmLoss } from '../../confirm.ts'
+import { type CliCommand, type Session, withSession } from '../../session.ts'
+import { formatTable } from '../../table.ts'
+import { listVolumes, requireVolume } from './find.ts'
+
+interface Confirmed {
+  readonly yes?: boolean
+}
+
+const yesOption = ['--yes', 'skip the confirmation prompt'] as const
+
+export function addVolumes(program: CliCommand): void {
+  const volumes = program
+    .command('volumes')
+    .description('list, move, restore and copy the directories that functions keep')
+    .example('fnd deploy . --volume data', 'keep the directory data')
+    .example('fnd volumes', 'the node, size and last snapshot of each')
+  const add = (name: string, description: string, example: string, effect: string) => {
+    const command = volumes
+      .command(name, { isDefault: name === 'list' })
+      .description(description)
+      .example(`fnd volumes ${name} ${example}`, effect)
+    return ['list', 'cp'].includes(name)
+      ? command
+      : command.argument('<app/fn>', 'function, as app/name or just its name')
+  }
+  add('list', 'list volumes with their node, size and last snapshot', '--json', 'as JSON')
+    .alias('ls')
+    .run(list)
+  add(
+    'snapshot',
+    'take a snapshot, and wait until a majority has it',
+    'shop/web',
+    'before a risky change',
+  ).run(snapshot)
+  add('snapshots', 'list the snapshots of a volume', 'shop/web', 'oldest first').action(
+    withSession(host, listSnapshots),
+  )
+  add(
+    'restore',
+    'go back to a snapshot, after saving the present files',
+    'shop/web 12',
+    'restarts the app',
+  )
+    .argument('<snapshot>', 'number of the snapshot', snapshotNumber)
+    .option(...yesOption)
+    .run(restore)
+  add(
+    'move',
+    'move a volume, and all that mounts it, to another node',
+    'shop/web 2',
+    'loses nothing',
+  )
+    .argument('<node>', 'node id or name')
+    .option('--force', 'if its node is lost, go on from the last snapshot')
+    .option(...yesOption)
+    .run(move)
+  add(
+    'cp',
+    'copy a file or directory into or out of a volume',
+    './data shop/web:data',
+    'move an app in',
+  )
+    .argument('<source>', 'local path, or app/fn:path')
+    .argument('<target>', 'the other of the two')
+    .option('--snapshot <number>', 'copy out of this snapshot instead of a new one', snapshotNumber)
+    .run(copy)
+  add(
+    'rm',
+    'delete a volume that is no longer mounted, with its snapshots',
+    'shop/web',
+    'asks first',
+  )
+    .alias('delete')
+    .argument('[path]', 'delete only this directory')
+    .option(...yesOption)
+    .run(remove)
+}
+
+function snapshotNumber(text: string): number {
+  if (/^[1-9]\d{0,14}$/.test(text)) return Number(text)
+  throw new InvalidArgumentError('Expected a number from fnd volumes snapshots.')
+}
+
+function takenText(taken: WireVolumeSnapshot | null): string {
+  return taken === null ? 'none' : `${ageText(Date.now() - Date.parse(taken.created_at))} ago`
+}
+
+async function list(session: Session): Promise<void> {
+  const items = await listVolumes(session.client)
+  const rows = items.map(one => [
+    one.function,
+    one.paths.map(({ path, mounted }) => (mounted ? path : `${path} (not mounted)`)).join(', '),
+    `${one.node_name} (${one.node})`,
+    sizeText(one.bytes) + (one.bytes_max === null ? '' : ` of ${sizeText(one.bytes_max)}`),
+    takenText(one.last_snapshot),
+    one.problem === undefined ? one.state : `${one.state}: ${one.problem}`,
+  ])
+  const heading = ['FUNCTION', 'PATH', 'NODE', 'SIZE', 'LAST SNAPSHOT', 'STATE']
+  await session.print(items, () =>
+    rows[0]
+      ? formatTable(heading, rows)
+      : 'no volumes yet; add one with: fnd deploy --volume <path>',
+  )
+}
+
+async function snapshot(session: Session, name: string): Promise<void> {
+  const { names } = await requireVolume(session.client, name)
+  const taken = await session.client.request('POST /fnd/v1/volumes/:app/:fn/snapshots', names)
+  const cost = `copied ${sizeText(taken.copied_bytes)}, and paused the app for ${taken.pause_ms} ms`
+  await session.print(taken, () => `took snapshot ${taken.number} of ${name}: ${cost}`)
+}
+
+async function listSnapshots(session: Session, name: string): Promise<void> {
+  const { names } = await requireVolume(session.client, name)
+  const { items } = await session.client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
+  const rows = items.map(one => [
+    String(one.number),
+    one.created_at,
+    one.reason,
+    sizeText(one.bytes),
+    sizeText(one.copied_bytes),
+    `${one.pause_ms} ms`,
+  ])
+  await session.print(items, () =>
+    rows[0]
+      ? formatTable(['SNAPSHOT', 'TAKEN', 'REASON', 'SIZE', 'COPIED', 'PAUSE'], rows)
+      : 'no snapshots yet',
+  )
+}
+
+async function restore(
+  session: Session,
+  name: string,
+  snapshot: number,
+  { yes }: Confirmed,
+): Promise<void> {
+  const { client, terminal } = session
+  const { names } = await requireVolume(client, name)
+  if (!yes) {
+    terminal.note(`All files of ${name} go back to snapshot ${snapshot}.`)
+    await confirmLoss(terminal, 'a restore', name)
+  }
+  await client.request('POST /fnd/v1/volumes/:app/:fn/restore', { ...names, body: { snapshot } })
+  const { items } = await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
+  const previous = items.filter(({ reason }) => reason === 'restore').at(-2)?.number
+  await session.print(
+    { restored: snapshot, previous },
+    () =>
+      `restored snapshot ${snapshot} of ${name}; snapshot ${previous} has the files from before`,
+  )
+}
+
+async function move(
+  session: Session,
+  name: string,
+  word: string,
+  { force = false, yes }: Confirmed & { force?: boolean },
+): Promise<void> {
+  const { client, terminal } = session
+  const { names, volume } = await requireVolume(client, name)
+  const node = await requireNode(client, word)
+  const last = volume.last_snapshot
+  const loss = last
+    ? `everything written after snapshot ${last.number}, taken ${takenText(last)}`
+    : 'all its files, because it has no snapshot'
+  if (force && !yes) {
+    terminal.note(`Unless node ${volume.node} can hand it over, ${name} will lose ${loss}.`)
+    await confirmLoss(terminal, 'a forced move', name)
+  }
+  terminal.progress(`copying ${sizeText(volume.bytes)}`)
+  const moved = await client.request('POST /fnd/v1/volumes/:app/:fn/move', {
+    ...names,
+    body: { node: node.id, force },
+  })
+  const outcome = moved.from_snapshot ? `it has lost ${loss}` : 'nothing was lost'
+  await session.print(
+    { ...moved, node: node.id },
+    () => `the volume of ${name} is on ${node.name} (node ${node.id}); ${outcome}`,
+  )
+}
+
+async function copy(
+  session: Session,
+  source: string,
+  target: string,
+  options: { snapshot?: number },
+): Promise<void> {
+  await (await import('./copy.ts')).copyFiles(session, source, target, options.snapshot)
+}
+
+async function remove(
+  session: Session,
+  name: string,
+  path: string | undefined,
+  { yes }: Confirmed,
+): Promise<void> {
+  const { client, terminal } = session
+  const { names, volume } = await requireVolume(client, name)
+  const what = `the volume ${path ?? volume.paths.map(one => one.path).join(', ')} of ${volume.function}`
+  if (!yes) {
+    terminal.note(`This deletes ${what} permanently.`)
+    await confirmLoss(terminal, 'deleting a volume', name)
+  }
+  await client.request('DELETE /fnd/v1/volumes/:app/:fn', { ...names, query: { path } })
+  await session.print({ deleted: volume.function, path }, () => `deleted ${what}`)
+}

@@ -1,0 +1,65 @@
+/** `fnd volumes cp` */
+
+import { existsSync, realpathSync, statSync } from 'node:fs'
+import { mkdir, mkdtemp, rm } from 'node:fs/promises'
+import { basename, dirname, join, resolve } from 'node:path'
+import { CliError } from '../../../base/cli-error.ts'
+import { streamOf } from '../../../base/streams.ts'
+import { packPath, unpackInto } from '../../../volumes/archive.ts'
+import { mergeInto } from '../../../volumes/disk/merge.ts'
+import type { Session } from '../../session.ts'
+import { requireVolume } from './find.ts'
+
+const remotePattern = /^([\w-]+\/[^/:]+|[\w-]{2,}):(.*)$/s
+
+export async function copyFiles(
+  session: Session,
+  source: string,
+  target: string,
+  snapshot: number | undefined,
+): Promise<void> {
+  const { client } = session
+  const [from, to] = [remotePattern.exec(source), remotePattern.exec(target)]
+  if ((from === null) === (to === null) || (to !== null && snapshot !== undefined)) {
+    throw new CliError('usage', 'one side must be <app/fn>:<path>, and the other a local path', {
+      hint: 'for example: fnd volumes cp ./data shop/web:data; --snapshot is for copying out',
+    })
+  }
+  const [, name = '', given] = from ?? to ?? []
+  const { names, volume } = await requireVolume(client, name)
+  const path = given || volume.paths[0]?.path
+  if (from === null) {
+    const bytes = streamOf(packPath(realpathSync(source), basename(resolve(source))))
+    const headers = { 'content-type': 'application/x-tar' }
+    const response = await client.open('PUT /fnd/v1/volumes/:app/:fn/files', {
+      ...names,
+      query: { path },
+      headers,
+      bytes,
+    })
+    if (!response.ok) throw await client.failure(response)
+  } else {
+    const response = await client.open('GET /fnd/v1/volumes/:app/:fn/files', {
+      ...names,
+      query: { path, snapshot },
+    })
+    if (!response.ok || response.body === null) throw await client.failure(response)
+    if (target.endsWith('/')) await mkdir(target, { recursive: true })
+    await receive(response.body, existsSync(target) ? realpathSync(target) : resolve(target))
+  }
+  await session.print({ from: source, to: target }, () => `copied ${source} to ${target}`)
+}
+
+async function receive(tar: AsyncIterable<Uint8Array>, target: string): Promise<void> {
+  const isDirectory = statSync(target, { throwIfNoEntry: false })?.isDirectory()
+  const draft = await mkdtemp(join(isDirectory ? target : dirname(target), '.fnd-'))
+  try {
+    await unpackInto(tar, draft)
+    mergeInto(draft, target, [])
+  } catch (cause) {
+    const { detail, message } = Object(cause)
+    throw new CliError('failed', `cannot copy to ${target}: ${detail ?? message}`, { cause })
+  } finally {
+    await rm(draft, { recursive: true, force: true })
+  }
+}

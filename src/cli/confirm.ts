@@ -1,0 +1,26 @@
+/** Asks before a command destroys data. */
+import { CliError } from '../base/cli-error.ts'
+import type { Terminal } from './terminal.ts'
+
+/** Throws `CliError` unless the user types `word`. */
+export async function confirmLoss(
+  terminal: Terminal,
+  command: string,
+  word: string,
+): Promise<void> {
+  if (!terminal.isInTty) {
+    throw new CliError(
+      'usage',
+      `${command} needs confirmation, but standard input is not a terminal`,
+      { hint: 'if you accept the possible loss, pass --yes' },
+    )
+  }
+  const { createInterface } = await import('node:readline/promises')
+  const lines = createInterface({ input: process.stdin, output: process.stderr })
+  try {
+    const typed = await lines.question(`\nType "${word}" to continue: `)
+    if (typed.trim() !== word) throw new CliError('usage', 'nothing was changed')
+  } finally {
+    lines.close()
+  }
+}

@@ -1,0 +1,111 @@
+/** The packs of volume snapshots as replicated files. */
+
+import { existsSync } from 'node:fs'
+import { dirname, resolve } from 'node:path'
+import { systemClock } from '../../base/clock.ts'
+import { FndError } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
+import { DamagedFiles } from '../../store/damaged-files.ts'
+import { spaceForVolumes } from '../../store/disk/volume-space.ts'
+import { Bodies } from '../../store/queue/bodies.ts'
+import type { Reads } from '../../store/state/state.ts'
+import type { FileKind } from './kind.ts'
+import type { FileReplicator } from './replicator.ts'
+
+export const packsDirName = 'packs'
+
+const graceMs = 15 * 60_000
+
+export class Packs implements Disposable {
+  readonly dir: string
+  readonly replicator: FileReplicator
+  readonly #state: Reads
+  readonly #damaged = new DamagedFiles()
+  #opened: Bodies | undefined
+
+  constructor(dataDir: string, state: Reads, replicate: (kind: FileKind) => FileReplicator) {
+    this.dir = resolve(dataDir, packsDirName)
+    this.#state = state
+    this.replicator = replicate(this.#kind())
+  }
+
+  /** A node without volumes never opens the directory. */
+  get files(): Bodies {
+    this.#opened ??= new Bodies(this.dir, hash => this.#isUsed(hash), this.#damaged)
+    return this.#opened
+  }
+
+  /** Verifies a pack, and fetches it unless it is intact here. Rejects with `FndError`. */
+  async ensure(hash: string): Promise<void> {
+    await this.files.verify(hash, { isFull: true })
+    await this.replicator.fetch(hash)
+  }
+
+  /** Resolves when a majority has the packs. Rejects with `FndError`. */
+  async replicate(hashes: readonly string[]): Promise<void> {
+    const added = hashes.filter(hash => !this.#isUsed(hash))
+    using _ = this.keep(added)
+    for (const hash of added) {
+      await this.replicator.replicate(hash).catch(async error => {
+        // If the peers have refused a damaged pack, the next snapshot must not use it.
+        await this.files.verify(hash, { isFull: true })
+        throw error
+      })
+    }
+  }
+
+  /** Protects packs from collection, here and on the voters, until it is disposed of. */
+  keep(hashes: readonly string[]): Disposable {
+    for (const hash of hashes) this.files.touch(hash)
+    return every(systemClock, 'keeping packs', graceMs / 3, async () => {
+      for (const hash of hashes) await this.replicator.isOnMajority(hash)
+    })
+  }
+
+  /** The state must be current. */
+  collect(): Promise<void> {
+    return this.files.collect(graceMs)
+  }
+
+  [Symbol.dispose](): void {
+    this.#opened?.[Symbol.dispose]()
+  }
+
+  #isUsed(hash: string): boolean {
+    return this.#state.volumesOfPack(hash).length > 0
+  }
+
+  #kind(): FileKind {
+    const state = this.#state
+    return {
+      name: 'pack',
+      notFound: 'pack-not-found',
+      lost: 'pack-damaged',
+      unreachable: 'peer-unreachable',
+      mayComeLater: false,
+      isCheckedAtStart: false,
+      damaged: this.#damaged,
+      referenced: () => state.volumePacks(),
+      isReferenced: hash => this.#isUsed(hash),
+      verify: async (hash, effort) =>
+        effort?.isFull ? this.files.verify(hash, effort) : undefined,
+      describe: hash => `the file packs/${hash} of the volume ${state.volumesOfPack(hash)}`,
+      stored: async () => (existsSync(this.dir) ? this.files.listStored() : new Set()),
+      keep: hash => this.files.touch(hash),
+      open: hash => {
+        const bytes = this.files.sizeOf(hash)
+        return bytes === undefined ? undefined : { bytes, chunks: this.files.read(hash) }
+      },
+      store: async (hash, { bytes, chunks }) => {
+        if (spaceForVolumes(dirname(this.dir)).spareBytes < bytes) throw new FndError('disk-full')
+        await this.files.put(chunks, bytes, file => {
+          if (file.hash !== hash) throw new FndError('pack-damaged', { detail: hash })
+        })
+      },
+      async dependents(hashes) {
+        const names = new Set([...hashes].flatMap(hash => state.volumesOfPack(hash)))
+        return Array.from(names, name => `a snapshot of the volume ${name}`)
+      },
+    }
+  }
+}

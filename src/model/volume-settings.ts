@@ -1,0 +1,36 @@
+/** What a function's settings say about its volume. */
+
+import { annotationKeyOf, defaultsOf, functionSettings, readSettings } from './function-settings.ts'
+import type { Annotations, App, Fn } from './objects.ts'
+import type { Rollout } from './rollout.ts'
+
+export const volumesSetting = annotationKeyOf(functionSettings.volume.paths)
+
+interface StoredFn {
+  readonly app: App
+  readonly fn: Fn
+  readonly rollout?: Rollout | undefined
+}
+
+const defaults = defaultsOf(functionSettings.volume)
+
+export function volumeSettings(annotations: Annotations = {}) {
+  return { ...defaults, paths: [], ...readSettings(functionSettings.volume, annotations) }
+}
+
+/** During a rollout, either version counts. */
+export function hasVolume({ fn, rollout }: StoredFn): boolean {
+  return (
+    (fn.annotations[volumesSetting] ?? rollout?.previous.annotations[volumesSetting]) !== undefined
+  )
+}
+
+/** The paths of both versions. */
+export function mountedPathsOf(route: StoredFn | undefined): string[] {
+  const versions = [route?.fn, route?.rollout?.previous]
+  return [...new Set(versions.flatMap(one => volumeSettings(one?.annotations).paths))]
+}
+
+export function volumeNameOf({ app, fn }: StoredFn): string {
+  return `${app.name}/${fn.name}`
+}

@@ -1,0 +1,96 @@
+/** The replicated record of a function's volume, and its state machine. Pure. */
+import * as is from '../base/shape.ts'
+
+export const volumesSince = 7
+
+export const snapshotReasons = ['periodic', 'manual', 'rollout', 'move', 'restore', 'copy'] as const
+export type SnapshotReason = (typeof snapshotReasons)[number]
+
+export type VolumeSnapshot = is.Infer<typeof isSnapshot>
+export const isSnapshot = is.object({
+  number: is.positive,
+  atMs: is.count,
+  reason: is.literal(...snapshotReasons),
+  /** The hash of the pack that lists the others. */
+  root: is.text,
+  /** Bytes by path. */
+  sizes: is.record(is.count),
+  copiedBytes: is.count,
+  pauseMs: is.count,
+})
+
+/** Bytes by hash. */
+export type PackSizes = Readonly<Record<string, number>>
+
+export interface StoredSnapshot extends VolumeSnapshot {
+  readonly packs: PackSizes
+}
+
+export interface Volume {
+  readonly id: string
+  /** `app/function` */
+  readonly name: string
+  readonly revision: number
+  readonly home: number
+  /** Counts the directories that the volume has had. */
+  readonly epoch: number
+  /** The latest epochs that ended with a snapshot of everything. */
+  readonly savedEpochs: readonly number[]
+  readonly phase: 'arriving' | 'open' | 'copying' | 'closing' | 'fenced'
+  /** The home obeys a lease from `promised` on. It sets `on` once it has seen that. */
+  readonly lease: 'off' | 'promised' | 'on'
+  readonly move?: { readonly to: number; readonly restores?: number | undefined } | undefined
+  /** Why the last move was given up. */
+  readonly failure?: string | undefined
+  readonly last?: VolumeSnapshot | undefined
+}
+
+export type VolumeChange = is.Infer<typeof isVolumeChange>
+export const isVolumeChange = is.union(
+  is.object({ do: is.literal('open'), failure: is.optional(is.text) }),
+  is.object({ do: is.literal('move'), to: is.positive, restores: is.optional(is.positive) }),
+  is.object({ do: is.literal('close') }),
+  is.object({ do: is.literal('hand-over') }),
+  is.object({ do: is.literal('fence') }),
+  is.object({ do: is.literal('take-over'), to: is.positive }),
+  is.object({ do: is.literal('lease'), lease: is.literal('off', 'promised', 'on') }),
+  is.object({
+    do: is.literal('snapshot'),
+    snapshot: isSnapshot,
+    packs: is.record(is.count),
+    drops: is.array(is.positive),
+  }),
+)
+
+const savedEpochsMax = 20
+
+/** Undefined if the volume's phase does not allow the change. */
+export function changedVolume(old: Volume, change: VolumeChange): Volume | undefined {
+  const { phase, move, epoch } = old
+  const next = (fields: Partial<Volume>) => ({ ...old, ...fields, revision: old.revision + 1 })
+  const arriveAt = (home: number, savedEpochs = old.savedEpochs) =>
+    next({ home, savedEpochs, epoch: epoch + 1, phase: 'arriving', move: undefined })
+  const withThisEpoch = [...old.savedEpochs, epoch].slice(-savedEpochsMax)
+  switch (change.do) {
+    case 'open':
+      return next({ phase: 'open', move: undefined, failure: change.failure })
+    case 'move':
+      if (phase !== 'open') return undefined
+      return next({ phase: 'copying', move: { to: change.to, restores: change.restores } })
+    case 'close':
+      return phase === 'copying' ? next({ phase: 'closing' }) : undefined
+    case 'hand-over':
+      return phase === 'closing' && move ? arriveAt(move.to, withThisEpoch) : undefined
+    case 'fence':
+      if (old.lease !== 'on' || phase === 'arriving') return undefined
+      return next({ phase: 'fenced', move: undefined })
+    case 'take-over':
+      return arriveAt(change.to, phase === 'arriving' ? withThisEpoch : undefined)
+    case 'lease':
+      return next({ lease: change.lease })
+    case 'snapshot':
+      if (phase === 'arriving' || change.snapshot.number <= (old.last?.number ?? 0))
+        return undefined
+      return next({ last: change.snapshot })
+  }
+}

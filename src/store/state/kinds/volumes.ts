@@ -1,0 +1,173 @@
+/** Volumes and their snapshots. They refer to no function, because they outlive it. */
+
+import * as is from '../../../base/shape.ts'
+import {
+  changedVolume,
+  isVolumeChange,
+  type StoredSnapshot,
+  type Volume,
+  volumesSince,
+} from '../../../model/volume.ts'
+import type { Applied } from '../applied.ts'
+import { conflict, done, rule } from '../kind.ts'
+import { type Row, type Rows, type Tx, text } from '../rows.ts'
+
+const tables = `
+CREATE TABLE IF NOT EXISTS volumes (
+  id TEXT PRIMARY KEY NOT NULL,
+  name TEXT NOT NULL UNIQUE,
+  record TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS volume_snapshots (
+  volume_id TEXT NOT NULL REFERENCES volumes (id) ON DELETE CASCADE,
+  number INTEGER NOT NULL,
+  record TEXT NOT NULL,
+  PRIMARY KEY (volume_id, number)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS volume_packs (
+  hash TEXT NOT NULL,
+  volume_id TEXT NOT NULL REFERENCES volumes (id) ON DELETE CASCADE,
+  PRIMARY KEY (hash, volume_id)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS deleted_volumes (id TEXT PRIMARY KEY NOT NULL) STRICT, WITHOUT ROWID;`
+
+/** The last snapshot of each volume. This query runs on the state in a backup. */
+export const lastSnapshotsSql =
+  'SELECT record, max(number) FROM volume_snapshots GROUP BY volume_id'
+
+const changed = done([{ kind: 'table', id: 'volumes' }])
+/** An id names a directory. */
+const isId = is.where(is.text, id => /^[\w-]{1,64}$/.test(id))
+const createShape = { id: isId, name: is.text, home: is.positive }
+const changeShape = { id: is.text, revision: is.count, change: isVolumeChange }
+
+const rules = {
+  'volume.create': rule(volumesSince, createShape, createVolume),
+  'volume.change': rule(volumesSince, changeShape, changeVolume),
+  'volume.delete': rule(volumesSince, { id: is.text }, (tx, { id }) => {
+    if (findVolume(tx, id) === undefined) return conflict('volume-not-found')
+    tx.run('DELETE FROM volumes WHERE id = ?', id)
+    // A node deletes files only for this row, and never because a row is missing.
+    tx.run('REPLACE INTO deleted_volumes VALUES (?)', id)
+    return changed
+  }),
+}
+
+const queries = (rows: Rows) => ({
+  volumes: () => allVolumes(rows),
+  /** Oldest first. */
+  volumeSnapshots: (id: string) => snapshotsOf(rows, id),
+  volumePacks: () =>
+    rows.all('SELECT DISTINCT hash FROM volume_packs').map(row => text(row, 'hash')),
+  /** The names of the volumes whose snapshots need the pack. */
+  volumesOfPack: (hash: string) =>
+    rows
+      .all('SELECT name FROM volume_packs JOIN volumes ON id = volume_id WHERE hash = ?', hash)
+      .map(row => text(row, 'name')),
+  hasHadVolumes: () =>
+    rows.get('SELECT 1 FROM volumes UNION ALL SELECT 1 FROM deleted_volumes') !== undefined,
+  isVolumeDeleted: (id: string) =>
+    rows.get('SELECT * FROM deleted_volumes WHERE id = ?', id) !== undefined,
+})
+
+export const volumes = { tables, rules, queries }
+
+/** For a restored backup, which has the last snapshot of each volume and no directory. */
+export function adoptVolumes(tx: Tx, nodeId: number): void {
+  for (const old of allVolumes(tx)) {
+    putVolume(tx, changedVolume(old, { do: 'take-over', to: nodeId }) ?? old)
+    const older = snapshotsOf(tx, old.id).slice(0, -1)
+    dropSnapshots(
+      tx,
+      old.id,
+      older.map(one => one.number),
+    )
+  }
+}
+
+function createVolume(tx: Tx, { id, name, home }: is.Fields<typeof createShape>): Applied {
+  const taken = tx.get('SELECT 1 FROM volumes WHERE id = ? OR name = ?', id, name.toWellFormed())
+  if (taken !== undefined) return conflict('volume-changed')
+  const volume: Volume = {
+    id,
+    name,
+    home,
+    revision: 0,
+    epoch: 1,
+    savedEpochs: [],
+    phase: 'arriving',
+    lease: 'off',
+  }
+  tx.run('INSERT INTO volumes VALUES (?, ?, ?)', id, name.toWellFormed(), JSON.stringify(volume))
+  return changed
+}
+
+function changeVolume(tx: Tx, { id, revision, change }: is.Fields<typeof changeShape>): Applied {
+  const old = findVolume(tx, id)
+  if (old === undefined) return conflict('volume-not-found')
+  let next = old.revision === revision ? changedVolume(old, change) : undefined
+  if (next === undefined) return conflict('volume-changed')
+  // A node that has been drained of its volumes may be removed at any moment.
+  const isActive = tx.get('SELECT * FROM nodes WHERE id = ?', next.home)?.state === 'active'
+  if (next.home !== old.home && !isActive) return conflict('node-draining')
+  if (change.do === 'snapshot') {
+    addSnapshot(tx, id, { ...change.snapshot, packs: change.packs })
+    dropSnapshots(tx, id, change.drops)
+  }
+  if (change.do === 'hand-over' && old.move?.restores !== undefined) {
+    const restored = snapshotsOf(tx, id).find(one => one.number === old.move?.restores)
+    if (restored === undefined || old.last === undefined) return conflict('volume-not-found')
+    const { root, sizes, packs } = restored
+    const last = { ...old.last, number: old.last.number + 1, root, sizes, copiedBytes: 0 }
+    addSnapshot(tx, id, { ...last, packs })
+    next = { ...next, last }
+  }
+  putVolume(tx, next)
+  return changed
+}
+
+function addSnapshot(tx: Tx, id: string, snapshot: StoredSnapshot): void {
+  tx.run(
+    'INSERT INTO volume_snapshots VALUES (?, ?, ?)',
+    id,
+    snapshot.number,
+    JSON.stringify(snapshot),
+  )
+  for (const hash of Object.keys(snapshot.packs)) {
+    tx.run('INSERT INTO volume_packs VALUES (?, ?) ON CONFLICT DO NOTHING', hash, id)
+  }
+}
+
+function dropSnapshots(tx: Tx, id: string, numbers: readonly number[]): void {
+  const all = snapshotsOf(tx, id)
+  const kept = all.filter(one => !numbers.includes(one.number)).reverse()
+  for (const { number, packs } of all.filter(one => !kept.includes(one))) {
+    tx.run('DELETE FROM volume_snapshots WHERE volume_id = ? AND number = ?', id, number)
+    for (const hash of Object.keys(packs)) {
+      if (kept.some(one => hash in one.packs)) continue
+      tx.run('DELETE FROM volume_packs WHERE hash = ? AND volume_id = ?', hash, id)
+    }
+  }
+}
+
+function putVolume(tx: Tx, volume: Volume): void {
+  tx.run('UPDATE volumes SET record = ? WHERE id = ?', JSON.stringify(volume), volume.id)
+}
+
+function findVolume(rows: Rows, id: string): Volume | undefined {
+  const row = rows.get('SELECT * FROM volumes WHERE id = ?', id)
+  return row && recordOf<Volume>(row)
+}
+
+function allVolumes(rows: Rows): Volume[] {
+  return rows.all('SELECT * FROM volumes ORDER BY name').map(recordOf<Volume>)
+}
+
+function snapshotsOf(rows: Rows, id: string): StoredSnapshot[] {
+  const sql = 'SELECT * FROM volume_snapshots WHERE volume_id = ? ORDER BY number'
+  return rows.all(sql, id).map(recordOf<StoredSnapshot>)
+}
+
+function recordOf<T>(row: Row): T {
+  return JSON.parse(text(row, 'record'))
+}

@@ -1,0 +1,94 @@
+/** The tar in which `fnd volumes cp` sends one file or directory, in either direction. */
+
+import { on } from 'node:events'
+import { chmodSync, createReadStream, createWriteStream } from 'node:fs'
+import { lstat, mkdir, readdir, readlink, symlink, utimes } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { PassThrough, Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import tar, { type Headers } from 'tar-stream'
+import { FndError } from '../base/errors.ts'
+
+const linksMax = 20_000
+
+/** Links are sent as links. Sockets, pipes and devices are left out. */
+export async function* packPath(path: string, name: string): AsyncGenerator<Uint8Array> {
+  const pack = tar.pack()
+  // The library's own iterator would wait forever if the reader disconnects.
+  const out = pack.pipe(new PassThrough())
+  const aborter = new AbortController()
+  const add = async (source: Buffer, name: string): Promise<void> => {
+    aborter.signal.throwIfAborted()
+    const stats = await lstat(source)
+    const header = { name, mode: stats.mode & 0o777, mtime: stats.mtime }
+    if (stats.isSymbolicLink()) {
+      pack.entry({ ...header, type: 'symlink', linkname: await readlink(source) })
+    } else if (stats.isFile()) {
+      const entry = pack.entry({ ...header, size: stats.size })
+      await pipeline(createReadStream(source), entry, { signal: aborter.signal })
+    } else if (stats.isDirectory()) {
+      pack.entry({ ...header, type: 'directory' })
+      for (const child of await readdir(source, 'latin1')) {
+        const suffix = Buffer.from(`/${child}`, 'latin1')
+        await add(Buffer.concat([source, suffix]), name + suffix.toString())
+      }
+    }
+  }
+  pack.on('error', cause => out.destroy(cause))
+  const packing = add(Buffer.from(path), name).then(
+    () => pack.finalize(),
+    cause => out.destroy(cause),
+  )
+  try {
+    yield* out
+  } finally {
+    aborter.abort()
+    pack.destroy()
+    await packing
+  }
+}
+
+/** Unpacks a hostile tar into an empty directory. `admit` throws to refuse more bytes. */
+export async function unpackInto(
+  chunks: AsyncIterable<Uint8Array>,
+  dir: string,
+  admit?: (bytes: number) => void,
+): Promise<void> {
+  const extract = tar.extract()
+  // An error may follow the one that has ended the loop.
+  extract.on('error', () => undefined)
+  const source = Readable.from(chunks, { highWaterMark: 1 })
+  source.on('error', cause => extract.destroy(cause)).pipe(extract)
+  const links: [target: string, path: string][] = []
+  try {
+    for await (const [header, entry, next] of on(extract, 'entry', { close: ['finish'] })) {
+      const { name, type, size = 0, mode = 0o644, mtime = new Date(), linkname } = header as Headers
+      const path = join(dir, name)
+      if (!path.startsWith(join(dir, '/'))) throw refusal(`${name} leads out of the directory`)
+      admit?.(Math.max(size, 4096))
+      await mkdir(type === 'directory' ? path : dirname(path), { recursive: true })
+      if (type === 'file') {
+        await pipeline(entry, createWriteStream(path, { flags: 'wx' }))
+        await utimes(path, mtime, mtime)
+        chmodSync(path, (mode & 0o777) | 0o600)
+        next()
+        continue
+      }
+      if (type === 'directory') chmodSync(path, (mode & 0o777) | 0o700)
+      else if (type === 'symlink' && linkname && linkname.length < 4096)
+        links.push([linkname, path])
+      else throw refusal(`${name} is not a file, a directory or a symbolic link`)
+      if (links.length > linksMax) throw refusal(`one copy can have at most ${linksMax} links`)
+      entry.resume()
+      next()
+    }
+  } finally {
+    source.destroy()
+  }
+  // Every directory exists by now, so nothing is created through a link.
+  for (const [target, path] of links) await symlink(target, path)
+}
+
+function refusal(detail: string): FndError {
+  return new FndError('volume-refused', { detail })
+}

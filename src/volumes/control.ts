@@ -1,0 +1,119 @@
+/** Follows the rows of volumes: as the home of some, and as the leader for all. */
+
+import { ignoreOperational } from '../base/errors.ts'
+import { contain, every } from '../base/faults.ts'
+import { joinOrRun, Lanes, SingleFlight } from '../base/serial.ts'
+import type { Volume } from '../model/volume.ts'
+import { Arrivals } from './arrivals.ts'
+import { leaderStep, leaseMs } from './decide.ts'
+import { Home, type HomeDeps } from './home.ts'
+import type { VolumeDeps } from './ports.ts'
+import { VolumeView } from './view.ts'
+
+const tickMs = 250
+const renewEveryMs = leaseMs / 5
+/** A process that has stood still for this long may have been given up. */
+const stallMs = 2000
+/** How long it then holds calls, if no majority confirms that it is still the home. */
+const doubtMs = 10_000
+
+export class VolumeControl implements Disposable {
+  readonly view: VolumeView
+  /** By the name of the volume. */
+  readonly homes = new Map<string, Home>()
+  readonly #deps: HomeDeps
+  readonly #timer: Disposable
+  readonly #reads: SingleFlight<void>
+  readonly #steps = new Map<string, Promise<void>>()
+  readonly #seen = new Map<string, { readonly revision: number; readonly atMs: number }>()
+  /** Counts this node's attempts to place a volume, so that each failure tries another target. */
+  #attempts = 0
+  #tickedMs: number
+  #stalledMs = -Infinity
+  #isWaking = false
+  #isClosed = false
+
+  constructor(deps: VolumeDeps) {
+    const { clock, readBarrier } = deps.cluster
+    const view = new VolumeView(deps.cluster, () => this.wake())
+    this.view = view
+    this.#deps = { ...deps, view, arrivals: new Arrivals(deps, view), lanes: new Lanes(4) }
+    this.#reads = new SingleFlight(() =>
+      readBarrier.linearize().then(() => this.wake(), ignoreOperational),
+    )
+    this.#tickedMs = clock.monotonicMs()
+    this.#timer = every(clock, 'keeping volumes', tickMs, () => this.#tick())
+    this.wake()
+  }
+
+  /** Whether this process has been suspended, and does not know yet what happened meanwhile. */
+  get isInDoubt(): boolean {
+    const { clock, readBarrier } = this.#deps.cluster
+    const nowMs = clock.monotonicMs()
+    if (nowMs - this.#tickedMs > stallMs) return true
+    return readBarrier.confirmedMs < this.#stalledMs && nowMs - this.#stalledMs < doubtMs
+  }
+
+  wake(): void {
+    if (this.#isWaking) return
+    this.#isWaking = true
+    this.#deps.cluster.clock.soon(() => {
+      this.#isWaking = false
+      contain({ operation: 'keeping volumes' }, () => this.#tick())
+    })
+  }
+
+  [Symbol.dispose](): void {
+    this.#isClosed = true
+    this.#timer[Symbol.dispose]()
+    for (const home of this.homes.values()) home.end()
+  }
+
+  #tick(): void {
+    if (this.#isClosed) return
+    const { clock, nodeId, readBarrier, store } = this.#deps.cluster
+    const nowMs = clock.monotonicMs()
+    if (nowMs - this.#tickedMs > stallMs) this.#stalledMs = nowMs
+    this.#tickedMs = nowMs
+    this.view.watchPeers()
+    this.#deps.arrivals.sweep()
+    for (const [name, home] of this.homes) {
+      if (home.volume !== undefined) continue
+      this.homes.delete(name)
+      home.end()
+    }
+    const own = this.view.all().filter(({ home }) => home === nodeId)
+    const hasCaughtUp = Number.isFinite(readBarrier.confirmedMs)
+    const isLeaseDue =
+      nowMs - readBarrier.confirmedMs > renewEveryMs && own.some(({ lease }) => lease !== 'off')
+    if (own.length > 0 && (!hasCaughtUp || isLeaseDue || this.isInDoubt)) void this.#reads.run()
+    for (const volume of hasCaughtUp ? own : []) {
+      const home = this.homes.get(volume.name) ?? new Home(this.#deps, volume)
+      this.homes.set(volume.name, home)
+      contain({ operation: 'keeping a volume' }, () => home.advance())
+    }
+    if (store.member.lead !== nodeId) return this.#seen.clear()
+    for (const volume of this.view.all()) this.#lead(volume, nowMs)
+  }
+
+  #lead(volume: Volume, nowMs: number): void {
+    const { view, users, log } = this.#deps
+    const { id, name, home, revision } = volume
+    if (this.#seen.get(id)?.revision !== revision) this.#seen.set(id, { revision, atMs: nowMs })
+    const step = leaderStep(volume, {
+      silentMs: view.silentMs(home),
+      isHomeActive: view.node(home)?.state === 'active',
+      failsOver: users.settingsOf(name).failsOver,
+      unchangedMs: nowMs - (this.#seen.get(id)?.atMs ?? nowMs),
+    })
+    if (step === undefined || view.candidates().length === 0) return
+    const take = async () => {
+      const candidates = view.candidates(await users.fittingNodes(name)).filter(one => one !== home)
+      const to = candidates[volume.failure ? ++this.#attempts % candidates.length : 0]
+      if (to === undefined) return
+      await view.change(volume, step === 'fence' ? { do: step } : { do: step, to })
+      log.info({ volume: name, step, from: home, to }, 'moving a volume off a drained or lost node')
+    }
+    void joinOrRun(this.#steps, id, () => take().catch(ignoreOperational))
+  }
+}

@@ -1,0 +1,54 @@
+/** What the home and the leader do next for a volume. Pure. */
+import type { Volume } from '../model/volume.ts'
+
+export const leaseMs = 10_000
+/** Allows for clocks that run at different rates, and for the time that a kill takes. */
+const fenceMs = leaseMs + 3000
+/** How long a home must have been silent before the leader acts. */
+const lostAfterMs = 10_000
+
+/** `confirmedAgoMs` is the age of the home's last linearizable read. */
+export function isFenced({ phase, lease }: Volume, confirmedAgoMs: number): boolean {
+  return phase === 'fenced' || (lease !== 'off' && confirmedAgoMs >= leaseMs)
+}
+
+export function mayWrite(volume: Volume, confirmedAgoMs: number): boolean {
+  const isServing = volume.phase === 'open' || volume.phase === 'copying'
+  return isServing && !isFenced(volume, confirmedAgoMs)
+}
+
+/** Undefined if the row agrees with the setting. */
+export function nextLease({ lease }: Volume, failsOver: boolean): Volume['lease'] | undefined {
+  if (lease === (failsOver ? 'on' : 'off')) return undefined
+  if (!failsOver) return 'off'
+  return lease === 'off' ? 'promised' : 'on'
+}
+
+export interface LeaderFacts {
+  /** Undefined if the home is connected. */
+  readonly silentMs: number | undefined
+  readonly isHomeActive: boolean
+  readonly failsOver: boolean
+  /** For how long this node has known the row's revision. */
+  readonly unchangedMs: number
+}
+
+/** The pause before a move that failed is tried again. */
+const retryMs = 5000
+
+export function leaderStep(
+  volume: Volume,
+  facts: LeaderFacts,
+): 'move' | 'fence' | 'take-over' | undefined {
+  const { phase, lease, last, failure } = volume
+  const { silentMs, isHomeActive, failsOver, unchangedMs } = facts
+  if (silentMs === undefined) {
+    const isDue = failure === undefined || unchangedMs >= retryMs
+    return !isHomeActive && phase === 'open' && isDue ? 'move' : undefined
+  }
+  if (silentMs < lostAfterMs) return undefined
+  if (phase === 'arriving') return 'take-over'
+  if (!failsOver || lease !== 'on' || last === undefined) return undefined
+  if (phase !== 'fenced') return 'fence'
+  return unchangedMs >= fenceMs ? 'take-over' : undefined
+}

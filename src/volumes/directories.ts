@@ -1,0 +1,185 @@
+/**
+ * This node's directories of volumes:
+ *
+ *   volumes/<id>/<epoch>/files/<path>/   what the app sees; slashes in the path are encoded
+ *   volumes/<id>/<epoch>/catalog.db      the index of its last snapshot
+ *   volumes/scratch/<random>/            copies that are being built, read or deleted
+ */
+
+import { existsSync, mkdirSync, readdirSync, renameSync } from 'node:fs'
+import { rename, rm } from 'node:fs/promises'
+import { dirname, join, resolve } from 'node:path'
+import { FndError } from '../base/errors.ts'
+import { fsyncDir, fsyncDirSync, makeDir } from '../base/fsync.ts'
+import type { Logger } from '../base/log.ts'
+import type { Packs } from '../cluster/files/packs.ts'
+import type { StoredSnapshot, Volume } from '../model/volume.ts'
+import type { Captured } from './disk/capture.ts'
+import type { CheckoutRequest } from './disk/checkout.ts'
+import { VolumeThread } from './disk/thread-client.ts'
+import type { CaptureOptions, VolumeDisk } from './ports.ts'
+
+/** The directory that a move is building here. */
+interface Staged {
+  readonly dir: string
+  readonly verified: Set<string>
+}
+
+export interface Scratch extends AsyncDisposable {
+  readonly dir: string
+}
+
+/** Where a path of the volume is below an epoch's directory, or below a copy. */
+export function sourceOf(dir: string, path: string): string {
+  return join(dir, 'files', encodeURIComponent(path))
+}
+
+export class Directories implements VolumeDisk, Disposable {
+  readonly root: string
+  readonly #packs: Packs
+  readonly #log: Logger
+  /** Each job has a thread of its own, so that a huge volume holds up no other. */
+  readonly #threads = new Set<VolumeThread>()
+  readonly #idle: VolumeThread[] = []
+  readonly #staged = new Map<string, Staged>()
+  #isClosed = false
+
+  constructor(dataDir: string, packs: Packs, log: Logger) {
+    this.root = resolve(dataDir, 'volumes')
+    this.#packs = packs
+    this.#log = log
+    const scratch = join(this.root, 'scratch')
+    mkdirSync(scratch, { recursive: true, mode: 0o700 })
+    fsyncDirSync(dataDir)
+    for (const name of readdirSync(scratch)) void this.#delete(join(scratch, name))
+  }
+
+  dirOf({ id, epoch }: Pick<Volume, 'id' | 'epoch'>): string {
+    return join(this.root, id, String(epoch))
+  }
+
+  has(volume: Volume): boolean {
+    return existsSync(join(this.dirOf(volume), 'files'))
+  }
+
+  list(): Pick<Volume, 'id' | 'epoch'>[] {
+    const ids = readdirSync(this.root, { withFileTypes: true }).filter(one => one.isDirectory())
+    return ids.flatMap(({ name: id }) =>
+      readdirSync(join(this.root, id)).flatMap(name =>
+        /^\d+$/.test(name) ? { id, epoch: Number(name) } : [],
+      ),
+    )
+  }
+
+  readonly run: VolumeThread['call'] = (name, ...args) =>
+    this.#withThread(thread => thread.call(name, ...args))
+
+  async capture(volume: Volume, { frozen, ...options }: CaptureOptions): Promise<Captured> {
+    const { files, dir: packsDir } = this.#packs
+    const damaged = Array.from(files.damaged.entries(), ([hash]) => hash)
+    const dir = this.dirOf(volume)
+    const captured = await this.#withThread(async thread => {
+      thread.isPinned = true
+      try {
+        const hasChanges = await thread.call('copyAhead', { ...options, dir, packsDir, damaged })
+        if (hasChanges) await frozen(() => thread.call('copyRest'))
+        return await thread.call('finishCapture')
+      } finally {
+        thread.isPinned = false
+        await thread.call('endCapture')
+      }
+    }).catch(async error => {
+      // The catalog may be damaged, and the next snapshot can do without it.
+      const isSuspect =
+        /^(SQLite|Syntax|Assertion)Error/.test(error.detail) && error.code !== 'disk-full'
+      if (isSuspect) await rm(join(dir, 'catalog.db'), { force: true })
+      throw error
+    })
+    // A damaged pack that is in use again has just been written anew.
+    for (const hash of damaged) if (hash in captured.packs) files.damaged.markRepaired(hash)
+    await this.#packs.replicate(Object.keys(captured.packs))
+    return captured
+  }
+
+  async stage(id: string, snapshot: StoredSnapshot): Promise<void> {
+    const staged = this.#staged.get(id) ?? { dir: this.#newScratchDir(), verified: new Set() }
+    this.#staged.set(id, staged)
+    await this.#checkOut(snapshot, staged, { isDurable: true })
+  }
+
+  async install(volume: Volume): Promise<void> {
+    const dir = this.#staged.get(volume.id)?.dir ?? this.#newScratchDir()
+    await this.run('sealCheckout', dir)
+    await (volume.last === undefined ? fsyncDir(dir) : this.run('syncFileSystem', dir))
+    const target = this.dirOf(volume)
+    await makeDir(dirname(target), 0o700)
+    await rename(dir, target)
+    this.#staged.delete(volume.id)
+    await fsyncDir(dirname(target))
+  }
+
+  unstage(id: string): void {
+    const staged = this.#staged.get(id)
+    this.#staged.delete(id)
+    if (staged !== undefined) void this.#delete(staged.dir)
+  }
+
+  scratch(): Scratch {
+    const dir = this.#newScratchDir()
+    mkdirSync(dir)
+    return { dir, [Symbol.asyncDispose]: () => this.#delete(dir) }
+  }
+
+  /** Fills a scratch directory from a snapshot. Rejects with `FndError`. */
+  async copyTo(dir: string, snapshot: StoredSnapshot | undefined, only?: string): Promise<void> {
+    if (snapshot === undefined) return void mkdirSync(join(dir, 'files'))
+    await this.#checkOut(snapshot, { dir, verified: new Set() }, { isDurable: false, only })
+    await this.run('sealCheckout', dir)
+  }
+
+  /** The directory is gone at once, and its space is freed in the background. */
+  discard(dir: string): void {
+    const doomed = this.#newScratchDir()
+    renameSync(dir, doomed)
+    void this.#delete(doomed)
+  }
+
+  [Symbol.dispose](): void {
+    this.#isClosed = true
+    for (const thread of this.#threads) thread[Symbol.dispose]()
+  }
+
+  async #checkOut(
+    { root, packs }: StoredSnapshot,
+    { dir, verified }: Staged,
+    options: Pick<CheckoutRequest, 'isDurable' | 'only'>,
+  ): Promise<void> {
+    using _ = this.#packs.keep(Object.keys(packs))
+    for (const hash of Object.keys(packs)) {
+      if (!verified.has(hash)) await this.#packs.ensure(hash)
+      verified.add(hash)
+    }
+    await this.run('checkOut', { ...options, dir, root, packsDir: this.#packs.dir })
+  }
+
+  #newScratchDir(): string {
+    return join(this.root, 'scratch', crypto.randomUUID())
+  }
+
+  async #delete(dir: string): Promise<void> {
+    await this.run('removeTree', dir).catch(({ message: reason }) => {
+      if (!this.#isClosed) this.#log.warn({ dir, reason }, 'cannot delete a copy of a volume')
+    })
+  }
+
+  async #withThread<T>(job: (thread: VolumeThread) => Promise<T>): Promise<T> {
+    if (this.#isClosed) throw new FndError('shutting-down')
+    const thread = this.#idle.pop() ?? new VolumeThread()
+    this.#threads.add(thread)
+    try {
+      return await job(thread)
+    } finally {
+      this.#idle.push(thread)
+    }
+  }
+}

@@ -1,0 +1,164 @@
+/** Takes a snapshot in three steps, of which only the second needs the app to stand still. */
+
+import { existsSync, utimesSync } from 'node:fs'
+import { join } from 'node:path'
+import { assert, FndError } from '../../base/errors.ts'
+import type { StoredSnapshot } from '../../model/volume.ts'
+import { Catalog } from './catalog.ts'
+import { type PackRange, pageCount, type SnapshotRoot } from './format.ts'
+import { PackWriter, packBytesMax } from './pack-writer.ts'
+import { Scan } from './scan.ts'
+
+export interface CaptureRequest {
+  /** Holds `files` and their catalog. */
+  readonly dir: string
+  readonly packsDir: string
+  readonly damaged: readonly string[]
+  readonly limitBytes: number
+  /** Whether there is time to replace wasteful packs. */
+  readonly compacts: boolean
+}
+
+export type Captured = Pick<StoredSnapshot, 'root' | 'packs' | 'sizes' | 'copiedBytes'>
+
+const scansMax = 3
+/** After a longer scan, too much may have changed again for a short pause. */
+const shortScanMs = 500
+const smallPacksMax = 64
+const wastedBytesMin = 2 ** 20
+const pageBytesMax = 16 * 2 ** 20
+
+/** The bytes that the index uses of each pack. */
+const usageSql = `SELECT pack, sum(bytes) FROM (
+  SELECT value ->> 1 AS pack, value ->> 3 AS bytes FROM parts, json_each(extents)
+  UNION ALL SELECT location ->> 0, location ->> 2 FROM pages
+) GROUP BY pack`
+
+export class Capture implements Disposable {
+  readonly #request: CaptureRequest
+  readonly #catalog: Catalog
+  readonly #writer: PackWriter
+  #retired: ReadonlySet<number> = new Set()
+  #sizes: Captured['sizes'] = {}
+
+  constructor(request: CaptureRequest) {
+    this.#request = request
+    this.#writer = new PackWriter(join(request.dir, 'drafts'))
+    this.#catalog = new Catalog(request.dir)
+  }
+
+  /** Returns false if nothing has changed, so that the last snapshot is still exact. */
+  copyAhead(): boolean {
+    this.#retirePacks()
+    for (let count = 0; count < scansMax; count++) {
+      const startMs = performance.now()
+      this.#scan()
+      if (performance.now() - startMs < shortScanMs) break
+    }
+    return this.#hasChanges()
+  }
+
+  copyRest(): void {
+    this.#writer.flushesEarly = false
+    this.#scan()
+  }
+
+  finish(): Captured {
+    const [catalog, writer] = [this.#catalog, this.#writer]
+    const { packsDir } = this.#request
+    const hasChanges = this.#hasChanges()
+    const pages = Array.from({ length: pageCount }, (_, page) => this.#storePage(page))
+    if (hasChanges) this.#updatePacks()
+    const packs = catalog.packs()
+    writer.append(Buffer.from(JSON.stringify({ version: 1, packs, pages } satisfies SnapshotRoot)))
+    const [root] = writer.publish(packsDir)
+    assert(root !== undefined, 'the root is a pack')
+    catalog.commit()
+    return {
+      root: root.hash,
+      packs: Object.fromEntries([root, ...packs].map(({ hash, bytes }) => [hash, bytes])),
+      sizes: this.#sizes,
+      copiedBytes: hasChanges ? writer.bytes : 0,
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.#catalog[Symbol.dispose]()
+    this.#writer[Symbol.dispose]()
+  }
+
+  #hasChanges(): boolean {
+    return this.#catalog.value('SELECT count(*) FROM pages') !== pageCount
+  }
+
+  #scan(): void {
+    const { dir, limitBytes } = this.#request
+    const scan = new Scan({
+      catalog: this.#catalog,
+      writer: this.#writer,
+      retired: this.#retired,
+      readBytesMax: 2 * limitBytes + 2 ** 30,
+    })
+    this.#sizes = scan.run(join(dir, 'files'))
+  }
+
+  #updatePacks(): void {
+    const catalog = this.#catalog
+    catalog.addPacks(this.#writer.publish(this.#request.packsDir))
+    const used = new Map(catalog.rows<[number, number]>(usageSql))
+    assert(this.#retired.isDisjointFrom(used), 'no chunk stays in a retired pack')
+    for (const { id } of catalog.packs()) {
+      catalog.run('UPDATE packs SET used = ? WHERE id = ?', used.get(id) ?? 0, id)
+    }
+    catalog.run('DELETE FROM packs WHERE used = 0')
+  }
+
+  #retirePacks(): void {
+    const catalog = this.#catalog
+    const { packsDir, damaged, compacts } = this.#request
+    const lost = catalog
+      .packs()
+      .filter(({ hash }) => damaged.includes(hash) || !renew(join(packsDir, hash)))
+    this.#retired = new Set([...lost.map(({ id }) => id), ...(compacts ? this.#wasteful() : [])])
+    if (this.#retired.size === 0) return
+    const ids = JSON.stringify([...this.#retired])
+    const isRetired = 'IN (SELECT value FROM json_each(?))'
+    const users = `SELECT parts.path FROM parts, json_each(extents) WHERE value ->> 1 ${isRetired}`
+    catalog.run(`UPDATE entries SET must_read = 1 WHERE path IN (${users})`, ids)
+    catalog.run(`DELETE FROM pages WHERE location ->> 0 ${isRetired}`, ids)
+  }
+
+  #wasteful(): number[] {
+    const idsWhere = (condition: string, bytes: number) =>
+      this.#catalog
+        .rows<[number]>(`SELECT id FROM packs WHERE ${condition} ORDER BY used`, bytes)
+        .flat()
+    const small = idsWhere('bytes < ?', packBytesMax / 2)
+    const merged = small.length > smallPacksMax ? small.slice(0, -smallPacksMax / 2) : []
+    return [...merged, ...idsWhere('bytes - used > max(used, ?)', wastedBytesMin)]
+  }
+
+  #storePage(number: number): PackRange | null {
+    const catalog = this.#catalog
+    const stored = catalog.value<string>('SELECT location FROM pages WHERE page = ?', number)
+    if (stored !== undefined) return JSON.parse(stored)
+    const sizeSql = 'SELECT sum(length(path) + length(attributes)) FROM entries WHERE page = ?'
+    if ((catalog.value<number>(sizeSql, number) ?? 0) > pageBytesMax) {
+      throw new FndError('volume-full', { detail: 'the names of its files are too long' })
+    }
+    const page = catalog.page(number)
+    const isEmpty = page.entries.length + page.parts.length === 0
+    const location = isEmpty
+      ? null
+      : this.#writer.append(Bun.zstdCompressSync(JSON.stringify(page)))
+    catalog.run('INSERT INTO pages VALUES (?, ?)', number, JSON.stringify(location))
+    return location
+  }
+}
+
+/** Protects a pack from collection for a while. False if it is gone. */
+function renew(path: string): boolean {
+  if (!existsSync(path)) return false
+  utimesSync(path, new Date(), new Date())
+  return true
+}

@@ -1,0 +1,146 @@
+/**
+ * The index of the last snapshot of a local directory, with what is needed to find changes. It is a
+ * cache: without it, the next snapshot copies everything. Changes count only after `commit`.
+ */
+import { Database, type SQLQueryBindings, type Statement } from 'bun:sqlite'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { type IndexPage, type PackRow, pageNumberOf, parentPathOf } from './format.ts'
+
+const tables = `
+CREATE TABLE IF NOT EXISTS entries (
+  path TEXT PRIMARY KEY, parent TEXT, page INTEGER, attributes TEXT, inode INTEGER,
+  must_read INTEGER
+) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS entries_by_parent ON entries (parent, inode);
+CREATE INDEX IF NOT EXISTS entries_by_page ON entries (page);
+CREATE INDEX IF NOT EXISTS entries_by_inode ON entries (inode);
+CREATE INDEX IF NOT EXISTS entries_to_read ON entries (must_read, parent, inode)
+  WHERE must_read = 1;
+CREATE TABLE IF NOT EXISTS parts (
+  path TEXT, number INTEGER, page INTEGER, extents TEXT, hashes BLOB, PRIMARY KEY (path, number)
+);
+CREATE INDEX IF NOT EXISTS parts_by_page ON parts (page);
+-- A page that has changed has no row.
+CREATE TABLE IF NOT EXISTS pages (page INTEGER PRIMARY KEY, location TEXT);
+CREATE TABLE IF NOT EXISTS packs (id INTEGER PRIMARY KEY, hash TEXT, bytes INTEGER, used INTEGER);
+CREATE TABLE IF NOT EXISTS scan (seed INTEGER, boot TEXT, wall_ms REAL, uptime_ms REAL);
+INSERT INTO scan SELECT abs(random() >> 12), '', 0, 0 WHERE NOT EXISTS (SELECT 1 FROM scan);`
+
+export interface FilePart {
+  readonly extents: string
+  /** One for each chunk. */
+  readonly hashes: BigUint64Array
+}
+
+export class Catalog implements Disposable {
+  readonly #db: Database
+  readonly #statements = new Map<string, Statement>()
+  readonly #seed: bigint
+
+  constructor(dir: string) {
+    this.#db = openDatabase(join(dir, 'catalog.db'))
+    this.#seed = BigInt(this.value<number>('SELECT seed FROM scan') ?? 0)
+  }
+
+  rows<Values extends readonly unknown[]>(sql: string, ...values: SQLQueryBindings[]): Values[] {
+    return this.#prepare(sql).values(...values) as unknown as Values[]
+  }
+
+  value<T>(sql: string, ...values: SQLQueryBindings[]): T | undefined {
+    return this.rows<[T]>(sql, ...values)[0]?.[0]
+  }
+
+  /** Yields the first column without holding all rows. */
+  *paths(sql: string): Generator<string> {
+    for (const row of this.#prepare(sql).iterate()) yield (row as { path: string }).path
+  }
+
+  run(sql: string, ...values: SQLQueryBindings[]): void {
+    this.#prepare(sql).run(...values)
+  }
+
+  hashOf(chunk: Uint8Array): bigint {
+    return Bun.hash.wyhash(chunk, this.#seed)
+  }
+
+  attributesOf(path: string): string | undefined {
+    return this.value('SELECT attributes FROM entries WHERE path = ?', path)
+  }
+
+  putEntry(path: string, attributes: string, inode: number, mustRead = false): void {
+    const sql = 'REPLACE INTO entries VALUES (?, ?, ?, ?, ?, ?)'
+    this.run(sql, path, parentPathOf(path), pageNumberOf(path), attributes, inode, mustRead)
+  }
+
+  partNumbersOf(path: string): number[] {
+    return this.rows<[number]>('SELECT number FROM parts WHERE path = ?', path).flat()
+  }
+
+  part(path: string, number: number): FilePart | undefined {
+    const sql = 'SELECT extents, hashes FROM parts WHERE path = ? AND number = ?'
+    const [row] = this.rows<[string, Uint8Array]>(sql, path, number)
+    return row && { extents: row[0], hashes: new BigUint64Array(row[1].slice().buffer) }
+  }
+
+  putPart(path: string, number: number, { extents, hashes }: FilePart): void {
+    const sql = 'REPLACE INTO parts VALUES (?, ?, ?, ?, ?)'
+    this.run(sql, path, number, pageNumberOf(path, number), extents, new Uint8Array(hashes.buffer))
+  }
+
+  page(page: number): IndexPage {
+    return {
+      entries: this.rows('SELECT path, attributes FROM entries WHERE page = ?', page),
+      parts: this.rows('SELECT path, number, extents FROM parts WHERE page = ?', page),
+    }
+  }
+
+  packs(): PackRow[] {
+    return this.#prepare('SELECT id, hash, bytes FROM packs ORDER BY id').all() as PackRow[]
+  }
+
+  addPacks(packs: readonly PackRow[]): void {
+    for (const { id, hash, bytes } of packs)
+      this.run('INSERT INTO packs VALUES (?1, ?2, ?3, ?3)', id, hash, bytes)
+  }
+
+  /** Records that a scan begins. Files that have changed since the last have at least this time. */
+  beginScan(): number {
+    const uptimeMs = () => Number.parseFloat(readFileSync('/proc/uptime', 'utf8')) * 1000
+    const boot = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8')
+    const sql = 'SELECT wall_ms, uptime_ms FROM scan WHERE boot = ?'
+    const [last] = this.rows<[number, number]>(sql, boot)
+    this.run('UPDATE scan SET boot = ?, wall_ms = ?, uptime_ms = ?', boot, Date.now(), uptimeMs())
+    // A power cut can undo writes and leave the times of their files.
+    if (last === undefined) return 0
+    // The clock may have been set back.
+    const passedMs = uptimeMs() - last[1]
+    return Math.min(last[0], Date.now() - passedMs)
+  }
+
+  commit(): void {
+    this.#db.run('COMMIT')
+  }
+
+  [Symbol.dispose](): void {
+    for (const statement of this.#statements.values()) statement.finalize()
+    this.#db.close()
+  }
+
+  #prepare(sql: string): Statement {
+    const statement = this.#statements.get(sql) ?? this.#db.prepare(sql)
+    this.#statements.set(sql, statement)
+    return statement
+  }
+}
+
+function openDatabase(path: string): Database {
+  const db = new Database(path)
+  try {
+    db.run(`PRAGMA cache_size = -8000; BEGIN; ${tables}`)
+    return db
+  } catch (cause) {
+    db.close()
+    throw cause
+  }
+}

@@ -1,0 +1,70 @@
+/** Moves copied files to their destination. Nothing else may change either side meanwhile. */
+
+import {
+  closeSync,
+  lchownSync,
+  lstatSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readSync,
+  renameSync,
+  unlinkSync,
+} from 'node:fs'
+import { basename, join } from 'node:path'
+import { FndError } from '../../base/errors.ts'
+
+/** SQLite would apply these files of the old database to the new one. */
+const journalSuffixes = ['-wal', '-shm', '-journal']
+
+/**
+ * `source` holds one file or directory, which goes to `names` below `base`. A directory's content
+ * is added to what is there. A file goes into an existing directory, or else gets that name.
+ */
+export function mergeInto(source: string, base: string, names: readonly string[]): void {
+  const [name, ...others] = readdirSync(source)
+  if (name === undefined || others.length > 0) throw refusal('expected one file or directory')
+  const from = join(source, name)
+  let to = base
+  for (const next of names) {
+    if (kindOf(to) === undefined) {
+      mkdirSync(to)
+      const { uid, gid } = lstatSync(from)
+      lchownSync(to, uid, gid)
+    }
+    if (kindOf(to) !== 'directory') throw refusal(`${basename(to)} is not a directory`)
+    to = join(to, next)
+  }
+  move(from, kindOf(from) === 'other' && kindOf(to) === 'directory' ? join(to, name) : to)
+}
+
+function move(from: string, to: string): void {
+  if (kindOf(to) === 'directory') {
+    if (kindOf(from) !== 'directory') throw refusal(`${basename(to)} is a directory`)
+    // In this order, a database comes before its own journals.
+    for (const name of readdirSync(from).sort()) move(join(from, name), join(to, name))
+    return
+  }
+  const obsolete = isDatabase(from) ? journalSuffixes.map(suffix => to + suffix) : []
+  for (const path of [...obsolete, to]) if (kindOf(path) === 'other') unlinkSync(path)
+  renameSync(from, to)
+}
+
+function isDatabase(path: string): boolean {
+  if (!lstatSync(path).isFile()) return false
+  const head = Buffer.alloc(16)
+  const fd = openSync(path, 'r')
+  readSync(fd, head)
+  closeSync(fd)
+  return head.toString() === 'SQLite format 3\0'
+}
+
+/** A link to a directory is not a directory. */
+function kindOf(path: string): 'directory' | 'other' | undefined {
+  const stats = lstatSync(path, { throwIfNoEntry: false })
+  return stats && (stats.isDirectory() ? 'directory' : 'other')
+}
+
+function refusal(detail: string): FndError {
+  return new FndError('volume-refused', { detail })
+}

@@ -1,0 +1,92 @@
+/** Appends chunks to new packs. They are hashed and flushed later, while the app runs. */
+
+import { randomInt } from 'node:crypto'
+import { appendFileSync, mkdirSync, renameSync, rmSync, statSync, utimesSync } from 'node:fs'
+import { join } from 'node:path'
+import { FndError } from '../../base/errors.ts'
+import { fsyncDirSync, fsyncFile } from '../../base/fsync.ts'
+import { hashFile } from '../../base/hash-file.ts'
+import { spaceForVolumes } from '../../store/disk/volume-space.ts'
+import type { PackRange, PackRow } from './format.ts'
+
+export const packBytesMax = 32 * 2 ** 20
+
+/** Throws `FndError` unless that much can be written. */
+export function requireSpace(dir: string, bytes: number): void {
+  if (spaceForVolumes(dir).spareBytes < bytes) throw new FndError('disk-full')
+}
+
+export class PackWriter implements Disposable {
+  bytes = 0
+  /** Whether to flush each full pack. Gigabytes of unwritten data would delay the log's flushes. */
+  flushesEarly = true
+  readonly #drafts: string
+  readonly #ids: number[] = []
+  readonly #buffer = Buffer.allocUnsafe(2 ** 20)
+  #buffered = 0
+  #id = 0
+  #offset = packBytesMax
+
+  constructor(drafts: string) {
+    this.#drafts = drafts
+    rmSync(drafts, { recursive: true, force: true })
+    mkdirSync(drafts)
+  }
+
+  append(data: Uint8Array): PackRange {
+    if (this.#offset >= packBytesMax) this.#beginPack()
+    if (this.#buffered + data.length > this.#buffer.length) this.#drain()
+    if (data.length > this.#buffer.length) this.#write(data)
+    else {
+      this.#buffer.set(data, this.#buffered)
+      this.#buffered += data.length
+    }
+    this.#offset += data.length
+    this.bytes += data.length
+    return [this.#id, this.#offset - data.length, data.length]
+  }
+
+  /** Moves the packs so far into the store, durably. */
+  publish(store: string): PackRow[] {
+    this.#drain()
+    this.#offset = packBytesMax
+    const packs = this.#ids.splice(0).map(id => {
+      const path = this.#pathOf(id)
+      fsyncFile(path)
+      return { id, hash: hashFile(path).sha256, bytes: statSync(path).size }
+    })
+    for (const { id, hash } of packs) {
+      // The store collects unused files by their age.
+      utimesSync(this.#pathOf(id), new Date(), new Date())
+      renameSync(this.#pathOf(id), join(store, hash))
+    }
+    if (packs.length > 0) fsyncDirSync(store)
+    return packs
+  }
+
+  [Symbol.dispose](): void {
+    rmSync(this.#drafts, { recursive: true, force: true })
+  }
+
+  #beginPack(): void {
+    this.#drain()
+    if (this.flushesEarly && this.#ids.length > 0) fsyncFile(this.#pathOf(this.#id))
+    this.#id = randomInt(2 ** 48 - 1)
+    this.#ids.push(this.#id)
+    this.#offset = 0
+  }
+
+  #drain(): void {
+    if (this.#buffered > 0) this.#write(this.#buffer.subarray(0, this.#buffered))
+    this.#buffered = 0
+  }
+
+  #write(data: Uint8Array): void {
+    requireSpace(this.#drafts, data.length)
+    appendFileSync(this.#pathOf(this.#id), data)
+  }
+
+  #pathOf(id: number): string {
+    return join(this.#drafts, String(id))
+  }
+}

@@ -1,0 +1,182 @@
+/** One pass over a directory, which brings its catalog up to date and packs the changed chunks. */
+
+import { fstatSync, readlinkSync, type Stats } from 'node:fs'
+import { FndError, ignoreMissing } from '../../base/errors.ts'
+import type { Catalog, FilePart } from './catalog.ts'
+import {
+  type Attributes,
+  chunkBytes,
+  decodeExtents,
+  extentsOf,
+  type PackRange,
+  pageNumberOf,
+  partBytes,
+} from './format.ts'
+import type { PackWriter } from './pack-writer.ts'
+import { mayHaveWriter, nextDataOffset } from './system.ts'
+import { Handle, readFully, Walk } from './walk.ts'
+
+const block = Buffer.allocUnsafe(32 * chunkBytes)
+const zeros = Buffer.alloc(chunkBytes)
+
+interface Child {
+  readonly name: string
+  readonly inode: number
+  readonly hasChanged: boolean
+}
+
+export interface ScanOptions {
+  readonly catalog: Catalog
+  readonly writer: PackWriter
+  /** The packs whose chunks must be copied again. */
+  readonly retired: ReadonlySet<number>
+  /** Holes and hard links can make a small directory endless to read. */
+  readonly readBytesMax: number
+}
+
+export class Scan {
+  readonly #options: ScanOptions
+  readonly #catalog: Catalog
+  readonly #walk = new Walk()
+  readonly #sinceMs: number
+  /** These are forgotten last, so that a renamed file finds its chunks. */
+  readonly #gone: string[] = []
+  #readBytes = 0
+
+  constructor(options: ScanOptions) {
+    this.#options = options
+    this.#catalog = options.catalog
+    this.#sinceMs = options.catalog.beginScan()
+  }
+
+  /** Returns the sizes of the volume's paths. */
+  run(files: string): Record<string, number> {
+    using top = new Handle(files)
+    this.#visitDirectory(top, '', true)
+    for (const path of this.#gone) this.#forget(path)
+    return this.#walk.sizes
+  }
+
+  #visitDirectory(dir: Handle, path: string, mayHaveOtherNames: boolean): void {
+    const catalog = this.#catalog
+    const namesSql = 'SELECT path, inode FROM entries WHERE parent = ?'
+    const known = mayHaveOtherNames
+      ? new Map(catalog.rows<[string, number]>(namesSql, path))
+      : undefined
+    const toReadSql = 'SELECT inode FROM entries WHERE must_read = 1 AND parent = ?'
+    const toRead = new Set(catalog.rows<[number]>(toReadSql, path).flat())
+    const children: Child[] = []
+    this.#walk.list(dir, path, ({ name, inode, changedMs, isDirectory }) => {
+      let hasChanged = changedMs >= this.#sinceMs || toRead.has(inode)
+      if (known !== undefined) {
+        const own = `${path}/${name()}`
+        hasChanged ||= known.get(own) !== inode
+        known.delete(own)
+      }
+      if (hasChanged || isDirectory) children.push({ name: name(), inode, hasChanged })
+    })
+    for (const own of known?.keys() ?? []) this.#gone.push(own)
+    for (const child of children) this.#visit(dir, `${path}/${child.name}`, child)
+  }
+
+  #visit(parent: Handle, path: string, { name, inode, hasChanged }: Child): void {
+    using handle = parent.child(name)
+    const attributes = handle && attributesOf(handle.stats, parent.pathOf(name))
+    // If the name has been replaced since the listing, the next scan finds it as a new one.
+    if (handle?.inode !== inode || attributes === undefined) return this.#forget(path)
+    const old = this.#catalog.attributesOf(path)
+    if (old !== undefined && JSON.parse(old).type !== attributes.type) this.#forget(path)
+    const isStale = hasChanged || old === undefined
+    let mustRead = false
+    if (attributes.type === 'directory') this.#visitDirectory(handle, path, isStale)
+    if (attributes.type === 'file') {
+      const fd = handle.open()
+      // A write may have ended between the two looks at the file.
+      mustRead = mayHaveWriter(fd) || fstatSync(fd).size !== handle.stats.size
+      const sql = 'SELECT path FROM entries WHERE inode = ? LIMIT 1'
+      const formerPath = old === undefined ? this.#catalog.value<string>(sql, inode) : undefined
+      this.#readFile(fd, handle.stats.size, path, formerPath ?? path)
+    }
+    if (!isStale) return
+    const text = JSON.stringify(attributes)
+    this.#catalog.putEntry(path, text, inode, mustRead)
+    if (text !== old) this.#markChanged(path)
+  }
+
+  #readFile(fd: number, bytes: number, path: string, formerPath: string): void {
+    const catalog = this.#catalog
+    const unseen = new Set(catalog.partNumbersOf(path))
+    for (let offset = nextDataOffset(fd, 0); offset < bytes; ) {
+      const number = Math.floor(offset / partBytes)
+      const start = number * partBytes
+      const old = catalog.part(formerPath, number)
+      const part = this.#readPart(fd, start, Math.min(bytes, start + partBytes), old)
+      if (part.extents !== '[]') {
+        const isSame = unseen.delete(number) && part.extents === old?.extents
+        if (!isSame) {
+          catalog.putPart(path, number, part)
+          this.#markChanged(path, number)
+        }
+      }
+      offset = nextDataOffset(fd, start + partBytes)
+    }
+    for (const number of unseen) {
+      catalog.run('DELETE FROM parts WHERE path = ? AND number = ?', path, number)
+      this.#markChanged(path, number)
+    }
+  }
+
+  #readPart(fd: number, start: number, end: number, old: FilePart | undefined): FilePart {
+    const { writer, retired, readBytesMax } = this.#options
+    const before = decodeExtents(old?.extents)
+    const chunks: (PackRange | undefined)[] = []
+    const hashes = new BigUint64Array(Math.ceil((end - start) / chunkBytes))
+    for (let offset = nextDataOffset(fd, start); offset < end; ) {
+      offset -= offset % chunkBytes
+      const length = readFully(fd, block.subarray(0, Math.min(block.length, end - offset)), offset)
+      for (let at = 0; at < length; at += chunkBytes) {
+        const chunk = block.subarray(at, Math.min(length, at + chunkBytes))
+        const index = (offset + at - start) / chunkBytes
+        const hash = this.#catalog.hashOf(chunk)
+        const kept = old?.hashes[index] === hash ? before[index] : undefined
+        hashes[index] = hash
+        if (kept !== undefined && !retired.has(kept[0])) chunks[index] = kept
+        else if (!chunk.equals(zeros)) chunks[index] = writer.append(chunk)
+      }
+      this.#readBytes += length
+      offset = nextDataOffset(fd, offset + block.length)
+    }
+    if (this.#readBytes > readBytesMax) {
+      throw new FndError('volume-full', { detail: 'its files are far larger than --volume-size' })
+    }
+    return { extents: JSON.stringify(extentsOf(chunks)), hashes }
+  }
+
+  #markChanged(path: string, part = 0): void {
+    this.#catalog.run('DELETE FROM pages WHERE page = ?', pageNumberOf(path, part))
+  }
+
+  /** Includes everything below the path. `0` is the character after the slash. */
+  #forget(path: string): void {
+    for (const table of ['entries', 'parts']) {
+      const rows = `FROM ${table} WHERE path = ?1 OR (path > ?1 || '/' AND path < ?1 || '0')`
+      this.#catalog.run(`DELETE FROM pages WHERE page IN (SELECT page ${rows})`, path)
+      this.#catalog.run(`DELETE ${rows}`, path)
+    }
+  }
+}
+
+/** Undefined for a socket, pipe or device, and for a link that has just been replaced. */
+function attributesOf(stats: Stats, path: Buffer): Attributes | undefined {
+  const { uid, gid, size } = stats
+  const modifiedMs = Math.min(Math.max(0, Math.floor(stats.mtimeMs)), 2 ** 42)
+  const common = { mode: stats.mode & 0o1777, uid, gid, modifiedMs }
+  if (stats.isDirectory()) return { type: 'directory', ...common }
+  if (size > 2 ** 44) throw new FndError('volume-full', { detail: 'a file is larger than 16 TiB' })
+  if (stats.isFile()) return { type: 'file', ...common, bytes: size }
+  try {
+    return { type: 'link', ...common, target: readlinkSync(path, 'buffer').toString('latin1') }
+  } catch (cause) {
+    return Object(cause).code === 'EINVAL' ? undefined : ignoreMissing(Object(cause))
+  }
+}

@@ -1,0 +1,60 @@
+/** The work on volumes that a thread does. It takes one snapshot at a time. */
+
+import { assert, FndError } from '../../base/errors.ts'
+import { removeTree } from '../../exec/remove-tree.ts'
+import { Capture, type CaptureRequest } from './capture.ts'
+import { checkOut, sealCheckout } from './checkout.ts'
+import { mergeInto } from './merge.ts'
+import { allocate, syncFileSystem } from './system.ts'
+import { changeOwner, measure } from './walk.ts'
+
+let capture: Capture | undefined
+
+function current(): Capture {
+  assert(capture !== undefined, 'a snapshot has begun')
+  return capture
+}
+
+const tasks = {
+  copyAhead(request: CaptureRequest): boolean {
+    capture = new Capture(request)
+    return capture.copyAhead()
+  },
+  copyRest: () => current().copyRest(),
+  finishCapture: () => current().finish(),
+  endCapture(): void {
+    capture?.[Symbol.dispose]()
+    capture = undefined
+  },
+  checkOut,
+  sealCheckout,
+  syncFileSystem,
+  measure,
+  changeOwner,
+  mergeInto,
+  removeTree,
+  allocate,
+}
+
+export type VolumeTasks = typeof tasks
+
+export interface VolumeTask {
+  readonly name: keyof VolumeTasks
+  readonly args: readonly unknown[]
+}
+
+/** An error loses its class between threads. */
+export interface VolumeTaskResult {
+  readonly value?: unknown
+  readonly failure?: Pick<FndError, 'code' | 'detail'>
+}
+
+export function runVolumeTask({ name, args }: VolumeTask): VolumeTaskResult {
+  try {
+    return { value: Reflect.apply(tasks[name], undefined, args) }
+  } catch (cause) {
+    if (cause instanceof FndError) return { failure: { code: cause.code, detail: cause.detail } }
+    const isFull = ['ENOSPC', 'EDQUOT', 'SQLITE_FULL'].includes(Object(cause).code)
+    return { failure: { code: isFull ? 'disk-full' : 'volume-failed', detail: String(cause) } }
+  }
+}

@@ -1,0 +1,23 @@
+/** The event loop's client for a thread that works on volumes. */
+import { FndError } from '../../base/errors.ts'
+import { TaskThread } from '../../base/task-thread.ts'
+import type { VolumeTask, VolumeTaskResult, VolumeTasks } from './tasks.ts'
+import { volumeThreadUrl } from './thread-source.ts'
+
+export class VolumeThread extends TaskThread<VolumeTask, VolumeTaskResult> {
+  constructor() {
+    super({ url: volumeThreadUrl, idleMs: 3000, smol: true })
+  }
+
+  /** Rejects with `FndError`. */
+  async call<Name extends keyof VolumeTasks>(
+    name: Name,
+    ...args: Parameters<VolumeTasks[Name]>
+  ): Promise<ReturnType<VolumeTasks[Name]>> {
+    const { value, failure } = await this.run({ name, args }).catch(cause => {
+      throw new FndError('volume-failed', { detail: cause.message, cause })
+    })
+    if (failure !== undefined) throw new FndError(failure.code, { detail: failure.detail })
+    return value as ReturnType<VolumeTasks[Name]>
+  }
+}

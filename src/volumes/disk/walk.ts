@@ -1,0 +1,143 @@
+/** Walks a directory that a hostile app changes meanwhile. No link is ever followed. */
+
+import {
+  chmodSync,
+  closeSync,
+  constants,
+  fstatSync,
+  lchownSync,
+  openSync,
+  readSync,
+  type Stats,
+} from 'node:fs'
+import { FndError, ignoreMissing } from '../../base/errors.ts'
+import { type Listed, listDirectory } from './system.ts'
+
+const entriesMax = 1_000_000
+const depthMax = 200
+/** Leaves room for the data directory within PATH_MAX. */
+const pathBytesMax = 3500
+/** Empty files take inodes, and space in the index. */
+const entryBytesMin = 4096
+const pathOnly = 0o10000000
+const closeOnExec = 0o2000000
+
+export const isRoot = process.geteuid?.() === 0
+
+/** As in `Listed`. */
+export function inodeOf({ ino }: { readonly ino: bigint }): number {
+  return Number(BigInt.asUintN(32, ino))
+}
+
+/** Returns less than the buffer's length only at the end of the file. */
+export function readFully(fd: number, into: Uint8Array, offset: number): number {
+  let length = 0
+  for (let count = 1; count > 0 && length < into.length; length += count) {
+    count = readSync(fd, into, length, into.length - length, offset + length)
+  }
+  return length
+}
+
+/** Holds on to an inode without opening it, which a device or a pipe would notice. */
+export class Handle implements Disposable {
+  readonly stats: Stats
+  readonly inode: number
+  readonly #path: string
+  readonly #resources = new DisposableStack()
+
+  constructor(path: string | Buffer) {
+    const fd = openSync(path, pathOnly | closeOnExec | constants.O_NOFOLLOW)
+    this.#resources.adopt(fd, closeSync)
+    this.#path = `/proc/self/fd/${fd}`
+    this.stats = fstatSync(fd)
+    this.inode = inodeOf(fstatSync(fd, { bigint: true }))
+  }
+
+  pathOf(name: string): Buffer {
+    return Buffer.from(`${this.#path}/${name}`, 'latin1')
+  }
+
+  /** Undefined if it has been removed. */
+  child(name: string): Handle | undefined {
+    try {
+      return new Handle(this.pathOf(name))
+    } catch (cause) {
+      return ignoreMissing(Object(cause))
+    }
+  }
+
+  /** Opens a file or directory for reading, even if the app has taken that right from itself. */
+  open(): number {
+    const mode = this.stats.mode & 0o7777
+    const needed = this.stats.isDirectory() ? 0o500 : 0o400
+    if (!isRoot && (mode & needed) !== needed) {
+      chmodSync(this.#path, mode | needed)
+      this.#resources.defer(() => chmodSync(this.#path, mode))
+    }
+    const flags = constants.O_RDONLY | constants.O_NONBLOCK | closeOnExec
+    return this.#resources.adopt(openSync(this.#path, flags), closeSync)
+  }
+
+  [Symbol.dispose](): void {
+    this.#resources.dispose()
+  }
+}
+
+/** Counts what one walk lists, and throws `FndError` beyond the limits. */
+export class Walk {
+  readonly #sizes = new Map<string, number>()
+  #entries = 0
+
+  /** Bytes by the path of the volume. */
+  get sizes(): Record<string, number> {
+    return Object.fromEntries(this.#sizes)
+  }
+
+  /** `path` is empty for the top, which has a directory for each path of the volume. */
+  list(dir: Handle, path: string, visit: (entry: Listed) => void): void {
+    const [, top, ...below] = path.split('/')
+    if (below.length > depthMax || path.length > pathBytesMax) {
+      const detail = `it has a path of more than ${depthMax} levels or ${pathBytesMax} bytes`
+      throw new FndError('volume-full', { detail })
+    }
+    let bytes = 0
+    listDirectory(dir.open(), entry => {
+      this.#entries += 1
+      if (this.#entries > entriesMax) {
+        throw new FndError('volume-full', { detail: `it has more than ${entriesMax} files` })
+      }
+      bytes += Math.max(entry.diskBytes, entryBytesMin)
+      visit(entry)
+    })
+    if (top === undefined) return
+    const key = decodeURIComponent(top)
+    this.#sizes.set(key, (this.#sizes.get(key) ?? 0) + bytes)
+  }
+
+  /** Visits everything below a directory. */
+  descend(dir: Handle, path: string, visit?: (parent: Handle, entry: Listed) => void): void {
+    const names: string[] = []
+    this.list(dir, path, entry => {
+      if (entry.isDirectory) names.push(entry.name())
+      visit?.(dir, entry)
+    })
+    for (const name of names) {
+      using child = dir.child(name)
+      if (child?.stats.isDirectory()) this.descend(child, `${path}/${name}`, visit)
+    }
+  }
+}
+
+export function measure(files: string): Record<string, number> {
+  using top = new Handle(files)
+  const walk = new Walk()
+  walk.descend(top, '')
+  return walk.sizes
+}
+
+/** The top comes last, so its owner shows that the work is complete. */
+export function changeOwner(path: string, uid: number): void {
+  using top = new Handle(path)
+  new Walk().descend(top, '/', (dir, entry) => lchownSync(dir.pathOf(entry.name()), uid, uid))
+  lchownSync(path, uid, uid)
+}

@@ -1,0 +1,268 @@
+/** The home node's work for one epoch of a volume: its gate, its snapshots and its move. */
+
+import { FndError, ignoreOperational } from '../base/errors.ts'
+import { asFndError, contain } from '../base/faults.ts'
+import { type Lanes, Serial } from '../base/serial.ts'
+import { sleep } from '../base/wait.ts'
+import type { SnapshotReason, StoredSnapshot, Volume, VolumeSnapshot } from '../model/volume.ts'
+import type { Arrivals } from './arrivals.ts'
+import { isFenced, mayWrite, nextLease } from './decide.ts'
+import { VolumeGate } from './gate.ts'
+import type { VolumeDeps } from './ports.ts'
+import { snapshotsToDrop } from './retention.ts'
+import type { VolumeView } from './view.ts'
+
+export interface HomeDeps extends VolumeDeps {
+  readonly view: VolumeView
+  readonly arrivals: Arrivals
+  /** Limits the periodic snapshots that a node takes at a time. */
+  readonly lanes: Lanes
+}
+
+const snapshotEveryMs = 60_000
+/** The wait for a new volume's first snapshot, and after one has failed. */
+const snapshotSoonMs = 10_000
+/** Keeps the pauses under 1 % of the time. */
+const restPerPause = 120
+const retryMs = 1000
+const copyRoundsMax = 3
+/** After a longer round of a move, too much may have changed for a short pause. */
+const shortRoundMs = 2000
+
+export class Home {
+  readonly gate: VolumeGate
+  /** The row as it was when this node became the home. */
+  readonly first: Volume
+  /** Why the directory cannot be used. */
+  problem: string | undefined
+  /** Why the last snapshot failed. */
+  snapshotFailure: string | undefined
+  readonly #deps: HomeDeps
+  /** Snapshots, and all that needs the gate closed. The gate opens only in a turn. */
+  readonly #turns = new Serial()
+  readonly #jobs = new Set<string>()
+  #lastVersion: string | undefined
+  #snapshotDueMs: number
+  #isEnded = false
+
+  constructor(deps: HomeDeps, first: Volume) {
+    this.#deps = deps
+    this.first = first
+    this.gate = new VolumeGate(() => deps.users.onGateChange(first.name))
+    this.#snapshotDueMs = this.#now() + (first.last ? snapshotEveryMs : snapshotSoonMs)
+  }
+
+  /** Undefined once the epoch is over. */
+  get volume(): Volume | undefined {
+    const { id, name, epoch } = this.first
+    const volume = this.#deps.view.get(name)
+    return volume?.id === id && volume.epoch === epoch && !this.#isEnded ? volume : undefined
+  }
+
+  get mayWrite(): boolean {
+    const { volume } = this
+    return volume !== undefined && !this.problem && mayWrite(volume, this.#confirmedAgoMs())
+  }
+
+  get isFenced(): boolean {
+    const { volume } = this
+    return volume === undefined || isFenced(volume, this.#confirmedAgoMs())
+  }
+
+  /** Starts what the row and the function's settings call for. */
+  advance(): void {
+    const { volume, gate } = this
+    const { disk, users, view } = this.#deps
+    if (this.isFenced) gate.kill()
+    if (volume === undefined) return
+    const { name, phase } = volume
+    if (phase === 'arriving') return this.#start('arrive', () => this.#arrive(volume))
+    this.problem = disk.has(volume) ? undefined : 'its directory is missing'
+    if (this.problem) gate.kill()
+    if (phase === 'fenced') return this.#start('open', () => view.change(volume, { do: 'open' }))
+    if (phase !== 'open') this.#start('move', () => this.#move(volume))
+    if (!this.mayWrite) return
+    if (gate.version !== users.versionOf(name)) {
+      this.#start('switch', () => this.#turns.run(() => this.#switchVersion()))
+    }
+    const lease = nextLease(volume, users.settingsOf(name).failsOver)
+    if (lease) this.#start('lease', () => view.change(volume, { do: 'lease', lease }))
+    if (phase === 'open' && gate.wasUsed && this.#now() >= this.#snapshotDueMs) {
+      this.#start('snapshot', () =>
+        this.#deps.lanes.run(() => this.#turns.run(() => this.#snapshot('periodic', true))),
+      )
+    }
+  }
+
+  /** Resolves when a majority has all that was written before the call. */
+  snapshot(reason: SnapshotReason): Promise<VolumeSnapshot> {
+    return this.#turns.run(() => this.#snapshot(reason))
+  }
+
+  /** Runs a task that has the directory to itself, between two snapshots. Calls wait meanwhile. */
+  exclusively<T>(reason: SnapshotReason, task: () => Promise<T>): Promise<T> {
+    const done = this.#turns.run(async () => {
+      // This one does most of the copying, while the app still serves.
+      await this.#snapshot('periodic').catch(ignoreOperational)
+      await this.#close()
+      await this.#snapshot(reason).catch(ignoreOperational)
+      if (!this.mayWrite) throw new FndError('volume-busy')
+      this.gate.wasUsed = true
+      const result = await task()
+      await this.#snapshot('periodic').catch(ignoreOperational)
+      return result
+    })
+    return done.finally(() => this.advance())
+  }
+
+  end(): void {
+    this.#isEnded = true
+    this.gate.kill()
+  }
+
+  /** Runs a job unless it is running. After a failure, `advance` starts it again. */
+  #start(job: string, run: () => Promise<unknown>): void {
+    if (this.#jobs.has(job)) return
+    this.#jobs.add(job)
+    const unit = { operation: 'keeping a volume', details: { volume: this.first.name, job } }
+    contain(unit, async () => {
+      await run().catch(cause => {
+        if (!this.#isEnded) asFndError(cause, unit)
+        return sleep(this.#deps.cluster.clock, retryMs)
+      })
+      this.#jobs.delete(job)
+    })
+  }
+
+  async #arrive(volume: Volume): Promise<void> {
+    const { disk, arrivals, view } = this.#deps
+    try {
+      if (!disk.has(volume)) await arrivals.install(volume)
+      this.problem = undefined
+    } catch (error) {
+      this.problem = (error as Error).message
+      throw error
+    }
+    await view.change(volume, { do: 'open' })
+  }
+
+  #close(): Promise<void> {
+    return this.gate.close(() => this.#deps.users.evict(this.first.name))
+  }
+
+  async #switchVersion(): Promise<void> {
+    const wanted = () => this.#deps.users.versionOf(this.first.name)
+    if (!this.mayWrite || this.gate.version === wanted()) return
+    await this.#close()
+    if (this.#lastVersion !== undefined && this.#lastVersion !== wanted()) {
+      // The new version may be the cure for whatever makes snapshots fail.
+      await this.#snapshot('rollout').catch(ignoreOperational)
+    }
+    if (!this.mayWrite) return
+    this.#lastVersion = wanted()
+    this.gate.open(this.#lastVersion)
+  }
+
+  async #move({ phase, name }: Volume): Promise<void> {
+    const { view, log } = this.#deps
+    try {
+      if (phase === 'copying') await this.#copyAhead()
+      await this.#turns.run(() => this.#handOver())
+    } catch (error) {
+      if (!(error instanceof FndError) || this.volume?.move === undefined) throw error
+      log.warn({ volume: name, reason: error.message }, 'a volume could not be moved')
+      // If the handover is still on its way, only one of the two changes takes effect.
+      await view.change(this.#current(), { do: 'open', failure: error.message })
+    }
+  }
+
+  async #copyAhead(): Promise<void> {
+    for (let round = 0; round < copyRoundsMax; round++) {
+      const startMs = this.#now()
+      await this.#stage(await this.snapshot('periodic'))
+      if (this.#now() - startMs < shortRoundMs) break
+    }
+    // A release command may have the directory, and must not lose it halfway.
+    await this.#turns.run(() => this.#deps.view.change(this.#current(), { do: 'close' }))
+  }
+
+  async #handOver(): Promise<void> {
+    await this.#close()
+    await this.#stage(await this.#snapshot(this.#current().move?.restores ? 'restore' : 'move'))
+    await this.#deps.view.change(this.#current(), { do: 'hand-over' })
+  }
+
+  async #stage({ number }: VolumeSnapshot): Promise<void> {
+    for (;;) {
+      const { name, move } = this.#current()
+      if (move === undefined) throw new FndError('volume-changed')
+      if (await this.#deps.arrivals.stageOn(move.to, name, move.restores ?? number)) return
+    }
+  }
+
+  async #snapshot(reason: SnapshotReason, compacts = false): Promise<VolumeSnapshot> {
+    const { disk, users, cluster } = this.#deps
+    const { gate } = this
+    const volume = this.#current()
+    if (this.problem) throw new FndError('volume-unavailable', { detail: this.problem })
+    if (volume.phase === 'arriving') throw new FndError('volume-busy')
+    const timing = { atMs: cluster.clock.nowMs(), pauseMs: 0 }
+    const frozen = async (task: () => Promise<void>) => {
+      if (!gate.hasWriters) return gate.frozen(task)
+      const startMs = this.#now()
+      timing.atMs = cluster.clock.nowMs()
+      await gate.frozen(task)
+      timing.pauseMs = Math.ceil(this.#now() - startMs)
+    }
+    gate.wasUsed = gate.hasWriters
+    try {
+      const { limitBytes } = users.settingsOf(volume.name)
+      const captured = await disk.capture(volume, { frozen, limitBytes, compacts })
+      const snapshot = await this.#record({ ...captured, ...timing, reason }, limitBytes)
+      this.snapshotFailure = undefined
+      return snapshot
+    } catch (error) {
+      gate.wasUsed = true
+      this.snapshotFailure = (error as Error).message
+      throw error
+    } finally {
+      const restMs = this.snapshotFailure ? snapshotSoonMs : snapshotEveryMs
+      this.#snapshotDueMs = this.#now() + Math.max(restMs, restPerPause * timing.pauseMs)
+    }
+  }
+
+  async #record(
+    { packs, ...taken }: Omit<StoredSnapshot, 'number'>,
+    limitBytes: number,
+  ): Promise<VolumeSnapshot> {
+    const { view, cluster } = this.#deps
+    for (;;) {
+      const volume = this.#current()
+      const { id, last, move } = volume
+      if (taken.reason === 'periodic' && taken.root === last?.root) return last
+      const snapshot = { ...taken, number: (last?.number ?? 0) + 1 }
+      const all = [...cluster.state.volumeSnapshots(id), { ...snapshot, packs }]
+      const drops = snapshotsToDrop(all, limitBytes).filter(number => number !== move?.restores)
+      try {
+        await view.change(volume, { do: 'snapshot', snapshot, packs, drops })
+        return snapshot
+      } catch (error) {
+        if (this.#current().revision === volume.revision) throw error
+      }
+    }
+  }
+
+  #current(): Volume {
+    const { volume } = this
+    if (volume === undefined) throw new FndError('volume-busy')
+    return volume
+  }
+
+  #confirmedAgoMs(): number {
+    return this.#now() - this.#deps.cluster.readBarrier.confirmedMs
+  }
+
+  #now(): number {
+    return this.#deps.cluster.clock.monotonicMs()
+  }
+}

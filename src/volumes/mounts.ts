@@ -1,0 +1,110 @@
+/** Prepares the directories of a volume for a process or a container. */
+
+import { chmodSync, existsSync, lstatSync } from 'node:fs'
+import { rename } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { FndError } from '../base/errors.ts'
+import { fsyncDir, makeDir } from '../base/fsync.ts'
+import { operationalError } from '../cluster/files/kind.ts'
+import type { Config } from '../config/config.ts'
+import { containerUid, isConfined } from '../exec/docker/container-spec.ts'
+import type { FnSpec } from '../exec/driver.ts'
+import type { RunnableBundle } from '../exec/process/driver.ts'
+import { systemDirs } from '../exec/process/sandbox.ts'
+import { stepsTo } from '../exec/service/volume-mounts.ts'
+import type { VolumeDir, VolumeMount } from '../exec/volume.ts'
+import { stopTimeoutMsOf } from '../model/settings.ts'
+import { type Directories, sourceOf } from './directories.ts'
+import type { VolumeGate } from './gate.ts'
+import type { UsersDeps } from './users.ts'
+
+export interface MountDeps extends Pick<UsersDeps, 'cluster' | 'exec'> {
+  readonly dirs: Directories
+  readonly config: Config
+}
+
+/** Above the uids of instances. Two volumes may get the same, since neither sees the other. */
+const firstUid = 0x7000_0000
+
+/** `dir` is the directory of an epoch, or a copy. Rejects with `FndError`. */
+export async function mountOf(
+  deps: MountDeps,
+  spec: FnSpec,
+  dir: string,
+  gate: VolumeGate,
+): Promise<VolumeMount> {
+  const pass = gate.pass(stopTimeoutMsOf(spec))
+  const hash = /^bundle:(.*)/.exec(spec.image)?.[1]
+  const bundle = hash === undefined ? undefined : await deps.cluster.replicator.ensure(hash)
+  const cwd = (bundle?.manifest.kind === 'service' && bundle.manifest.cwd) || ''
+  const dirs = (spec.volume?.paths ?? []).map(path => ({
+    path: path.startsWith('/') ? path : join(cwd, path),
+    source: sourceOf(dir, path),
+  }))
+  const shipped = dirs.filter(({ path }) => bundle !== undefined && isShipped(bundle, path))
+  const uid = uidOf(deps, spec)
+  // Such a container runs as the user that its image names.
+  const hasOwnUser = hash === undefined && !isConfined(spec, deps.config.docker)
+  const prepare = async (one: VolumeDir) => {
+    if (!existsSync(one.source)) {
+      if (hash !== undefined && shipped.includes(one)) await seed(deps, hash, one)
+      await makeDir(one.source, 0o755)
+    }
+    const stats = lstatSync(one.source)
+    if (stats.uid !== uid && !hasOwnUser && process.geteuid?.() === 0)
+      await deps.dirs.run('changeOwner', one.source, uid)
+    // The daemon may map uids. Only fnd can enter the directory above.
+    if (hash === undefined && (stats.mode & 0o777) === 0o755) chmodSync(one.source, 0o777)
+  }
+  return {
+    dirs,
+    uid,
+    start: start =>
+      pass(async () => {
+        for (const one of dirs)
+          await prepare(one).catch(cause =>
+            Promise.reject(operationalError(cause, 'volume-failed')),
+          )
+        return start()
+      }),
+  }
+}
+
+function uidOf({ exec }: MountDeps, { image, volume }: FnSpec): number {
+  const ownUid = process.geteuid?.() ?? 0
+  if (!exec.driver.takes(image)) return ownUid || containerUid
+  if (exec.driver.isolation().level === 'process') return ownUid
+  return firstUid + (Bun.hash.crc32(volume?.name ?? '') % 2 ** 24)
+}
+
+/** Whether the code has a directory at the path. Throws `FndError` if none can be mounted there. */
+function isShipped({ dir, base }: RunnableBundle<unknown>, path: string): boolean {
+  const refuse = (why: string) =>
+    new FndError('init-failed', { detail: `--volume ${path}: ${why}` })
+  if (path.startsWith('/')) {
+    const [top = ''] = stepsTo(path)
+    if (![...systemDirs, '/etc', '/fn'].includes(top)) return false
+    throw refuse(`only an image can have a volume in ${top}; use a relative path, or /data`)
+  }
+  return stepsTo(path).every(step => {
+    const statIn = (layer = dir) => lstatSync(join(layer, step), { throwIfNoEntry: false })
+    const stats = statIn(dir) ?? statIn(base)
+    // A layer marks what it has removed with a device.
+    if (stats === undefined || stats.isCharacterDevice()) return false
+    if (!stats.isDirectory()) throw refuse(`${step} is a file or a link, and not a directory`)
+    return true
+  })
+}
+
+/** A new volume begins with what the project has at its path. */
+async function seed(
+  { dirs, cluster }: MountDeps,
+  hash: string,
+  { path, source }: VolumeDir,
+): Promise<void> {
+  await using scratch = dirs.scratch()
+  await cluster.replicator.copy(hash, join(scratch.dir, 'code'))
+  await dirs.run('syncFileSystem', scratch.dir)
+  await rename(join(scratch.dir, 'code', path), source)
+  await fsyncDir(dirname(source))
+}

@@ -1,0 +1,225 @@
+/** What operators do with volumes, through any node. All methods reject with `FndError`. */
+
+import { lstatSync, readdirSync } from 'node:fs'
+import { basename, join, posix, resolve } from 'node:path'
+import { disposeAfter } from '../base/dispose-after.ts'
+import { FndError } from '../base/errors.ts'
+import { makeDir } from '../base/fsync.ts'
+import * as is from '../base/shape.ts'
+import { sleep } from '../base/wait.ts'
+import { operationalError } from '../cluster/files/kind.ts'
+import { inHead, nothing } from '../cluster/link/formats.ts'
+import { PeerMethod } from '../cluster/link/peer-method.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
+import {
+  isSnapshot,
+  type SnapshotReason,
+  snapshotReasons,
+  type Volume,
+  type VolumeChange,
+  type VolumeSnapshot,
+} from '../model/volume.ts'
+import { mountedPathsOf } from '../model/volume-settings.ts'
+import { spaceForVolumes } from '../store/disk/volume-space.ts'
+import type { WireVolume } from '../wire/volumes.ts'
+import { packPath, unpackInto } from './archive.ts'
+import { sourceOf } from './directories.ts'
+import { VolumeReports } from './reports.ts'
+import type { VolumeService } from './service.ts'
+
+const longMs = 6 * 3_600_000
+const pollMs = 50
+
+const snapshotMethod = new PeerMethod('volume.snapshot', {
+  request: inHead(is.object({ name: is.text, reason: is.literal(...snapshotReasons) })),
+  response: inHead(isSnapshot),
+  timeoutMs: longMs,
+})
+const isPlace = is.object({ name: is.text, path: is.text })
+const removeMethod = new PeerMethod('volume.remove-path', {
+  request: inHead(isPlace),
+  response: nothing(),
+  timeoutMs: longMs,
+})
+
+export class VolumeOperations {
+  readonly #service: VolumeService
+  readonly #cluster: ClusterParts
+  readonly #reports: VolumeReports
+
+  constructor(service: VolumeService) {
+    this.#service = service
+    this.#cluster = service.deps.cluster
+    this.#reports = new VolumeReports(service)
+    this.#cluster.handlers.register({
+      calls: {
+        ...snapshotMethod.serve(({ name, reason }) => this.snapshot(name, reason)),
+        ...removeMethod.serve(({ name, path }) => this.remove(name, path)),
+      },
+      uploads: {
+        'volume.copy-in': async ({ head }, body) => {
+          if (!isPlace(head)) throw new FndError('invalid-field')
+          await this.copyIn(head.name, head.path, body)
+          return {}
+        },
+      },
+    })
+  }
+
+  list(): Promise<WireVolume[]> {
+    return this.#reports.list()
+  }
+
+  async snapshots(name: string): Promise<VolumeSnapshot[]> {
+    return this.#cluster.state.volumeSnapshots((await this.#service.require(name)).id)
+  }
+
+  async snapshot(name: string, reason: SnapshotReason): Promise<VolumeSnapshot> {
+    const { nodeId, peers } = this.#cluster
+    const { home } = await this.#service.settled(name)
+    if (home !== nodeId) return snapshotMethod.call(peers, home, { name, reason })
+    return (await this.#service.homeOf(name)).snapshot(reason)
+  }
+
+  /** Even a forced move loses nothing if the home can still hand over. Returns whether it could. */
+  async move(name: string, to: number, isForced: boolean): Promise<boolean> {
+    const { view } = this.#service
+    const { home } = await this.#service.require(name)
+    if (view.node(to) === undefined) throw new FndError('node-not-found')
+    if (!view.candidates().includes(to))
+      throw refusal(`${view.nodeText(to)} is drained or does not respond`)
+    const problem = await this.#reports.problemOf(name)
+    if (problem === undefined) {
+      if (home !== to) await this.#relocate(name, () => ({ do: 'move', to }))
+      return true
+    }
+    if (!isForced)
+      throw refusal(`${problem}. Repair that, or pass --force to go on from the last snapshot`)
+    await this.#relocate(name, () => ({ do: 'take-over', to }))
+    return false
+  }
+
+  async restore(name: string, restores: number): Promise<void> {
+    this.#service.view.snapshot(await this.#service.settled(name), restores)
+    await this.#relocate(name, ({ home }) => ({ do: 'move', to: home, restores }))
+  }
+
+  /** Without a path, or with the only one, the snapshots are deleted too. */
+  async remove(name: string, path?: string): Promise<void> {
+    const { nodeId, peers, state } = this.#cluster
+    const { users, dirs } = this.#service
+    const { id, home: node } = await this.#service.require(name)
+    const checkUnused = () => {
+      if (!mountedPathsOf(users.routes.get(name)).some(one => one === (path ?? one))) return
+      throw refusal(`${name} still mounts it. Remove the function, or change its --volume, first`)
+    }
+    checkUnused()
+    if (path !== undefined) {
+      if (node !== nodeId) return removeMethod.call(peers, node, { name, path })
+      const home = await this.#service.homeOf(name)
+      const source = sourceOf(dirs.dirOf(home.first), path)
+      const all = readdirSync(join(dirs.dirOf(home.first), 'files'))
+      if (!all.includes(encodeURIComponent(path))) throw notFound(`${name} has no volume ${path}`)
+      if (all.length > 1 || users.routes.has(name)) {
+        return home.exclusively('copy', async () => {
+          checkUnused()
+          dirs.discard(source)
+        })
+      }
+    }
+    const outcome = await state.propose({ type: 'volume.delete', id })
+    if (!outcome.ok) throw new FndError(outcome.code)
+  }
+
+  /** Returns a tar of a path in a snapshot, by default in a new one. */
+  async copyOut(name: string, path: string, number?: number): Promise<AsyncIterable<Uint8Array>> {
+    const { view, dirs } = this.#service
+    const wanted = number ?? (await this.snapshot(name, 'periodic')).number
+    const snapshot = view.snapshot(await this.#service.require(name), wanted)
+    const names = namesOf(path, Object.keys(snapshot.sizes))
+    await using held = new AsyncDisposableStack()
+    const { dir } = held.use(dirs.scratch())
+    await dirs.copyTo(dir, snapshot, Buffer.from(`/${names.join('/')}`).toString('latin1'))
+    let found = join(dir, 'files')
+    for (const next of names) {
+      const exists =
+        lstatSync(found).isDirectory() && lstatSync(join(found, next), { throwIfNoEntry: false })
+      if (!exists) throw notFound(`snapshot ${wanted} of ${name} has no ${path}`)
+      found = join(found, next)
+    }
+    return disposeAfter(packPath(found, basename(resolve(path))), held.move())
+  }
+
+  /** The app stops only while the files are renamed into place. */
+  async copyIn(name: string, path: string, tar: AsyncIterable<Uint8Array>): Promise<void> {
+    const { nodeId, peers } = this.#cluster
+    const { dirs, users } = this.#service
+    const { home: node, last } = await this.#service.settled(name)
+    const names = namesOf(path, [
+      ...mountedPathsOf(users.routes.get(name)),
+      ...Object.keys(last?.sizes ?? {}),
+    ])
+    if (node !== nodeId)
+      return void (await peers.upload(node, 'volume.copy-in', { name, path }, tar))
+    const home = await this.#service.homeOf(name)
+    await using scratch = dirs.scratch()
+    let roomBytes = users.settingsOf(name).limitBytes
+    await unpackInto(tar, scratch.dir, bytes => {
+      roomBytes -= bytes
+      if (roomBytes < 0) throw new FndError('volume-full', { detail: 'raise --volume-size' })
+      if (spaceForVolumes(scratch.dir).spareBytes < bytes) throw new FndError('disk-full')
+    }).catch(cause => Promise.reject(operationalError(cause, 'volume-refused')))
+    await dirs.run('syncFileSystem', scratch.dir)
+    await home.exclusively('copy', async () => {
+      const [top = '', ...below] = names
+      const base = join(dirs.dirOf(home.first), 'files', top)
+      await makeDir(base, 0o755)
+      if (process.geteuid?.() === 0) await dirs.run('changeOwner', scratch.dir, lstatSync(base).uid)
+      await dirs.run('mergeInto', scratch.dir, base, below)
+      await dirs.run('syncFileSystem', base)
+    })
+  }
+
+  /** Makes a change that leads to a new epoch, and waits until that is open. */
+  async #relocate(name: string, changeOf: (volume: Volume) => VolumeChange): Promise<void> {
+    const service = this.#service
+    const found = await service.require(name)
+    const isPlanned = changeOf(found).do === 'move'
+    const before = isPlanned ? await service.settled(name) : found
+    if (isPlanned && before.phase !== 'open') throw refusal(`${name} is already being moved`)
+    try {
+      await service.view.change(before, changeOf(before))
+    } catch (error) {
+      const isOvertaken =
+        Object(error).code === 'volume-changed' && service.view.get(name)?.epoch === before.epoch
+      if (isOvertaken) return this.#relocate(name, changeOf)
+      throw error
+    }
+    for (;;) {
+      await sleep(this.#cluster.clock, pollMs)
+      const volume = await service.require(name)
+      if (volume.epoch > before.epoch && volume.phase !== 'arriving') return
+      if (volume.phase === 'open') throw refusal(`${name} stays as it was: ${volume.failure}`)
+      const detail = service.whyLost(volume) ?? (await this.#reports.arrivalProblemOf(volume))
+      if (detail !== undefined) throw new FndError('volume-unavailable', { detail })
+    }
+  }
+}
+
+/** Turns a path as the app sees it into the names below `files`. */
+function namesOf(path: string, volumePaths: readonly string[]): string[] {
+  const clean = `${posix.normalize(path)}/`
+  const top = volumePaths.find(one => clean.startsWith(`${one}/`))
+  if (top === undefined || path.includes('\0')) {
+    throw notFound(`${path} is not in ${[...new Set(volumePaths)].join(' or ') || 'the volume'}`)
+  }
+  return [encodeURIComponent(top), ...clean.slice(top.length).split('/').filter(Boolean)]
+}
+
+function refusal(detail: string): FndError {
+  return new FndError('volume-refused', { detail })
+}
+
+function notFound(detail: string): FndError {
+  return new FndError('volume-not-found', { detail })
+}

@@ -1,0 +1,44 @@
+/** What the control of volumes needs of its node. The simulation has its own disk and processes. */
+
+import type { Logger } from '../base/log.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
+import type { StoredSnapshot, Volume } from '../model/volume.ts'
+import type { Captured, CaptureRequest } from './disk/capture.ts'
+
+export interface CaptureOptions extends Pick<CaptureRequest, 'limitBytes' | 'compacts'> {
+  /** Runs a task while nothing writes. */
+  readonly frozen: (task: () => Promise<void>) => Promise<void>
+}
+
+export interface VolumeDisk {
+  /** Whether this node has the directory of the volume's epoch. */
+  has(volume: Volume): boolean
+  /** Resolves when a majority has the packs. */
+  capture(volume: Volume, options: CaptureOptions): Promise<Captured>
+  /** Builds or updates a copy. After a failure, call `unstage`. */
+  stage(id: string, snapshot: StoredSnapshot): Promise<void>
+  /** Makes that copy, or else an empty directory, the one of the volume's epoch. */
+  install(volume: Volume): Promise<void>
+  unstage(id: string): void
+}
+
+/** The functions that use volumes, by the name of the volume. */
+export interface VolumeUsers {
+  /** The version that should run; undefined if none mounts the volume. */
+  versionOf(name: string): string | undefined
+  settingsOf(name: string): { readonly limitBytes: number; readonly failsOver: boolean }
+  /** Lets running calls finish, and stops the instances. */
+  evict(name: string): Promise<void>
+  onGateChange(name: string): void
+  /** Fetches the code. Rejects with `FndError` if this node cannot run it. */
+  prepare(name: string): Promise<void>
+  /** The nodes that have its runtime; undefined if all do. */
+  fittingNodes(name: string): Promise<readonly number[] | undefined>
+}
+
+export interface VolumeDeps {
+  readonly cluster: ClusterParts
+  readonly disk: VolumeDisk
+  readonly users: VolumeUsers
+  readonly log: Logger
+}

@@ -1,0 +1,198 @@
+/** What `fnd volumes`, `fnd status` and the metrics show of volumes. */
+
+import { ignoreOperational } from '../base/errors.ts'
+import * as is from '../base/shape.ts'
+import { inBody, nothing } from '../cluster/link/formats.ts'
+import { gatherTimeoutMs, joinLists, PeerMethod } from '../cluster/link/peer-method.ts'
+import type { Series } from '../metrics/series.ts'
+import type { Warning } from '../model/health.ts'
+import type { Volume } from '../model/volume.ts'
+import { mountedPathsOf } from '../model/volume-settings.ts'
+import type { WireVolume } from '../wire/volumes.ts'
+import type { Home } from './home.ts'
+import type { VolumeService } from './service.ts'
+import { lastSnapshotText, sizeText, totalBytes, wireSnapshotOf } from './texts.ts'
+
+type HomeReport = is.Infer<typeof isHomeReport>
+const isHomeReport = is.object({
+  name: is.text,
+  epoch: is.count,
+  sizes: is.optional(is.record(is.count)),
+  problem: is.optional(is.text),
+  whyFull: is.optional(is.text),
+})
+
+const reportMethod = new PeerMethod('volume.report', {
+  request: nothing(),
+  response: inBody(is.array(isHomeReport)),
+  timeoutMs: 5000,
+})
+
+const almostFullShare = 0.8
+
+export class VolumeReports {
+  readonly #service: VolumeService
+
+  constructor(service: VolumeService) {
+    this.#service = service
+    const { cluster, metrics } = service.deps
+    cluster.handlers.register({ calls: reportMethod.serve(() => this.#own()) })
+    cluster.problems.add(() => this.#ownWarnings())
+    cluster.problems.addForCluster(() =>
+      cluster.store.member.lead === cluster.nodeId ? this.#leaderWarnings() : [],
+    )
+    for (const series of this.#series()) metrics.add(series)
+  }
+
+  async list(): Promise<WireVolume[]> {
+    const { view, users, deps } = this.#service
+    const gathered = await reportMethod.gather(deps.cluster.peers, undefined, gatherTimeoutMs)
+    const reports = [...this.#own(), ...joinLists(gathered)]
+    return view.all().map(volume => {
+      const { name, home, last, phase, epoch } = volume
+      const report = reports.find(one => one.name === name && one.epoch === epoch)
+      const sizes = report?.sizes ?? last?.sizes ?? {}
+      const mounted = mountedPathsOf(users.routes.get(name))
+      const isSilent = view.silentMs(home) !== undefined
+      const problem = isSilent ? `${view.nodeText(home)} does not respond` : report?.problem
+      const states = [
+        ['unavailable', problem !== undefined],
+        ['full', report?.whyFull !== undefined],
+        ['moving', phase !== 'open' && volume.revision > 0],
+        ['unused', mounted.length === 0],
+      ] as const
+      return {
+        function: name,
+        node: home,
+        node_name: view.node(home)?.name ?? '',
+        state: states.find(([, applies]) => applies)?.[0] ?? 'ready',
+        problem: problem ?? report?.whyFull,
+        bytes: totalBytes(sizes),
+        bytes_max: mounted.length === 0 ? null : users.settingsOf(name).limitBytes,
+        paths: Array.from(new Set([...mounted, ...Object.keys(sizes)]), path => ({
+          path,
+          bytes: new Map(Object.entries(sizes)).get(path) ?? 0,
+          mounted: mounted.includes(path),
+        })),
+        last_snapshot: last === undefined ? null : wireSnapshotOf(last),
+      }
+    })
+  }
+
+  /** Why the home cannot hand the volume over. */
+  async problemOf(name: string): Promise<string | undefined> {
+    const volume = await this.#service.require(name)
+    const where = `${name} is on ${this.#service.view.nodeText(volume.home)}`
+    try {
+      const problem = await this.#askHome(volume)
+      return problem && `${where}: ${problem}`
+    } catch (error) {
+      // A node loads the method when it learns of its first volume.
+      if (Object(error).code === 'peer-method-unknown') return undefined
+      return ignoreOperational(error) ?? `${where}, which does not respond`
+    }
+  }
+
+  async arrivalProblemOf(volume: Volume): Promise<string | undefined> {
+    return volume.phase === 'arriving' ? this.#askHome(volume).catch(ignoreOperational) : undefined
+  }
+
+  async #askHome({ name, home, epoch }: Volume): Promise<string | undefined> {
+    const { nodeId, peers } = this.#service.deps.cluster
+    const reports = home === nodeId ? this.#own() : await reportMethod.call(peers, home, undefined)
+    return reports.find(one => one.name === name && one.epoch === epoch)?.problem
+  }
+
+  #own(): HomeReport[] {
+    const { control, space } = this.#service
+    return Array.from(control.homes, ([name, home]) => {
+      const { sizes, whyFull } = space.usageOf(home)
+      return { name, epoch: home.first.epoch, sizes, whyFull, problem: home.problem }
+    })
+  }
+
+  #ownWarnings(): Warning[] {
+    const { control, space, setAside } = this.#service
+    const warnings: Warning[] = setAside.map(({ name, dir }) => ({
+      code: 'volume-set-aside',
+      message: `${dir} is a former copy of the volume ${name}, set aside with its newer writes`,
+      hint: 'rescue what you need with fnd volumes cp on that node, and delete the directory',
+      expected: true,
+    }))
+    for (const [name, home] of control.homes) {
+      const { sizes, whyFull, limitBytes } = space.usageOf(home)
+      const volume = home.volume ?? home.first
+      if (home.problem) warnings.push(unavailableWarning(volume, home.problem))
+      if (whyFull !== undefined || totalBytes(sizes) > almostFullShare * limitBytes) {
+        const state = whyFull
+          ? `is full, and its app is stopped: ${whyFull}`
+          : `holds ${sizeText(totalBytes(sizes))}, and its limit is ${sizeText(limitBytes)}`
+        warnings.push({
+          code: 'volume-full',
+          message: `the volume ${name} ${state}`,
+          hint: `delete files with fnd exec ${name}, or run: fnd fns update ${name} --volume-size <size>`,
+        })
+      }
+      if (home.snapshotFailure === undefined) continue
+      warnings.push({
+        code: 'volume-snapshot-failed',
+        message: `the volume ${name} cannot be copied, and ${lastSnapshotText(volume, Date.now())}: ${home.snapshotFailure}`,
+        hint: 'fnd keeps trying; check the free disk space of all nodes',
+      })
+    }
+    return warnings
+  }
+
+  #leaderWarnings(): Warning[] {
+    const { view } = this.#service
+    return view.all().flatMap(volume => {
+      const { name, home, failure } = volume
+      const node = view.nodeText(home)
+      if (view.silentMs(home) !== undefined)
+        return unavailableWarning(volume, `${node} does not respond`)
+      if (view.node(home)?.state === 'active') return []
+      return {
+        code: 'volume-not-moved',
+        message: `the volume ${name} is still on the drained ${node}${failure ? `: ${failure}` : ''}`,
+        hint: 'it moves as soon as an active node can take it; keep its node running until then',
+      }
+    })
+  }
+
+  #series(): Series[] {
+    const { control, space } = this.#service
+    const gauge = (name: string, help: string, read: (home: Home) => number): Series => ({
+      name,
+      help,
+      type: 'gauge',
+      samples: () =>
+        Array.from(control.homes, ([volume, home]) => ({ labels: { volume }, value: read(home) })),
+    })
+    return [
+      gauge('fnd_volume_bytes', 'Size of a volume.', home => totalBytes(space.usageOf(home).sizes)),
+      gauge(
+        'fnd_volume_limit_bytes',
+        'Size limit of a volume.',
+        home => space.usageOf(home).limitBytes,
+      ),
+      gauge(
+        'fnd_volume_snapshot_timestamp_seconds',
+        'Time of the last snapshot.',
+        home => (home.volume?.last?.atMs ?? 0) / 1000,
+      ),
+      gauge(
+        'fnd_volume_snapshot_pause_seconds',
+        'Pause of the last snapshot.',
+        home => (home.volume?.last?.pauseMs ?? 0) / 1000,
+      ),
+    ]
+  }
+}
+
+function unavailableWarning(volume: Volume, reason: string): Warning {
+  return {
+    code: 'volume-unavailable',
+    message: `the volume ${volume.name} is unavailable: ${reason}; ${lastSnapshotText(volume, Date.now())}`,
+    hint: `repair its node, or go on from that snapshot: fnd volumes move ${volume.name} <node> --force`,
+  }
+}

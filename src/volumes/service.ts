@@ -1,0 +1,235 @@
+/** The volumes of a running node: it joins their control to the disk and to the functions. */
+
+import { assert, FndError, ignoreOperational } from '../base/errors.ts'
+import { every } from '../base/faults.ts'
+import type { Logger } from '../base/log.ts'
+import { joinOrRun } from '../base/serial.ts'
+import { pollUntil, withTimeout } from '../base/wait.ts'
+import type { Packs } from '../cluster/files/packs.ts'
+import type { Config } from '../config/config.ts'
+import type { FnSpec } from '../exec/driver.ts'
+import type { Trial } from '../exec/trial.ts'
+import type { VolumeMount, VolumeSpec } from '../exec/volume.ts'
+import type { Metrics } from '../metrics/metrics.ts'
+import type { Volume } from '../model/volume.ts'
+import { volumeNameOf } from '../model/volume-settings.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import { VolumeControl } from './control.ts'
+import { mayWrite } from './decide.ts'
+import { Directories } from './directories.ts'
+import { VolumeGate } from './gate.ts'
+import type { Home } from './home.ts'
+import { type MountDeps, mountOf } from './mounts.ts'
+import { SpaceGuard } from './space.ts'
+import { totalBytes } from './texts.ts'
+import { FunctionUsers, onlyCommands, type UsersDeps } from './users.ts'
+import type { VolumeView } from './view.ts'
+
+export interface VolumeServiceDeps extends UsersDeps {
+  readonly config: Config
+  readonly packs: Packs
+  readonly metrics: Metrics
+  readonly log: Logger
+  readonly isStopping: () => boolean
+}
+
+/** How long calls wait for a home that has vanished without notice. */
+const holdMs = 5000
+const waitOptions = { pollMs: 20, timeoutMs: 60_000 }
+const upkeepMs = 1000
+const collectMs = 60_000
+/** A larger volume is not copied for a trial start. */
+const trialBytesMax = 256 * 2 ** 20
+const lastSnapshotsMs = 5000
+
+export class VolumeService implements AsyncDisposable {
+  readonly deps: VolumeServiceDeps & MountDeps
+  readonly dirs: Directories
+  readonly users: FunctionUsers
+  readonly control: VolumeControl
+  readonly view: VolumeView
+  readonly space: SpaceGuard
+  /** Directories of earlier epochs that may hold writes which no snapshot has. */
+  setAside: readonly { readonly name: string; readonly dir: string }[] = []
+  readonly #creating = new Map<string, Promise<void>>()
+  readonly #resources = new DisposableStack()
+
+  constructor(deps: VolumeServiceDeps, routes: ReadonlyMap<string, FnRoute>) {
+    const { cluster, config, packs, log } = deps
+    const resources = this.#resources
+    this.dirs = resources.use(new Directories(config.dataDir, packs, log))
+    this.deps = { ...deps, dirs: this.dirs }
+    this.users = new FunctionUsers(deps, routes, name => this.whyFull(name) !== undefined)
+    this.control = resources.use(
+      new VolumeControl({ cluster, log, disk: this.dirs, users: this.users }),
+    )
+    this.view = this.control.view
+    this.space = resources.use(new SpaceGuard(this.control.homes, this.dirs, this.users))
+    resources.use(every(cluster.clock, 'creating volumes', upkeepMs, () => this.wake()))
+    resources.use(every(cluster.clock, 'removing old volumes', upkeepMs, () => this.#sweep()))
+    resources.use(
+      every(cluster.clock, 'removing unused packs', collectMs, () =>
+        this.#collect().catch(ignoreOperational),
+      ),
+    )
+  }
+
+  /** Call it when a function with a volume has changed. */
+  wake(): void {
+    const { store, nodeId } = this.deps.cluster
+    this.control.wake()
+    if (store.member.lead !== nodeId) return
+    for (const route of this.users.routes.values()) this.create(route).catch(ignoreOperational)
+  }
+
+  /** Does nothing if the function's volume exists. */
+  async create(route: FnRoute): Promise<void> {
+    const name = volumeNameOf(route)
+    if (this.view.get(name) !== undefined) return
+    const { state, nodeId } = this.deps.cluster
+    await joinOrRun(this.#creating, name, async () => {
+      this.view.watchPeers()
+      const [home = nodeId] = this.view.candidates(await this.users.fittingNodes(name, route))
+      // A conflict means that another node was first.
+      await state.propose({ type: 'volume.create', id: crypto.randomUUID(), name, home })
+    })
+  }
+
+  /** The current row. Rejects with `FndError` if there is none. */
+  async require(name: string): Promise<Volume> {
+    await this.deps.cluster.readBarrier.linearize()
+    const route = this.users.routes.get(name)
+    if (route !== undefined) await this.create(route)
+    const volume = this.view.get(name)
+    if (volume !== undefined) return volume
+    throw new FndError('volume-not-found', { detail: `${name} has no volume; see fnd volumes` })
+  }
+
+  /** Waits for a move that is about to end, and for a home that restarts. */
+  async settled(name: string): Promise<Volume> {
+    await this.require(name)
+    const isSettled = () => {
+      const volume = this.view.get(name)
+      if (volume === undefined || this.whyLost(volume)) return true
+      return mayWrite(volume, 0) && this.view.silentMs(volume.home) === undefined
+    }
+    await pollUntil(this.deps.cluster.clock, isSettled, waitOptions)
+    const volume = await this.require(name)
+    const detail = this.whyLost(volume)
+    if (detail !== undefined) throw new FndError('volume-unavailable', { detail })
+    return volume
+  }
+
+  /** Rejects with `FndError` unless this node is the home. */
+  async homeOf(name: string): Promise<Home> {
+    const { clock, nodeId } = this.deps.cluster
+    const isKnown = () =>
+      this.view.get(name)?.home !== nodeId || this.control.homes.get(name)?.volume !== undefined
+    await this.settled(name)
+    await pollUntil(clock, isKnown, waitOptions)
+    const home = this.control.homes.get(name)
+    if (home === undefined) throw new FndError('volume-busy')
+    return home
+  }
+
+  whyLost({ name, home }: Volume): string | undefined {
+    if ((this.view.silentMs(home) ?? 0) < holdMs) return undefined
+    return `${name} is on ${this.view.nodeText(home)}, which does not respond`
+  }
+
+  whyFull(name: string): string | undefined {
+    const home = this.control.homes.get(name)
+    return home && this.space.usageOf(home).whyFull
+  }
+
+  /** Why a call cannot start here. With `volume-busy`, it is offered again. */
+  refusalOf({ name, version }: VolumeSpec): FndError | undefined {
+    const home = this.control.homes.get(name)
+    if (home?.gate.version === version && home.mayWrite && !this.control.isInDoubt) return undefined
+    const whyFull = this.whyFull(name)
+    if (whyFull !== undefined) return new FndError('volume-full', { detail: whyFull })
+    if (home?.problem) return new FndError('volume-unavailable', { detail: home.problem })
+    const isCutOff = (home?.isFenced ?? true) && this.deps.cluster.store.member.lead === 0
+    if (!isCutOff || this.control.isInDoubt || performance.now() < holdMs)
+      return new FndError('volume-busy')
+    return new FndError('volume-unavailable', { detail: 'its node cannot reach a majority' })
+  }
+
+  async mount(spec: FnSpec, isOneOff: boolean): Promise<VolumeMount> {
+    assert(spec.volume !== undefined, 'the spec has a volume')
+    const { name, version } = spec.volume
+    const admitted = isOneOff ? [version, onlyCommands] : [version]
+    const isOpen = () => admitted.includes(this.control.homes.get(name)?.gate.version ?? '')
+    if (isOneOff)
+      await pollUntil(this.deps.cluster.clock, isOpen, { ...waitOptions, timeoutMs: 15_000 })
+    const home = this.control.homes.get(name)
+    if (home === undefined || !isOpen()) throw this.refusalOf(spec.volume)
+    return mountOf(this.deps, spec, this.dirs.dirOf(home.first), home.gate)
+  }
+
+  async alone<T>(route: FnRoute, run: (mount: VolumeMount) => Promise<T>): Promise<T> {
+    const { specs } = this.deps.exec
+    await specs.fetch(route)
+    const home = await this.homeOf(volumeNameOf(route))
+    return home.exclusively('rollout', async () =>
+      run(await mountOf(this.deps, specs.of(route), this.dirs.dirOf(home.first), home.gate)),
+    )
+  }
+
+  /** An app may not start without its data, so a trial gets a copy of the last snapshot. */
+  async tryOnCopy(spec: FnSpec, start: (mount: VolumeMount) => Promise<Trial>): Promise<Trial> {
+    await this.deps.cluster.readBarrier.linearize()
+    const volume = this.view.get(spec.volume?.name ?? '')
+    const isLarge = totalBytes(volume?.last?.sizes) > trialBytesMax
+    // Its rollout will show whether it starts.
+    if (isLarge && spec.isService) return { isApp: true }
+    const snapshot = isLarge
+      ? undefined
+      : volume?.last && this.view.snapshot(volume, volume.last.number)
+    await using scratch = this.dirs.scratch()
+    await this.dirs.copyTo(scratch.dir, snapshot)
+    const gate = new VolumeGate()
+    this.space.trials.add(gate)
+    try {
+      return await start(await mountOf(this.deps, spec, scratch.dir, gate))
+    } finally {
+      this.space.trials.delete(gate)
+    }
+  }
+
+  /** The node may never return, so the others get what was written last. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    using _ = this.#resources
+    const { clock, peers } = this.deps.cluster
+    const homes = [...this.control.homes.values()]
+    if (homes.length === 0 || !peers.states().some(one => one.isConnected)) return
+    const snapshots = homes.map(home => home.gate.wasUsed && home.snapshot('periodic'))
+    await withTimeout(
+      clock,
+      Promise.allSettled([this.view.announceStop(), ...snapshots]),
+      lastSnapshotsMs,
+    )
+  }
+
+  #sweep(): void {
+    const volumes = new Map(this.view.all().map(one => [one.id, one]))
+    this.setAside = this.dirs.list().flatMap(local => {
+      const volume = volumes.get(local.id)
+      const dir = this.dirs.dirOf(local)
+      if (volume?.epoch === local.epoch || volume?.phase === 'arriving') return []
+      const isObsolete =
+        volume?.savedEpochs.includes(local.epoch) ??
+        this.deps.cluster.state.isVolumeDeleted(local.id)
+      if (!isObsolete) return { name: volume?.name ?? local.id, dir }
+      this.dirs.discard(dir)
+      return []
+    })
+  }
+
+  async #collect(): Promise<void> {
+    const { cluster, packs } = this.deps
+    await cluster.readBarrier.linearize()
+    // A damaged row may be the one that refers to a pack.
+    if (cluster.store.scrubber.damage.length === 0) await packs.collect()
+  }
+}

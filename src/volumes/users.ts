@@ -1,0 +1,80 @@
+/** The functions that mount volumes, as the control of volumes sees them. */
+
+import { FndError } from '../base/errors.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
+import type { ExecParts } from '../exec/parts.ts'
+import { volumeMbMax } from '../model/function-settings.ts'
+import { volumeSettings } from '../model/volume-settings.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import type { VolumeUsers } from './ports.ts'
+
+export interface UsersDeps {
+  readonly cluster: ClusterParts
+  readonly exec: ExecParts
+  readonly queries: { nodesWithNode(range: string | undefined): Promise<readonly number[]> }
+}
+
+export class FunctionUsers implements VolumeUsers {
+  readonly #deps: UsersDeps
+  /** By the name of the volume. */
+  readonly routes: ReadonlyMap<string, FnRoute>
+  /** While a volume is full, its gate admits no instance. */
+  readonly #isFull: (name: string) => boolean
+
+  constructor(
+    deps: UsersDeps,
+    routes: ReadonlyMap<string, FnRoute>,
+    isFull: (name: string) => boolean,
+  ) {
+    this.#deps = deps
+    this.routes = routes
+    this.#isFull = isFull
+  }
+
+  versionOf(name: string): string | undefined {
+    const route = this.routes.get(name)
+    if (route === undefined) return undefined
+    return this.#isFull(name)
+      ? onlyCommands
+      : this.#deps.exec.invocations.specOf(route).volume?.version
+  }
+
+  settingsOf(name: string): { limitBytes: number; failsOver: boolean } {
+    const route = this.routes.get(name)
+    const { sizeMb, failsOver } = volumeSettings(route?.fn.annotations)
+    // A volume that has outlived its function may have had any limit.
+    return { limitBytes: (route ? sizeMb : volumeMbMax) * 2 ** 20, failsOver }
+  }
+
+  evict(name: string): Promise<void> {
+    return this.#deps.exec.runner.evict(name)
+  }
+
+  onGateChange(name: string): void {
+    const route = this.routes.get(name)
+    if (route !== undefined) this.#deps.exec.invocations.routeChanged(route.fn.id, route)
+  }
+
+  async prepare(name: string): Promise<void> {
+    const { exec, cluster } = this.#deps
+    const route = this.routes.get(name)
+    if (route === undefined) return
+    const spec = exec.specs.of(route)
+    await (exec.driver.takes(spec.image) ? exec.driver : exec.docker.driver).prepare(spec)
+    if (spec.memoryMb > exec.runner.limits.memoryMbMax) throw new FndError('node-too-small')
+    if ((await this.fittingNodes(name))?.includes(cluster.nodeId) === false) {
+      throw new FndError('volume-refused', { detail: 'the node has no version of Node that fits' })
+    }
+  }
+
+  async fittingNodes(
+    name: string,
+    route = this.routes.get(name),
+  ): Promise<readonly number[] | undefined> {
+    const range = route && this.#deps.exec.specs.of(route).nodeRange
+    return range === undefined ? undefined : this.#deps.queries.nodesWithNode(range)
+  }
+}
+
+/** The version for which the gate of a full volume is open. */
+export const onlyCommands = 'only commands'

@@ -1,0 +1,113 @@
+/** The volumes and their nodes as this node knows them, and the way to change their rows. */
+
+import { FndError } from '../base/errors.ts'
+import { nothing } from '../cluster/link/formats.ts'
+import { PeerMethod } from '../cluster/link/peer-method.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
+import type { Node } from '../model/objects.ts'
+import type { StoredSnapshot, Volume, VolumeChange } from '../model/volume.ts'
+
+/** How long a node that has announced its stop counts as restarting. */
+const restartMs = 30_000
+
+const stoppingMethod = new PeerMethod('volume.stopping', {
+  request: nothing(),
+  response: nothing(),
+})
+
+export class VolumeView {
+  readonly #cluster: ClusterParts
+  #volumes = new Map<string, Volume>()
+  #nodes: readonly Node[] = []
+  readonly #silentSinceMs = new Map<number, number>()
+  readonly #stoppedMs = new Map<number, number>()
+
+  constructor(cluster: ClusterParts, onChange: () => void) {
+    this.#cluster = cluster
+    const { store, handlers, clock } = cluster
+    const load = () => {
+      this.#volumes = new Map(store.state.volumes().map(one => [one.name, one]))
+      this.#nodes = store.state.nodes()
+    }
+    for (const table of ['volumes', 'nodes']) {
+      store.onTable(table, () => {
+        load()
+        onChange()
+      })
+    }
+    load()
+    handlers.register({
+      calls: stoppingMethod.serve((_, from) => void this.#stoppedMs.set(from, clock.monotonicMs())),
+    })
+  }
+
+  get(name: string): Volume | undefined {
+    return this.#volumes.get(name)
+  }
+
+  all(): Volume[] {
+    return [...this.#volumes.values()]
+  }
+
+  /** Throws `FndError` if it has been dropped. */
+  snapshot({ id, name }: Volume, number: number): StoredSnapshot {
+    const found = this.#cluster.state.volumeSnapshots(id).find(one => one.number === number)
+    if (found !== undefined) return found
+    throw new FndError('volume-not-found', { detail: `${name} has no snapshot ${number}` })
+  }
+
+  /** Rejects with `volume-changed` if the row is no longer this one. */
+  async change({ id, revision }: Volume, change: VolumeChange): Promise<void> {
+    const outcome = await this.#cluster.state.propose({
+      type: 'volume.change',
+      id,
+      revision,
+      change,
+    })
+    if (!outcome.ok) throw new FndError(outcome.code)
+  }
+
+  node(id: number): Node | undefined {
+    return this.#nodes.find(one => one.id === id)
+  }
+
+  nodeText(id: number): string {
+    const node = this.node(id)
+    return node === undefined ? `the removed node ${id}` : `${node.name} (node ${id})`
+  }
+
+  /** Call it regularly. */
+  watchPeers(): void {
+    const { peers, clock, nodeId } = this.#cluster
+    const connected = [nodeId, ...peers.states().flatMap(one => (one.isConnected ? one.id : []))]
+    for (const id of [...this.#nodes.map(one => one.id), ...this.all().map(one => one.home)]) {
+      if (connected.includes(id)) {
+        if (this.#silentSinceMs.delete(id)) this.#stoppedMs.delete(id)
+      } else if (!this.#silentSinceMs.has(id)) {
+        const expectedMs = (this.#stoppedMs.get(id) ?? -Infinity) + restartMs
+        this.#silentSinceMs.set(id, Math.max(clock.monotonicMs(), expectedMs))
+      }
+    }
+  }
+
+  /** Undefined for a connected node, and negative for one that is expected back. */
+  silentMs(id: number): number | undefined {
+    const sinceMs = this.#silentSinceMs.get(id)
+    return sinceMs === undefined ? undefined : this.#cluster.clock.monotonicMs() - sinceMs
+  }
+
+  /** The nodes that can take a volume, with the fewest volumes first. */
+  candidates(fitting?: readonly number[]): number[] {
+    const byNode = Map.groupBy(this.all(), ({ move, home }) => move?.to ?? home)
+    const countOn = (id: number) => byNode.get(id)?.length ?? 0
+    return this.#nodes
+      .filter(({ id, state }) => state === 'active' && this.silentMs(id) === undefined)
+      .map(({ id }) => id)
+      .filter(id => fitting?.includes(id) ?? true)
+      .sort((a, b) => countOn(a) - countOn(b))
+  }
+
+  async announceStop(): Promise<void> {
+    await stoppingMethod.gather(this.#cluster.peers, undefined)
+  }
+}

@@ -1,0 +1,158 @@
+/** Volumes as the rest of the node sees them. Their code is loaded when the cluster has one. */
+
+import { FndError, ignoreOperational } from '../base/errors.ts'
+import { contain } from '../base/faults.ts'
+import type { VolumesPort } from '../cluster/members/ports.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
+import type { FnSpec } from '../exec/driver.ts'
+import type { VolumeAccess } from '../exec/parts.ts'
+import type { Trial } from '../exec/trial.ts'
+import type { VolumeMount, VolumeSpec } from '../exec/volume.ts'
+import type { VolumeHomes } from '../lb/balancer.ts'
+import { hasVolume, volumeNameOf } from '../model/volume-settings.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import type { WireVolume } from '../wire/volumes.ts'
+import type { Evacuation } from './evacuation.ts'
+import type { VolumeOperations } from './operations.ts'
+import type { VolumeService, VolumeServiceDeps } from './service.ts'
+import { lastSnapshotText } from './texts.ts'
+
+interface Loaded {
+  readonly service: VolumeService
+  readonly operations: VolumeOperations
+  readonly evacuation: Evacuation
+}
+
+export class Volumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
+  readonly #cluster: ClusterParts
+  /** The functions that have a volume, by its name. */
+  readonly #routes = new Map<string, FnRoute>()
+  readonly #deps = Promise.withResolvers<VolumeServiceDeps>()
+  #loading: Promise<Loaded> | undefined
+  #loaded: Loaded | undefined
+  #isClosed = false
+
+  constructor(cluster: ClusterParts) {
+    this.#cluster = cluster
+  }
+
+  start(deps: VolumeServiceDeps): void {
+    const { store } = this.#cluster
+    this.#deps.resolve(deps)
+    const wake = () =>
+      contain(
+        { operation: 'keeping volumes' },
+        async () => this.#isClosed || (await this.#load()).service.wake(),
+      )
+    store.routes.follow(({ before, after }) => {
+      const oldName = before && hasVolume(before) ? volumeNameOf(before) : ''
+      // One batch can delete a function and create another of its name.
+      if (this.#routes.get(oldName)?.fn.id === before?.fn.id) this.#routes.delete(oldName)
+      if (after && hasVolume(after)) this.#routes.set(volumeNameOf(after), after)
+      else if (oldName === '') return
+      wake()
+    })
+    store.onTable('volumes', () => this.#loading ?? (store.state.hasHadVolumes() && wake()))
+    if (store.state.hasHadVolumes()) wake()
+  }
+
+  get evacuation(): VolumesPort | undefined {
+    return this.#loaded?.evacuation
+  }
+
+  async operations(): Promise<VolumeOperations> {
+    return (await this.#load()).operations
+  }
+
+  async list(): Promise<WireVolume[]> {
+    return (await this.#loading)?.operations.list() ?? []
+  }
+
+  homeOf(route: FnRoute): number | undefined {
+    if (this.#loading === undefined || !hasVolume(route)) return undefined
+    return this.#loaded?.service.view.get(volumeNameOf(route))?.home ?? 0
+  }
+
+  failureOf(route: FnRoute): FndError | undefined {
+    const service = this.#loaded?.service
+    const volume = service?.view.get(volumeNameOf(route))
+    if (service === undefined || volume === undefined) return undefined
+    if (volume.home === this.#cluster.nodeId && service.deps.isStopping())
+      return new FndError('shutting-down')
+    const detail = service.whyLost(volume)
+    return detail === undefined ? undefined : new FndError('volume-unavailable', { detail })
+  }
+
+  admits({ volume }: FnSpec): boolean {
+    if (volume === undefined) return true
+    return this.#loaded?.service.control.homes.get(volume.name)?.gate.version === volume.version
+  }
+
+  refusalOf(volume: VolumeSpec): FndError | undefined {
+    return this.#loaded ? this.#loaded.service.refusalOf(volume) : new FndError('volume-busy')
+  }
+
+  /** Calls wait for the end of a rollout, so that the old version gets them if it fails. */
+  callRefusalOf(volume: VolumeSpec): FndError | undefined {
+    const step = this.#routes.get(volume.name)?.rollout?.steps[this.#cluster.nodeId]
+    return step === 'replace' ? new FndError('volume-busy') : this.refusalOf(volume)
+  }
+
+  async requireHome(route: FnRoute): Promise<number> {
+    const { service } = await this.#load()
+    await service.create(route)
+    return (await service.settled(volumeNameOf(route))).home
+  }
+
+  async mount(spec: FnSpec, isOneOff: boolean): Promise<VolumeMount> {
+    return (await this.#load()).service.mount(spec, isOneOff)
+  }
+
+  async alone<T>(route: FnRoute, run: (mount: VolumeMount) => Promise<T>): Promise<T> {
+    return (await this.#load()).service.alone(route, run)
+  }
+
+  async tryOnCopy(spec: FnSpec, start: (mount: VolumeMount) => Promise<Trial>): Promise<Trial> {
+    return (await this.#load()).service.tryOnCopy(spec, start)
+  }
+
+  /** On the home, copies what has changed, so that the snapshot between two versions is short. */
+  async copyAhead(route: FnRoute): Promise<void> {
+    const home = this.#loaded?.service.control.homes.get(volumeNameOf(route))
+    await home?.snapshot('periodic').catch(ignoreOperational)
+  }
+
+  /** For a backup. Returns a description of each volume for which an older snapshot must do. */
+  async snapshotAll(): Promise<string[]> {
+    const loaded = await this.#loading
+    if (loaded === undefined) return []
+    const stale: string[] = []
+    for (const volume of loaded.service.view.all()) {
+      const taken = await loaded.operations
+        .snapshot(volume.name, 'periodic')
+        .catch(ignoreOperational)
+      if (taken === undefined)
+        stale.push(`${volume.name} (${lastSnapshotText(volume, Date.now())})`)
+    }
+    await this.#cluster.readBarrier.linearize().catch(ignoreOperational)
+    return stale
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#isClosed = true
+    await (await this.#loading)?.service[Symbol.asyncDispose]()
+  }
+
+  #load(): Promise<Loaded> {
+    this.#loading ??= this.#deps.promise.then(async deps => {
+      const { VolumeService } = await import('./service.ts')
+      const { VolumeOperations } = await import('./operations.ts')
+      const { Evacuation } = await import('./evacuation.ts')
+      const service = new VolumeService(deps, this.#routes)
+      const evacuation = new Evacuation(this.#cluster, service.view)
+      this.#loaded = { service, evacuation, operations: new VolumeOperations(service) }
+      return this.#loaded
+    })
+    return this.#loading
+  }
+}

@@ -1,0 +1,122 @@
+/** Volumes. They are addressed by names, because they outlive their function and its app. */
+
+import { t } from 'elysia'
+import { snapshotReasons } from '../model/volume.ts'
+import { idParameter, integer, listOf, oneOf, optional, wireObject } from './fields.ts'
+import { bytes, group, type Json, json, noBody } from './route.ts'
+
+const snapshotSchema = () =>
+  t.Object(
+    {
+      number: t.Number(),
+      created_at: t.String({ description: 'RFC 3339, UTC.' }),
+      reason: oneOf(snapshotReasons),
+      bytes: t.Number(),
+      copied_bytes: t.Number({ description: 'What it added to the snapshot before it.' }),
+      pause_ms: t.Number({ description: 'For how long the app was frozen.' }),
+    },
+    { title: 'VolumeSnapshot', description: 'All files of a volume at one instant.' },
+  )
+export type WireVolumeSnapshot = Json<typeof snapshotSchema>
+
+const volumeSchema = () =>
+  t.Object(
+    {
+      function: t.String({ description: '`app/function`' }),
+      node: t.Number(),
+      node_name: t.String(),
+      state: oneOf(['ready', 'moving', 'full', 'unavailable', 'unused']),
+      problem: optional('Why it is full or unavailable.'),
+      bytes: t.Number(),
+      bytes_max: t.Nullable(t.Number()),
+      paths: t.Array(t.Object({ path: t.String(), bytes: t.Number(), mounted: t.Boolean() })),
+      last_snapshot: t.Nullable(snapshotSchema()),
+    },
+    { title: 'Volume', description: 'The directories that a function keeps.' },
+  )
+export type WireVolume = Json<typeof volumeSchema>
+
+const params = t.Object({
+  app: idParameter('Name of the app'),
+  fn: idParameter('Name of the function'),
+})
+const path = optional('A path as the app sees it, such as `data/app.db`')
+const tarType = 'application/x-tar'
+
+export const volumeRoutes = group({ tag: 'Functions', isReplicated: true })({
+  'GET /fnd/v1/volumes': {
+    summary: 'List volumes',
+    description: 'Includes those that no function mounts any more.',
+    response: json(listOf(volumeSchema), 'The volumes, sorted by function'),
+  },
+  'DELETE /fnd/v1/volumes/:app/:fn': {
+    summary: 'Delete a volume and its snapshots',
+    description: 'It must not be mounted.',
+    params,
+    query: t.Object({ path: optional('Delete only this directory of the volume') }),
+    response: noBody('Deleted'),
+    errors: [404, 409],
+  },
+  'GET /fnd/v1/volumes/:app/:fn/snapshots': {
+    summary: 'List the snapshots of a volume',
+    description: 'Old ones are thinned out.',
+    params,
+    response: json(listOf(snapshotSchema), 'The snapshots, oldest first'),
+    errors: [404],
+  },
+  'POST /fnd/v1/volumes/:app/:fn/snapshots': {
+    summary: 'Take a snapshot of a volume',
+    description: 'Responds when a majority of the voters has it.',
+    params,
+    response: json(snapshotSchema, 'The snapshot'),
+    errors: [404, 507],
+  },
+  'POST /fnd/v1/volumes/:app/:fn/restore': {
+    summary: 'Restore a snapshot of a volume',
+    description: 'The present files are saved in a snapshot first.',
+    params,
+    body: wireObject(
+      { snapshot: integer({ minimum: 1, description: 'Its number.' }) },
+      'The snapshot.',
+    ),
+    response: noBody('Restored'),
+    errors: [400, 404, 409],
+  },
+  'POST /fnd/v1/volumes/:app/:fn/move': {
+    summary: 'Move a volume to another node',
+    description: 'Responds when that node serves it.',
+    params,
+    body: wireObject(
+      {
+        node: integer({ minimum: 1, description: 'The id of the node.' }),
+        force: t.Optional(
+          t.Boolean({ description: 'If its node is lost, use the last snapshot.' }),
+        ),
+      },
+      'The target.',
+    ),
+    response: json(
+      () => t.Object({ from_snapshot: t.Boolean() }),
+      'Whether later writes were given up',
+    ),
+    errors: [400, 404, 409],
+  },
+  'GET /fnd/v1/volumes/:app/:fn/files': {
+    summary: 'Copy a file or directory out of a volume',
+    description: 'Reads from a new snapshot, unless one is named.',
+    params,
+    query: t.Object({ path, snapshot: optional('The number of a snapshot') }),
+    response: bytes(tarType, 'A tar with one entry at its top'),
+    errors: [404, 507],
+  },
+  'PUT /fnd/v1/volumes/:app/:fn/files': {
+    summary: 'Copy a file or directory into a volume',
+    description: 'Takes a tar with one entry at its top. The function is restarted.',
+    params,
+    query: t.Object({ path }),
+    isRaw: true,
+    rawBody: { type: tarType, schema: () => t.String({ format: 'binary' }) },
+    response: noBody('Copied'),
+    errors: [404, 409, 507],
+  },
+})

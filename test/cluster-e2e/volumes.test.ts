@@ -1,0 +1,55 @@
+import { expect, test } from 'bun:test'
+import { readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Warning } from '../../src/model/health.ts'
+import { Workspace } from '../deploy/workspace.ts'
+import { binary, Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
+import { Ledger, ledgerFiles } from '../volumes/ledger.ts'
+import { cli, LocalCluster } from './local-cluster.ts'
+
+test('a SQLite app keeps its writes through deploys, moves, a lost node and a backup', async () => {
+  await using cluster = await LocalCluster.start(3, { FND_SPARE_WORKERS: '0' })
+  const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)]
+  using user = new Workspace(first, ledgerFiles)
+  const ledger = new Ledger()
+  const volume = async () => (await first.api('GET', '/fnd/v1/volumes')).items[0]
+  const warning = (code: string) =>
+    until(async () => {
+      const { warnings } = await first.api('GET', '/fnd/v1/status')
+      return warnings.find((one: Warning) => one.code === code)?.message
+    }, code)
+  await user.ok('deploy . --app shop --name web --volume data')
+  await ledger.writeDuring(first, () => user.ok('volumes move shop/web 2'))
+  user.write({ Procfile: `${ledgerFiles.Procfile}release: test -s data/app.db\n` })
+  await ledger.writeDuring(third, () => user.ok('deploy . --app shop --name web'))
+  expect(await user.ok('exec shop/web -- ls data')).toContain('app.db')
+  expect(await volume()).toMatchObject({ node: 2, state: 'ready' })
+
+  await user.ok('volumes snapshot shop/web')
+  await second.stop('SIGKILL')
+  expect(await warning('volume-unavailable')).toMatch(/shop\/web.*last snapshot is \d+ \w+ old/)
+  expect(await (await fetch(`${first.url}/t/shop/web/`)).json()).toMatchObject({
+    code: 'volume-unavailable',
+  })
+  expect(await user.fails('volumes move shop/web 3')).toContain('--force')
+  expect(await user.fails('volumes move shop/web 3 --force')).toMatch(/will lose.*--yes/s)
+  await user.ok('volumes move shop/web 3 --force --yes')
+  await ledger.write(first)
+  await second.start()
+  await ledger.check(second)
+  const [aside] = /\/\S+/.exec(await warning('volume-set-aside')) ?? []
+  expect(readdirSync(`${aside}/files/data`)).toContain('app.db')
+
+  await cluster.waitUntilHealthy()
+  await ledger.writeDuring(first, () => first.api('DELETE', '/fnd/v1/nodes/3'))
+  expect((await volume()).node).not.toBe(3)
+
+  const backup = join(first.dir, 'backup')
+  expect(await cli(first, 'backup', backup)).toMatchObject({ code: 0 })
+  await using restored = new Fnd()
+  const restore = [binary, 'restore', backup, '--data', restored.dataDir]
+  expect(await restored.runBeside(restore)).toMatchObject({ code: 0 })
+  await restored.start()
+  await ledger.check(restored)
+}, 300_000)

@@ -1,0 +1,102 @@
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { renameSync } from 'node:fs'
+import { join } from 'node:path'
+import type { WireVolume } from '../../src/wire/volumes.ts'
+import { Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
+import { Ledger, ledgerFiles } from '../volumes/ledger.ts'
+import { Workspace } from './workspace.ts'
+
+let fnd: Fnd
+beforeAll(async () => {
+  fnd = await Fnd.start()
+})
+afterAll(() => fnd[Symbol.asyncDispose]())
+
+/** Each call adds a character to a file in each directory, and responds with the files. */
+const counter = (...dirs: string[]) => `import fs from 'node:fs'
+  export default () => ${JSON.stringify(dirs)}.map(dir => {
+    fs.appendFileSync(dir + '/count', 'x')
+    return fs.readFileSync(dir + '/count', 'utf8')
+  }).join()`
+
+test('only fnd volumes rm deletes the data of a function', async () => {
+  using user = new Workspace(fnd, { 'count.js': counter('state/a', '/srv/fnd-test') })
+  const deploy = 'deploy count.js --volume ./state/a/ --volume /srv/fnd-test'
+  await user.ok(deploy)
+  expect(await user.get('/t/default/count')).toBe('x,x')
+  expect(await user.fails('volumes rm count --yes')).toContain('still mounts it')
+  expect(await user.fails(`${deploy} --traffic 10 --no-check`)).toContain(
+    'only its current version',
+  )
+  expect((await user.run('fns rm count')).stderr).toContain('its data is kept')
+  await user.ok(deploy)
+  expect(await user.get('/t/default/count')).toBe('xx,xx')
+  expect((await user.run('fns update count --volume state/a')).stderr).toContain('/srv/fnd-test')
+  await user.ok('volumes rm count /srv/fnd-test --yes')
+  await user.ok(deploy)
+  expect(await user.get('/t/default/count')).toBe('xxx,x')
+  await user.ok('fns rm count')
+  expect(await user.fails('volumes rm count')).toContain('--yes')
+  await user.ok('volumes rm count --yes')
+  await user.ok(deploy)
+  expect(await user.get('/t/default/count')).toBe('x,x')
+}, 120_000)
+
+test('workers and releases share the volume, trials do not, and versions take turns', async () => {
+  const locked = 'flock -n data/lock'
+  using user = new Workspace(fnd, {
+    ...ledgerFiles,
+    'func.yaml': 'name: web\nvolumes: [data]\n',
+    'data/log': 'seed\n',
+    Procfile: [
+      `web: test -z "$FAIL" && echo web >> data/log && ${locked} node server.js`,
+      'worker: touch data/worker$N; sleep 600',
+      `release: ${locked} echo release >> data/log`,
+    ].join('\n'),
+  })
+  const ledger = new Ledger()
+  await user.ok('deploy . --app shop')
+  await ledger.write(fnd)
+  await ledger.writeDuring(fnd, () => user.ok('config set shop/web N=2'))
+  expect(await user.ok('exec shop/web -- cat data/log')).toBe('seed\nrelease\nweb\nweb\n')
+  await until(async () => (await user.ok('exec shop/web -- ls data')).includes('worker2'))
+  await ledger.writeDuring(fnd, () => user.fails('config set shop/web FAIL=1'))
+
+  const { number } = await user.json('volumes snapshot shop/web')
+  await user.ok('volumes cp shop/web:data saved')
+  for (const back of [`restore shop/web ${number} --yes`, 'cp saved shop/web:data']) {
+    await new Ledger().write(fnd)
+    await user.ok(`volumes ${back}`)
+    await ledger.check(fnd)
+  }
+  await user.ok(`exec shop/web -- ln -s ${user.dir} data/out`)
+  expect(await user.fails('volumes cp shop/web:data/out/Procfile stolen')).toContain('has no')
+  expect(await user.fails('volumes cp Procfile shop/web:data/out/new')).toContain('not a directory')
+}, 120_000)
+
+test('a full volume stops its app, and a missing one never starts empty', async () => {
+  using user = new Workspace(fnd, { 'small.js': counter('small') })
+  const call = () => user.get('/t/default/small')
+  const stateIs = (state: string) =>
+    until(async () => {
+      const { items } = await fnd.api('GET', '/fnd/v1/volumes')
+      return items.find((one: WireVolume) => one.function === 'default/small').state === state
+    }, state)
+  await user.ok('deploy small.js --volume small --volume-size 1')
+  await user.run('exec small -- fallocate -l 2M small/large')
+  await stateIs('full')
+  expect(await call()).toBe('507')
+  await user.ok('exec small -- rm small/large')
+  await stateIs('ready')
+  expect(await call()).toBe('x')
+
+  await user.ok('volumes snapshot small')
+  const options = { cwd: fnd.dataDir, absolute: true }
+  const [file = ''] = new Bun.Glob('volumes/*/1/files/small/count').scanSync(options)
+  renameSync(join(file, '../../..'), join(fnd.dir, 'lost'))
+  await stateIs('unavailable')
+  expect(await call()).toBe('503')
+  await user.ok('volumes move small 1 --force --yes')
+  expect(await call()).toBe('xx')
+}, 120_000)

@@ -1,0 +1,120 @@
+/**
+ * Stands in for the directories of a volume and the app that writes to them. A directory's content
+ * is the number of its last write. Checks that there is one writer, and that a move loses nothing.
+ */
+import { pino } from 'pino'
+import { FndError, ignoreOperational } from '../../../src/base/errors.ts'
+import { sleep } from '../../../src/base/wait.ts'
+import type { ClusterParts } from '../../../src/cluster/parts.ts'
+import type { VolumeWriter } from '../../../src/exec/volume.ts'
+import type { Volume } from '../../../src/model/volume.ts'
+import type { State } from '../../../src/store/state/state.ts'
+import { VolumeControl } from '../../../src/volumes/control.ts'
+import type { Cluster } from '../cluster.ts'
+import type { Prng } from '../prng.ts'
+import type { World } from '../world.ts'
+
+const name = 'services/db'
+const writeEveryMs = 200
+
+export class SimVolumes {
+  readonly #world: World
+  readonly #prng: Prng
+  /** By node, volume and epoch. */
+  readonly #dirs = new Map<string, number>()
+  #version = 1
+  #last = { write: 0, epoch: 0, version: 0, atMs: 0 }
+
+  constructor({ world }: Cluster) {
+    this.#world = world
+    this.#prng = world.prng.fork()
+  }
+
+  get isWritten(): boolean {
+    return this.#world.nowMs - this.#last.atMs < 5 * writeEveryMs
+  }
+
+  open(cluster: ClusterParts): VolumeControl {
+    const { clock, nodeId } = cluster
+    const work = (meanMs: number) => sleep(clock, this.#prng.exponential(meanMs))
+    const staged = new Map<string, number>()
+    const control: VolumeControl = new VolumeControl({
+      cluster,
+      log: pino({ level: 'silent' }),
+      disk: {
+        has: volume => this.#dirs.has(keyOf(nodeId, volume)),
+        capture: async volume => {
+          const root = String(this.#dirs.get(keyOf(nodeId, volume)))
+          await work(300)
+          if (this.#prng.chance(0.05)) throw new FndError('disk-full')
+          return { root, packs: {}, sizes: {}, copiedBytes: 0 }
+        },
+        stage: (id, { root }) => work(300).then(() => void staged.set(id, Number(root))),
+        install: async volume =>
+          void this.#dirs.set(keyOf(nodeId, volume), staged.get(volume.id) ?? 0),
+        unstage: id => void staged.delete(id),
+      },
+      users: {
+        versionOf: () => String(this.#version),
+        settingsOf: () => ({ limitBytes: 1, failsOver: true }),
+        evict: () => work(100),
+        onGateChange: changed => changed === name && this.#startApp(cluster, control),
+        prepare: async () => undefined,
+        fittingNodes: async () => undefined,
+      },
+    })
+    return control
+  }
+
+  /** Creates the volume, deploys a new version, or moves the volume. */
+  async act({ view }: VolumeControl, state: State): Promise<void> {
+    const volume = view.get(name)
+    const to = this.#prng.pick(view.candidates())
+    if (to === undefined) return
+    if (volume === undefined)
+      await state.propose({ type: 'volume.create', id: 'db', name, home: to })
+    else if (this.#prng.chance(0.3)) this.#version += 1
+    else await view.change(volume, { do: 'move', to })
+  }
+
+  /** Like a worker, it writes until the gate stops it. */
+  #startApp({ clock, nodeId }: ClusterParts, control: VolumeControl): void {
+    const home = control.homes.get(name)
+    if (home?.gate.version === undefined) return
+    const version = Number(home.gate.version)
+    const start = async (): Promise<VolumeWriter> => {
+      const released = Promise.withResolvers<void>()
+      // A machine that has been suspended acknowledges nothing until it has looked at its lease.
+      const cancel = clock.repeat(
+        writeEveryMs,
+        () => control.isInDoubt || this.#write(nodeId, home.first, version),
+      )
+      const stop = async (graceMs: number) => {
+        if (graceMs > 0) await sleep(clock, this.#prng.between(0, graceMs))
+        cancel()
+        released.resolve()
+      }
+      return { released: released.promise, stop, freeze: async () => new AsyncDisposableStack() }
+    }
+    home.gate.pass(500)(start).catch(ignoreOperational)
+  }
+
+  #write(node: number, volume: Volume, version: number): void {
+    const [world, last, { epoch, savedEpochs }] = [this.#world, this.#last, volume]
+    if (epoch < last.epoch || version < last.version) {
+      world.fail(`two writers: version ${version} on node ${node} writes after its successor`)
+    }
+    if (epoch > last.epoch && last.epoch > 0) {
+      const isPlanned = savedEpochs.includes(last.epoch)
+      world.count(`control: volume ${isPlanned ? 'moved' : 'failed over'}`)
+      if (isPlanned && this.#dirs.get(keyOf(node, volume)) !== last.write)
+        world.fail(`the move to node ${node} has lost writes`)
+    }
+    this.#last = { write: last.write + 1, epoch, version, atMs: world.nowMs }
+    this.#dirs.set(keyOf(node, volume), this.#last.write)
+  }
+}
+
+function keyOf(node: number, { id, epoch }: Volume): string {
+  return `${node} ${id} ${epoch}`
+}
