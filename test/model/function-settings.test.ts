@@ -51,10 +51,10 @@ function fieldsOfFlags(...args: string[]) {
   return fnFieldsFrom(command.parse(args, { from: 'user' }).opts())
 }
 
-function viaFlag({ name, type }: Setting, text: string): Fn {
+function viaFlag({ name, flag = name, type }: Setting, text: string): Fn {
   const switches: Record<string, string> = { true: `--${name}`, false: `--no-${name}` }
   const asSwitch = type.placeholder === undefined ? switches[text] : undefined
-  return create(fieldsOfFlags(asSwitch ?? `--${name}=${text}`))
+  return create(fieldsOfFlags(asSwitch ?? `--${flag}=${text}`))
 }
 
 function viaYaml(setting: Setting, text: string): Fn {
@@ -142,6 +142,12 @@ const samples: Readonly<Record<string, Samples>> = {
   'health-path': words('/healthz', '/'),
   'start-timeout': { valid: [...numbers(600, 1), ['2m', 120]], invalid: numbers(-1, 601) },
   disk: { valid: [...numbers(2 ** 20, 1), ['2GiB', 2048]], invalid: numbers(-1, 2 ** 20 + 1) },
+  volumes: {
+    valid: [...texts('data,/var/lib/app'), ['./data/', 'data']],
+    invalid: texts('..', 'a/../b', '/proc/1', 'a,a/b', '/'),
+  },
+  'volume-size': { valid: [...numbers(102_400, 1), ['2GiB', 2048]], invalid: numbers(-1, 102_401) },
+  'volume-failover': { valid: [['true', true]], invalid: texts('maybe') },
   processes: {
     valid: texts('worker=3,clock=0', 'a=1000'),
     invalid: texts('web=2', 'a=1001', 'a=-1', 'worker'),
@@ -179,6 +185,7 @@ function effectOf(fn: Fn) {
     spec,
     processes,
     access,
+    volume: readSettings(functionSettings.volume, fn.annotations),
     responses: readSettings(functionSettings.responses, fn.annotations),
     policy: policyOf(fn.annotations),
   }
@@ -205,6 +212,8 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   processes: ['service'],
   'release-timeout': ['service'],
   spa: [],
+  'volume-size': [],
+  'volume-failover': [],
   'rate-limit-by': [],
   'async-methods': [],
   'async-status': [],
@@ -272,7 +281,9 @@ for (const setting of flagSettings) {
     })
 
     const flagOf = ([text]: Sample) =>
-      setting.type.placeholder === undefined ? `--${setting.name}` : `--${setting.name}=${text}`
+      setting.type.placeholder === undefined
+        ? `--${setting.flag ?? setting.name}`
+        : `--${setting.flag ?? setting.name}=${text}`
 
     test('reaches the server, and is warned of where it does nothing', () => {
       const [sample = ['', '']] = valid
@@ -291,7 +302,9 @@ for (const setting of flagSettings) {
         const { isList } = setting.type
         const wanted = isList ? `${first[1]},${last[1]}` : last[1]
         expect(create(fnFieldsFrom(options))).toEqual(viaApi(setting, wanted))
-        expect(warnings).toEqual(isList ? [] : [expect.stringContaining(`--${setting.name} is`)])
+        expect(warnings).toEqual(
+          isList ? [] : [expect.stringContaining(`--${setting.flag ?? setting.name} is`)],
+        )
       })
     }
 
@@ -349,7 +362,7 @@ function tableOf(settings: readonly Setting[]): string {
     const { name, type, help, note = '', restarts } = setting
     const field = `\`${fieldNameOf(setting)}\``
     return [
-      setting.isAnnotationOnly ? '' : `\`--${name}\`, ${field}`,
+      setting.isAnnotationOnly ? '' : `\`--${setting.flag ?? name}\`, ${field}`,
       isApiField(setting) ? field : `\`${annotationKeyOf(setting)}\``,
       type.range,
       setting.default === undefined ? (setting.defaultText ?? 'none') : `\`${setting.default}\``,

@@ -23,7 +23,8 @@ const methodsSince: Readonly<Record<number, string>> = {
       node.version processes.change processes.report quota.use rate.counts recovery.proof
       redis.catch-up redis.clients redis.pubsub release.holders session.find tokens.catch-up
       virtual-ip.claim virtual-ip.release`,
-  7: 'exec.input keys.get rollouts.report state.hash state.is-intact',
+  7: `exec.input keys.get rollouts.report state.hash state.is-intact volume.remove-path
+      volume.report volume.snapshot volume.stage volume.stopping`,
 }
 
 const cwd = join(import.meta.dir, '../../../src')

@@ -3,7 +3,7 @@ import { ageText, sizeText } from '../../../volumes/texts.ts'
 import type { WireVolumeSnapshot } from '../../../wire/volumes.ts'
 import { requireNode } from '../../cluster/nodes.ts'
 import { confirmLoss } from '../../confirm.ts'
-import { type CliCommand, type Session, withSession } from '../../session.ts'
+import type { CliCommand, Session } from '../../session.ts'
 import { formatTable } from '../../table.ts'
 import { listVolumes, requireVolume } from './find.ts'
 
@@ -37,9 +37,7 @@ export function addVolumes(program: CliCommand): void {
     'shop/web',
     'before a risky change',
   ).run(snapshot)
-  add('snapshots', 'list the snapshots of a volume', 'shop/web', 'oldest first').action(
-    withSession(host, listSnapshots),
-  )
+  add('snapshots', 'list the snapshots of a volume', 'shop/web', 'oldest first').run(listSnapshots)
   add(
     'restore',
     'go back to a snapshot, after saving the present files',
