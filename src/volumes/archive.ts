@@ -1,7 +1,7 @@
 /** The tar in which `fnd volumes cp` sends one file or directory, in either direction. */
 
 import { on } from 'node:events'
-import { chmodSync, createReadStream, createWriteStream } from 'node:fs'
+import { chmodSync, createReadStream, createWriteStream, openSync } from 'node:fs'
 import { lstat, mkdir, readdir, readlink, symlink, utimes } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { PassThrough, Readable } from 'node:stream'
@@ -25,7 +25,9 @@ export async function* packPath(path: string, name: string): AsyncGenerator<Uint
       pack.entry({ ...header, type: 'symlink', linkname: await readlink(source) })
     } else if (stats.isFile()) {
       const entry = pack.entry({ ...header, size: stats.size })
-      await pipeline(createReadStream(source), entry, { signal: aborter.signal })
+      // A stream cannot open a path that is not UTF-8 by itself.
+      const content = createReadStream('', { fd: openSync(source, 'r') })
+      await pipeline(content, entry, { signal: aborter.signal })
     } else if (stats.isDirectory()) {
       pack.entry({ ...header, type: 'directory' })
       for (const child of await readdir(source, 'latin1')) {
@@ -37,7 +39,7 @@ export async function* packPath(path: string, name: string): AsyncGenerator<Uint
   pack.on('error', cause => out.destroy(cause))
   const packing = add(Buffer.from(path), name).then(
     () => pack.finalize(),
-    cause => out.destroy(cause),
+    cause => out.destroy(new FndError('volume-failed', { detail: cause.message, cause })),
   )
   try {
     yield* out

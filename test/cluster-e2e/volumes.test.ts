@@ -16,7 +16,7 @@ test('a SQLite app keeps its writes through deploys, moves, a lost node and a ba
   const volume = async () => (await first.api('GET', '/fnd/v1/volumes')).items[0]
   const warning = (code: string) =>
     until(async () => {
-      const { warnings } = await first.api('GET', '/fnd/v1/status')
+      const { warnings } = (await first.api('GET', '/fnd/v1/status')).cluster
       return warnings.find((one: Warning) => one.code === code)?.message
     }, code)
   await user.ok('deploy . --app shop --name web --volume data')

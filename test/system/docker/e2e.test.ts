@@ -299,3 +299,21 @@ test('repeated redeploys under load fail no call', async () => {
   expect(await fnd.stop()).toBe(0)
   await expectNothingLeft(fnd)
 }, 240_000)
+
+test('a container keeps its files in a volume, and is paused for a snapshot', async () => {
+  const code = `const fs = require('fs')
+    require('/fn/node_modules/@fnproject/fdk').handle(() => {
+      fs.appendFileSync('/data/count', 'x')
+      return fs.statSync('/data/count').size
+    })`
+  const changes = [`ENTRYPOINT ${JSON.stringify(['/bin/node', '-e', code])}`, 'VOLUME /data']
+  await makeImage(daemon.docker, { base: 'node', repo: 'fn-volume', tag: '1', changes })
+  const fnd = await startFnd()
+  const { invokeUrl } = await fnd.create('count', 'fn-volume:1', { settings: { volumes: '/data' } })
+  const call = async () => (await post(invokeUrl)).text()
+  expect(await call()).toBe('1')
+  const { number } = await fnd.api('POST', '/fnd/v1/volumes/e2e/count/snapshots')
+  expect(await call()).toBe('2')
+  await fnd.api('POST', '/fnd/v1/volumes/e2e/count/restore', { snapshot: number })
+  expect(await call()).toBe('2')
+})
