@@ -37,7 +37,7 @@ const lists = [
     faultsCheck('input'),
     { name: 'cases', program: 'run.mjs', args: [binary] },
   ],
-  ['production', 'containment', 'edge'].map(faultsCheck),
+  ['production', 'containment', 'edge', 'volumes'].map(faultsCheck),
   ['services', 'background'].map(faultsCheck),
   [
     { name: 'redis', program: 'run.mjs', args: [binary], wrapper: '.ci/redis.mjs' },

@@ -18,7 +18,7 @@ export const serviceDefaults = { memoryMb: 512, idleTimeoutS: 3600, concurrency:
 export function dataWarning(path: string): string {
   return (
     `the service wrote ${path}, which will not be kept: each instance has its own files, ` +
-    'and they are discarded when it stops. Keep data in a database or an object store.'
+    'and they are discarded when it stops. Keep its directory with --volume, or use a database.'
   )
 }
 

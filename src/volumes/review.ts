@@ -1,21 +1,77 @@
 /** Finds what a change does to the files of functions, before it is proposed. */
 
 import { FndError } from '../base/errors.ts'
+import * as is from '../base/shape.ts'
+import { inBody } from '../cluster/link/formats.ts'
+import { PeerMethod } from '../cluster/link/peer-method.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
+import type { ExecParts } from '../exec/parts.ts'
+import { annotationKeyOf, functionSettings, readSettings } from '../model/function-settings.ts'
 import type { Fn } from '../model/objects.ts'
 import { hasVolume, volumeNameOf, volumeSettings } from '../model/volume-settings.ts'
+import { affectedBy } from '../rollout/affected.ts'
 import type { Store } from '../store/replica.ts'
 import type { Command } from '../store/state/commands.ts'
 import { patchedFn } from '../store/state/kinds/fns.ts'
 import type { FnRoute } from '../store/state/state.ts'
 
-export interface ReviewDeps {
-  readonly store: Store
+const dataFilesMethod = new PeerMethod('service.data-files', {
+  request: inBody(is.array(is.text)),
+  response: inBody(is.record(is.text)),
+})
+
+/** The result returns notices for a change's author, and rejects with `FndError` to refuse it. */
+export function openReview(
+  cluster: ClusterParts,
+  { driver, specs }: ExecParts,
+): (command: Command) => Promise<string[]> {
+  const { store } = cluster
+  const gather = dataFilesMethod.share(cluster, fnIds => driver.findDataFiles(fnIds))
+  return async command => {
+    const steps = command.type === 'batch' ? command.commands : [command]
+    for (const step of steps) {
+      const detail = whyDiskIsTooLarge(store, step)
+      if (detail && driver.isolation().level === 'namespaces')
+        throw new FndError('disk-over-memory', { detail })
+    }
+    const notices = steps.flatMap(step => reviewStep(store, step))
+    const stopped = new Set(steps.flatMap(step => stoppedBy(store, step)))
+    const services = [...stopped].filter(route => specs.isService(route))
+    if (services.length === 0) return notices
+    const { responses } = await gather(services.map(({ fn }) => fn.id))
+    for (const route of services) {
+      const path = responses.map(({ value }) => value[route.fn.id]).find(Boolean)
+      if (path !== undefined) notices.push(discardNotice(route, path.slice(0, 100)))
+    }
+    return notices
+  }
 }
 
-/** Returns notices for the author. Rejects with `FndError` if a volume forbids the change. */
-export async function reviewChange({ store }: ReviewDeps, command: Command): Promise<string[]> {
-  const steps = command.type === 'batch' ? command.commands : [command]
-  return steps.flatMap(step => reviewStep(store, step))
+function stoppedBy({ routes }: Store, step: Command): FnRoute[] {
+  if (step.type === 'app.delete') return routes.fnsOfApp(step.id)
+  if (step.type === 'fn.delete' || step.type === 'fn.restart')
+    return [routes.fnById(step.id) ?? []].flat()
+  return step.type === 'fn.deploy' && (step.percent ?? 100) < 100 ? [] : affectedBy(step, routes)
+}
+
+function discardNotice(route: FnRoute, path: string): string {
+  const dir = /^(?:\/.*|[^~/][^/]*)(?=\/)/.exec(path)?.[0]
+  const advice = dir ? `deploy with --volume ${dir}` : 'write them to a directory of --volume'
+  const what = `the files that ${volumeNameOf(route)} has written, such as ${path}`
+  return `warning: this change discards ${what}; to keep such files, ${advice}`
+}
+
+/** In the sandbox, what a service writes is in memory. Stored settings stay valid. */
+function whyDiskIsTooLarge(store: Store, step: Command): string | undefined {
+  const isUpdate = step.type === 'fn.update' || step.type === 'fn.deploy'
+  const old = isUpdate ? store.routes.fnById(step.id)?.fn : undefined
+  const fn = step.type === 'fn.create' ? step.fn : isUpdate && old && patchedFn(old, step.patch)
+  if (!fn || fn.annotations[annotationKeyOf(functionSettings.service.diskMb)] === undefined)
+    return undefined
+  const diskMbOf = (one: Fn) => readSettings(functionSettings.service, one.annotations).diskMb ?? 0
+  const isUnchanged = old?.memoryMb === fn.memoryMb && diskMbOf(old) === diskMbOf(fn)
+  if (isUnchanged || diskMbOf(fn) <= fn.memoryMb) return undefined
+  return `${fn.name} would have --disk ${diskMbOf(fn)} and --memory ${fn.memoryMb}`
 }
 
 function reviewStep({ routes }: Store, step: Command): string[] {

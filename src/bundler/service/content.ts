@@ -10,6 +10,7 @@ import { statOf } from '../references.ts'
 import { declaredSchedules } from '../schedules.ts'
 import { startOf } from '../script.ts'
 import { manifestOf, trace } from '../trace.ts'
+import { ignoredDatabaseWarnings } from './databases.ts'
 import type { ProjectFacts, ServiceMode } from './mode.ts'
 import { unreadWarnings } from './unread.ts'
 
@@ -45,6 +46,10 @@ export function bundleService(
     ...describeLeftOut(leftOut),
     ...(preset?.warning === undefined ? [] : [`warning: ${preset.warning}`]),
     ...unreadWarnings(dir, commands),
+    ...ignoredDatabaseWarnings(
+      resolve(dir, relative(cwd || '.', '.')),
+      files.map(({ path }) => path),
+    ),
     ...crlfWarnings(dir, Object.values(manifest.processes)),
     ...keys.map(key => `deployed because the config names it: ${relative(dir, key)}`),
   ]

@@ -34,7 +34,7 @@ const functionHint =
 const functionHints = [
   [
     /read-only file system/i,
-    "a function's files are read-only: write below /tmp, or deploy a web service with --start",
+    "a function's files are read-only: write below /tmp, keep a directory with --volume, or deploy a web service with --start",
   ],
   [/out of memory/, 'raise its limit with --memory'],
   [
@@ -106,7 +106,18 @@ function hintFor({ cause, output, exit_code }: StartFailure, { omitted }: Failed
     const other = /(?:^|\/)\.env/.test(wanted) ? ', or set its variables with --env-file' : ''
     return `${wanted} was left out: add it with --include ${wanted}${other}`
   }
-  const known = outputHints.find(([pattern]) => pattern.test(output))?.[1]
+  const known = writeHint(output) ?? outputHints.find(([pattern]) => pattern.test(output))?.[1]
   if (known !== undefined || exit_code !== 0) return known ?? hint
   return 'the command must stay in the foreground and serve; for a handler, pass --mode function'
+}
+
+/** Other platforms have a writable /data or /app, which may not even exist here. */
+function writeHint(output: string): string | undefined {
+  const refusals =
+    output
+      .match(/^.*(?:EROFS|EACCES|ENOENT|read-only file|permission denied|no such file).*/gim)
+      ?.join() ?? ''
+  const dir = /(?<![\w./-])\/(?:data|app(?:\/[\w-]+(?![\w.-]))?)(?![\w.-])/.exec(refusals)?.[0]
+  if (dir === undefined && !/EROFS|read-only file/i.test(refusals)) return undefined
+  return `it can write only to its project, $HOME and $TMPDIR; add a directory with --volume ${dir ?? '<path>'}`
 }

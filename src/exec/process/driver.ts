@@ -203,6 +203,10 @@ export class ProcessDriver implements Driver {
     return this.#services?.dataFileOf(spec)
   }
 
+  async findDataFiles(fnIds: readonly string[]): Promise<Record<string, string>> {
+    return this.#services?.findDataFiles(fnIds) ?? {}
+  }
+
   async #withServices<T>(start: (services: Services) => Promise<T>): Promise<T> {
     const { Services } = await import('../service/services.ts')
     const { bundles, output, onOverlayRefused } = this.#options

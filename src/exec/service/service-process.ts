@@ -35,6 +35,7 @@ export class ServiceProcess {
   #isOverDisk = false
   #timer: ReturnType<typeof setTimeout> | undefined
   #scanning: Promise<void> | undefined
+  #finding: Promise<void> | undefined
 
   constructor(sandboxed: SandboxedProcess, workspace: Workspace, options: ServiceProcessOptions) {
     this.sandboxed = sandboxed
@@ -49,7 +50,7 @@ export class ServiceProcess {
       if (options.hasLastScan) await this.#scanning
       if (options.hasLastScan) await this.#scan()
       // A scan that is under way still uses the workspace's descriptor.
-      void Promise.resolve(this.#scanning).then(() => workspace.remove())
+      void Promise.all([this.#scanning, this.#finding]).then(() => workspace.remove())
       return exit
     })
   }
@@ -62,6 +63,14 @@ export class ServiceProcess {
   async stop(graceMs: number): Promise<void> {
     await this.sandboxed.stop(graceMs)
     await this.exited
+  }
+
+  /** A file that would be lost if it stopped now. */
+  async findDataFile(): Promise<string | undefined> {
+    if (this.sandboxed.child.hasExited) return undefined
+    const finding = findWritten(this.#dirs)
+    this.#finding = Promise.all([this.#finding, finding]).then(() => undefined)
+    return (await finding).dataFile
   }
 
   /** The last of what it wrote to both streams. */
@@ -116,8 +125,7 @@ export class ServiceProcess {
     const { diskMb, isDiskPolled } = this.#options
     const { bytes, dataFile } = await findWritten(this.#dirs)
     if (dataFile !== undefined) {
-      const path = dataFile.replace(/\p{Cc}/gu, '?')
-      if (this.#onData?.(path)) this.note(dataWarning(path))
+      if (this.#onData?.(dataFile)) this.note(dataWarning(dataFile))
       this.#onData = undefined
     }
     if (!isDiskPolled || bytes <= diskMb * 2 ** 20 || this.sandboxed.child.hasExited) return

@@ -94,6 +94,8 @@ export class Services {
   readonly #workspaces: Workspaces
   readonly #caches: TranspilerCaches
   readonly #memories = new Map<string, Memory>()
+  /** With the id of their function. */
+  readonly #running = new Map<ServiceProcess, string>()
 
   constructor(deps: ServicesDeps) {
     const { runDir, sandbox, copier } = deps
@@ -234,7 +236,7 @@ export class Services {
       memory.dataFile = path
       return true
     }
-    return new ServiceProcess(sandboxed, workspace, {
+    const started = new ServiceProcess(sandboxed, workspace, {
       diskMb,
       isDiskPolled: !this.#isNamespaced || !this.#workspaces.hasOverlay,
       hasLastScan,
@@ -244,6 +246,19 @@ export class Services {
         await Promise.all([logged, onOutput?.(stream, chunk)])
       },
     })
+    if (memory !== undefined) this.#running.set(started, spec.fnId)
+    void started.exited.then(() => this.#running.delete(started))
+    return started
+  }
+
+  /** Looks at what the processes of these functions hold now. Returns a file for each id. */
+  async findDataFiles(fnIds: readonly string[]): Promise<Record<string, string>> {
+    const found: Record<string, string> = {}
+    for (const [running, fnId] of [...this.#running]) {
+      const path = fnIds.includes(fnId) && (found[fnId] ?? (await running.findDataFile()))
+      if (path) found[fnId] = path
+    }
+    return found
   }
 
   /** A file that looks like data, if the function's code has written one on this node. */

@@ -14,19 +14,18 @@ export interface WritableDir {
 
 export interface Written {
   bytes: number
-  /** The first file that looks like a database or an upload. */
+  /** A file that is neither a cache nor temporary; a database if there is one. */
   dataFile: string | undefined
 }
 
-const disposable = /(?:^|\/)(?:node_modules|[\w.-]*cache_*|\.next|\.nuxt|logs?|sessions?)\//i
-const database = /\.(?:db3?|sqlite3?|s3db|duckdb|[lmr]db|nedb|realm|aof)(?:-wal|-journal)?$/i
-const dataDir = /(?:^|\/)\.?(?:uploads?|media|attachments|avatars|data|db|database|storage\/app)\//i
-const dataFile = /(?:^|\/)(?:db|data|database|store|flows)\.(?:json|ya?ml|csv)$/i
+const disposableDir =
+  /(?:^|\/)(?:node_modules|[\w.-]*caches?_*|\.(?:next|nuxt|npm|bun)|logs?|sessions?|\.?te?mp)\//i
+const generatedDir = /^(?:dist|build|storage\/framework)\//
+const disposableFile = /\.(?:log|pid|lock|te?mp|cache|pyc|tsbuildinfo)$/i
+const database = /\.(?:db3?|sqlite3?|s3db|duckdb|[lmr]db|nedb|realm|aof)$/i
 
 export function looksLikeData(path: string): boolean {
-  if (disposable.test(path) || /^(?:\/tmp|dist|build)\/|\.(?:log|pid|lock)$/.test(path))
-    return false
-  return database.test(path) || dataDir.test(path) || dataFile.test(path)
+  return ![disposableDir, generatedDir, disposableFile].some(pattern => pattern.test(path))
 }
 
 const depthMax = 64
@@ -42,7 +41,10 @@ export async function findWritten(dirs: readonly WritableDir[]): Promise<Written
       const { blocks, size, ctimeMs } = await lstat(`${base}/${name}`)
       if (ctimeMs <= sinceMs) return
       written.bytes += blocks * 512
-      if (size > 0 && looksLikeData(label + name)) written.dataFile ??= label + name
+      if (size === 0 || !looksLikeData(label + name)) return
+      if (written.dataFile === undefined || database.test(name)) {
+        written.dataFile = (label + name).replace(/\p{Cc}/gu, '?')
+      }
     }
     const files = entries.filter(entry => entry.isFile())
     await Promise.all(files.map(({ name }) => measure(name).catch(ignoreChange)))

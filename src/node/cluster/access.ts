@@ -16,7 +16,7 @@ import type { NodeCatchUp } from '../../gateway/node-catch-up.ts'
 import { Rotation } from '../../keys/rotation.ts'
 import { fnIdOf } from '../../queue/envelope.ts'
 import type { RolloutService } from '../../rollout/service.ts'
-import { reviewChange } from '../../volumes/review.ts'
+import { openReview } from '../../volumes/review.ts'
 import type { ExecNode } from '../exec.ts'
 import type { ClusterNode } from './cluster.ts'
 
@@ -73,7 +73,7 @@ export function openAccess(deps: {
     tokens,
     catchUp: () => catchUp.confirm(),
     rollouts: deps.rollouts,
-    review: command => reviewChange({ store }, command),
+    review: openReview(cluster, deps.exec),
     manifestOf: fn => manifestOf(store, fn),
     fnOfCall(id) {
       const row = idForm.test(id) ? store.queue.call(id) : undefined

@@ -24,7 +24,7 @@ const methodsSince: Readonly<Record<number, string>> = {
       redis.catch-up redis.clients redis.pubsub release.holders session.find tokens.catch-up
       virtual-ip.claim virtual-ip.release`,
   7: `exec.input keys.get rollouts.report state.hash state.is-intact volume.remove-path
-      volume.report volume.snapshot volume.stage volume.stopping`,
+      volume.report volume.snapshot volume.stage volume.stopping service.data-files`,
 }
 
 const cwd = join(import.meta.dir, '../../../src')

@@ -200,7 +200,7 @@ test('a failing health path replaces an instance, and a slow call does not', asy
 })
 
 test('databases and uploads look like data, caches and build output do not', () => {
-  const data = ['instance/app.sqlite', 'db.json', 'public/uploads/a.png', '~/.app/flows.json']
+  const data = ['instance/app.sqlite', 'notes.txt', 'pages/start', '~/.app/flows.json']
   const other = ['.next/cache/a.db', 'node_modules/a/data/b', 'data/app.log', 'dist/data/a.json']
   expect([...data, ...other, '__pycache__/db.pyc'].filter(looksLikeData)).toEqual(data)
 })
