@@ -201,7 +201,10 @@ export class PlacedCall implements CallRequest, FinishedCall {
       const decision = this.#next ?? placer.decide(this)
       this.#next = undefined
       if (decision instanceof FndError) return this.#fail(decision)
-      if (decision === undefined) return this.#retryOrFail(lastError ?? new FndError('busy'))
+      if (decision === undefined) {
+        const code = hasVolume(this.route) ? 'volume-busy' : 'busy'
+        return this.#retryOrFail(lastError ?? new FndError(code))
+      }
       this.decision = decision
       this.at = decision.to
       this.#placedMs = placer.nowMs()
