@@ -1,4 +1,4 @@
-/** Volumes on three nodes: SQLite beside a plain directory, a snapshot's cost, and a move's pause. */
+/** Volumes: SQLite beside a plain directory, a snapshot's cost, and a move's pause. */
 
 import type { WireVolumeSnapshot } from '../src/wire/volumes.ts'
 import { LocalCluster } from '../test/cluster-e2e/local-cluster.ts'

@@ -282,7 +282,7 @@ function areVolumePaths(text: string): boolean {
 export const volumePaths: SettingType<string, readonly string[]> = {
   ...string(
     'path',
-    `up to ${volumesMax} directories such as data or /data, none inside another, without .. or spaces`,
+    `up to ${volumesMax} volumes such as data or /data, none inside another, without .. or spaces`,
     areVolumePaths,
   ),
   isList: true,

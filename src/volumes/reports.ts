@@ -151,9 +151,10 @@ export class VolumeReports {
       if (view.silentMs(home) !== undefined)
         return unavailableWarning(volume, `${node} does not respond`)
       if (view.node(home)?.state === 'active') return []
+      const reason = failure ? `: ${failure}` : ''
       return {
         code: 'volume-not-moved',
-        message: `the volume ${name} is still on the drained ${node}${failure ? `: ${failure}` : ''}`,
+        message: `the volume ${name} is still on the drained ${node}${reason}`,
         hint: 'it moves as soon as an active node can take it; keep its node running until then',
       }
     })

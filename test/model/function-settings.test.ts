@@ -143,7 +143,7 @@ const samples: Readonly<Record<string, Samples>> = {
   'start-timeout': { valid: [...numbers(600, 1), ['2m', 120]], invalid: numbers(-1, 601) },
   disk: { valid: [...numbers(2 ** 20, 1), ['2GiB', 2048]], invalid: numbers(-1, 2 ** 20 + 1) },
   volumes: {
-    valid: [...texts('data,/var/lib/app'), ['./data/', 'data']],
+    valid: [...texts('data,/var/lib/app'), ['./files/', 'files']],
     invalid: texts('..', 'a/../b', '/proc/1', 'a,a/b', '/'),
   },
   'volume-size': { valid: [...numbers(102_400, 1), ['2GiB', 2048]], invalid: numbers(-1, 102_401) },
