@@ -100,3 +100,11 @@ test('a full volume stops its app, and a missing one never starts empty', async 
   await user.ok('volumes move small 1 --force --yes')
   expect(await call()).toBe('xx')
 }, 120_000)
+
+test('a change names the files that it discards, and the volume that would keep them', async () => {
+  using user = new Workspace(fnd, { ...ledgerFiles, 'data/own.db': '', '.gitignore': '*.db' })
+  const { stderr } = await user.run('deploy . --app plain --name web')
+  expect(stderr).toContain('data/own.db is deployed although git ignores it')
+  expect(await user.get('/t/plain/web/')).toBe('[]')
+  expect((await user.run('restart plain/web')).stderr).toMatch(/as data\/app.db;.* --volume data\n/)
+}, 120_000)

@@ -47,8 +47,8 @@ export function bundleService(
     ...(preset?.warning === undefined ? [] : [`warning: ${preset.warning}`]),
     ...unreadWarnings(dir, commands),
     ...ignoredDatabaseWarnings(
-      resolve(dir, relative(cwd || '.', '.')),
-      files.map(({ path }) => path),
+      dir,
+      files.flatMap(({ path }) => (path.startsWith(`${cwd}/`) ? path.slice(cwd.length + 1) : [])),
     ),
     ...crlfWarnings(dir, Object.values(manifest.processes)),
     ...keys.map(key => `deployed because the config names it: ${relative(dir, key)}`),

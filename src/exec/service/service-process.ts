@@ -9,6 +9,7 @@ import { findWritten, type WritableDir } from './written.ts'
 
 export interface ServiceProcessOptions {
   readonly diskMb: number
+  readonly cwd: string | undefined
   /** Whether the host gives no hard limit, so that fnd must measure. */
   readonly isDiskPolled: boolean
   /** Whether to look at its files once more before `exited` settles. */
@@ -68,7 +69,7 @@ export class ServiceProcess {
   /** A file that would be lost if it stopped now. */
   async findDataFile(): Promise<string | undefined> {
     if (this.sandboxed.child.hasExited) return undefined
-    const finding = findWritten(this.#dirs)
+    const finding = findWritten(this.#dirs, this.#options.cwd)
     this.#finding = Promise.all([this.#finding, finding]).then(() => undefined)
     return (await finding).dataFile
   }
@@ -123,7 +124,7 @@ export class ServiceProcess {
 
   async #scan(): Promise<void> {
     const { diskMb, isDiskPolled } = this.#options
-    const { bytes, dataFile } = await findWritten(this.#dirs)
+    const { bytes, dataFile } = await findWritten(this.#dirs, this.#options.cwd)
     if (dataFile !== undefined) {
       if (this.#onData?.(dataFile)) this.note(dataWarning(dataFile))
       this.#onData = undefined

@@ -61,6 +61,7 @@ interface StartOptions extends CommandOptions, Pick<ProcessSpec, 'freePort'> {
 interface RunOptions extends CommandOptions {
   readonly tools?: WorkspaceRequest['tools']
   readonly hasLastScan?: boolean
+  readonly cwd?: string | undefined
 }
 
 interface BundleFiles {
@@ -186,7 +187,8 @@ export class Services {
       // `ttyname` looks for the terminal in /dev.
       ...(stdio?.terminalPath !== undefined && { '/dev/console': stdio.terminalPath }),
     }
-    return this.run(spec, bundle, { ...options, tools, hasLastScan: type !== 'web' }, workspace => {
+    const runOptions = { ...options, tools, cwd: manifest.cwd, hasLastScan: type !== 'web' }
+    return this.run(spec, bundle, runOptions, workspace => {
       const cwd = join(workspace.root, manifest.cwd ?? '')
       const cacheDir =
         sharedCacheDir ?? (fillsCache ? join(workspace.tmp, ownCacheName) : undefined)
@@ -222,7 +224,7 @@ export class Services {
   async run(
     spec: FnSpec,
     { dir, base }: BundleFiles,
-    { id, onOutput, oneOff, tools = {}, hasLastScan = false }: RunOptions,
+    { id, onOutput, oneOff, cwd, tools = {}, hasLastScan = false }: RunOptions,
     specOf: (workspace: Workspace) => Omit<ProcessSpec, 'name'>,
   ): Promise<ServiceProcess> {
     const { output } = this.#deps
@@ -238,6 +240,7 @@ export class Services {
     }
     const started = new ServiceProcess(sandboxed, workspace, {
       diskMb,
+      cwd,
       isDiskPolled: !this.#isNamespaced || !this.#workspaces.hasOverlay,
       hasLastScan,
       onData: memory && memory.dataFile === undefined ? onData : undefined,

@@ -30,7 +30,8 @@ export function looksLikeData(path: string): boolean {
 
 const depthMax = 64
 
-export async function findWritten(dirs: readonly WritableDir[]): Promise<Written> {
+/** `cwd` is the project's directory in its bundle, to which the name of a file is relative. */
+export async function findWritten(dirs: readonly WritableDir[], cwd = '.'): Promise<Written> {
   const written: Written = { bytes: 0, dataFile: undefined }
   // Each step is relative to an open directory, so that a link cannot lead the walk elsewhere.
   const visit = async (path: string, label: string, sinceMs: number, depth: number) => {
@@ -41,9 +42,10 @@ export async function findWritten(dirs: readonly WritableDir[]): Promise<Written
       const { blocks, size, ctimeMs } = await lstat(`${base}/${name}`)
       if (ctimeMs <= sinceMs) return
       written.bytes += blocks * 512
-      if (size === 0 || !looksLikeData(label + name)) return
+      const shown = (label.startsWith(`${cwd}/`) ? label.slice(cwd.length + 1) : label) + name
+      if (size === 0 || !looksLikeData(shown)) return
       if (written.dataFile === undefined || database.test(name)) {
-        written.dataFile = (label + name).replace(/\p{Cc}/gu, '?')
+        written.dataFile = shown.replace(/\p{Cc}/gu, '?')
       }
     }
     const files = entries.filter(entry => entry.isFile())
