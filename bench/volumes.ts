@@ -38,8 +38,8 @@ const server = `
     response.end(String(actions[name]?.(argument)))
   }).listen(process.env.PORT)`
 
-/** The time for commits on each side. A volume gets one snapshot in a minute. */
-const commitS = Number(process.argv[2] ?? 60)
+/** The time for commits on each side, in which a volume gets one periodic snapshot. */
+const commitS = 60
 
 await using cluster = await LocalCluster.start(3)
 const node = cluster.node(0)
@@ -71,21 +71,19 @@ async function requestMs(): Promise<number> {
   return performance.now() - startMs
 }
 
-/** The sides take turns, so that both meet the same disk. */
+/** The plain directory runs before and after the volume, which cancels a drift of the disk. */
 async function commitRatio(): Promise<number> {
   user.write({ 'data/empty': '' })
   const env = { BUN_BE_BUN: '1', PORT: String(await freePort()) }
   await using _ = Bun.spawn([binary, 'server.js'], { cwd: user.dir, env })
   const plainUrl = `http://127.0.0.1:${env.PORT}`
   await until(() => get(`${plainUrl}/rows`).catch(() => undefined))
-  await snapshot()
-  let [plain, inVolume] = [0, 0]
-  for (let round = 0; round < 6; round++) {
-    const action = `commit/${(commitS * 1000) / 6}`
-    plain += await get(`${plainUrl}/${action}`)
-    const [count] = await Promise.all([get(`${url}/${action}`), round % 2 === 1 && snapshot()])
-    inVolume += count
-  }
+  const before = await snapshot()
+  let plain = await get(`${plainUrl}/commit/${commitS * 500}`)
+  const inVolume = await get(`${url}/commit/${commitS * 1000}`)
+  const { items } = await node.api('GET', `${route}/snapshots`)
+  if (items.at(-1).number === before.number) throw new Error('no snapshot was taken meanwhile')
+  plain += await get(`${plainUrl}/commit/${commitS * 500}`)
   console.log(
     `commits a second: ${Math.round(inVolume / commitS)}, plain ${Math.round(plain / commitS)}`,
   )
@@ -111,8 +109,6 @@ printFigures([
   { name: 'longest request in a move', value: moveMs, unit: 'ms', targetMax: 2000 },
   { name: 'peak memory, copying 0.2 GB', value: smallMb, unit: 'MiB' },
   { name: 'peak memory, copying 1.8 GB', value: largeMb, unit: 'MiB' },
+
+  { name: 'commits, of a plain directory', value: await commitRatio(), unit: '', targetMin: 0.9 },
 ])
-if (commitS > 0)
-  printFigures([
-    { name: 'commits, of a plain directory', value: await commitRatio(), unit: '', targetMin: 0.9 },
-  ])

@@ -301,6 +301,7 @@ export class Balancer implements Placer {
       if (call.route.id && call.route.fn.image !== current.fn.image)
         return new FndError('volume-one-version')
       call.route = current
+      call.needsVolume = true
     }
     const { route, tried, pin } = call
     const home = this.#homeOf(route)

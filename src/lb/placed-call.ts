@@ -9,7 +9,6 @@ import type { ActiveCall, Caller, CallRequest, FinishedCall } from '../exec/acti
 import type { Phases } from '../exec/call.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { routeId } from '../model/objects.ts'
-import { hasVolume } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { encodeCallHead, stampOf } from './call-wire.ts'
 import type { Decision } from './cluster-load.ts'
@@ -97,6 +96,8 @@ export class PlacedCall implements CallRequest, FinishedCall {
   isWaiting = false
   isWatched = false
   hasMoved = false
+  /** Only one node can run it, so it is offered again for as long as it may wait. */
+  needsVolume = false
   /** See `ClusterLoad.hasOtherRoom`. */
   hasOtherRoom = false
   /** A node that is not overloaded refused it in this round, and may be tried again. */
@@ -202,7 +203,7 @@ export class PlacedCall implements CallRequest, FinishedCall {
       this.#next = undefined
       if (decision instanceof FndError) return this.#fail(decision)
       if (decision === undefined) {
-        const code = hasVolume(this.route) ? 'volume-busy' : 'busy'
+        const code = this.needsVolume ? 'volume-busy' : 'busy'
         return this.#retryOrFail(lastError ?? new FndError(code))
       }
       this.decision = decision
@@ -220,7 +221,7 @@ export class PlacedCall implements CallRequest, FinishedCall {
   /** All nodes refused. Overload is final; a restart or a missing version may pass in a moment. */
   #retryOrFail(lastError: FndError): void {
     this.#rounds += 1
-    const isLate = (this.#rounds > roundsMax && !hasVolume(this.route)) || this.isOverdue
+    const isLate = (this.#rounds > roundsMax && !this.needsVolume) || this.isOverdue
     const isFull = overloads.includes(lastError.code)
     if (isLate || (isFull && !this.#wasDeclined)) return this.#fail(lastError)
     this.#wasDeclined = false

@@ -84,7 +84,7 @@ export class VolumeOperations {
   /** Even a forced move loses nothing if the home can still hand over. Returns whether it could. */
   async move(name: string, to: number, isForced: boolean): Promise<boolean> {
     const { view } = this.#service
-    const { home } = await this.#service.require(name)
+    const { home, epoch } = await this.#service.require(name)
     if (view.node(to) === undefined) throw new FndError('node-not-found')
     if (!view.candidates().includes(to))
       throw refusal(`${view.nodeText(to)} is drained or does not respond`)
@@ -95,7 +95,11 @@ export class VolumeOperations {
     }
     if (!isForced)
       throw refusal(`${problem}. Repair that, or pass --force to go on from the last snapshot`)
-    await this.#relocate(name, () => ({ do: 'take-over', to }))
+    await this.#relocate(name, volume => {
+      // A failover or another operator was first, and the new home may have taken writes.
+      if (volume.epoch !== epoch) throw new FndError('volume-changed')
+      return { do: 'take-over', to }
+    })
     return false
   }
 

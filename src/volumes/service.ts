@@ -22,7 +22,7 @@ import type { Home } from './home.ts'
 import { type MountDeps, mountOf } from './mounts.ts'
 import { SpaceGuard } from './space.ts'
 import { totalBytes } from './texts.ts'
-import { FunctionUsers, onlyCommands, type UsersDeps } from './users.ts'
+import { FunctionUsers, type UsersDeps } from './users.ts'
 import type { VolumeView } from './view.ts'
 
 export interface VolumeServiceDeps extends UsersDeps {
@@ -59,7 +59,7 @@ export class VolumeService implements AsyncDisposable {
     const resources = this.#resources
     this.dirs = resources.use(new Directories(config.dataDir, packs, log))
     this.deps = { ...deps, dirs: this.dirs }
-    this.users = new FunctionUsers(deps, routes, name => this.whyFull(name) !== undefined)
+    this.users = new FunctionUsers(deps, routes)
     this.control = resources.use(
       new VolumeControl({ cluster, log, disk: this.dirs, users: this.users }),
     )
@@ -142,11 +142,17 @@ export class VolumeService implements AsyncDisposable {
     return home && this.space.usageOf(home).whyFull
   }
 
+  /** A full volume admits only one-off commands, which can make room. */
+  admits({ name, version }: VolumeSpec, isOneOff = false): boolean {
+    const isOpen = this.control.homes.get(name)?.gate.version === version
+    return isOpen && (isOneOff || this.whyFull(name) === undefined)
+  }
+
   /** Why a call cannot start here. With `volume-busy`, it is offered again. */
-  refusalOf({ name, version }: VolumeSpec): FndError | undefined {
-    const home = this.control.homes.get(name)
-    if (home?.gate.version === version && home.mayWrite && !this.control.isInDoubt) return undefined
-    const whyFull = this.whyFull(name)
+  refusalOf(volume: VolumeSpec): FndError | undefined {
+    const home = this.control.homes.get(volume.name)
+    if (this.admits(volume) && home?.mayWrite && !this.control.isInDoubt) return undefined
+    const whyFull = this.whyFull(volume.name)
     if (whyFull !== undefined) return new FndError('volume-full', { detail: whyFull })
     if (home?.problem) return new FndError('volume-unavailable', { detail: home.problem })
     const isCutOff = (home?.isFenced ?? true) && this.deps.cluster.store.member.lead === 0
@@ -156,14 +162,13 @@ export class VolumeService implements AsyncDisposable {
   }
 
   async mount(spec: FnSpec, isOneOff: boolean): Promise<VolumeMount> {
-    assert(spec.volume !== undefined, 'the spec has a volume')
-    const { name, version } = spec.volume
-    const admitted = isOneOff ? [version, onlyCommands] : [version]
-    const isOpen = () => admitted.includes(this.control.homes.get(name)?.gate.version ?? '')
+    const { volume } = spec
+    assert(volume !== undefined, 'the spec has a volume')
+    const isOpen = () => this.admits(volume, isOneOff)
     if (isOneOff)
       await pollUntil(this.deps.cluster.clock, isOpen, { ...waitOptions, timeoutMs: 15_000 })
-    const home = this.control.homes.get(name)
-    if (home === undefined || !isOpen()) throw this.refusalOf(spec.volume)
+    const home = this.control.homes.get(volume.name)
+    if (home === undefined || !isOpen()) throw this.refusalOf(volume)
     return mountOf(this.deps, spec, this.dirs.dirOf(home.first), home.gate)
   }
 

@@ -133,7 +133,9 @@ export class SpaceGuard implements Disposable {
     const mustStop = whyFull !== undefined && (usage.whyFull === undefined || hasGrown)
     const hasRoom = whyFull === undefined && spareBytes >= 0
     usage.allowedBytes = mustStop || hasRoom ? bytes : Math.min(bytes, usage.allowedBytes)
+    const isRelieved = usage.whyFull !== undefined && whyFull === undefined
     usage.whyFull = whyFull
+    if (isRelieved) this.#users.onGateChange(home.first.name)
     if (mustStop) home.gate.kill()
     const nowMs = performance.now()
     usage.dueMs =

@@ -18,25 +18,15 @@ export class FunctionUsers implements VolumeUsers {
   readonly #deps: UsersDeps
   /** By the name of the volume. */
   readonly routes: ReadonlyMap<string, FnRoute>
-  /** While a volume is full, its gate admits no instance. */
-  readonly #isFull: (name: string) => boolean
 
-  constructor(
-    deps: UsersDeps,
-    routes: ReadonlyMap<string, FnRoute>,
-    isFull: (name: string) => boolean,
-  ) {
+  constructor(deps: UsersDeps, routes: ReadonlyMap<string, FnRoute>) {
     this.#deps = deps
     this.routes = routes
-    this.#isFull = isFull
   }
 
   versionOf(name: string): string | undefined {
     const route = this.routes.get(name)
-    if (route === undefined) return undefined
-    return this.#isFull(name)
-      ? onlyCommands
-      : this.#deps.exec.invocations.specOf(route).volume?.version
+    return route && this.#deps.exec.invocations.specOf(route).volume?.version
   }
 
   settingsOf(name: string): { limitBytes: number; failsOver: boolean } {
@@ -75,6 +65,3 @@ export class FunctionUsers implements VolumeUsers {
     return range === undefined ? undefined : this.#deps.queries.nodesWithNode(range)
   }
 }
-
-/** The version for which the gate of a full volume is open. */
-export const onlyCommands = 'only commands'

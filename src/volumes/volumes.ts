@@ -84,8 +84,7 @@ export class Volumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
   }
 
   admits({ volume }: FnSpec): boolean {
-    if (volume === undefined) return true
-    return this.#loaded?.service.control.homes.get(volume.name)?.gate.version === volume.version
+    return volume === undefined || this.#loaded?.service.admits(volume) === true
   }
 
   refusalOf(volume: VolumeSpec): FndError | undefined {

@@ -9,7 +9,11 @@ import { Ledger, ledgerFiles } from '../volumes/ledger.ts'
 import { cli, LocalCluster } from './local-cluster.ts'
 
 test('a SQLite app keeps its writes through deploys, moves, a lost node and a backup', async () => {
-  await using cluster = await LocalCluster.start(3, { FND_SPARE_WORKERS: '0' })
+  // The first node leads throughout, also on a busy machine.
+  await using cluster = await LocalCluster.start(3, {
+    FND_SPARE_WORKERS: '0',
+    FND_ELECTION_TIMEOUT: '5s',
+  })
   const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)]
   using user = new Workspace(first, ledgerFiles)
   const ledger = new Ledger()

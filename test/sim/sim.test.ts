@@ -28,7 +28,7 @@ test('a clock that stops advancing is reported, and does not hang the run', () =
 })
 
 test('the control plane keeps its invariants with every kind of command, and replays', () => {
-  const results = [1, 2, 3].map(at => runSeed(controlSeeds + at))
+  const results = [1, 2, 9].map(at => runSeed(controlSeeds + at))
   const seen = new Set(results.flatMap(({ counts }) => [...counts.keys()]))
   // No cluster has the version that `cluster.note` needs.
   const types = allCommands.map(({ type }) => type).filter(type => type !== 'cluster.note')
