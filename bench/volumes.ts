@@ -92,6 +92,8 @@ async function commitRatio(): Promise<number> {
 
 await get(`${url}/rows`)
 const smallMb = await peakDuring(snapshot(), memoryMb)
+// Both databases have been written in the same way so far.
+const commits = await commitRatio()
 for (let dir = 0; dir < 200; dir++) await get(`${url}/files/${dir}`)
 const largeMb = await peakDuring(snapshot(), memoryMb)
 const taken: WireVolumeSnapshot[] = []
@@ -110,5 +112,5 @@ printFigures([
   { name: 'peak memory, copying 0.2 GB', value: smallMb, unit: 'MiB' },
   { name: 'peak memory, copying 1.8 GB', value: largeMb, unit: 'MiB' },
 
-  { name: 'commits, of a plain directory', value: await commitRatio(), unit: '', targetMin: 0.9 },
+  { name: 'commits, of a plain directory', value: commits, unit: '', targetMin: 0.9 },
 ])
