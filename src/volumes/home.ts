@@ -109,6 +109,8 @@ export class Home {
       if (!this.mayWrite) throw new FndError('volume-busy')
       this.gate.wasUsed = true
       const result = await task()
+      // Gigabytes may have been added, and the app need not wait until they are replicated.
+      if (reason === 'copy') await this.#switchVersion()
       await this.#snapshot('periodic').catch(ignoreOperational)
       return result
     })
@@ -146,8 +148,10 @@ export class Home {
     await view.change(volume, { do: 'open' })
   }
 
-  #close(): Promise<void> {
-    return this.gate.close(() => this.#deps.users.evict(this.first.name))
+  async #close(): Promise<void> {
+    const { users } = this.#deps
+    await this.gate.close(() => users.evict(this.first.name))
+    await users.stopStrays?.(this.first.name)
   }
 
   async #switchVersion(): Promise<void> {
@@ -211,12 +215,16 @@ export class Home {
       if (!gate.hasWriters) return gate.frozen(task)
       const startMs = this.#now()
       timing.atMs = cluster.clock.nowMs()
-      await gate.frozen(task)
-      timing.pauseMs = Math.ceil(this.#now() - startMs)
+      try {
+        await gate.frozen(task)
+      } finally {
+        timing.pauseMs = Math.ceil(this.#now() - startMs)
+      }
     }
     gate.wasUsed = gate.hasWriters
     try {
       const { limitBytes } = users.settingsOf(volume.name)
+      await users.stopStrays?.(volume.name)
       const captured = await disk.capture(volume, { frozen, limitBytes, compacts })
       const snapshot = await this.#record({ ...captured, ...timing, reason }, limitBytes)
       this.snapshotFailure = undefined

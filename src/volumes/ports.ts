@@ -29,6 +29,8 @@ export interface VolumeUsers {
   settingsOf(name: string): { readonly limitBytes: number; readonly failsOver: boolean }
   /** Lets running calls finish, and stops the instances. */
   evict(name: string): Promise<void>
+  /** Stops writers that the gate does not know of. Rejects if some may remain. */
+  stopStrays?(name: string): Promise<void>
   onGateChange(name: string): void
   /** Fetches the code. Rejects with `FndError` if this node cannot run it. */
   prepare(name: string): Promise<void>

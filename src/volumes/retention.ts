@@ -25,6 +25,9 @@ export function snapshotsToDrop(all: readonly StoredSnapshot[], limitBytes: numb
       return [...lastByPeriod.values()].slice(-count)
     }),
   ])
+  // A limit that was set too low by mistake must not cost the history.
+  const presentBytes = Object.values(all.at(-1)?.sizes ?? {}).reduce((sum, one) => sum + one, 0)
+  const bytesMax = limitFactor * Math.max(limitBytes, presentBytes)
   const counted = new Set<string>()
   let bytes = 0
   for (const snapshot of all.filter(one => wanted.has(one)).reverse()) {
@@ -32,7 +35,7 @@ export function snapshotsToDrop(all: readonly StoredSnapshot[], limitBytes: numb
       if (!counted.has(hash)) bytes += size
       counted.add(hash)
     }
-    if (bytes > limitFactor * limitBytes && snapshot !== all.at(-1)) wanted.delete(snapshot)
+    if (bytes > bytesMax && snapshot !== all.at(-1)) wanted.delete(snapshot)
   }
   return all.filter(one => !wanted.has(one)).map(({ number }) => number)
 }

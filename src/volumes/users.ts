@@ -40,6 +40,12 @@ export class FunctionUsers implements VolumeUsers {
     return this.#deps.exec.runner.evict(name)
   }
 
+  async stopStrays(name: string): Promise<void> {
+    const { driver, docker } = this.#deps.exec
+    const route = this.routes.get(name)
+    if (route && !driver.takes(route.fn.image)) await docker.driver.removeVolumeStrays()
+  }
+
   onGateChange(name: string): void {
     const route = this.routes.get(name)
     if (route !== undefined) this.#deps.exec.invocations.routeChanged(route.fn.id, route)

@@ -209,4 +209,6 @@ test('old snapshots are thinned out by age and by size', () => {
   expect(kept(Infinity)).toEqual([1, ...daily, ...hourly, 1436, 1437, 1438, 1439, 1440])
   expect(kept(10)).toEqual([1439, 1440])
   expect(kept(1)).toEqual([1440])
+  const overLimit = everyTenMinutes.slice(-3).map(one => ({ ...one, sizes: { data: 20 } }))
+  expect(snapshotsToDrop(overLimit, 1)).toEqual([])
 })

@@ -94,6 +94,11 @@ export class DockerDriver implements Driver {
     )
   }
 
+  /** Containers outlive a crash of fnd, and a removal that the daemon did not answer. */
+  removeVolumeStrays(): Promise<void> {
+    return this.#sweeping.run(() => this.#launcher.removeVolumeStrays())
+  }
+
   #removeStrays(): void {
     void this.#sweeping.run(() => this.#launcher.removeStrays())
   }

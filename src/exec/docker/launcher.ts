@@ -156,6 +156,23 @@ export class ContainerLauncher {
     }
   }
 
+  /** Rejects with `FndError` unless the daemon confirms that no stray mounts a volume. */
+  async removeVolumeStrays(): Promise<void> {
+    const { engine, nodeId } = this.#options
+    const filters = { label: [`${nodeLabel}=${nodeId}`] }
+    for (let round = 0; round < 3; round++) {
+      const running = await engine.request(docker => docker.listContainers({ filters }))
+      const strays = running.filter(
+        ({ Labels, Mounts }) =>
+          !this.#containers.has(Labels[instanceLabel] ?? '') &&
+          Mounts?.some(({ Source }) => /\/volumes\/[^/]+\/\d+\/files\//.test(Source)),
+      )
+      if (strays.length === 0) return
+      for (const { Id } of strays) await this.#removeStray(Id)
+    }
+    throw new FndError('docker-unavailable', { detail: 'a container with a volume does not stop' })
+  }
+
   async #removeStray(id: string): Promise<void> {
     const { engine, onNotice } = this.#options
     try {

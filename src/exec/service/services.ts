@@ -301,6 +301,7 @@ export class Services {
     request: WorkspaceRequest,
     specOf: (workspace: Workspace) => Omit<ProcessSpec, 'name'>,
     mount: VolumeMount | undefined,
+    hadOverlay = this.#workspaces.hasOverlay,
   ): Promise<{ sandboxed: SandboxedProcess; workspace: Workspace }> {
     const isOverlay = this.#workspaces.hasOverlay
     const workspace = await this.#workspaces.create({ ...request, volumes: mount?.dirs })
@@ -314,14 +315,14 @@ export class Services {
         isSystemError(cause) && !/^(?:execve|chdir)|EAGAIN|ENOMEM|E[MN]FILE/.test(cause.message)
       if (!isOverlay && isRefusal && mount !== undefined) {
         // The volume is the likely cause, and must not cost other services their overlay.
-        this.#workspaces.hasOverlay = true
+        this.#workspaces.hasOverlay = hadOverlay
         const detail = `its volume cannot be mounted (${cause.message}); try a relative path`
         throw new FndError('init-failed', { detail, cause })
       }
       if (!isOverlay || !isRefusal) throw cause
       this.#workspaces.hasOverlay = false
       this.#deps.onOverlayRefused(cause.message)
-      return this.#spawnIn(request, specOf, mount)
+      return this.#spawnIn(request, specOf, mount, hadOverlay)
     }
   }
 }

@@ -3,12 +3,15 @@
  * renamed into place once it is durable, and never changes. It is written before the call that
  * names it, and collected some time after the last one. The queue counts the references.
  */
+
 import { createHash, randomBytes } from 'node:crypto'
 import { mkdirSync, renameSync, rmSync, statSync, utimesSync } from 'node:fs'
 import { open, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { fsyncDir, writeAll } from '../../base/fsync.ts'
+import { nextTurn } from '../../base/wait.ts'
 import type { Effort } from '../bundles/compare.ts'
 import { DamagedFiles } from '../damaged-files.ts'
 import { CheckThreads } from '../disk/check-threads.ts'
@@ -122,10 +125,12 @@ export class Bodies implements Disposable {
     for (const name of await readdir(this.#dir)) {
       if (!namePattern.test(name) || this.#isUsed(name)) continue
       const path = join(this.#dir, name)
-      const { mtimeMs } = statSync(path, { throwIfNoEntry: false }) ?? { mtimeMs: Infinity }
+      const { mtimeMs = Infinity, size = 0 } = statSync(path, { throwIfNoEntry: false }) ?? {}
       if (Date.now() - mtimeMs <= graceMs) continue
       rmSync(path, { force: true })
       this.damaged.forget(name)
+      // Thousands of large files may be due at once.
+      if (size > 2 ** 20) await nextTurn(systemClock)
     }
   }
 }

@@ -53,7 +53,7 @@ export class Capture implements Disposable {
     for (let count = 0; count < scansMax; count++) {
       const startMs = performance.now()
       this.#scan()
-      if (performance.now() - startMs < shortScanMs) break
+      if (performance.now() - startMs < shortScanMs || !this.#hasChanges()) break
     }
     return this.#hasChanges()
   }
