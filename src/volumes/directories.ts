@@ -134,7 +134,7 @@ export class Directories implements VolumeDisk, Disposable {
   async copyTo(dir: string, snapshot: StoredSnapshot | undefined, only?: string): Promise<void> {
     if (snapshot === undefined) return void mkdirSync(join(dir, 'files'))
     await this.#checkOut(snapshot, { dir, verified: new Set() }, { isDurable: false, only })
-    await this.run('sealCheckout', dir)
+    await this.run('sealCheckout', dir, only)
   }
 
   /** The directory is gone at once, and its space is freed in the background. */

@@ -35,6 +35,7 @@ export function openReview(
         throw new FndError('disk-over-memory', { detail })
     }
     const notices = steps.flatMap(step => reviewStep(store, step))
+    notices.push(...unmountedNotices(store, steps))
     const stopped = new Set(steps.flatMap(step => stoppedBy(store, step)))
     const services = [...stopped].filter(route => specs.isService(route))
     if (services.length === 0) return notices
@@ -88,6 +89,21 @@ function reviewStep({ routes }: Store, step: Command): string[] {
     (step.type === 'fn.traffic' && step.shares.some(({ percent }) => percent % 100 !== 0))
   if (isSplit && hasVolume({ ...route, fn })) throw new FndError('volume-one-version')
   return keptNotices(route, fn)
+}
+
+/** A new function would otherwise start empty, beside the data that is kept under its name. */
+function unmountedNotices({ routes, state }: Store, steps: readonly Command[]): string[] {
+  const created = steps.flatMap(step => (step.type === 'fn.create' ? step.fn : []))
+  const volumes = created.length === 0 ? [] : state.volumes()
+  const newApps = steps.flatMap(step => (step.type === 'app.create' ? step.app : []))
+  return volumes.flatMap(({ name, last }) => {
+    const [appName = '', fnName] = name.split('/')
+    const app = routes.appByName(appName) ?? newApps.find(one => one.name === appName)
+    const fn = created.find(one => one.appId === app?.id && one.name === fnName)
+    if (fn === undefined || volumeSettings(fn.annotations).paths.length > 0) return []
+    const paths = Object.keys(last?.sizes ?? {}).join(' --volume ') || '<path>'
+    return `warning: ${name} does not mount its kept volume; deploy with --volume ${paths}`
+  })
 }
 
 function keptNotices(route: FnRoute, after?: Fn): string[] {

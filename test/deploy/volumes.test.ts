@@ -30,6 +30,7 @@ test('only fnd volumes rm deletes the data of a function', async () => {
     'only its current version',
   )
   expect((await user.run('fns rm count')).stderr).toContain('its data is kept')
+  expect((await user.run('deploy count.js')).stderr).toContain('does not mount its kept volume')
   await user.ok(deploy)
   expect(await user.get('/t/default/count')).toBe('xx,xx')
   expect((await user.run('fns update count --volume state/a')).stderr).toContain('/srv/fnd-test')
@@ -70,6 +71,13 @@ test('workers and releases share the volume, trials do not, and versions take tu
     await user.ok(`volumes ${back}`)
     await ledger.check(fnd)
   }
+  user.write({ 'mix/a': 'new', 'mix/up': '' })
+  await user.ok('volumes cp mix/a shop/web:data/up/')
+  expect(await user.fails('volumes cp mix shop/web:data')).toContain('up is a directory')
+  expect(await user.fails('volumes cp shop/web:data/a copied')).toContain('has no')
+  await user.ok('exec shop/web -- chmod 0 data/up/a')
+  await user.ok('volumes cp shop/web:data/up/a copied')
+  expect(await Bun.file(join(user.dir, 'copied')).text()).toBe('new')
   await user.ok(`exec shop/web -- ln -s ${user.dir} data/out`)
   expect(await user.fails('volumes cp shop/web:data/out/Procfile stolen')).toContain('has no')
   expect(await user.fails('volumes cp Procfile shop/web:data/out/new')).toContain('not a directory')

@@ -59,12 +59,13 @@ export function checkOut(request: CheckoutRequest): void {
 }
 
 /** Gives directories their modes and times, after which nothing more can be checked out. */
-export function sealCheckout(dir: string): void {
+export function sealCheckout(dir: string, only?: string): void {
   mkdirSync(join(dir, 'files'), { recursive: true })
   using catalog = new Catalog(dir)
   const sql = `SELECT path FROM entries WHERE attributes ->> 'type' = 'directory' ORDER BY path DESC`
   for (const path of catalog.paths(sql)) {
-    setAttributes(pathIn(dir, path), JSON.parse(catalog.attributesOf(path) ?? ''))
+    if (!isWanted(path, only)) continue
+    setAttributes(pathIn(dir, path), parseAttributes(catalog.attributesOf(path) ?? '', only))
   }
   catalog.beginScan()
   catalog.commit()
@@ -135,14 +136,13 @@ class Checkout {
 
   #write(path: string): void {
     const catalog = this.#catalog
-    const { dir, only = '' } = this.#request
+    const { dir, only } = this.#request
     const text = catalog.attributesOf(path)
-    const isWanted = `${path}/`.startsWith(`${only}/`) || only.startsWith(`${path}/`)
-    if (text === undefined || !isWanted) return
+    if (text === undefined || !isWanted(path, only)) return
     const parent = parentPathOf(path)
     const isInDirectory = parent === '' || typeOf(catalog.attributesOf(parent)) === 'directory'
     assert(isInDirectory && /^\//.test(path) && !/\/\.{0,2}$/.test(path), 'an index is a tree')
-    const attributes: Attributes = JSON.parse(text)
+    const attributes = parseAttributes(text, only)
     const { type, target = '', bytes = 0 } = attributes
     const onDisk = pathIn(dir, path)
     if (type === 'directory') mkdirSync(onDisk, { recursive: true })
@@ -217,6 +217,17 @@ class Checkout {
     requireSpace(this.#request.dir, 0)
     if (this.#request.isDurable) syncFileSystem(this.#request.dir)
   }
+}
+
+function isWanted(path: string, only = ''): boolean {
+  return `${path}/`.startsWith(`${only}/`) || only.startsWith(`${path}/`)
+}
+
+/** A part of a snapshot is checked out to be read, which must work without root. */
+function parseAttributes(text: string, only: string | undefined): Attributes {
+  const stored: Attributes = JSON.parse(text)
+  const readable = stored.type === 'directory' ? 0o700 : 0o600
+  return only === undefined ? stored : { ...stored, mode: stored.mode | readable }
 }
 
 function typeOf(attributes: string | undefined): Attributes['type'] | undefined {

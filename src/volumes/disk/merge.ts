@@ -1,7 +1,9 @@
 /** Moves copied files to their destination. Nothing else may change either side meanwhile. */
 
 import {
+  accessSync,
   closeSync,
+  constants,
   lchownSync,
   lstatSync,
   mkdirSync,
@@ -35,12 +37,25 @@ export function mergeInto(source: string, base: string, names: readonly string[]
     if (kindOf(to) !== 'directory') throw refusal(`${basename(to)} is not a directory`)
     to = join(to, next)
   }
-  move(from, kindOf(from) === 'other' && kindOf(to) === 'directory' ? join(to, name) : to)
+  const target = kindOf(from) === 'other' && kindOf(to) === 'directory' ? join(to, name) : to
+  checkMove(from, target)
+  move(from, target)
+}
+
+/** Finds what would stop a copy halfway. */
+function checkMove(from: string, to: string): void {
+  if (kindOf(to) !== 'directory') return
+  if (kindOf(from) !== 'directory') throw refusal(`${basename(to)} is a directory`)
+  try {
+    accessSync(to, constants.W_OK | constants.X_OK)
+  } catch {
+    throw refusal(`the directory ${basename(to)} is read-only; change its mode first`)
+  }
+  for (const name of readdirSync(from)) checkMove(join(from, name), join(to, name))
 }
 
 function move(from: string, to: string): void {
   if (kindOf(to) === 'directory') {
-    if (kindOf(from) !== 'directory') throw refusal(`${basename(to)} is a directory`)
     // In this order, a database comes before its own journals.
     for (const name of readdirSync(from).sort()) move(join(from, name), join(to, name))
     return

@@ -30,10 +30,11 @@ export async function copyFiles(
   const path = given || volume.paths[0]?.path
   if (from === null) {
     const bytes = streamOf(packPath(realpathSync(source), basename(resolve(source))))
+    const isIntoDirectory = path?.endsWith('/') && statSync(source).isFile()
     const headers = { 'content-type': 'application/x-tar' }
     const response = await client.open('PUT /fnd/v1/volumes/:app/:fn/files', {
       ...names,
-      query: { path },
+      query: { path: isIntoDirectory ? path + basename(source) : path },
       headers,
       bytes,
     })
