@@ -1,3 +1,4 @@
+/** The sockets on which Redis clients connect. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { type Address, formatAddress } from '../../base/address.ts'
 import { isSystemError } from '../../exec/process/libc.ts'

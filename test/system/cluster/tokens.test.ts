@@ -1,9 +1,11 @@
 /** Tokens and the audit log on three nodes. */
+
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { samples } from '../../api/access/routes.ts'
 import { createSampleApps, usesUp } from '../../api/access/sample-apps.ts'
 import { clientOf } from '../../api/access/server.ts'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import { Workspace } from '../../deploy/workspace.ts'
 import type { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 
@@ -66,6 +68,8 @@ test('every request of a token for one app works through a follower', async () =
   for (const sample of samples) {
     const [line, access] = sample
     if (!/^(token|invoke|read|deploy) (app|any|code)$/.test(access)) continue
+    // The sample function has no volume. The next test has one.
+    if (line.includes('/volumes/')) continue
     await prepare(line, 'shop')
     const before = await newestId()
     const { status, text } = await send(sample, token, 'shop')
@@ -88,6 +92,23 @@ test('every request of a token for one app works through a follower', async () =
     )
     return others.every(one => one === first)
   }, 'all nodes list the same')
+})
+
+test('a token for one app works with its volume through a follower', async () => {
+  using user = new Workspace(leader, { 'kept.js': "export default () => 'ok'", a: 'text' })
+  await user.ok('deploy kept.js --app shop --volume data')
+  const access = `--url ${followers[0].url} --token ${await create('keeper')}`
+  await user.ok(`volumes cp a shop/kept:data ${access}`)
+  const { number } = await user.json(`volumes snapshot shop/kept ${access}`)
+  expect(await user.ok(`volumes snapshots shop/kept ${access}`)).toContain('manual')
+  await user.ok(`volumes restore shop/kept ${number} --yes ${access}`)
+  await user.ok(`volumes cp shop/kept:data/a b ${access}`)
+  expect(await Bun.file(`${user.dir}/b`).text()).toBe('text')
+  await user.ok('fns rm shop/kept')
+  await user.ok(`volumes rm shop/kept --yes ${access}`)
+  await until(
+    async () => (await leader.api('GET', '/fnd/v1/audit?actor=keeper')).items.length === 5,
+  )
 })
 
 test('a node that misses a revocation does not accept the token afterwards', async () => {
