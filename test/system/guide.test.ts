@@ -81,6 +81,7 @@ test('web apps', async () => {
   expect(await run(service)).toContain('server.mjs')
   expect(await run('Give it a host name')).toEndWith('You asked for /cart')
   expect(await run('A front end without a server')).toContain('<h1>Shop</h1>')
+  expect(await run('Keep state outside the instance')).toMatch(/shop\/site +data/)
   await run('Keep state outside the instance')
   expect(await work.ok('exec shop/site -- env')).toContain('REDIS_URL=redis://')
   await until(async () => (await work.ok('logs shop/site')).includes('working'), 'a worker runs')
