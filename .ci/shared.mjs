@@ -37,7 +37,7 @@ const lists = [
     faultsCheck('input'),
     { name: 'cases', program: 'run.mjs', args: [binary] },
   ],
-  ['production', 'containment', 'edge', 'volumes'].map(faultsCheck),
+  ['production', 'edge', 'volumes'].map(faultsCheck),
   ['services', 'background'].map(faultsCheck),
   [
     { name: 'redis', program: 'run.mjs', args: [binary], wrapper: '.ci/redis.mjs' },
@@ -46,6 +46,8 @@ const lists = [
 ]
 /** Runs alone: the runner gives each application a minute, and Sails needs a core for half of it. */
 const appsCheck = { name: 'zoo', title: 'apps', program: 'run.mjs', args: [binary, ...apps] }
+/** Runs alone: it counts fnd's CPU time during a request, which grows if its client starves. */
+const containmentCheck = faultsCheck('containment')
 
 let passed = 0
 let failed = 0
@@ -103,7 +105,7 @@ if (existsSync(shared)) install()
 if (!isInstall) {
   if (existsSync(shared)) {
     await Promise.all(lists.map(runInOrder))
-    await run(appsCheck)
+    await runInOrder([containmentCheck, appsCheck])
   } else console.log('There is no ../shared, so its suites were not run.')
   console.log(`${passed} passed, ${failed} failed`)
   process.exitCode = failed === 0 ? 0 : 1
