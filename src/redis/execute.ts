@@ -34,7 +34,7 @@ function run(db: Keyspace, args: Args, scripts: Scripts): Reply | Blocked {
     return checkCommand(args) ?? null
   }
   const command = definition.run ?? scripts.command(definition.name)
-  return runCommand(db, command, definition.isWrite, args)
+  return runCommand(db, command, definition, args)
 }
 
 function lacksSpace(db: Keyspace, args: Args): boolean {

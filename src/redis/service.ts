@@ -165,7 +165,7 @@ export class RedisService implements AsyncDisposable {
     const { config, cluster } = this.#deps
     if (!this.#generations.has(appId)) throw new FndError('redis-not-enabled')
     const [keys, clients] = await Promise.all([
-      this.#server.countKeys(appId).then(counts => counts?.keys),
+      this.#server.countKeys(appId),
       this.#server.findClients(appId, {}, false),
     ])
     const topics = this.#pubsub.topicsOf(appId)

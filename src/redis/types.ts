@@ -40,6 +40,14 @@ export interface ExecutionLimits {
   readonly scriptMemoryBytes: number
 }
 
+/** What `INFO` reports of an app. They are in the leader's memory, and start again with it. */
+export interface KeyCounters {
+  hits: number
+  misses: number
+  expired: number
+  writes: number
+}
+
 /** Everything that a command may use. Commands have no other access to state, time or chance. */
 export interface ExecutionContext {
   readonly appId: string
@@ -47,6 +55,9 @@ export interface ExecutionContext {
   /** Constant during a request, and never less than for an earlier one. */
   readonly nowMs: number
   readonly limits: ExecutionLimits
+  readonly counters: KeyCounters
+  /** Whether every node can read a string that lies in pages. */
+  readonly mayPageStrings: boolean
   /** The size of all the app's rows. */
   usedBytes(): number
   random(): number

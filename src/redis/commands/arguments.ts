@@ -91,30 +91,31 @@ export function float(text: Bytes, message = 'value is not a valid float'): numb
   return Number.isNaN(value) || hasOverflowed || hasUnderflowed ? fail(message) : value
 }
 
-/** A finite number in units of 10^-20. */
+/** A finite number rounded to units of 10^-17. */
 function toFixedPoint(text: Bytes): bigint {
   const match = decimalPattern.exec(text)
-  if (match === null || Number(text) === 0) return BigInt(Number(text)) * 10n ** 20n
+  if (match === null || Number(text) === 0) return BigInt(Number(text)) * 10n ** 17n
   const [, sign, whole, fraction = '', exponent = '0'] = match
   const digits = whole + fraction
-  const shift = 20 + Number(exponent) - fraction.length
+  const shift = 18 + Number(exponent) - fraction.length
   const scaled = shift < 0 ? digits.slice(0, shift) : digits + '0'.repeat(shift)
-  return sign === '-' ? -BigInt(scaled) : BigInt(scaled)
+  const rounded = (BigInt(scaled) + 5n) / 10n
+  return sign === '-' ? -rounded : rounded
 }
 
 /**
  * Adds two valid floats to 17 decimal places. Redis hides the error of 0.1 + 0.2 with a long
- * double; decimal arithmetic does the same.
+ * double; decimal arithmetic does the same. The terms are rounded and the sum is exact, so that a
+ * decrement always undoes its increment.
  */
 export function addDecimals(left: Bytes, right: Bytes): Bytes {
   if (!Number.isFinite(toFloat(left) + toFloat(right))) {
     fail('increment would produce NaN or Infinity')
   }
   const sum = toFixedPoint(left) + toFixedPoint(right)
-  const rounded = ((sum < 0n ? -sum : sum) + 500n) / 1000n
-  const digits = String(rounded).padStart(18, '0')
+  const digits = String(sum < 0n ? -sum : sum).padStart(18, '0')
   const text = `${digits.slice(0, -17)}.${digits.slice(-17)}`.replace(/\.?0{0,17}$/, '')
-  return sum < 0n && rounded !== 0n ? `-${text}` : text
+  return sum < 0n ? `-${text}` : text
 }
 
 /** Turns an amount of seconds or milliseconds after `baseMs` into a deadline. */

@@ -5,10 +5,14 @@ import type { Keyspace } from '../data/keyspace.ts'
 import { error, type Reply } from '../reply.ts'
 import type { Args } from '../types.ts'
 import { Blocked, type Command, type Family, type Words } from './arguments.ts'
+import { bitfieldCommands } from './bitfields.ts'
+import { bitmapCommands } from './bitmaps.ts'
 import { dumpCommands } from './dump.ts'
 import { hashCommands } from './hashes.ts'
+import { hyperLogLogCommands } from './hyperloglogs.ts'
 import { keyCommands } from './keys.ts'
 import { listCommands } from './lists.ts'
+import { memoryCommands } from './memory.ts'
 import { serverCommands } from './server.ts'
 import { setCommands } from './sets.ts'
 import { sortCommands } from './sort.ts'
@@ -22,11 +26,16 @@ export interface Definition extends CommandInfo {
   /** Missing for the commands of scripting, which call the others. */
   readonly run: Command | undefined
   readonly isWrite: boolean
+  readonly readsKeys: boolean
   readonly mayGrow: boolean
 }
 
 const commands: Family = {
   ...stringCommands,
+  ...bitmapCommands,
+  ...bitfieldCommands,
+  ...hyperLogLogCommands,
+  ...memoryCommands,
   ...keyCommands,
   ...serverCommands,
   ...dumpCommands,
@@ -47,6 +56,7 @@ for (const [name, info] of commandTable) {
     ...info,
     run: commands[name],
     isWrite,
+    readsKeys: info.flags.includes('readonly') && info.firstKey > 0,
     mayGrow: info.flags.includes('denyoom'),
   }
   definitions.set(name, definition).set(name.toUpperCase(), definition)
@@ -63,11 +73,23 @@ export function needsSpace(definition: Definition, args: Args): boolean {
 /** Redis's text, which clients match. */
 export const outOfMemory = "OOM command not allowed when used memory > 'maxmemory'."
 
+function countHits(db: Keyspace, { firstKey, lastKey }: Definition, args: Args): void {
+  const { counters } = db.context
+  const last = lastKey < 0 ? args.length + lastKey : Math.min(lastKey, args.length - 1)
+  for (let at = firstKey; at <= last; at++) {
+    if (db.find(args[at] as Bytes)) counters.hits++
+    else counters.misses++
+  }
+}
+
 /** Runs a command whose arity is right, and turns its failure into a reply. */
-export function runCommand(db: Keyspace, run: Command, isWrite: boolean, args: Args) {
+export function runCommand(db: Keyspace, run: Command, definition: Definition, args: Args) {
   try {
-    if (isWrite) for (const arg of args) db.checkValueSize(arg.length)
-    return run(db, args as Words)
+    if (definition.isWrite) for (const arg of args) db.checkValueSize(arg.length)
+    const result = run(db, args as Words)
+    if (definition.readsKeys) countHits(db, definition, args)
+    else if (definition.isWrite && !(result instanceof Blocked)) db.context.counters.writes++
+    return result
   } catch (failure) {
     if (failure instanceof CommandError) return error(failure.message)
     throw failure

@@ -78,7 +78,7 @@ export class Scripts {
       }
       if (!mayFill && needsSpace(definition, args) && db.isFull()) return error(outOfMemory)
       mayFill ||= isWrite
-      return withoutBlocking(runCommand(db, run, isWrite, args))
+      return withoutBlocking(runCommand(db, run, definition, args))
     }
   }
 

@@ -1,5 +1,6 @@
 /** Commands without keys. A connection answers some itself, except in a transaction or script. */
 import { fail } from '../data/failure.ts'
+import { formatInfo, keyspaceFields } from '../info.ts'
 import { ok, status, verbatim } from '../reply.ts'
 import { type Command, type Family, failArity, failSyntax, integer } from './arguments.ts'
 import { checkDatabase } from './keys.ts'
@@ -21,10 +22,15 @@ function publish(isSharded: boolean): Command {
 export const serverCommands: Family = {
   flushdb: flush,
   flushall: flush,
-  /** The leader's part of `INFO`. The counts include expired keys that await the sweep. */
-  info({ keyCount, expiringCount }) {
-    const line = keyCount === 0 ? '' : `db0:keys=${keyCount},expires=${expiringCount},avg_ttl=0\r\n`
-    return verbatim(`# Keyspace\r\n${line}`)
+  /** The leader's part of `INFO`. */
+  info(db, words) {
+    const { hits, misses, expired, writes } = db.context.counters
+    const sections = {
+      Persistence: { rdb_changes_since_last_save: writes },
+      Stats: { expired_keys: expired, keyspace_hits: hits, keyspace_misses: misses },
+      Keyspace: keyspaceFields(db),
+    }
+    return verbatim(formatInfo(sections, words.slice(1)))
   },
   dbsize: db => db.keyCount,
   time: ({ nowMs }) => [String(Math.floor(nowMs / 1000)), String((nowMs % 1000) * 1000)],

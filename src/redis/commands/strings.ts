@@ -1,6 +1,7 @@
 import type { Bytes } from '../../store/redis/codec.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
+import { editString } from '../data/string-editor.ts'
 import { inPairs, map, ok, type Reply } from '../reply.ts'
 import {
   addDecimals,
@@ -101,21 +102,20 @@ function increment(db: Keyspace, key: Bytes, amount: bigint): Reply {
 
 const getrange: Command = (db, [, key, startText, endText]) => {
   const [start, end] = [integer(startText), integer(endText)]
-  const value = get(db, key) ?? ''
+  const head = db.open(key, 'string')
   if (end < 0 && start < 0 && start > end) return ''
-  const clamp = (index: number) => (index < 0 ? Math.max(index + value.length, 0) : index)
-  return value.slice(clamp(start), clamp(end) + 1)
+  const clamp = (index: number) => (index < 0 ? Math.max(index + head.count, 0) : index)
+  return db.readSubstring(head, clamp(start), clamp(end) + 1)
 }
 
 const setrange: Command = (db, [, key, offsetText, part]) => {
   const offset = integer(offsetText)
   if (offset < 0) fail('offset is out of range')
-  const old = get(db, key) ?? ''
-  if (part === '') return old.length
-  db.checkValueSize(offset + part.length)
-  const value = old.slice(0, offset).padEnd(offset, '\0') + part + old.slice(offset + part.length)
-  db.writeString(key, value)
-  return value.length
+  const string = editString(db, key)
+  if (part === '') return string.length
+  string.write(offset, part)
+  string.save()
+  return string.length
 }
 
 /** The runs of a longest common subsequence, from the last to the first. */
@@ -199,10 +199,10 @@ export const stringCommands: Family = {
   },
   strlen: (db, [, key]) => db.open(key, 'string').count,
   append(db, [, key, tail]) {
-    const value = (get(db, key) ?? '') + tail
-    db.checkValueSize(value.length)
-    db.writeString(key, value)
-    return value.length
+    const string = editString(db, key)
+    string.write(string.length, tail)
+    string.save()
+    return string.length
   },
   incr: (db, [, key]) => increment(db, key, 1n),
   decr: (db, [, key]) => increment(db, key, -1n),

@@ -4,7 +4,9 @@ import type { Bytes } from '../../store/redis/codec.ts'
 import type { ExecutionContext } from '../types.ts'
 import { hashed, isLong, Reader, readUint, sized, uint32, uint56, varint } from './encoding.ts'
 import { fail } from './failure.ts'
+import { pagedMark, readPages } from './pages.ts'
 import { type Row, Store, take } from './store.ts'
+import { decodeTotals, encodeTotals, totalsRow } from './totals.ts'
 
 /** The position in this list is stored. */
 const keyTypes = ['string', 'hash', 'list', 'set', 'zset', 'stream'] as const
@@ -29,11 +31,14 @@ export interface Head {
   members: Bytes | undefined
 }
 
-const totalsRow = 'n'
-const longestInlineString = 2048
+export const longestInlineString = 2048
 /** A deleted key with more members leaves them to the sweep. */
 const mostMembersDeletedAtOnce = 64
 const rowsFreedOnDemand = 2000
+
+export function isPaged(head: Head): boolean {
+  return head.type === 'string' && head.id !== 0 && head.data === pagedMark
+}
 
 /** The keys of one app during one request. */
 export class Keyspace {
@@ -55,12 +60,12 @@ export class Keyspace {
     this.context = context
     this.store = new Store(context.rows)
     this.nowMs = context.nowMs
-    const totals = new Reader(this.store.get(totalsRow) ?? '\0\0\0\0\0')
-    this.generation = totals.varint()
-    this.scriptGeneration = totals.varint()
-    this.lastId = totals.varint()
-    this.keyCount = totals.varint()
-    this.expiringCount = totals.varint()
+    const totals = decodeTotals(this.store.get(totalsRow))
+    this.generation = totals.generation
+    this.scriptGeneration = totals.scriptGeneration
+    this.lastId = totals.lastId
+    this.keyCount = totals.keyCount
+    this.expiringCount = totals.expiringCount
     this.prefix = `d${uint32(this.generation)}`
   }
 
@@ -68,8 +73,8 @@ export class Keyspace {
   finish(): void {
     if (this.areTotalsChanged) {
       const { generation, scriptGeneration, lastId, keyCount, expiringCount } = this
-      const totals = [generation, scriptGeneration, lastId, keyCount, expiringCount]
-      this.store.put(totalsRow, totals.map(varint).join(''))
+      const totals = { generation, scriptGeneration, lastId, keyCount, expiringCount }
+      this.store.put(totalsRow, encodeTotals(totals))
     }
     if (this.isFlushed) this.context.allKeysChanged()
     if (this.changedKeys) for (const key of this.changedKeys) this.context.keyChanged(key)
@@ -94,6 +99,11 @@ export class Keyspace {
     return head.deadline !== 0 && head.deadline < this.nowMs
   }
 
+  private expire(head: Head): void {
+    this.context.counters.expired++
+    this.remove(head)
+  }
+
   /** The head of a key, stored or not. A request has one such object for each key. */
   private load(key: Bytes): Head {
     let head = this.heads.get(key)
@@ -101,7 +111,7 @@ export class Keyspace {
       const row = hashed(key)
       head = this.decode(row, this.store.get(`${this.prefix}k${row}`), key)
       this.heads.set(key, head)
-      if (this.isDue(head)) this.remove(head)
+      if (this.isDue(head)) this.expire(head)
     }
     return head
   }
@@ -203,7 +213,11 @@ export class Keyspace {
   private dropMembers(head: Head): void {
     if (head.id !== 0) {
       const members = this.membersOf(head)
-      if (head.type === 'string') this.store.delete(members)
+      if (isPaged(head)) {
+        const isGone =
+          !this.store.isBusy && this.store.deleteRange(members, mostMembersDeletedAtOnce) > 0
+        if (!isGone) this.discard(members)
+      } else if (head.type === 'string') this.store.delete(members)
       else if (head.type === 'stream') this.discard(members)
       else if (head.count > 0) {
         const isSmall = head.count <= mostMembersDeletedAtOnce && !this.store.isBusy
@@ -222,7 +236,21 @@ export class Keyspace {
     this.store.put(`g${prefix}`, '')
   }
 
+  /** The size of the head's row, and of the row of its deadline. */
+  bytesOfHead(head: Head): number {
+    const row = `${this.prefix}k${head.row}`
+    const indexBytes = head.indexedAt === 0 ? 0 : row.length + uint56(head.indexedAt).length
+    return row.length + (this.store.get(row)?.length ?? 0) + indexBytes
+  }
+
+  /** The bytes with `start <= offset < end`, as far as the string has them. */
+  readSubstring(head: Head, start: number, end: number): Bytes {
+    if (!isPaged(head)) return this.readString(head).slice(start, end)
+    return readPages(this.store, this.membersOf(head), start, Math.min(end, head.count))
+  }
+
   readString(head: Head): Bytes {
+    if (isPaged(head)) return this.readSubstring(head, 0, head.count)
     if (head.id !== 0) return this.store.get(this.membersOf(head)) ?? ''
     this.store.charge(0, head.count)
     return head.data
@@ -305,7 +333,7 @@ export class Keyspace {
       const head = this.decode(row, this.store.get(`${this.prefix}k${row}`))
       left -= 1 + (head.id === 0 ? 0 : Math.min(head.count, mostMembersDeletedAtOnce))
       if (head.indexedAt !== readUint(entry, 0, 7)) throw new Error('a deadline has no key')
-      if (this.isDue(head)) this.remove(head)
+      if (this.isDue(head)) this.expire(head)
       else {
         this.index(head, head.deadline)
         this.write(head)

@@ -23,8 +23,9 @@ export function formatId(id: StreamId): Bytes {
   return `${id >> 64n}-${id & largestPart}`
 }
 
-const encodeId = (id: StreamId) => uint64(id >> 64n) + uint64(id)
-const decodeId = (bytes: Bytes) => (readUint64(bytes, 0) << 64n) | readUint64(bytes, 8)
+export const encodeId = (id: StreamId): Bytes => uint64(id >> 64n) + uint64(id)
+export const decodeId = (bytes: Bytes): StreamId =>
+  (readUint64(bytes, 0) << 64n) | readUint64(bytes, 8)
 
 export interface StreamEntry {
   readonly id: StreamId
@@ -105,11 +106,11 @@ export class Stream {
     this.db.save(this.head)
   }
 
-  private prefix(kind: 'e' | 'g'): Bytes {
+  prefix(kind: 'e' | 'g'): Bytes {
     return this.db.membersOf(this.head) + kind
   }
 
-  private groupPrefix(group: Group, kind: 'c' | 'p' | ''): Bytes {
+  groupPrefix(group: Group, kind: 'c' | 'p' | ''): Bytes {
     return `${this.db.membersOf(this.head)}r${uint56(group.number)}${kind}`
   }
 

@@ -11,6 +11,7 @@ import { integerLibrary } from './integers.ts'
 import { type Library, luaType, Machine, registryIndex, type State } from './machine.ts'
 import { patternLibrary } from './patterns.ts'
 import { prelude } from './prelude.ts'
+import { structLibrary } from './struct.ts'
 import { pushReply, pushWrapped, ResultReader, stringField } from './values.ts'
 
 export function sha1(text: Bytes): string {
@@ -97,6 +98,7 @@ export class Engine {
       cjsonLibrary,
       cmsgpackLibrary,
       bitLibrary,
+      structLibrary,
       integerLibrary,
     ]
     for (const library of libraries) lua.pushLibrary(L, library)

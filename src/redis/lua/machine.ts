@@ -14,7 +14,7 @@ type Exported =
   | `lua_push${'nil' | 'number' | 'lstring' | 'boolean' | 'lightuserdata' | 'cclosure'}`
   | `lua_${'createtable' | 'gettable' | 'rawget' | 'rawgeti' | 'rawset' | 'rawseti' | 'next'}`
   | `lua_${'call' | 'pcall' | 'error' | 'concat' | 'sethook' | 'setfenv'}`
-  | `lua_${'getstack' | 'getinfo' | 'isstring'}`
+  | `lua_${'getstack' | 'getinfo' | 'isstring' | 'isnumber'}`
   | `luaL_${'newstate' | 'loadbuffer' | 'ref' | 'where' | 'argerror'}`
   | `luaL_${'checklstring' | 'checknumber' | 'optinteger'}`
   | `luaopen_${'base' | 'table' | 'string' | 'math'}`

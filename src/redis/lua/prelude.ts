@@ -3,7 +3,7 @@
  * environment of scripts, and the table behind it, into which `KEYS` and `ARGV` are put.
  */
 export const prelude = `
-local redis, patterns, cjson, cmsgpack, bit, integers = ...
+local redis, patterns, cjson, cmsgpack, bit, struct, integers = ...
 local error, type, select, setmetatable = error, type, select, setmetatable
 local rawset, pcall, sort, rep, floor = rawset, pcall, table.sort, string.rep, math.floor
 local nextMatch, random = patterns.nextMatch, redis.random
@@ -81,7 +81,7 @@ end
 local globals = {
   redis = readOnly(redis), cjson = readOnly(cjson), cmsgpack = readOnly(cmsgpack),
   bit = readOnly(bit), string = readOnly(string), table = readOnly(table), math = readOnly(math),
-  coroutine = readOnly(coroutine),
+  coroutine = readOnly(coroutine), struct = readOnly(struct),
   pcall = function(...) return plainError(pcall(...)) end,
   -- Settings of the collector would outlast the script.
   collectgarbage = function(option)

@@ -1,7 +1,7 @@
 /** What commands see of the executor during one request. */
 
 import type { Bytes } from '../../store/redis/codec.ts'
-import type { ExecutionContext, ExecutionLimits } from '../types.ts'
+import type { ExecutionContext, ExecutionLimits, KeyCounters } from '../types.ts'
 import type { Publication } from './messages.ts'
 import type { Overlay } from './overlay.ts'
 import type { Space } from './spaces.ts'
@@ -16,6 +16,7 @@ export class RequestContext implements ExecutionContext {
   readonly rows: Space
   readonly nowMs: number
   readonly limits: ExecutionLimits
+  readonly mayPageStrings: boolean
   /** Undefined stands for all keys. */
   readonly changedKeys: (Bytes | undefined)[] = []
   readonly publications: Publication[] = []
@@ -24,7 +25,7 @@ export class RequestContext implements ExecutionContext {
   readonly #ports: ContextPorts
 
   constructor(
-    request: Pick<RequestContext, 'appId' | 'rows' | 'nowMs' | 'limits'>,
+    request: Pick<RequestContext, 'appId' | 'rows' | 'nowMs' | 'limits' | 'mayPageStrings'>,
     overlay: Overlay,
     ports: ContextPorts,
   ) {
@@ -32,8 +33,13 @@ export class RequestContext implements ExecutionContext {
     this.rows = request.rows
     this.nowMs = request.nowMs
     this.limits = request.limits
+    this.mayPageStrings = request.mayPageStrings
     this.#overlay = overlay
     this.#ports = ports
+  }
+
+  get counters(): KeyCounters {
+    return this.rows.counters
   }
 
   usedBytes(): number {

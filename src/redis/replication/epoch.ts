@@ -8,6 +8,7 @@ import type { Bytes } from '../../store/redis/codec.ts'
 import { field, toBuffer, uint } from '../../store/redis/codec.ts'
 import type { RedisDb } from '../../store/redis/db.ts'
 import { type BatchName, noBatch, type Parcel } from '../../store/redis/entry.ts'
+import { pagesVersion } from '../data/pages.ts'
 import type { ExecutionLimits, OnFault } from '../types.ts'
 import type { EpochStart, TurnInput, TurnOutput } from './executor.ts'
 import { type Channel, encodeOperation, pauseVersion, type StreamHello } from './messages.ts'
@@ -168,6 +169,7 @@ export class Epoch {
       messages,
       isPartial: this.#isDue,
       mayPause: clusterVersion() >= pauseVersion,
+      mayPageStrings: clusterVersion() >= pagesVersion,
       apps: this.#hasNewApps ? apps() : undefined,
       durableSequence: durable.epoch === this.number ? durable.sequence : -1,
       isDiskFull: isDiskFull(),

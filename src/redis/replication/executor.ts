@@ -55,6 +55,7 @@ export interface TurnInput {
   readonly isPartial: boolean
   /** Whether all nodes understand `pauseId`. */
   readonly mayPause: boolean
+  readonly mayPageStrings: boolean
   /** Given in the first turn, and after a change. */
   readonly apps: Apps | undefined
   /** The last entry of this epoch that is on disk; -1 if not even its start is. */
@@ -118,6 +119,7 @@ export class Executor {
   #limits: ExecutionLimits
   #nowMs: number
   #mayPause = false
+  #mayPageStrings = false
   /** When the running work must yield, on the monotonic clock. */
   #deadlineMs = 0
   /** The answers of this turn by stream, for the entry and for the connections. */
@@ -139,6 +141,7 @@ export class Executor {
   turn(input: TurnInput): TurnOutput {
     const ports = this.#ports
     this.#accept(input)
+    this.#mayPageStrings = input.mayPageStrings
     const startedMs = ports.monotonicMs()
     this.#deadlineMs = startedMs + turnMsMax
     if (startedMs >= this.#sweeper.dueMs) this.#sweeper.run(startedMs, this.#mustYield)
@@ -323,7 +326,13 @@ export class Executor {
     const overlay = this.#overlay
     const rows = this.#spaces.byApp.get(appId)
     if (rows === undefined) return { outcome: { reply: errors.disabled }, publications: [] }
-    const request = { appId, rows, nowMs: this.#advanceClock(), limits: this.#limits }
+    const request = {
+      appId,
+      rows,
+      nowMs: this.#advanceClock(),
+      limits: this.#limits,
+      mayPageStrings: this.#mayPageStrings,
+    }
     const context = new RequestContext(request, overlay, this.#ports)
     const { mark, effectBytes } = overlay
     let outcome: Outcome

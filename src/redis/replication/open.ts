@@ -7,10 +7,11 @@ import { Serial } from '../../base/serial.ts'
 import type { ClusterPeers } from '../../cluster/link/peers.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { Store } from '../../store/replica.ts'
+import { decodeTotals, type Totals, totalsRow } from '../data/totals.ts'
 import type { ExecutionLimits, Session } from '../types.ts'
 import { RedisReplica } from './replica.ts'
 import type { Sessions, SessionsDeps } from './sessions.ts'
-import { type Apps, spaceKey, usedBytesIn } from './spaces.ts'
+import { type Apps, keyIn, spaceKey, usedBytesIn } from './spaces.ts'
 import { startExecutorThread, type ThreadOptions } from './thread-client.ts'
 
 export interface RedisKeysDeps
@@ -31,6 +32,8 @@ export interface RedisKeys extends AsyncDisposable {
   appsChanged(): void
   /** The size of the app's rows on this node. */
   usedBytes(appId: string): number
+  /** As far as this node has applied the log. */
+  totals(appId: string): Totals
 }
 
 export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
@@ -62,10 +65,15 @@ export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
     connectToPeer: (nodeId, back) => peers.channels.connect(nodeId, back),
   })
   peers.channels.accept = back => replica.leader.accept(back)
+  const spaceRowOf = (appId: string) => db.get(spaceKey(appId, apps().get(appId) ?? ''))
   return {
     session: appId => openSession(replica.sessions, appId),
     appsChanged: () => replica.leader.appsChanged(),
-    usedBytes: appId => usedBytesIn(db.get(spaceKey(appId, apps().get(appId) ?? ''))),
+    usedBytes: appId => usedBytesIn(spaceRowOf(appId)),
+    totals(appId) {
+      const space = spaceRowOf(appId)
+      return decodeTotals(space && db.get(keyIn(space, totalsRow)))
+    },
     async [Symbol.asyncDispose]() {
       peers.channels.accept = undefined
       replica.close()

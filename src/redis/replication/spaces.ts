@@ -6,7 +6,7 @@
 import { assert } from '../../base/errors.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import { Reader, uint } from '../../store/redis/codec.ts'
-import type { Rows } from '../types.ts'
+import type { KeyCounters, Rows } from '../types.ts'
 
 /** The generation of each app that has Redis enabled. */
 export type Apps = ReadonlyMap<string, string>
@@ -25,9 +25,17 @@ export function usedBytesIn(spaceRow: Bytes | undefined): number {
   return spaceRow === undefined ? 0 : new Reader(spaceRow).uint()
 }
 
+/** The key under which a row of the space is stored. */
+export function keyIn(spaceRow: Bytes, key: Bytes): Bytes {
+  const reader = new Reader(spaceRow)
+  reader.uint()
+  return uint(reader.uint()) + key
+}
+
 export class Space implements Rows {
   readonly key: Bytes
   readonly number: number
+  readonly counters: KeyCounters = { hits: 0, misses: 0, expired: 0, writes: 0 }
   /** The size of the keys and values of all rows. */
   bytes: number
   /** The size that the space's row has; undefined if there is no such row yet. */

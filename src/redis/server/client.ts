@@ -3,12 +3,15 @@ import * as is from '../../base/shape.ts'
 import type { RedisConfig } from '../../config/redis.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import { fitsArity } from '../command-table.ts'
+import type { Totals } from '../data/totals.ts'
+import type { InfoSections } from '../info.ts'
 import type { PubSub } from '../pubsub/pubsub.ts'
 import { error, type Reply } from '../reply.ts'
 import type { TimeShare } from '../time-share.ts'
 import type { Args, OnFault, Protocol, Session } from '../types.ts'
 import type { Buffers } from './buffers.ts'
 import type { Subscriptions } from './subscriptions.ts'
+import type { Traffic } from './traffic.ts'
 
 export const limitNames = [
   'bytes',
@@ -40,8 +43,11 @@ export interface ServerContext {
   readonly port: number
   session(appId: string): Session
   usedBytes(appId: string): number
-  /** Undefined if there is no leader. */
-  countKeys(appId: string): Promise<{ keys: number; expires: number } | undefined>
+  /** As far as this node has applied the log. */
+  totals(appId: string): Totals
+  /** The leader's part of `INFO`. Undefined if there is no leader, or no reply in time. */
+  leaderInfo(appId: string, timeoutMs?: number): Promise<InfoSections | undefined>
+  trafficOf(appId: string): Traffic
   /** Selects the client's app by the password. Returns the error if that is refused. */
   logIn(client: Client, password: Bytes): Promise<Reply | undefined>
   logOut(client: Client): void
@@ -49,7 +55,7 @@ export interface ServerContext {
   /** Describes the matching connections on all reachable nodes, and may close them. */
   findClients(appId: string, filter: ClientFilter, isKill: boolean): Promise<string[]>
   countLimit(limit: LimitName): void
-  countCommand(): void
+  countCommand(appId: string): void
   readonly onFault: OnFault
 }
 

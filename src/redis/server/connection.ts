@@ -329,7 +329,7 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
       this.#addToBatch(args)
     }
     this.lastCommand = name
-    this.server.countCommand()
+    this.server.countCommand(this.appId)
     return true
   }
 

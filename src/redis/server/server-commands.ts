@@ -2,6 +2,13 @@
 import { version } from '../../base/version.ts'
 import { type CommandInfo, commandTable } from '../command-table.ts'
 import { matchesGlob } from '../glob.ts'
+import {
+  formatInfo,
+  type InfoFields,
+  type InfoSections,
+  isSectionWanted,
+  keyspaceFields,
+} from '../info.ts'
 import { patternBytesMax } from '../pubsub/topics.ts'
 import { error, inPairs, map, ok, type Reply, set, status, verbatim } from '../reply.ts'
 import type { Args } from '../types.ts'
@@ -9,10 +16,12 @@ import { arityError, type Client, type LocalCommand, withSubcommands } from './c
 import { clientCommands, redisVersion } from './client-commands.ts'
 import { pubSubCommands } from './pubsub-commands.ts'
 
-type Fields = Readonly<Record<string, string | number>>
+/** Clients send a plain `INFO` when they connect, which must work without a leader. */
+const plainInfoWaitMs = 500
+const leaderSections = ['Persistence', 'Stats', 'Keyspace']
 
-/** Clients send `INFO` when they connect, so it uses only what this node knows. */
-function infoSections({ server, appId }: Client): Record<string, Fields> {
+function infoSections({ server, appId }: Client, leader: InfoSections = {}): InfoSections {
+  const traffic = server.trafficOf(appId)
   const clients = [...server.localClients(appId)]
   const topics = server.pubsub.topicsOf(appId)
   const usedBytes = server.usedBytes(appId)
@@ -41,8 +50,13 @@ function infoSections({ server, appId }: Client): Record<string, Fields> {
       maxmemory_human: human(appBytes),
       maxmemory_policy: 'noeviction',
     },
-    Persistence: { loading: 0, async_loading: 0 },
+    Persistence: { loading: 0, async_loading: 0, ...leader.Persistence },
     Stats: {
+      total_connections_received: traffic.connections,
+      total_commands_processed: traffic.commands,
+      instantaneous_ops_per_sec: traffic.commandsPerSecond(),
+      rejected_connections: traffic.rejectedConnections,
+      ...leader.Stats,
       evicted_keys: 0,
       pubsub_channels: topics.channel.size,
       pubsub_patterns: topics.pattern.size,
@@ -50,27 +64,20 @@ function infoSections({ server, appId }: Client): Record<string, Fields> {
     },
     Replication: { role: 'master', connected_slaves: 0 },
     Cluster: { cluster_enabled: 0 },
-    Keyspace: {},
+    Keyspace: leader.Keyspace ?? keyspaceFields(server.totals(appId)),
   }
 }
 
 async function info(client: Client, args: Args): Promise<Reply> {
-  const names = args.slice(1).map(name => name.toLowerCase())
-  const isAll = names.length === 0 || names.some(name => /^(all|default|everything)$/.test(name))
-  const sections = infoSections(client)
-  // The number of keys needs the leader, so it is given only on request.
-  if (names.some(name => /^(keyspace|all|everything)$/.test(name))) {
-    const { keys, expires } = (await client.server.countKeys(client.appId)) ?? {}
-    if (keys) sections.Keyspace = { db0: `keys=${keys},expires=${expires},avg_ttl=0` }
-  }
-  const texts = Object.entries(sections)
-    .filter(([title]) => isAll || names.includes(title.toLowerCase()))
-    .map(([title, fields]) => [`# ${title}`, ...Object.entries(fields).map(pair => pair.join(':'))])
-  return verbatim(texts.map(lines => `${lines.join('\r\n')}\r\n`).join('\r\n'))
+  const names = args.slice(1)
+  const needsLeader = leaderSections.some(title => isSectionWanted(title, names))
+  const timeoutMs = names.length === 0 ? plainInfoWaitMs : undefined
+  const leader = needsLeader ? await client.server.leaderInfo(client.appId, timeoutMs) : undefined
+  return verbatim(formatInfo(infoSections(client, leader), names))
 }
 
 function getConfig({ server: { config } }: Client, patterns: Args): Reply {
-  const settings: Fields = {
+  const settings: InfoFields = {
     appendfsync: 'always',
     appendonly: 'yes',
     databases: 1,

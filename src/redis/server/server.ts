@@ -1,13 +1,17 @@
 /** The connections of this node, by app, and the passwords that admit them. */
 
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import * as is from '../../base/shape.ts'
+import { withTimeout } from '../../base/wait.ts'
 import { inBody, inHead } from '../../cluster/link/formats.ts'
 import { joinLists, PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { Peers } from '../../cluster/link/types.ts'
 import type { RedisConfig } from '../../config/redis.ts'
 import type { Transport } from '../../http/server/transport.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
+import type { Totals } from '../data/totals.ts'
+import { type InfoSections, parseInfo } from '../info.ts'
 import type { PubSub } from '../pubsub/pubsub.ts'
 import { error, type Reply } from '../reply.ts'
 import type { TimeShare, Work } from '../time-share.ts'
@@ -23,6 +27,7 @@ import {
 } from './client.ts'
 import { describeClient, matchesFilter, wrongPassword } from './client-commands.ts'
 import { Connection } from './connection.ts'
+import { Traffic } from './traffic.ts'
 
 export const clientsMethod = new PeerMethod('redis.clients', {
   request: inHead(is.object({ appId: is.text, filter: isClientFilter, isKill: is.boolean })),
@@ -42,7 +47,7 @@ export interface RedisServerDeps {
   readonly peers: Pick<Peers, 'call' | 'states'>
   readonly pubsub: PubSub
   readonly share: TimeShare
-  readonly keys: { session(appId: string): Session; usedBytes(appId: string): number }
+  readonly keys: Pick<ServerContext, 'session' | 'usedBytes' | 'totals'>
   /** Applies the changes that other nodes have acknowledged, if it can. Never rejects. */
   readonly catchUp: () => Promise<void>
   readonly onEvicted: BuffersDeps['onEvicted']
@@ -68,6 +73,7 @@ export class RedisServer implements ServerContext {
   readonly #clients = new Map<string, Set<Client>>()
   /** Connections that have not authenticated, oldest first, each with its deadline. */
   readonly #anonymous = new Map<Client, Timer>()
+  readonly #traffic = new Map<string, Traffic>()
   #accepted = 0
 
   constructor(deps: RedisServerDeps) {
@@ -86,6 +92,7 @@ export class RedisServer implements ServerContext {
     for (const [hash, appId] of old) {
       if (!this.#appIds.has(hash)) for (const client of this.localClients(appId)) client.close()
     }
+    for (const appId of this.#traffic.keys()) if (!passwords.has(appId)) this.#traffic.delete(appId)
   }
 
   accept(transport: Transport, address: string): void {
@@ -109,12 +116,14 @@ export class RedisServer implements ServerContext {
     const { connections } = this.config
     if (this.localClients(appId).size >= connections) {
       this.countLimit('connections')
+      this.trafficOf(appId).rejectedConnections += 1
       const limit = `the app has ${connections} on this node (FND_REDIS_MAX_CONNECTIONS)`
       client.close(error(`ERR max number of clients reached: ${limit}`))
       return wrongPassword
     }
     this.#forget(client)
     client.appId = appId
+    this.trafficOf(appId).connections += 1
     this.#clients.set(appId, (this.#clients.get(appId) ?? new Set()).add(client))
     return undefined
   }
@@ -133,12 +142,23 @@ export class RedisServer implements ServerContext {
     return this.#deps.keys.usedBytes(appId)
   }
 
-  async countKeys(appId: string): Promise<{ keys: number; expires: number } | undefined> {
+  totals(appId: string): Totals {
+    return this.#deps.keys.totals(appId)
+  }
+
+  /** Undefined if there is no leader. */
+  async countKeys(appId: string): Promise<number | undefined> {
+    const info = await this.leaderInfo(appId)
+    return info && Number(/keys=(\d+)/.exec(String(info.Keyspace?.db0))?.[1] ?? 0)
+  }
+
+  async leaderInfo(appId: string, timeoutMs?: number): Promise<InfoSections | undefined> {
     const session = this.session(appId)
     try {
-      const [reply = ''] = await session.execute([{ command: ['info'] }], 2)
-      const [, keys = 0, expires = 0] = /keys=(\d+),expires=(\d+)/.exec(reply) ?? []
-      return reply.startsWith('$') ? { keys: Number(keys), expires: Number(expires) } : undefined
+      const asked = session.execute([{ command: ['info'] }], 2)
+      const replies = timeoutMs === undefined ? asked : withTimeout(systemClock, asked, timeoutMs)
+      const [reply = ''] = (await replies) ?? []
+      return reply.startsWith('$') ? parseInfo(reply) : undefined
     } catch (cause) {
       if (cause instanceof FndError) return undefined
       throw cause
@@ -182,8 +202,18 @@ export class RedisServer implements ServerContext {
     this.limitHits.set(limit, (this.limitHits.get(limit) ?? 0) + 1)
   }
 
-  countCommand(): void {
+  countCommand(appId: string): void {
     this.commands += 1
+    this.trafficOf(appId).commands += 1
+  }
+
+  trafficOf(appId: string): Traffic {
+    let traffic = this.#traffic.get(appId)
+    if (traffic === undefined) {
+      traffic = new Traffic()
+      this.#traffic.set(appId, traffic)
+    }
+    return traffic
   }
 
   closeAll(): void {

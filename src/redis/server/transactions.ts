@@ -38,7 +38,7 @@ export class WatchedKeys {
 }
 
 export function isForLeader([name = '']: Args): boolean {
-  // The leader's `INFO` has only the keyspace.
+  // The leader's `INFO` has only the figures about keys.
   return commandTable.has(name.toLowerCase()) && name.toLowerCase() !== 'info'
 }
 

@@ -92,6 +92,8 @@ export class MemoryRedis implements ExecutionContext {
   readonly appId = 'app'
   readonly rows = new MemoryRows()
   readonly limits: ExecutionLimits
+  readonly counters = { hits: 0, misses: 0, expired: 0, writes: 0 }
+  mayPageStrings = true
   nowMs = 1_700_000_000_000
   changed: Bytes[] = []
   published: Bytes[] = []

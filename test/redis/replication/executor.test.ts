@@ -59,7 +59,7 @@ function openExecutor(mayPause = true) {
   /** Returns whether more work is waiting. */
   const turn = () => {
     const input = { messages, apps, mayPause, isPartial: false, isDiskFull: false }
-    const output = executor.turn({ ...input, durableSequence: -1 })
+    const output = executor.turn({ ...input, mayPageStrings: true, durableSequence: -1 })
     messages = ''
     apps = undefined
     const entry = output.entry === '' ? undefined : decodeRedisEntry(toBuffer(output.entry))

@@ -113,13 +113,15 @@ test('subscribers of a dead node stop counting, and a restarted node learns the 
 
 test('a node without a leader still serves pub/sub', async () => {
   const url = await urlAt(0)
+  using writer = await TestClient.open(url)
+  await writer.pipeline('FLUSHDB', 'SET a 1')
   for (const at of [1, 2]) await cluster.node(at).stop('SIGKILL')
   await until(async () => (await cluster.node(0).metric('fnd_raft_has_leader')) === 0)
   using subscriber = await TestClient.open(url)
   using publisher = await TestClient.open(url)
   await subscriber.call('SUBSCRIBE', 'alone')
   expect(await publisher.pipeline('INFO', 'PUBLISH alone m')).toEqual([
-    expect.stringContaining('loading:0'),
+    expect.stringMatching(/loading:0.*db0:keys=1,/s),
     1,
   ])
   expect(await subscriber.take(1)).toEqual([['message', 'alone', 'm']])

@@ -295,3 +295,12 @@ test('enabling Redis on a taken port says that the change was made', async () =>
   expect(stderr).toMatch(/The change was made, but .*: cannot listen on 127.0.0.1/)
   expect(code).toBe(1)
 })
+
+test('INFO has the keys and counters of its own app only', async () => {
+  using busy = await TestClient.open(await enable('counted'))
+  using idle = await TestClient.open(await enable('uncounted'))
+  await busy.pipeline('SET a 1 EX 1000', 'MGET a b c')
+  expect(await busy.call('INFO', 'stats')).toMatch(/received:1\r.*hits:1\r\nkeyspace_misses:2/s)
+  expect(await busy.call('INFO')).toContain('db0:keys=1,expires=1')
+  expect(await idle.call('INFO', 'all')).toMatch(/processed:1\r.*hits:0.*# Keyspace\r\n$/s)
+})

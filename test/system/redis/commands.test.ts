@@ -27,6 +27,9 @@ const words: Record<string, (dice: Dice) => string> = {
   A: dice => dice.pick(['1', '9000000000000', '9100000000000', '9200000000000']),
   P: dice => dice.pick(['*', '?', '[a-b]', '[^a]*', '*1', '\\a', 'y*y*2', '[ab']),
   ID: dice => `${dice.below(60)}${dice.pick(['', '-0', '-1'])}`,
+  O: dice => String(dice.pick([0, 0, 8150, 16_350, 40_000]) + dice.below(80)),
+  W: dice => dice.pick(['i', 'u']) + dice.pick([1, 5, 8, 16, 33, 63, 64]),
+  E: dice => `${dice.below(1e9)}\xff`.repeat(3).slice(dice.below(25)),
   G: dice => dice.pick(['g', 'g', 'h', long]),
   C: dice => dice.pick(['p', 'q', long]),
 }
@@ -52,6 +55,13 @@ const families: Record<string, string> = {
     mset|msetnx K,V K,V?; incrby|decrby K B|I; getrange|substr K I I; setrange K N V;
     ttl|pttl|expiretime|pexpiretime K; expire|pexpire K T|-1 nx|xx?; set f F; incrbyfloat f F;
     mset s M t M; lcs s t len|idx? minmatchlen,N? withmatchlen?; lpush K V; flushdb sync?`,
+  bitmaps: `setbit K O 0|1|1; getbit K O; set|append K V; setrange K N|1020|5000 V; get|strlen K;
+    getrange K I|1000 I|O; bitcount K; bitcount K I|O I|O bit|byte?; bitpos K 0|1 I?;
+    bitpos K 0|1 I|O I|O bit|byte?; bitop and|or|xor|not K K K?; bitfield_ro K get,W,O set,W,O,1?;
+    bitfield K overflow,sat|overflow,fail? set|incrby W O|#3 I|T get,W,O? incrby,W,O,I?;
+    bitfield K set|incrby W O B; bitfield K overflow sat|fail incrby i64|u63 0 B; lpush c V`,
+  HyperLogLogs: `pfadd K E*; pfadd a E* E* E*; pfadd K M?; pfcount K K?; pfmerge K K? K?;
+    set|lpush c V`,
   hashes: `hset|hmset K M,V*; hset K M V|B; hsetnx K M V; hget|hexists|hstrlen K M; hmget K M M;
     hdel K M*; hlen|hkeys|hvals|hgetall K; hincrby K M I|B; hincrbyfloat f M F; hrandfield K 9999`,
   lists: `lpush|rpush|lpushx|rpushx K M*; rpush K N N; lpop|rpop K N?; llen K; lrange K I I;
@@ -171,5 +181,63 @@ test('DUMP and RESTORE move keys in both directions', async () => {
     for (const value of [redis.run(line), returned]) {
       expect(normalize(read, value as Value)).toEqual(normalize(read, expected as Value))
     }
+  }
+})
+
+test.each([0, 30, 1200, 20_000])('a HyperLogLog of %d moves in both directions', async count => {
+  const elements = Array.from({ length: count }, (_, index) => `visitor ${index}`)
+  const redis = new MemoryRedis()
+  redis.run('pfadd ours', ...elements)
+  await peer.send([
+    ['flushall'],
+    ['set', 'ours', redis.run('get ours') as string],
+    ['pfadd', 'theirs', ...elements],
+  ])
+  const [expected, value, ...moved] = await peer.send([
+    ['pfcount', 'theirs'],
+    ['get', 'theirs'],
+    ['pfadd', 'ours', ...elements],
+    ['pfcount', 'ours'],
+  ])
+  expect<unknown>(moved).toEqual([0, expected])
+  redis.run('set theirs', value as string)
+  expect<unknown>([redis.run('pfadd theirs', ...elements), redis.run('pfcount theirs')]).toEqual([
+    0,
+    expected,
+  ])
+})
+
+test('DUMP and RESTORE move streams with their groups in both directions', async () => {
+  const dice = new Dice('stream dump')
+  const changes =
+    `xadd a 70-*|70-*|9000000000000-* M,V*; xadd a ID|70-* f V|B; xdel a 70-1|70-3|70-9;
+    xtrim a maxlen 20; xgroup create a G 0|$; xreadgroup group G C count N streams a >;
+    xack a G 70-2; xgroup createconsumer a G C; xadd a 70-* f ${'z'.repeat(16_378)}`.split(';')
+  const full = ['xinfo', 'stream', 'a', 'full', 'count', '0']
+  const textOf = (reply: unknown) =>
+    JSON.stringify(reply).replace(/"(radix-tree-\w+|active-time|lag)",[^,]+,/g, '')
+  await peer.send([
+    ['hello', '2'],
+    ['config', 'set', 'sanitize-dump-payload', 'yes'],
+  ])
+  for (let round = 0; round < 10 * rounds; round++) {
+    const writes = dice.times(dice.pick([0, 30, 150]), () =>
+      dice
+        .pick(changes)
+        .trim()
+        .split(' ')
+        .flatMap(part => expand(dice, part)),
+    )
+    await peer.send([['flushall'], ['xgroup', 'create', 'a', 'g', '0', 'mkstream'], ...writes])
+    const [payload, expected] = await peer.send([['dump', 'a'], full])
+    const redis = new MemoryRedis()
+    expect(redis.run('restore a 0', payload as string)).toBe('+OK')
+    expect(textOf(redis.send({ command: full }))).toBe(textOf(expected))
+    const back = await peer.send([
+      ['del', 'a'],
+      ['restore', 'a', '0', redis.run('dump a') as string],
+      full,
+    ])
+    expect(textOf(back[2])).toBe(textOf(expected))
   }
 })

@@ -125,6 +125,23 @@ compareRandom('bit', dice => {
   return [`return { bit.${name}(${a}, ${b}), bit.tohex(${a}, ${dice.below(20) - 10}) }`]
 })
 
+const structOptions = 'b B h H l L T i I i3 I7 f d x s c c2 Bc0 < > ! !2 !3 i40 ?'.split(' ')
+
+compareRandom('struct', dice => {
+  const values = dice.times(4, () => dice.pick(['0', '3', '-2', '1.5', '70000', '-2^40', '2^63']))
+  const packed = `struct.pack(ARGV[1], ${values.join()})`
+  return [
+    dice.pick([
+      `return ${packed}`,
+      `return show(struct.unpack(ARGV[1], ${packed}))`,
+      `return show(struct.unpack(ARGV[1], ARGV[2], ${dice.below(4)}))`,
+      'return (struct.size(ARGV[1]))',
+    ]),
+    text(dice, structOptions, 7),
+    text(dice, ['\0', '\x02', 'a', '\xff'], 40),
+  ]
+})
+
 const scripts = String.raw`return { 1, 2.9, -2.9, 'a', true, false, { 1, { 2 } }, nil, 5 }
 return 2^62
 return { ok = 'FINE' }

@@ -1,0 +1,114 @@
+/** Reads the lengths, strings, listpacks and integer sets of Redis's RDB format. */
+import type { Bytes } from '../../store/redis/codec.ts'
+import { fail } from '../data/failure.ts'
+import type { Store } from '../data/store.ts'
+import { trailerLength } from './output.ts'
+
+/** Bounds the work, since a short payload can expand to a very large value. */
+export type Meter = Pick<Store, 'charge'>
+
+export const failFormat = (): never => fail('Bad data format')
+
+export class Input {
+  private readonly meter: Meter
+  private readonly bytes: Buffer
+  private at = 0
+
+  constructor(meter: Meter, bytes: Bytes) {
+    this.meter = meter
+    this.bytes = Buffer.from(bytes, 'latin1')
+  }
+
+  take(length: number): Buffer {
+    this.meter.charge(0.1, length)
+    if (this.at + length > this.bytes.length) failFormat()
+    this.at += length
+    return this.bytes.subarray(this.at - length, this.at)
+  }
+
+  byte(): number {
+    return this.take(1).readUInt8()
+  }
+
+  private int(length: number): Bytes {
+    const bytes = this.take(length)
+    return String(length === 8 ? bytes.readBigInt64LE() : bytes.readIntLE(0, length))
+  }
+
+  length(first = this.byte()): number {
+    if (first < 0x80) return first < 0x40 ? first : ((first & 63) << 8) | this.byte()
+    return first === 0x80 ? this.take(4).readUInt32BE() : failFormat()
+  }
+
+  longLength(): bigint {
+    const first = this.byte()
+    return first === 0x81 ? this.take(8).readBigUInt64BE() : BigInt(this.length(first))
+  }
+
+  /** Expands LZF. */
+  private expand(): Bytes {
+    const [packedLength, length] = [this.length(), this.length()]
+    this.meter.charge(length / 64, length)
+    const output = Buffer.alloc(length)
+    let size = 0
+    for (const end = this.at + packedLength; this.at < end; ) {
+      const control = this.byte()
+      if (control < 32) size += this.take(control + 1).copy(output, size)
+      else {
+        const count = (control >> 5) + (control >= 0xe0 ? this.byte() : 0) + 2
+        const distance = ((control & 31) << 8) + this.byte() + 1
+        if (distance > size || size + count > length) failFormat()
+        for (const stop = size + count; size < stop; size++)
+          output[size] = output[size - distance] ?? 0
+      }
+    }
+    return size === length ? output.toString('latin1') : failFormat()
+  }
+
+  string(): Bytes {
+    const first = this.byte()
+    if (first === 0xc3) return this.expand()
+    if (first >= 0xc0 && first < 0xc3) return this.int(1 << (first & 3))
+    return this.take(this.length(first)).toString('latin1')
+  }
+
+  repeat<T>(count: number, read: () => T): T[] {
+    const items: T[] = []
+    while (items.length < count) items.push(read())
+    return items
+  }
+
+  /** Reads a length, and that many items. */
+  list<T>(read: () => T): T[] {
+    return this.repeat(this.length(), read)
+  }
+
+  private listpackItem(first: number): Bytes {
+    const text = (length: number) => this.take(length).toString('latin1')
+    if (first < 0x80) return String(first)
+    if (first < 0xc0) return text(first & 63)
+    if (first < 0xe0) return String(((((first & 31) << 8) | this.byte()) << 19) >> 19)
+    if (first < 0xf0) return text(((first & 15) << 8) | this.byte())
+    if (first === 0xf0) return text(this.take(4).readUInt32LE())
+    return this.int([2, 3, 4, 8][first - 0xf1] ?? failFormat())
+  }
+
+  listpack(): Bytes[] {
+    const input = new Input(this.meter, this.string())
+    const items: Bytes[] = []
+    input.take(6)
+    for (let first = input.byte(); first !== 255; first = input.byte()) {
+      const start = input.at - 1
+      items.push(input.listpackItem(first))
+      input.take(trailerLength(input.at - start))
+    }
+    return items
+  }
+
+  intset(): Bytes[] {
+    const input = new Input(this.meter, this.string())
+    const width = input.take(4).readUInt32LE()
+    if (![2, 4, 8].includes(width)) failFormat()
+    return input.repeat(input.take(4).readUInt32LE(), () => input.int(width))
+  }
+}
