@@ -23,7 +23,7 @@ export function readText(request: HttpRequest, bytesMax: number): Promise<string
   if (declared !== null && Number(declared) > bytesMax) {
     return Promise.reject(tooLarge(declared, bytesMax))
   }
-  if (declared === null) return readChunks(request, bytesMax)
+  if (declared === null) return readBytes(request, bytesMax).then(all => textOf(request, all))
   // The HTTP parser enforces the declared length. A stream for each small body would add a tenth to
   // the cost of a write.
   return request.bytes().then(
@@ -37,7 +37,7 @@ export function readText(request: HttpRequest, bytesMax: number): Promise<string
   )
 }
 
-async function readChunks(request: HttpRequest, bytesMax: number): Promise<string> {
+export async function readBytes(request: HttpRequest, bytesMax: number): Promise<Buffer> {
   const chunks: Uint8Array[] = []
   let bytes = 0
   for await (const chunk of bodyChunks(request)) {
@@ -45,7 +45,7 @@ async function readChunks(request: HttpRequest, bytesMax: number): Promise<strin
     if (bytes > bytesMax) throw tooLarge(bytes, bytesMax)
     chunks.push(chunk)
   }
-  return textOf(request, Buffer.concat(chunks))
+  return Buffer.concat(chunks)
 }
 
 /** Keeps the byte order mark of UTF-8, so that it is rejected as invalid JSON, as in Go. */

@@ -26,6 +26,7 @@ import { makeUnexpectedErrorHandler } from '../api/errors.ts'
 import { execApi, type OneOffs } from '../api/functions/exec.ts'
 import { logsApi } from '../api/functions/logs.ts'
 import { redisApi } from '../api/functions/redis.ts'
+import { redisCommandsApi } from '../api/functions/redis-commands.ts'
 import { rolloutsApi } from '../api/functions/rollouts.ts'
 import { secretsApi } from '../api/functions/secrets.ts'
 import { versionsApi } from '../api/functions/versions.ts'
@@ -186,6 +187,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       rolloutsApi(admin),
       secretsApi(admin),
       redisApi(admin),
+      redisCommandsApi(admin),
       volumesApi(exec.volumes, guard),
       registriesApi(admin),
       fnReportApi(admin),

@@ -38,6 +38,10 @@ export class RedisNode implements RedisReports, AsyncDisposable {
     return (await this.#ready()).report(appId)
   }
 
+  async runCommands(appId: string, commands: Buffer): Promise<Buffer> {
+    return (await this.#ready()).runCommands(appId, commands)
+  }
+
   async bytesByApp(): Promise<ReadonlyMap<string, number>> {
     return this.#loading === undefined ? new Map() : (await this.#ready()).bytesByApp()
   }

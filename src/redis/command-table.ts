@@ -41,7 +41,7 @@ const groups: Record<string, string> = {
   list: `blmove 6 wmb 1 2, blmpop -5 wbk 0, blpop -3 wb 1 -2, brpop -3 wb 1 -2,
     brpoplpush 4 wmb 1 2, lindex 3 r, linsert 5 wm, llen 2 r, lmove 5 wm 1 2, lmpop -4 wk 0,
     lpop -2 w, lpos -3 r, lpush -3 wm, lpushx -3 wm, lrange 4 r, lrem 4 w, lset 4 wm, ltrim 4 w,
-    rpop -2 w, rpoplpush 3 wm 1 2, rpush -3 wm, rpushx -3 wm`,
+    rpop -2 w, rpoplpush 3 wm 1 2, rpush -3 wm, rpushx -3 wm, fnd.lscan -3 r`,
   set: `sadd -3 wm, scard 2 r, sdiff -2 r 1 -1, sdiffstore -3 wm 1 -1, sinter -2 r 1 -1,
     sintercard -3 rk 0, sinterstore -3 wm 1 -1, sismember 3 r, smembers 2 r, smismember -3 r,
     smove 4 w 1 2, spop -2 w, srandmember -2 r, srem -3 w, sscan -3 r, sunion -2 r 1 -1,

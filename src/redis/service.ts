@@ -26,6 +26,7 @@ import type { SecretBox } from '../store/secrets.ts'
 import { ownerOfRedisPassword, type RedisApp } from '../store/state/kinds/redis.ts'
 import type { RedisReport } from '../wire/redis.ts'
 import type { WireRedisStatus } from '../wire/status.ts'
+import { runAdminCommands } from './admin-commands.ts'
 import { fullnessWarnings, registerRedisMetrics } from './monitoring.ts'
 import { openRedis } from './open.ts'
 import { pubSubMethod } from './pubsub/peer-stream.ts'
@@ -182,6 +183,10 @@ export class RedisService implements AsyncDisposable {
         return reason === undefined ? [] : [{ fn: fn.name, reason }]
       }),
     }
+  }
+
+  async runCommands(appId: string, commands: Buffer): Promise<Buffer> {
+    return Buffer.from(await runAdminCommands(this.#server, appId, commands), 'latin1')
   }
 
   bytesByApp(): ReadonlyMap<string, number> {

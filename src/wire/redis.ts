@@ -1,7 +1,7 @@
 /** The Redis of each app. */
 import { t } from 'elysia'
 import { appParams, optional } from './fields.ts'
-import { group, type Json, json } from './route.ts'
+import { bytes, group, type Json, json } from './route.ts'
 
 const reportSchema = () =>
   t.Object({
@@ -96,6 +96,18 @@ export const redisRoutes = {
       params: appParams,
       response: json(redisSchema, 'The current state'),
       errors: [404, 409],
+    },
+    'POST /fnd/v1/apps/:app_id/redis/commands': {
+      summary: 'Run Redis commands',
+      description:
+        'The body is a pipeline in RESP2, of up to 10,000 commands and 16 MiB. Commands that ' +
+        'block or need a connection, such as `MULTI`, are refused. The response ends early after ' +
+        'about 1 MiB; the commands without a reply have then not run.',
+      params: appParams,
+      isRaw: true,
+      rawBody: { type: 'application/octet-stream', schema: () => t.String(), isOptional: true },
+      response: bytes('application/octet-stream', 'The replies, in RESP2'),
+      errors: [400, 404, 409, 413],
     },
     'POST /fnd/v1/apps/:app_id/redis/rotate': {
       summary: 'Replace the Redis password',

@@ -149,6 +149,7 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'PUT /fnd/v1/apps/:app_id/redis': deploy(app, 'redis.enable'),
   'DELETE /fnd/v1/apps/:app_id/redis': deploy(app, 'redis.disable'),
   'GET /fnd/v1/apps/:app_id/redis/url': deploy(app),
+  'POST /fnd/v1/apps/:app_id/redis/commands': deploy(app, 'redis.commands'),
   'POST /fnd/v1/apps/:app_id/redis/flush': deploy(app, 'redis.flush'),
   'POST /fnd/v1/apps/:app_id/redis/rotate': deploy(app, 'redis.rotate'),
   'GET /fnd/v1/apps/:app_id/registries': read(app),

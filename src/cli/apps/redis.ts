@@ -4,6 +4,7 @@ import { requireApp } from '../objects.ts'
 import { noWaitOption } from '../options.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { formatFields, printTable } from '../table.ts'
+import { addRedisCopy } from './redis-copy/commands.ts'
 
 const changes = [
   {
@@ -67,6 +68,7 @@ export function addRedis(program: CliCommand): void {
     .description('list the apps that have Redis, the largest first')
     .example('fnd redis list', 'keys, size and connections of each')
     .run(listUsage)
+  addRedisCopy(redis)
 }
 
 async function listUsage(session: Session): Promise<void> {

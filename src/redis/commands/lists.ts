@@ -9,6 +9,7 @@ import {
   atLeast,
   Blocked,
   type Command,
+  cursorOf,
   type Family,
   failArity,
   failSyntax,
@@ -17,6 +18,7 @@ import {
   negatable,
   Options,
   parseMultiPop,
+  parseScan,
   positive,
   sliceOf,
   timeoutMsOf,
@@ -161,7 +163,16 @@ const lpos: Command = (db, words) => {
   return count === undefined ? (found[0] ?? null) : found
 }
 
+/** Lets an export read a long list, for which `LRANGE` would walk to each offset. */
+const scan: Command = (db, words) => {
+  const start = cursorOf(words[2])
+  const { count, matches } = parseScan(db, words, 3)
+  const { cursor, items } = openList(db, words[1]).scan(start, count)
+  return [String(cursor), items.filter(matches)]
+}
+
 export const listCommands: Family = {
+  'fnd.lscan': scan,
   lpush: pushing(false, false),
   rpush: pushing(true, false),
   lpushx: pushing(false, true),

@@ -143,6 +143,19 @@ export class List {
     for (const { items } of this.chunks(isFromRight)) yield* isFromRight ? items.reverse() : items
   }
 
+  /** Whole chunks with at least `count` items. The cursor is a position, or 0 at both ends. */
+  scan(cursor: number, count: number): { cursor: number; items: Bytes[] } {
+    const items: Bytes[] = []
+    if (this.size === 0 || cursor > this.right) return { cursor: 0, items }
+    for (const [key, value] of this.db.store.range(this.db.membersOf(this.head), uint56(cursor))) {
+      if (items.length >= count) return { cursor: readUint(key, 0, 7), items }
+      const more = unpack(value)
+      this.db.store.charge(more.length / 8)
+      items.push(...more)
+    }
+    return { cursor: 0, items }
+  }
+
   save(): void {
     this.head.data = uint56(this.left) + uint56(this.right)
     this.db.save(this.head)

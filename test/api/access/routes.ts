@@ -116,6 +116,7 @@ export const samples: readonly Sample[] = [
   ['GET /fnd/v1/apps/{appId}/redis', 'read app'],
   ['GET /fnd/v1/redis', 'read any'],
   ['GET /fnd/v1/apps/{appId}/redis/url', 'deploy app'],
+  ['POST /fnd/v1/apps/{appId}/redis/commands', 'deploy app'],
   ['POST /fnd/v1/apps/{appId}/redis/flush', 'deploy app'],
   ['POST /fnd/v1/apps/{appId}/redis/rotate', 'deploy app'],
   ['DELETE /fnd/v1/apps/{appId}/redis', 'deploy app'],

@@ -302,5 +302,5 @@ test('INFO has the keys and counters of its own app only', async () => {
   await busy.pipeline('SET a 1 EX 1000', 'MGET a b c')
   expect(await busy.call('INFO', 'stats')).toMatch(/received:1\r.*hits:1\r\nkeyspace_misses:2/s)
   expect(await busy.call('INFO')).toContain('db0:keys=1,expires=1')
-  expect(await idle.call('INFO', 'all')).toMatch(/processed:1\r.*hits:0.*# Keyspace\r\n$/s)
+  expect(await idle.call('INFO', 'all')).toMatch(/processed:2\r.*hits:0.*# Keyspace\r\n$/s)
 })

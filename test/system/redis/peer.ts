@@ -15,7 +15,7 @@ const seed = process.env.FND_REDIS_ROUNDS === undefined ? 0 : seeded().seed
 export class Peer {
   readonly isVersion70 = Bun.spawnSync(['redis-server', '--version']).stdout.includes('v=7.0.')
   private readonly dir = mkdtempSync(join(tmpdir(), 'fnd-redis-'))
-  private readonly path = join(this.dir, 'socket')
+  readonly path = join(this.dir, 'socket')
   private readonly server = Bun.spawn(
     ['redis-server', '--port', '0', '--unixsocket', this.path, '--save', '', '--databases', '1'],
     { cwd: this.dir, stdout: 'ignore' },

@@ -1,0 +1,38 @@
+import type { CliCommand } from '../../session.ts'
+import type { ExportFlags } from './export.ts'
+import type { ImportFlags } from './import.ts'
+
+const matchOption = ['--match <pattern>', 'only keys whose names match, as for SCAN'] as const
+
+export function addRedisCopy(redis: CliCommand): void {
+  redis
+    .command('import')
+    .description('copy the keys of a running Redis or Valkey into an app')
+    .argument('<app>', 'app name')
+    .argument(
+      '<source>',
+      'redis://user:password@host:port/database, rediss:// for TLS, or - to read the URL from standard input',
+    )
+    .option(...matchOption)
+    .option('--replace', 'overwrite keys that the app already has')
+    .option('--keep-existing', 'leave keys that the app already has')
+    .option('--source-ca <file>', "the CA of the source's certificate")
+    .option('--source-insecure', "do not verify the source's certificate")
+    .example('fnd redis import shop redis://localhost:6379/1', 'all keys of database 1')
+    .example("fnd redis import shop - --match 'bull:*' < url", "only BullMQ's queues")
+    .run(async (session, app: string, source: string, flags: ImportFlags) =>
+      (await import('./import.ts')).importKeys(session, app, source, flags),
+    )
+  redis
+    .command('export')
+    .description("write an app's keys to a file that redis-cli --pipe loads")
+    .argument('<app>', 'app name')
+    .argument('<file>', 'output file, or - for standard output')
+    .option(...matchOption)
+    .option('--force', 'overwrite an existing file')
+    .example('fnd redis export shop shop.resp', 'to a file')
+    .example('fnd redis export shop - | redis-cli --pipe', 'into a running Redis')
+    .run(async (session, app: string, file: string, flags: ExportFlags) =>
+      (await import('./export.ts')).exportKeys(session, app, file, flags),
+    )
+}

@@ -1,0 +1,113 @@
+/** A connection to the Redis from which keys are imported. */
+import { connect, isIP, type Socket } from 'node:net'
+import { unescape as decodePercents } from 'node:querystring'
+import { connect as connectWithTls } from 'node:tls'
+import { CliError } from '../../../base/cli-error.ts'
+import type { Bytes } from '../../../store/redis/codec.ts'
+import { ErrorReply, encodeCommand, ReplyReader, type Send } from './resp.ts'
+
+export interface RedisUrl {
+  readonly host: string
+  readonly port: number
+  readonly hasTls: boolean
+  readonly user: Bytes
+  readonly password: Bytes
+  readonly database: number
+}
+
+export interface Trust {
+  readonly ca: string[]
+  readonly rejectUnauthorized: boolean
+}
+
+const silenceMsMax = 60_000
+
+export const utf8Bytes = (text: string): Bytes => Buffer.from(text).toString('latin1')
+
+/** The error does not repeat the text, which may hold a password. */
+export function parseRedisUrl(text: string): RedisUrl {
+  const url = URL.parse(text)
+  const path = /^\/?(\d*)$/.exec(`${url?.pathname}${url?.search}${url?.hash}`)
+  if (!url?.hostname || !/^(redis|valkey)s?:$/.test(url.protocol) || path === null) {
+    throw new CliError('usage', 'the source is not the URL of a Redis', {
+      hint: 'write redis://user:password@host:6379/0, or rediss:// for TLS, without a query; percent-encode / ? # in the password',
+    })
+  }
+  return {
+    host: url.hostname.replace(/^\[|\]$/g, ''),
+    port: Number(url.port || 6379),
+    hasTls: ['rediss:', 'valkeys:'].includes(url.protocol),
+    // As for redis-cli, a single word before the @ is the password.
+    user: url.password === '' ? '' : utf8Bytes(decodePercents(url.username)),
+    password: utf8Bytes(decodePercents(url.password || url.username)),
+    database: Number(path[1]),
+  }
+}
+
+export class RedisConnection implements Disposable {
+  readonly #url: RedisUrl
+  readonly #socket: Socket
+  readonly #chunks: AsyncIterator<Buffer>
+  #failure: Error | undefined
+  #hasReplied = false
+
+  constructor(url: RedisUrl, trust: Trust) {
+    const { host, port } = url
+    const name = isIP(host) ? {} : { servername: host }
+    this.#url = url
+    this.#socket = url.hasTls
+      ? connectWithTls({ host, port, ...name, ...trust })
+      : connect(port, host)
+    this.#socket.setNoDelay().on('error', cause => {
+      this.#failure ??= cause
+    })
+    this.#chunks = this.#socket[Symbol.asyncIterator]()
+  }
+
+  /** Authenticates, and selects the database. */
+  async logIn(): Promise<void> {
+    const { user, password, database } = this.#url
+    const replies = await this.send([
+      ...(password === '' ? [] : [user === '' ? ['AUTH', password] : ['AUTH', user, password]]),
+      ...(database === 0 ? [] : [['SELECT', String(database)]]),
+      ['SCAN', '0', 'COUNT', '1'],
+    ])
+    const refusal = replies.find(reply => reply instanceof ErrorReply)
+    if (refusal === undefined) return
+    throw new CliError('failed', `the source refused access: ${refusal.message}`, {
+      hint: 'check the user, password and database in redis://user:password@host:6379/0',
+    })
+  }
+
+  readonly send: Send = async commands => {
+    const reader = new ReplyReader()
+    this.#socket.write(commands.map(encodeCommand).join(''), 'latin1')
+    while (reader.replies.length < commands.length) reader.feed(await this.#receive())
+    return reader.replies
+  }
+
+  async #receive(): Promise<Buffer> {
+    const giveUp = () => this.#socket.destroy(new Error(`no reply for ${silenceMsMax / 1000} s`))
+    const timer = setTimeout(giveUp, silenceMsMax)
+    const next = await this.#chunks.next().catch(() => undefined)
+    clearTimeout(timer)
+    if (next === undefined || next.done) throw this.#describeFailure()
+    this.#hasReplied = true
+    return next.value
+  }
+
+  #describeFailure(): CliError {
+    const cause = this.#failure
+    const reason = cause?.message || Object(cause).code || 'it closed the connection'
+    const where = `the source at ${this.#url.host}:${this.#url.port}`
+    if (this.#hasReplied) return new CliError('unreachable', `lost ${where}: ${reason}`, { cause })
+    const hint = /cert/i.test(reason)
+      ? 'pass its CA with --source-ca, or accept any certificate with --source-insecure'
+      : 'this machine must be able to connect to it; use rediss:// only if it has TLS'
+    return new CliError('unreachable', `cannot reach ${where}: ${reason}`, { hint, cause })
+  }
+
+  [Symbol.dispose](): void {
+    this.#socket.destroy()
+  }
+}

@@ -1,0 +1,106 @@
+/** `fnd redis export`. It writes commands and no RDB file, which a hosted Redis could not load. */
+import { statSync } from 'node:fs'
+import { open, rename, rm } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { CliError } from '../../../base/cli-error.ts'
+import { countOf } from '../../../base/format.ts'
+import { fsyncDirSync } from '../../../base/fsync.ts'
+import { shellQuote } from '../../../base/text.ts'
+import type { Session } from '../../session.ts'
+import { openAppKeys } from './app-keys.ts'
+import { utf8Bytes } from './connection.ts'
+import { Copier, type Counts } from './copier.ts'
+import {
+  catchInterrupt,
+  describeCounts,
+  quoteKey,
+  rethrowForUser,
+  warnOfChanges,
+} from './reporting.ts'
+import { encodeCommand } from './resp.ts'
+import { Source } from './source.ts'
+
+export interface ExportFlags {
+  readonly match?: string
+  readonly force?: boolean
+}
+
+type Write = (bytes: Buffer) => Promise<void>
+
+function checkDestination({ terminal }: Session, path: string, { force }: ExportFlags): void {
+  if (path === '-') {
+    if (!terminal.isOutTty) return
+    throw new CliError('usage', 'the export is binary', { hint: 'name a file, or use a pipe' })
+  }
+  const found = statSync(path, { throwIfNoEntry: false })
+  if (found === undefined) return
+  if (!found.isFile()) throw new CliError('usage', `${path} is not a regular file`)
+  if (!force) throw new CliError('usage', `${path} exists`, { hint: 'replace it with --force' })
+}
+
+/** The file gets its name once it is complete and durable. Only its owner can read it. */
+async function saveFile<T>(path: string, fill: (write: Write) => Promise<T>): Promise<T> {
+  const draft = `${path}.${process.pid}.part`
+  const fail = (cause: NodeJS.ErrnoException): never => {
+    throw new CliError('failed', `cannot write ${path}: ${cause.message}`, { cause })
+  }
+  const file = await open(draft, 'ax', 0o600).catch(fail)
+  try {
+    const result = await fill(bytes => file.appendFile(bytes).catch(fail))
+    await file.sync().catch(fail)
+    await file.close()
+    await rename(draft, path).catch(fail)
+    fsyncDirSync(dirname(path))
+    return result
+  } catch (cause) {
+    await file.close()
+    await rm(draft, { force: true })
+    throw cause
+  }
+}
+
+async function writeKeys({ terminal }: Session, source: Source, write: Write): Promise<Counts> {
+  using interrupt = catchInterrupt()
+  /** After a write that failed in part, nothing may follow. */
+  let written = Promise.resolve()
+  const copier = new Copier({
+    source,
+    async target(commands) {
+      written = written.then(() =>
+        write(Buffer.from(commands.map(encodeCommand).join(''), 'latin1')),
+      )
+      await written
+      return []
+    },
+    existing: 'refuse',
+    signal: interrupt.signal,
+    onFailure(key, reason) {
+      throw new CliError('failed', `cannot export ${quoteKey(key)}: ${reason}`)
+    },
+    onProgress: ({ copied }) => terminal.progress(`exported ${countOf(copied, 'key')}`),
+  })
+  await copier.run().catch(rethrowForUser)
+  return copier.counts
+}
+
+export async function exportKeys(
+  session: Session,
+  app: string,
+  path: string,
+  flags: ExportFlags,
+): Promise<void> {
+  const { terminal } = session
+  checkDestination(session, path, flags)
+  const send = await openAppKeys(session.client, app)
+  const source = await Source.ofApp(send, utf8Bytes(flags.match ?? '*'))
+  const fill = (write: Write) => writeKeys(session, source, write)
+  const counts = await (path === '-' ? fill(bytes => terminal.write(bytes)) : saveFile(path, fill))
+  const hasChanged = await source.hasChanged()
+  warnOfChanges(session, app, hasChanged)
+  const { copied, vanished } = counts
+  const lines = [`exported ${countOf(copied, 'key')} of ${app}`, ...describeCounts(counts)]
+  if (path === '-') return terminal.note(lines.join('\n'))
+  await session.print({ file: path, copied, vanished, source_changed: hasChanged ?? null }, () =>
+    [...lines, `load them with: redis-cli -u <url> --pipe < ${shellQuote(path)}`].join('\n'),
+  )
+}

@@ -1,0 +1,58 @@
+/** What an import and an export have in common at the terminal. */
+import { CliError } from '../../../base/cli-error.ts'
+import { countOf } from '../../../base/format.ts'
+import type { Bytes } from '../../../store/redis/codec.ts'
+import type { Session } from '../../session.ts'
+import type { Counts } from './copier.ts'
+import { ErrorReply } from './resp.ts'
+
+const signals = ['SIGHUP', 'SIGINT', 'SIGTERM'] as const
+const shownKeyBytes = 200
+
+/** Quotes a name as redis-cli reads it. */
+export function quoteKey(key: Bytes): string {
+  const escaped = key
+    .slice(0, shownKeyBytes)
+    .replace(/[^ -~]|["\\]/g, byte => `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`)
+  return `"${escaped}"${key.length > shownKeyBytes ? '...' : ''}`
+}
+
+export function describeCounts({ replaced, kept, vanished }: Counts): string[] {
+  return [
+    replaced > 0 && `replaced ${countOf(replaced, 'key')} that the app had`,
+    kept > 0 && `kept ${countOf(kept, 'key')} that the app had`,
+    vanished > 0 && `${countOf(vanished, 'key')} expired or got deleted meanwhile`,
+  ].filter(line => line !== false)
+}
+
+export function warnOfChanges(
+  { terminal }: Session,
+  name: string,
+  hasChanged: boolean | undefined,
+): void {
+  if (hasChanged === false) return
+  terminal.note(
+    hasChanged
+      ? `warning: ${name} was written to meanwhile, so the keys are from different moments and new ones may be missing; for an exact copy, stop its writers and copy again`
+      : `note: cannot tell whether ${name} was written to meanwhile; the copy is exact only if it was not`,
+  )
+}
+
+export function rethrowForUser(cause: unknown): never {
+  if (!(cause instanceof ErrorReply)) throw cause
+  throw new CliError('failed', `Redis refused a command: ${cause.message}`, { cause })
+}
+
+/** Lets the copy clean up after the first Ctrl-C. A second one ends the process. */
+export function catchInterrupt(): { readonly signal: AbortSignal } & Disposable {
+  const controller = new AbortController()
+  const release = () => {
+    for (const name of signals) process.off(name, abort)
+  }
+  const abort = () => {
+    release()
+    controller.abort(new CliError('failed', 'the copy was interrupted'))
+  }
+  for (const name of signals) process.on(name, abort)
+  return { signal: controller.signal, [Symbol.dispose]: release }
+}
