@@ -8,7 +8,7 @@ import { isAccepted, isHandshake, upgradeLines } from '../http/websocket/handsha
 import { stopTimeoutMsOf } from '../model/settings.ts'
 import { ticketLine } from '../runtime/tickets.ts'
 import { type CallOutcome, CallTimeline, type Phases } from './call.ts'
-import { ownStatusOf } from './call-error.ts'
+import { ownStatusOf, reportedExceptionOf } from './call-error.ts'
 import type { FnSpec, Instance } from './driver.ts'
 import type { InstanceId } from './pool/pool.ts'
 
@@ -139,6 +139,8 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   respondedMs = 0
   /** The function's own status; 0 until it has responded. */
   status = 0
+  /** What its FDK says that it threw. Callers must not see it. */
+  exception: string | undefined
   /** Replaces the request's trace context. An observer sets it when the call is placed. */
   trace: TraceHeaders | undefined
   /** The instance on which it holds a slot; 0 for none. `running` follows when it starts. */
@@ -244,6 +246,7 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
       this.deadlineMs = Number.POSITIVE_INFINITY
     }
     if (response.status === 200) this.status = ownStatusOf(response.headers)
+    else this.exception = reportedExceptionOf(response.body)
     this.#owner.onResponse(this, response)
   }
 

@@ -1,4 +1,5 @@
 /** Decides whether an operator would call the end of a call an error. */
+import { exceptionLine } from '../base/exception-line.ts'
 import { type CallOutcome, codeOf } from './call.ts'
 
 const statusHeader = 'fn-http-status'
@@ -13,6 +14,20 @@ export function ownStatusOf(headers: readonly string[]): number {
     }
   }
   return 200
+}
+
+const reportBytesMax = 64 * 1024
+
+/** The exception that an FDK reports in the body of its 502. */
+export function reportedExceptionOf(body: unknown): string | undefined {
+  if (!(body instanceof Uint8Array) || body.length > reportBytesMax) return undefined
+  try {
+    const { detail } = Object(JSON.parse(new TextDecoder().decode(body)))
+    return typeof detail === 'string' ? exceptionLine(detail) : undefined
+  } catch (cause) {
+    if (cause instanceof SyntaxError) return undefined
+    throw cause
+  }
 }
 
 /** An error code, or the function's own 5xx status. A caller that disconnects is no error. */

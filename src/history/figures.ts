@@ -19,6 +19,8 @@ export interface Figures {
   /** An error code, or a status; `''` if there was no error. */
   readonly lastError: string
   readonly lastErrorMs: number
+  /** What the function threw at its last error; `''` if that is unknown. */
+  readonly lastException: string
   /** The latency histogram: bucket and count alternate, by ascending bucket. */
   readonly latency: readonly number[]
 }
@@ -34,6 +36,7 @@ export const noFigures: Figures = {
   rateLimited: 0,
   lastError: '',
   lastErrorMs: 0,
+  lastException: '',
   latency: [],
 }
 
@@ -62,7 +65,7 @@ export function percentileMs({ latency }: Figures, share: number): number | unde
 
 /** Merges periods or nodes. All nodes see the same queue, so its depth is not a sum. */
 export function merge(a: Figures, b: Figures): Figures {
-  const { lastError, lastErrorMs } = b.lastErrorMs > a.lastErrorMs ? b : a
+  const { lastError, lastErrorMs, lastException } = b.lastErrorMs > a.lastErrorMs ? b : a
   return {
     calls: a.calls + b.calls,
     errors: a.errors + b.errors,
@@ -74,6 +77,7 @@ export function merge(a: Figures, b: Figures): Figures {
     rateLimited: a.rateLimited + b.rateLimited,
     lastError,
     lastErrorMs,
+    lastException,
     latency: mergeHistograms(a.latency, b.latency),
   }
 }
@@ -111,16 +115,20 @@ export function encodeFigures(figures: Figures): string {
   const { calls, errors, coldStarts, waitMs, waitMsMax, queueFailures, queueDepth } = figures
   const numbers = [calls, errors, coldStarts, waitMs, waitMsMax, queueFailures, queueDepth]
   const rounded = [...numbers, figures.rateLimited].map(value => Math.round(value * 100) / 100)
-  return JSON.stringify([figures.latency, figures.lastError, figures.lastErrorMs, ...rounded])
+  const { lastError, lastException } = figures
+  const error = lastException === '' ? lastError : [lastError, lastException]
+  return JSON.stringify([figures.latency, error, figures.lastErrorMs, ...rounded])
 }
 
 /** Throws `SyntaxError` for any other text. */
 export function decodeFigures(text: string): Figures {
   const parsed: unknown = JSON.parse(text)
-  const [latency, lastError, ...numbers] = Array.isArray(parsed) ? parsed : []
+  const [latency, error, ...numbers] = Array.isArray(parsed) ? parsed : []
+  const [lastError, lastException] = Array.isArray(error) ? error : [error, '']
   const isValid =
     Array.isArray(latency) &&
     typeof lastError === 'string' &&
+    typeof lastException === 'string' &&
     numbers.length >= 8 &&
     latency.every(isAmount) &&
     numbers.every(isAmount)
@@ -138,6 +146,7 @@ export function decodeFigures(text: string): Figures {
     rateLimited: numbers[8] ?? 0,
     lastError,
     lastErrorMs,
+    lastException,
     latency,
   }
 }

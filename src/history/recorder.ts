@@ -2,6 +2,7 @@
  * Counts each call once. The node that runs a call counts it when it ends. A refusal that another
  * node might not repeat is counted only if it reaches the caller, by the node that received it.
  */
+
 import type { Clock } from '../base/clock.ts'
 import type { ErrorCode } from '../base/errors.ts'
 import type { ActiveCall, FinishedCall } from '../exec/active-call.ts'
@@ -9,6 +10,7 @@ import type { CallOutcome } from '../exec/call.ts'
 import { errorOf } from '../exec/call-error.ts'
 import type { CallObserver } from '../exec/observers.ts'
 import { retryableElsewhere } from '../lb/placed-call.ts'
+import type { Exceptions } from '../logs/exceptions/exceptions.ts'
 import { transientRefusals } from '../queue/attempt.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { LocalHistory } from './local.ts'
@@ -16,6 +18,7 @@ import type { Tally } from './tally.ts'
 
 export interface RecorderDeps {
   readonly history: Pick<LocalHistory, 'tallyOf'>
+  readonly exceptions: Pick<Exceptions, 'lookupFor'>
   readonly clock: Pick<Clock, 'nowMs'>
   readonly onError: (fnId: string) => void
 }
@@ -61,7 +64,7 @@ export class Recorder implements CallObserver {
     tally.countCall(latencyMs, Math.max(0, queueMs))
     if (startMs > 0) tally.coldStarts += 1
     const error = errorOf(call.status, outcome)
-    if (error !== undefined) this.#countError(tally, spec.fnId, error)
+    if (error !== undefined) this.#countError(tally, spec.fnId, error, call)
     this.#countAttempt(call, -1)
   }
 
@@ -87,8 +90,9 @@ export class Recorder implements CallObserver {
     this.#deps.history.tallyOf(fn.id, fn.appId).rateLimited += calls
   }
 
-  #countError(tally: Tally, fnId: string, error: string): void {
-    tally.countError(error, this.#deps.clock.nowMs())
+  #countError(tally: Tally, fnId: string, error: string, call?: ActiveCall): void {
+    const { clock, exceptions } = this.#deps
+    tally.countError(error, clock.nowMs(), call && exceptions.lookupFor(call))
     this.#deps.onError(fnId)
   }
 

@@ -13,6 +13,7 @@ export class Tally {
   rateLimited = 0
   lastError = ''
   lastErrorMs = 0
+  #lookUpException: (() => string | undefined) | undefined
   #latency: Uint32Array | undefined
 
   constructor(appId: string) {
@@ -28,10 +29,11 @@ export class Tally {
     this.#latency[bucket] = (this.#latency[bucket] ?? 0) + 1
   }
 
-  countError(error: string, nowMs: number): void {
+  countError(error: string, nowMs: number, lookUpException?: () => string | undefined): void {
     this.errors += 1
     this.lastError = error
     this.lastErrorMs = nowMs
+    this.#lookUpException = lookUpException
   }
 
   get figures(): Figures {
@@ -41,6 +43,6 @@ export class Tally {
       if (count > 0) latency.push(bucket, count)
     }
     const { appId, ...counts } = this as Tally
-    return { ...counts, latency }
+    return { ...counts, lastException: this.#lookUpException?.() ?? '', latency }
   }
 }

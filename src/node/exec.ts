@@ -25,6 +25,7 @@ import { bundleHashOf, Specs } from '../exec/specs/specs.ts'
 import { SiteCalls } from '../exec/static/calls.ts'
 import type { SiteDeps } from '../exec/static/sites.ts'
 import { type TryStart, tryStart } from '../exec/trial.ts'
+import type { Exceptions } from '../logs/exceptions/exceptions.ts'
 import { InstanceWatch } from '../logs/instance-watch.ts'
 import type { LogSource } from '../logs/local/log-line.ts'
 import { CallOutput } from '../logs/local/output.ts'
@@ -45,6 +46,7 @@ export interface ExecNodeDeps {
   readonly ids: IdSource
   readonly metrics: Metrics
   readonly callObservers: readonly CallObserver[]
+  readonly exceptions: Exceptions
   readonly redis: Pick<RedisNode, 'connect'>
   readonly volumes: Volumes
   /** Settles once the node listens; undefined if it failed to. */
@@ -69,13 +71,13 @@ export interface ExecNode extends ExecParts, AsyncDisposable {
 const spareRuntimeMb = 24
 
 export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
-  const { config, log, cluster, ids, metrics, volumes } = deps
+  const { config, log, cluster, ids, metrics, volumes, exceptions } = deps
   const { store, secrets, replicator } = cluster
   const { dataDir, limits } = config
   const newId = () => ids.next()
   await using opening = new AsyncDisposableStack()
   const disk = { ...config.logs.disk, dir: join(dataDir, 'logs'), logger: log }
-  const output = new CallOutput({ limits, clock: systemClock, logger: log, disk })
+  const output = new CallOutput({ limits, clock: systemClock, logger: log, disk, exceptions })
   // Opened before the drivers, so that they close after the last instance has exited.
   opening.use(output.store)
   const syslog = opening.use(new SyslogSender({ logger: log }))

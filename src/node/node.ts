@@ -105,7 +105,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   )
   // Closed after the last call has ended, so that it is saved and exported.
   const monitoring = opening.use(await openMonitoring({ config, log, cluster, handlers, metrics }))
-  const { callObservers } = monitoring
+  const { callObservers, exceptions } = monitoring
   const listening = Promise.withResolvers<OwnUrls | undefined>()
   const volumes = new Volumes(cluster)
   const exec = opening.use(
@@ -116,6 +116,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
       ids,
       metrics,
       callObservers,
+      exceptions,
       redis,
       volumes,
       ownUrls: listening.promise,

@@ -123,6 +123,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       specOf: route => exec.invocations.specOf(route),
       isolatedLoadOf: route => exec.invocations.isolatedLoadOf(route),
       endOf: call => exec.runner.endOf(call),
+      exceptionOf: call => deps.monitoring.exceptions.ofCall(call),
       memoryMb: exec.runner.load().memoryMbMax,
       newId,
       routeOf,

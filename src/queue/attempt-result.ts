@@ -27,7 +27,7 @@ export function recordOfAttempt(
   result: AttemptResult,
 ): AttemptEnd {
   const { grant, row, policy } = attempt
-  const { status, error, response, sharedFault } = result
+  const { status, error, exception, response, sharedFault } = result
   const nowMs = Date.now()
   const retryAfterMs = retryAfterMsOf(result.retryAfter, nowMs)
   const attemptsMade = grant.attempt - row.attemptsBefore
@@ -48,6 +48,7 @@ export function recordOfAttempt(
     nodeId: deps.nodeId,
     status,
     error,
+    exception,
     answer: outcome === 'retry' ? undefined : response,
     followUps: [],
   }

@@ -20,6 +20,7 @@ export interface AttemptResult extends CallEnd {
   /** The function's own status; 0 when there was no response. */
   readonly status: number
   readonly error: string
+  readonly exception?: string | undefined
   readonly retryAfter?: string | undefined
   readonly response?: Content | undefined
 }
@@ -27,6 +28,7 @@ export interface AttemptResult extends CallEnd {
 export interface AttemptDeps {
   readonly contents: Contents
   readonly endOf: (call: ActiveCall) => Promise<CallEnd>
+  readonly exceptionOf: (call: ActiveCall) => Promise<string | undefined>
   /** Called once, when its code has stopped. Without a result it did not begin. */
   readonly onFinished: (attempt: Attempt, result: AttemptResult | undefined) => void
   /** Whether this node is up to date enough to know if the call has finished elsewhere. */
@@ -178,7 +180,7 @@ export class Attempt implements CallRequest {
     const stored = this.#deps.contents.store(head, result.body).then(
       response => {
         const isLate = this.#call?.isOverdue === true
-        this.#deps.onFinished(this, isLate ? timedOut : { status, error, retryAfter, response })
+        this.#finish(isLate ? timedOut : { status, error, retryAfter, response })
       },
       cause => {
         const failure = cause instanceof ExchangeError ? cause.failure : undefined
@@ -204,9 +206,19 @@ export class Attempt implements CallRequest {
     if (isTransient && !routineRefusals.includes(error.code)) this.#deps.onBlocked(this, error)
     const result = isTransient ? undefined : { status: 0, error: error.message }
     const hasThrown = error instanceof FndError && error.code === 'function-failed'
-    if (this.#call === undefined || hasThrown) return this.#deps.onFinished(this, result)
+    if (this.#call === undefined || hasThrown) return this.#finish(result)
     const ended = this.#deps.endOf(this.#call)
-    this.#watch(ended.then(end => this.#deps.onFinished(this, result && { ...result, ...end })))
+    this.#watch(ended.then(end => this.#finish(result && { ...result, ...end })))
+  }
+
+  /** Adds to a failure what the function threw. */
+  #finish(result: AttemptResult | undefined): void {
+    const { onFinished, exceptionOf } = this.#deps
+    if (!result?.error || this.#call === undefined || this.isAborted)
+      return onFinished(this, result)
+    this.#watch(
+      exceptionOf(this.#call).then(exception => onFinished(this, { ...result, exception })),
+    )
   }
 
   /** Redirects are not followed: they could lead past the hosts that the operator allowed. */

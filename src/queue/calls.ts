@@ -23,6 +23,7 @@ import {
   fnIdOf,
   headerPairs,
   isDelivery,
+  shownKeyOf,
 } from './envelope.ts'
 import { queueRefusal } from './intake.ts'
 import type { ConsumerPort, LeaderPort } from './ports.ts'
@@ -131,6 +132,12 @@ export class QueuedCalls {
     const request = this.#deps.queue.request(id)
     if (request === undefined) throw new FndError('call-not-found')
     return decodeHead(request.head)
+  }
+
+  /** Undefined if the call has no key, or a release accepted it that kept only the digest. */
+  keyOf({ id, row }: CallView): string | undefined {
+    const request = row.orderKey === '' ? undefined : ifIntact(() => this.#deps.queue.request(id))
+    return request && shownKeyOf(decodeHead(request.head))
   }
 
   response({ id, row, state }: CallView): Promise<StoredMessage> {

@@ -26,6 +26,7 @@ export interface QueueConsumerDeps extends AdmissionDeps, AttemptResultDeps {
   readonly queue: Queue
   readonly contents: Contents
   readonly endOf: AttemptDeps['endOf']
+  readonly exceptionOf: AttemptDeps['exceptionOf']
   readonly consistency: Pick<ReadConsistency, 'linearize' | 'atLeast' | 'appliedIndex'>
   readonly leader: Pick<LeaderPort, 'report'>
   readonly routeOf: (fnId: string) => FnRoute | undefined
@@ -67,6 +68,7 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
     this.#attemptDeps = {
       contents: deps.contents,
       endOf: deps.endOf,
+      exceptionOf: deps.exceptionOf,
       onFinished: (attempt, result) =>
         this.#guard(attempt.grant, () => this.#onFinished(attempt, result)),
       guard: (attempt, step) => this.#guard(attempt.grant, step),

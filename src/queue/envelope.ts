@@ -2,11 +2,14 @@
  * The `head` of stored requests and responses: a line of JSON with instructions for the queue,
  * mostly empty, and then header lines that end in `\r\n`. All of it is Latin-1, as in HTTP.
  */
+import { strictTextOf } from '../base/text.ts'
 import { isHopByHop, untypedHeader } from '../http/headers.ts'
 
 export interface Instructions {
   /** The caller's URL for the result. */
   readonly callback?: string | undefined
+  /** The call's order key, for display. Its row has only the digest. */
+  readonly key?: string | undefined
   /** Set in a delivery, which is posted there and runs no function. */
   readonly url?: string
   /** How many follow-ups led to this call. */
@@ -23,8 +26,14 @@ export interface Envelope extends Instructions {
   readonly lines: string
 }
 
+const beyondLatin1 = /[\u0100-\uffff]/g
+
+function escapeInJson(unit: string): string {
+  return `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`
+}
+
 export function encodeHead(lines: string, instructions: Instructions = {}): Uint8Array {
-  const json = JSON.stringify(instructions)
+  const json = JSON.stringify(instructions).replace(beyondLatin1, escapeInJson)
   return Buffer.from(`${json === '{}' ? '' : json}\n${lines}`, 'latin1')
 }
 
@@ -33,6 +42,14 @@ export function decodeHead(head: Uint8Array): Envelope {
   const end = text.indexOf('\n')
   const lines = text.slice(end + 1)
   return end <= 0 ? { lines } : { ...JSON.parse(text.slice(0, end)), lines }
+}
+
+/** A key from a header is UTF-8 that was read as Latin-1. One from a batch is text already. */
+export function shownKeyOf({ key }: Envelope): string | undefined {
+  // A schedule's own key has a line break, so that no caller can use it.
+  if (key === undefined || key.includes('\n')) return undefined
+  if (key.search(beyondLatin1) >= 0) return key
+  return strictTextOf(Buffer.from(key, 'latin1'), '') ?? key
 }
 
 /** The id of the version that a call is for, unless the call was moved to another function. */

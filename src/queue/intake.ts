@@ -142,7 +142,7 @@ export class Intake {
     if (!gate.isOpen) await gate.require([queuedCalls])
     const { dueMs = 0, orderKey, idempotencyKey: key, callback } = options
     contents.checkFits(0)
-    const head = encodeHead(lines, { callback, routeId, ...instructions })
+    const head = encodeHead(lines, { callback, routeId, key: orderKey, ...instructions })
     const callOf = (request: Content): NewCall => ({
       id: newId(),
       fnId: fn.id,

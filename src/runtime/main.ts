@@ -20,6 +20,7 @@ import { CallOutput } from './output.ts'
 import { becomeClusterWorker, installPlatform } from './platform.ts'
 import { installRuntime } from './runtime.ts'
 import { handleSigterm } from './stopping.ts'
+import { describeThrown } from './thrown.ts'
 import { FunctionSocket, serveHandshake } from './websocket.ts'
 
 /** The line that turns a spare into an instance. */
@@ -48,7 +49,7 @@ function refuse(detail: string): Response {
 function failure(error: unknown): Response {
   console.error('Error in function:', error)
   const message = 'Exception in function, consult logs for details'
-  return encodeError(502, message, String(error), stamp)
+  return encodeError(502, message, describeThrown(error), stamp)
 }
 
 function serveCall(request: Request, server: Bun.Server<FunctionSocket>) {

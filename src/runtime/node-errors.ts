@@ -2,7 +2,9 @@
  * Keeps a `node:http` handler that fails from looking successful: Bun ends its response with status
  * 200. The first two functions also run from their source text, so they use nothing of this file.
  */
+
 import type { ServerResponse } from 'node:http'
+import { describeThrown } from './thrown.ts'
 
 type Http = typeof import('node:http')
 type Emit = (event: string, ...args: unknown[]) => boolean
@@ -68,6 +70,8 @@ function failCall(response: ServerResponse, error: unknown): void {
   if (response.writableEnded) return
   if (response.headersSent) return void response.destroy()
   for (const name of response.getHeaderNames()) response.removeHeader(name)
+  const body = JSON.stringify({ detail: describeThrown(error) })
   // The header tells this from a 502 that the code sends.
-  response.writeHead(502, { 'fn-fdk-version': 'fnd' }).end()
+  response.writeHead(502, { 'fn-fdk-version': 'fnd', 'content-length': Buffer.byteLength(body) })
+  response.end(body)
 }

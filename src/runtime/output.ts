@@ -3,8 +3,10 @@
  * its descriptor, a line outside of any call has no prefix. Writes block while fnd does not read,
  * which slows down only the function that writes.
  */
+
 import type { AsyncLocalStorage } from 'node:async_hooks'
 import { closeSync, openSync, writeSync } from 'node:fs'
+import { withoutFramesOf } from './thrown.ts'
 
 const partBytesMax = 64 * 1024
 
@@ -18,7 +20,9 @@ export class CallOutput {
     this.#calls = calls
   }
 
-  write(fd: 1 | 2, text: string): void {
+  write(fd: 1 | 2, given: string): void {
+    // The runtime is bundled into one file.
+    const text = withoutFramesOf(import.meta.path, given)
     const callId = this.#calls.getStore() ?? ''
     const key = `${fd}${callId}`
     const waiting = parts.get(key)

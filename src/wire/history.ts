@@ -22,6 +22,7 @@ const figuresSchema = () =>
     queue_failures: t.Number({ description: 'Queued calls that failed for good in this time.' }),
     last_error: t.Nullable(t.String({ description: "An error code, or the function's status." })),
     last_error_at: t.Nullable(t.String()),
+    last_exception: optional('The first line of what the function threw at that error.'),
   })
 export type WireFigures = Json<typeof figuresSchema>
 

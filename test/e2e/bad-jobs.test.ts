@@ -179,3 +179,26 @@ test.each([
   const names = job.steps.map(({ name }) => name)
   expect(names.lastIndexOf('first')).toBeLessThan(names.indexOf('next'))
 })
+
+test.each([
+  ['handler', 'export default () => { throw new Error("no address\\nmore") }'],
+  ['node', 'export default async (req, res) => { throw new Error("no address") }'],
+  [
+    'crash',
+    'export default () => new Promise(() => setTimeout(() => { throw Error("no address") }))',
+  ],
+])('an exception is shown to readers, and not to callers: %s', async (name, source) => {
+  const { id, url } = await fnd.deploy(name, { source }, { settings: { attempts: 1 } })
+  const call = await enqueue(url, '', { 'fnd-key': Buffer.from('Büro €').toString('latin1') })
+  const exception = 'Error: no address'
+  expect(await waitForResult(fnd, call)).toMatchObject({ key: 'Büro €', attempts: [{ exception }] })
+  const { total } = await fnd.api('GET', `/fnd/v1/history?fn_id=${id}`)
+  expect(total.last_exception).toBe(exception)
+  for (const open of [call.location, `${call.location}/response`, url]) {
+    const response = await fetch(open)
+    expect([...response.headers].join() + (await response.text())).not.toMatch(/no address|Büro/)
+  }
+  const read = async () => (await fnd.request('GET', `/fnd/v1/calls/${call.id}/log`)).text()
+  await until(async () => (await read()).includes('index.js'), 'the stack trace is logged')
+  expect(await read()).not.toContain('worker.js')
+})

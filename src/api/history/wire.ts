@@ -25,6 +25,7 @@ function figuresToWire(figures: Figures): WireFigures {
     queue_failures: figures.queueFailures,
     last_error: lastError || null,
     last_error_at: lastError ? timeText(lastErrorMs) : null,
+    last_exception: figures.lastException || undefined,
   }
 }
 

@@ -69,13 +69,16 @@ export function callApi(deps: CallsApiDeps): RouteHandlers {
   const { calls, acceptor, guard } = deps
   const find = (name: string, wait?: string) =>
     calls.get(name.includes('.') ? acceptor.verify(name) : name, waitMsFrom(wait))
-  const show = (view: CallView, status = 200, more = {}) => {
-    return withHeaders(jsonResponse({ ...callToWire(deps, view), ...more }, status), noStore)
+  const show = (request: Request, view: CallView, status = 200, more = {}) => {
+    const call = guard.findVisit(request)
+      ? { ...callToWire(deps, view, 'reader'), key: calls.keyOf(view) }
+      : callToWire(deps, view, 'caller')
+    return withHeaders(jsonResponse({ ...call, ...more }, status), noStore)
   }
   return {
     'GET /fnd/v1/calls/:call_id': async ({ request, params, query }) => {
       if (query.wait !== undefined) holdConnection(request)
-      return show(await find(params.call_id, query.wait))
+      return show(request, await find(params.call_id, query.wait))
     },
     'GET /fnd/v1/calls/:call_id/response': async ({ request, params, query }) => {
       if (query.wait !== undefined) holdConnection(request)
@@ -83,8 +86,11 @@ export function callApi(deps: CallsApiDeps): RouteHandlers {
     },
     'DELETE /fnd/v1/calls/:call_id': async ({ request, params }) => {
       const view = await find(params.call_id)
-      if (view.state === 'cancelled') return show(view)
-      return show(await calls.change('cancel', view, changeBy(deps, guard.findVisit(request))))
+      if (view.state === 'cancelled') return show(request, view)
+      return show(
+        request,
+        await calls.change('cancel', view, changeBy(deps, guard.findVisit(request))),
+      )
     },
     'POST /fnd/v1/calls/:call_id/redrive': async ({ request, params, query }) => {
       const view = await find(params.call_id)
@@ -97,7 +103,7 @@ export function callApi(deps: CallsApiDeps): RouteHandlers {
       if (route !== undefined) deps.rateLimits.take(route, request, undefined)
       const more = calls.losesDelay(view.row, toFnId) ? { early: 1 } : {}
       const options = changeBy(deps, guard.findVisit(request), toFnId)
-      return show(await calls.change('redrive', view, options), 202, more)
+      return show(request, await calls.change('redrive', view, options), 202, more)
     },
   }
 }
@@ -126,7 +132,7 @@ export function callsAdminApi(deps: CallsApiDeps): RouteHandlers {
       const { views, next } = await calls.list(filter, limit, after)
       return jsonResponse({
         next_cursor: cursorOf(next),
-        items: views.map(view => callToWire(deps, view)),
+        items: views.map(view => callToWire(deps, view, 'reader')),
       })
     },
     'GET /fnd/v1/calls/:call_id/request': async ({ params }) =>

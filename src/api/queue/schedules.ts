@@ -53,7 +53,7 @@ async function listDetails(deps: SchedulesApiDeps, routes: FnRoute[], query: Nam
       ...scheduleToWire(route, schedule),
       meaning: await meaningOf(schedule),
       next_starts: schedule.paused ? [] : nextStarts(schedule, Date.now(), 3).map(timeText),
-      last_calls: (await deps.calls.viewsOf(ids)).map(view => callToWire(deps, view)),
+      last_calls: (await deps.calls.viewsOf(ids)).map(view => callToWire(deps, view, 'reader')),
     })
   }
   return { count, items }

@@ -11,7 +11,12 @@ export interface NameLookups {
   readonly nodeName: (id: number) => string
 }
 
-export function callToWire({ functions, nodeName }: NameLookups, view: CallView): WireCall {
+/** A `caller` has only the call's signed URL, and may not read what the function printed. */
+export function callToWire(
+  { functions, nodeName }: NameLookups,
+  view: CallView,
+  audience: 'reader' | 'caller',
+): WireCall {
   const { id, fnId, state, row, running, url } = view
   const hasEnded = row.endedMs > 0
   return {
@@ -26,12 +31,13 @@ export function callToWire({ functions, nodeName }: NameLookups, view: CallView)
     running: running && { node: nodeName(running.node), since: timeText(running.sinceMs) },
     ended_at: hasEnded ? timeText(row.endedMs) : undefined,
     kept_until: hasEnded ? timeText(row.untilMs) : undefined,
-    attempts: row.attempts.map(({ nodeId, startedMs, endedMs, status, error }) => ({
+    attempts: row.attempts.map(({ nodeId, startedMs, endedMs, status, error, exception }) => ({
       node: nodeName(nodeId),
       started_at: timeText(startedMs),
       ended_at: timeText(endedMs),
       status: status || undefined,
       error: error || undefined,
+      exception: audience === 'reader' ? exception : undefined,
     })),
   }
 }

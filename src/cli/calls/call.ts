@@ -6,6 +6,7 @@ import { messageOf } from '../client.ts'
 import { queueHeaderWarnings } from '../input-warnings.ts'
 import { findCallee, withCallToken } from '../limits/callee.ts'
 import type { CliCommand, Session } from '../session.ts'
+import { showErrorOutput } from './failure.ts'
 import { type RequestOptions, sendTestRequest } from './test-request.ts'
 
 export interface CallOptions {
@@ -94,7 +95,7 @@ async function call(
     if (value !== undefined) header.set(name, Buffer.from(value).toString('latin1'))
   }
   for (const warning of queueHeaderWarnings(header)) session.terminal.note(warning)
-  await invoke(session, callee.url, body, { ...options, header })
+  await invoke(session, callee.url, body, { ...options, header, showsErrors: callee.mayReadLogs })
   const isHeld = header.get('fn-invoke-type') === 'detached' && callee.isPaused
   if (isHeld) notePause(session, callee.path)
 }
@@ -108,7 +109,7 @@ export async function invoke(
   session: Session,
   target: string,
   given: Bun.BodyInit | undefined,
-  options: CallOptions,
+  options: CallOptions & { readonly showsErrors?: boolean },
 ): Promise<void> {
   const headers = new Headers(options.header)
   if (options.contentType !== undefined) headers.set('content-type', options.contentType)
@@ -126,13 +127,14 @@ export async function invoke(
   const callId = response.headers.get('fn-call-id')
   if (response.status === 202 && headers.has('fn-invoke-type'))
     return printAccepted(session, response)
+  // A call by id always gets 200; the function's own status is in a header.
+  const status = Number(response.headers.get('fn-http-status') ?? response.status)
+  if (options.showsErrors && status >= 500) await showErrorOutput(session, callId)
   if (!response.ok) {
     if (session.isJson) await printResponse(session, response.clone() as Response)
     throw callFailure(response, callId, await response.text())
   }
   await printResponse(session, response)
-  // A call by id always gets 200; the function's own status is in a header.
-  const status = Number(response.headers.get('fn-http-status') ?? 200)
   if (status >= 400) throw new CliError('failed', `the function responded with status ${status}`)
 }
 

@@ -1,3 +1,4 @@
+import { failureText, showErrorOutput } from './failure.ts'
 import { CliError } from '../../base/cli-error.ts'
 import type { WireCall } from '../../wire/calls.ts'
 import { idPattern } from '../backlogs.ts'
@@ -17,7 +18,6 @@ import {
 import { addQueueControls } from './queue-controls.ts'
 
 const previewBytesMax = 400
-const errorLinesMax = 30
 
 export function addCalls(program: CliCommand): void {
   const calls = program
@@ -68,7 +68,7 @@ async function list(
     call.state,
     call.created_at,
     String(call.attempts.length),
-    call.attempts.at(-1)?.error ?? '',
+    failureText(call.attempts.at(-1)),
   ])
   const empty = `no ${options.failed ? 'failed' : isFiltered ? 'matching' : 'queued'} calls`
   const heading = ['CALL', 'FUNCTION', 'STATE', 'CREATED', 'ATTEMPTS', 'ERROR']
@@ -94,6 +94,7 @@ async function show(session: Session, id: string): Promise<void> {
   const fields = Object.entries({
     call: call.call_id,
     function: targetOf(call),
+    key: call.key,
     state: call.running
       ? `running on ${call.running.node} since ${call.running.since}`
       : call.state,
@@ -104,12 +105,12 @@ async function show(session: Session, id: string): Promise<void> {
     request: url && `${request.headers.get('fn-http-method')} ${url}`,
     input: body.length > previewBytesMax ? `${preview}… (${body.length} bytes)` : preview,
   }).flatMap(([name, value]) => (value ? [[name, value] as const] : []))
-  const rows = call.attempts.map(({ started_at, ended_at, node, status, error }) => [
+  const rows = call.attempts.map(({ started_at, ended_at, node, status, ...failure }) => [
     started_at,
     `${Date.parse(ended_at) - Date.parse(started_at)} ms`,
     node,
     String(status ?? '-'),
-    error ?? '',
+    failureText(failure),
   ])
   const table = formatTable(['ATTEMPT', 'TOOK', 'NODE', 'STATUS', 'ERROR'], rows)
   const attempts = rows.length === 0 ? '' : `\n\n${table}\n\nsee its output with: fnd logs ${id}`
@@ -156,16 +157,9 @@ async function result(session: Session, id: string): Promise<void> {
     if (call.state === 'done') return
     throw new CliError('failed', attempt?.error ?? call.state)
   }
-  if (!session.isJson) await showErrorOutput(session, call.call_id)
-  throw new CliError(refusal?.reason ?? 'failed', refusal?.message ?? attempt.error ?? call.state, {
+  await showErrorOutput(session, call.call_id)
+  const error = refusal?.message ?? attempt.error ?? call.state
+  throw new CliError(refusal?.reason ?? 'failed', failureText({ ...attempt, error }), {
     hint: `see its output with: fnd logs ${call.call_id}`,
   })
-}
-
-/** What a function throws is only in its log. */
-async function showErrorOutput({ client, terminal }: Session, id: string): Promise<void> {
-  const response = await client.open('GET /fnd/v1/calls/:call_id/log', { call_id: id })
-  if (!response.ok) return
-  const lines = (await Array.fromAsync(response.lines())).filter(one => one.stream === 'stderr')
-  for (const { text } of lines.slice(-errorLinesMax)) terminal.note(text.replace(/\n$/, ''))
 }

@@ -1,3 +1,4 @@
+import { failureText } from './failure.ts'
 import { Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
@@ -223,7 +224,7 @@ async function show(session: Session, path: string, given: string | undefined): 
     call.call_id,
     call.state,
     call.created_at,
-    call.attempts.at(-1)?.error ?? '',
+    failureText(call.attempts.at(-1)),
   ])
   const table = ['', formatTable(['CALL', 'STATE', 'CREATED', 'ERROR'], rows)]
   await printSchedule(session, { ...schedule, ...details }, rows.length > 0 ? table : [])

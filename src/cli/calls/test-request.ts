@@ -1,9 +1,11 @@
 /** `fnd call` with a method or a path, which goes through the admin API. */
+
 import { CliError } from '../../base/cli-error.ts'
 import { detectContentType } from '../body.ts'
 import { requireFn } from '../objects.ts'
 import { isUnknownRoute, tooOldError } from '../provenance.ts'
 import type { Session } from '../session.ts'
+import { showErrorOutput } from './failure.ts'
 
 export interface RequestOptions {
   readonly method?: string
@@ -49,6 +51,7 @@ export async function sendTestRequest(
   if (result.truncated)
     terminal.note("the body is incomplete; for all of it, use the trigger's URL")
   if (result.status < 400) return
+  if (result.status >= 500) await showErrorOutput(session, result.call_id)
   throw new CliError('failed', `the response has the status ${result.status}`, {
     hint: `see its output with: fnd logs ${result.call_id}`,
   })

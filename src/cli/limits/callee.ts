@@ -11,6 +11,7 @@ export interface Callee {
   /** Undefined if the function needs none, or the client has none that it may send. */
   readonly token: string | undefined
   readonly isPaused: boolean
+  readonly mayReadLogs: boolean
 }
 
 /** For an app with an invoke key, an `Authorization` among the `given` headers may be that key. */
@@ -39,6 +40,7 @@ export async function findCallee(
     url: endpointOf(fn, invokeEndpoint) ?? `/invoke/${fn.id}`,
     token: needsToken ? client.token : undefined,
     isPaused: Boolean(fn.annotations?.[pausedSetting]),
+    mayReadLogs: true,
   }
 }
 
@@ -50,7 +52,13 @@ async function hidesTokens(client: FndClient): Promise<boolean> {
 async function findByEndpoint(client: FndClient, path: string): Promise<Callee> {
   const { appName, fnName } = fnPathFrom(path)
   const found = await client.request('GET /fnd/v1/endpoints/:app/:fn', { app: appName, fn: fnName })
-  return { path, url: found.invoke_url, token: client.accessToken, isPaused: false }
+  return {
+    path,
+    url: found.invoke_url,
+    token: client.accessToken,
+    isPaused: false,
+    mayReadLogs: false,
+  }
 }
 
 /** Adds the token, unless the user has given a key. `Authorization` may be for the function. */

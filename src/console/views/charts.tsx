@@ -39,7 +39,7 @@ export function useSeries({ items, total }: WireHistory) {
   const of = (
     label: string,
     color: string,
-    key: Exclude<keyof WireFigures, 'last_error' | 'last_error_at'>,
+    key: Exclude<keyof WireFigures, 'last_error' | 'last_error_at' | 'last_exception'>,
   ) => {
     return { label, color, values: items.map(item => item[key]), total: total[key] }
   }

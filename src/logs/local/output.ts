@@ -10,9 +10,11 @@
  * `LogStore`), and each instance is read at about 10 MB/s once it has used up a burst, by holding
  * back the promise of `output`.
  */
+
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
 import type { OutputSink } from '../../exec/driver.ts'
+import type { Exceptions } from '../exceptions/exceptions.ts'
 import type { NewLine } from './block.ts'
 import { Followers } from './follow.ts'
 import { LineSplitter } from './lines.ts'
@@ -39,6 +41,7 @@ export interface CallOutputOptions {
   readonly logger?: Logger
   /** Without it, output is kept only in memory. */
   readonly disk?: DiskOptions
+  readonly exceptions?: Pick<Exceptions, 'read'>
 }
 
 export interface OutputStats extends StoreStats {
@@ -82,6 +85,7 @@ interface StreamState {
 }
 
 class InstanceOutput {
+  readonly id: string
   /** Has no function id while the instance's function is unknown. */
   source: LogSource
   copy: LineCopy | undefined
@@ -92,6 +96,8 @@ class InstanceOutput {
   readonly #recent: string[] = []
   #recentNext = 0
   lastCallId = ''
+  /** The last call began while another was running. */
+  hasOverlap = false
   /** The last lines from while the function was unknown. */
   readonly earlyLines: NewLine[] = []
   /** The output of running and recent calls so far. */
@@ -100,6 +106,7 @@ class InstanceOutput {
   throttledUntilMs = 0
 
   constructor(
+    id: string,
     source: LogSource,
     receive: (
       instance: InstanceOutput,
@@ -108,6 +115,7 @@ class InstanceOutput {
       isContinued: boolean,
     ) => void,
   ) {
+    this.id = id
     this.source = source
     const state = (stream: Stream): StreamState => {
       const created: StreamState = {
@@ -124,6 +132,7 @@ class InstanceOutput {
   }
 
   begin(callId: string): void {
+    this.hasOverlap = this.running.length > 0
     this.running.push(callId)
     this.lastCallId = callId
   }
@@ -174,6 +183,7 @@ class InstanceOutput {
 export class CallOutput implements OutputSink {
   readonly #clock: Clock
   readonly #logger: Logger | undefined
+  readonly #exceptions: CallOutputOptions['exceptions']
   readonly store: LogStore
   readonly followers = new Followers()
   readonly #callBytesMax: number
@@ -188,6 +198,7 @@ export class CallOutput implements OutputSink {
   constructor(options: CallOutputOptions) {
     this.#clock = options.clock
     this.#logger = options.logger
+    this.#exceptions = options.exceptions
     const { callLogBytesMax, logBytesMax } = options.limits
     // One call never takes more than a part of the memory, so that it cannot evict its own start.
     this.#callBytesMax = Math.min(callLogBytesMax, Math.floor(logBytesMax / 8))
@@ -270,7 +281,7 @@ export class CallOutput implements OutputSink {
     this.#closed.delete(instanceId)
     const known = this.#instances.get(instanceId)
     if (known === undefined) {
-      const instance = new InstanceOutput(source, this.#receive)
+      const instance = new InstanceOutput(instanceId, source, this.#receive)
       this.#instances.set(instanceId, instance)
       return instance
     }
@@ -283,7 +294,7 @@ export class CallOutput implements OutputSink {
 
   /** Tracks an instance that was never opened or exited long ago, so its function is unknown. */
   #trackUnknown(instanceId: string): InstanceOutput {
-    const instance = new InstanceOutput(sourceOf({}), this.#receive)
+    const instance = new InstanceOutput(instanceId, sourceOf({}), this.#receive)
     this.#instances.set(instanceId, instance)
     this.#retire(instanceId)
     return instance
@@ -335,6 +346,10 @@ export class CallOutput implements OutputSink {
       state.isPrefixed = named !== undefined
       state.callId = named ?? state.begunIn ?? instance.currentCallId
       if (named !== undefined) text = bytes.subarray(prefixLength)
+      if (state.stream === 'stderr') {
+        const isCertain = state.isPrefixed || !instance.hasOverlap
+        this.#exceptions?.read(instance.id, isCertain ? state.callId : '', text)
+      }
     }
     state.begunIn = undefined
     this.#keep(instance, state, text)

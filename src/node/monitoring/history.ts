@@ -1,4 +1,5 @@
 /** Wires the history to the clock, the queue, the peers and the metrics. */
+
 import { join } from 'node:path'
 import { systemClock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
@@ -11,6 +12,7 @@ import { ClusterHistory } from '../../history/cluster.ts'
 import { LocalHistory } from '../../history/local.ts'
 import { Recorder } from '../../history/recorder.ts'
 import { HistoryThread } from '../../history/thread-client.ts'
+import type { Exceptions } from '../../logs/exceptions/exceptions.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { ClusterNode } from '../cluster/cluster.ts'
 
@@ -33,7 +35,7 @@ export interface HistoryNode extends AsyncDisposable {
 const tickMs = 10_000
 const lastWriteMs = 3000
 
-export function openHistory(deps: HistoryNodeDeps): HistoryNode {
+export function openHistory(deps: HistoryNodeDeps, exceptions: Exceptions): HistoryNode {
   const { config, log, cluster, handlers, metrics } = deps
   const { routes, queue, identity } = cluster.store
   const clock = systemClock
@@ -58,6 +60,7 @@ export function openHistory(deps: HistoryNodeDeps): HistoryNode {
   }
   const recorder = new Recorder({
     history: local,
+    exceptions,
     clock,
     onError(fnId) {
       const route = routes.fnById(fnId)

@@ -1,12 +1,15 @@
 /** Opens the history and tracing, and offers the hooks through which both observe calls. */
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { CallObserver } from '../../exec/observers.ts'
+import { Exceptions, exceptionsSince } from '../../logs/exceptions/exceptions.ts'
 import type { Around } from '../../queue/observed-intake.ts'
 import type { Tracing } from '../../tracing/tracing.ts'
 import { type HistoryNode, type HistoryNodeDeps, openHistory } from './history.ts'
 
 export interface Monitoring extends AsyncDisposable {
   readonly history: HistoryNode
+  readonly exceptions: Exceptions
   /** Undefined without a collector. */
   readonly tracing: Tracing | undefined
   readonly callObservers: readonly CallObserver[]
@@ -25,8 +28,13 @@ export async function openMonitoring(deps: HistoryNodeDeps): Promise<Monitoring>
         value,
       })),
   })
-  const history = openHistory(deps)
+  const exceptions = new Exceptions({
+    clock: systemClock,
+    mayStore: () => deps.cluster.store.state.clusterVersion() >= exceptionsSince,
+  })
+  const history = openHistory(deps, exceptions)
   return {
+    exceptions,
     history,
     tracing,
     callObservers: tracing ? [history.recorder, tracing.runs] : [history.recorder],

@@ -173,9 +173,9 @@ function endAttempt(tx: QueueTransaction, end: AttemptEnd, limits: Limits): Chan
   if (row === undefined) return 'unknown'
   if (isFinished(row)) return 'ended'
   if (row.state === 'held' || row.attempt !== end.attempt) return 'stale'
-  const { startedMs, endedMs, nodeId, status } = end
+  const { startedMs, endedMs, nodeId, status, exception } = end
   const error = end.error.slice(0, errorLengthMax)
-  const attempt: Attempt = { startedMs, endedMs, nodeId, status, error }
+  const attempt: Attempt = { startedMs, endedMs, nodeId, status, error, exception }
   const attempts = [...row.attempts, attempt].slice(-attemptsMax)
   if (end.outcome === 'retry' || end.outcome === 'lost') {
     tx.withdraw(row)

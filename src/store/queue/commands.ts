@@ -59,6 +59,8 @@ export interface AttemptEnd {
   readonly status: number
   /** Why the attempt failed; `''` on success. */
   readonly error: string
+  /** The first line of what the function threw. Since command version 7. */
+  readonly exception?: string | undefined
   /** The function's response. */
   readonly answer?: Content | undefined
   /** Calls to enqueue when this one finishes. They bypass the limits: no caller could retry. */

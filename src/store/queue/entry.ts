@@ -30,6 +30,8 @@ const kinds: Readonly<Record<QueueCommand['type'], number>> = {
 /** Precedes a command with its audit record, which the state stores. Since command version 6. */
 const auditedKind = 135
 const outcomes = ['done', 'failed', 'retry', 'lost'] as const
+/** The optional fields that the end of an attempt has. */
+const endFlags = { answer: 1, exception: 2 } as const
 
 /** Whether an entry holds a queue command; an empty entry does not. */
 export function isQueueEntry(bytes: Uint8Array): boolean {
@@ -171,25 +173,38 @@ function writeEnd(writer: ByteWriter, end: AttemptEnd): void {
   writer.text(end.id).u32(end.attempt).u8(outcomes.indexOf(end.outcome))
   writer.u48(end.dueMs).u48(end.keepMs).u48(end.startedMs).u48(end.endedMs)
   writer.u48(end.nodeId).u32(end.status).text(end.error)
-  writer.u8(end.answer === undefined ? 0 : 1)
+  writer.u8((end.answer ? endFlags.answer : 0) | (end.exception ? endFlags.exception : 0))
+  if (end.exception) writer.text(end.exception)
   if (end.answer !== undefined) writeContent(writer, end.answer)
   writer.u32(end.followUps.length)
   for (const call of end.followUps) writeCall(writer, call)
 }
 
 function readEnd(reader: ByteReader): AttemptEnd {
+  const id = reader.text()
+  const attempt = reader.u32()
+  const outcome = outcomes[reader.u8()] ?? 'failed'
+  const dueMs = reader.u48()
+  const keepMs = reader.u48()
+  const startedMs = reader.u48()
+  const endedMs = reader.u48()
+  const nodeId = reader.u48()
+  const status = reader.u32()
+  const error = reader.text()
+  const flags = reader.u8()
   return {
-    id: reader.text(),
-    attempt: reader.u32(),
-    outcome: outcomes[reader.u8()] ?? 'failed',
-    dueMs: reader.u48(),
-    keepMs: reader.u48(),
-    startedMs: reader.u48(),
-    endedMs: reader.u48(),
-    nodeId: reader.u48(),
-    status: reader.u32(),
-    error: reader.text(),
-    answer: reader.u8() === 1 ? readContent(reader) : undefined,
+    id,
+    attempt,
+    outcome,
+    dueMs,
+    keepMs,
+    startedMs,
+    endedMs,
+    nodeId,
+    status,
+    error,
+    exception: flags & endFlags.exception ? reader.text() : undefined,
+    answer: flags & endFlags.answer ? readContent(reader) : undefined,
     followUps: listOf(reader, readCall),
   }
 }

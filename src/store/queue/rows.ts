@@ -62,6 +62,7 @@ export interface Attempt {
   readonly nodeId: number
   readonly status: number
   readonly error: string
+  readonly exception?: string | undefined
 }
 
 /** Counters of a function, which exist while it has calls in the queue. */
@@ -121,10 +122,7 @@ export const calls: Table<CallRow> = {
     writer.u48(row.seq).u48(row.keptMs).u48(row.dueMs)
     writer.text(row.orderKey)
     writer.u32(row.attempt).u32(row.attemptsBefore).u48(row.endedMs).u48(row.untilMs)
-    writer.u48(row.bytes).u8(row.attempts.length)
-    for (const { startedMs, endedMs, nodeId, status, error } of row.attempts) {
-      writer.u48(startedMs).u48(endedMs).u48(nodeId).u32(status).text(error)
-    }
+    writeAttempts(writer.u48(row.bytes), row.attempts)
   },
   decode(bytes) {
     const reader = new ByteReader(bytes)
@@ -140,15 +138,37 @@ export const calls: Table<CallRow> = {
       endedMs: reader.u48(),
       untilMs: reader.u48(),
       bytes: reader.u48(),
-      attempts: Array.from({ length: reader.u8() }, () => ({
-        startedMs: reader.u48(),
-        endedMs: reader.u48(),
-        nodeId: reader.u48(),
-        status: reader.u32(),
-        error: reader.text(),
-      })),
+      attempts: readAttempts(reader),
     }
   },
+}
+
+/** Added to the count of attempts if each has a field for its exception. */
+const exceptionsFlag = 128
+
+function hasException({ exception }: Attempt): boolean {
+  return exception !== undefined
+}
+
+function writeAttempts(writer: ByteWriter, attempts: readonly Attempt[]): void {
+  const hasExceptions = attempts.some(hasException)
+  writer.u8(attempts.length + (hasExceptions ? exceptionsFlag : 0))
+  for (const { startedMs, endedMs, nodeId, status, error, exception = '' } of attempts) {
+    writer.u48(startedMs).u48(endedMs).u48(nodeId).u32(status).text(error)
+    if (hasExceptions) writer.text(exception)
+  }
+}
+
+function readAttempts(reader: ByteReader): Attempt[] {
+  const count = reader.u8()
+  return Array.from({ length: count % exceptionsFlag }, () => ({
+    startedMs: reader.u48(),
+    endedMs: reader.u48(),
+    nodeId: reader.u48(),
+    status: reader.u32(),
+    error: reader.text(),
+    exception: (count >= exceptionsFlag && reader.text()) || undefined,
+  }))
 }
 
 function contentTable(prefix: string): Table<Content> {

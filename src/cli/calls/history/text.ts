@@ -24,10 +24,11 @@ function shareText({ calls, errors }: WireFigures): string {
 }
 
 function lastErrorText(figures: WireFigures, nowMs: number): string {
-  const { last_error: error, last_error_at: at } = figures
+  const { last_error: error, last_error_at: at, last_exception: exception } = figures
   if (error === null || at === null) return ''
   const seconds = Math.max(1, Math.round((nowMs - Date.parse(at)) / 1000))
-  return `${/^\d/.test(error) ? `status ${error}` : error} ${durationText(seconds * 1000)} ago`
+  const text = `${/^\d/.test(error) ? `status ${error}` : error} ${durationText(seconds * 1000)} ago`
+  return exception === undefined ? text : `${text} (${exception})`
 }
 
 function problemText(fn: WireRankedFn, nowMs: number): string {

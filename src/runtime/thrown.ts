@@ -1,0 +1,34 @@
+/** Presents what a function threw. */
+import { exceptionLine } from '../base/exception-line.ts'
+
+/** One line for any value, even one that cannot be converted to a string. */
+export function describeThrown(value: unknown): string {
+  try {
+    return exceptionLine(textOf(value)) ?? 'an empty string was thrown'
+  } catch {
+    return 'a value that cannot be printed was thrown'
+  }
+}
+
+function textOf(value: unknown): string {
+  if (typeof value !== 'object' || value === null) return String(value)
+  if (value instanceof Response) return `a Response with the status ${value.status} was thrown`
+  const { name, message } = value as Partial<Error>
+  if (value instanceof Error || (typeof message === 'string' && message !== ''))
+    return [name, message].filter(Boolean).join(': ')
+  const { inspect } = require('node:util') as typeof import('node:util')
+  return inspect(value, { breakLength: Infinity, compact: true })
+}
+
+/**
+ * Removes the frames of the runtime's file from the stack traces in a text, and the built-in frames
+ * between them. The error's properties may follow the last frame on its line.
+ */
+export function withoutFramesOf(path: string, text: string): string {
+  if (!text.includes(path)) return text
+  return text.replace(/\n[ \t]+at [^\n]*[\d)]/g, frame =>
+    frame.includes(`(${path}:`) || frame.includes(` ${path}:`) || builtIn.test(frame) ? '' : frame,
+  )
+}
+
+const builtIn = /\((?:node:async_hooks|node:_http_server|native|unknown)[:\d]*\)$/

@@ -1,0 +1,79 @@
+import { expect, test } from 'bun:test'
+import { Exceptions, type FailedCall } from '../../src/logs/exceptions/exceptions.ts'
+import { describeThrown, withoutFramesOf } from '../../src/runtime/thrown.ts'
+
+const call: FailedCall = {
+  id: 'a',
+  arrivedMs: 5,
+  outcome: 200,
+  exception: undefined,
+  running: { name: 'instance' },
+}
+
+function afterOutput(text: string, callId = 'a', mayStore = true): Exceptions {
+  const exceptions = new Exceptions({ clock: { monotonicMs: () => 10 }, mayStore: () => mayStore })
+  for (const line of text.split('\n')) exceptions.read('instance', callId, Buffer.from(line))
+  return exceptions
+}
+
+test.each([
+  ['TypeError: no\n    at f (a.js:1:1)\nPOST / 500', 'TypeError: no'],
+  ['\x1b[31mError [ERR_X]: no\x1b[0m\r', 'Error [ERR_X]: no'],
+  [' ⨯ Error: no', 'Error: no'],
+  [
+    'Traceback (most recent call last):\n  File "a.py"\n    f()\nshop.Gone: no\nbye',
+    'shop.Gone: no',
+  ],
+  ['Exception in thread "main" java.io.IOException: no', 'java.io.IOException: no'],
+  ['2026/01/01 10:00:00 http: panic serving 127.0.0.1:5: no', 'no'],
+  ['PHP Fatal error:  Uncaught Exception: no in a.php:3', 'Exception: no in a.php:3'],
+  ["a.rb:3:in 'f': no (RuntimeError)", 'no (RuntimeError)'],
+  ['listening\n0 errors: fine', undefined],
+])('the exception in %j', (text, expected) => {
+  expect(afterOutput(text).lookupFor(call)()).toBe(expected)
+})
+
+test("a call gets neither another call's exception nor that of an earlier attempt", async () => {
+  expect(await afterOutput('Error: no').ofCall(call)).toBe('Error: no')
+  expect(await afterOutput('Error: no', 'b').ofCall(call)).toBeUndefined()
+  expect(await afterOutput('Error: no', '').ofCall(call)).toBeUndefined()
+  expect(await afterOutput('Error: no').ofCall({ ...call, arrivedMs: 11 })).toBeUndefined()
+})
+
+test('all calls of a crashed instance get its exception, or else its exit status', async () => {
+  const died = { ...call, outcome: 'closed-before-head' } as const
+  const exit = 'fnd: the instance ended: exit code 1'
+  expect(await afterOutput(`Uncaught exception: no\n${exit}`, 'b').ofCall(died)).toBe('no')
+  expect(await afterOutput(exit, 'b').ofCall(died)).toBe('the instance ended: exit code 1')
+})
+
+test('nothing is stored while a member is older', async () => {
+  const exceptions = afterOutput('Error: no', 'a', false)
+  const thrown = { ...call, exception: 'Error: no' }
+  expect(await exceptions.ofCall(thrown)).toBeUndefined()
+  expect(exceptions.lookupFor(thrown)()).toBeUndefined()
+})
+
+test('any thrown value becomes one short line', () => {
+  const { proxy, revoke } = Proxy.revocable({}, {})
+  revoke()
+  const samples: [unknown, string][] = [
+    [new TypeError('first\r\nsecond'), 'TypeError: first'],
+    [new Error('\nInvalid query:\n  no table'), 'Error: Invalid query: no table'],
+    [new Error('[\n  "required"\n]'), 'Error: [ "required" ]'],
+    ['x'.repeat(1e6), `${'x'.repeat(199)}…`],
+    ['\x1b[2Ja\0b', 'a b'],
+    [undefined, 'undefined'],
+    [{ code: 7 }, '{ code: 7 }'],
+    [{ message: 'no' }, 'no'],
+    [proxy, 'a value that cannot be printed was thrown'],
+  ]
+  for (const [value, line] of samples) expect(describeThrown(value)).toBe(line)
+})
+
+test("a stack trace keeps the code's frames and the error's properties", () => {
+  const own = 'Error: no\n    at f (/code/a.js:1:2)'
+  const runtime = '\n    at run (node:async_hooks:6:2)\n    at serve (/fnd/worker.js:3:4)'
+  const rest = ' {\n  code: 7\n}\n'
+  expect(withoutFramesOf('/fnd/worker.js', own + runtime + rest)).toBe(own + rest)
+})
