@@ -24,6 +24,16 @@ export function decodeText(bytes: Uint8Array): string {
   throw new Error('it contains NUL characters, like UTF-16 without a BOM; save it as UTF-8')
 }
 
+/** Turns the line ends CRLF and CR into LF. */
+export function withLineFeeds(text: string): string {
+  return text.replace(/\r\n?/g, '\n')
+}
+
+/** Decodes a file that is only searched, or is another tool's, and so must not be refused. */
+export function lenientTextOf(bytes: Uint8Array): string {
+  return withLineFeeds(new TextDecoder(charsetByMark(bytes)).decode(bytes))
+}
+
 /**
  * Decodes a body in the charset of its content type, or as UTF-8 if that is absent or unknown.
  * Undefined where decoding would lose bytes. The byte order mark of UTF-8 is kept.

@@ -1,7 +1,9 @@
 /** Reads the project file of a Cloudflare Worker. */
+
 import { existsSync, readFileSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
+import { withLineFeeds } from '../base/text.ts'
 import { decodeText } from './source.ts'
 
 export interface Wrangler {
@@ -35,7 +37,7 @@ export function wranglerOf(dir: string): Wrangler | undefined {
 
 /** Reads TOML, or JSON with comments. */
 export function parseConfig(path: string): Record<string, unknown> {
-  const text = decodeText(path, readFileSync(path))
+  const text = withLineFeeds(decodeText(path, readFileSync(path)))
   try {
     return Object((path.endsWith('.toml') ? Bun.TOML : Bun.JSONC).parse(text))
   } catch (cause) {

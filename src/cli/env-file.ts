@@ -2,9 +2,10 @@
  * Parses `.env` files as dotenv and `node --env-file` do. It refuses a line that they would skip
  * or disagree on, and warns where it reads a value differently.
  */
+
 import { readFileSync } from 'node:fs'
 import { CliError } from '../base/cli-error.ts'
-import { decodeText } from '../base/text.ts'
+import { decodeText, withLineFeeds } from '../base/text.ts'
 
 /** In these patterns a space stands for any white space within a line. */
 const sticky = (source: string) => new RegExp(source.replaceAll(' ', String.raw`[^\S\n]`), 'y')
@@ -54,7 +55,7 @@ export function parseEnv(
   content: string,
   warn: (text: string) => void,
 ): [string, string][] {
-  const text = content.replace(/\r\n?/g, '\n')
+  const text = withLineFeeds(content)
   const entries: [string, string][] = []
   let at = 0
   let line = 1

@@ -1,11 +1,12 @@
 import { type Command, CommanderError, Help, type Option } from 'commander'
-import { CliError, CommandExit, exitCodes, exitCodesHelp } from '../base/cli-error.ts'
+import { CliError, CommandExit, exitCodes } from '../base/cli-error.ts'
 import { FndError, StartError } from '../base/errors.ts'
 import { commit, version } from '../base/version.ts'
 import { localContext } from '../config/contexts.ts'
 import { addAudit } from './access/audit.ts'
 import { addRotate } from './access/rotate.ts'
 import { addTokens } from './access/tokens.ts'
+import { addWhoami } from './access/whoami.ts'
 import { addApps } from './apps/apps.ts'
 import { addConfig } from './apps/config.ts'
 import { addExec } from './apps/exec/command.ts'
@@ -22,18 +23,19 @@ import { addTop } from './calls/history/top.ts'
 import { addLogs } from './calls/logs.ts'
 import { addSchedules } from './calls/schedules.ts'
 import { addConsole } from './cluster/console.ts'
+import { addJoinTokens } from './cluster/join-tokens.ts'
 import { addLeave } from './cluster/leave.ts'
 import { addNodes } from './cluster/nodes.ts'
 import { addRoute } from './cluster/route.ts'
 import { addStatus } from './cluster/status.ts'
-import { addToken } from './cluster/join-tokens.ts'
-import { addDeploy } from './deploy/command.ts'
+import { addDeploy, addDiff } from './deploy/command.ts'
 import { addExport } from './deploy/export.ts'
 import { addRestart } from './deploy/restart.ts'
 import { addVersions } from './deploy/versions.ts'
 import { addContexts } from './develop/contexts/command.ts'
 import { addInit } from './develop/init/command.ts'
 import { flagWarnings } from './function-options.ts'
+import { addHelp } from './help/command.ts'
 import { addUnavailable, isServerCommand, type ServerCommand } from './machine.ts'
 import { addImport } from './migrate/import/command.ts'
 import { warnOfRepeats } from './options.ts'
@@ -43,6 +45,7 @@ import { addCerts } from './server/certs.ts'
 import { addDoctor } from './server/doctor.ts'
 import { CliCommand, type GlobalOptions, type Host } from './session.ts'
 import { isBrokenPipe } from './terminal.ts'
+import { explainUnknownCommands } from './unknown-command.ts'
 
 export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands): Command {
   const program = new CliCommand(host, 'fnd')
@@ -80,6 +83,7 @@ export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands
       for (const warning of flagWarnings(command.opts())) host.terminal.note(warning)
     })
   addCommands(program)
+  for (const command of program.commands) explainUnknownCommands(command)
   warnOfRepeats(program, text => host.terminal.note(text))
   if (host.machine === undefined)
     program.example('fnd login https://fn.example.com', 'choose a server')
@@ -88,7 +92,6 @@ export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands
     .example('fnd deploy hello.ts', 'deploy a function to it')
     .example('fnd call default/hello -d \'{"name":"Ada"}\'', 'call the function')
     .example('fnd logs -f default/hello', 'follow its output')
-  program.addHelpText('after', `\n${exitCodesHelp}`)
   return program
 }
 
@@ -103,67 +106,69 @@ function local(name: ServerCommand): AddCommand {
 
 /** The commands under their headings in the help. One function may add several of them. */
 const commandGroups: Readonly<Record<string, Readonly<Record<string, AddCommand>>>> = {
-  'Run a server:': {
-    serve: local('serve'),
-    service: local('service'),
-    doctor: addDoctor,
-    certs: addCerts,
-  },
-  'Develop on your machine:': {
+  'Start here:': {
     init: addInit,
     dev: local('dev'),
-    run: local('run'),
-    login: addContexts,
-    logout: addContexts,
-    context: addContexts,
-  },
-  'Deploy functions:': {
     deploy: addDeploy,
-    diff: addDeploy,
+    logs: addLogs,
+    console: addConsole,
+  },
+  'Calls:': {
+    call: addCall,
+    calls: addCalls,
+    schedules: addSchedules,
+    top: addTop,
+    run: local('run'),
+    exec: addExec,
+  },
+  'Deploys:': {
+    diff: addDiff,
     versions: addVersions,
     rollback: addVersions,
     traffic: addVersions,
     restart: addRestart,
     export: addExport,
   },
-  'Call functions:': {
-    call: addCall,
-    logs: addLogs,
-    top: addTop,
-    calls: addCalls,
-    schedules: addSchedules,
-  },
-  'Manage apps and functions:': {
+  'Apps:': {
     apps: addApps,
     fns: addFns,
     triggers: addTriggers,
-    exec: addExec,
     config: addConfig,
     secrets: addSecrets,
     redis: addRedis,
     volumes: addVolumes,
     registries: addRegistries,
   },
-  'Control access:': { tokens: addTokens, audit: addAudit, rotate: addRotate },
-  'Operate a cluster:': {
+  'Access:': {
+    login: addContexts,
+    logout: addContexts,
+    context: addContexts,
+    whoami: addWhoami,
+    tokens: addTokens,
+    audit: addAudit,
+    rotate: addRotate,
+  },
+  'Server:': {
+    serve: local('serve'),
+    service: local('service'),
+    doctor: addDoctor,
+    certs: addCerts,
+  },
+  'Cluster:': {
     status: addStatus,
-    console: addConsole,
     nodes: addNodes,
-    token: addToken,
+    'join-tokens': addJoinTokens,
+    token: addJoinTokens,
     leave: addLeave,
     route: addRoute,
   },
-  'Back up and recover:': {
-    backup: addBackup,
-    restore: local('restore'),
-    recover: local('recover'),
-  },
-  'Migrate from Fn or IronFunctions:': { import: addImport, lb: local('lb') },
-  'Other commands:': { version: addVersion, completion: addCompletion },
+  'Backups:': { backup: addBackup, restore: local('restore'), recover: local('recover') },
+  'From Fn:': { import: addImport, lb: local('lb') },
+  'Other:': { version: addVersion, completion: addCompletion, help: addHelp },
 }
 
 /** These commands read the names or options of others. */
-const dependentCommands = ['serve', 'service', 'completion']
+const dependentCommands = ['serve', 'service', 'completion', 'help']
 
 /** Finds the only command that a line needs. Defining all would double the time of a short run. */
 function onlyCommandOf([first]: readonly string[]): AddCommand | undefined {
@@ -177,7 +182,6 @@ function addAllCommands(program: CliCommand): void {
     program.commandsGroup(heading)
     for (const add of new Set(Object.values(group))) add(program)
   }
-  program.helpCommand('help [command]', 'show help for a command')
 }
 
 /** `fnd restore --context prod` must not seem to have acted on that server. */

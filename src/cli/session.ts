@@ -1,7 +1,15 @@
-import { Command } from 'commander'
+import { Command, type HelpContext } from 'commander'
+import { exitCodesHelp } from '../base/cli-error.ts'
 import type { ClientConfig } from '../config/config.ts'
 import { type ContextFlags, localContext, selectServer } from '../config/contexts.ts'
 import { FndClient } from './client.ts'
+import {
+  commandSummary,
+  type Example,
+  examplesText,
+  helpFormOf,
+  programSummary,
+} from './help/text.ts'
 import type { Machine } from './machine.ts'
 import type { RolloutFlags } from './rollouts.ts'
 import type { Terminal } from './terminal.ts'
@@ -95,7 +103,9 @@ export class Session {
 /** A command that runs in a session. Its subcommands are of this class too. */
 export class CliCommand extends Command {
   readonly host: Host
-  readonly #examples: { readonly line: string; readonly comment: string }[] = []
+  readonly #examples: Example[] = []
+  #commonOptions: readonly string[] | undefined
+  #isSuperseded = false
 
   constructor(host: Host, name?: string) {
     super(name)
@@ -117,14 +127,35 @@ export class CliCommand extends Command {
 
   /** Adds a command line to the examples in the help. */
   example(line: string, comment: string): this {
-    if (this.#examples.length === 0) this.addHelpText('after', () => this.#examplesText())
     this.#examples.push({ line, comment })
     return this
   }
 
-  #examplesText(): string {
-    const width = Math.max(...this.#examples.map(({ line }) => line.length))
-    const lines = this.#examples.map(({ line, comment }) => `  ${line.padEnd(width)}  # ${comment}`)
-    return `\nExamples:\n${lines.join('\n')}`
+  /** Limits the short help to these options. */
+  commonOptions(...flags: string[]): this {
+    this.#commonOptions = flags
+    return this
+  }
+
+  /** Leaves a command that has a newer name out of the short help. */
+  superseded(): this {
+    this.#isSuperseded = true
+    return this
+  }
+
+  override helpInformation(context?: HelpContext): string {
+    const form = helpFormOf(this.host.argv, this.host.terminal.isOutTty)
+    const help = this.createHelp()
+    help.helpWidth = this.configureOutput().getOutHelpWidth?.() || 80
+    if (this.parent === null && form === 'short') {
+      const isCurrent = (one: Command) => !(#isSuperseded in one && one.#isSuperseded)
+      return programSummary(this, help, help.visibleCommands(this).filter(isCurrent))
+    }
+    if (this.#commonOptions !== undefined && form !== 'full') {
+      const content = { common: this.#commonOptions, examples: this.#examples }
+      return commandSummary(this, help, content, form)
+    }
+    const exitCodes = this.parent === null ? `\n${exitCodesHelp}\n` : ''
+    return super.helpInformation(context) + examplesText(this.#examples) + exitCodes
   }
 }

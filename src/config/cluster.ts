@@ -7,7 +7,7 @@ import type { Reader } from './reader.ts'
 export interface ClusterConfig {
   /** Peer addresses of nodes to join. If empty, a new data directory starts a new cluster. */
   readonly join: readonly Address[]
-  /** What `fnd token` printed; `''` for none. */
+  /** What `fnd join-tokens create` printed; `''` for none. */
   readonly joinToken: string
   /** The address to listen on for peers. Port 0 means any free port. */
   readonly peerListen: Address
@@ -81,7 +81,7 @@ function readJoin(read: Reader, flags: ClusterFlags): Address[] {
 function readJoinToken(read: Reader, flags: ClusterFlags): string {
   const token = (flags.joinToken ?? read.text(['FND_JOIN_TOKEN'], '')).trim()
   if (token !== '' && !/^fnd-[\w-]+\.[0-9a-z]+\.[\w-]+$/.test(token)) {
-    read.errors.push('--join-token: invalid token; create one with `fnd token`')
+    read.errors.push('--join-token: invalid token; create one with `fnd join-tokens create`')
   }
   return token
 }

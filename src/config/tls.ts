@@ -3,6 +3,7 @@
 import { resolve } from 'node:path'
 import { domainToASCII } from 'node:url'
 import { type Address, parseListen } from '../base/address.ts'
+import { withLineFeeds } from '../base/text.ts'
 import type { Reader } from './reader.ts'
 
 export interface TlsConfig {
@@ -96,5 +97,5 @@ export function readCaCertificates(read: Reader, name: string): string {
   if (pem !== '' && !pem.includes('-----BEGIN CERTIFICATE-----')) {
     read.errors.push(`${name}: holds no certificate in PEM format; ${name}_FILE takes a path`)
   }
-  return pem
+  return withLineFeeds(pem)
 }

@@ -2,10 +2,11 @@
  * Certificate files, read again when they change. Their content is polled: certbot and Kubernetes
  * replace symbolic links, which a watch on the file would miss.
  */
+
 import { readFile } from 'node:fs/promises'
 import { StartError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
-import { decodeText } from '../base/text.ts'
+import { decodeText, withLineFeeds } from '../base/text.ts'
 import type { CertificatePaths } from '../config/tls.ts'
 import { type Certificate, parseCertificate } from './certificate.ts'
 
@@ -58,7 +59,7 @@ export async function loadCertificate(
   paths: CertificatePaths,
   known?: Certificate,
 ): Promise<Certificate> {
-  const cert = decodeText(await readFile(paths.cert))
-  const key = decodeText(await readFile(paths.key))
+  const cert = withLineFeeds(decodeText(await readFile(paths.cert)))
+  const key = withLineFeeds(decodeText(await readFile(paths.key)))
   return known?.cert === cert && known.key === key ? known : parseCertificate(cert, key)
 }

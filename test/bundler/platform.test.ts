@@ -51,6 +51,11 @@ test('ignore rules take CRLF, and follow the file system in letter case', () => 
   expect(ignoreRules(text, 'linux').ignores('a/b.log')).toBe(true)
 })
 
+test.each(['\n', '\r\n', '\r'])('the lines of a .fndignore may end with %j', end => {
+  const rules = ignoreRules(['# data', '*.csv', '!public.csv', ''].join(end))
+  expect(rules.filter(['customers.csv', 'public.csv'])).toEqual(['public.csv'])
+})
+
 test.each([
   ['win32', 'C:\\a\\.ENV', 'environment file'],
   ['win32', 'C:\\a\\.git', 'version control'],

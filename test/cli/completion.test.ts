@@ -25,6 +25,8 @@ describe('fnd complete', () => {
     [['dep'], ['deploy'], 'space'],
     [['trig'], ['triggers'], 'space'],
     [['config', ''], ['list', 'get', 'set', 'unset', 'help'], 'space'],
+    [['help', 'fns', 'up'], ['update'], 'space'],
+    [['calls', '--lim'], ['--limit'], 'space'],
     [['deploy', '--mem'], ['--memory'], 'space'],
     [['deploy', '--network', ''], ['host', 'none'], 'space'],
     [['deploy', '--network=n'], ['--network=none'], 'space'],

@@ -1,5 +1,5 @@
 /**
- * Checks that cli.md matches what `--help` prints for every command. FND_UPDATE_DOCS=1
+ * Checks that cli.md matches what `fnd help --all` prints for every command. FND_UPDATE_DOCS=1
  * regenerates it.
  */
 import { describe, expect, test } from 'bun:test'
@@ -12,7 +12,7 @@ import { Terminal } from '../../src/cli/terminal.ts'
 import { runCli } from './run-cli.ts'
 
 const page = join(import.meta.dir, '..', '..', 'docs', 'reference', 'cli.md')
-const program = makeProgram({ argv: [], env: {}, terminal: new Terminal(), machine: linux })
+const program = makeProgram({ argv: ['--all'], env: {}, terminal: new Terminal(), machine: linux })
 
 interface Entry {
   readonly words: string[]
@@ -24,7 +24,7 @@ function commandsBelow(command: Command, words: string[]): Entry[] {
   return [
     { words, command },
     ...children
-      .filter(child => child.name() !== 'help')
+      .filter(child => child.name() !== 'help' || command === program)
       .flatMap(child => commandsBelow(child, [...words, child.name()])),
   ]
 }
@@ -78,9 +78,11 @@ describe('help', () => {
     })
     const head =
       '# The command line\n\n' +
-      'This page is generated from the `--help` of every command. The options of [`fnd`](#fnd)\n' +
-      'itself are global, and are not repeated for each command. See also\n' +
-      '[function-settings.md](function-settings.md) and [configuration.md](configuration.md).\n'
+      'This page is generated from `fnd help <command> --all`. The global options of\n' +
+      '[`fnd`](#fnd) are not repeated for each command. See also\n' +
+      '[function-settings.md](function-settings.md) and [configuration.md](configuration.md).\n\n' +
+      '`fnd help`, `-h` and `--help` show the common commands and options. In a pipe, `--help`\n' +
+      'also names all others, for `grep`. A group such as `fnd apps` runs its `list` by itself.\n'
     const text = [head, ...sections].join('\n')
     if (process.env.FND_UPDATE_DOCS === '1') writeFileSync(page, text)
     expect(readFileSync(page, 'utf8')).toBe(text)
@@ -90,7 +92,32 @@ describe('help', () => {
     const result = await runCli(['deploy', '--help'])
     expect(result).toMatchObject({ exitCode: 0, stderr: '' })
     expect(result.stdout).toContain('Usage: fnd deploy [options] [file-or-dir]')
-    expect((await runCli(['help', 'deploy'])).stdout).toBe(result.stdout)
+  })
+
+  test('the short help fits one screen, begins with the daily commands, names all', async () => {
+    const { stdout } = await runCli(['-h'])
+    expect(stdout).toMatch(/^(.{0,80}\n){1,23}$/)
+    expect(stdout.match(/(?<=^ {2})[a-z]+/gm)).toEqual(['init', 'dev', 'deploy', 'logs', 'console'])
+    const names = program.commands.map(one => one.name())
+    const words = stdout.split(/[\s,]+/)
+    expect(names.filter(name => !words.includes(name))).toEqual(['token', 'complete'])
+  })
+
+  test("a command's help has its common options; a pipe and --all get the others", async () => {
+    const short = (await runCli(['help', 'fns', 'update'])).stdout
+    expect(short).toContain('--memory <size>')
+    expect(short).not.toContain('--dialect')
+    expect((await runCli(['fns', 'update', '--help'])).stdout).toMatch(/--dialect\s+--pull/)
+    expect((await runCli(['help', 'fns', 'update', '--all'])).stdout).toContain('--dialect <')
+  })
+
+  test('every group with a list runs it by itself, and needs no argument', () => {
+    const lists = all.filter(({ words }) => words.at(-1) === 'list' && words[0] !== 'token')
+    const others = lists.filter(
+      ({ command }) =>
+        Object(command.parent)._defaultCommandName !== 'list' || command.usage().includes('<'),
+    )
+    expect(others.map(({ words }) => words)).toEqual([])
   })
 
   test('--version prints version and commit', async () => {

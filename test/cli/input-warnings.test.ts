@@ -1,5 +1,6 @@
 import { expect, test } from 'bun:test'
 import { namesOf } from '../../src/cli/deploy/command.ts'
+import { appNameFor } from '../../src/cli/develop/init/app-name.ts'
 import { flagWarnings } from '../../src/cli/function-options.ts'
 import { queueHeaderWarnings } from '../../src/cli/input-warnings.ts'
 
@@ -48,4 +49,17 @@ test.each([
 test("real settings, removals and names of one's own get no warning", () => {
   const annotation = { 'fnd.io/private': true, private: '', 'fly.io/private': true, owner: 'ada' }
   expect(flagWarnings({ annotation, config: { NETWORK: 'test', JWT_KEY: 'k' } })).toEqual([])
+})
+
+test.each([
+  ['Büro', 'Buro', false],
+  ['Bu\u0308ro', 'Buro', false],
+  ['Straße Łódź', 'Strasse-Lodz', false],
+  ['shop.example', 'shop-example', false],
+  ['shop-店', 'shop', true],
+  ['---', 'default', true],
+  ['a'.repeat(31), 'a'.repeat(30), true],
+])('fnd init names the app of %s, and warns if letters are lost', (directory, expected, warns) => {
+  const { name, warning } = appNameFor(directory)
+  expect([name, warning !== undefined]).toEqual([expected, warns])
 })

@@ -1,4 +1,5 @@
 /** Lists a whole project, and the packages outside of it that it uses. */
+
 import {
   type Dirent,
   existsSync,
@@ -11,6 +12,7 @@ import {
 import { dirname, join, relative, resolve, sep } from 'node:path'
 import type { Ignore } from 'ignore'
 import { CliError } from '../../base/cli-error.ts'
+import { lenientTextOf } from '../../base/text.ts'
 import { treeFilesMax } from '../../model/objects.ts'
 import type { BundleFile, BundleLink } from '../bundle.ts'
 import { isDataDir, isInDataDir } from '../files.ts'
@@ -286,7 +288,7 @@ class Listing {
 function dependenciesOf(dir: string): string[] {
   let manifest: Record<string, object | undefined>
   try {
-    manifest = JSON.parse(readFileSync(join(dir, 'package.json'), 'utf8')) ?? {}
+    manifest = JSON.parse(lenientTextOf(readFileSync(join(dir, 'package.json')))) ?? {}
   } catch {
     // Without a valid package.json, no package manager has installed anything for it.
     return []

@@ -1,7 +1,9 @@
 /** What is left out of a directory unless the project asks for it. */
+
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import ignore, { type Ignore } from 'ignore'
+import { withLineFeeds } from '../../base/text.ts'
 import { ignoresCase, isFileManagerData, slashed } from '../platform.ts'
 
 export type LeftOutReason =
@@ -65,5 +67,5 @@ export function defaultReason(
 
 /** The rules of a `.fndignore`. As in git, letter case counts only where file names have it. */
 export function ignoreRules(text: string, platform = process.platform): Ignore {
-  return ignore({ ignorecase: ignoresCase(platform) }).add(text)
+  return ignore({ ignorecase: ignoresCase(platform) }).add(withLineFeeds(text))
 }

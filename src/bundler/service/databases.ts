@@ -2,6 +2,7 @@
 
 import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
+import { lenientTextOf } from '../../base/text.ts'
 import { ignoreRules } from '../directory/rules.ts'
 import { slashed } from '../platform.ts'
 import { statOf } from '../references.ts'
@@ -23,7 +24,7 @@ export function ignoredDatabaseWarnings(dir: string, paths: readonly string[]): 
 function isIgnored(file: string): boolean {
   for (let dir = dirname(file); ; dir = dirname(dir)) {
     const rules = join(dir, '.gitignore')
-    const text = statOf(rules)?.isFile() ? readFileSync(rules, 'utf8') : ''
+    const text = statOf(rules)?.isFile() ? lenientTextOf(readFileSync(rules)) : ''
     const { ignored, unignored } = ignoreRules(text).test(slashed(relative(dir, file)))
     if (ignored || unignored || existsSync(join(dir, '.git')) || dir === dirname(dir))
       return ignored

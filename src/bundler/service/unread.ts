@@ -1,6 +1,8 @@
 /** Names the files of other platforms that a deploy does not follow, with fnd's equivalent. */
+
 import { readFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
+import { lenientTextOf } from '../../base/text.ts'
 import { statOf } from '../references.ts'
 
 type Commands = Readonly<Record<string, string>>
@@ -69,7 +71,7 @@ function usesPlugAndPlay(dir: string): boolean {
 
 function parsed(path: string, parse: (text: string) => unknown): Record<string, unknown> {
   try {
-    return Object(parse(readFileSync(path, 'utf8')))
+    return Object(parse(lenientTextOf(readFileSync(path))))
   } catch {
     // The file is missing, or belongs to a tool with another format.
     return {}

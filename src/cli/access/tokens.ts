@@ -39,7 +39,7 @@ export function addTokens(program: CliCommand): void {
     .example('fnd tokens create support --role read', 'status and logs, but no config')
     .run(createToken)
   tokens
-    .command('list')
+    .command('list', { isDefault: true })
     .alias('ls')
     .description('list the tokens and their last use')
     .example('fnd tokens list', 'includes expired ones')

@@ -31,7 +31,7 @@ export function addApps(program: CliCommand): void {
 
 function addList(apps: CliCommand): void {
   apps
-    .command('list')
+    .command('list', { isDefault: true })
     .alias('ls')
     .description('list all apps')
     .example('fnd apps list', 'as a table')

@@ -1,11 +1,13 @@
 import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
+import { type EnvFiles, envFile } from '../env-file.ts'
 import { spacedNameWarnings } from '../input-warnings.ts'
 import { listSecrets, requireFn, requireOwnerApp } from '../objects.ts'
 import { keyValue, noWaitOption } from '../options.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { printTable } from '../table.ts'
 import { canariesOf, noteCanaries, versionsOf } from './canaries.ts'
+import { printForAllOwners } from './owners.ts'
 
 type Values = Readonly<Record<string, string>>
 
@@ -22,12 +24,13 @@ export function addConfig(program: CliCommand): void {
 
 function addRead(config: CliCommand): void {
   config
-    .command('list')
+    .command('list', { isDefault: true })
     .alias('ls')
     .description('list the variables')
-    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .argument('[app|app/fn]', 'an app, or a function as app/name (default: all)')
     .example('fnd config list shop/pay', "the function's own, without the app's")
-    .run(async (session, path: string) => {
+    .run(async (session, path: string | undefined) => {
+      if (path === undefined) return listAll(session)
       const { values } = await targetOf(session, path)
       const rows = Object.entries(values).sort(([a], [b]) => (a < b ? -1 : 1))
       await printTable(session, values, ['KEY', 'VALUE'], rows, 'no variables')
@@ -46,17 +49,35 @@ function addRead(config: CliCommand): void {
     })
 }
 
+function listAll(session: Session): Promise<void> {
+  return printForAllOwners(session, {
+    heading: ['KEY', 'VALUE'],
+    empty: 'no variables',
+    itemsOf: ({ app, fn }) =>
+      Object.entries((fn ?? app).config ?? {}).map(([key, value]) => ({ key, value })),
+    rowOf: ({ key, value }) => [key, value],
+  })
+}
+
 function addWrite(config: CliCommand): void {
   config
     .command('set')
     .description('set variables; running instances are replaced')
     .argument('<app|app/fn>', 'an app, or a function as app/name')
-    .argument('<KEY=VALUE...>', 'variables to set', keyValue)
+    .argument('[KEY=VALUE...]', 'variables to set; they override those of a file', keyValue)
+    .option('--env-file <file>', 'set all variables of a .env file; repeatable', envFile)
     .addOption(noWaitOption())
     .example('fnd config set shop/pay KEY=abc DEBUG=1', 'set two variables')
-    .run(async (session, path: string, given: Values) => {
-      const { put, appId, fnId } = await targetOf(session, path)
+    .example('fnd config set shop --env-file .env', 'those of a file, in one change')
+    .run(async (session, path: string, pairs: Values, options: { envFile?: EnvFiles }) => {
+      const given = { ...options.envFile?.values, ...pairs }
       const names = Object.keys(given)
+      if (names.length === 0) {
+        throw new CliError('usage', 'there are no variables to set', {
+          hint: 'write KEY=VALUE, or pass an --env-file that has some',
+        })
+      }
+      const { put, appId, fnId } = await targetOf(session, path)
       const empty = names.filter(name => given[name] === '')
       const filled = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== ''))
       await session.print(await put(filled, empty), () => `set ${names.join(', ')}`)

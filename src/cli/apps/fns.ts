@@ -43,7 +43,7 @@ export function addFns(program: CliCommand): void {
 
 function addList(fns: CliCommand): void {
   fns
-    .command('list')
+    .command('list', { isDefault: true })
     .alias('ls')
     .description('list the functions of one app, or of all apps')
     .argument('[app]', 'app name')
@@ -104,6 +104,15 @@ function addShow(fns: CliCommand): void {
 
 function addUpdate(fns: CliCommand): void {
   addFnOptions(fns.command('update'))
+    .commonOptions(
+      '--memory',
+      '--timeout',
+      '--concurrency',
+      '--min-instances',
+      '--max-instances',
+      '--private',
+      '--attempts',
+    )
     .description('change a function; settings that you omit stay unchanged')
     .argument('<app/fn>', 'function, as app/name or just its name')
     .option('--image <image>', 'run this Docker image, or bundle:sha256-<hex>')

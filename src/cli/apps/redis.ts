@@ -63,7 +63,7 @@ export function addRedis(program: CliCommand): void {
     await session.print(state, () => describe(app, state))
   })
   redis
-    .command('list')
+    .command('list', { isDefault: true })
     .alias('ls')
     .description('list the apps that have Redis, the largest first')
     .example('fnd redis list', 'keys, size and connections of each')

@@ -1,8 +1,9 @@
 import { CliError } from '../../base/cli-error.ts'
 import { readTextFile } from '../env-file.ts'
 import { requireApp } from '../objects.ts'
-import type { CliCommand } from '../session.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { printTable } from '../table.ts'
+import { printForAllOwners } from './owners.ts'
 
 interface SetOptions {
   readonly username?: string
@@ -42,7 +43,7 @@ function addSet(registries: CliCommand): void {
           hint: 'a secret on the command line would be visible to every user of this machine',
         })
       }
-      const secret = readTextFile('-').replace(/\r?\n$/, '')
+      const secret = readTextFile('-').replace(/\r?\n?$/, '')
       const app = await requireApp(session.client, name)
       const body = isToken
         ? { identity_token: secret }
@@ -58,20 +59,35 @@ function addSet(registries: CliCommand): void {
 
 function addList(registries: CliCommand): void {
   registries
-    .command('list')
+    .command('list', { isDefault: true })
     .alias('ls')
     .description('list the registries that an app has credentials for')
-    .argument('<app>', 'app name')
+    .argument('[app]', 'app name (default: all)')
     .example('fnd registries ls shop', 'as a table')
-    .run(async (session, name: string) => {
-      const app = await requireApp(session.client, name)
-      const { items } = await session.client.request('GET /fnd/v1/apps/:app_id/registries', {
-        app_id: app.id,
-      })
-      const rows = items.map(one => [one.host, one.username, one.updated_at])
-      const empty = `app ${name} has no registry credentials`
-      await printTable(session, items, ['REGISTRY', 'USERNAME', 'UPDATED'], rows, empty)
+    .run(list)
+}
+
+async function list(session: Session, name: string | undefined): Promise<void> {
+  const { client } = session
+  const heading = ['REGISTRY', 'USERNAME', 'UPDATED']
+  const rowOf = (one: Record<'host' | 'username' | 'updated_at', string>) => [
+    one.host,
+    one.username,
+    one.updated_at,
+  ]
+  const ofApp = async (id: string) =>
+    (await client.request('GET /fnd/v1/apps/:app_id/registries', { app_id: id })).items
+  if (name === undefined) {
+    return printForAllOwners(session, {
+      heading,
+      empty: 'no registry credentials',
+      itemsOf: ({ app, fn }) => (fn ? [] : ofApp(app.id)),
+      rowOf,
     })
+  }
+  const items = await ofApp((await requireApp(client, name)).id)
+  const empty = `app ${name} has no registry credentials`
+  await printTable(session, items, heading, items.map(rowOf), empty)
 }
 
 function addRemove(registries: CliCommand): void {

@@ -6,6 +6,7 @@ import { listSecrets, type Owner, requireFn, requireOwnerApp } from '../objects.
 import { noWaitOption } from '../options.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { printTable } from '../table.ts'
+import { printForAllOwners } from './owners.ts'
 
 interface SetOptions {
   readonly envFile?: EnvFiles
@@ -29,12 +30,13 @@ export function addSecrets(program: CliCommand): void {
     .example('fnd secrets set shop --env-file .env.production', 'several in one change')
     .run(setSecrets)
   secrets
-    .command('list')
+    .command('list', { isDefault: true })
     .alias('ls')
     .description('list the names of secrets')
-    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .argument('[app|app/fn]', 'an app, or a function as app/name (default: all)')
     .example('fnd secrets list shop/pay', "the function's own, without the app's")
-    .run(async (session, owner: string) => {
+    .run(async (session, owner: string | undefined) => {
+      if (owner === undefined) return listAll(session)
       const items = await listSecrets(session.client, await requireOwner(session, owner))
       const rows = items.map(one => [one.name, one.updated_at])
       await printTable(session, items, ['NAME', 'UPDATED'], rows, 'no secrets')
@@ -52,6 +54,16 @@ export function addSecrets(program: CliCommand): void {
       const { items } = await update(session, found, { unset: names })
       await session.print(items, () => `removed ${names.join(', ')}`)
     })
+}
+
+function listAll(session: Session): Promise<void> {
+  return printForAllOwners(session, {
+    heading: ['NAME', 'UPDATED'],
+    empty: 'no secrets',
+    itemsOf: ({ app, fn }) =>
+      listSecrets(session.client, fn ? { fn_id: fn.id } : { app_id: app.id }),
+    rowOf: one => [one.name, one.updated_at],
+  })
 }
 
 async function requireOwner({ client }: Session, name: string): Promise<Owner> {
@@ -96,7 +108,7 @@ async function setSecrets(
 
 /** Reads standard input, or on a terminal one line that is not shown. */
 export async function readSecret({ terminal }: Session, prompt: string): Promise<string> {
-  if (!terminal.isInTty) return readTextFile('-').replace(/\r?\n$/, '')
+  if (!terminal.isInTty) return readTextFile('-').replace(/\r?\n?$/, '')
   terminal.note(`${prompt} (not shown):`)
   return hiddenLine()
 }

@@ -7,6 +7,7 @@ import type { HostOptions } from '../deploy/types.ts'
 import {
   endpointOf,
   httpEndpoint,
+  listApps,
   listFns,
   listTriggers,
   requireApp,
@@ -14,7 +15,7 @@ import {
   requireTrigger,
 } from '../objects.ts'
 import { collectValues } from '../options.ts'
-import type { CliCommand } from '../session.ts'
+import type { CliCommand, Session } from '../session.ts'
 import { formatFields, printTable } from '../table.ts'
 import { entries } from './apps.ts'
 
@@ -45,27 +46,31 @@ export function addTriggers(program: CliCommand): void {
 
 function addList(triggers: CliCommand): void {
   triggers
-    .command('list')
+    .command('list', { isDefault: true })
     .alias('ls')
     .description('list the triggers of an app or a function')
-    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .argument('[app|app/fn]', 'an app, or a function as app/name (default: all)')
     .example('fnd triggers list shop', 'for all functions of the app')
-    .run(async (session, path: string) => {
-      const { client } = session
-      const { app, fn } = path.includes('/')
-        ? await requireFn(client, path)
-        : { app: await requireApp(client, path), fn: undefined }
-      const found = await listTriggers(client, app.id, fn?.id)
-      const fns = fn === undefined ? await listFns(client, app.id) : [fn]
-      const fnNames = new Map(fns.map(one => [one.id, one.name]))
-      const rows = found.map(one => [
-        `${app.name}/${fnNames.get(one.fn_id) ?? one.fn_id}/${one.name}`,
-        addressText(one),
-        endpointOf(one, httpEndpoint) ?? '',
-      ])
-      const empty = `no triggers; create one with: fnd triggers create ${app.name}/<fn> <name> --path /x`
-      await printTable(session, found, ['TRIGGER', 'PATH', 'URL'], rows, empty)
-    })
+    .run(list)
+}
+
+async function list(session: Session, path: string | undefined): Promise<void> {
+  const { client } = session
+  const { app, fn } = path?.includes('/')
+    ? await requireFn(client, path)
+    : { app: path === undefined ? undefined : await requireApp(client, path), fn: undefined }
+  const apps = app === undefined ? await listApps(client) : [app]
+  const fns = fn === undefined ? await listFns(client, app?.id) : [fn]
+  const found: WireTrigger[] = []
+  for (const { id } of apps) found.push(...(await listTriggers(client, id, fn?.id)))
+  const names = new Map([...apps, ...fns].map(one => [one.id, one.name]))
+  const rows = found.map(one => [
+    `${names.get(one.app_id)}/${names.get(one.fn_id) ?? one.fn_id}/${one.name}`,
+    addressText(one),
+    endpointOf(one, httpEndpoint) ?? '',
+  ])
+  const empty = `no triggers; create one with: fnd triggers create ${app?.name ?? '<app>'}/<fn> <name> --path /x`
+  await printTable(session, found, ['TRIGGER', 'PATH', 'URL'], rows, empty)
 }
 
 function addressText({ source, annotations }: WireTrigger): string {

@@ -35,7 +35,7 @@ export function addRecover(program: CliCommand): void {
         () =>
           `recovered: node ${done.nodeId} is a cluster of one, from entry ${done.index}\n` +
           `start it with: fnd --data ${options.data}\n` +
-          'then empty the data directory of every other node and join it; `fnd token` shows how',
+          'then empty the data directory of every other node and join it; `fnd join-tokens create` shows how',
       )
       warnOfMissing(session, done.missing, 'is not on this node')
     })

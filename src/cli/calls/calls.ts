@@ -1,11 +1,9 @@
-import { failureText, showErrorOutput } from './failure.ts'
 import { CliError } from '../../base/cli-error.ts'
 import type { WireCall } from '../../wire/calls.ts'
 import { idPattern } from '../backlogs.ts'
 import { wholeNumber } from '../options.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { formatFields, formatTable, printTable } from '../table.ts'
-import { explainUnknownCommands } from '../unknown-command.ts'
 import { notePause, printResponse } from './call.ts'
 import {
   addFilterOptions,
@@ -15,6 +13,7 @@ import {
   filterQuery,
   hasFilter,
 } from './call-selection.ts'
+import { failureText, showErrorOutput } from './failure.ts'
 import { addQueueControls } from './queue-controls.ts'
 
 const previewBytesMax = 400
@@ -46,7 +45,6 @@ export function addCalls(program: CliCommand): void {
     .example(`fnd calls result ${exampleId}`, 'exits with 1 if it failed')
     .run(result)
   addQueueControls(calls)
-  explainUnknownCommands(calls, { retry: 'redrive', rm: 'drop', delete: 'drop' })
 }
 
 async function list(

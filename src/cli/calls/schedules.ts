@@ -1,4 +1,3 @@
-import { failureText } from './failure.ts'
 import { Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
@@ -13,8 +12,8 @@ import { isUnknownRoute, tooOldError } from '../provenance.ts'
 import { describeSchedule, localTime, misreadWarnings, upcomingStarts } from '../schedule-text.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { formatTable, printTable } from '../table.ts'
-import { explainUnknownCommands } from '../unknown-command.ts'
 import { headerLine, notePause, printAccepted } from './call.ts'
+import { failureText } from './failure.ts'
 
 interface AddOptions extends Pick<ScheduleFields, 'method' | 'path' | 'overlap'> {
   readonly zone: string
@@ -86,7 +85,6 @@ export function addSchedules(program: CliCommand): void {
       .description('resume a paused schedule, from its next time on')
       .run(pauseOrResume('resume')),
   ]
-  explainUnknownCommands(schedules)
   for (const command of commands) {
     command
       .argument('<app/fn>', 'function, as app/name or just its name')

@@ -232,7 +232,7 @@ function addPending(nodes: CliCommand): void {
         one.asked_at,
       ])
       const empty =
-        'no node is waiting to join; a node with a token from `fnd token` needs no approval'
+        'no node is waiting to join; a node with a token from `fnd join-tokens create` needs no approval'
       const heading = ['FINGERPRINT', 'NAME', 'ADDRESS', 'FROM', 'VERSION', 'SINCE']
       await printTable(session, items, heading, rows, empty)
     })

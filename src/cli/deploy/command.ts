@@ -28,6 +28,19 @@ import type { Sources } from './watch.ts'
 export function addDeploy(program: CliCommand): void {
   const command = program
     .command('deploy')
+    .summary('deploy a project, web service, static site, function or image')
+    .commonOptions(
+      '--app',
+      '--name',
+      '--host',
+      '--build',
+      '--start',
+      '--env-file',
+      '--memory',
+      '--volume',
+      '--stage',
+      '--watch',
+    )
     .description('deploy a function, a web service, a static site, an image or a project')
     .argument(
       '[file-or-dir]',
@@ -61,12 +74,12 @@ export function addDeploy(program: CliCommand): void {
     .example('fnd deploy --image registry.example/pay:3 --app shop', 'a container, as shop/pay')
     .example('fnd deploy --stage production --prune', 'the project in this directory')
     .run(deployAny)
-  addDiff(program)
 }
 
-function addDiff(program: CliCommand): void {
+export function addDiff(program: CliCommand): void {
   const command = program
     .command('diff')
+    .commonOptions('--app', '--stage', '--prune', '--exit-code')
     .description('show what deploying a project would change')
     .argument('[dir]', 'directory with app.yaml or func.yaml (default: this directory)')
     .option('--app <app>', 'app name (default: from app.yaml)')

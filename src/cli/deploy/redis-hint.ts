@@ -1,6 +1,8 @@
 /** Suggests `fnd redis enable` for a project that depends on a Redis client and has no URL. */
+
 import { readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { lenientTextOf } from '../../base/text.ts'
 import { findApp, listFns, listSecrets } from '../objects.ts'
 import type { Session } from '../session.ts'
 
@@ -15,7 +17,9 @@ const otherClients: Readonly<Record<string, RegExp>> = {
 }
 
 function textOf(path: string): string {
-  return statSync(path, { throwIfNoEntry: false })?.isFile() ? readFileSync(path, 'utf8') : ''
+  return statSync(path, { throwIfNoEntry: false })?.isFile()
+    ? lenientTextOf(readFileSync(path))
+    : ''
 }
 
 function findClient(dir: string): string | undefined {

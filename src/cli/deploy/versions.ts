@@ -3,6 +3,7 @@ import { CliError } from '../../base/cli-error.ts'
 import { assert } from '../../base/errors.ts'
 import { shortImage } from '../../base/format.ts'
 import type { WireVersion } from '../../wire/versions.ts'
+import { printForAllOwners } from '../apps/owners.ts'
 import { requireFn } from '../objects.ts'
 import { noWaitOption } from '../options.ts'
 import type { CliCommand, Session } from '../session.ts'
@@ -20,11 +21,12 @@ export function addVersions(program: CliCommand): void {
   program
     .command('versions')
     .description('list the versions of a function and their URLs')
-    .argument('<app/fn>', 'function, as app/name or just its name')
+    .argument('[app/fn]', 'function, as app/name or just its name (default: all)')
     .example('fnd versions shop/pay', 'newest first')
-    .run(async (session, path: string) => {
+    .run(async (session, path: string | undefined) => {
+      if (path === undefined) return listAll(session)
       const { versions } = await historyOf(session, path)
-      await session.print(versions, () => tableOf(versions))
+      await session.print(versions, () => formatTable(heading, versions.map(rowOf)))
     })
   program
     .command('rollback')
@@ -126,8 +128,21 @@ function printShares(session: Session, { path, versions }: History): Promise<voi
   return session.print(called, () => `calls of ${path}: ${shares.join(', ')}`)
 }
 
-function tableOf(versions: readonly WireVersion[]): string {
-  const rows = versions.map(one => [
+function listAll(session: Session): Promise<void> {
+  const ofFn = async (id: string) =>
+    (await session.client.request('GET /fnd/v1/fns/:fn_id/versions', { fn_id: id })).items
+  return printForAllOwners(session, {
+    heading,
+    empty: 'no versions',
+    itemsOf: ({ fn }) => (fn ? ofFn(fn.id) : []),
+    rowOf,
+  })
+}
+
+const heading = ['VERSION', 'TRAFFIC', 'DEPLOYED', 'AUTHOR', 'COMMIT', 'CODE', 'ADDRESS']
+
+function rowOf(one: WireVersion): string[] {
+  return [
     `v${one.version}${one.current ? ' (current)' : ''}`,
     `${one.percent}%`,
     one.created_at.replace(/\.\d+/, ''),
@@ -135,9 +150,5 @@ function tableOf(versions: readonly WireVersion[]): string {
     one.commit?.replace(/^(.{7})[\da-f]*/, '$1') ?? '-',
     shortImage(one.image),
     one.url ?? one.invoke_url,
-  ])
-  return formatTable(
-    ['VERSION', 'TRAFFIC', 'DEPLOYED', 'AUTHOR', 'COMMIT', 'CODE', 'ADDRESS'],
-    rows,
-  )
+  ]
 }

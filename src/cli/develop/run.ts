@@ -26,6 +26,7 @@ interface RunOptions extends CallOptions, FnOptions, Omit<CodeOptions, keyof FnO
 export function addRun(program: CliCommand): void {
   const command = program
     .command('run')
+    .commonOptions('--data', '--header', '--port', '--watch', '--env-file')
     .description('run one function or web service locally, without setting up a server')
     .argument(
       '<file-or-dir>',

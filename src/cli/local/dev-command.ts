@@ -7,6 +7,8 @@ import { portNumber } from './private-node.ts'
 export function addDev(program: CliCommand): void {
   const command = program
     .command('dev')
+    .summary('run a project locally, and redeploy it on save')
+    .commonOptions('--port', '--data', '--stage', '--start', '--build', '--env-file')
     .description('run a project locally with queue, schedules and Redis, and redeploy it on save')
     .argument('[file-or-dir]', 'a project, a function or a web service', '.')
     .option('--port <port>', 'port to listen on (default: 8700, or else a free one)', portNumber)

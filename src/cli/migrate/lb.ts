@@ -31,6 +31,7 @@ export function addLb(program: CliCommand): void {
   const { host } = program
   const command = program
     .command('lb')
+    .commonOptions('--nodes', '--listen', '--mgmt-listen', '--hc-path')
     .description('run a standalone load balancer that replaces fnlb')
     .option(
       '--nodes <host:port,...>',

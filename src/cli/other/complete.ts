@@ -54,6 +54,8 @@ export async function completionsOf(
     .map(one => ({ value: one.name(), note: one.description() }))
   const argument = argumentAt(command, positionals)
   if (argument === undefined || command === program) return matching(commands, current)
+  if (argument.name() === 'command' && command.name() === 'help')
+    return completionsOf(program, typed.toSpliced(typed.indexOf('help'), 1), names)
   return valuesOf(argument, current, names)
 }
 
@@ -100,7 +102,9 @@ function walk(
 
 function optionsOf(command: Command): Option[] {
   const help = command.createHelp()
-  return [...help.visibleOptions(command), ...help.visibleGlobalOptions(command)]
+  // A group by itself runs its `list`.
+  const ofList = command.commands.find(one => one.name() === 'list')?.options ?? []
+  return [...ofList, ...help.visibleOptions(command), ...help.visibleGlobalOptions(command)]
 }
 
 function findOption(command: Command, word: string): Option | undefined {

@@ -1,6 +1,8 @@
 /** Finds protective settings in a file that a deploy of plain code does not read. */
+
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { lenientTextOf } from '../../base/text.ts'
 import { protectionAskedBy } from '../../model/protective.ts'
 
 const nameLikeFuncFile = /^(?:func|fnd?|function)\.(?:ya?ml|json)(?:\.txt)?$/i
@@ -25,7 +27,7 @@ function filesLikeFuncFile(dir: string): { file: string; text: string }[] {
   try {
     return readdirSync(dir)
       .filter(name => nameLikeFuncFile.test(name))
-      .map(name => ({ file: join(dir, name), text: readFileSync(join(dir, name), 'utf8') }))
+      .map(name => ({ file: join(dir, name), text: lenientTextOf(readFileSync(join(dir, name))) }))
   } catch {
     // The deploy does not need these files, so it may not have the permission to read them.
     return []

@@ -37,7 +37,10 @@ const serveOptions = [
     'address on which HTTP is redirected to HTTPS (env: FND_REDIRECT_LISTEN, default: port 80 with --acme)',
   ],
   ['--join <host:port>', 'join the cluster of the node at this peer address (env: FND_JOIN)'],
-  ['--join-token <token>', 'token from `fnd token` on that cluster (env: FND_JOIN_TOKEN)'],
+  [
+    '--join-token <token>',
+    'token from `fnd join-tokens create` on that cluster (env: FND_JOIN_TOKEN)',
+  ],
   [
     '--peer-listen <host:port>',
     'address for traffic between nodes (env: FND_PEER_LISTEN, default: the HTTP port + 1)',
@@ -70,6 +73,7 @@ const serveOptions = [
 export function addServe(program: CliCommand): void {
   const command = program
     .command('serve', { isDefault: true })
+    .commonOptions('--listen', '--data', '--acme', '--join', '--join-token')
     .description('start a server (the default command)')
     .argument('[words...]')
     .usage('[options]')

@@ -15,6 +15,7 @@ export function addService(program: CliCommand): void {
     .example('sudo fnd service uninstall', 'remove it and keep the data')
   const install = service
     .command('install')
+    .commonOptions('--listen', '--data', '--acme', '--join', '--join-token')
     .description(
       'install or upgrade the service with this executable, and wait until the node is ready; ' +
         `options and FND_* variables are saved in ${servicePaths.settings}`,

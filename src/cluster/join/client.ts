@@ -111,7 +111,9 @@ class JoinAttempt {
     if (this.#token !== '') {
       const parsed = parseToken(this.#token)
       if (parsed === undefined)
-        throw refusalError('this is not a join token; run `fnd token` on a member to get one')
+        throw refusalError(
+          'this is not a join token; run `fnd join-tokens create` on a member to get one',
+        )
       this.#pin = parsed.caHash
     }
     for (let round = 1; ; round++) {

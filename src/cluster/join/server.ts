@@ -202,7 +202,11 @@ export class JoinServer {
     const sameAddress = [...this.#waiting.values()].filter(isFrom).length
     if (this.#waiting.size >= pendingMax || sameAddress >= pendingPerAddressMax) {
       const error = new FndError('join-overload')
-      return refuse(link, 'not-member', `${error.message}. Use a token from \`fnd token\`.`)
+      return refuse(
+        link,
+        'not-member',
+        `${error.message}. Use a token from \`fnd join-tokens create\`.`,
+      )
     }
     const { name, address, apiUrl, version } = request
     const waiting: PendingConnection = {

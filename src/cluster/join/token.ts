@@ -55,18 +55,18 @@ export function validateJoinToken(
 ): string | undefined {
   const parsed = parseToken(token)
   if (parsed === undefined) {
-    return 'This is not a join token. Run `fnd token` on a node of the cluster to get one.'
+    return 'This is not a join token. Run `fnd join-tokens create` on a node of the cluster to get one.'
   }
   if (!timingSafeEqual(parsed.caHash, caHashOf(ca.certificate))) {
     return (
       'The join token belongs to a different cluster. ' +
-      'Run `fnd token` on a node of the cluster you want to join.'
+      'Run `fnd join-tokens create` on a node of the cluster you want to join.'
     )
   }
   if (nowMs >= parsed.expiresMs) {
     return (
       `The join token expired at ${new Date(parsed.expiresMs).toISOString()}. ` +
-      'Run `fnd token` to get a new one.'
+      'Run `fnd join-tokens create` to get a new one.'
     )
   }
   if (facts.tokenId !== undefined) return undefined
@@ -74,7 +74,7 @@ export function validateJoinToken(
   const given = Buffer.from(mac, 'base64url')
   const expected = macOf(ca.key, head, facts.epoch)
   if (given.length === expected.length && timingSafeEqual(given, expected)) return undefined
-  return 'The join token was revoked, or it was altered or truncated. Run `fnd token` again.'
+  return 'The join token was revoked, or it was altered or truncated. Run `fnd join-tokens create` again.'
 }
 
 function splitMac(text: string): readonly [string, string] {

@@ -194,7 +194,7 @@ function redundancyWarnings(
 ): Warning[] {
   const found: Warning[] = []
   const spare = alive - majority(voters.length)
-  const hint = 'add a node: fnd token prints the command'
+  const hint = 'add a node: fnd join-tokens create prints the command'
   if (hasQuorum && voters.length > 1 && spare === 0) {
     found.push({
       code: 'no-spare',

@@ -23,7 +23,8 @@ export interface CopyDetectorDeps {
 /** What a process sent before it ended may arrive this much later. */
 const transitMs = 1000
 const warningMs = 60_000
-const rejoin = 'empty its data directory, and start it with --join and a token from `fnd token`'
+const rejoin =
+  'empty its data directory, and start it with --join and a token from `fnd join-tokens create`'
 
 export function clonedMessage(id: NodeId, runningAt: string): string {
   return (

@@ -68,8 +68,9 @@ export class WipeDetector {
       `started without --join on an empty data directory, but cluster ${clusterId} expects its ` +
       `node ${expectedId} at this address, so calls and changes are refused`
     const hint =
-      `rejoin: stop fnd on this node, delete ${this.#deps.dataDir}, run \`fnd token\` on a ` +
-      `member, and start this node with \`--join ${address} --join-token <token>\`. ` +
+      `rejoin: stop fnd on this node, delete ${this.#deps.dataDir}, ` +
+      'run `fnd join-tokens create` on a member, ' +
+      `and start this node with \`--join ${address} --join-token <token>\`. ` +
       `If this is meant to be a new cluster, run \`fnd nodes rm --force ${expectedId}\` on a ` +
       'member of the old one'
     return [{ code: 'node-wiped', message, hint }]

@@ -155,8 +155,8 @@ export class Fence implements Disposable {
       `Node ${nodeId} belongs to a cluster that was replaced: fnd recover made a new cluster ` +
       `from node ${proof.nodeId} at ${new Date(proof.atMs).toISOString()}. This node would run ` +
       'queued calls and schedules a second time, so it stays stopped. To rejoin, empty its data ' +
-      `directory (${dataDir}), run \`fnd token\` on the recovered cluster, and start this node ` +
-      'with the --join line that it prints.'
+      `directory (${dataDir}), run \`fnd join-tokens create\` on the recovered cluster, and ` +
+      'start this node with the --join line that it prints.'
     for (const { id, isConnected } of peers.states()) if (isConnected) void this.#call(id, proof)
     await this.#record(markSuperseded(dataDir, reason))
     stop(new StartError(reason))

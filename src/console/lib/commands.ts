@@ -95,7 +95,7 @@ export const commands = {
     fnd(`schedules ${verb}`, [fn, name]),
   nodes: () => fnd('nodes usage'),
   node: (verb: 'drain' | 'undrain' | 'transfer', id: number) => fnd(`nodes ${verb}`, [String(id)]),
-  joinToken: (ttl: string) => fnd('token', [], { ttl }),
+  joinToken: (ttl: string) => fnd('join-tokens create', [], { ttl }),
   join: (token: string, address: string) =>
     `FND_JOIN_TOKEN=${quote(token)} fnd --join ${quote(address)}`,
   tokens: () => fnd('tokens list'),

@@ -36,7 +36,8 @@ test('a wiped first node is not ready, and rejoins by following its message', as
     expect([response.status, response.headers.has('retry-after')]).toEqual([503, true])
     expect(await response.json()).toMatchObject({ code: 'node-wiped' })
   }
-  const instruction = /delete (\S+), run `fnd token` .* `(--join \S+ --join-token) <token>`/
+  const instruction =
+    /delete (\S+), run `fnd join-tokens create` .* `(--join \S+ --join-token) <token>`/
   expect(first.logText()).toMatch(instruction)
   const status = await cli(first, 'status')
   expect(status.code).toBe(6)

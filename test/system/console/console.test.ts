@@ -413,7 +413,7 @@ test('nodes are drained and made leader, and the join command is shown', async (
   const { leader_id: leader } = await node.api('GET', '/fnd/v1/nodes')
   const next = leader === 2 ? 1 : 2
   await tab.act(`Make leader: n${next}`, `fnd nodes transfer ${next}`, `n${next} is the leader`)
-  await tab.act('Add node', 'fnd token --ttl 1h', 'FND_JOIN_TOKEN=')
+  await tab.act('Add node', 'fnd join-tokens create --ttl 1h', 'FND_JOIN_TOKEN=')
   await tab.button('Done').click()
 })
 

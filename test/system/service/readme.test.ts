@@ -112,6 +112,15 @@ test(
   startMsMax,
 )
 
+test('the README leads to a deployed app, a failing job and its cause', async () => {
+  const heading = 'Deploy, and find out why a job fails'
+  const printed = await run(blocks.take(heading) + blocks.take(heading))
+  expect(printed).toContain('Hello, world!\n')
+  expect(printed).toMatch(/shop\/invoice +failed .* function failed: Error: invoice has no address/)
+  expect(printed).toContain('{"order":7}')
+  expect(printed).toContain('invoice.ts:2')
+})
+
 test('the remaining commands work as written', async () => {
   const printed = await run(blocks.take('Deploy') + blocks.take('Look around'))
   expect(printed).toMatch(/Hello, world!\n.*GET \//s)

@@ -4,7 +4,8 @@ import type { WireVolumeSnapshot } from '../../../wire/volumes.ts'
 import { requireNode } from '../../cluster/nodes.ts'
 import { confirmLoss } from '../../confirm.ts'
 import type { CliCommand, Session } from '../../session.ts'
-import { formatTable } from '../../table.ts'
+import { formatTable, printTable } from '../../table.ts'
+import { printForOwners } from '../owners.ts'
 import { listVolumes, requireVolume } from './find.ts'
 
 interface Confirmed {
@@ -24,7 +25,7 @@ export function addVolumes(program: CliCommand): void {
       .command(name, { isDefault: name === 'list' })
       .description(description)
       .example(`fnd volumes ${name} ${example}`, effect)
-    return ['list', 'cp'].includes(name)
+    return ['list', 'snapshots', 'cp'].includes(name)
       ? command
       : command.argument('<app/fn>', 'function, as app/name or just its name')
   }
@@ -37,7 +38,9 @@ export function addVolumes(program: CliCommand): void {
     'shop/web',
     'before a risky change',
   ).run(snapshot)
-  add('snapshots', 'list the snapshots of a volume', 'shop/web', 'oldest first').run(listSnapshots)
+  add('snapshots', 'list the snapshots of a volume', 'shop/web', 'oldest first')
+    .argument('[app/fn]', 'function, as app/name or just its name (default: all)')
+    .run(listSnapshots)
   add(
     'restore',
     'go back to a snapshot, after saving the present files',
@@ -113,22 +116,36 @@ async function snapshot(session: Session, name: string): Promise<void> {
   await session.print(taken, () => `took snapshot ${taken.number} of ${name}: ${cost}`)
 }
 
-async function listSnapshots(session: Session, name: string): Promise<void> {
-  const { names } = await requireVolume(session.client, name)
-  const { items } = await session.client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
-  const rows = items.map(one => [
+async function listSnapshots(session: Session, name: string | undefined): Promise<void> {
+  const { client } = session
+  const heading = ['SNAPSHOT', 'TAKEN', 'REASON', 'SIZE', 'COPIED', 'PAUSE']
+  const empty = 'no snapshots yet'
+  const snapshotsOf = async (path: string) => {
+    const { names } = await requireVolume(client, path)
+    return (await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)).items
+  }
+  if (name !== undefined) {
+    const items = await snapshotsOf(name)
+    return printTable(session, items, heading, items.map(snapshotRow), empty)
+  }
+  const owners = (await listVolumes(client)).map(one => ({ path: one.function }))
+  await printForOwners(session, owners, {
+    heading,
+    empty,
+    itemsOf: ({ path }) => snapshotsOf(path),
+    rowOf: snapshotRow,
+  })
+}
+
+function snapshotRow(one: WireVolumeSnapshot): string[] {
+  return [
     String(one.number),
     one.created_at,
     one.reason,
     sizeText(one.bytes),
     sizeText(one.copied_bytes),
     `${one.pause_ms} ms`,
-  ])
-  await session.print(items, () =>
-    rows[0]
-      ? formatTable(['SNAPSHOT', 'TAKEN', 'REASON', 'SIZE', 'COPIED', 'PAUSE'], rows)
-      : 'no snapshots yet',
-  )
+  ]
 }
 
 async function restore(

@@ -9,7 +9,6 @@ import {
 } from '../../../config/contexts.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { printTable } from '../../table.ts'
-import { explainUnknownCommands } from '../../unknown-command.ts'
 import type { LoginOptions } from './login.ts'
 
 export function addContexts(program: CliCommand): void {
@@ -61,7 +60,6 @@ function addContext(program: CliCommand): void {
     .argument('<context>', 'name of the context')
     .example('fnd context remove staging', 'forget that server')
     .run(removeContext)
-  explainUnknownCommands(group, { switch: 'use', set: 'use', delete: 'remove' })
 }
 
 async function listContexts(session: Session): Promise<void> {

@@ -1,6 +1,8 @@
 /** Verifies a token with its server, and stores it. */
+
 import { isLoopback } from '../../../base/address.ts'
 import { CliError } from '../../../base/cli-error.ts'
+import { withLineFeeds } from '../../../base/text.ts'
 import {
   type Context,
   type Contexts,
@@ -87,7 +89,7 @@ export function contextName(all: Contexts, url: string, given: string | undefine
 
 function readCa(path: string): string {
   // The file may hold a private key too, which must not be copied.
-  const found = readTextFile(path).match(
+  const found = withLineFeeds(readTextFile(path)).match(
     /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g,
   )
   if (found !== null) return found.join('\n')

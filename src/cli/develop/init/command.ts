@@ -1,8 +1,8 @@
 import { lstatSync, mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
-import { nameFrom } from '../../deploy/command.ts'
 import type { CliCommand, Session } from '../../session.ts'
+import { appNameFor } from './app-name.ts'
 
 export function addInit(program: CliCommand): void {
   program
@@ -31,9 +31,7 @@ async function init(session: Session, name: string, dir: string): Promise<void> 
   if (statSync(dir, { throwIfNoEntry: false })?.isDirectory() === false) {
     throw new CliError('usage', `${dir} is not a directory`)
   }
-  const app = nameFrom(basename(resolve(dir)))
-    .slice(0, 30)
-    .replace(/-+$/, '')
+  const { name: app, warning } = appNameFor(basename(resolve(dir)))
   const template = make(app)
   const exists = (file: string) => lstatSync(join(dir, file), { throwIfNoEntry: false })
   const taken = [...Object.keys(template.files), 'app.yml', 'func.yaml'].filter(exists)
@@ -47,6 +45,7 @@ async function init(session: Session, name: string, dir: string): Promise<void> 
   for (const [file, text] of Object.entries(files)) {
     writeFileSync(join(dir, file), text, { flag: 'wx' })
   }
+  if (warning !== undefined) session.terminal.note(warning)
   const next = [
     ...(resolve(dir) === resolve('.') ? [] : [`cd ${/^[\w./-]+$/.test(dir) ? dir : `"${dir}"`}`]),
     session.host.machine === undefined

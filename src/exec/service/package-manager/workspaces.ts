@@ -1,6 +1,8 @@
 /** Finds the packages in which a package manager runs a script. */
+
 import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
+import { lenientTextOf } from '../../../base/text.ts'
 import { Refusal, type Request } from './arguments.ts'
 
 export interface Package {
@@ -48,7 +50,7 @@ function workspacesOf(own: Package): Package[] {
   const patternsAt = (dir: string): string[] | undefined => {
     const file = join(dir, 'pnpm-workspace.yaml')
     const declared = existsSync(file)
-      ? Bun.YAML.parse(readFileSync(file, 'utf8'))
+      ? Bun.YAML.parse(lenientTextOf(readFileSync(file)))
       : packageAt(dir)?.json.workspaces
     return Array.isArray(declared) ? declared : Object(declared).packages
   }
@@ -78,7 +80,7 @@ function dependsOn({ json }: Package, other: Package): boolean {
 
 export function packageAt(dir: string): Package | undefined {
   const file = `${dir}/package.json`
-  return existsSync(file) ? { dir, json: JSON.parse(readFileSync(file, 'utf8')) } : undefined
+  return existsSync(file) ? { dir, json: JSON.parse(lenientTextOf(readFileSync(file))) } : undefined
 }
 
 export function upFrom(dir: string): string[] {

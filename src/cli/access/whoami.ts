@@ -1,0 +1,39 @@
+import type { FndClient } from '../client.ts'
+import { isUnknownRoute } from '../provenance.ts'
+import type { CliCommand, Session } from '../session.ts'
+import { formatFields } from '../table.ts'
+
+export function addWhoami(program: CliCommand): void {
+  program
+    .command('whoami')
+    .description('show the server that commands go to, and what your token may do there')
+    .example('fnd whoami', 'exits with 4 if the token is rejected')
+    .example('fnd whoami --context prod', 'for another server')
+    .run(whoami)
+}
+
+async function whoami(session: Session): Promise<void> {
+  const { client } = session
+  const identity = await identityAt(client)
+  const context = session.config.context?.name ?? null
+  await session.print({ ...identity, url: client.url, context }, () =>
+    formatFields([
+      ['server', context === null ? client.url : `${client.url} (context ${context})`],
+      ['token', identity.name],
+      ['role', identity.role],
+      ['app', identity.app ?? '(all)'],
+      ['expires', identity.expires_at?.replace(/\.\d+/, '') ?? 'never'],
+    ]),
+  )
+}
+
+async function identityAt(client: FndClient) {
+  try {
+    return await client.request('GET /fnd/v1/whoami')
+  } catch (error) {
+    if (!isUnknownRoute(error)) throw error
+    // An older server has only the admin token, which any of its routes checks.
+    await client.request('GET /v2/apps', { query: { per_page: 1 } })
+    return { name: 'fnd:admin', role: 'admin', app: null, expires_at: null }
+  }
+}
