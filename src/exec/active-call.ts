@@ -141,6 +141,8 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   status = 0
   /** What its FDK says that it threw. Callers must not see it. */
   exception: string | undefined
+  /** How the instance that it waited for failed to start, with the last of its output. */
+  startFailure: string | undefined
   /** Replaces the request's trace context. An observer sets it when the call is placed. */
   trace: TraceHeaders | undefined
   /** The instance on which it holds a slot; 0 for none. `running` follows when it starts. */

@@ -274,6 +274,7 @@ export class Runner {
   #refuse(call: ActiveCall, error: FndError): void {
     this.#calls.delete(call)
     call.respondedMs = this.#now()
+    if (error.code === 'init-failed') call.startFailure = error.detail
     this.#options.calls.refused(call, error.code)
     this.#fail(call, error)
     if (this.#isDraining) this.#checkDrained()

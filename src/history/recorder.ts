@@ -52,7 +52,7 @@ export class Recorder implements CallObserver {
     if ((request.attempt ? transientRefusals : retryableElsewhere).has(code)) return
     const tally = this.#deps.history.tallyOf(spec.fnId, spec.appId)
     tally.countCall(respondedMs - arrivedMs, respondedMs - arrivedMs)
-    if (code !== 'client-gone') this.#countError(tally, spec.fnId, code)
+    if (code !== 'client-gone') this.#countError(tally, spec.fnId, code, call)
   }
 
   released(call: ActiveCall, outcome: CallOutcome): void {

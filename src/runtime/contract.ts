@@ -175,7 +175,14 @@ function streamFrom(chunks: AsyncIterable<unknown>): ReadableStream {
   const iterator = chunks[Symbol.asyncIterator]()
   return new ReadableStream({
     async pull(controller) {
-      const next = await iterator.next()
+      let next: IteratorResult<unknown>
+      try {
+        next = await iterator.next()
+      } catch (error) {
+        // Once the response has begun, Bun breaks the connection and prints nothing.
+        console.error('Error in function:', error)
+        throw error
+      }
       if (next.done === true) return controller.close()
       const chunk = next.value
       const isBytes = chunk instanceof Uint8Array || typeof chunk === 'string'

@@ -7,6 +7,7 @@ const call: FailedCall = {
   arrivedMs: 5,
   outcome: 200,
   exception: undefined,
+  startFailure: undefined,
   running: { name: 'instance' },
 }
 
@@ -45,6 +46,11 @@ test('all calls of a crashed instance get its exception, or else its exit status
   const exit = 'fnd: the instance ended: exit code 1'
   expect(await afterOutput(`Uncaught exception: no\n${exit}`, 'b').ofCall(died)).toBe('no')
   expect(await afterOutput(exit, 'b').ofCall(died)).toBe('the instance ended: exit code 1')
+})
+
+test('a failed start has the exception in its output', () => {
+  const startFailure = 'exit code 1: loading\nError: no\n    at /fn/a.js:1:1'
+  expect(afterOutput('').lookupFor({ ...call, startFailure })()).toBe('Error: no')
 })
 
 test('nothing is stored while a member is older', async () => {

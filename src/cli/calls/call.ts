@@ -134,7 +134,12 @@ export async function invoke(
     if (session.isJson) await printResponse(session, response.clone() as Response)
     throw callFailure(response, callId, await response.text())
   }
-  await printResponse(session, response)
+  await printResponse(session, response).catch(async cause => {
+    if (cause?.code !== 'ECONNRESET') throw cause
+    if (options.showsErrors) await showErrorOutput(session, callId)
+    const hint = hintFor(response, callId)
+    throw new CliError('failed', 'the response broke off before its end', { hint, cause })
+  })
   if (status >= 400) throw new CliError('failed', `the function responded with status ${status}`)
 }
 

@@ -9,7 +9,11 @@ const errorLinesMax = 30
 const lineLengthMax = 1000
 
 export function failureText({ error, exception }: Failure = {}): string {
-  return [error, exception].filter(Boolean).join(': ')
+  // The error of a failed start ends with lines of its output.
+  return [error, exception]
+    .filter(Boolean)
+    .join(': ')
+    .replace(/\s*\n\s*/g, ' ')
 }
 
 /** The stack trace is only in the call's log. */

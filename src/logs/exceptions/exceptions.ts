@@ -6,7 +6,7 @@ import type { Clock } from '../../base/clock.ts'
 import { exceptionLine, scannedLengthMax } from '../../base/exception-line.ts'
 import type { ActiveCall } from '../../exec/active-call.ts'
 import { codeOf } from '../../exec/call.ts'
-import { beginsTraceback, type Recognized, recognize } from './recognize.ts'
+import { beginsTraceback, causeOfFailedStart, type Recognized, recognize } from './recognize.ts'
 
 /** The command version from which attempts and the history store exceptions. */
 export const exceptionsSince = 7
@@ -17,7 +17,10 @@ export interface ExceptionsDeps {
   readonly mayStore: () => boolean
 }
 
-export type FailedCall = Pick<ActiveCall, 'id' | 'arrivedMs' | 'outcome' | 'exception'> & {
+export type FailedCall = Pick<
+  ActiveCall,
+  'id' | 'arrivedMs' | 'outcome' | 'exception' | 'startFailure'
+> & {
   readonly running: { readonly name: string } | null
 }
 
@@ -81,11 +84,18 @@ export class Exceptions {
    * For a function's last error, which is seldom read: returns a lookup to be made later. It also
    * accepts an exception that may be that of a concurrent call.
    */
-  lookupFor({ id, exception, running, arrivedMs }: FailedCall): () => string | undefined {
+  lookupFor({
+    id,
+    exception,
+    startFailure,
+    running,
+    arrivedMs,
+  }: FailedCall): () => string | undefined {
     const instanceId = running?.name
     const untilMs = this.#deps.clock.monotonicMs() + lateMsMax
     return () => {
       if (!this.#deps.mayStore()) return undefined
+      if (startFailure !== undefined) return causeOfFailedStart(startFailure)
       return exception ?? choose(this.#printedBy(instanceId, arrivedMs, untilMs), id, true)
     }
   }

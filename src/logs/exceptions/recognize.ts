@@ -32,6 +32,12 @@ export function recognize(line: string): Recognized | undefined {
   return undefined
 }
 
+/** The detail of a failed start is its status, a colon, and the last of its output. */
+export function causeOfFailedStart(detail: string): string | undefined {
+  const lines = detail.replace(': ', '\n').split('\n')
+  return lines.map(recognize).findLast(Boolean)?.text ?? exceptionLine(detail)
+}
+
 /** Python names an exception of any class in the first line after this one that is not indented. */
 export function beginsTraceback(line: string): boolean {
   return line === 'Traceback (most recent call last):'

@@ -27,7 +27,8 @@ function lastErrorText(figures: WireFigures, nowMs: number): string {
   const { last_error: error, last_error_at: at, last_exception: exception } = figures
   if (error === null || at === null) return ''
   const seconds = Math.max(1, Math.round((nowMs - Date.parse(at)) / 1000))
-  const text = `${/^\d/.test(error) ? `status ${error}` : error} ${durationText(seconds * 1000)} ago`
+  const name = /^\d/.test(error) ? `status ${error}` : error
+  const text = `${name} ${durationText(seconds * 1000)} ago`
   return exception === undefined ? text : `${text} (${exception})`
 }
 
