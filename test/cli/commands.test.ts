@@ -212,7 +212,7 @@ describe('exit codes', () => {
     [['apps', 'list', '--token', 'wrong'], 4, 'admin.token'],
     [['apps', 'list', '--url', unreachable.url], 3, 'start one with: fnd'],
     [['apps', 'list', '--url', 'ftp://x'], 2, 'is not a URL'],
-    [['apps', 'lst'], 2, 'Did you mean'],
+    [['apps', 'lst'], 2, 'did you mean fnd apps list?'],
     [['deplyo', 'x.ts'], 2, 'did you mean deploy?'],
     [['fns', 'update', 'shop/pay', '--memory', 'much'], 2, 'whole number'],
     [['call', 'shop/pay', '-d', '@missing'], 2, 'there is no file missing'],
