@@ -59,6 +59,7 @@ const end: fc.Arbitrary<AttemptEnd> = fc.record({
   nodeId: fc.constant(3),
   status: fc.constantFrom(0, 200, 500),
   error: fc.constantFrom('', 'it broke: ü'),
+  exception: fc.constantFrom(undefined, 'Error: €'),
   answer: fc.option(content, { nil: undefined }),
   followUps: fc.array(
     call.map(one => ({ ...one, idempotency: undefined })),
