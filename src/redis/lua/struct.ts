@@ -123,7 +123,6 @@ const unpack: HostFunction = (lua, L) => {
     at += size
     return lua.read(start + at - size, size)
   }
-  if (lua.checkString(L, 1) !== '') take(0)
   const base = api.lua_gettop(L)
   for (const item of itemsOf(lua, L)) {
     lua.needStack(L, 4)

@@ -162,6 +162,9 @@ export const localCommands: ReadonlyMap<string, LocalCommand> = new Map(
     ...pubSubCommands,
     info: { arity: -1, run: info },
     role: { arity: 1, run: () => ['master', 0, []] },
+    // valkey-cli sends the first before `--bigkeys`, and ends if it is unknown.
+    readonly: { arity: 1, run: () => ok },
+    readwrite: { arity: 1, run: () => ok },
     config: withSubcommands('config', {
       get: { arity: -3, run: getConfig },
       set: { arity: -4, run: setConfig },

@@ -134,7 +134,7 @@ compareRandom('struct', dice => {
     dice.pick([
       `return ${packed}`,
       `return show(struct.unpack(ARGV[1], ${packed}))`,
-      `return show(struct.unpack(ARGV[1], ARGV[2], ${dice.below(4)}))`,
+      `return show(struct.unpack(ARGV[1], 'ab' .. ARGV[2], ${dice.below(4)}))`,
       'return (struct.size(ARGV[1]))',
     ]),
     text(dice, structOptions, 7),
