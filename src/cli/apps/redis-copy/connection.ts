@@ -20,6 +20,8 @@ export interface Trust {
   readonly rejectUnauthorized: boolean
 }
 
+/** A server that speaks another protocol may never reply. */
+const firstReplyMsMax = 15_000
 const silenceMsMax = 60_000
 
 export const utf8Bytes = (text: string): Bytes => Buffer.from(text).toString('latin1')
@@ -87,8 +89,9 @@ export class RedisConnection implements Disposable {
   }
 
   async #receive(): Promise<Buffer> {
-    const giveUp = () => this.#socket.destroy(new Error(`no reply for ${silenceMsMax / 1000} s`))
-    const timer = setTimeout(giveUp, silenceMsMax)
+    const waitMs = this.#hasReplied ? silenceMsMax : firstReplyMsMax
+    const giveUp = () => this.#socket.destroy(new Error(`no reply for ${waitMs / 1000} s`))
+    const timer = setTimeout(giveUp, waitMs)
     const next = await this.#chunks.next().catch(() => undefined)
     clearTimeout(timer)
     if (next === undefined || next.done) throw this.#describeFailure()
@@ -103,7 +106,7 @@ export class RedisConnection implements Disposable {
     if (this.#hasReplied) return new CliError('unreachable', `lost ${where}: ${reason}`, { cause })
     const hint = /cert/i.test(reason)
       ? 'pass its CA with --source-ca, or accept any certificate with --source-insecure'
-      : 'this machine must be able to connect to it; use rediss:// only if it has TLS'
+      : 'this machine must be able to connect to it; use rediss:// with TLS, and redis:// without'
     return new CliError('unreachable', `cannot reach ${where}: ${reason}`, { hint, cause })
   }
 

@@ -12,7 +12,7 @@ export type Reply = Bytes | null | ErrorReply | Reply[]
 export type Send = (commands: readonly Args[]) => Promise<Reply[]>
 
 /** The memory that the replies to one pipeline may take. Further replies become `tooLarge`. */
-const keptBytesMax = 64 * 2 ** 20
+const keptBytesMax = 32 * 2 ** 20
 const itemOverhead = 16
 const lineBytesMax = 64 * 1024
 export const tooLarge = new ErrorReply(`ERR the reply exceeds ${keptBytesMax / 2 ** 20} MiB`)
