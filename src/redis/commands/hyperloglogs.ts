@@ -1,10 +1,12 @@
 import type { Bytes } from '../../store/redis/codec.ts'
 import {
   addElement,
+  addToDense,
   decodeRegisters,
   encodeDense,
   encodeSparse,
   estimateCount,
+  holdsDense,
   isDense,
   registerCount,
 } from '../data/hyperloglog.ts'
@@ -21,6 +23,8 @@ interface Counter {
 
 /** What a pass over the registers costs, in rows. */
 const stepsPerCounter = 20
+/** For more elements it is cheaper to decode all registers. */
+const mostElementsInPlace = 10
 
 function load(db: Keyspace, key: Bytes): Counter {
   db.store.charge(stepsPerCounter)
@@ -57,6 +61,13 @@ function save(db: Keyspace, key: Bytes, { registers, isDense }: Counter): void {
 
 export const hyperLogLogCommands: Family = {
   pfadd(db, [, key, ...elements]) {
+    const string = editString(db, key)
+    if (elements.length <= mostElementsInPlace && holdsDense(string)) {
+      for (const element of elements) addToDense(string, element)
+      if (!string.isChanged) return 0
+      string.save()
+      return 1
+    }
     const counter = load(db, key)
     db.store.charge(elements.length / 2)
     let isChanged = db.find(key) === undefined

@@ -5,6 +5,7 @@
  */
 import type { Bytes } from '../../store/redis/codec.ts'
 import { fail } from './failure.ts'
+import type { StringEditor } from './string-editor.ts'
 
 export const registerCount = 2 ** 14
 /** The bits of a hash that do not choose the register. */
@@ -18,18 +19,40 @@ const [densePrefix, sparsePrefix] = ['HYLL\0', 'HYLL\x01']
 const restOfHeader = `${'\0'.repeat(10)}\x80`
 const hashSeed = 0xadc83b19n
 
-/** Returns whether a register has changed. */
-export function addElement(registers: Uint8Array, element: Bytes): boolean {
+/** The register of an element, and the least value that it must have. */
+function locate(element: Bytes): { index: number; rank: number } {
   const hash = Bun.hash.murmur64v2(Buffer.from(element, 'latin1'), hashSeed)
   const index = Number(hash % BigInt(registerCount))
   let rank = 1
   for (let rest = Number(hash >> 14n) + 2 ** rankBits; rest % 2 === 0; rest /= 2) rank++
+  return { index, rank }
+}
+
+/** Returns whether a register has changed. */
+export function addElement(registers: Uint8Array, element: Bytes): boolean {
+  const { index, rank } = locate(element)
   if (rank <= (registers[index] as number)) return false
   registers[index] = rank
   return true
 }
 
 export const isDense = (value: Bytes): boolean => value.startsWith(densePrefix)
+
+export function holdsDense(string: StringEditor): boolean {
+  return string.length === denseBytes && isDense(string.read(0, headerBytes))
+}
+
+/** Reads and writes only the element's register, and the header. */
+export function addToDense(string: StringEditor, element: Bytes): void {
+  const { index, rank } = locate(element)
+  const [offset, shift] = [headerBytes + 3 * (index >> 2), 6 * (index & 3)]
+  const bytes = Buffer.from(string.read(offset, 3), 'latin1')
+  const four = bytes.readUIntLE(0, 3)
+  if (rank <= ((four >> shift) & 63)) return
+  bytes.writeUIntLE((four & ~(63 << shift)) | (rank << shift), 0, 3)
+  string.write(offset, bytes.toString('latin1'))
+  string.write(densePrefix.length, restOfHeader)
+}
 
 function decodeDense(value: Bytes): Uint8Array {
   const registers = new Uint8Array(registerCount)

@@ -26,7 +26,7 @@ export interface Head {
   /** The time of the key's row in the index of deadlines, which is never after `deadline`. */
   indexedAt: number
   isStored: boolean
-  /** `data` unpacked, and the prefix of the members, kept for the request's next command. */
+  /** `data` unpacked or a long string, and the members' prefix, kept for the next command. */
   items: Bytes[] | undefined
   members: Bytes | undefined
 }
@@ -245,8 +245,19 @@ export class Keyspace {
 
   /** The bytes with `start <= offset < end`, as far as the string has them. */
   readSubstring(head: Head, start: number, end: number): Bytes {
-    if (!isPaged(head)) return this.readString(head).slice(start, end)
-    return readPages(this.store, this.membersOf(head), start, Math.min(end, head.count))
+    if (isPaged(head)) {
+      return readPages(this.store, this.membersOf(head), start, Math.min(end, head.count))
+    }
+    const part = this.readStringOnce(head).slice(start, end)
+    this.store.charge(0, part.length)
+    return part
+  }
+
+  /** For a string without pages, of which one request may read many parts. */
+  readStringOnce(head: Head): Bytes {
+    if (head.id === 0) return head.data
+    head.items ??= [this.readString(head)]
+    return head.items[0] as Bytes
   }
 
   readString(head: Head): Bytes {

@@ -17,7 +17,7 @@ export class StringEditor {
   constructor(db: Keyspace, head: Head) {
     this.db = db
     this.head = head
-    this.whole = isPaged(head) ? undefined : db.readString(head)
+    this.whole = isPaged(head) ? undefined : db.readStringOnce(head)
     this.size = head.count
   }
 

@@ -31,6 +31,19 @@ test('a change to a large string writes one page, and deleting it leaves none', 
   expect([...redis.rows.values.keys()]).toEqual(['n'])
 })
 
+test('a transaction can use small parts of large values many times', () => {
+  const redis = new MemoryRedis()
+  redis.run('set bits', 'a'.repeat(500_000))
+  redis.run('pfadd count', ...names(3000))
+  const transaction = names(6000).flatMap(name => [
+    ['pfadd', 'count', name],
+    ['getbit', 'bits', '1'],
+  ])
+  expect(redis.send({ transaction })).toHaveLength(12_000)
+  redis.run('pfadd whole', ...names(6000))
+  expect(redis.run('get count')).toBe(redis.run('get whole'))
+})
+
 test('a string stays in one row while the cluster has older nodes', () => {
   const redis = new MemoryRedis()
   redis.mayPageStrings = false
