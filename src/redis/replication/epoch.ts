@@ -10,7 +10,7 @@ import type { RedisDb } from '../../store/redis/db.ts'
 import { type BatchName, noBatch, type Parcel } from '../../store/redis/entry.ts'
 import { pagesVersion } from '../data/pages.ts'
 import type { ExecutionLimits, OnFault } from '../types.ts'
-import type { EpochStart, TurnInput, TurnOutput } from './executor.ts'
+import type { EpochStart, TurnInput, TurnOutput } from './turns.ts'
 import { type Channel, encodeOperation, pauseVersion, type StreamHello } from './messages.ts'
 import type { Apps } from './spaces.ts'
 

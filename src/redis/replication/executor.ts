@@ -3,14 +3,14 @@
  * most one log entry, with the changed rows and the answers to the batches that changed them. It
  * does no I/O of its own; a node runs it in a thread (thread.ts).
  */
-import { isDamageError } from '../../store/damage/damage.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import { Reader } from '../../store/redis/codec.ts'
-import { encodeRedisEntry, type Parcel } from '../../store/redis/entry.ts'
+import { encodeRedisEntry } from '../../store/redis/entry.ts'
 import { execute, expireIfDue, type Outcome, sweep } from '../execute.ts'
 import { ScriptEngines } from '../lua/engines.ts'
 import { encodeReply, nullArray } from '../reply.ts'
 import type { Args, ExecutionLimits, OnFault, Request } from '../types.ts'
+import { Answers } from './answers.ts'
 import { type AppQueue, AppQueues } from './app-queues.ts'
 import { type ContextPorts, RequestContext } from './context.ts'
 import { Interests, type Waiter } from './interests.ts'
@@ -20,12 +20,13 @@ import {
   fenceId,
   type Operation,
   type Publication,
-  pauseId,
   readOperation,
 } from './messages.ts'
 import { Overlay, type StoredRows } from './overlay.ts'
-import { type Apps, Spaces } from './spaces.ts'
+import { bytesOf, checkAnswerSize, errors, explainFullDisk, Refusal, replyToFailure } from './refusals.ts'
+import { Spaces } from './spaces.ts'
 import { Sweeper } from './sweeper.ts'
+import type { EpochStart, TurnInput, TurnOutput } from './turns.ts'
 
 export interface ExecutorPorts extends ContextPorts {
   readonly stored: StoredRows
@@ -37,63 +38,17 @@ export interface ExecutorPorts extends ContextPorts {
   readonly onFault: OnFault
 }
 
-export interface EpochStart {
-  readonly epoch: number
-  /** The time of the last entry. */
-  readonly nowMs: number
-  /** The committed changes that are not on disk yet. */
-  readonly effects: Bytes
-  readonly limits: ExecutionLimits
-  /** A turn ends once its effects and replies reach this size. */
-  readonly turnBytes: number
-}
-
-export interface TurnInput {
-  /** Pairs of a stream and a field with its operations. */
-  readonly messages: Bytes
-  /** More messages follow at once. No command runs, since another app's may be among them. */
-  readonly isPartial: boolean
-  /** Whether all nodes understand `pauseId`. */
-  readonly mayPause: boolean
-  readonly mayPageStrings: boolean
-  /** Given in the first turn, and after a change. */
-  readonly apps: Apps | undefined
-  /** The last entry of this epoch that is on disk; -1 if not even its start is. */
-  readonly durableSequence: number
-  readonly isDiskFull: boolean
-}
-
-export interface TurnOutput {
-  /** Empty if nothing changed. */
-  readonly entry: Bytes
-  /** The last entry so far. */
-  readonly sequence: number
-  /** Answers that are not in the entry. They may depend on every entry up to `sequence`. */
-  readonly parcels: readonly Parcel[]
-  /** When the next turn is due even without messages. */
-  readonly wakeInMs: number
-}
-
 const mib = 1024 * 1024
 /** With a turn's earlier batches, an entry stays below Raft's limit of 8 MiB. */
 const requestBytesMax = 6 * mib
-const replyBytesMax = 64 * mib
 const watchedKeysMax = 100_000
 const turnMsMax = 5
 const sweepRows = 250
 
 const okReply = '+OK\r\n'
-const errors = {
-  disabled: '-ERR Redis is not enabled for this app\r\n',
-  diskFull: "-OOM command not allowed while the leader's disk is full; see fnd status\r\n",
-  internal: "-ERR the command failed and changed nothing; see the leader's log\r\n",
-  writeSize: '-ERR the changes and reply of one command exceed 6 MiB; split it into several\r\n',
-  replySize: '-ERR the reply exceeds 64 MiB; read the data in parts\r\n',
-  watchCount: `-ERR a connection may watch at most ${watchedKeysMax} keys\r\n`,
-}
-
-/** Discards a request's effects, and gives this reply instead. */
-class Refusal extends Error {}
+const writeSizeReply =
+  '-ERR the changes and reply of one command exceed 6 MiB; split it into several\r\n'
+const watchCountReply = `-ERR a connection may watch at most ${watchedKeysMax} keys\r\n`
 
 /** The replies of one batch so far. */
 interface Progress {
@@ -108,6 +63,7 @@ export class Executor {
   readonly #overlay: Overlay
   readonly #spaces: Spaces
   readonly #queues = new AppQueues()
+  readonly #answers = new Answers(this.#queues)
   readonly #interests = new Interests(appId => this.#queues.activate(appId))
   readonly #sweeper = new Sweeper({
     appIds: () => this.#spaces.byApp.keys(),
@@ -118,14 +74,9 @@ export class Executor {
   readonly #startMs: number
   #limits: ExecutionLimits
   #nowMs: number
-  #mayPause = false
   #mayPageStrings = false
   /** When the running work must yield, on the monotonic clock. */
   #deadlineMs = 0
-  /** The answers of this turn by stream, for the entry and for the connections. */
-  #logged = new Map<number, Bytes>()
-  #direct = new Map<number, Bytes>()
-  #replyBytes = 0
   #isTimeLogged = false
 
   constructor({ effects, ...start }: EpochStart, ports: ExecutorPorts) {
@@ -155,7 +106,7 @@ export class Executor {
   }
 
   #accept({ messages, apps, durableSequence, isDiskFull, mayPause }: TurnInput): void {
-    this.#mayPause = mayPause
+    this.#answers.mayPause = mayPause
     this.#overlay.dropDurable(durableSequence)
     // Commands then refuse what may add data, as they do for a full app.
     this.#limits = isDiskFull ? { ...this.#start.limits, appBytes: -1 } : this.#start.limits
@@ -213,14 +164,15 @@ export class Executor {
   readonly #mustYield = (): boolean => this.#isFull || this.#ports.monotonicMs() > this.#deadlineMs
 
   get #isFull(): boolean {
-    return this.#overlay.effectBytes + this.#replyBytes >= this.#start.turnBytes
+    return this.#overlay.effectBytes + this.#answers.bytes >= this.#start.turnBytes
   }
 
   #finishTurn(isDeletion: boolean, nowMs: number): TurnOutput {
     const overlay = this.#overlay
     this.#spaces.save()
+    const logged = this.#answers.takeLogged()
     let entry = ''
-    if (overlay.mark > 0 || this.#logged.size > 0 || this.#isTimeLogged) {
+    if (overlay.mark > 0 || logged.length > 0 || this.#isTimeLogged) {
       const effects = overlay.takeEffects()
       entry = encodeRedisEntry({
         type: 'turn',
@@ -229,13 +181,11 @@ export class Executor {
         nowMs: this.#nowMs,
         isDeletion,
         effects,
-        parcels: [...this.#logged],
+        parcels: logged,
       })
     }
-    const parcels = [...this.#direct]
-    this.#logged = new Map()
-    this.#direct = new Map()
-    this.#replyBytes = 0
+    const parcels = this.#answers.takeDirect()
+    this.#answers.bytes = 0
     this.#isTimeLogged = false
     const hasWork = this.#queues.next(this.#interests.hasReady) !== undefined
     const wakeAtMs = hasWork ? nowMs : Math.min(this.#sweeper.dueMs, this.#interests.nextDeadlineMs)
@@ -284,7 +234,7 @@ export class Executor {
     progress.hasEffects ||= hasEffects
     progress.replies.push(outcome.reply)
     for (const publication of publications) progress.publications.push(publication)
-    this.#replyBytes += bytes
+    this.#answers.bytes += bytes
     return outcome
   }
 
@@ -313,7 +263,7 @@ export class Executor {
     if (keys.length === 0)
       throw new Refusal("-ERR wrong number of arguments for 'watch' command\r\n")
     const watch = this.#interests.watch(stream, batch)
-    if (watch.keys.size + keys.length > watchedKeysMax) throw new Refusal(errors.watchCount)
+    if (watch.keys.size + keys.length > watchedKeysMax) throw new Refusal(watchCountReply)
     // A key that has already expired must not trip the new watch.
     for (const key of keys) expireIfDue(context, key)
     for (const key of context.changedKeys.splice(0)) this.#interests.changed(batch.appId, key)
@@ -339,27 +289,18 @@ export class Executor {
     try {
       outcome = context.atomically(() => {
         const result = work(context)
-        const bytes = ('reply' in result ? result.reply.length : 0) + bytesOf(context.publications)
-        if (bytes > replyBytesMax) throw new Refusal(errors.replySize)
+        const bytes = checkAnswerSize(result, context)
         const loggedBytes = overlay.mark > mark ? overlay.effectBytes - effectBytes + bytes : 0
-        if (loggedBytes > requestBytesMax) throw new Refusal(errors.writeSize)
+        if (loggedBytes > requestBytesMax) throw new Refusal(writeSizeReply)
         return result
       })
     } catch (error) {
-      if (isDamageError(error)) outcome = { reply: `-ERR ${error.message}\r\n` }
-      else if (error instanceof Refusal) outcome = { reply: error.message }
-      else {
-        this.#ports.onFault(error, operation, appId)
-        outcome = { reply: errors.internal }
-      }
+      outcome = { reply: replyToFailure(error, this.#ports.onFault, operation, appId) }
     }
     this.#spaces.touch(rows)
     this.#isTimeLogged ||= context.isTimeLogged
     for (const key of context.changedKeys) this.#interests.changed(appId, key)
-    if (this.#limits.appBytes < 0 && 'reply' in outcome && outcome.reply.startsWith('-OOM')) {
-      outcome = { reply: errors.diskFull }
-    }
-    return { outcome, publications: context.publications }
+    return { outcome: explainFullDisk(outcome, context), publications: context.publications }
   }
 
   /**
@@ -415,18 +356,8 @@ export class Executor {
     const { replies, publications, hasEffects } = progress
     const isWatching = batch !== undefined && this.#isWatching(stream, batch)
     const id = batch?.id ?? fenceId
-    const answers = hasEffects ? this.#logged : this.#direct
     const answer = encodeAnswer({ id, isWatching, replies, publications, retry })
-    answers.set(stream, (answers.get(stream) ?? '') + answer)
-    if (batch === undefined || !this.#mayPause) return
-    if (!this.#queues.activate(batch.appId).countReply(stream, answer.length)) return
-    const pause = encodeAnswer({
-      ...newProgress([]),
-      id: pauseId,
-      isWatching,
-      retry: [batch.appId],
-    })
-    answers.set(stream, answers.get(stream) + pause)
+    this.#answers.add(stream, answer, hasEffects, batch?.appId)
   }
 
   #sweepApp(appId: string): boolean | undefined {
@@ -441,12 +372,6 @@ export class Executor {
 
 function newProgress(replies: Bytes[], hasEffects = false): Progress {
   return { replies, publications: [], hasEffects }
-}
-
-function bytesOf(publications: readonly Publication[]): number {
-  let bytes = 0
-  for (const { channel, message } of publications) bytes += channel.length + message.length + 8
-  return bytes
 }
 
 function isSameWait(a: Waiter, b: Waiter): boolean {

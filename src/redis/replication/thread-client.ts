@@ -3,7 +3,7 @@ import { startThread } from '../../base/thread.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { OnFault } from '../types.ts'
 import type { ExecutorThread, ThreadEvents } from './epoch.ts'
-import type { EpochStart } from './executor.ts'
+import type { EpochStart } from './turns.ts'
 import { type FromThread, failedCount, type ToThread } from './thread-messages.ts'
 import { executorThreadUrl } from './thread-source.ts'
 

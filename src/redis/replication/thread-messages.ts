@@ -1,6 +1,6 @@
 /** What the event loop and the executor's thread exchange. */
 import type { Bytes } from '../../store/redis/codec.ts'
-import type { EpochStart, TurnInput, TurnOutput } from './executor.ts'
+import type { EpochStart, TurnInput, TurnOutput } from './turns.ts'
 
 export interface ThreadStart {
   /** The LMDB file. */

@@ -1,0 +1,42 @@
+/** The answers of the executor's current turn. Those with effects travel in its entry. */
+import type { Bytes } from '../../store/redis/codec.ts'
+import type { Parcel } from '../../store/redis/entry.ts'
+import type { AppQueues } from './app-queues.ts'
+import { encodeAnswer, pauseId } from './messages.ts'
+
+export class Answers {
+  /** The size of this turn's replies, including those of the running batch. */
+  bytes = 0
+  /** Whether all nodes understand `pauseId`. */
+  mayPause = false
+  readonly #queues: AppQueues
+  /** By stream. */
+  #logged = new Map<number, Bytes>()
+  #direct = new Map<number, Bytes>()
+
+  constructor(queues: AppQueues) {
+    this.#queues = queues
+  }
+
+  /** With `appId`, the answer counts towards the pause of that app's batches from the stream. */
+  add(stream: number, answer: Bytes, isLogged: boolean, appId?: string): void {
+    const answers = isLogged ? this.#logged : this.#direct
+    answers.set(stream, (answers.get(stream) ?? '') + answer)
+    if (appId === undefined || !this.mayPause) return
+    if (!this.#queues.activate(appId).countReply(stream, answer.length)) return
+    const pause = { id: pauseId, isWatching: false, replies: [], publications: [], retry: [appId] }
+    this.add(stream, encodeAnswer(pause), isLogged)
+  }
+
+  takeLogged(): Parcel[] {
+    const parcels = [...this.#logged]
+    this.#logged = new Map()
+    return parcels
+  }
+
+  takeDirect(): Parcel[] {
+    const parcels = [...this.#direct]
+    this.#direct = new Map()
+    return parcels
+  }
+}

@@ -1,0 +1,42 @@
+/** What the event loop gives the executor, and what it gets back. */
+import type { Bytes } from '../../store/redis/codec.ts'
+import type { Parcel } from '../../store/redis/entry.ts'
+import type { ExecutionLimits } from '../types.ts'
+import type { Apps } from './spaces.ts'
+
+export interface EpochStart {
+  readonly epoch: number
+  /** The time of the last entry. */
+  readonly nowMs: number
+  /** The committed changes that are not on disk yet. */
+  readonly effects: Bytes
+  readonly limits: ExecutionLimits
+  /** A turn ends once its effects and replies reach this size. */
+  readonly turnBytes: number
+}
+
+export interface TurnInput {
+  /** Pairs of a stream and a field with its operations. */
+  readonly messages: Bytes
+  /** More messages follow at once. No command runs, since another app's may be among them. */
+  readonly isPartial: boolean
+  /** Whether all nodes understand `pauseId`. */
+  readonly mayPause: boolean
+  readonly mayPageStrings: boolean
+  /** Given in the first turn, and after a change. */
+  readonly apps: Apps | undefined
+  /** The last entry of this epoch that is on disk; -1 if not even its start is. */
+  readonly durableSequence: number
+  readonly isDiskFull: boolean
+}
+
+export interface TurnOutput {
+  /** Empty if nothing changed. */
+  readonly entry: Bytes
+  /** The last entry so far. */
+  readonly sequence: number
+  /** Answers that are not in the entry. They may depend on every entry up to `sequence`. */
+  readonly parcels: readonly Parcel[]
+  /** When the next turn is due even without messages. */
+  readonly wakeInMs: number
+}
