@@ -53,7 +53,8 @@ export class AppBuffers {
     return this.bytes > this.#deps.limits.appBufferBytes / 4
   }
 
-  get #hasRoom(): boolean {
+  /** Otherwise the app's commands wait until clients have read some replies. */
+  get hasRoom(): boolean {
     return this.outputBytes <= this.#deps.limits.appBufferBytes / 2
   }
 
@@ -70,7 +71,7 @@ export class AppBuffers {
 
   /** Calls `run` once there is room for more replies. */
   whenRoom(run: () => void): void {
-    if (this.#hasRoom) return run()
+    if (this.hasRoom) return run()
     this.#waiting.push(run)
     this.#timer ??= every(
       backgroundClock,
@@ -94,7 +95,7 @@ export class AppBuffers {
       largest.#evict([...largest.holders], reason, () => largest.bytes <= before * keptShare)
       if (largest.bytes === before) break
     }
-    if (this.#timer === undefined || !this.#hasRoom) return
+    if (this.#timer === undefined || !this.hasRoom) return
     this.#timer[Symbol.dispose]()
     this.#timer = undefined
     for (const run of this.#waiting.splice(0)) run()
@@ -108,7 +109,7 @@ export class AppBuffers {
       const stalled = behind.filter(one => one.stalledMs > stalledMsMax && one.backlogBytes >= mean)
       const reason =
         "it read nothing while unread output filled half of the app's buffers (FND_REDIS_MAX_APP_BUFFERS)"
-      this.#evict(stalled, reason, () => this.#hasRoom)
+      this.#evict(stalled, reason, () => this.hasRoom)
       this.settle()
     } catch (cause) {
       this.#deps.onFault(cause, 'Redis connection', this.appId)

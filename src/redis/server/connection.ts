@@ -20,6 +20,7 @@ import {
 } from './client.ts'
 import { Output, type OutputOwner } from './output.ts'
 import { type ParseFailure, type ParserLimits, RequestParser } from './parser.ts'
+import { ReadAhead } from './read-ahead.ts'
 import { localCommands, transactionArities } from './server-commands.ts'
 import { Subscriptions } from './subscriptions.ts'
 import { isForLeader, runMixedTransaction, type Transaction, WatchedKeys } from './transactions.ts'
@@ -53,6 +54,7 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
   isClosed = false
   readonly #transport: Transport
   readonly #output: Output
+  readonly #readAhead: ReadAhead
   readonly #parser = new RequestParser(anonymousLimits)
   readonly #limits: ParserLimits
   #session: Session | undefined
@@ -79,6 +81,7 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
     this.subscriptions = new Subscriptions(server.pubsub, this)
     this.#buffers = server.buffers.of('')
     this.#output = new Output(transport, server.share, this.#buffers, this)
+    this.#readAhead = new ReadAhead(transport, this.#output, () => this.#wake())
     this.#limits = { argumentBytes: server.config.valueBytes, requestBytes: 16 * 2 ** 20 }
     this.#buffers.holders.add(this)
     transport.receiver = this
@@ -132,6 +135,8 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
       if (last !== undefined) this.#output.add(encodeReply(last, this.protocol))
       this.#logOut()
       this.#output.end()
+      // A client may read only once it has sent everything. The rest of its input is dropped.
+      this.#transport.resume()
     })
   }
 
@@ -262,13 +267,23 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
     if (this.appId !== this.#buffers.appId && this.appId !== '') this.#moveBuffers()
     const readAhead = this.#buffers.isCrowded ? crowdedBytesMax : unreadBytesMax
     const unreadMax = this.appId === '' ? anonymousLimits.requestBytes : readAhead
-    if (!needsInput && this.#parser.unreadBytes > unreadMax) this.#transport.pause()
-    else this.#transport.resume()
+    const unreadBytes = needsInput ? 0 : this.#parser.unreadBytes
+    const isOutputFull = this.appId !== '' && (this.#isBacklogged || !this.#buffers.hasRoom)
+    this.#readAhead.regulate(unreadBytes > unreadMax, isOutputFull)
+    const pipelineMax = unreadBytesMax + this.server.config.appBufferBytes / 2
+    if (unreadBytes > pipelineMax && this.#isBacklogged) return this.#refusePipeline(pipelineMax)
     const held = this.#held === undefined || 'failure' in this.#held ? 0 : sizeOf(this.#held)
     const commands = held + (this.#batch?.bytes ?? 0) + (this.#transaction?.bytes ?? 0)
     const kept = this.#runningBytes + this.#watched.bytes + this.subscriptions.bytes
     this.#chargeInput(this.#parser.heldBytes + commands + kept)
     this.#buffers.settle()
+  }
+
+  /** No command is running, so the error is the reply to the first one that has not run. */
+  #refusePipeline(bytes: number): void {
+    this.server.countLimit('pipeline')
+    const what = `over ${bytes} bytes of commands waited behind unread replies, and did not run`
+    this.close(error(`ERR ${what}; send shorter pipelines, or raise FND_REDIS_MAX_APP_BUFFERS`))
   }
 
   #chargeInput(bytes: number): void {

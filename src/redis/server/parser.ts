@@ -18,12 +18,18 @@ export type ParseFailure =
 export const argumentOverhead = 16
 const inlineBytesMax = 64 * 1024
 const headerBytesMax = 32
+/** Input beyond this stays in pieces, since joining them copies all that is unread. */
+const joinedBytesMax = 256 * 1024
+const pieceOverhead = 64
 const [star, dollar, zero, carriageReturn, lineFeed] = [42, 36, 48, 13, 10]
 
 export class RequestParser {
   limits: ParserLimits
   #text: Bytes = ''
   #at = 0
+  /** The input that follows `#text`. */
+  #pieces: Bytes[] = []
+  #pieceBytes = 0
   /** Undefined while a request that is too large is being skipped. */
   #args: Bytes[] | undefined
   #argsLeft = 0
@@ -36,37 +42,59 @@ export class RequestParser {
   }
 
   get unreadBytes(): number {
+    return this.#joinedBytes + this.#pieceBytes
+  }
+
+  get #joinedBytes(): number {
     return this.#text.length - this.#at
   }
 
   /** The unread bytes, and those of the request that is not complete. */
   get heldBytes(): number {
-    if (this.#argsLeft === 0 || this.#args === undefined) return this.unreadBytes
-    return this.unreadBytes + this.#requestBytes - Math.max(0, this.#bulkBytes)
+    const bytes = this.unreadBytes + this.#pieces.length * pieceOverhead
+    if (this.#argsLeft === 0 || this.#args === undefined) return bytes
+    return bytes + this.#requestBytes - Math.max(0, this.#bulkBytes)
   }
 
   /** Drops the input of a connection that is closed. */
   clear(): void {
     this.#text = ''
     this.#at = 0
+    this.#pieces = []
+    this.#pieceBytes = 0
     this.#args = undefined
   }
 
   feed(text: Bytes): void {
-    this.#text = this.unreadBytes === 0 ? text : this.#text.slice(this.#at) + text
-    this.#at = 0
+    if (this.#pieces.length === 0 && this.#joinedBytes < joinedBytesMax) return this.#join(text)
+    this.#pieces.push(text)
+    this.#pieceBytes += text.length
   }
 
   /** Returns undefined until a whole request has arrived. */
   next(): Args | ParseFailure | undefined {
     for (;;) {
-      if (this.unreadBytes === 0) {
-        this.feed('')
-        return undefined
-      }
+      const result = this.#readJoined()
+      if (result !== undefined) return result
+      const piece = this.#pieces.shift()
+      if (piece === undefined) return undefined
+      this.#pieceBytes -= piece.length
+      this.#join(piece)
+    }
+  }
+
+  #join(text: Bytes): void {
+    this.#text = this.#joinedBytes === 0 ? text : this.#text.slice(this.#at) + text
+    this.#at = 0
+  }
+
+  #readJoined(): Args | ParseFailure | undefined {
+    while (this.#joinedBytes > 0) {
       const result = this.#argsLeft === 0 ? this.#readStart() : this.#readArgument()
       if (result !== 'more') return result
     }
+    this.#join('')
+    return undefined
   }
 
   #readStart(): Args | ParseFailure | 'more' | undefined {
@@ -97,11 +125,11 @@ export class RequestParser {
       }
     }
     if (this.#args === undefined) {
-      const skipped = Math.min(this.#bulkBytes, this.unreadBytes)
+      const skipped = Math.min(this.#bulkBytes, this.#joinedBytes)
       this.#at += skipped
       this.#bulkBytes -= skipped
     }
-    if (this.unreadBytes < this.#bulkBytes + 2) return undefined
+    if (this.#joinedBytes < this.#bulkBytes + 2) return undefined
     const end = this.#at + this.#bulkBytes
     if (!this.#isLineEnd(end)) return malformed('expected CRLF after a bulk string')
     this.#args?.push(this.#text.slice(this.#at, end))
@@ -144,7 +172,7 @@ export class RequestParser {
 
   #readInline(): Args | ParseFailure | 'more' | undefined {
     const end = this.#text.indexOf('\n', this.#at)
-    const length = end < 0 ? this.unreadBytes : end - this.#at
+    const length = end < 0 ? this.#joinedBytes : end - this.#at
     if (length > Math.min(inlineBytesMax, this.limits.requestBytes)) {
       return malformed('too big inline request')
     }

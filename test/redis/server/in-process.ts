@@ -15,6 +15,7 @@ export class FakeSocket implements Transport {
   progress = 0
   received = ''
   isClosed = false
+  isPaused = false
   #unread: PromiseWithResolvers<void> | undefined
   #isReading = true
   #onChange = () => {}
@@ -30,9 +31,13 @@ export class FakeSocket implements Transport {
     return this.#unread?.promise
   }
 
-  pause(): void {}
+  pause(): void {
+    this.isPaused = true
+  }
 
-  resume(): void {}
+  resume(): void {
+    this.isPaused = false
+  }
 
   end(): void {
     if (this.#isReading) this.destroy()

@@ -88,6 +88,24 @@ describe('buffers', () => {
     expect((await replies)?.match(/:\d+/g)?.slice()).toEqual(times(20, at => `:${at + 1}`))
   })
 
+  test('a client that sends all before it reads gets its replies, or an error after some', async () => {
+    await using node = await openService(limits)
+    const sendThenRead = async (key: string, count: number) => {
+      const client = (await node.connect('a')).setReading(false)
+      for (let sent = 0; sent < count; sent++) {
+        await until(() => !client.isPaused, 'the node reads')
+        client.send(['ECHO', page], ['INCR', key])
+      }
+      client.send('QUIT').setReading(true)
+      await until(() => client.isClosed)
+      return client.received.match(/^[:-].*/gm)?.slice() ?? []
+    }
+    expect(await sendThenRead('fits', 10)).toEqual(times(10, at => `:${at + 1}`))
+    const replies = await sendThenRead('long', 20)
+    expect(replies.pop()).toMatch(/^-ERR .* did not run; send shorter pipelines/)
+    expect(await (await node.connect('a')).call('INCRBY long 0')).toBe(`${replies.at(-1)}\r\n`)
+  })
+
   test('a message counts once, however many subscribers have yet to read it', async () => {
     await using node = await openService(limits)
     const subscribers = await node.connectMany('a', 30)
