@@ -1,5 +1,6 @@
 /** The interfaces between Redis connections, the leader that executes, and the commands. */
 import type { Bytes } from '../store/redis/codec.ts'
+import type { WorkLimits } from './data/work.ts'
 
 /** A command's name and its arguments, as the client sent them. */
 export type Args = readonly Bytes[]
@@ -58,6 +59,7 @@ export interface ExecutionContext {
   readonly counters: KeyCounters
   /** Whether every node can read a string that lies in pages. */
   readonly mayPageStrings: boolean
+  readonly work: WorkLimits
   /** The size of all the app's rows. */
   usedBytes(): number
   random(): number

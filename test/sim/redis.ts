@@ -4,8 +4,11 @@
  */
 import { FndError } from '../../src/base/errors.ts'
 import type { Member } from '../../src/raft/driver.ts'
+import { trialWork } from '../../src/redis/data/work.ts'
+import { ScriptEngines } from '../../src/redis/lua/engines.ts'
 import type { ExecutorThread, ThreadEvents } from '../../src/redis/replication/epoch.ts'
-import { Executor } from '../../src/redis/replication/executor.ts'
+import { Executor, type ExecutorPorts } from '../../src/redis/replication/executor.ts'
+import { runLong } from '../../src/redis/replication/long/run.ts'
 import { type Channel, pauseVersion } from '../../src/redis/replication/messages.ts'
 import { RedisReplica } from '../../src/redis/replication/replica.ts'
 import type { EpochStart } from '../../src/redis/replication/turns.ts'
@@ -110,6 +113,8 @@ export class SimRedis implements RedisRecords {
       scheduler: process,
       limits,
       turnBytes: prng.pick([1, 200, 500_000]),
+      // With a third of the seeds, most writes are long requests.
+      trialWork: world.seed % 16 > 10 ? { ...trialWork, writtenRows: prng.below(3) } : trialWork,
       apps: () => apps,
       clusterVersion: () => pauseVersion,
       isDiskFull: () => !log.hasRoom(),
@@ -164,7 +169,7 @@ export class SimRedis implements RedisRecords {
     world.count('redis: epoch')
     let running = noBatch
     let isStopped = false
-    const executor = new Executor(start, {
+    const ports: ExecutorPorts = {
       stored: disk.redis,
       wallMs: () => 1e12 + world.nowMs + this.#skewMs,
       monotonicMs: () => process.monotonicMs(),
@@ -174,8 +179,15 @@ export class SimRedis implements RedisRecords {
         if (batch > 0) running = { stream, batch }
       },
       onFault: error => world.fail(`a command failed: ${(error as Error).stack}`),
-    })
+    }
+    const executor = new Executor(start, ports)
     return {
+      runLong: input => {
+        world.count('redis: long request')
+        process.after(prng.exponential(2), () => {
+          if (!isStopped) events.longResult(runLong(input, ports, new ScriptEngines()))
+        })
+      },
       post: input => {
         process.after(prng.exponential(0.2), () => {
           if (isStopped) return

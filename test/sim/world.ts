@@ -20,6 +20,7 @@ interface Event {
 }
 
 export class World {
+  readonly seed: number
   readonly prng: Prng
   readonly isVerbose: boolean
   /** How often each fault was injected and each branch taken. */
@@ -39,6 +40,7 @@ export class World {
   #hashB = 0x1234567
 
   constructor(seed: number, isVerbose: boolean) {
+    this.seed = seed
     this.prng = new Prng(seed)
     this.isVerbose = isVerbose
   }

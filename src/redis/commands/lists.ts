@@ -94,8 +94,8 @@ const ltrim: Command = (db, [, key, startText, stopText]) => {
   const [offset, count] = sliceOf(start, stop, list.size)
   if (count === 0) db.remove(db.open(key, 'list'))
   else {
-    list.pop(offset, false)
-    list.pop(list.size - count, true)
+    list.drop(offset, false)
+    list.drop(list.size - count, true)
     list.save()
   }
   return ok
@@ -113,9 +113,10 @@ const lrem: Command = (db, [, key, countText, value]) => {
     for (; removed < most; removed++) {
       const at = count < 0 ? items.lastIndexOf(value) : items.indexOf(value)
       if (at < 0) break
-      items.splice(at, 1)
+      list.release(items.splice(at, 1))
     }
     if (removed > before) changed.push(chunk)
+    else list.release(items)
     if (removed === most) break
   }
   if (removed === 0) return 0

@@ -9,10 +9,8 @@ import type { Args } from '../types.ts'
 import { type Command, integer, type Words, withSubcommands } from './arguments.ts'
 import { definitionOf, needsSpace, outOfMemory, runCommand, withoutBlocking } from './dispatch.ts'
 
-/** Scripts may take 100 ns for each step that is allowed, and at least this long. */
-const leastTimeMs = 5000
 /** Scripts may exceed the app's limit by this factor, so that a full job queue can be emptied. */
-const overdraftFactor = 1.1
+export const overdraftFactor = 1.1
 
 /** The scripting commands of one request. A script's text is a row, beside one that marks it. */
 export class Scripts {
@@ -26,8 +24,8 @@ export class Scripts {
   }
 
   private get budget(): Budget {
-    const { limits } = this.db.context
-    const timeMs = Math.max(leastTimeMs, limits.scriptSteps / 10_000)
+    const { limits, work } = this.db.context
+    const timeMs = Math.max(work.scriptMs, limits.scriptSteps / 10_000)
     this.startedBudget ??= { limits, steps: 0, deadlineMs: performance.now() + timeMs }
     return this.startedBudget
   }

@@ -14,7 +14,7 @@ const flush: Command = (db, words) => {
 function publish(isSharded: boolean): Command {
   return (db, [, channel, message]) => {
     db.checkValueSize(message.length)
-    db.store.chargeEffect(channel.length + message.length)
+    db.store.chargeMessage(channel.length + message.length)
     return db.context.publish(channel, message, isSharded)
   }
 }

@@ -58,7 +58,7 @@ export class Keyspace {
 
   constructor(context: ExecutionContext) {
     this.context = context
-    this.store = new Store(context.rows)
+    this.store = new Store(context.rows, context.work)
     this.nowMs = context.nowMs
     const totals = decodeTotals(this.store.get(totalsRow))
     this.generation = totals.generation

@@ -11,13 +11,19 @@ export interface Chunk {
 /** A push rewrites a chunk, so chunks are small. */
 const mostItems = 32
 const mostBytes = 1024
+/** What an item takes in memory beside its bytes. */
+const itemOverhead = 32
 const firstPosition = 2 ** 52
 /** The room between new chunks, for the halves of those that split. */
 const stride = 256
 
+function bytesOf(items: readonly Bytes[]): number {
+  return items.reduce((sum, item) => sum + item.length, 0)
+}
+
 function isOverfull(items: readonly Bytes[]): boolean {
   if (items.length <= 1) return false
-  return items.length > mostItems || items.reduce((sum, item) => sum + item.length, 0) > mostBytes
+  return items.length > mostItems || bytesOf(items) > mostBytes
 }
 
 /** A list in chunks. The head has the outermost positions, so the ends need no search. */
@@ -57,13 +63,15 @@ export class List {
   /** The chunks from one end. Only the outermost may be empty. */
   *chunks(isFromRight: boolean): Generator<Chunk> {
     if (this.size === 0) return
-    yield this.read(isFromRight ? this.right : this.left)
+    const first = this.read(isFromRight ? this.right : this.left)
+    this.db.store.charge(0, first.items.length * itemOverhead)
+    yield first
     const start = uint56(this.left + (isFromRight ? 0 : 1))
     const end = uint56(this.right + (isFromRight ? 0 : 1))
     const { db } = this
     for (const [key, value] of db.store.range(db.membersOf(this.head), start, end, isFromRight)) {
       const items = unpack(value)
-      db.store.charge(items.length / 8)
+      db.store.charge(items.length / 8, items.length * itemOverhead)
       yield { position: readUint(key, 0, 7), items }
     }
   }
@@ -97,11 +105,35 @@ export class List {
       changed.push(chunk)
       if (popped.length === wanted) break
     }
-    this.update(changed, -wanted)
+    this.shorten(changed, wanted, isRight)
+    return popped
+  }
+
+  /** Like `pop`, but it does not keep the items in memory. Some must remain. */
+  drop(count: number, isRight: boolean): void {
+    if (count <= 0) return
+    const changed: Chunk[] = []
+    let left = count
+    for (const chunk of this.chunks(isRight)) {
+      const { position, items } = chunk
+      this.release(items)
+      changed.push({ position, items: isRight ? items.slice(0, -left) : items.slice(left) })
+      left -= items.length
+      if (left <= 0) break
+    }
+    this.shorten(changed, count, isRight)
+  }
+
+  /** Reports items that were read and are not kept. */
+  release(items: readonly Bytes[]): void {
+    this.db.store.release(bytesOf(items) + items.length * itemOverhead)
+  }
+
+  private shorten(changed: readonly Chunk[], count: number, isRight: boolean): void {
+    this.update(changed, -count)
     const reached = (changed.at(-1) as Chunk).position
     if (isRight) this.right = reached
     else this.left = reached
-    return popped
   }
 
   /** Writes chunks whose items were changed. At most one of them may have grown. */

@@ -2,58 +2,73 @@ import type { Bytes } from '../../store/redis/codec.ts'
 import type { Rows } from '../types.ts'
 import { after, readUint, uint32 } from './encoding.ts'
 import { Abort } from './failure.ts'
+import { LongWork, type WorkLimits } from './work.ts'
 
 export type Row = readonly [Bytes, Bytes]
 
 const mebibyte = 2 ** 20
-const mostRows = 1_000_000
-const mostReadBytes = 64 * mebibyte
-/** The changes of a request must fit into one log entry. */
-const mostWrittenBytes = 5 * mebibyte
+const mostTrackedRows = 100_000
+const mostPageRows = 100_000
+/** A node publishes the messages of a request in one step. */
+const mostMessageBytes = 5 * mebibyte
 /** What a row or message adds to a log entry beside its content. */
 const effectOverhead = 16
-
-function tooMuch(what: string): never {
-  const advice = 'Nothing was changed. Work in smaller parts, with SCAN, COUNT or LIMIT'
-  throw new Abort(`ERR the request ${what}. ${advice}`)
-}
 
 /** The rows as one request sees them. It ends a request that reads or writes too much. */
 export class Store {
   private readonly rows: Rows
+  private readonly limits: WorkLimits
   private steps = 0
   private readBytes = 0
+  private writtenRows = 0
   private writtenBytes = 0
+  private messageBytes = 0
   /** A row that is written again counts once. Small requests are spared this bookkeeping. */
   private writtenSizes: Map<Bytes, number> | undefined
 
-  constructor(rows: Rows) {
+  constructor(rows: Rows, limits: WorkLimits) {
     this.rows = rows
+    this.limits = limits
+  }
+
+  private tooMuch(what: string): never {
+    if (this.limits.isTrial) throw new LongWork()
+    const advice = 'Nothing was changed. Work in smaller parts, with SCAN, COUNT or LIMIT'
+    throw new Abort(`ERR the request ${what}. ${advice}`)
   }
 
   /** Counts work. A step is about the cost of reading one row. */
   charge(steps: number, bytes = 0): void {
+    const { limits } = this
     this.steps += steps
     this.readBytes += bytes
-    if (this.steps > mostRows) tooMuch(`visits more than ${mostRows} rows`)
-    if (this.readBytes > mostReadBytes) tooMuch(`reads more than ${mostReadBytes} bytes`)
+    if (this.steps > limits.steps) this.tooMuch(`visits more than ${limits.steps} rows`)
+    if (this.readBytes > limits.readBytes) this.tooMuch(`reads more than ${limits.readBytes} bytes`)
+  }
+
+  /** Bytes that were read and are not kept cost time, but no memory. */
+  release(bytes: number): void {
+    this.charge(bytes / 1024, -bytes)
   }
 
   private chargeWrite(key: Bytes, valueBytes: number): void {
-    const size = key.length + valueBytes
+    const { writtenRows, writtenBytes } = this.limits
+    const size = key.length + valueBytes + effectOverhead
     if (this.writtenBytes > mebibyte / 4) {
       this.writtenSizes ??= new Map()
       this.writtenBytes -= this.writtenSizes.get(key) ?? 0
-      this.writtenSizes.set(key, size + effectOverhead)
+      if (this.writtenSizes.size < mostTrackedRows || this.writtenSizes.has(key))
+        this.writtenSizes.set(key, size)
     }
-    this.chargeEffect(size)
+    this.writtenBytes += size
+    if (++this.writtenRows > writtenRows) this.tooMuch(`writes more than ${writtenRows} rows`)
+    if (this.writtenBytes > writtenBytes) this.tooMuch(`writes more than ${writtenBytes} bytes`)
   }
 
-  /** Counts bytes that go into the log. */
-  chargeEffect(bytes: number): void {
-    this.writtenBytes += bytes + effectOverhead
-    if (this.writtenBytes > mostWrittenBytes) {
-      tooMuch(`writes more than ${mostWrittenBytes} bytes`)
+  chargeMessage(bytes: number): void {
+    this.messageBytes += bytes + effectOverhead
+    if (this.messageBytes > mostMessageBytes) {
+      this.tooMuch(`publishes more than ${mostMessageBytes} bytes`)
     }
   }
 
@@ -112,7 +127,7 @@ export class Store {
     let bytes = 0
     for (const row of this.range(prefix, uint32(cursor))) {
       const hash = readUint(row[0], 0, 4)
-      const isFull = rows.length >= Math.min(count, mostRows / 10) || bytes > 16 * mebibyte
+      const isFull = rows.length >= Math.min(count, mostPageRows) || bytes > 16 * mebibyte
       if (isFull && hash !== previous) return { cursor: hash, rows }
       previous = hash
       bytes += row[1].length

@@ -150,10 +150,11 @@ export class Stream {
     if (count < Math.min(unit, this.size) || this.size === 0) return 0
     const prefix = this.prefix('e')
     const rows = this.db.store.range(prefix, '', id === undefined ? undefined : encodeId(id))
-    const keys = take(
-      rows.map(([key]) => key),
-      count,
-    )
+    const keys: Bytes[] = []
+    for (const [key, value] of rows) {
+      this.db.store.release(value.length)
+      if (keys.push(key) >= count) break
+    }
     if (keys.length < this.size) keys.length -= keys.length % unit
     for (const key of keys) this.db.store.delete(prefix + key)
     this.head.count -= keys.length

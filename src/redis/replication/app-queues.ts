@@ -121,11 +121,11 @@ export class AppQueues {
     return app
   }
 
-  /** Returns the app whose turn it is, among those with batches or with other work. */
-  next(hasOtherWork: (appId: string) => boolean): AppQueue | undefined {
+  /** Returns the app whose turn it is, among those that have work. */
+  next(hasWork: (app: AppQueue) => boolean): AppQueue | undefined {
     let least: AppQueue | undefined
     for (const app of this.#active) {
-      if (!app.hasBatches && !hasOtherWork(app.appId)) this.#active.delete(app)
+      if (!hasWork(app)) this.#active.delete(app)
       else if (least === undefined || app.usedMs < least.usedMs) least = app
     }
     return least

@@ -1,6 +1,7 @@
 /** What commands see of the executor during one request. */
 
 import type { Bytes } from '../../store/redis/codec.ts'
+import type { WorkLimits } from '../data/work.ts'
 import type { ExecutionContext, ExecutionLimits, KeyCounters } from '../types.ts'
 import type { Publication } from './messages.ts'
 import type { Overlay } from './overlay.ts'
@@ -11,22 +12,28 @@ export interface ContextPorts {
   countSubscribers(appId: string, channel: Bytes, isSharded: boolean): number
 }
 
+type Undoable = Pick<Overlay, 'mark' | 'undo'>
+
 export class RequestContext implements ExecutionContext {
   readonly appId: string
   readonly rows: Space
   readonly nowMs: number
   readonly limits: ExecutionLimits
   readonly mayPageStrings: boolean
+  work: WorkLimits
   /** Undefined stands for all keys. */
   readonly changedKeys: (Bytes | undefined)[] = []
   readonly publications: Publication[] = []
   isTimeLogged = false
-  readonly #overlay: Overlay
+  readonly #overlay: Undoable
   readonly #ports: ContextPorts
 
   constructor(
-    request: Pick<RequestContext, 'appId' | 'rows' | 'nowMs' | 'limits' | 'mayPageStrings'>,
-    overlay: Overlay,
+    request: Pick<
+      RequestContext,
+      'appId' | 'rows' | 'nowMs' | 'limits' | 'mayPageStrings' | 'work'
+    >,
+    overlay: Undoable,
     ports: ContextPorts,
   ) {
     this.appId = request.appId
@@ -34,6 +41,7 @@ export class RequestContext implements ExecutionContext {
     this.nowMs = request.nowMs
     this.limits = request.limits
     this.mayPageStrings = request.mayPageStrings
+    this.work = request.work
     this.#overlay = overlay
     this.#ports = ports
   }
@@ -69,7 +77,8 @@ export class RequestContext implements ExecutionContext {
 
   atomically<T>(work: () => T): T {
     const { mark } = this.#overlay
-    const { bytes } = this.rows
+    const { bytes, counters } = this.rows
+    const { hits, misses, expired, writes } = counters
     const changedCount = this.changedKeys.length
     const publishedCount = this.publications.length
     try {
@@ -77,6 +86,7 @@ export class RequestContext implements ExecutionContext {
     } catch (error) {
       this.#overlay.undo(mark)
       this.rows.bytes = bytes
+      Object.assign(counters, { hits, misses, expired, writes })
       this.changedKeys.length = changedCount
       this.publications.length = publishedCount
       throw error

@@ -9,20 +9,25 @@ import { field, toBuffer, uint } from '../../store/redis/codec.ts'
 import type { RedisDb } from '../../store/redis/db.ts'
 import { type BatchName, noBatch, type Parcel } from '../../store/redis/entry.ts'
 import { pagesVersion } from '../data/pages.ts'
+import type { WorkLimits } from '../data/work.ts'
 import type { ExecutionLimits, OnFault } from '../types.ts'
-import type { EpochStart, TurnInput, TurnOutput } from './turns.ts'
+import type { LongInput, LongResult } from './long/run.ts'
 import { type Channel, encodeOperation, pauseVersion, type StreamHello } from './messages.ts'
 import type { Apps } from './spaces.ts'
+import type { EpochStart, TurnInput, TurnOutput } from './turns.ts'
 
 export interface ExecutorThread {
   /** Runs one turn, whose output arrives in a later turn of the event loop. */
   post(input: TurnInput): void
+  /** Runs a long request beside the turns. */
+  runLong(input: LongInput): void
   /** Returns the batch that was running. */
   stop(): BatchName
 }
 
 export interface ThreadEvents {
   output(output: TurnOutput): void
+  longResult(result: LongResult): void
   died(reason: string): void
 }
 
@@ -33,6 +38,7 @@ export interface EpochDeps {
   readonly limits: ExecutionLimits
   /** See `EpochStart`. */
   readonly turnBytes: number
+  readonly trialWork: WorkLimits
   readonly apps: () => Apps
   readonly isDiskFull: () => boolean
   readonly startThread: (start: EpochStart, events: ThreadEvents) => ExecutorThread
@@ -56,6 +62,7 @@ export class Epoch {
   /** Confirmed answers that wait for an entry, in order. */
   readonly #held: TurnOutput[] = []
   readonly #messages: Bytes[] = []
+  #longResults: LongResult[] | undefined
   #hasNewApps = true
   #isDue = true
   #isBusy = false
@@ -68,15 +75,19 @@ export class Epoch {
 
   /** Must be created while the epoch has only its `begin` entry. `appsChanged` starts it. */
   constructor(deps: EpochDeps, onEnd: (failed: BatchName) => void) {
-    const { db, limits, turnBytes } = deps
+    const { db, limits, turnBytes, trialWork } = deps
     const { epoch, nowMs } = db.position
     this.number = epoch
     this.#deps = deps
     this.#onEnd = onEnd
     this.#thread = deps.startThread(
-      { epoch, nowMs, effects: db.unwrittenEffects(), limits, turnBytes },
+      { epoch, nowMs, effects: db.unwrittenEffects(), limits, turnBytes, trialWork },
       {
         output: output => this.#contain(() => this.#handleOutput(output)),
+        longResult: result => {
+          this.#longResults = [...(this.#longResults ?? []), result]
+          this.#wake()
+        },
         died: reason => this.#handleDeath(reason),
       },
     )
@@ -168,12 +179,15 @@ export class Epoch {
     this.#thread.post({
       messages,
       isPartial: this.#isDue,
-      mayPause: clusterVersion() >= pauseVersion,
       mayPageStrings: clusterVersion() >= pagesVersion,
+      isUpgraded: clusterVersion() >= pauseVersion,
       apps: this.#hasNewApps ? apps() : undefined,
       durableSequence: durable.epoch === this.number ? durable.sequence : -1,
       isDiskFull: isDiskFull(),
+      isWriteBehind: db.isWriteBehind,
+      longResults: this.#longResults,
     })
+    this.#longResults = undefined
     this.#hasNewApps = false
   }
 
@@ -190,6 +204,9 @@ export class Epoch {
     if (output.entry !== '') this.#propose(output)
     else if (output.parcels.length > 0) this.#unconfirmed.push(output)
     this.#confirm()
+    if (output.longInputs !== undefined && !this.#isOver) {
+      for (const input of output.longInputs) this.#thread.runLong(input)
+    }
     this.#pump()
   }
 

@@ -6,27 +6,38 @@
 import type { Bytes } from '../../store/redis/codec.ts'
 import { Reader } from '../../store/redis/codec.ts'
 import { encodeRedisEntry } from '../../store/redis/entry.ts'
-import { execute, expireIfDue, type Outcome, sweep } from '../execute.ts'
+import { entryWork, LongWork } from '../data/work.ts'
+import { execute, type Outcome, sweep } from '../execute.ts'
 import { ScriptEngines } from '../lua/engines.ts'
-import { encodeReply, nullArray } from '../reply.ts'
 import type { Args, ExecutionLimits, OnFault, Request } from '../types.ts'
 import { Answers } from './answers.ts'
 import { type AppQueue, AppQueues } from './app-queues.ts'
 import { type ContextPorts, RequestContext } from './context.ts'
-import { Interests, type Waiter } from './interests.ts'
+import { Interests, isSameWait, type Waiter } from './interests.ts'
+import { LongRequests } from './long/requests.ts'
 import {
   type Batch,
   encodeAnswer,
   fenceId,
+  mayBlock,
   type Operation,
   type Publication,
   readOperation,
 } from './messages.ts'
-import { Overlay, type StoredRows } from './overlay.ts'
-import { bytesOf, checkAnswerSize, errors, explainFullDisk, Refusal, replyToFailure } from './refusals.ts'
-import { Spaces } from './spaces.ts'
+import { Overlay } from './overlay.ts'
+import type { StoredRows } from './ranges.ts'
+import {
+  bytesOf,
+  checkAnswerSize,
+  errors,
+  explainFullDisk,
+  Refusal,
+  replyToFailure,
+} from './refusals.ts'
+import { type Apps, Spaces } from './spaces.ts'
 import { Sweeper } from './sweeper.ts'
 import type { EpochStart, TurnInput, TurnOutput } from './turns.ts'
+import { applyWatches } from './watches.ts'
 
 export interface ExecutorPorts extends ContextPorts {
   readonly stored: StoredRows
@@ -41,14 +52,17 @@ export interface ExecutorPorts extends ContextPorts {
 const mib = 1024 * 1024
 /** With a turn's earlier batches, an entry stays below Raft's limit of 8 MiB. */
 const requestBytesMax = 6 * mib
-const watchedKeysMax = 100_000
 const turnMsMax = 5
 const sweepRows = 250
 
-const okReply = '+OK\r\n'
 const writeSizeReply =
   '-ERR the changes and reply of one command exceed 6 MiB; split it into several\r\n'
-const watchCountReply = `-ERR a connection may watch at most ${watchedKeysMax} keys\r\n`
+
+interface Attempt {
+  /** `long` is the context of a trial that was undone. */
+  readonly outcome: Outcome | { readonly long: RequestContext }
+  readonly publications: readonly Publication[]
+}
 
 /** The replies of one batch so far. */
 interface Progress {
@@ -62,6 +76,7 @@ export class Executor {
   readonly #ports: ExecutorPorts
   readonly #overlay: Overlay
   readonly #spaces: Spaces
+  readonly #long: LongRequests
   readonly #queues = new AppQueues()
   readonly #answers = new Answers(this.#queues)
   readonly #interests = new Interests(appId => this.#queues.activate(appId))
@@ -73,6 +88,7 @@ export class Executor {
   readonly #engines = new ScriptEngines()
   readonly #startMs: number
   #limits: ExecutionLimits
+  #work = entryWork
   #nowMs: number
   #mayPageStrings = false
   /** When the running work must yield, on the monotonic clock. */
@@ -84,6 +100,19 @@ export class Executor {
     this.#ports = ports
     this.#overlay = new Overlay(ports.stored, effects)
     this.#spaces = new Spaces(this.#overlay)
+    this.#long = new LongRequests({
+      overlay: this.#overlay,
+      spaces: this.#spaces,
+      queues: this.#queues,
+      interests: this.#interests,
+      answers: this.#answers,
+      sliceBytes: Math.max(16, start.turnBytes >> 2),
+      addWaiter: waiter => this.#addWaiter(waiter),
+      logTime: () => {
+        this.#isTimeLogged = true
+      },
+      onFault: ports.onFault,
+    })
     this.#limits = start.limits
     this.#nowMs = start.nowMs
     this.#startMs = ports.monotonicMs()
@@ -99,25 +128,37 @@ export class Executor {
     if (!input.isPartial) this.#serveApps()
     ports.onRun(0, 0)
     const endedMs = ports.monotonicMs()
-    for (const { stream, batch, block } of this.#interests.takeOverdue(endedMs)) {
+    for (const { stream, batch, block } of this.#interests.takeOverdue(endedMs, this.#long.holds)) {
       this.#answer(stream, batch, newProgress([block.timeoutReply]))
     }
     return this.#finishTurn(input.isDiskFull, endedMs)
   }
 
-  #accept({ messages, apps, durableSequence, isDiskFull, mayPause }: TurnInput): void {
-    this.#answers.mayPause = mayPause
+  #accept(input: TurnInput): void {
+    const { messages, apps, durableSequence, isDiskFull, isUpgraded } = input
+    this.#answers.mayPause = isUpgraded
+    this.#work = isUpgraded ? this.#start.trialWork : entryWork
     this.#overlay.dropDurable(durableSequence)
     // Commands then refuse what may add data, as they do for a full app.
     this.#limits = isDiskFull ? { ...this.#start.limits, appBytes: -1 } : this.#start.limits
-    for (const appId of apps === undefined ? [] : this.#spaces.setApps(apps)) {
-      this.#interests.changed(appId)
-      this.#engines.drop(appId)
-    }
+    if (apps !== undefined) this.#setApps(apps)
+    this.#long.beginTurn(input)
     for (const reader = new Reader(messages); reader.hasMore; ) {
       const stream = reader.uint()
       const operations = new Reader(reader.field())
       while (operations.hasMore) this.#receive(stream, readOperation(operations))
+    }
+  }
+
+  #setApps(apps: Apps): void {
+    const before = this.#spaces.byApp
+    for (const appId of this.#spaces.setApps(apps)) {
+      this.#interests.changed(appId)
+      this.#engines.drop(appId)
+      this.#long.abandon(appId)
+    }
+    for (const [appId, space] of this.#spaces.byApp) {
+      if (before.get(appId) !== space) this.#long.recover(appId, space)
     }
   }
 
@@ -130,9 +171,11 @@ export class Executor {
     } else if (operation.type === 'leave') {
       for (const app of queues.all) if (app.leave(stream, operation.session)) return
       this.#interests.leave(stream, operation.session)
+      this.#long.leave(stream, operation.session)
     } else {
       for (const app of queues.all) app.endStream(stream)
       this.#interests.leave(stream)
+      this.#long.leave(stream)
       if (operation.type === 'fence') this.#answer(stream, undefined, newProgress([], true))
     }
   }
@@ -143,7 +186,7 @@ export class Executor {
     this.#deadlineMs = startedMs + 2 * turnMsMax
     let nowMs = startedMs
     for (let count = 0; !this.#isFull && nowMs - startedMs <= turnMsMax; count++) {
-      const app = this.#queues.next(this.#interests.hasReady)
+      const app = this.#queues.next(this.#hasWork)
       // Answers leave at the end of the turn, so a slow app starts a turn of its own.
       if (app === undefined || (count > 0 && app.lastMs > turnMsMax)) return
       this.#serve(app)
@@ -153,12 +196,20 @@ export class Executor {
     }
   }
 
+  readonly #hasWork = ({ appId, hasBatches }: AppQueue): boolean =>
+    this.#long.holds(appId)
+      ? this.#long.hasStep(appId)
+      : hasBatches || this.#interests.hasReady(appId)
+
   #serve(app: AppQueue): void {
+    if (this.#long.holds(app.appId)) return this.#long.step(app.appId)
     if (this.#interests.hasReady(app.appId)) return this.#serveWaiters(app.appId)
     const queued = app.take()
     if (queued === undefined) return
-    this.#runBatch(queued.stream, queued.batch)
-    if (queued.hasLeft) this.#interests.leave(queued.stream, queued.batch.session)
+    const { stream, batch, hasLeft } = queued
+    // A client that has left must not take an element.
+    if (!hasLeft || !mayBlock(batch.requests[0])) this.#runBatch(stream, batch)
+    if (hasLeft) this.#interests.leave(stream, batch.session)
   }
 
   readonly #mustYield = (): boolean => this.#isFull || this.#ports.monotonicMs() > this.#deadlineMs
@@ -187,9 +238,11 @@ export class Executor {
     const parcels = this.#answers.takeDirect()
     this.#answers.bytes = 0
     this.#isTimeLogged = false
-    const hasWork = this.#queues.next(this.#interests.hasReady) !== undefined
+    const hasWork = this.#queues.next(this.#hasWork) !== undefined
     const wakeAtMs = hasWork ? nowMs : Math.min(this.#sweeper.dueMs, this.#interests.nextDeadlineMs)
-    return { entry, sequence: overlay.sequence, parcels, wakeInMs: Math.max(0, wakeAtMs - nowMs) }
+    const wakeInMs = Math.min(Math.max(0, wakeAtMs - nowMs), this.#long.wakeInMs)
+    const longInputs = this.#long.takeInputs(this.#limits)
+    return { entry, sequence: overlay.sequence, parcels, wakeInMs, longInputs }
   }
 
   /** Runs requests until one blocks or the turn is over. The client's node sends the rest again. */
@@ -201,36 +254,46 @@ export class Executor {
     }
     const progress = newProgress([])
     for (const request of batch.requests) {
-      // A transaction ends the watch, so it could not be run again if its reply is too long.
-      if (progress.hasEffects && !('command' in request) && this.#isWatching(stream, batch)) break
       const outcome = this.#runRequest(stream, batch, request, progress)
-      if (outcome !== undefined && 'block' in outcome && progress.replies.length === 0) {
-        const { block } = outcome
+      if (outcome !== undefined && !('reply' in outcome) && progress.replies.length === 0) {
         const sinceMs = this.#ports.monotonicMs() - batch.waitedMs
-        interests.addWaiter({ stream, batch, block, sinceMs })
-        const isSame = 'command' in request && request.command === block.retry
-        if (!isSame) this.#answer(stream, batch, progress, block.retry)
+        if ('long' in outcome) this.#long.add({ stream, batch, request, sinceMs }, outcome.long)
+        else this.#addWaiter({ stream, batch, block: outcome.block, sinceMs })
         return this.#serveWaiters(batch.appId)
       }
       this.#serveWaiters(batch.appId)
-      if (outcome === undefined || 'block' in outcome) break
+      if (outcome === undefined || !('reply' in outcome) || this.#long.holds(batch.appId)) break
       if (interests.hasReady(batch.appId) || this.#mustYield()) break
     }
     this.#answer(stream, batch, progress)
+  }
+
+  #addWaiter(waiter: Waiter): void {
+    const { stream, batch, block } = waiter
+    const [request] = batch.requests
+    this.#interests.addWaiter(waiter)
+    const isSame = request !== undefined && 'command' in request && request.command === block.retry
+    if (!isSame) this.#answer(stream, batch, newProgress([]), block.retry)
   }
 
   /** Adds the reply to `progress`. Returns undefined if the request must begin another batch. */
   #runRequest(stream: number, batch: Batch, request: Request, progress: Progress) {
     const { mark } = this.#overlay
     this.#ports.onRun(stream, batch.id)
-    const { outcome, publications } = this.#attempt(batch.appId, 'Redis command', context =>
-      this.#dispatch(context, stream, batch, request),
-    )
-    if ('block' in outcome) return outcome
+    const { outcome, publications } = this.#attempt(batch.appId, 'Redis command', context => {
+      const decided = applyWatches(this.#interests, context, stream, batch, request)
+      if (decided !== undefined) return decided
+      // Only now can the request become a long one, since other threads know no watches.
+      context.work = this.#work
+      return execute(context, request, batch.protocol, this.#engines)
+    })
+    if (!('reply' in outcome)) return outcome
     const hasEffects = this.#overlay.mark > mark
     const bytes = outcome.reply.length + bytesOf(publications)
     // A long reply would otherwise go into the log with the writes before it.
     if (progress.hasEffects && !hasEffects && bytes > mib) return undefined
+    // The watch ends only here, since until here the transaction may have to run again.
+    if ('transaction' in request) this.#interests.unwatch(stream, batch.session)
     progress.hasEffects ||= hasEffects
     progress.replies.push(outcome.reply)
     for (const publication of publications) progress.publications.push(publication)
@@ -238,63 +301,35 @@ export class Executor {
     return outcome
   }
 
-  #dispatch(context: RequestContext, stream: number, batch: Batch, request: Request): Outcome {
-    const interests = this.#interests
-    if ('command' in request) {
-      const { command } = request
-      const name = command[0]?.toLowerCase()
-      if (name === 'watch') return this.#watch(context, stream, batch, command.slice(1))
-      if (name === 'unwatch' && command.length === 1) {
-        interests.unwatch(stream, batch.session)
-        return { reply: okReply }
-      }
-    } else {
-      const watch = interests.watchOf(stream, batch.session)
-      interests.unwatch(stream, batch.session)
-      for (const key of watch?.keys ?? []) expireIfDue(context, key)
-      if (watch?.isTripped === true || context.changedKeys.length > 0) {
-        return { reply: encodeReply(nullArray, batch.protocol) }
-      }
-    }
-    return execute(context, request, batch.protocol, this.#engines)
-  }
-
-  #watch(context: RequestContext, stream: number, batch: Batch, keys: Args): Outcome {
-    if (keys.length === 0)
-      throw new Refusal("-ERR wrong number of arguments for 'watch' command\r\n")
-    const watch = this.#interests.watch(stream, batch)
-    if (watch.keys.size + keys.length > watchedKeysMax) throw new Refusal(watchCountReply)
-    // A key that has already expired must not trip the new watch.
-    for (const key of keys) expireIfDue(context, key)
-    for (const key of context.changedKeys.splice(0)) this.#interests.changed(batch.appId, key)
-    for (const key of keys) this.#interests.addKey(watch, key)
-    return { reply: okReply }
-  }
-
-  /** Runs `work` on the app's rows. It has either all its effects, or none and an error reply. */
-  #attempt(appId: string, operation: string, work: (context: RequestContext) => Outcome) {
+  /** Calls `run` on the app's rows. It has either all its effects, or none and an error reply. */
+  #attempt(appId: string, operation: string, run: (context: RequestContext) => Outcome): Attempt {
     const overlay = this.#overlay
     const rows = this.#spaces.byApp.get(appId)
-    if (rows === undefined) return { outcome: { reply: errors.disabled }, publications: [] }
+    const failure = this.#long.failures.get(appId)
+    if (rows === undefined || failure !== undefined) {
+      return { outcome: { reply: failure ?? errors.disabled }, publications: [] }
+    }
     const request = {
       appId,
       rows,
       nowMs: this.#advanceClock(),
       limits: this.#limits,
       mayPageStrings: this.#mayPageStrings,
+      work: entryWork,
     }
     const context = new RequestContext(request, overlay, this.#ports)
     const { mark, effectBytes } = overlay
     let outcome: Outcome
     try {
       outcome = context.atomically(() => {
-        const result = work(context)
+        const result = run(context)
         const bytes = checkAnswerSize(result, context)
         const loggedBytes = overlay.mark > mark ? overlay.effectBytes - effectBytes + bytes : 0
-        if (loggedBytes > requestBytesMax) throw new Refusal(writeSizeReply)
-        return result
+        if (loggedBytes <= requestBytesMax) return result
+        throw context.work.isTrial ? new LongWork() : new Refusal(writeSizeReply)
       })
     } catch (error) {
+      if (error instanceof LongWork) return { outcome: { long: context }, publications: [] }
       outcome = { reply: replyToFailure(error, this.#ports.onFault, operation, appId) }
     }
     this.#spaces.touch(rows)
@@ -318,7 +353,7 @@ export class Executor {
     const interests = this.#interests
     /** Workers of one queue send the same command, and fare alike until something changes. */
     let blocked: Waiter | undefined
-    while (interests.hasReady(appId) && !this.#mustYield()) {
+    while (interests.hasReady(appId) && !this.#long.holds(appId) && !this.#mustYield()) {
       const waiter = interests.takeReady(appId)
       if (waiter === undefined) return
       if (blocked !== undefined && isSameWait(blocked, waiter)) continue
@@ -338,13 +373,15 @@ export class Executor {
       return true
     }
     const progress = newProgress([])
-    const outcome = this.#runRequest(stream, batch, { command: block.retry }, progress)
+    const request = { command: block.retry }
+    const outcome = this.#runRequest(stream, batch, request, progress)
     if (outcome === undefined || 'block' in outcome) return false
     // A key of another type does not wake a waiter, unless that may be its destination or group.
-    const isWrongType = outcome.reply.startsWith('-WRONGTYPE')
+    const isWrongType = 'reply' in outcome && outcome.reply.startsWith('-WRONGTYPE')
     if (isWrongType && !/move|push|group/i.test(block.retry[0] ?? '')) return false
     this.#interests.removeWaiter(waiter)
-    this.#answer(stream, batch, progress)
+    if ('long' in outcome) this.#long.add({ ...waiter, request }, outcome.long)
+    else this.#answer(stream, batch, progress)
     return true
   }
 
@@ -361,6 +398,7 @@ export class Executor {
   }
 
   #sweepApp(appId: string): boolean | undefined {
+    if (this.#long.holds(appId)) return false
     let hasMore: boolean | undefined
     this.#attempt(appId, 'Redis expiry', context => {
       hasMore = sweep(context, sweepRows)
@@ -372,10 +410,4 @@ export class Executor {
 
 function newProgress(replies: Bytes[], hasEffects = false): Progress {
   return { replies, publications: [], hasEffects }
-}
-
-function isSameWait(a: Waiter, b: Waiter): boolean {
-  const [first, second] = [a.block.retry, b.block.retry]
-  if (a.batch.appId !== b.batch.appId || first.length !== second.length) return false
-  return first.every((argument, at) => argument === second[at])
 }

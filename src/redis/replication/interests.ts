@@ -18,6 +18,8 @@ export interface Waiter {
   readonly sinceMs: number
 }
 
+const heldCheckMs = 20
+
 /** Values by two keys. */
 class Table<Outer, Inner, Value> {
   readonly #groups = new Map<Outer, Map<Inner, Value>>()
@@ -156,14 +158,17 @@ export class Interests {
     }
   }
 
-  /** Removes and returns the waiters whose time is up. */
-  takeOverdue(nowMs: number): Waiter[] {
+  /** Removes and returns the waiters whose time is up, unless they only wait for a held app. */
+  takeOverdue(nowMs: number, isHeld: (appId: string) => boolean): Waiter[] {
     const overdue: Waiter[] = []
     if (nowMs < this.nextDeadlineMs) return overdue
     this.nextDeadlineMs = Number.POSITIVE_INFINITY
     for (const [waiter, deadlineMs] of this.#deadlines) {
-      if (deadlineMs <= nowMs) overdue.push(waiter)
-      else this.nextDeadlineMs = Math.min(this.nextDeadlineMs, deadlineMs)
+      const { appId } = waiter.batch
+      const isOwed = isHeld(appId) && this.#ready.get(appId, waiter)
+      const dueMs = isOwed ? nowMs + heldCheckMs : deadlineMs
+      if (dueMs <= nowMs) overdue.push(waiter)
+      else this.nextDeadlineMs = Math.min(this.nextDeadlineMs, dueMs)
     }
     for (const waiter of overdue) this.removeWaiter(waiter)
     return overdue
@@ -185,4 +190,10 @@ export class Interests {
       if (interests?.delete(interest) && interests.size === 0) this.#byKey.delete(appId, key)
     }
   }
+}
+
+export function isSameWait(a: Waiter, b: Waiter): boolean {
+  const [first, second] = [a.block.retry, b.block.retry]
+  if (a.batch.appId !== b.batch.appId || first.length !== second.length) return false
+  return first.every((argument, at) => argument === second[at])
 }

@@ -5,6 +5,7 @@
 
 import type { Bytes } from '../../store/redis/codec.ts'
 import { field, list, Reader, uint } from '../../store/redis/codec.ts'
+import { isBlocking } from '../command-table.ts'
 import type { Args, Protocol, Request } from '../types.ts'
 
 /** One direction of an ordered connection. After `close` both ends ignore it. */
@@ -49,7 +50,7 @@ export interface Publication {
 }
 
 export interface Answer {
-  /** The batch's id, `fenceId` or `pauseId`. */
+  /** The batch's id, `fenceId`, `pauseId` or `partId`. */
   readonly id: number
   readonly isWatching: boolean
   /** Replies to the first requests; the node sends the rest again. Empty if the batch blocks. */
@@ -68,6 +69,17 @@ export const fenceId = 0
  */
 export const pauseId = 2 ** 52
 export const pauseVersion = 7
+
+/** The answer with this id holds a `Part`. Nodes know it from the same version on. */
+export const partId = pauseId + 1
+
+/** A piece of a long request's encoded answer. The last is in the entry that commits it. */
+export interface Part {
+  readonly batchId: number
+  readonly isFirst: boolean
+  readonly isLast: boolean
+  readonly text: Bytes
+}
 
 const operationTypes = ['batch', 'leave', 'end', 'fence', 'resume'] as const
 
@@ -112,13 +124,18 @@ export function readOperation(reader: Reader): Operation {
   }
 }
 
-function encodeRequest(request: Request): Bytes {
+export function mayBlock(request: Request | undefined): boolean {
+  if (request === undefined || !('command' in request)) return false
+  return isBlocking(request.command[0]?.toLowerCase() ?? '', request.command)
+}
+
+export function encodeRequest(request: Request): Bytes {
   return 'command' in request
     ? flag(false) + encodeArgs(request.command)
     : flag(true) + list(request.transaction, encodeArgs)
 }
 
-function readRequest(reader: Reader): Request {
+export function readRequest(reader: Reader): Request {
   return reader.uint() === 0
     ? { command: readArgs(reader) }
     : { transaction: reader.list(readArgs) }
@@ -149,6 +166,16 @@ export function readAnswer(reader: Reader): Answer {
     publications: reader.list(readPublication),
     retry: readArgs(reader),
   }
+}
+
+export function encodePart({ batchId, isFirst, isLast, text }: Part): Bytes {
+  const replies = [uint(batchId) + flag(isFirst) + flag(isLast), text]
+  return encodeAnswer({ id: partId, isWatching: false, replies, publications: [], retry: [] })
+}
+
+export function partOf({ replies: [head = '', text = ''] }: Answer): Part {
+  const reader = new Reader(head)
+  return { batchId: reader.uint(), isFirst: reader.uint() === 1, isLast: reader.uint() === 1, text }
 }
 
 function encodePublication({ channel, message, isSharded }: Publication): Bytes {

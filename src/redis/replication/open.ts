@@ -8,11 +8,16 @@ import type { ClusterPeers } from '../../cluster/link/peers.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { Store } from '../../store/replica.ts'
 import { decodeTotals, type Totals, totalsRow } from '../data/totals.ts'
+import { trialWork } from '../data/work.ts'
 import type { ExecutionLimits, Session } from '../types.ts'
+import type { ExecutorThread, ThreadEvents } from './epoch.ts'
+import { LongThreads } from './long/threads.ts'
 import { RedisReplica } from './replica.ts'
 import type { Sessions, SessionsDeps } from './sessions.ts'
 import { type Apps, keyIn, spaceKey, usedBytesIn } from './spaces.ts'
-import { startExecutorThread, type ThreadOptions } from './thread-client.ts'
+import { startRedisThread, type ThreadOptions } from './thread-client.ts'
+import { buffersOf } from './thread-messages.ts'
+import type { EpochStart } from './turns.ts'
 
 export interface RedisKeysDeps
   extends Pick<SessionsDeps, 'whenRoom' | 'onFault'>,
@@ -42,6 +47,7 @@ export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
   const trust = store.redis.trust.flags
   const { appBytes, valueBytes, scriptSteps, scriptMemoryBytes } = deps.limits
   const threadEnds = new Serial()
+  const onStart = (closed: Promise<void>) => void threadEnds.run(() => closed)
   const replica = new RedisReplica({
     nodeId: store.identity.nodeId,
     member: store.member,
@@ -49,14 +55,12 @@ export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
     scheduler: systemClock,
     limits: { appBytes, valueBytes, scriptSteps, scriptMemoryBytes },
     turnBytes: 512 * 1024,
+    trialWork,
     apps,
     clusterVersion: () => store.state.clusterVersion(),
     isDiskFull: () => !store.hasRoom(),
-    startThread: (start, events) => {
-      const thread = startExecutorThread({ path, trust, countSubscribers, onFault }, start, events)
-      void threadEnds.run(() => thread.closed)
-      return thread
-    },
+    startThread: (start, events) =>
+      startThreads({ path, trust, countSubscribers, onFault, onStart }, start, events),
     whenRoom,
     onFault,
     newStream: () => randomInt(1, 2 ** 48),
@@ -78,6 +82,23 @@ export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
       peers.channels.accept = undefined
       replica.close()
       await threadEnds.settled()
+    },
+  }
+}
+
+function startThreads(
+  options: ThreadOptions,
+  start: EpochStart,
+  events: ThreadEvents,
+): ExecutorThread {
+  const thread = startRedisThread(options, start, events)
+  const long = new LongThreads(options, events.longResult)
+  return {
+    post: input => thread.post(input, input.longResults?.flatMap(buffersOf)),
+    runLong: input => long.run(input),
+    stop: () => {
+      long.stop()
+      return thread.stop()
     },
   }
 }

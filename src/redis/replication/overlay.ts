@@ -7,15 +7,7 @@ import { SortedKeys } from '../../base/sorted-keys.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import { encodeEffect, forEachEffect } from '../../store/redis/entry.ts'
 import type { Rows } from '../types.ts'
-
-/** The rows on disk, which another thread writes. */
-export interface StoredRows {
-  get(key: Bytes): Bytes | undefined
-  /** The keys with `start <= key < end`. */
-  keys(start: Bytes, end: Bytes, isReverse: boolean): Iterable<Bytes>
-  /** Makes later reads see everything that is durable. */
-  refresh(): void
-}
+import { MergedRanges, type StoredRows } from './ranges.ts'
 
 interface Cell {
   /** Undefined marks a deleted row. */
@@ -26,7 +18,6 @@ interface Cell {
 
 /** Upper bound of an effect's lengths. */
 const effectOverheadBytes = 8
-const skipsMax = 1000
 const recentMax = 256
 const recentBytesMax = 4096
 
@@ -39,11 +30,7 @@ export class Overlay implements Rows {
   readonly #entries: { readonly sequence: number; readonly keys: readonly Bytes[] }[] = []
   /** The changes since the last entry, each with the cell that it replaced. */
   #journal: (readonly [Bytes, Cell | undefined])[] = []
-  /**
-   * For the bound at which a range begins: the last of the deleted keys that follow it on disk.
-   * Without this, each pop from a list or sorted set would step over all recent pops.
-   */
-  readonly #skips = new Map<Bytes, Bytes>()
+  readonly #ranges: MergedRanges
   #sequence = 0
   #effectBytes = 0
   /** Recent reads of the disk. Each request reads its app's totals, and a write the old size. */
@@ -52,6 +39,14 @@ export class Overlay implements Rows {
   /** `effects` are committed, and durable once entry 0 is. */
   constructor(stored: StoredRows, effects: Bytes) {
     this.#stored = stored
+    this.#ranges = new MergedRanges(stored, {
+      liveKeys: this.#liveKeys,
+      isDeleted: key => {
+        const cell = this.#cells.get(key)
+        return cell !== undefined && cell.value === undefined
+      },
+      get: key => this.get(key),
+    })
     forEachEffect(effects, (key, value) => this.#change(key, value))
     this.takeEffects()
   }
@@ -90,31 +85,23 @@ export class Overlay implements Rows {
     this.#change(key, undefined)
   }
 
-  *range(start: Bytes, end: Bytes, isReverse = false): Generator<readonly [Bytes, Bytes]> {
-    if (start >= end) return
-    const keys = this.#liveKeys
-    const after = (key: Bytes) => (isReverse ? keys.previous(key) : keys.next(`${key}\0`))
-    let live = isReverse ? keys.previous(end) : keys.next(start)
-    for (const stored of this.#storedKeys(start, end, isReverse)) {
-      for (
-        ;
-        live !== undefined && (isReverse ? live > stored : live < stored);
-        live = after(live)
-      ) {
-        yield [live, this.get(live) as Bytes]
-      }
-      if (live === stored) live = after(live)
-      yield [stored, this.get(stored) as Bytes]
-    }
-    for (; live !== undefined && live >= start && live < end; live = after(live)) {
-      yield [live, this.get(live) as Bytes]
-    }
+  range(start: Bytes, end: Bytes, isReverse = false): Generator<readonly [Bytes, Bytes]> {
+    return this.#ranges.range(start, end, isReverse)
   }
 
   undo(mark: number): void {
     if (mark === this.#journal.length) return
     for (const [key, cell] of this.#journal.splice(mark).reverse()) this.#replace(key, cell)
-    this.#skips.clear()
+    this.#ranges.reset()
+  }
+
+  /** All changes under a prefix that are not known to be on disk. */
+  effectsUnder(prefix: Bytes): Bytes {
+    let effects = ''
+    for (const [key, { value }] of this.#cells) {
+      if (key.startsWith(prefix)) effects += encodeEffect(key, value)
+    }
+    return effects
   }
 
   /** Ends the current entry, and returns the last change of each of its rows. */
@@ -139,29 +126,10 @@ export class Overlay implements Rows {
     if (count === 0) return
     this.#stored.refresh()
     this.#recent.clear()
-    this.#skips.clear()
+    this.#ranges.reset()
     for (const entry of this.#entries.splice(0, count)) {
       for (const key of entry.keys) {
         if (this.#cells.get(key)?.sequence === entry.sequence) this.#replace(key, undefined)
-      }
-    }
-  }
-
-  /** The keys on disk, without those that are deleted here. */
-  *#storedKeys(start: Bytes, end: Bytes, isReverse: boolean): Generator<Bytes> {
-    const bound = isReverse ? `<${end}` : `>${start}`
-    const skip = this.#skips.get(bound)
-    const [from, to] = isReverse ? [start, skip ?? end] : [skip ?? start, end]
-    if (from >= to) return
-    let isLeading = true
-    for (const key of this.#stored.keys(from, to, isReverse)) {
-      const cell = this.#cells.get(key)
-      if (cell === undefined || cell.value !== undefined) {
-        isLeading = false
-        yield key
-      } else if (isLeading) {
-        if (this.#skips.size >= skipsMax) this.#skips.clear()
-        this.#skips.set(bound, key)
       }
     }
   }

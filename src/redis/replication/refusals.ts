@@ -25,16 +25,21 @@ export function checkAnswerSize(outcome: Outcome, { publications }: RequestConte
   return bytes
 }
 
+/** Returns undefined for a bug. */
+export function refusalFor(failure: unknown): Bytes | undefined {
+  if (isDamageError(failure)) return `-ERR ${failure.message}\r\n`
+  return failure instanceof Refusal ? failure.message : undefined
+}
+
 export function replyToFailure(
   failure: unknown,
   onFault: OnFault,
   operation: string,
   appId: string,
 ): Bytes {
-  if (isDamageError(failure)) return `-ERR ${failure.message}\r\n`
-  if (failure instanceof Refusal) return failure.message
-  onFault(failure, operation, appId)
-  return errors.internal
+  const reply = refusalFor(failure)
+  if (reply === undefined) onFault(failure, operation, appId)
+  return reply ?? errors.internal
 }
 
 /** To commands, a full disk looks like a full app. */

@@ -7,7 +7,6 @@ import type { Scheduler } from '../../raft/ports.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import { Reader } from '../../store/redis/codec.ts'
 import type { RedisDb, RedisListener } from '../../store/redis/db.ts'
-import { isBlocking } from '../command-table.ts'
 import type { OnFault, Protocol, Request } from '../types.ts'
 import {
   type Answer,
@@ -15,8 +14,12 @@ import {
   encodeHello,
   encodeOperation,
   fenceId,
+  mayBlock,
   type Operation,
+  type Part,
   type Publication,
+  partId,
+  partOf,
   pauseId,
   readAnswer,
 } from './messages.ts'
@@ -61,6 +64,8 @@ interface Call {
   /** The number of streams that ended without an answer to that request. */
   losses: number
   replyBytes: number
+  /** The parts of an answer so far. */
+  parts: Bytes
 }
 
 const tickMs = 100
@@ -128,6 +133,7 @@ export class Sessions {
       sentMs: undefined,
       losses: 0,
       replyBytes: 0,
+      parts: '',
     }
     this.#enqueue(session.call)
     this.#cancelTick ??= this.#deps.scheduler.after(tickMs, this.#tick)
@@ -268,7 +274,8 @@ export class Sessions {
     this.#isBackingOff = false
     for (const call of this.#sent.values()) {
       // A blocked command outlives any number of leaders.
-      if (!mayBlock(call) && ++call.losses >= lossesMax) this.#refuse(call, lostReply)
+      if (!mayBlock(call.requests[call.replies.length]) && ++call.losses >= lossesMax)
+        this.#refuse(call, lostReply)
     }
     this.#unsent = new Set([...this.#sent.values(), ...this.#unsent])
     this.#sent.clear()
@@ -307,6 +314,7 @@ export class Sessions {
         const answer = readAnswer(reader)
         if (answer.id === fenceId) return this.#restart()
         if (answer.id === pauseId) this.#resumeLater(answer.retry[0] ?? '')
+        else if (answer.id === partId) this.#collect(partOf(answer))
         else this.#deliver(answer)
       }
     } catch (cause) {
@@ -322,6 +330,13 @@ export class Sessions {
     this.#deps.whenRoom(appId, () => {
       if (stream === this.#stream) this.#send({ type: 'resume', appId })
     })
+  }
+
+  #collect({ batchId, isFirst, isLast, text }: Part): void {
+    const call = this.#sent.get(batchId)
+    if (call === undefined) return
+    call.parts = isFirst ? text : call.parts + text
+    if (isLast) this.#deliver(readAnswer(new Reader(call.parts)))
   }
 
   #deliver(answer: Answer): void {
@@ -396,12 +411,6 @@ export class Sessions {
     for (const call of [...this.#unsent].filter(isOverdue)) this.#refuse(call, noLeaderReply)
     for (const { session } of [...this.#sent.values()].filter(isOverdue)) this.leave(session)
   }
-}
-
-function mayBlock({ requests, replies }: Call): boolean {
-  const request = requests[replies.length]
-  if (request === undefined || !('command' in request)) return false
-  return isBlocking(request.command[0]?.toLowerCase() ?? '', request.command)
 }
 
 function nextBatch({ requests, replies, count }: Call): readonly Request[] {

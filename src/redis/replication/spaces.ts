@@ -42,32 +42,32 @@ export class Space implements Rows {
   savedBytes: number | undefined
   readonly #rows: Rows
   /** No encoded number is a prefix of another, and only 0 begins with a zero byte. */
-  readonly #prefix: Bytes
+  readonly prefix: Bytes
 
   constructor(rows: Rows, key: Bytes, number: number, savedBytes: number | undefined) {
     this.#rows = rows
     this.key = key
     this.number = number
-    this.#prefix = uint(number)
+    this.prefix = uint(number)
     this.savedBytes = savedBytes
     this.bytes = savedBytes ?? 0
   }
 
   get(key: Bytes): Bytes | undefined {
-    return this.#rows.get(this.#prefix + key)
+    return this.#rows.get(this.prefix + key)
   }
 
   put(key: Bytes, value: Bytes): void {
     // A key that LMDB refuses would stop every node.
     assert(key.length <= keyBytesMax, 'the key of a row fits LMDB')
-    const fullKey = this.#prefix + key
+    const fullKey = this.prefix + key
     const before = this.#rows.get(fullKey)
     this.bytes += value.length + (before === undefined ? key.length : -before.length)
     this.#rows.put(fullKey, value)
   }
 
   delete(key: Bytes): void {
-    const fullKey = this.#prefix + key
+    const fullKey = this.prefix + key
     const before = this.#rows.get(fullKey)
     if (before === undefined) return
     this.bytes -= key.length + before.length
@@ -75,7 +75,7 @@ export class Space implements Rows {
   }
 
   *range(start: Bytes, end: Bytes, isReverse?: boolean): Generator<readonly [Bytes, Bytes]> {
-    const prefix = this.#prefix
+    const prefix = this.prefix
     for (const [key, value] of this.#rows.range(prefix + start, prefix + end, isReverse)) {
       yield [key.slice(prefix.length), value]
     }
@@ -87,7 +87,7 @@ export class Space implements Rows {
     for (const [key] of this.range('', '\xff'.repeat(keyBytesMax + 1))) {
       if (keys.push(key) === limit) break
     }
-    for (const key of keys) this.#rows.delete(this.#prefix + key)
+    for (const key of keys) this.#rows.delete(this.prefix + key)
     return keys.length < limit
   }
 }
@@ -134,6 +134,11 @@ export class Spaces {
   /** Notes that a request may have changed the space's size. */
   touch(space: Space): void {
     if (space.bytes !== (space.savedBytes ?? 0)) this.#resized.add(space)
+  }
+
+  /** Records a space that may have no size yet, so that its rows are found later. */
+  keep(space: Space): void {
+    if (space.savedBytes === undefined) this.#resized.add(space)
   }
 
   /** Records the new sizes, in the entry that changes the rows. */

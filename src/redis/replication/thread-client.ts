@@ -1,11 +1,12 @@
-/** Starts and stops the executor's thread (thread.ts). */
+/** Starts and stops a thread that executes commands (thread.ts). */
 import { startThread } from '../../base/thread.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
+import type { BatchName } from '../../store/redis/entry.ts'
 import type { OnFault } from '../types.ts'
-import type { ExecutorThread, ThreadEvents } from './epoch.ts'
-import type { EpochStart } from './turns.ts'
+import type { LongResult } from './long/run.ts'
 import { type FromThread, failedCount, type ToThread } from './thread-messages.ts'
 import { executorThreadUrl } from './thread-source.ts'
+import type { EpochStart, TurnOutput } from './turns.ts'
 
 export interface ThreadOptions {
   readonly path: string
@@ -17,21 +18,31 @@ export interface ThreadOptions {
     isSharded: boolean,
   ) => number | Promise<number>
   readonly onFault: OnFault
+  /** Gets a promise that resolves once the new thread has ended. */
+  readonly onStart: (closed: Promise<void>) => void
+}
+
+export interface RedisThread {
+  post(message: ToThread, moved?: ArrayBuffer[]): void
+  /** Returns the batch that was running. */
+  stop(): BatchName
 }
 
 /** How long a thread has to finish its turn and close the file. */
 const stopMs = 1000
 
 /** Throws if the process has too few file descriptors for a thread. */
-export function startExecutorThread(
+export function startRedisThread<Output extends TurnOutput | LongResult>(
   options: ThreadOptions,
-  epoch: EpochStart,
-  events: ThreadEvents,
-): ExecutorThread & { readonly closed: Promise<void> } {
+  epoch: EpochStart | undefined,
+  events: { output(output: Output): void; died(reason: string): void },
+): RedisThread {
+  const isStopping = new Int32Array(new SharedArrayBuffer(4))
   const running = new Float64Array(new SharedArrayBuffer(16))
   const count = new Int32Array(new SharedArrayBuffer(4))
   const thread = startThread(executorThreadUrl, { smol: true })
-  const post = (message: ToThread) => thread.postMessage(message)
+  const post: RedisThread['post'] = (message, moved) =>
+    moved === undefined ? thread.postMessage(message) : thread.postMessage(message, moved)
   const closed = Promise.withResolvers<void>()
   let isClosed = false
   let timer: Timer | undefined
@@ -46,7 +57,7 @@ export function startExecutorThread(
     Atomics.notify(count, 0)
   }
   thread.onmessage = ({ data }: MessageEvent<FromThread>) => {
-    if ('entry' in data) events.output(data)
+    if ('entry' in data || 'id' in data) events.output(data as Output)
     else if ('subscribersOf' in data) void respond(...data.subscribersOf)
     else {
       const { stack, operation, appId } = data
@@ -62,14 +73,14 @@ export function startExecutorThread(
     events.died('it exited')
   })
   try {
-    post({ path: options.path, trust: options.trust, epoch, running, count })
+    post({ path: options.path, trust: options.trust, epoch, running, count, isStopping })
   } catch (cause) {
     isClosed = true
     thread.terminate()
     throw cause
   }
+  options.onStart(closed.promise)
   return {
-    closed: closed.promise,
     post,
     stop: () => {
       if (!isClosed) {
@@ -77,6 +88,7 @@ export function startExecutorThread(
           thread.terminate()
           closed.resolve()
         }, stopMs)
+        Atomics.store(isStopping, 0, 1)
         post('stop')
       }
       return { stream: running[0] ?? 0, batch: running[1] ?? 0 }

@@ -1,5 +1,6 @@
-/** What the event loop and the executor's thread exchange. */
+/** What the event loop and the threads of thread.ts exchange. */
 import type { Bytes } from '../../store/redis/codec.ts'
+import type { LongInput, LongResult } from './long/run.ts'
 import type { EpochStart, TurnInput, TurnOutput } from './turns.ts'
 
 export interface ThreadStart {
@@ -7,7 +8,10 @@ export interface ThreadStart {
   readonly path: string
   /** Shared memory: the flags of its `FileTrust`. */
   readonly trust: Int32Array
-  readonly epoch: EpochStart
+  /** Undefined for a thread that runs long requests. */
+  readonly epoch: EpochStart | undefined
+  /** Shared memory: 1 once the thread should stop. */
+  readonly isStopping: Int32Array
   /** Shared memory: the stream and id of the running batch. */
   readonly running: Float64Array
   /** Shared memory: the response to `subscribersOf`. */
@@ -17,9 +21,15 @@ export interface ThreadStart {
 export const noCount = -1
 export const failedCount = -2
 
-export type ToThread = ThreadStart | TurnInput | 'stop'
+export type ToThread = ThreadStart | TurnInput | LongInput | 'stop'
 
 export type FromThread =
   | TurnOutput
+  | LongResult
   | { readonly stack: string; readonly operation: string; readonly appId: string | undefined }
   | { readonly subscribersOf: readonly [appId: string, channel: Bytes, isSharded: boolean] }
+
+/** The buffers that move to the receiver with a result. */
+export function buffersOf(result: LongResult): ArrayBuffer[] {
+  return 'fault' in result ? [] : [...result.slices, result.answer, result.changedKeys]
+}

@@ -1,9 +1,13 @@
-/** The thread in which the leader executes Redis commands, for one epoch. */
+/** A thread in which the leader executes Redis commands: an epoch's turns, or long requests. */
 import { FileTrust } from '../../store/disk/verified-reads.ts'
 import { LmdbRedis } from '../../store/redis/lmdb.ts'
 import { Abort } from '../data/failure.ts'
-import { Executor } from './executor.ts'
+import { ScriptEngines } from '../lua/engines.ts'
+import { Executor, type ExecutorPorts } from './executor.ts'
+import { newCheckpoint } from './long/checkpoint.ts'
+import { runLong } from './long/run.ts'
 import {
+  buffersOf,
   type FromThread,
   failedCount,
   noCount,
@@ -13,17 +17,20 @@ import {
 
 declare const self: Worker
 
-let stored: LmdbRedis | undefined
+const engines = new ScriptEngines()
+let file: LmdbRedis | undefined
+let ports: ExecutorPorts | undefined
+let checkpoint: (() => void) | undefined
 let executor: Executor | undefined
 
 function post(message: FromThread): void {
   self.postMessage(message)
 }
 
-function start({ path, trust, epoch, running, count }: ThreadStart): Executor {
-  stored = new LmdbRedis(path, true, { trust: new FileTrust(trust) })
-  return new Executor(epoch, {
-    stored,
+function start({ path, trust, epoch, running, count, isStopping }: ThreadStart): void {
+  file = new LmdbRedis(path, true, { trust: new FileTrust(trust) })
+  ports = {
+    stored: file,
     wallMs: Date.now,
     monotonicMs: () => performance.now(),
     random: Math.random,
@@ -42,11 +49,18 @@ function start({ path, trust, epoch, running, count }: ThreadStart): Executor {
       if (result !== failedCount) return result
       throw new Abort("ERR the command failed and changed nothing; see the leader's log")
     },
-  })
+  }
+  if (epoch === undefined) checkpoint = newCheckpoint(file, isStopping)
+  else executor = new Executor(epoch, ports)
 }
 
 self.onmessage = ({ data }: MessageEvent<ToThread>) => {
-  if (data === 'stop') void Promise.resolve(stored?.close()).then(() => process.exit())
-  else if ('path' in data) executor = start(data)
-  else if (executor !== undefined) post(executor.turn(data))
+  if (data === 'stop') void Promise.resolve(file?.close()).then(() => process.exit())
+  else if ('path' in data) start(data)
+  else if ('messages' in data) {
+    if (executor !== undefined) post(executor.turn(data))
+  } else if (ports !== undefined) {
+    const result = runLong(data, { ...ports, checkpoint }, engines)
+    self.postMessage(result, buffersOf(result))
+  }
 }

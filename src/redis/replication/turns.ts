@@ -1,7 +1,9 @@
 /** What the event loop gives the executor, and what it gets back. */
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { Parcel } from '../../store/redis/entry.ts'
+import type { WorkLimits } from '../data/work.ts'
 import type { ExecutionLimits } from '../types.ts'
+import type { LongInput, LongResult } from './long/run.ts'
 import type { Apps } from './spaces.ts'
 
 export interface EpochStart {
@@ -13,6 +15,8 @@ export interface EpochStart {
   readonly limits: ExecutionLimits
   /** A turn ends once its effects and replies reach this size. */
   readonly turnBytes: number
+  /** A request that needs more is a long request. */
+  readonly trialWork: WorkLimits
 }
 
 export interface TurnInput {
@@ -20,14 +24,17 @@ export interface TurnInput {
   readonly messages: Bytes
   /** More messages follow at once. No command runs, since another app's may be among them. */
   readonly isPartial: boolean
-  /** Whether all nodes understand `pauseId`. */
-  readonly mayPause: boolean
   readonly mayPageStrings: boolean
+  /** Whether all nodes understand `pauseId`, `partId` and staged changes. */
+  readonly isUpgraded: boolean
   /** Given in the first turn, and after a change. */
   readonly apps: Apps | undefined
   /** The last entry of this epoch that is on disk; -1 if not even its start is. */
   readonly durableSequence: number
   readonly isDiskFull: boolean
+  /** Changes arrive faster than the file takes them. */
+  readonly isWriteBehind: boolean
+  readonly longResults: readonly LongResult[] | undefined
 }
 
 export interface TurnOutput {
@@ -39,4 +46,6 @@ export interface TurnOutput {
   readonly parcels: readonly Parcel[]
   /** When the next turn is due even without messages. */
   readonly wakeInMs: number
+  /** Each must run in another thread, and get one result. */
+  readonly longInputs: readonly LongInput[] | undefined
 }

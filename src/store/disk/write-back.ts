@@ -70,6 +70,13 @@ export class WriteBack<Position extends { readonly index: number }> {
     this.#durableIndex = options.initial.index
   }
 
+  /** Whether the next write is due before the current one has ended. */
+  get isBehind(): boolean {
+    if (this.#state !== 'writing') return false
+    const { count, bytes } = this.#options.changes()
+    return count >= this.#limits.rowsMax || bytes >= this.#limits.bytesMax
+  }
+
   /** Continues from a position that is on the disk, with no changes in memory. */
   reset(at: Position): void {
     assert(this.#state !== 'writing', 'records are not replaced during a write')

@@ -108,6 +108,10 @@ export class RedisDb {
     return this.position.index
   }
 
+  get isWriteBehind(): boolean {
+    return this.#writeBack.isBehind
+  }
+
   get isUsed(): boolean {
     return this.position.epoch > 0
   }

@@ -1,4 +1,5 @@
 /** The commands over rows in memory, with a clock that tests move. */
+import { entryWork } from '../../../src/redis/data/work.ts'
 import { execute, type Outcome, sweep } from '../../../src/redis/execute.ts'
 import { ScriptEngines } from '../../../src/redis/lua/engines.ts'
 import type {
@@ -94,6 +95,7 @@ export class MemoryRedis implements ExecutionContext {
   readonly limits: ExecutionLimits
   readonly counters = { hits: 0, misses: 0, expired: 0, writes: 0 }
   mayPageStrings = true
+  readonly work = entryWork
   nowMs = 1_700_000_000_000
   changed: Bytes[] = []
   published: Bytes[] = []

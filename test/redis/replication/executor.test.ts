@@ -1,90 +1,11 @@
 /** How the executor shares its time and its replies between apps, with a clock that tests move. */
 import { expect, test } from 'bun:test'
-import { Executor } from '../../../src/redis/replication/executor.ts'
-import {
-  encodeOperation,
-  type Operation,
-  pauseId,
-  readAnswer,
-} from '../../../src/redis/replication/messages.ts'
-import { field, Reader, toBuffer, uint } from '../../../src/store/redis/codec.ts'
-import { decodeRedisEntry } from '../../../src/store/redis/entry.ts'
 import { seed } from '../../seed.ts'
 import { Prng } from '../../sim/prng.ts'
-import { RedisMedium } from '../../sim/redis-medium.ts'
+import { mib, openExecutor } from './executor.ts'
 
-const mib = 2 ** 20
-const limits = { appBytes: 64 * mib, valueBytes: mib, scriptSteps: 1e6, scriptMemoryBytes: 8 * mib }
 /** Takes a second of the test's clock. */
 const slow = 'PUBLISH slow m'
-
-function openExecutor(mayPause = true) {
-  const stored = new RedisMedium()
-  const clock = { ms: 0 }
-  const faults: unknown[] = []
-  const replies = new Map<number, readonly string[]>()
-  const pauses: [number, string | undefined][] = []
-  const executor = new Executor(
-    { epoch: 1, nowMs: 0, effects: '', limits, turnBytes: 512 * 1024 },
-    {
-      stored,
-      wallMs: () => clock.ms,
-      monotonicMs: () => clock.ms,
-      random: Math.random,
-      onRun: () => {},
-      onFault: (_cause, operation, appId) => faults.push([operation, appId]),
-      countSubscribers: () => {
-        clock.ms += 1000
-        return 0
-      },
-    },
-  )
-  let apps: Map<string, string> | undefined = new Map([
-    ['a', '1'],
-    ['b', '1'],
-  ])
-  let messages = ''
-  let lastId = 0
-  const post = (operation: Operation, stream = 1) => {
-    messages += uint(stream) + field(encodeOperation(operation))
-  }
-  /** Returns the id of the batch and of its session. */
-  const send = (appId: string, lines: readonly string[], stream = 1) => {
-    const requests = lines.map(line => ({ command: line.split(' ') }))
-    const id = ++lastId
-    const rest = { protocol: 2, wasWatching: false, waitedMs: 0 } as const
-    post({ type: 'batch', session: id, id, appId, requests, ...rest }, stream)
-    return id
-  }
-  /** Returns whether more work is waiting. */
-  const turn = () => {
-    const input = { messages, apps, mayPause, isPartial: false, isDiskFull: false }
-    const output = executor.turn({ ...input, mayPageStrings: true, durableSequence: -1 })
-    messages = ''
-    apps = undefined
-    const entry = output.entry === '' ? undefined : decodeRedisEntry(toBuffer(output.entry))
-    for (const [stream, text] of [
-      ...(entry?.type === 'turn' ? entry.parcels : []),
-      ...output.parcels,
-    ]) {
-      for (const reader = new Reader(text); reader.hasMore; ) {
-        const answer = readAnswer(reader)
-        if (answer.id === pauseId) pauses.push([stream, answer.retry[0]])
-        else if (answer.replies.length > 0) replies.set(answer.id, answer.replies)
-      }
-    }
-    return output.wakeInMs === 0
-  }
-  const finish = () => {
-    while (turn());
-  }
-  const run = (appId: string, ...lines: string[]) => {
-    const id = send(appId, lines)
-    finish()
-    return replies.get(id)
-  }
-  return { stored, clock, faults, replies, pauses, post, send, turn, finish, run }
-}
 
 test('slow commands, on many connections or in a pipeline, do not add up for another app', () => {
   const { clock, replies, send, turn } = openExecutor()
@@ -127,7 +48,7 @@ test('replies wait for a node without room, but not those of other nodes and app
 })
 
 test('nodes of an older version are not paused', () => {
-  const { pauses, run } = openExecutor(false)
+  const { pauses, run } = openExecutor({ isUpgraded: false })
   run('a', `SET page ${'x'.repeat(mib)}`)
   expect(run('a', 'MGET page page page page page')).toHaveLength(1)
   expect([run('a', 'EXISTS page'), pauses]).toEqual([[':1\r\n'], []])

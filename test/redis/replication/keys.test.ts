@@ -119,16 +119,16 @@ test('waiters, watches, messages and bounds', async () => {
 
   // A request that is too large leaves neither rows nor messages; a pipeline may be any size.
   const sets = Array.from({ length: 9 }, (_, at) => `SET big${at} ${'x'.repeat(mib)}`)
-  const [refused, exists] = await run(['PUBLISH c lost', ...sets], 'EXISTS big0')
-  expect([refused, exists]).toEqual([expect.stringMatching(/^-ERR .*writes more/), ':0\r\n'])
+  const tooMany = `MGET${' big0'.repeat(65)}`
+  const [refused, exists] = await run(['PUBLISH c lost', ...sets, tooMany], 'EXISTS big0')
+  expect([refused, exists]).toEqual([expect.stringContaining('exceeds 64 MiB'), ':0\r\n'])
   const names = sets.map((_, at) => `big${at}`).join(' ')
   const replies = await run(...sets, 'INCR n', `MGET ${names}`, ['PUBLISH c kept'])
   expect(replies.slice(0, 10)).toEqual([...sets.map(() => ok), ':3\r\n'])
   expect(replies[10]?.length).toBeGreaterThan(9 * mib)
-  expect(await run(['PUBLISH c lost', 'INCR n', `MGET ${names}`])).toEqual([
-    expect.stringContaining('exceed 6 MiB'),
-  ])
-  expect([replies[11], node.published]).toEqual(['*1\r\n:7\r\n', ['kept']])
+  const [long] = await run(['PUBLISH c long', 'SET n 3', `MGET ${names}`])
+  expect(long === `*3\r\n:7\r\n${ok}${replies[10]}`).toBe(true)
+  expect([replies[11], node.published]).toEqual(['*1\r\n:7\r\n', ['kept', 'long']])
 
   // A full disk refuses only what adds data.
   node.disk.hasRoom = false
@@ -177,6 +177,32 @@ test('a runaway script leaves the event loop free, and a dead thread is replaced
       ['Redis executor', undefined],
       ['Redis command', 'a'],
     ])
+  } finally {
+    posts.mockRestore()
+  }
+})
+
+test('a long request whose thread dies changes nothing, and other apps run beside it', async () => {
+  using dir = temporaryDir()
+  const posts = spyOn(Worker.prototype, 'postMessage')
+  try {
+    await using node = await openNode(dir.path, new Map(Object.entries({ a: '1', b: '1' })))
+    const isRunning = new Promise<void>(resolve => {
+      node.hooks.onCount = resolve
+    })
+    const long = node.run([
+      'SADD s m',
+      'SRANDMEMBER s -40000',
+      'PUBLISH c m',
+      'EVAL while(true)do\nend 0',
+    ])
+    await isRunning
+    expect(await node.connect('b').run('INCR n')).toEqual([':1\r\n'])
+    const at = posts.mock.calls.findLastIndex(([message]) => message.request !== undefined)
+    const thread = posts.mock.contexts[at] as Worker
+    thread.terminate()
+    expect(await long).toEqual([expect.stringContaining('changed nothing')])
+    expect([await node.run('DBSIZE'), node.faults]).toEqual([[':0\r\n'], [['Redis command', 'a']]])
   } finally {
     posts.mockRestore()
   }

@@ -1,8 +1,9 @@
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import fc from 'fast-check'
+import { Draft } from '../../../src/redis/replication/long/draft.ts'
 import { Overlay } from '../../../src/redis/replication/overlay.ts'
-import { forEachEffect } from '../../../src/store/redis/entry.ts'
+import { encodeEffect, forEachEffect } from '../../../src/store/redis/entry.ts'
 import { LmdbRedis } from '../../../src/store/redis/lmdb.ts'
 import { seeded } from '../../seed.ts'
 import { RedisMedium } from '../../sim/redis-medium.ts'
@@ -46,6 +47,41 @@ test('the overlay reads like a sorted map, however far the disk is behind', () =
       )
     }
   })
+  fc.assert(property, seeded(200))
+})
+
+test('a draft reads like a sorted map, and returns its own changes in order', () => {
+  const changes = fc.array(
+    fc.tuple(key, fc.option(fc.oneof(key, fc.constant('')), { nil: undefined, freq: 2 })),
+  )
+  const property = fc.property(
+    changes,
+    changes,
+    changes,
+    key,
+    key,
+    (stored, earlier, own, start, end) => {
+      const disk = new RedisMedium()
+      disk.pending = new Map(stored)
+      disk.commit()
+      using draft = new Draft({ stored: disk }, earlier.map(one => encodeEffect(...one)).join(''))
+      const model = new Map([...stored, ...earlier])
+      for (const [key, value] of own) {
+        if (value === undefined) draft.delete(key)
+        else draft.put(key, value)
+        const live = [...model.set(key, value)].filter(
+          (row): row is [string, string] => row[1] !== undefined,
+        )
+        expect(draft.get(key)).toBe(value)
+        for (const isReverse of [false, true]) {
+          expect([...draft.range(start, end, isReverse)]).toEqual(
+            inRange(live, start, end, isReverse),
+          )
+        }
+      }
+      expect([...draft.changes()]).toEqual([...new Map(own)].sort(([a], [b]) => (a < b ? -1 : 1)))
+    },
+  )
   fc.assert(property, seeded(200))
 })
 

@@ -128,6 +128,7 @@ const requiredEvents: Readonly<Record<string, number>> = {
   'redis: epoch': 50,
   'redis: history linearizable': 10,
   'redis: installed': 10,
+  'redis: long request': 20,
 }
 
 const counts = new Map<string, number>()

@@ -1,0 +1,46 @@
+/** How much one request may do. */
+
+export interface WorkLimits {
+  /** A step is about the cost of reading one row. */
+  readonly steps: number
+  readonly readBytes: number
+  readonly writtenRows: number
+  readonly writtenBytes: number
+  /** Scripts may take 100 ns for each step that they are allowed, and at least this long. */
+  readonly scriptMs: number
+  /** Beyond the limits the request throws `LongWork`, and is not refused. */
+  readonly isTrial: boolean
+}
+
+/** Discards a request's effects, so that it can run again with `longWork`. */
+export class LongWork extends Error {}
+
+const mib = 2 ** 20
+
+/** For changes that must fit one log entry: those of the sweep, and all beside older nodes. */
+export const entryWork: WorkLimits = {
+  steps: 1_000_000,
+  readBytes: 64 * mib,
+  writtenRows: Number.POSITIVE_INFINITY,
+  writtenBytes: 5 * mib,
+  scriptMs: 5000,
+  isTrial: false,
+}
+
+/** Other apps wait for this much. */
+export const trialWork: WorkLimits = {
+  ...entryWork,
+  steps: 30_000,
+  writtenRows: 12_000,
+  isTrial: true,
+}
+
+/** These bound the memory of the thread that runs the request. */
+export const longWork: WorkLimits = {
+  steps: 10_000_000,
+  readBytes: 256 * mib,
+  writtenRows: 2_500_000,
+  writtenBytes: 256 * mib,
+  scriptMs: 60_000,
+  isTrial: false,
+}

@@ -1,0 +1,123 @@
+/**
+ * The rows as a long request sees them. Its changes lie in a SQLite table in memory, which keeps
+ * them in order, and takes a small part of what the objects of an `Overlay` would.
+ */
+import { Database } from 'bun:sqlite'
+import { assert } from '../../../base/errors.ts'
+import type { Bytes } from '../../../store/redis/codec.ts'
+import { forEachEffect } from '../../../store/redis/entry.ts'
+import type { Rows } from '../../types.ts'
+import { MergedRanges, type StoredRows } from '../ranges.ts'
+
+interface Change {
+  readonly key: Bytes
+  /** Null marks a deleted row. */
+  readonly value: Bytes | null
+}
+
+export interface DraftPorts {
+  readonly stored: StoredRows
+  /** Is called every few thousand rows. It may throw to end the request. */
+  readonly checkpoint?: (() => void) | undefined
+}
+
+const rowsPerCheckpoint = 4096
+/** A range steps over this many deleted rows before an index is worth its memory. */
+const unindexedDeletionsMax = 1000
+
+/** Bytes are stored as text, since UTF-8 keeps their order and needs no buffer for each. */
+function openTable() {
+  const db = new Database(':memory:')
+  db.run(`PRAGMA page_size = 16384; PRAGMA journal_mode = OFF; PRAGMA temp_store = MEMORY; BEGIN;
+    CREATE TABLE changes (key TEXT PRIMARY KEY, is_own INTEGER, value TEXT) WITHOUT ROWID`)
+  const live = 'SELECT key FROM changes WHERE value IS NOT NULL AND'
+  return {
+    db,
+    get: db.query<Pick<Change, 'value'>, [Bytes]>('SELECT value FROM changes WHERE key = ?'),
+    put: db.query<never, [Bytes, boolean, Bytes | null]>('REPLACE INTO changes VALUES (?, ?, ?)'),
+    next: db.query<Pick<Change, 'key'>, [Bytes]>(`${live} key >= ? ORDER BY key LIMIT 1`),
+    previous: db.query<Pick<Change, 'key'>, [Bytes]>(`${live} key < ? ORDER BY key DESC LIMIT 1`),
+    own: db.query<Change, []>('SELECT key, value FROM changes WHERE is_own ORDER BY key'),
+  }
+}
+
+export class Draft implements Rows, Disposable {
+  /** Counts the request's changes. */
+  mark = 0
+  readonly #ports: DraftPorts
+  readonly #table = openTable()
+  readonly #ranges: MergedRanges
+  #visits = 0
+  #deletions = 0
+  #isIndexed = false
+  /** Most rows are read twice in succession. */
+  #lastKey: Bytes | undefined
+  #lastValue: Bytes | undefined
+
+  /** `effects` are earlier changes that may not be on disk. */
+  constructor(ports: DraftPorts, effects: Bytes) {
+    const { next, previous } = this.#table
+    this.#ports = ports
+    this.#ranges = new MergedRanges(ports.stored, {
+      liveKeys: { next: key => next.get(key)?.key, previous: key => previous.get(key)?.key },
+      isDeleted: key => this.get(key) === undefined,
+      get: key => this.get(key),
+    })
+    forEachEffect(effects, (key, value) => this.#change(key, value, false))
+  }
+
+  get(key: Bytes): Bytes | undefined {
+    if (key === this.#lastKey) return this.#lastValue
+    this.#countVisit()
+    const change = this.#table.get.get(key)
+    this.#lastValue = change === null ? this.#ports.stored.get(key) : (change.value ?? undefined)
+    this.#lastKey = key
+    return this.#lastValue
+  }
+
+  put(key: Bytes, value: Bytes): void {
+    this.#change(key, value, true)
+  }
+
+  delete(key: Bytes): void {
+    this.#change(key, undefined, true)
+  }
+
+  range(start: Bytes, end: Bytes, isReverse = false): Generator<readonly [Bytes, Bytes]> {
+    if (!this.#isIndexed && this.#deletions > unindexedDeletionsMax) {
+      this.#table.db.run('CREATE INDEX live ON changes (key) WHERE value IS NOT NULL')
+      this.#isIndexed = true
+    }
+    return this.#ranges.range(start, end, isReverse)
+  }
+
+  /** Ends the request without changes. No row may be read afterwards. */
+  undo(mark: number): void {
+    assert(mark === 0, 'a long request is undone as a whole')
+    this.mark = 0
+  }
+
+  /** The request's last change of each row, in the order of the keys. */
+  *changes(): Generator<readonly [Bytes, Bytes | undefined]> {
+    if (this.mark === 0) return
+    for (const { key, value } of this.#table.own.iterate()) {
+      this.#countVisit()
+      yield [key, value ?? undefined]
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.#table.db.close()
+  }
+
+  #countVisit(): void {
+    if (++this.#visits % rowsPerCheckpoint === 0) this.#ports.checkpoint?.()
+  }
+
+  #change(key: Bytes, value: Bytes | undefined, isOwn: boolean): void {
+    this.#table.put.run(key, isOwn, value ?? null)
+    this.#lastKey = undefined
+    if (isOwn) this.mark += 1
+    if (value === undefined) this.#deletions += 1
+  }
+}

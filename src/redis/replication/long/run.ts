@@ -1,0 +1,123 @@
+/** Executes a long request, away from the executor. It changes nothing, and returns its effects. */
+import type { Bytes } from '../../../store/redis/codec.ts'
+import { field, Reader } from '../../../store/redis/codec.ts'
+import { encodeEffect } from '../../../store/redis/entry.ts'
+import { outOfMemory } from '../../commands/dispatch.ts'
+import { overdraftFactor } from '../../commands/scripts.ts'
+import { entryWork, longWork } from '../../data/work.ts'
+import { type Block, execute, type Outcome } from '../../execute.ts'
+import type { ScriptEngines } from '../../lua/engines.ts'
+import type { ExecutionLimits, KeyCounters, Protocol } from '../../types.ts'
+import { type ContextPorts, RequestContext } from '../context.ts'
+import { encodeAnswer, readRequest } from '../messages.ts'
+import { checkAnswerSize, explainFullDisk, Refusal, refusalFor } from '../refusals.ts'
+import { Space } from '../spaces.ts'
+import { Draft, type DraftPorts } from './draft.ts'
+
+export interface LongInput {
+  readonly id: number
+  readonly appId: string
+  readonly space: Pick<Space, 'key' | 'number' | 'bytes' | 'counters'>
+  /** The app's changes that may not be on disk yet. */
+  readonly effects: Bytes
+  /** Encoded, since one string passes between threads faster than many. */
+  readonly request: Bytes
+  readonly protocol: Protocol
+  readonly batchId: number
+  readonly isWatching: boolean
+  readonly nowMs: number
+  readonly limits: ExecutionLimits
+  readonly sliceBytes: number
+}
+
+/** What is large lies in buffers, which pass between threads without a copy. */
+export interface LongOutput {
+  readonly id: number
+  /** The effects, in the order of their keys, so that each slice changes few pages of the file. */
+  readonly slices: readonly ArrayBuffer[]
+  /** The encoded answer. It is empty if the request blocks. */
+  readonly answer: ArrayBuffer
+  readonly block: Block | undefined
+  /** A field for each key. */
+  readonly changedKeys: ArrayBuffer
+  readonly isFlush: boolean
+  readonly isTimeLogged: boolean
+  /** The app's size with the effects. */
+  readonly usedBytes: number
+  readonly counters: KeyCounters
+}
+
+export type LongResult = LongOutput | { readonly id: number; readonly fault: string }
+
+const sliceRowsMax = 500
+
+export function runLong(
+  input: LongInput,
+  ports: ContextPorts & DraftPorts,
+  engines: ScriptEngines,
+): LongResult {
+  const { id, appId, space, nowMs, limits } = input
+  ports.stored.refresh()
+  using draft = new Draft(ports, input.effects)
+  const rows = new Space(draft, space.key, space.number, space.bytes)
+  Object.assign(rows.counters, space.counters)
+  const request = { appId, rows, nowMs, limits, work: longWork, mayPageStrings: true }
+  const context = new RequestContext(request, draft, ports)
+  let outcome: Outcome
+  try {
+    outcome = context.atomically(() => executeWithinQuota(input, context, engines))
+  } catch (failure) {
+    const reply = refusalFor(failure)
+    if (reply === undefined) return { id, fault: Object(failure).stack ?? String(failure) }
+    outcome = { reply }
+  }
+  // The file is not read any more, so its pages are released.
+  ports.stored.refresh()
+  outcome = explainFullDisk(outcome, context)
+  const { publications, changedKeys, isTimeLogged } = context
+  const answer = { id: input.batchId, isWatching: input.isWatching, publications, retry: [] }
+  return {
+    id,
+    slices: slicesOf(draft, input.sliceBytes),
+    answer: bufferOf(
+      'reply' in outcome ? encodeAnswer({ ...answer, replies: [outcome.reply] }) : '',
+    ),
+    block: 'block' in outcome ? outcome.block : undefined,
+    changedKeys: bufferOf(changedKeys.map(key => field(key ?? '')).join('')),
+    isFlush: changedKeys.includes(undefined),
+    isTimeLogged,
+    usedBytes: rows.bytes,
+    counters: rows.counters,
+  }
+}
+
+/** Commands check the quota only before they begin, which is enough for those that add little. */
+function executeWithinQuota(input: LongInput, context: RequestContext, engines: ScriptEngines) {
+  const outcome = execute(context, readRequest(new Reader(input.request)), input.protocol, engines)
+  checkAnswerSize(outcome, context)
+  const overdraft = input.limits.appBytes * overdraftFactor
+  if (context.usedBytes() > Math.max(overdraft, input.space.bytes + entryWork.writtenBytes)) {
+    throw new Refusal(`-${outOfMemory}\r\n`)
+  }
+  return outcome
+}
+
+function slicesOf(draft: Draft, bytesMax: number): ArrayBuffer[] {
+  const slices: ArrayBuffer[] = []
+  let slice = ''
+  let count = 0
+  for (const [key, value] of draft.changes()) {
+    slice += encodeEffect(key, value)
+    if (++count < sliceRowsMax && slice.length < bytesMax) continue
+    slices.push(bufferOf(slice))
+    slice = ''
+    count = 0
+  }
+  return count === 0 ? slices : [...slices, bufferOf(slice)]
+}
+
+function bufferOf(bytes: Bytes): ArrayBuffer {
+  const buffer = new ArrayBuffer(bytes.length)
+  Buffer.from(buffer).write(bytes, 'latin1')
+  return buffer
+}

@@ -1,0 +1,155 @@
+/** Long requests, with limits so low that a few dozen members take many entries. */
+import { expect, test } from 'bun:test'
+import { trialWork } from '../../../src/redis/data/work.ts'
+import { type ExecutorOptions, limits, mib, openExecutor } from './executor.ts'
+
+const small = { turnBytes: 256, trialWork: { ...trialWork, steps: 20, writtenRows: 10 } }
+const members = Array.from({ length: 40 }, (_, at) => `${at} m${at}`).join(' ')
+const pop = 'ZPOPMIN z 30'
+
+function openFilled(options: ExecutorOptions = small) {
+  const node = openExecutor(options)
+  node.run('a', `ZADD z ${members}`)
+  return node
+}
+
+type Node = ReturnType<typeof openFilled>
+
+/** Calls `check` on a new executor for each number of turns that `pop` can have had. */
+function afterEachTurn(check: (node: Node, id: number) => void): void {
+  let turns = 0
+  for (let hasMore = true; hasMore; turns++) {
+    const node = openFilled()
+    const id = node.send('a', [pop], 2)
+    for (let count = 0; count <= turns; count++) hasMore = node.turn()
+    check(node, id)
+    expect(node.faults).toEqual([])
+  }
+  expect(turns).toBeGreaterThan(10)
+}
+
+function rowsAfter(...lines: string[]) {
+  const { run, stored } = openFilled({})
+  for (const line of lines) run('a', line)
+  return stored.rows
+}
+
+test('a long request has the reply and the rows of a short one', () => {
+  const [long, short] = [openFilled(), openFilled({})]
+  for (const line of [
+    'COPY z copy',
+    'ZUNIONSTORE union 2 z copy',
+    'SORT z ALPHA STORE list',
+    'ZRANGE union 0 -1 WITHSCORES',
+    "EVAL return(redis.call('zremrangebyrank','union',1,-2)) 0",
+    ['ZRANGE copy 0 -1', 'LTRIM list 33 -2', 'INCR z', 'RENAME list copy'],
+    [pop, 'FLUSHDB'],
+  ]) {
+    expect(long.run('a', line)).toEqual(short.run('a', line) ?? [])
+    expect(long.stored.rows).toEqual(short.stored.rows)
+  }
+})
+
+test('the next leader has all of the change if it was answered, and otherwise none', () => {
+  const [before, after] = [rowsAfter(), rowsAfter(pop)]
+  afterEachTurn(({ stored, replies }, id) => {
+    const count = openExecutor({ ...small, stored }).run('a', 'ZCOUNT z 0 99')
+    expect([count, stored.rows]).toEqual(
+      replies.has(id) ? [[':10\r\n'], after] : [[':40\r\n'], before],
+    )
+  })
+})
+
+test('nothing commits after its stream has ended, but after its client has left', () => {
+  const [before, after] = [rowsAfter(), rowsAfter(pop)]
+  afterEachTurn(({ stored, replies, post, finish }, id) => {
+    const expected = replies.has(id) ? after : before
+    post({ type: 'fence' }, 2)
+    finish()
+    expect(stored.rows).toEqual(expected)
+  })
+  afterEachTurn(({ stored, post, finish }, session) => {
+    post({ type: 'leave', session }, 2)
+    finish()
+    expect(stored.rows).toEqual(after)
+  })
+})
+
+test('a flush of the app answers the request, and leaves no rows', () => {
+  afterEachTurn(({ stored, clock, replies, turn, finish }, id) => {
+    const expected = replies.get(id) ?? ['*0\r\n']
+    turn({ apps: new Map(Object.entries({ a: '2', b: '1' })) })
+    for (; clock.ms < 1000; clock.ms += 250) finish()
+    expect([replies.get(id), stored.rows.size]).toEqual([expected, 0])
+  })
+})
+
+test('the app waits for the whole change, and other apps do not', () => {
+  afterEachTurn(({ replies, send, turn, finish }) => {
+    const [other, own] = [send('b', ['INCR n']), send('a', ['ZCOUNT z 0 99'])]
+    turn({ longResults: [], isWriteBehind: true })
+    expect(replies.get(other)).toEqual([':1\r\n'])
+    finish()
+    expect(replies.get(own)).toEqual([':10\r\n'])
+  })
+})
+
+test('two long requests run at once', () => {
+  const { replies, longInputs, send, turn, finish } = openExecutor(small)
+  const ids = ['a', 'b', 'c'].map(appId => send(appId, [`ZADD z ${members}`]))
+  turn({ apps: new Map(Object.entries({ a: '1', b: '1', c: '1' })) })
+  expect(longInputs).toHaveLength(2)
+  finish()
+  expect(ids.map(id => replies.get(id))).toEqual(ids.map(() => [':40\r\n']))
+})
+
+test('it trips watches and wakes waiters, and may itself watch or wait', () => {
+  const { replies, post, send, finish, run } = openFilled()
+  const session = send('a', ['WATCH copy', [pop]])
+  const waiter = send('a', ['BZMPOP 0 1 copy MIN COUNT 30'])
+  send('a', ['COPY z copy'])
+  post({ type: 'leave', session: send('a', ['BZPOPMIN copy 0']) })
+  const [tripped, again] = [send('a', [[pop]], 1, session), send('a', [[pop]], 1, session)]
+  finish()
+  expect([replies.get(session), replies.get(tripped)]).toEqual([['+OK\r\n'], ['*-1\r\n']])
+  for (const id of [waiter, again]) expect(replies.get(id)?.[0]).toContain('m29')
+  expect(run('a', 'ZCARD copy')).toEqual([':10\r\n'])
+
+  const manyKeys = send('a', [`BLPOP ${members} 0`])
+  run('a', 'RPUSH m39 job')
+  expect(replies.get(manyKeys)?.[0]).toContain('job')
+})
+
+test('a committed slice that cannot be read stops only its app', () => {
+  const { stored, replies, send, turn } = openFilled()
+  for (const id = send('a', [pop]); !replies.has(id); ) turn()
+  stored.get = key => {
+    if (key.startsWith('\x01w\0')) throw new TypeError('injected')
+    return stored.rows.get(key)
+  }
+  const { run, faults } = openExecutor({ stored })
+  expect([run('a', 'ZCARD z'), run('b', 'INCR n'), faults]).toEqual([
+    [expect.stringMatching(/^-ERR/)],
+    [':1\r\n'],
+    [['Redis command', 'a']],
+  ])
+})
+
+test.each([
+  ['beside older nodes', { isUpgraded: false }, false, /^-ERR the request writes more/],
+  [
+    'far beyond the quota',
+    { limits: { ...limits, appBytes: 2 * mib } },
+    false,
+    /^-OOM .*maxmemory/,
+  ],
+  ['when the disk fills', {}, true, /^-OOM .*disk is full/],
+])('a large write is refused %s', (_, options, isDiskFull, error) => {
+  const { stored, replies, send, turn, run } = openExecutor(options)
+  run('a', `SET page ${'x'.repeat(mib)}`)
+  const keys = [...stored.rows.keys()]
+  const id = send('a', [Array.from({ length: 7 }, (_, at) => `COPY page ${at}`)])
+  turn()
+  while (turn({ isDiskFull }));
+  expect([replies.get(id), [...stored.rows.keys()]]).toEqual([[expect.stringMatching(error)], keys])
+})
