@@ -202,7 +202,11 @@ export class Executor {
       : hasBatches || this.#interests.hasReady(appId)
 
   #serve(app: AppQueue): void {
-    if (this.#long.holds(app.appId)) return this.#long.step(app.appId)
+    if (this.#long.holds(app.appId)) {
+      this.#long.step(app.appId)
+      // The sweeper would never find an app free that sends one long request after another.
+      return void this.#sweepApp(app.appId)
+    }
     if (this.#interests.hasReady(app.appId)) return this.#serveWaiters(app.appId)
     const queued = app.take()
     if (queued === undefined) return

@@ -31,5 +31,5 @@ export type FromThread =
 
 /** The buffers that move to the receiver with a result. */
 export function buffersOf(result: LongResult): ArrayBuffer[] {
-  return 'fault' in result ? [] : [...result.slices, result.answer, result.changedKeys]
+  return 'slices' in result ? [...result.slices, result.answer, result.changedKeys] : []
 }

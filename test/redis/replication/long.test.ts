@@ -94,6 +94,16 @@ test('the app waits for the whole change, and other apps do not', () => {
   })
 })
 
+test('keys expire between long requests that follow each other', () => {
+  const { stored, clock, send, turn, finish, run } = openFilled()
+  run('a', 'SET brief v PX 10')
+  for (let count = 0; count < 2; count++) send('a', ['ZRANGE z 0 -1'])
+  turn()
+  clock.ms += 1000
+  finish()
+  expect(stored.rows).toEqual(rowsAfter())
+})
+
 test('two long requests run at once', () => {
   const { replies, longInputs, send, turn, finish } = openExecutor(small)
   const ids = ['a', 'b', 'c'].map(appId => send(appId, [`ZADD z ${members}`]))

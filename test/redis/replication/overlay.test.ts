@@ -52,7 +52,13 @@ test('the overlay reads like a sorted map, however far the disk is behind', () =
 
 test('a draft reads like a sorted map, and returns its own changes in order', () => {
   const changes = fc.array(
-    fc.tuple(key, fc.option(fc.oneof(key, fc.constant('')), { nil: undefined, freq: 2 })),
+    fc.tuple(
+      key,
+      fc.option(fc.oneof(key, fc.constantFrom('', '0', '\xff'.repeat(3000))), {
+        nil: undefined,
+        freq: 2,
+      }),
+    ),
   )
   const property = fc.property(
     changes,

@@ -88,7 +88,7 @@ describe('buffers', () => {
     expect((await replies)?.match(/:\d+/g)?.slice()).toEqual(times(20, at => `:${at + 1}`))
   })
 
-  test('a client that sends all before it reads gets its replies, or an error after some', async () => {
+  test('a client that sends all before it reads gets its replies or an error', async () => {
     await using node = await openService(limits)
     const sendThenRead = async (key: string, count: number) => {
       const client = (await node.connect('a')).setReading(false)

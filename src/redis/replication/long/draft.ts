@@ -11,8 +11,8 @@ import { MergedRanges, type StoredRows } from '../ranges.ts'
 
 interface Change {
   readonly key: Bytes
-  /** Null marks a deleted row. */
-  readonly value: Bytes | null
+  /** Null marks a deleted row, and 0 a long value. */
+  readonly value: Bytes | null | 0
 }
 
 export interface DraftPorts {
@@ -21,6 +21,8 @@ export interface DraftPorts {
   readonly checkpoint?: (() => void) | undefined
 }
 
+/** SQLite reads a whole long row to compare its key, so longer values stay out of the table. */
+const valueBytesMax = 2048
 const rowsPerCheckpoint = 4096
 /** A range steps over this many deleted rows before an index is worth its memory. */
 const unindexedDeletionsMax = 1000
@@ -29,12 +31,14 @@ const unindexedDeletionsMax = 1000
 function openTable() {
   const db = new Database(':memory:')
   db.run(`PRAGMA page_size = 16384; PRAGMA journal_mode = OFF; PRAGMA temp_store = MEMORY; BEGIN;
-    CREATE TABLE changes (key TEXT PRIMARY KEY, is_own INTEGER, value TEXT) WITHOUT ROWID`)
+    CREATE TABLE changes (key TEXT PRIMARY KEY, is_own INTEGER, value) WITHOUT ROWID`)
   const live = 'SELECT key FROM changes WHERE value IS NOT NULL AND'
   return {
     db,
     get: db.query<Pick<Change, 'value'>, [Bytes]>('SELECT value FROM changes WHERE key = ?'),
-    put: db.query<never, [Bytes, boolean, Bytes | null]>('REPLACE INTO changes VALUES (?, ?, ?)'),
+    put: db.query<never, [Bytes, boolean, Change['value']]>(
+      'REPLACE INTO changes VALUES (?, ?, ?)',
+    ),
     next: db.query<Pick<Change, 'key'>, [Bytes]>(`${live} key >= ? ORDER BY key LIMIT 1`),
     previous: db.query<Pick<Change, 'key'>, [Bytes]>(`${live} key < ? ORDER BY key DESC LIMIT 1`),
     own: db.query<Change, []>('SELECT key, value FROM changes WHERE is_own ORDER BY key'),
@@ -47,6 +51,7 @@ export class Draft implements Rows, Disposable {
   readonly #ports: DraftPorts
   readonly #table = openTable()
   readonly #ranges: MergedRanges
+  readonly #longValues = new Map<Bytes, Bytes>()
   #visits = 0
   #deletions = 0
   #isIndexed = false
@@ -70,7 +75,8 @@ export class Draft implements Rows, Disposable {
     if (key === this.#lastKey) return this.#lastValue
     this.#countVisit()
     const change = this.#table.get.get(key)
-    this.#lastValue = change === null ? this.#ports.stored.get(key) : (change.value ?? undefined)
+    this.#lastValue =
+      change === null ? this.#ports.stored.get(key) : this.#valueOf(key, change.value)
     this.#lastKey = key
     return this.#lastValue
   }
@@ -102,7 +108,7 @@ export class Draft implements Rows, Disposable {
     if (this.mark === 0) return
     for (const { key, value } of this.#table.own.iterate()) {
       this.#countVisit()
-      yield [key, value ?? undefined]
+      yield [key, this.#valueOf(key, value)]
     }
   }
 
@@ -110,12 +116,19 @@ export class Draft implements Rows, Disposable {
     this.#table.db.close()
   }
 
+  #valueOf(key: Bytes, value: Change['value']): Bytes | undefined {
+    return value === 0 ? this.#longValues.get(key) : (value ?? undefined)
+  }
+
   #countVisit(): void {
     if (++this.#visits % rowsPerCheckpoint === 0) this.#ports.checkpoint?.()
   }
 
   #change(key: Bytes, value: Bytes | undefined, isOwn: boolean): void {
-    this.#table.put.run(key, isOwn, value ?? null)
+    const isLong = value !== undefined && value.length > valueBytesMax
+    if (isLong) this.#longValues.set(key, value)
+    else this.#longValues.delete(key)
+    this.#table.put.run(key, isOwn, isLong ? 0 : (value ?? null))
     this.#lastKey = undefined
     if (isOwn) this.mark += 1
     if (value === undefined) this.#deletions += 1

@@ -177,7 +177,8 @@ export class LongRequests {
       const cause = Object.assign(new Error(result.fault.split('\n')[0]), { stack: result.fault })
       this.#deps.onFault(cause, 'Redis command', one.batch.appId)
       this.#refuse(one, errors.internal)
-    } else one.output = result
+    } else if ('refusal' in result) this.#refuse(one, result.refusal)
+    else one.output = result
   }
 
   #stage(one: Uncommitted, output: LongOutput): void {

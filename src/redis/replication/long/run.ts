@@ -5,12 +5,12 @@ import { encodeEffect } from '../../../store/redis/entry.ts'
 import { outOfMemory } from '../../commands/dispatch.ts'
 import { overdraftFactor } from '../../commands/scripts.ts'
 import { entryWork, longWork } from '../../data/work.ts'
-import { type Block, execute, type Outcome } from '../../execute.ts'
+import { type Block, execute } from '../../execute.ts'
 import type { ScriptEngines } from '../../lua/engines.ts'
 import type { ExecutionLimits, KeyCounters, Protocol } from '../../types.ts'
 import { type ContextPorts, RequestContext } from '../context.ts'
 import { encodeAnswer, readRequest } from '../messages.ts'
-import { checkAnswerSize, explainFullDisk, Refusal, refusalFor } from '../refusals.ts'
+import { checkAnswerSize, errors, explainFullDisk, Refusal, refusalFor } from '../refusals.ts'
 import { Space } from '../spaces.ts'
 import { Draft, type DraftPorts } from './draft.ts'
 
@@ -47,33 +47,40 @@ export interface LongOutput {
   readonly counters: KeyCounters
 }
 
-export type LongResult = LongOutput | { readonly id: number; readonly fault: string }
+export type LongResult =
+  | LongOutput
+  | { readonly id: number; readonly refusal: Bytes }
+  /** The stack of a bug. */
+  | { readonly id: number; readonly fault: string }
+
+type LongPorts = ContextPorts & DraftPorts
 
 const sliceRowsMax = 500
 
-export function runLong(
-  input: LongInput,
-  ports: ContextPorts & DraftPorts,
-  engines: ScriptEngines,
-): LongResult {
+export function runLong(input: LongInput, ports: LongPorts, engines: ScriptEngines): LongResult {
+  const { id } = input
+  try {
+    ports.stored.refresh()
+    return computeOutput(input, ports, engines)
+  } catch (failure) {
+    const refusal = refusalFor(failure)
+    return refusal === undefined
+      ? { id, fault: Object(failure).stack ?? String(failure) }
+      : { id, refusal }
+  } finally {
+    // Ends the read of the file.
+    ports.stored.refresh()
+  }
+}
+
+function computeOutput(input: LongInput, ports: LongPorts, engines: ScriptEngines): LongOutput {
   const { id, appId, space, nowMs, limits } = input
-  ports.stored.refresh()
   using draft = new Draft(ports, input.effects)
   const rows = new Space(draft, space.key, space.number, space.bytes)
   Object.assign(rows.counters, space.counters)
   const request = { appId, rows, nowMs, limits, work: longWork, mayPageStrings: true }
   const context = new RequestContext(request, draft, ports)
-  let outcome: Outcome
-  try {
-    outcome = context.atomically(() => executeWithinQuota(input, context, engines))
-  } catch (failure) {
-    const reply = refusalFor(failure)
-    if (reply === undefined) return { id, fault: Object(failure).stack ?? String(failure) }
-    outcome = { reply }
-  }
-  // The file is not read any more, so its pages are released.
-  ports.stored.refresh()
-  outcome = explainFullDisk(outcome, context)
+  const outcome = explainFullDisk(executeWithinQuota(input, context, engines), context)
   const { publications, changedKeys, isTimeLogged } = context
   const answer = { id: input.batchId, isWatching: input.isWatching, publications, retry: [] }
   return {
@@ -97,7 +104,7 @@ function executeWithinQuota(input: LongInput, context: RequestContext, engines: 
   checkAnswerSize(outcome, context)
   const overdraft = input.limits.appBytes * overdraftFactor
   if (context.usedBytes() > Math.max(overdraft, input.space.bytes + entryWork.writtenBytes)) {
-    throw new Refusal(`-${outOfMemory}\r\n`)
+    throw new Refusal(input.limits.appBytes < 0 ? errors.diskFull : `-${outOfMemory}\r\n`)
   }
   return outcome
 }
