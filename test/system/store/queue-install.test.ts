@@ -2,15 +2,14 @@
 
 import { expect, test } from 'bun:test'
 import { spawnSync } from 'node:child_process'
-import { copyFileSync, cpSync, mkdirSync, rmSync } from 'node:fs'
+import { copyFileSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { compileFixture } from '../../store/compile-fixture.ts'
 import { aCall, limits, openQueueing } from '../../store/queue/calls.ts'
 import { anApp, openLog, temporaryDir, writeLog } from '../../store/sample.ts'
-import { strace } from './strace.ts'
+import { killedAtEachStep } from './strace.ts'
 
 const starter = await compileFixture('starter')
-const calls = 'unlink,unlinkat,rename,renameat,renameat2,fsync,fdatasync,pwrite64,ftruncate'
 
 async function keep(dataDir: string, count: number): Promise<string> {
   await using store = await openQueueing(dataDir)
@@ -38,13 +37,8 @@ test('a killed snapshot install is completed by the next start', async () => {
   await log.close()
   const expected = spawnSync(starter, [from], { encoding: 'utf8' }).stdout
   expect(expected).toStartWith(`${index} 200 `)
-  for (let step = 1, isDone = false; !isDone; step++) {
-    const own = join(dir.path, `step-${step}`)
-    cpSync(template, own, { recursive: true })
-    const inject = `inject=${calls}:signal=KILL:when=${step}`
-    isDone = strace('-o', '/dev/null', '-e', inject, starter, own).status === 0
+  for (const own of killedAtEachStep(template, own => [starter, own])) {
     const again = spawnSync(starter, [own], { encoding: 'utf8' })
-    expect([step, again.stdout, again.stderr]).toEqual([step, expected, ''])
-    rmSync(own, { recursive: true })
+    expect([again.stdout, again.stderr]).toEqual([expected, ''])
   }
 }, 240_000)

@@ -2,13 +2,13 @@
 
 import { describe, expect, test } from 'bun:test'
 import { spawnSync } from 'node:child_process'
-import { cpSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
+import { rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { recoverStore } from '../../../src/store/snapshot/recover.ts'
 import { compileFixture } from '../../store/compile-fixture.ts'
 import { anApp, entryOf, openLog, temporaryDir, writeLog } from '../../store/sample.ts'
 import { createSurvivor, expectOnlyMember, options } from '../../store/snapshot/recover-setup.ts'
-import { strace } from './strace.ts'
+import { killedAtEachStep } from './strace.ts'
 
 describe('recovery', () => {
   test('keeps the old log when the disk is full', async () => {
@@ -37,21 +37,13 @@ describe('recovery', () => {
 })
 
 const recoverer = await compileFixture('recoverer')
-const calls = 'unlink,unlinkat,rename,renameat,renameat2,fsync,fdatasync,pwrite64,ftruncate'
 
 test('that is killed at any step is completed by the next run', async () => {
   using dir = temporaryDir()
   const template = await createSurvivor(dir.path)
-  for (let step = 1, isDone = false; !isDone; step++) {
-    expect(step).toBeLessThan(200)
-    const own = join(dir.path, `step-${step}`)
-    cpSync(template, own, { recursive: true })
-    const inject = `inject=${calls}:signal=KILL:when=${step}`
-    const run = strace('-o', '/dev/null', '-e', inject, recoverer, own)
-    isDone = run.status === 0
+  for (const own of killedAtEachStep(template, own => [recoverer, own])) {
     const again = spawnSync(recoverer, [own], { encoding: 'utf8' })
     expect([again.stdout, again.stderr]).toEqual(['recovered 9\n', ''])
     await expectOnlyMember(own)
-    rmSync(own, { recursive: true })
   }
 })

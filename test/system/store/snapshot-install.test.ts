@@ -2,32 +2,23 @@
 
 import { describe, expect, test } from 'bun:test'
 import { spawnSync } from 'node:child_process'
-import { cpSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { compileFixture } from '../../store/compile-fixture.ts'
 import { temporaryDir } from '../../store/sample.ts'
 import { prepare } from '../../store/snapshot/install-setup.ts'
-import { strace } from './strace.ts'
+import { killedAtEachStep, strace } from './strace.ts'
 
 const installer = await compileFixture('installer')
 
 describe('a snapshot install', () => {
-  const calls = 'unlink,unlinkat,rename,renameat,renameat2,fsync,fdatasync,pwrite64,ftruncate'
-
   test('that is killed at any step is completed by the next start', async () => {
     using dir = temporaryDir()
     const { template, name, stateHash } = await prepare(dir.path)
     const began = new Set<string>()
-    let isDone = false
     let step = 0
-    while (!isDone) {
+    for (const own of killedAtEachStep(template, own => [installer, own, name])) {
       step += 1
-      expect(step).toBeLessThan(200)
-      const own = join(dir.path, `step-${step}`)
-      cpSync(template, own, { recursive: true })
-      const inject = `inject=${calls}:signal=KILL:when=${step}`
-      const run = strace('-o', '/dev/null', '-e', inject, installer, own, name)
-      isDone = run.status === 0
       const { stdout, stderr } = spawnSync(installer, [own, name], {
         encoding: 'utf8',
       })
@@ -36,7 +27,6 @@ describe('a snapshot install', () => {
       expect(stdout).toBe(`began ${from}\nended 50 ${stateHash} 51 50\n`)
       began.add(from ?? '')
       expect(readdirSync(join(own, 'staged'))).toEqual([])
-      rmSync(own, { recursive: true })
     }
     // Kills landed on both sides of the swap, so the steps in between were covered too.
     expect([...began].sort()).toEqual(['3', '50'])

@@ -3,31 +3,25 @@
 import { describe, expect, test } from 'bun:test'
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { compileFixture } from '../../store/compile-fixture.ts'
 import { temporaryDir } from '../../store/sample.ts'
 import { prepareSnapshot } from '../../store/snapshot/staging-setup.ts'
-import { strace } from './strace.ts'
+import { killedAtEachStep, strace } from './strace.ts'
 
 const receiver = await compileFixture('receiver')
 
 describe('a received snapshot', () => {
-  const calls = 'unlink,unlinkat,rename,renameat,renameat2,fsync,fdatasync,write,pwrite64'
-
   test('is either absent or complete after a kill at any step', async () => {
     using dir = temporaryDir()
     const { taken } = await prepareSnapshot(dir.path)
     const path = join(dir.path, taken.name)
     renameSync(taken.path, path)
     const seen = new Set<boolean>()
-    for (let step = 1, isDone = false; !isDone; step++) {
-      expect(step).toBeLessThan(200)
-      const own = join(dir.path, `step-${step}`)
-      mkdirSync(own)
-      const inject = `inject=${calls}:signal=KILL:when=${step}`
-      const run = strace('-o', '/dev/null', '-e', inject, receiver, own, path)
-      isDone = run.status === 0
+    const empty = join(dir.path, 'empty')
+    mkdirSync(empty)
+    for (const own of killedAtEachStep(empty, own => [receiver, own, path])) {
       const finalPath = join(own, 'staged', taken.name)
       seen.add(existsSync(finalPath))
       if (existsSync(finalPath)) expect(sha256Of(finalPath)).toBe(taken.sha256)
@@ -36,7 +30,6 @@ describe('a received snapshot', () => {
       })
       expect([again.stdout, again.stderr]).toEqual([`staged ${taken.name}\n`, ''])
       expect(readdirSync(join(own, 'staged'))).toEqual([taken.name])
-      rmSync(own, { recursive: true })
     }
     expect(seen.size).toBe(2)
   })

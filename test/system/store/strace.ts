@@ -1,8 +1,39 @@
 /** Runs strace, and parses the system calls in its output. */
 import { spawnSync } from 'node:child_process'
+import { cpSync, readFileSync, rmSync } from 'node:fs'
 
 export function strace(...args: string[]) {
   return spawnSync('strace', ['-f', '-qq', ...args], { encoding: 'utf8', timeout: 60_000 })
+}
+
+/** The system calls that flush, or change a directory or a size. Some architectures lack some. */
+const steps = 'fsync fdatasync ftruncate ?rename ?renameat ?renameat2 ?unlink unlinkat'.split(' ')
+const writes = ['write', 'pwrite64']
+
+/**
+ * Runs a command on fresh copies of `template`, and yields each copy after the command was killed:
+ * at every flush, rename and removal, and at the 1st, 2nd, 4th, … write. The last runs to its end.
+ * strace counts each system call by itself, so one run can only aim at one of them.
+ */
+export function* killedAtEachStep(
+  template: string,
+  commandFor: (dir: string) => readonly string[],
+): Generator<string> {
+  const [dir, trace] = [`${template}.copy`, `${template}.trace`]
+  const run = (...options: string[]): boolean => {
+    rmSync(dir, { recursive: true, force: true })
+    cpSync(template, dir, { recursive: true })
+    const { status, signal, stderr } = strace('-o', trace, ...options, ...commandFor(dir))
+    if (status !== 0 && signal !== 'SIGKILL') throw new Error(`the command failed: ${stderr}`)
+    return status !== 0
+  }
+  run('-e', `trace=${[...steps, ...writes]}`)
+  for (const call of new Set(callsIn(readFileSync(trace, 'utf8')).map(({ name }) => name))) {
+    const isKilledAt = (nth: number) =>
+      run('-e', `trace=${call}`, '-e', `inject=${call}:signal=KILL:when=${nth}`)
+    for (let nth = 1; isKilledAt(nth); nth += writes.includes(call) ? nth : 1) yield dir
+  }
+  yield dir
 }
 
 export interface Call {
