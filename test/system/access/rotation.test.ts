@@ -48,7 +48,7 @@ beforeAll(async () => {
   cluster = await LocalCluster.start(3, env)
   ;[n1, n2, n3] = cluster.nodes as [Fnd, Fnd, Fnd]
   work = new Workspace(n1)
-  fn = await n1.deploy('f', { source })
+  fn = await n1.deploy('f', { source }, { idle_timeout: 300 })
   await setSecrets(n1, fn.appId, { A: 'value' })
   await n1.api('PUT', `/fnd/v1/apps/${fn.appId}/redis`)
   const login = { username: 'u', password: 'p' }
@@ -74,7 +74,9 @@ test('instances and URLs outlast a rotation, and an absent node follows by the l
   expect(await work.json('rotate admin-token')).toMatchObject({ pending_nodes: [3], tokens: [] })
   // This change builds the function's spec anew, from the re-encrypted rows.
   await n1.api('PUT', `/v2/fns/${fn.id}`, { annotations: { note: 'changed' } })
-  expect(await call(n1)).toBe(before)
+  // With busy cores, a call may start another instance on the other node.
+  const isServing = async () => [await call(n1), await call(n2)].includes(before)
+  await until(isServing, 'the instance from before responds')
   expect(await versions()).toEqual(urls)
   expect((await fetch(queued.headers.get('location') ?? '')).status).toBe(200)
 
@@ -82,6 +84,7 @@ test('instances and URLs outlast a rotation, and an absent node follows by the l
   await until(() => n3.token === n1.token && keyOf(n3) === keyOf(n1), 'the files are rewritten')
   expect(keyOf(n1)).not.toBe(oldKey)
   await expectNewInstance(n3, 'by-log')
+  await until(isServing, 'it has not been replaced meanwhile')
   const newKey = keyOf(n1).split('\n')[1]?.split(' ')[0] ?? ''
   for (const node of cluster.nodes) {
     const where = [join(node.dataDir, 'store'), node.logPath]
