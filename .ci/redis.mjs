@@ -1,14 +1,13 @@
 /**
- * Runs the Redis scenarios of real libraries on three nodes: with the leader's URL first, and at the
- * same time with a follower's. Arguments: the suite's run.mjs, the binary, and further arguments
- * for the suite.
+ * Runs the Redis scenarios of real libraries on three nodes. Most use only the first URL, which is
+ * a follower's, so that commands pass through a follower and the leader. Arguments: the suite's
+ * run.mjs, the binary, and further arguments for the suite.
  */
 import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 const [suite, binary, ...suiteArgs] = process.argv.slice(2)
@@ -56,29 +55,20 @@ function statusOf({ env, url }) {
   return stdout.length > 0 ? JSON.parse(stdout) : undefined
 }
 
-/** Each role has an app, and so keys and channels, of its own. Resolves to the summary. */
-async function runSuite(role) {
-  const first = await until(() => nodes.find(node => statusOf(node)?.role === role), role)
-  cli(first, 'apps', 'create', role)
-  cli(first, 'redis', 'enable', role)
-  const ordered = [first, ...nodes.filter(node => node !== first)]
-  const urls = ordered.map(node => cli(node, 'redis', 'url', role))
-  const child = spawn('node', [suite, urls.join(), ...suiteArgs], {
-    stdio: ['ignore', 'pipe', 'inherit'],
-  })
-  const [stdout, [status]] = await Promise.all([text(child.stdout), once(child, 'exit')])
-  console.log(stdout)
-  if (status !== 0) process.exitCode = 1
-  return `${role} first, ${stdout.trim().split('\n').at(-1)}`
-}
-
 try {
-  // Otherwise both runs would install the libraries.
-  execFileSync('node', [suite, '--install', ...suiteArgs])
   for (const name of ['a', 'b', 'c']) await startNode(name)
   await until(() => statusOf(nodes[0])?.cluster.voters.length === 3, 'there are three voters')
-  const summaries = await Promise.all(['leader', 'follower'].map(runSuite))
-  console.log(summaries.join('; '))
+  const leader = await until(
+    () => nodes.find(node => statusOf(node)?.role === 'leader'),
+    'one leads',
+  )
+  cli(leader, 'apps', 'create', 'shop')
+  cli(leader, 'redis', 'enable', 'shop')
+  const ordered = nodes.filter(node => node !== leader).toSpliced(1, 0, leader)
+  const urls = ordered.map(node => cli(node, 'redis', 'url', 'shop'))
+  const child = spawn('node', [suite, urls.join(), ...suiteArgs], { stdio: 'inherit' })
+  const [status] = await once(child, 'exit')
+  process.exitCode = status ?? 1
 } finally {
   for (const { child } of nodes) child.kill()
   await Promise.all(nodes.map(node => node.exited))

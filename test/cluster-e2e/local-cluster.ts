@@ -25,7 +25,9 @@ export class LocalCluster implements AsyncDisposable {
     const nodes = addresses.map((address, at) => {
       const join = addresses.filter((_, other) => other !== at).join(',')
       const own = at === 0 ? {} : { FND_JOIN: join }
-      return new Fnd({ FND_PEER_LISTEN: address, FND_ADVERTISE: address, ...own, ...env })
+      const peers = { FND_PEER_LISTEN: address, FND_ADVERTISE: address }
+      // Spare runtimes are a sixth of the cost of a start, and the tests of one node have them.
+      return new Fnd({ ...peers, FND_SPARE_WORKERS: '0', ...own, ...env })
     })
     return new LocalCluster(nodes)
   }

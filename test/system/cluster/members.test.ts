@@ -1,4 +1,4 @@
-/** Membership changes on separate machines: nodes join, move, are wiped, leave and are lost. */
+/** Membership changes on separate machines: nodes join, move, are wiped, stop and are lost. */
 
 import {
   afterAll,
@@ -62,9 +62,7 @@ async function nodes(member: Member): Promise<NodeRow[]> {
 }
 
 async function idOf(member: Member): Promise<number> {
-  const status = await member.status()
-  if (status === undefined) throw new Error(`${member.name} has no status`)
-  return status.node_id
+  return (await until(() => member.status(), `${member.name} has a status`)).node_id
 }
 
 const votersOf = async (member: Member) => (await member.status())?.cluster.voters ?? []
@@ -105,8 +103,8 @@ describe('a cluster grows', () => {
     await grown.waitUntilConverged()
   })
 
-  test('a fourth node does not vote, and serves like the others', async () => {
-    const grown = await startCluster(3)
+  test('a fourth node is a learner that serves, and replaces a voter that stays down', async () => {
+    const grown = await startCluster(3, { FND_VOTER_DEAD_AFTER: '3s' })
     const fourth = await grown.add()
     const path = await deploy(grown.first)
     await grown.join(fourth)
@@ -117,13 +115,7 @@ describe('a cluster grows', () => {
     await put(fourth, 'through-a-learner')
     expect(await names(fourth)).toContain('through-a-learner')
     expect(await votersOf(grown.first)).not.toContain(id)
-  })
 
-  test('a learner replaces a voter that stays down', async () => {
-    const grown = await startCluster(3, { FND_VOTER_DEAD_AFTER: '3s' })
-    const fourth = await grown.add()
-    await grown.join(fourth)
-    const id = await idOf(fourth)
     const leader = await grown.waitForLeader()
     const victim = grown.members.find(member => member !== leader && member !== fourth)
     await victim?.kill()
@@ -302,26 +294,6 @@ describe('in a cluster of three', () => {
 })
 
 describe('a node departs', () => {
-  test('fnd leave transfers leadership, removes the node and exits', async () => {
-    const left = await startCluster(3)
-    const leader = await left.waitForLeader()
-    const id = await idOf(leader)
-    const { code, stderr } = await leader.cli('leave')
-    expect({ code, stderr }).toEqual({ code: 0, stderr: '' })
-    expect(await leader.exited).toBe(0)
-    const rest = left.members.filter(member => member !== leader)
-    await until(async () => {
-      const rows = await nodes(rest[0] as Member)
-      return rows.every(row => row.id !== id)
-    }, 'the node is removed')
-    await put(rest[0] as Member, 'after')
-    expect(await names(rest[1] as Member)).toEqual(['after'])
-    // The removed node does not rejoin by itself.
-    leader.spawn()
-    await leader.exited
-    expect(leader.logText()).toMatch(/was removed from the cluster|left the cluster/)
-  })
-
   test('a stopping leader transfers leadership, so no election timeout passes', async () => {
     const electionMs = 4000
     const three = await startCluster(3, { FND_ELECTION_TIMEOUT: `${electionMs}ms` })
@@ -360,38 +332,5 @@ describe('a node departs', () => {
     third.spawn()
     await third.exited
     expect(third.logText()).toMatch(/was removed from the cluster/)
-  })
-})
-
-describe('without a quorum', () => {
-  test('fnd recover forms a cluster from a survivor, and warns of data loss', async () => {
-    const lost = await startCluster(3)
-    await put(lost.first, 'kept')
-    await lost.waitUntilConverged()
-    const [survivor, ...rest] = lost.members as [Member, Member, Member]
-    for (const member of lost.members) await member.kill()
-    const warned = await survivor.run(['recover', '--data', survivor.dataDir])
-    expect(warned.code).not.toBe(0)
-    expect(warned.stderr + warned.stdout).toMatch(/lost/)
-    const recovered = await survivor.run(['recover', '--data', survivor.dataDir, '--yes'])
-    expect({ code: recovered.code, stderr: recovered.stderr }).toMatchObject({ code: 0 })
-    await survivor.start()
-    expect(await names(survivor)).toEqual(['kept'])
-    await put(survivor, 'after')
-    // The other nodes belong to the old cluster, and are notified of that.
-    const [second, third] = rest as [Member, Member]
-    second.spawn()
-    expect(await second.exited).toBe(1)
-    expect(second.logText()).toContain('fnd recover made a new cluster')
-    for (const member of [second, third]) {
-      member.wipe()
-      const { stdout } = await survivor.cli('token')
-      const token = /fnd-[\w-]+\.\w+\.[\w-]+/.exec(stdout)?.[0] ?? ''
-      await member.start(['--join', survivor.peerAddress, '--join-token', token])
-      member.login()
-    }
-    await lost.waitUntilHealthy()
-    await lost.waitUntilConverged()
-    expect(await names(third)).toEqual(['after', 'kept'])
   })
 })

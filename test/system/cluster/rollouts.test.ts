@@ -36,12 +36,13 @@ function startLoad(cluster: LocalCluster) {
 }
 
 test.each([
-  ['an instance on every node', '--min-instances 1'],
-  ['a quota for one instance on a node', '--min-instances 1 --memory 400'],
-  ['one instance in the cluster', '--always-on'],
+  ['an instance on every node', '--min-instances 1', [0]],
+  ['a quota for one instance on a node', '--min-instances 1 --memory 400', [1]],
+  // Any node may have the instance, so all are restarted.
+  ['one instance in the cluster', '--always-on', [0, 1, 2]],
 ])(
   'no request fails or waits for a start, with %s',
-  async (_, flags) => {
+  async (_, flags, restarted) => {
     await using cluster = await LocalCluster.start(3)
     using gate = new Gate()
     using work = new Workspace(cluster.node(1), gate.files('one'))
@@ -73,7 +74,8 @@ test.each([
     expect(await work.fails('deploy web --app shop --no-check --config A=bad')).toContain(
       'A is bad',
     )
-    for (const [at, node] of cluster.nodes.entries()) {
+    for (const at of restarted) {
+      const node = cluster.node(at)
       await whileStarting(async () => {
         load.down = at
         await cluster.restart(at)

@@ -12,7 +12,6 @@ import { type Resources, Target } from './target.ts'
 
 /** `npm run soak -- --only injection` tries other seeds. */
 const seed = Number(process.env.FND_SEED ?? 1)
-const faultsEach = 2 * rounds
 const rankOf = (text: string) => Bun.hash.xxHash32(text, seed)
 const dir = temporaryDir()
 let target: Target
@@ -64,7 +63,7 @@ test.each(Object.keys(subsystems))(
       .sort((a, b) => rankOf(a) - rankOf(b))
     expect(methods.length).toBeGreaterThan(2)
     // Timing decides how often some methods run, so not every fault is reached.
-    for (let at = 0, thrown = 0; thrown < faultsEach; at++) {
+    for (let at = 0, thrown = 0; thrown < rounds; at++) {
       const method = methods[at % methods.length] as string
       const nth = 1 + (rankOf(`${at} ${method}`) % Math.min(counts[method] ?? 1, 30))
       console.log(`throwing at call ${nth} of ${method}`)

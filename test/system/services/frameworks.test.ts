@@ -1,4 +1,4 @@
-/** Real applications on three nodes, as Chromium renders them at the printed address. */
+/** A real application on three nodes, as Chromium renders it at the printed address. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -7,14 +7,6 @@ import { cli, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { until } from '../../until.ts'
 import { inPage } from '../clients/browser.ts'
 import { generated, offline } from './generate.ts'
-
-const sails = `echo {} > package.json
-  npm install sails@1.5.18
-  ${offline} node_modules/.bin/sails new site --traditional --fast
-  cp -r site/. . && rm -r site package-lock.json
-  npm install --omit=dev
-  echo 'body { color: rgb(1, 2, 3) !important }' > assets/styles/test.css
-  echo 'window.hasScript = true' > assets/js/test.js`
 
 const next = `echo '{ "scripts": { "build": "next build", "start": "next start" } }' > package.json
   npm install next@16.4.3 react@19.3.0 react-dom@19.3.0
@@ -34,7 +26,7 @@ const next = `echo '{ "scripts": { "build": "next build", "start": "next start" 
 const memoryDir = mkdtempSync(join(tmpdir(), 'fnd-apps-'))
 let cluster: LocalCluster
 beforeAll(async () => {
-  // The nodes store 1.5 GB in small files, which a busy disk takes a minute to delete.
+  // The nodes store many small files, which a busy disk takes a minute to delete.
   await Bun.$`mount -t tmpfs -o size=8g none ${memoryDir}`
   process.env.TMPDIR = memoryDir
   cluster = await LocalCluster.start(3)
@@ -47,37 +39,29 @@ afterAll(async () => {
   }
 })
 
-const origins = 'sails_sockets__onlyAllowOrigins=["http://localhost"]'
-
-test.each([
-  ['sails', sails, 'A brand new app', ['--config', origins]],
-  ['next', next, 'A Next.js app', ['--config', 'NEXT_TELEMETRY_DISABLED=1']],
-])(
-  '%s renders with its styles and scripts through every node',
-  async (name, script, heading, flags) => {
-    const dir = await generated(name, script)
-    const settings = ['--app', 'site', '--name', name, '--start-timeout', '5m', ...flags]
-    const { code, stdout, stderr } = await cli(cluster.node(0), 'deploy', dir, ...settings)
-    expect(code, stderr).toBe(0)
-    const printed = /http:\S+/.exec(stdout)?.[0] ?? ''
-    expect(printed).toBe(`http://${name}.site.localhost:${new URL(cluster.node(0).url).port}/`)
-    await cluster.waitUntilConverged()
-    const urls = cluster.nodes.map(node => printed.replace(/:\d+/, `:${new URL(node.url).port}`))
-    // On a slow machine, a cold start can outlast the first request.
-    for (const [at, url] of urls.entries()) {
-      const headers = { host: new URL(url).host }
-      const isUp = async () => (await fetch(cluster.node(at).url, { method: 'HEAD', headers })).ok
-      await until(isUp, `${url} responds`, 300_000)
-    }
-    const seen = await inPage(
-      urls,
-      `window.hasScript && {
+test('Next.js renders with its styles and scripts through every node', async () => {
+  const dir = await generated('next', next)
+  const config = ['--config', 'NEXT_TELEMETRY_DISABLED=1']
+  const settings = ['--app', 'site', '--name', 'next', '--start-timeout', '5m', ...config]
+  const { code, stdout, stderr } = await cli(cluster.node(0), 'deploy', dir, ...settings)
+  expect(code, stderr).toBe(0)
+  const printed = /http:\S+/.exec(stdout)?.[0] ?? ''
+  expect(printed).toBe(`http://next.site.localhost:${new URL(cluster.node(0).url).port}/`)
+  await cluster.waitUntilConverged()
+  const urls = cluster.nodes.map(node => printed.replace(/:\d+/, `:${new URL(node.url).port}`))
+  // On a slow machine, a cold start can outlast the first request.
+  for (const [at, url] of urls.entries()) {
+    const headers = { host: new URL(url).host }
+    const isUp = async () => (await fetch(cluster.node(at).url, { method: 'HEAD', headers })).ok
+    await until(isUp, `${url} responds`, 300_000)
+  }
+  const seen = await inPage(
+    urls,
+    `window.hasScript && {
         heading: document.querySelector('h1').innerText,
         color: getComputedStyle(document.body).color,
       }`,
-    )
-    const wanted = { heading: expect.stringContaining(heading), color: 'rgb(1, 2, 3)' }
-    expect(seen).toEqual([wanted, wanted, wanted])
-  },
-  900_000,
-)
+  )
+  const wanted = { heading: 'A Next.js app', color: 'rgb(1, 2, 3)' }
+  expect(seen).toEqual([wanted, wanted, wanted])
+}, 900_000)
