@@ -37,8 +37,8 @@ const lists = [
     faultsCheck('input'),
     { name: 'cases', program: 'run.mjs', args: [binary] },
   ],
-  ['production', 'edge', 'volumes'].map(faultsCheck),
-  ['services', 'background'].map(faultsCheck),
+  ['production', 'background'].map(faultsCheck),
+  ['services', 'edge', 'volumes'].map(faultsCheck),
   [
     { name: 'redis', program: 'run.mjs', args: [binary], wrapper: '.ci/redis.mjs' },
     { name: 'redis', program: 'cts.json', args: [binary], wrapper: '.ci/redis-cases.mjs' },

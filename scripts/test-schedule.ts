@@ -2,8 +2,10 @@
 
 /** These tests depend on Raft's timeouts under load, so no other servers run beside them. */
 const exclusive = /^test\/system\/chaos\//
-/** These tests only compute, on one core, so one of them may run beside an exclusive file. */
-const computing = /^test\/system\/long\/(sim|(balancer|pool|scale)-model)\./
+/** These tests use one core and no cluster, so one of them may run beside an exclusive file. */
+const computing = /^test\/system\/(store\/|long\/(sim|store-crash|(balancer|pool|scale)-model)\.)/
+/** These tests mostly wait for a long timer, so they start first and take no slot. */
+const sleeping = /^test\/system\/long\/scale-hint\./
 /** Folders with long files start first, so that no file is left running alone at the end. */
 const slow =
   /^test\/(cluster-e2e|deploy|docs|e2e|sim|system\/(cluster|console|services?|upgrade))\b/
@@ -29,12 +31,14 @@ export function filesOfTier(files: readonly string[], isSystem: boolean): string
 /** Returns the waiting file that may start now, if there is one. */
 export function nextFile(
   waiting: readonly string[],
-  running: readonly string[],
+  started: readonly string[],
   jobs: Jobs,
   isMachineIdle: boolean,
 ): string | undefined {
+  const sleeper = waiting.find(file => sleeping.test(file))
+  if (sleeper !== undefined) return sleeper
+  const running = started.filter(file => !sleeping.test(file))
   if (running.length >= (isMachineIdle ? jobs.max : jobs.usual)) return undefined
   if (!running.some(file => exclusive.test(file))) return waiting[0]
-  const hasRoom = isMachineIdle && running.length === 1
-  return hasRoom ? waiting.find(file => computing.test(file)) : undefined
+  return running.length === 1 ? waiting.find(file => computing.test(file)) : undefined
 }

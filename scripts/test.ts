@@ -21,7 +21,7 @@ const root = join(import.meta.dir, '..')
 const bun = process.execPath
 const fileTimeoutMs = 15 * 60_000
 const testTimeoutMs = 120_000
-const idlePeriodMs = 2000
+const idlePeriodMs = 1000
 
 /** Chromium aborts its requests whenever another test adds a network interface. */
 const ownNetworkFolders = /^test\/system\/(console|clients)\//
@@ -126,7 +126,7 @@ function reasonsIn(output: string): string {
   return lines.slice(0, 12).join('\n')
 }
 
-/** Calls `onIdle` after each period in which more than half a core had nothing to do. */
+/** Calls `onIdle` after each period in which more than a third of a core had nothing to do. */
 function watchIdleTime(onIdle: () => void): Disposable {
   const sample = () => ({
     atMs: performance.now(),
@@ -139,7 +139,7 @@ function watchIdleTime(onIdle: () => void): Disposable {
     const now = sample()
     const idleCores = (now.idleMs - before.idleMs) / (now.atMs - before.atMs)
     before = now
-    if (idleCores - otherCores > 0.5) onIdle()
+    if (idleCores - otherCores > 1 / 3) onIdle()
   }, idlePeriodMs)
 }
 
@@ -189,8 +189,8 @@ async function main(): Promise<Pick<Outcome, 'passed' | 'failed'>> {
     },
   })
   const files = testFiles(positionals, values.system)
-  // Most tests wait for the processes that they start. System tests are heavier.
-  const jobsDefault = values.system ? 3 : Math.min(availableParallelism() + 2, 8)
+  // Most tests wait for the processes that they start.
+  const jobsDefault = values.system ? 4 : Math.min(availableParallelism() + 2, 8)
   const usual = Number(values.jobs ?? jobsDefault)
   const jobs = { usual, max: values.jobs === undefined ? usual + 2 : usual }
   const problem =
