@@ -7,7 +7,7 @@ import type { TriggerRequest } from '../../http/trigger-request.ts'
 import { decodePath, pathOf, queryOf } from '../../http/url.ts'
 import { pathBytesMax } from '../../model/manifest.ts'
 import { isHiddenPath, siteDir } from '../../model/site-manifest.ts'
-import { currentOf, type Version } from '../../store/state/kinds/versions.ts'
+import type { Version } from '../../store/state/kinds/versions.ts'
 import { Cache } from './cache.ts'
 import { asksForPage, candidatesOf, mayBeHashed } from './names.ts'
 import { type ObjectDeps, Objects, type StoredFile } from './objects.ts'
@@ -22,6 +22,7 @@ import {
   textReply,
 } from './responses.ts'
 import type { SiteSpec } from './spec.ts'
+import { publishedBundles } from './versions.ts'
 
 export interface SiteDeps extends ObjectDeps {
   readonly versionsOf: (fn: SiteSpec['fn']) => readonly Version[]
@@ -30,8 +31,6 @@ export interface SiteDeps extends ObjectDeps {
   readonly nowMs: () => number
 }
 
-/** How long after a site's last change the hashed files of its earlier versions are served. */
-const earlierFilesMs = 7 * 86_400_000
 /** About what the prepared headers of a file in one coding take. */
 const variantBytes = 2048
 
@@ -99,13 +98,7 @@ export class Sites {
   #otherBundles(site: SiteSpec): string[] {
     const versions = this.#versions.get(site) ?? this.#deps.versionsOf(site.fn)
     this.#versions.set(site, versions)
-    const isRecent = this.#deps.nowMs() - site.fn.updatedMs < earlierFilesMs
-    // A version that was only staged has not been published.
-    const wasCurrent = ({ number, previous }: Version): boolean =>
-      number === 1 || previous > 0 || number === currentOf(versions).previous
-    return versions
-      .filter(one => one.percent > 0 || (isRecent && wasCurrent(one)))
-      .flatMap(({ content }) => /^bundle:(.*)/.exec(content.image)?.[1] ?? [])
+    return publishedBundles(versions, this.#deps.nowMs() - site.fn.updatedMs)
   }
 
   #file({ hash, isPrivate }: SiteSpec, path: string): SiteFile | null | Promise<SiteFile | null> {

@@ -2,6 +2,7 @@
 import { expect, test } from 'bun:test'
 import { RedisClient } from 'bun'
 import { cli, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import { Workspace } from '../../deploy/workspace.ts'
 import type { Fnd } from '../../e2e/fnd.ts'
 import { enqueue, stateOf } from '../../e2e/queued.ts'
 import { until } from '../../until.ts'
@@ -33,13 +34,21 @@ test(`a cluster of ${lastRelease.commit} keeps its rows, and its members then ag
     expect((await cli(first, 'secrets', 'set', 'e2e', `S=${round}`)).code).toBe(0)
   }
 
+  const files = { 'site/index.html': 'home', 'a.ts': 'export default () => 1' }
+  using work = new Workspace(first, files)
+  const newDeploys = ['deploy site', 'deploy a.ts --compress', 'deploy a.ts --volume data']
+
   await writeThroughAll(0)
   for (const [at, node] of nodes.entries()) {
     await cluster.restart(at)
     await until(async () => (await cli(node, 'status')).code === 0, 'the plain status exits with 0')
     await until(async () => (await cli(node, 'nodes', 'transfer', `${at + 1}`)).code === 0)
     await writeThroughAll(at + 1)
+    for (const line of at === 0 ? newDeploys : []) {
+      expect(await work.fails(line)).toMatch(/(upgrade|a newer) fnd on every node/)
+    }
   }
+  for (const line of newDeploys) await work.ok(line)
 
   const { applied_index: index } = await first.api('GET', '/fnd/v1/status')
   for (const node of nodes) {
