@@ -3,7 +3,7 @@ import { chmodSync, constants, copyFileSync, mkdirSync, statSync, writeFileSync 
 import { join } from 'node:path'
 import { runtimeSource } from '../../runtime/source.ts'
 import { runtimeScript } from './environment.ts'
-import type { SandboxOptions } from './sandbox.ts'
+import type { SandboxOptions } from './namespaces/root.ts'
 import { rubySource } from './unbuffered.ts'
 
 export async function writeRunFiles(runDir: string): Promise<SandboxOptions> {

@@ -10,50 +10,28 @@
  * Needs Linux 5.12 (`mount_setattr`) and CAP_SYS_ADMIN; `openSandbox` probes for both.
  */
 
-import { closeSync, existsSync, lstatSync, mkdirSync, readlinkSync, realpathSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { closeSync } from 'node:fs'
 import { processesHardMax } from '../host.ts'
 import { addBindWatch } from './binds.ts'
-import { etcPaths, etcStamp } from './etc.ts'
+import { etcStamp } from './etc.ts'
 import { launchWithInit, type Spawned } from './init.ts'
 import { reap, Script, SyscallError, syscall } from './libc.ts'
+import {
+  atCwd,
+  cloneNewCgroup,
+  cloneNewIpc,
+  cloneNewMount,
+  cloneNewNet,
+  cloneNewPid,
+  cloneNewUts,
+  mountNoDev,
+  mountNoExec,
+  mountNoSuid,
+  openPath,
+} from './namespaces/flags.ts'
+import { openTemplate, openTree, type SandboxOptions } from './namespaces/root.ts'
 import { addSeccomp } from './seccomp.ts'
 
-const cloneNewMount = 0x0002_0000
-const cloneNewCgroup = 0x0200_0000
-const cloneNewUts = 0x0400_0000
-const cloneNewIpc = 0x0800_0000
-const cloneNewPid = 0x2000_0000
-const cloneNewNet = 0x4000_0000
-const cloneFiles = 0x400
-
-const mountReadOnly = 1
-const mountNoSuid = 2
-const mountNoDev = 4
-const mountNoExec = 8
-const mountBind = 0x1000
-const mountRecursive = 0x4000
-const mountPrivate = 0x4_0000
-const detach = 2
-
-const atCwd = -100
-const emptyPath = 0x1000
-const recursively = 0x8000
-const openPath = 0o2000000
-const regularFile = 0o100000
-
-/** `struct mount_attr`: set, clear, propagation, userns. */
-const readOnlyAttr = BigUint64Array.from([BigInt(mountReadOnly | mountNoSuid), 0n, 0n, 0n])
-const readOnlyNoDevAttr = BigUint64Array.from([
-  BigInt(mountReadOnly | mountNoSuid | mountNoDev),
-  0n,
-  0n,
-  0n,
-])
-const noDevAttr = BigUint64Array.from([BigInt(mountNoDev), 0n, 0n, 0n])
-const attrBytes = 32
-
-export const systemDirs = ['/usr', '/bin', '/sbin', '/lib', '/lib32', '/lib64', '/libx32', '/nix']
 /** Every host's name service resolves it, as Java needs for the machine's own name. */
 const hostName = 'localhost'
 const serviceMountPoints = [
@@ -62,14 +40,6 @@ const serviceMountPoints = [
   // A mount on top of the host's file would go when the host replaces that file.
   ...['etc/passwd', 'etc/group'],
 ]
-const devices = ['null', 'zero', 'full', 'random', 'urandom', 'tty']
-const deviceLinks = [
-  ['/proc/self/fd', 'fd'],
-  ['/proc/self/fd/0', 'stdin'],
-  ['/proc/self/fd/1', 'stdout'],
-  ['/proc/self/fd/2', 'stderr'],
-  ['/tmp', 'shm'],
-] as const
 
 export interface ChildLimits {
   readonly pidsMax: number
@@ -129,15 +99,6 @@ export interface Sandbox {
   /** Mounts a host directory at /fn of a running child that has none yet. */
   attach(pid: number, fnDir: string): void
   close(): void
-}
-
-export interface SandboxOptions {
-  /** An empty directory on which the new root is mounted, in a namespace of its own. */
-  readonly mountPoint: string
-  readonly fndPath: string
-  readonly runtimePath: string
-  readonly rubyPath: string
-  readonly binDir: string
 }
 
 /** Opens the strongest level that the host allows; `refusal` says why it is not `namespaces`. */
@@ -302,94 +263,10 @@ class NamespaceSandbox implements Sandbox {
   }
 }
 
-/** Returns a descriptor for a detached, read-only mount of a directory. */
-function openTree(path: string): number {
-  const fd = syscall('open_tree', atCwd, path, openPath | 1)
-  if (fd < 0) throw new SyscallError(`open_tree ${path}`, fd)
-  const result = syscall('mount_setattr', fd, '', emptyPath, readOnlyNoDevAttr, attrBytes)
-  if (result >= 0) return fd
-  closeSync(fd)
-  throw new SyscallError('mount_setattr', result)
-}
-
 function openNamespace(pid: number): number {
   const fd = syscall('openat', atCwd, `/proc/${pid}/ns/mnt`, openPath, 0)
   if (fd < 0) throw new SyscallError(`open the mount namespace of ${pid}`, fd)
   return fd
-}
-
-/**
- * Builds the root that every instance starts from, in a mount namespace of its own, and returns
- * the descriptor that keeps it. The builder shares descriptors with fnd, and nothing else.
- */
-function openTemplate(options: SandboxOptions, mountPoints: readonly string[] = []): number {
-  mkdirSync(options.mountPoint, { recursive: true })
-  const root = options.mountPoint
-  const script = new Script()
-    .must('openat', atCwd, '/proc/thread-self/ns/mnt', openPath, 0)
-    .must('umask', 0o22)
-    .must('mount', 'none', '/', 0, mountRecursive | mountPrivate, 0)
-    .must('mount', 'tmpfs', root, 'tmpfs', mountNoSuid, 'mode=0755,size=1m,nr_inodes=4096')
-  for (const dir of ['etc', 'dev', 'proc', 'tmp', 'fn', '.fnd']) {
-    script.must('mkdirat', atCwd, join(root, dir), 0o755)
-  }
-  for (const path of mountPoints) {
-    if (path.endsWith('/')) script.must('mkdirat', atCwd, join(root, path), 0o755)
-    else script.must('mknodat', atCwd, join(root, path), regularFile | 0o644, 0)
-  }
-  for (const dir of systemDirs) addSystemDir(script, root, dir)
-  for (const path of etcPaths().filter(one => !mountPoints.includes(one.slice(1)))) {
-    const names = path.split('/')
-    for (let end = 3; end < names.length; end++) {
-      script.maybe('mkdirat', atCwd, join(root, ...names.slice(0, end)), 0o755)
-    }
-    addBind(script, realpathSync(path), join(root, path))
-  }
-  addBind(script, options.fndPath, join(root, '.fnd/fnd'))
-  addBind(script, options.runtimePath, join(root, '.fnd/worker.js'))
-  addBind(script, options.rubyPath, join(root, '.fnd/sync.rb'))
-  addBind(script, options.binDir, join(root, '.fnd/bin'))
-  script.must('mount_setattr', atCwd, root, recursively, noDevAttr, attrBytes)
-  for (const path of devices.map(name => `/dev/${name}`).filter(existsSync)) {
-    addBind(script, path, join(root, path))
-  }
-  for (const [target, name] of deviceLinks) {
-    script.must('symlinkat', target, atCwd, join(root, 'dev', name))
-  }
-  script
-    .must('chdir', root)
-    // The old root is stacked on the new one, and then unmounted (pivot_root(2)).
-    .must('pivot_root', '.', '.')
-    .must('umount2', '.', detach)
-    .must('mount_setattr', atCwd, '/', recursively, readOnlyAttr, attrBytes)
-  try {
-    const { pid, results } = script.launch(cloneNewMount | cloneFiles)
-    reap(pid, true)
-    return results[0] ?? -1
-  } catch (cause) {
-    const fd = cause instanceof SyscallError ? (cause.results[0] ?? -1) : -1
-    if (fd >= 0) closeSync(fd)
-    throw cause
-  }
-}
-
-function addSystemDir(script: Script, root: string, dir: string): void {
-  if (!existsSync(dir)) return
-  if (lstatSync(dir).isSymbolicLink()) {
-    script.must('symlinkat', readlinkSync(dir), atCwd, join(root, dir))
-  } else {
-    addBind(script, dir, join(root, dir))
-  }
-}
-
-function addBind(script: Script, source: string, target: string): void {
-  if (lstatSync(source).isDirectory()) {
-    script.must('mkdirat', atCwd, target, 0o755)
-  } else {
-    script.maybe('mkdirat', atCwd, dirname(target), 0o755)
-    script.must('mknodat', atCwd, target, regularFile | 0o644, 0)
-  }
-  script.must('mount', source, target, 0, mountBind | mountRecursive, 0)
 }
 
 const capabilityLast = 40
