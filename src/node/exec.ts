@@ -95,6 +95,8 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
           { detail },
           'the host allows no overlay; web services run in copies of their files',
         ),
+      onNotIsolated: ({ reason, hint }) =>
+        log.warn({ detail: reason }, `functions run as root without isolation; ${hint}`),
       onNotDelegated: detail =>
         log.warn(
           { detail },

@@ -23,9 +23,6 @@ export interface MountDeps extends Pick<UsersDeps, 'cluster' | 'exec'> {
   readonly config: Config
 }
 
-/** Above the uids of instances. Two volumes may get the same, since neither sees the other. */
-const firstUid = 0x7000_0000
-
 /** `dir` is the directory of an epoch, or a copy. Rejects with `FndError`. */
 export async function mountOf(
   deps: MountDeps,
@@ -74,7 +71,7 @@ function uidOf({ exec }: MountDeps, { image, volume }: FnSpec): number {
   const ownUid = process.geteuid?.() ?? 0
   if (!exec.driver.takes(image)) return ownUid || containerUid
   if (exec.driver.isolation().level === 'process') return ownUid
-  return firstUid + (Bun.hash.crc32(volume?.name ?? '') % 2 ** 24)
+  return exec.driver.volumeUid(volume?.name ?? '')
 }
 
 /** Whether the code has a directory at the path. Throws `FndError` if none can be mounted there. */

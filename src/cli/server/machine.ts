@@ -28,18 +28,36 @@ export async function checkMachine(session: Session): Promise<Check[]> {
     return [...general, ...errors]
   }
   const { config } = read
+  const tried = await orFailure('function', () => checkFunction(session, config))
   return [
     ...general,
     ...config.warnings.map((note): Check => ({ name: 'settings', status: 'warn', note })),
     ...(await orFailure('disk', async () => checkDataDir(config.dataDir))),
     ...(await Promise.all((config.tls?.files ?? []).map(checkCertificate))).flat(),
-    ...(await orFailure('function', () => checkFunction(session, config))),
+    ...(isAboutService(session.host.env) ? withoutCgroups(tried) : tried),
   ]
 }
 
-/** For root these are the settings of the installed service, unless FND_DATA is set. */
+/** For root the checks are about the installed service, unless FND_DATA is set. */
+function isAboutService(env: Env): boolean {
+  return process.getuid?.() === 0 && env.FND_DATA === undefined && hasService()
+}
+
+/** The test node runs in the caller's cgroup, which says nothing about that of the unit. */
+function withoutCgroups(checks: readonly Check[]): Check[] {
+  return [
+    ...checks.filter(({ name }) => name !== 'isolation: memory' && name !== 'isolation: cpu'),
+    {
+      name: 'isolation: memory and cpu',
+      status: 'warn',
+      note: 'not checked, because they depend on the cgroup of the running service',
+      hint: 'run fnd doctor again after: systemctl start fnd',
+    },
+  ]
+}
+
 function settingsOf(env: Env): Env {
-  if (process.getuid?.() !== 0 || env.FND_DATA !== undefined || !hasService()) return env
+  if (!isAboutService(env)) return env
   const { settings, stateDir } = servicePaths
   const text = existsSync(settings) ? readFileSync(settings, 'utf8') : ''
   return { FND_DATA: stateDir, ...parseSettings(text), ...env }

@@ -39,8 +39,7 @@ export function openV2(group: OwnGroup, name: string): Cgroups {
   for (const needed of ['memory', 'pids']) {
     if (!controllers.includes(needed)) throw refusal(`the cgroup has no ${needed} controller`)
   }
-  if (!isRoot(own)) moveToLeaf(own)
-  write(own, 'cgroup.subtree_control', '+memory +pids')
+  enableLimits(own)
   const cpu = controllers.includes('cpu')
     ? enableCpu(own)
     : { refusal: 'the cgroup has no cpu controller' }
@@ -83,6 +82,17 @@ function moveToLeaf(own: string): void {
   const leaf = join(own, fndLeaf)
   mkdirSync(leaf, { recursive: true })
   for (const pid of pidsIn(own)) ignoreCodes(['ESRCH'], () => write(leaf, 'cgroup.procs', pid))
+}
+
+/** Tries again if a process has entered the group meanwhile, as those of `docker exec` do. */
+function enableLimits(own: string, retries = 3): void {
+  if (!isRoot(own)) moveToLeaf(own)
+  try {
+    write(own, 'cgroup.subtree_control', '+memory +pids')
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).code !== 'EBUSY' || retries === 0) throw cause
+    enableLimits(own, retries - 1)
+  }
 }
 
 function enableCpu(own: string): CpuSharing {

@@ -29,7 +29,6 @@ import {
 } from './environment.ts'
 import { bunHeapEnv, withHeapSizes } from './heaps.ts'
 import { isolationOf } from './isolation.ts'
-import { isolationHint } from './isolation-hint.ts'
 import { isSystemError } from './libc.ts'
 import { type HostOptions, type OpenedHost, openHost } from './open-host.ts'
 import { mainThread } from './proc.ts'
@@ -93,6 +92,7 @@ export class ProcessDriver implements Driver {
   readonly #host: ProcessHost
   readonly #runDir: string
   readonly #refusals: OpenedHost['refusals']
+  readonly #isolationHint: string
   readonly #spares: Spares
   readonly #processes = new Set<SandboxedProcess>()
   readonly #watch: ReturnType<typeof setInterval> | undefined
@@ -107,11 +107,15 @@ export class ProcessDriver implements Driver {
     return new ProcessDriver(options, await openHost(options))
   }
 
-  private constructor(options: ProcessDriverOptions, { host, runDir, refusals }: OpenedHost) {
+  private constructor(
+    options: ProcessDriverOptions,
+    { host, runDir, refusals, isolationHint }: OpenedHost,
+  ) {
     this.#options = options
     this.#host = host
     this.#runDir = runDir
     this.#refusals = refusals
+    this.#isolationHint = isolationHint
     this.#spares = new Spares({
       count: options.config.spareRuntimes,
       start: sizeMb =>
@@ -249,7 +253,12 @@ export class ProcessDriver implements Driver {
   }
 
   isolationHint(): string {
-    return isolationHint()
+    return this.#isolationHint
+  }
+
+  /** The owner of a volume's files at level `namespaces`. */
+  volumeUid(name: string): number {
+    return this.#host.uids.ofVolume(name)
   }
 
   /** Running runtimes that wait for a function, and the memory they hold. */

@@ -9,18 +9,22 @@ import type { ExecConfig } from '../../config/config.ts'
 import { openFilesHardMax } from '../host.ts'
 import { removeTree } from '../remove-tree.ts'
 import { Reaper } from './child.ts'
+import type { Refusal } from './namespaces/requirements.ts'
+import type { SandboxOptions } from './namespaces/root.ts'
 import { openCgroups } from './open-cgroups.ts'
 import { killAll, pidsWithEnv, pidsWithUid } from './proc.ts'
 import { writeRunFiles, writeRuntimeCommands } from './run-files.ts'
-import { openSandbox, plainSandbox } from './sandbox.ts'
+import { type OpenedSandbox, openSandbox, plainSandbox } from './sandbox.ts'
 import type { ProcessHost } from './sandboxed-process.ts'
-import { UidRange } from './uids.ts'
+import { ownBlock, readIdMaps, UidRange } from './uids.ts'
 
 export interface HostOptions {
   readonly dataDir: string
   readonly config: ExecConfig
   /** Called if fnd's systemd unit forbids it to create cgroups. */
   readonly onNotDelegated?: (detail: string) => void
+  /** Called if fnd runs as root, and yet cannot isolate functions. */
+  readonly onNotIsolated?: (refusal: Refusal) => void
   /** Confines less than the host allows; for tests and for `fnd run`. */
   readonly levelMax?: 'namespaces' | 'process'
 }
@@ -30,11 +34,14 @@ export interface OpenedHost {
   readonly runDir: string
   /** Why the host allows no namespaces or no cgroups. */
   readonly refusals: { readonly namespaces: string; readonly cgroups: string }
+  /** How to get level `namespaces`; empty at that level. */
+  readonly isolationHint: string
 }
 
 /** `sun_path` holds 107 bytes; the process's name and the FDK's `lsnr.sock.tmp` need this many. */
 const socketNameBytes = 40
 const sunPathBytesMax = 107
+const turnedOff: Refusal = { reason: 'namespaces are turned off', hint: 'use fnd serve' }
 
 /** Removes what an earlier fnd left on this data directory. Rejects with `FndError`. */
 export async function openHost(options: HostOptions): Promise<OpenedHost> {
@@ -51,18 +58,14 @@ export async function openHost(options: HostOptions): Promise<OpenedHost> {
   }
   removeTree(runDir)
   const sandboxOptions = await writeRunFiles(runDir)
-  const { sandbox, refusal } =
-    options.levelMax === 'process'
-      ? { sandbox: plainSandbox(sandboxOptions), refusal: 'namespaces are turned off' }
-      : openSandbox(sandboxOptions)
-  if (options.config.isIsolationRequired && sandbox.level !== 'namespaces') {
-    throw new FndError('isolation-missing', { detail: refusal })
-  }
+  const uids = new UidRange(ownBlock(hash.readUInt16BE(0)), readIdMaps())
+  const { sandbox, refusal } = chooseSandbox(options, sandboxOptions, uids)
   writeRuntimeCommands(sandboxOptions.binDir, sandbox.fndPath)
   const groups = openCgroups(name, options.onNotDelegated)
-  const uids = new UidRange(hash.readUInt16BE(0) & 0xfff)
   await groups.cgroups?.sweep()
-  if (sandbox.level === 'namespaces') killAll(pidsWithUid(uids.first, uids.count))
+  if (sandbox.level === 'namespaces' && uids.isExclusive) {
+    killAll(pidsWithUid(uids.first, uids.count))
+  }
   removeTree(socketsDir)
   mkdirSync(socketsDir, { recursive: true, mode: 0o700 })
   const { pidsMax, tmpBytesMax } = options.config
@@ -76,7 +79,22 @@ export async function openHost(options: HostOptions): Promise<OpenedHost> {
     openFilesHardMax: openFilesHardMax(),
     socketsDir,
   }
-  return { host, runDir, refusals: { namespaces: refusal, cgroups: groups.refusal } }
+  const refusals = { namespaces: refusal?.reason ?? '', cgroups: groups.refusal }
+  return { host, runDir, refusals, isolationHint: refusal?.hint ?? '' }
+}
+
+function chooseSandbox(options: HostOptions, paths: SandboxOptions, uids: UidRange): OpenedSandbox {
+  const isOff = options.levelMax === 'process'
+  const opened = isOff
+    ? { sandbox: plainSandbox(paths), refusal: turnedOff }
+    : openSandbox(paths, uids)
+  const { refusal } = opened
+  if (refusal === undefined) return opened
+  if (options.config.isIsolationRequired) {
+    throw new FndError('isolation-missing', { detail: `${refusal.reason}; ${refusal.hint}` })
+  }
+  if (!isOff && process.geteuid?.() === 0) options.onNotIsolated?.(refusal)
+  return opened
 }
 
 /** Under the data directory, unless its path is too long for a socket. */

@@ -7,7 +7,7 @@
  * its namespace, and the kernel kills the namespace with it: nothing can be left behind.
  * Level `process`: limits only.
  *
- * Needs Linux 5.12 (`mount_setattr`) and CAP_SYS_ADMIN; `openSandbox` probes for both.
+ * `openSandbox` finds out which level the host allows.
  */
 
 import { closeSync } from 'node:fs'
@@ -29,8 +29,15 @@ import {
   mountNoSuid,
   openPath,
 } from './namespaces/flags.ts'
-import { openTemplate, openTree, type SandboxOptions } from './namespaces/root.ts'
+import {
+  probeRefusal,
+  type Refusal,
+  readPrivileges,
+  unmetRequirement,
+} from './namespaces/requirements.ts'
+import { type OldRoot, openTemplate, openTree, type SandboxOptions } from './namespaces/root.ts'
 import { addSeccomp } from './seccomp.ts'
+import type { UidRange } from './uids.ts'
 
 /** Every host's name service resolves it, as Java needs for the machine's own name. */
 const hostName = 'localhost'
@@ -101,17 +108,31 @@ export interface Sandbox {
   close(): void
 }
 
-/** Opens the strongest level that the host allows; `refusal` says why it is not `namespaces`. */
-export function openSandbox(options: SandboxOptions): { sandbox: Sandbox; refusal: string } {
-  if (process.geteuid?.() !== 0) {
-    return { sandbox: plainSandbox(options), refusal: 'fnd does not run as root' }
-  }
+export interface OpenedSandbox {
+  readonly sandbox: Sandbox
+  /** Why the level is not `namespaces`. */
+  readonly refusal?: Refusal
+}
+
+/** Opens the strongest level that the host allows. */
+export function openSandbox(options: SandboxOptions, uids: UidRange): OpenedSandbox {
+  const privileges = readPrivileges()
+  const refusal = unmetRequirement(privileges)
+  if (refusal !== undefined) return { sandbox: plainSandbox(options), refusal }
   try {
-    return { sandbox: new NamespaceSandbox(options), refusal: '' }
+    return { sandbox: namespaceSandbox(options, uids.first) }
   } catch (cause) {
     if (!(cause instanceof SyscallError)) throw cause
-    const refusal = `cannot create namespaces: ${cause.message}`
-    return { sandbox: plainSandbox(options), refusal }
+    return { sandbox: plainSandbox(options), refusal: probeRefusal(privileges, cause.message) }
+  }
+}
+
+function namespaceSandbox(options: SandboxOptions, probeUid: number): Sandbox {
+  try {
+    return new NamespaceSandbox(options, 'unmounted', probeUid)
+  } catch (cause) {
+    if (!(cause instanceof SyscallError)) throw cause
+    return new NamespaceSandbox(options, 'covered', probeUid)
   }
 }
 
@@ -158,14 +179,16 @@ class NamespaceSandbox implements Sandbox {
   readonly rubyPath = '/.fnd/sync.rb'
   readonly binDir = '/.fnd/bin'
   readonly #options: SandboxOptions
+  readonly #oldRoot: OldRoot
   /** The roots that instances start from. That of web services has more mount points. */
   readonly #templateFds = new Map<'function' | 'service', number>()
   #etcStamp = ''
 
-  constructor(options: SandboxOptions) {
+  constructor(options: SandboxOptions, oldRoot: OldRoot, probeUid: number) {
     this.#options = options
+    this.#oldRoot = oldRoot
     try {
-      this.#probe()
+      this.#probe(probeUid)
     } catch (cause) {
       this.close()
       throw cause
@@ -182,13 +205,8 @@ class NamespaceSandbox implements Sandbox {
       this.#addRoot(script, child.limits.tmpBytesMax, this.#rootFor(child.mounts, fds))
       child.mounts?.add(script, child.uid, fds)
       if (fnFd >= 0) script.must('move_mount', fnFd, '', atCwd, '/fn', 4)
-      script.must('sethostname', hostName, hostName.length)
       addLimits(script, child, 'namespaces')
-      script
-        .must('setgroups', 0, 0)
-        .must('setresgid', child.uid, child.uid, child.uid)
-        .must('setresuid', child.uid, child.uid, child.uid)
-        .must('mkdirat', atCwd, '/tmp/iofs', 0o700)
+      addIdentity(script, child.uid)
       const net = child.network === 'none' ? cloneNewNet : 0
       const flags = cloneNewIpc | cloneNewUts | net
       addExec(script, child)
@@ -201,7 +219,7 @@ class NamespaceSandbox implements Sandbox {
 
   attach(pid: number, fnDir: string): void {
     const fnFd = openTree(fnDir)
-    const namespaceFd = openNamespace(pid)
+    const namespaceFd = openNamespace(pid, 'mnt')
     try {
       const { pid: helper } = new Script()
         .must('setns', namespaceFd, cloneNewMount)
@@ -222,7 +240,8 @@ class NamespaceSandbox implements Sandbox {
   /** Builds a template at its first use. */
   #templateFd(kind: 'function' | 'service'): number {
     const mountPoints = kind === 'service' ? serviceMountPoints : []
-    const fd = this.#templateFds.get(kind) ?? openTemplate(this.#options, mountPoints)
+    const fd =
+      this.#templateFds.get(kind) ?? openTemplate(this.#options, this.#oldRoot, mountPoints)
     this.#templateFds.set(kind, fd)
     return fd
   }
@@ -234,7 +253,7 @@ class NamespaceSandbox implements Sandbox {
     if (!mounts?.mountPoints?.length) return this.#templateFd(mounts ? 'service' : 'function')
     const own = mounts.mountPoints.filter(path => path !== '/tmp').map(path => `${path.slice(1)}/`)
     const all = [...new Set([...serviceMountPoints, ...own])]
-    return fds.adopt(openTemplate(this.#options, all), closeSync)
+    return fds.adopt(openTemplate(this.#options, this.#oldRoot, all), closeSync)
   }
 
   #addRoot(script: Script, tmpBytesMax: number, rootFd: number): void {
@@ -254,18 +273,38 @@ class NamespaceSandbox implements Sandbox {
   }
 
   /** Runs only the setup in a child, so that a refusal shows now and not at the first call. */
-  #probe(): void {
+  #probe(uid: number): void {
     const script = new Script()
     using fds = new DisposableStack()
     this.#addRoot(script, 65_536, this.#rootFor(undefined, fds))
+    const fnFd = fds.adopt(openTree(this.#options.binDir), closeSync)
+    script.must('move_mount', fnFd, '', atCwd, '/fn', 4)
+    addIdentity(script, uid)
+    // If fnd runs in a chroot, entering a namespace leads to another root than the new one.
+    script.must('chdir', this.binDir)
     const { pid } = script.launch(cloneNewPid | cloneNewIpc | cloneNewUts)
-    reap(pid, true)
+    try {
+      // This takes the same permission as /proc/PID/root, and works after the child has exited.
+      closeSync(openNamespace(pid, 'user'))
+    } finally {
+      reap(pid, true)
+    }
   }
 }
 
-function openNamespace(pid: number): number {
-  const fd = syscall('openat', atCwd, `/proc/${pid}/ns/mnt`, openPath, 0)
-  if (fd < 0) throw new SyscallError(`open the mount namespace of ${pid}`, fd)
+function addIdentity(script: Script, uid: number): void {
+  script
+    .must('sethostname', hostName, hostName.length)
+    .must('setgroups', 0, 0)
+    .must('setresgid', uid, uid, uid)
+    .must('setresuid', uid, uid, uid)
+    .must('mkdirat', atCwd, '/tmp/iofs', 0o700)
+}
+
+function openNamespace(pid: number, kind: 'mnt' | 'user'): number {
+  const path = `/proc/${pid}/ns/${kind}`
+  const fd = syscall('openat', atCwd, path, openPath, 0)
+  if (fd < 0) throw new SyscallError(`open ${path}`, fd)
   return fd
 }
 

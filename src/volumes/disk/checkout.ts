@@ -19,7 +19,7 @@ import {
   writeSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import { assert, FndError } from '../../base/errors.ts'
+import { assert, FndError, ignoreCodes } from '../../base/errors.ts'
 import { Catalog } from './catalog.ts'
 import {
   type Attributes,
@@ -239,7 +239,8 @@ function pathIn(dir: string, path: string): Buffer {
 }
 
 function setAttributes(path: Buffer, { type, mode, uid, gid, modifiedMs }: Attributes): void {
-  if (isRoot) lchownSync(path, uid, gid)
+  // A user namespace may lack the ids of another node. The files get their owner at the mount.
+  if (isRoot) ignoreCodes(['EINVAL'], () => lchownSync(path, uid, gid))
   if (type !== 'link') chmodSync(path, mode)
   // The middle of the millisecond survives rounding.
   const seconds = (modifiedMs + 0.5) / 1000

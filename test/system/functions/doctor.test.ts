@@ -1,6 +1,5 @@
 /** The hints of `fnd doctor` about namespaces. */
 import { expect, test } from 'bun:test'
-import { isolationHint } from '../../../src/exec/process/isolation-hint.ts'
 import type { Check } from '../../../src/health/checks.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'
 
@@ -21,14 +20,4 @@ test('doctor explains how to enable namespaces only if they are missing', async 
     note: 'level process',
     hint: expect.stringContaining('as root with CAP_SYS_ADMIN'),
   })
-})
-
-test('the hint names the AppArmor sysctl if that is enabled', async () => {
-  await using fnd = new Fnd({})
-  const sysctl = 'apparmor_restrict_unprivileged_userns'
-  expect(isolationHint(fnd.dir)).not.toContain(sysctl)
-  await Bun.write(`${fnd.dir}/${sysctl}`, '0\n')
-  expect(isolationHint(fnd.dir)).not.toContain(sysctl)
-  await Bun.write(`${fnd.dir}/${sysctl}`, '1\n')
-  expect(isolationHint(fnd.dir)).toContain(`leave kernel.${sysctl} as it is`)
 })

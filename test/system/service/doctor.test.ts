@@ -17,5 +17,7 @@ test('while the service is down, doctor checks its settings', async () => {
   expect(out).toContain('MB free in /var/lib/fnd')
   expect(out).toContain('FAIL  certificate /etc/fnd/lost.pem: ENOENT')
   expect(out).toContain('ok    function: a test function started and responded')
+  expect(out).toContain('isolation: memory and cpu: not checked')
+  expect(out).not.toContain('isolation: memory:')
   expect(code).toBe(1)
 })

@@ -13,6 +13,7 @@ export const mountNoSuid = 2
 export const mountNoDev = 4
 export const mountNoExec = 8
 export const mountBind = 0x1000
+export const mountMove = 0x2000
 export const mountRecursive = 0x4000
 export const mountPrivate = 0x4_0000
 export const detach = 2

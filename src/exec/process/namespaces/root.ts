@@ -11,6 +11,7 @@ import {
   detach,
   emptyPath,
   mountBind,
+  mountMove,
   mountNoDev,
   mountNoSuid,
   mountPrivate,
@@ -51,6 +52,13 @@ export interface SandboxOptions {
   readonly binDir: string
 }
 
+/**
+ * What becomes of the host's mounts. Containers need `covered`: Docker's seccomp profile refuses
+ * `pivot_root`, and in a user namespace the kernel mounts a new /proc only beside an existing one.
+ * No path leads below a mount on `/`, but the covered file systems stay in use.
+ */
+export type OldRoot = 'unmounted' | 'covered'
+
 /** Returns a descriptor for a detached, read-only mount of a directory. */
 export function openTree(path: string): number {
   const fd = syscall('open_tree', atCwd, path, openPath | 1)
@@ -65,7 +73,11 @@ export function openTree(path: string): number {
  * Builds the root that every instance starts from, in a mount namespace of its own, and returns
  * the descriptor that keeps it. The builder shares descriptors with fnd, and nothing else.
  */
-export function openTemplate(options: SandboxOptions, mountPoints: readonly string[] = []): number {
+export function openTemplate(
+  options: SandboxOptions,
+  oldRoot: OldRoot,
+  mountPoints: readonly string[],
+): number {
   mkdirSync(options.mountPoint, { recursive: true })
   const root = options.mountPoint
   const script = new Script()
@@ -99,12 +111,15 @@ export function openTemplate(options: SandboxOptions, mountPoints: readonly stri
   for (const [target, name] of deviceLinks) {
     script.must('symlinkat', target, atCwd, join(root, 'dev', name))
   }
-  script
-    .must('chdir', root)
+  script.must('mount_setattr', atCwd, root, recursively, readOnlyAttr, attrBytes)
+  script.must('chdir', root)
+  if (oldRoot === 'unmounted') {
     // The old root is stacked on the new one, and then unmounted (pivot_root(2)).
-    .must('pivot_root', '.', '.')
-    .must('umount2', '.', detach)
-    .must('mount_setattr', atCwd, '/', recursively, readOnlyAttr, attrBytes)
+    script.must('pivot_root', '.', '.').must('umount2', '.', detach)
+  } else {
+    // A process that enters the namespace gets the topmost mount on `/` as its root.
+    script.must('mount', '.', '/', 0, mountMove, 0)
+  }
   try {
     const { pid, results } = script.launch(cloneNewMount | cloneFiles)
     reap(pid, true)
