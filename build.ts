@@ -354,7 +354,7 @@ async function buildFnd(options: Omit<BuildOptions, 'entry'>): Promise<void> {
   console.error(`${outfile}: ${target.name}, ${megabytes} MB, built in ${seconds} s`)
 }
 
-/** An executable for each target, a package for each with glibc, a Dockerfile, and checksums. */
+/** An executable for each target, a package for each with glibc, files for Docker, and an installer. */
 async function release(dir: string, chosen: readonly Target[]): Promise<void> {
   const { makeDeb, monitoringFiles } = await import('./packaging/deb.ts')
   const { version } = manifest
@@ -363,6 +363,7 @@ async function release(dir: string, chosen: readonly Target[]): Promise<void> {
     writeFileSync(join(dir, name), content)
     names.push(name)
   }
+  const copy = (name: string): void => write(name, readFileSync(join(root, 'packaging', name)))
   for (const target of chosen) {
     const name = `fnd-${version}-${target.name}${extensionOf(target)}`
     const executable = join(dir, name)
@@ -379,8 +380,10 @@ async function release(dir: string, chosen: readonly Target[]): Promise<void> {
   const server = chosen.find(target => !target.isClient)
   if (server !== undefined) {
     write('Dockerfile', dockerfile.replace('@VERSION@', version).replace('@TARGET@', server.name))
+    for (const name of ['docker-entrypoint.sh', 'compose.yaml']) copy(name)
   }
-  for (const name of monitoringFiles) write(name, readFileSync(join(root, 'packaging', name)))
+  for (const name of [...monitoringFiles, 'install.sh']) copy(name)
+  chmodSync(join(dir, 'install.sh'), 0o755)
   const sums = names.map(
     name => `${Bun.CryptoHasher.hash('sha256', readFileSync(join(dir, name)), 'hex')}  ${name}\n`,
   )

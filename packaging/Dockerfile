@@ -10,8 +10,12 @@ RUN chmod 755 /fnd
 
 FROM ${BASE}
 COPY --from=executable /fnd /usr/local/bin/fnd
+COPY docker-entrypoint.sh /
+# Programs need root certificates for HTTPS. A base without any gets those that fnd contains.
+RUN roots=/etc/ssl/certs/ca-certificates.crt; [ -s $roots ] || BUN_BE_BUN=1 \
+  /bin/sh /docker-entrypoint.sh -e "await Bun.write('$roots', tls.rootCertificates.join('\n') + '\n')"
 ENV FND_DATA=/var/lib/fnd
 VOLUME /var/lib/fnd
 EXPOSE 8080 8081 18080
-ENTRYPOINT ["/usr/local/bin/fnd"]
+ENTRYPOINT ["/bin/sh", "/docker-entrypoint.sh"]
 CMD ["serve"]

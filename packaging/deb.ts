@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
+import { gzipSync } from 'node:zlib'
 import { pack } from 'tar-stream'
 import { unitsFor } from '../src/cli/service/units.ts'
 import { servicePaths } from '../src/config/service.ts'
@@ -21,6 +22,8 @@ export interface DebOptions {
 /** The files of this folder that are shipped for Prometheus and Grafana. */
 export const monitoringFiles = ['alerts.yml', 'grafana-dashboard.json']
 
+const scripts = ['preinst', 'postinst', 'prerm', 'postrm']
+
 function fileOf(path: string, content: Buffer | string, mode = 0o644): File {
   return { path, content: Buffer.from(content), mode }
 }
@@ -34,6 +37,7 @@ export async function makeDeb({ executable, version, architecture }: DebOptions)
     ...units.map(([name, text]) => fileOf(join(packagedUnitDir, name), text)),
     ...monitoringFiles.map(name => fileOf(`/usr/share/fnd/${name}`, own(name))),
     fileOf('/usr/share/doc/fnd/copyright', own('../LICENSE')),
+    fileOf('/usr/share/doc/fnd/changelog.gz', gzipSync(own('../CHANGELOG.md'), { level: 9 })),
   ]
   const kilobytes = Math.ceil(data.reduce((sum, { content }) => sum + content.length, 0) / 1024)
   const fields = `Version: ${version}\nArchitecture: ${architecture}\nInstalled-Size: ${kilobytes}\n`
@@ -43,7 +47,7 @@ export async function makeDeb({ executable, version, architecture }: DebOptions)
   const control = [
     fileOf('/control', `${own('debian/control')}`.replace('Description:', `${fields}$&`)),
     fileOf('/md5sums', sums.join('')),
-    ...['postinst', 'prerm', 'postrm'].map(name => fileOf(`/${name}`, own(`debian/${name}`), 0o755)),
+    ...scripts.map(name => fileOf(`/${name}`, own(`debian/${name}`), 0o755)),
   ]
   return Buffer.concat([
     Buffer.from('!<arch>\n'),

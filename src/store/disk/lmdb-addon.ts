@@ -8,6 +8,10 @@
  */
 import { dlopen } from 'bun:ffi'
 import { closeSync, readdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs'
+import { StartError } from '../../base/errors.ts'
+
+/** The addon's symbols need this. The installer, the package and the manual state it too. */
+export const glibcMin = '2.34'
 
 /** Kept open for the lifetime of the process, because the addon's code calls into them. */
 const openLibraries: unknown[] = []
@@ -108,12 +112,37 @@ function isMissingLibrary(error: unknown, libraries: readonly EmbeddedLibrary[])
   return error instanceof Error && libraries.some(({ soname }) => error.message.includes(soname))
 }
 
+/** Explains the linker's refusal of a symbol version, whose message names only a descriptor. */
+export function oldLibraryMessage(glibc: string): string {
+  if (Bun.semver.satisfies(`${/^\d+\.\d+/.exec(glibc)?.[0]}.0`, `>=${glibcMin}`)) {
+    return 'the server needs the C++ runtime of GCC 11 or later: install libstdc++6 or libstdc++'
+  }
+  return (
+    `the server needs glibc ${glibcMin} or later, and this system has ${glibc}: ` +
+    'use Debian 12, Ubuntu 22.04, RHEL 9 or later, or run fnd in a container'
+  )
+}
+
+/** Throws `StartError` if the system's libraries are too old. */
+export function loadEmbeddedAddon(
+  addonPath: string,
+  libraries: readonly EmbeddedLibrary[],
+): Record<string, unknown> {
+  try {
+    return loadAddon(addonPath, libraries)
+  } catch (cause) {
+    if (!/\b(GLIBC|GLIBCXX|CXXABI)_\d|libstdc\+\+|libgcc_s/.test(String(cause))) throw cause
+    const { symbols } = dlopen('libc.so.6', { gnu_get_libc_version: { returns: 'cstring' } })
+    throw new StartError(oldLibraryMessage(String(symbols.gnu_get_libc_version())), { cause })
+  }
+}
+
 /**
  * Loads the addon with the host's C++ runtime, or with the embedded one if the host has none.
  * `libraries` are in dependency order. The linker reuses a loaded library with the same soname, so
  * opening them first is enough.
  */
-export function loadEmbeddedAddon(
+function loadAddon(
   addonPath: string,
   libraries: readonly EmbeddedLibrary[],
 ): Record<string, unknown> {

@@ -72,7 +72,7 @@ const bootScript = `
   echo "127.0.0.1 localhost $NAME" > root/etc/hosts
   exec systemd-nspawn --quiet --boot --directory root --machine "$NAME" --private-network \\
     --register=no --keep-unit --capability=all --console=passive --resolv-conf=off \\
-    --link-journal=no --system-call-filter='@keyring bpf'`
+    --link-journal=no --system-call-filter='@keyring bpf pidfd_getfd'`
 
 export class Machine implements AsyncDisposable {
   readonly #dir = mkdtempSync(join(tmpdir(), 'fnd-machine-'))

@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { $ } from 'bun'
 import { version } from '../../../package.json' with { type: 'json' }
+import { server } from '../../exec/service/setup.ts'
 import { until } from '../../until.ts'
 import { ShellBlocks } from '../shell-blocks.ts'
 import { firstBootMs, Machine } from './machine.ts'
@@ -206,21 +207,73 @@ test(
   slowMs,
 )
 
+test('The install script: it installs the release from a web server', async () => {
+  await second.run('systemd-run busybox httpd -f -p 127.0.0.1:8000 -h /root; chmod -x fnd-*')
+  const url = 'http://127.0.0.1:8000'
+  await until(async () => (await second.attempt(`curl -f ${url}/LICENSE`)).code === 0)
+  const line = `RELEASE=${url}; ${new ShellBlocks(['docs/reference/building.md']).take('The install script')}`
+  expect((await second.attempt(line)).text).toContain('fnd is installed as a package')
+  await second.run('dpkg --purge fnd')
+  expect(await second.run(line)).toContain('installed /usr/local/bin/fnd')
+  expect(await second.run('fnd --version')).toContain(version)
+})
+
+async function untilContainerIsUp(): Promise<void> {
+  const isUp = async () => (await second.attempt('curl -f 127.0.0.1:9080/readyz')).code === 0
+  await until(isUp, 'the container has started', 60_000)
+}
+
 test(
-  'In a container: the image runs a function',
+  'In a container: a function and a web service run, isolated and with cgroups',
   async () => {
     // The machine reaches no registry, so a few of its own files stand in for the base image.
-    await second.run(`systemctl start docker
+    // On the machine's own overlay, Docker would copy all files for every layer.
+    await second.run(`mkdir -p /var/lib/docker; mount -t tmpfs none /var/lib/docker
+    systemctl start docker
     mkdir -p base/tmp; chmod 1777 base/tmp
-    tar -ch -C base tmp /bin/sh /bin/chmod $(ldd /usr/bin/fnd | grep -o '/[^ ]*') 2>/dev/null |
-      docker import - debian:bookworm-slim
-    chmod -x fnd-*-linux-*; rm *.deb`)
+    tools='/bin/sh /bin/chmod /bin/grep /bin/mount'
+    libraries=$(ldd /usr/local/bin/fnd $tools | grep -o '/lib[^ ]*' | sort -u)
+    cp -L --parents $tools $libraries base
+    tar -c -C base . | docker import - debian:bookworm-slim
+    rm *.deb`)
     await step('In a container', second)
-    const isUp = async () => (await second.attempt('docker exec fnd fnd status')).code === 0
-    await until(isUp, 'the container has started', 60_000)
-    await second.run('docker cp hello.ts fnd:/; docker exec fnd fnd deploy /hello.ts')
+    await untilContainerIsUp()
+    const doctor = await second.run('docker exec fnd fnd doctor')
+    for (const note of ['level namespaces', 'memory: by the kernel', 'cpu: apps have equal']) {
+      expect(doctor).toContain(note)
+    }
+    await second.write('web/server.js', server)
+    await second.run(`docker cp hello.ts fnd:/; docker exec fnd fnd deploy /hello.ts
+    docker cp web fnd:/
+    docker exec fnd fnd deploy /web --app default --start 'LISTEN=3000 node server.js'`)
     expect(await second.run(hello.replace('8080', '9080'))).toBe('Hello')
+    const evaluate = async (code: string) =>
+      JSON.parse(await second.run('curl -fsS -d @- 127.0.0.1:9080/t/default/web', new Blob([code])))
+    expect(await evaluate('process.getuid()')).toBeGreaterThanOrEqual(0x6000_0000)
+    expect(await evaluate(`fs.readdirSync('/../var/lib/fnd')`)).toBe('ENOENT')
+    const roots = await evaluate(`fs.readFileSync('/etc/ssl/certs/ca-certificates.crt', 'utf8')`)
+    expect(roots).toContain('-----END CERTIFICATE-----\n-----BEGIN CERTIFICATE-----')
     expect(await second.run('docker stop fnd > /dev/null; docker wait fnd')).toBe('0')
+  },
+  slowMs,
+)
+
+test('In a container: the nodes of the Compose file get the same privileges', async () => {
+  const [{ HostConfig: line }] = JSON.parse(await second.run('docker container inspect fnd'))
+  const node = { cap_add: line.CapAdd, security_opt: line.SecurityOpt }
+  expect(Bun.YAML.parse(await second.run('cat compose.yaml'))).toMatchObject({
+    services: { n1: node, n2: node, n3: node },
+  })
+})
+
+test(
+  'In a container: with SYS_ADMIN alone functions run, and the hint names what is missing',
+  async () => {
+    await second.run('docker run -d --name weak -p 9080:8080 --cap-add SYS_ADMIN fnd')
+    await untilContainerIsUp()
+    const doctor = await second.run('docker exec weak fnd doctor')
+    expect(doctor).toContain('a test function started and responded')
+    expect(doctor).toMatch(/level process\n.* add --cap-add SYS_PTRACE$/m)
   },
   slowMs,
 )
