@@ -354,7 +354,7 @@ async function buildFnd(options: Omit<BuildOptions, 'entry'>): Promise<void> {
   console.error(`${outfile}: ${target.name}, ${megabytes} MB, built in ${seconds} s`)
 }
 
-/** An executable for each target, a package for each with glibc, files for Docker, and an installer. */
+/** Writes the executables, a package for each with glibc, the other files, and checksums. */
 async function release(dir: string, chosen: readonly Target[]): Promise<void> {
   const { makeDeb, monitoringFiles } = await import('./packaging/deb.ts')
   const { version } = manifest

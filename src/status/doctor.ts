@@ -81,7 +81,8 @@ export function isolationChecks({ level, measures }: Isolation): Check[] {
 function cgroupHint(controller: string): string {
   return (
     `give fnd a writable cgroup with the ${controller} controller: set Delegate=yes in its ` +
-    'systemd unit, or mount /sys/fs/cgroup read-write in its container'
+    'systemd unit, or mount /sys/fs/cgroup read-write in its container; a rootless container ' +
+    'also needs a host that delegates this controller of cgroup v2 to its user'
   )
 }
 
