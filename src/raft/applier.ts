@@ -18,6 +18,7 @@ export interface ApplierOptions {
   /** The state machine works again after a stall. */
   readonly onResume: () => void
   /** The state machine failed permanently. */
+  readonly expectsRoom?: (() => boolean) | undefined
   readonly onFail: (error: Error) => void
 }
 
@@ -31,6 +32,9 @@ const lockRetryMs = 2
  * The state machine's transaction is committed ("settled") a little later, for many batches at
  * once. Configuration changes are settled immediately, so that a restart sees the latest one.
  */
+/** How long entries wait for disk space that is about to be released. */
+const roomWaitMs = 5000
+
 export class Applier {
   readonly #options: ApplierOptions
   #queue: CommittedEntry[] = []
@@ -171,11 +175,15 @@ export class Applier {
 
   /** Another writer usually finishes within milliseconds; only a lasting lock is reported. */
   #handleFailure(error: Error & { code?: unknown }, nowMs: number): void {
-    const { scheduler, onStall, onFail, limits } = this.#options
+    const { scheduler, onStall, onFail, limits, expectsRoom } = this.#options
     const { code } = error
     if (code !== 'disk-full' && code !== 'write-overload') return onFail(error)
     this.#failingSinceMs ??= nowMs
-    const isBrief = code === 'write-overload' && nowMs - this.#failingSinceMs < limits.retryMs
+    const failingMs = nowMs - this.#failingSinceMs
+    const isBrief =
+      code === 'write-overload'
+        ? failingMs < limits.retryMs
+        : failingMs < roomWaitMs && expectsRoom?.()
     this.#isRetryScheduled = true
     scheduler.after(isBrief ? lockRetryMs : limits.retryMs, () => {
       this.#isRetryScheduled = false

@@ -100,6 +100,7 @@ export class Member {
       scheduler,
       limits,
       onApplied: (entry, result) => this.#proposals.resolveApplied(entry.index, entry.term, result),
+      expectsRoom: options.expectsRoom,
       onStall: () => {
         this.#handleDiskFull()
         // The next start replays unapplied entries from the log.

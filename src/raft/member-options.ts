@@ -12,6 +12,8 @@ export interface MemberOptions {
   readonly random: (n: number) => number
   /** Called once if the log or the state machine fails permanently. The process must exit. */
   readonly onFatal: (error: Error) => void
+  /** Whether a full disk is about to get space, so that proposals need not be refused. */
+  readonly expectsRoom?: () => boolean
   readonly limits?: Partial<MemberLimits>
 }
 

@@ -29,6 +29,7 @@ import { checkStructure } from './disk/lmdb-structure.ts'
 import { DataLock } from './disk/lock.ts'
 import { repairModes } from './disk/modes.ts'
 import { DiskThread } from './disk/thread-client.ts'
+import { ballastBytesOf } from './disk/volume-space.ts'
 import { JournaledLog } from './log/log.ts'
 import type { Machines } from './machine.ts'
 import { type OpenMachines, openMachines } from './open-machines.ts'
@@ -138,6 +139,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     dir: storeDir,
     identity: () => options.identity?.(dataDir) ?? firstIdentity(),
     freeBytesMin,
+    ballastBytes: () => ballastBytesOf(dataDir),
     isDeletion,
     ...(options.journalBytes === undefined ? {} : { journalBytes: options.journalBytes }),
   })
@@ -155,6 +157,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   const member = new Member({
     log,
     machine: checked,
+    expectsRoom: () => ballastBytesOf(dataDir) > 0,
     scheduler: criticalScheduler,
     observer: options.observer ?? noObserver,
     random: n => randomInt(n),

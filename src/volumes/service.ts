@@ -64,7 +64,7 @@ export class VolumeService implements AsyncDisposable {
       new VolumeControl({ cluster, log, disk: this.dirs, users: this.users }),
     )
     this.view = this.control.view
-    this.space = resources.use(new SpaceGuard(this.control.homes, this.dirs, this.users))
+    this.space = resources.use(new SpaceGuard(this.control.homes, this.dirs, this.users, log))
     resources.use(every(cluster.clock, 'creating volumes', upkeepMs, () => this.wake()))
     resources.use(every(cluster.clock, 'removing old volumes', upkeepMs, () => this.#sweep()))
     resources.use(
@@ -167,6 +167,7 @@ export class VolumeService implements AsyncDisposable {
     const isOpen = () => this.admits(volume, isOneOff)
     if (isOneOff)
       await pollUntil(this.deps.cluster.clock, isOpen, { ...waitOptions, timeoutMs: 15_000 })
+    await this.space.protectLog()
     const home = this.control.homes.get(volume.name)
     if (home === undefined || !isOpen()) throw this.refusalOf(volume)
     return mountOf(this.deps, spec, this.dirs.dirOf(home.first), home.gate)
@@ -176,9 +177,10 @@ export class VolumeService implements AsyncDisposable {
     const { specs } = this.deps.exec
     await specs.fetch(route)
     const home = await this.homeOf(volumeNameOf(route))
-    return home.exclusively('rollout', async () =>
-      run(await mountOf(this.deps, specs.of(route), this.dirs.dirOf(home.first), home.gate)),
-    )
+    return home.exclusively('rollout', async () => {
+      await this.space.protectLog()
+      return run(await mountOf(this.deps, specs.of(route), this.dirs.dirOf(home.first), home.gate))
+    })
   }
 
   /** An app may not start without its data, so a trial gets a copy of the last snapshot. */
@@ -193,6 +195,7 @@ export class VolumeService implements AsyncDisposable {
       : volume?.last && this.view.snapshot(volume, volume.last.number)
     await using scratch = this.dirs.scratch()
     await this.dirs.copyTo(scratch.dir, snapshot)
+    await this.space.protectLog()
     const gate = new VolumeGate()
     this.space.trials.add(gate)
     try {

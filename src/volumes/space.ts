@@ -1,15 +1,21 @@
 /** Keeps the volumes of this node within their limits, and away from the space of the log. */
 
-import { existsSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
-import { join } from 'node:path'
+import { truncate } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
 import { systemClock } from '../base/clock.ts'
 import { FndError, ignoreOperational } from '../base/errors.ts'
 import { contain, every } from '../base/faults.ts'
-import { Lanes } from '../base/serial.ts'
-import { sleep } from '../base/wait.ts'
-import { freeBytesMin } from '../store/bundles/trees/trees.ts'
-import { spaceForVolumes } from '../store/disk/volume-space.ts'
+import type { Logger } from '../base/log.ts'
+import { Lanes, SingleFlight } from '../base/serial.ts'
+import { pollUntil } from '../base/wait.ts'
+import { ballastBytesOf, ballastPathOf, spaceForVolumes } from '../store/disk/volume-space.ts'
+import {
+  type BallastFacts,
+  ballastBytesMax,
+  isExhausted,
+  mustRelease,
+  wantedBallastBytes,
+} from './ballast.ts'
 import type { Directories } from './directories.ts'
 import type { VolumeGate } from './gate.ts'
 import type { Home } from './home.ts'
@@ -36,8 +42,9 @@ const restFactor = 100
 const threadStartMs = 50
 /** Deleting rows from a database first makes its journal grow. */
 const slackBytes = 16 * 2 ** 20
-/** A file of this size is deleted when the disk is full, which lets the log write again. */
-const spareFileBytes = 96 * 2 ** 20
+/** Some file systems cannot allocate space without writing. */
+const allocateRetryMs = 60_000
+const exitWait = { pollMs: 10, timeoutMs: 10_000 }
 
 export class SpaceGuard implements Disposable {
   /** The gates of trial starts, whose copies are not measured. */
@@ -45,18 +52,25 @@ export class SpaceGuard implements Disposable {
   readonly #homes: ReadonlyMap<string, Home>
   readonly #dirs: Directories
   readonly #users: VolumeUsers
+  readonly #log: Logger
   readonly #usages = new WeakMap<Home, VolumeUsage>()
   readonly #lanes = new Lanes(2)
   readonly #timer: Disposable
-  readonly #spareFile: string
-  #hasSpareFile: boolean
+  readonly #dataDir: string
+  readonly #resizing = new SingleFlight(() => this.#resizeBallast())
+  #allocateDueMs = 0
 
-  constructor(homes: ReadonlyMap<string, Home>, dirs: Directories, users: VolumeUsers) {
+  constructor(
+    homes: ReadonlyMap<string, Home>,
+    dirs: Directories,
+    users: VolumeUsers,
+    log: Logger,
+  ) {
+    this.#log = log
     this.#homes = homes
     this.#dirs = dirs
     this.#users = users
-    this.#spareFile = join(dirs.root, 'spare-space')
-    this.#hasSpareFile = existsSync(this.#spareFile)
+    this.#dataDir = dirname(dirs.root)
     this.#timer = every(systemClock, 'measuring volumes', checkMs, () => this.#check())
   }
 
@@ -74,23 +88,21 @@ export class SpaceGuard implements Disposable {
     return usage
   }
 
+  /** Nothing may start to write before this has resolved. */
+  protectLog(): Promise<void> {
+    return this.#resizing.run()
+  }
+
   [Symbol.dispose](): void {
     this.#timer[Symbol.dispose]()
   }
 
   #check(): void {
-    if (this.#homes.size + this.trials.size === 0) return
-    const { freeBytes, spareBytes } = spaceForVolumes(this.#dirs.root)
+    const space = this.#space()
+    const { freeBytes, spareBytes } = space
     if (spareBytes < 0) for (const gate of this.trials) gate.kill()
-    if (this.#hasSpareFile && freeBytes < freeBytesMin) {
-      // No measurement finds a file that is open but has no name.
-      for (const { gate } of this.#homes.values()) gate.kill()
-      this.#hasSpareFile = false
-      contain({ operation: 'measuring volumes' }, () => this.#freeSpareFile())
-    } else if (!this.#hasSpareFile && spareBytes > 2 * spareFileBytes) {
-      this.#hasSpareFile = true
-      this.#dirs.run('allocate', this.#spareFile, spareFileBytes).catch(ignoreOperational)
-    }
+    if (mustRelease(space) || (this.#homes.size > 0 && this.#mayAllocate(space)))
+      contain({ operation: 'measuring volumes' }, () => this.protectLog())
     for (const [name, home] of this.#homes) {
       const usage = this.usageOf(home)
       const { limitBytes } = this.#users.settingsOf(name)
@@ -107,15 +119,48 @@ export class SpaceGuard implements Disposable {
     }
   }
 
-  async #freeSpareFile(): Promise<void> {
-    // The killed processes would take the space in their last moments.
-    await sleep(systemClock, checkMs)
-    await rm(this.#spareFile, { force: true })
+  #space(): BallastFacts & { readonly spareBytes: number } {
+    return { ...spaceForVolumes(this.#dataDir), ballastBytes: ballastBytesOf(this.#dataDir) }
+  }
+
+  #mayAllocate(space: BallastFacts): boolean {
+    return (
+      wantedBallastBytes(space) > space.ballastBytes && performance.now() >= this.#allocateDueMs
+    )
+  }
+
+  async #resizeBallast(): Promise<void> {
+    const space = this.#space()
+    if (mustRelease(space)) return this.#releaseBallast()
+    if (!this.#mayAllocate(space)) return
+    const bytes = wantedBallastBytes(space)
+    await this.#dirs.run('allocate', ballastPathOf(this.#dataDir), bytes).catch(ignoreOperational)
+    if (ballastBytesOf(this.#dataDir) < bytes)
+      this.#allocateDueMs = performance.now() + allocateRetryMs
+  }
+
+  /** Kills all writers first, because no measurement finds a file that is open but has no name. */
+  async #releaseBallast(): Promise<void> {
+    const homes = [...this.#homes.values()]
+    const gates = [...homes.map(({ gate }) => gate), ...this.trials]
+    this.#log.warn(
+      { volumes: [...this.#homes.keys()] },
+      'the disk is full; stopping everything that mounts a volume',
+    )
+    for (const gate of gates) gate.kill()
+    await pollUntil(systemClock, () => !gates.some(gate => gate.hasWriters), exitWait)
+    const space = this.#space()
+    if (mustRelease(space)) await truncate(ballastPathOf(this.#dataDir), wantedBallastBytes(space))
+    // The app that has filled the disk must not start again.
+    for (const home of homes) {
+      const usage = this.usageOf(home)
+      if (usage.limitBytes > 0) await this.#measure(home, usage)
+    }
   }
 
   async #measure(home: Home, usage: VolumeUsage): Promise<void> {
     const startMs = performance.now()
-    const { freeBytes, spareBytes } = spaceForVolumes(this.#dirs.root)
+    const { freeBytes } = this.#space()
     let whyFull: string | undefined
     try {
       usage.sizes = await this.#dirs.run('measure', join(this.#dirs.dirOf(home.first), 'files'))
@@ -123,12 +168,15 @@ export class SpaceGuard implements Disposable {
       if (!(error instanceof FndError)) throw error
       if (error.code === 'volume-full') whyFull = error.detail
     }
+    // Read after the sizes, so that a growth which they include is never judged by older figures.
+    const space = this.#space()
+    const spareBytes = space.spareBytes - (ballastBytesMax - space.ballastBytes)
     const bytes = totalBytes(usage.sizes)
     const { limitBytes } = usage
     const hasGrown = bytes > usage.allowedBytes + slackBytes
     if (bytes > limitBytes)
       whyFull = `it holds ${sizeText(bytes)}, and its limit is ${sizeText(limitBytes)}`
-    else if (spareBytes < 0 && (hasGrown || usage.whyFull))
+    else if (isExhausted(space) || (spareBytes < 0 && (hasGrown || usage.whyFull)))
       whyFull = "its node's disk is almost full"
     const mustStop = whyFull !== undefined && (usage.whyFull === undefined || hasGrown)
     const hasRoom = whyFull === undefined && spareBytes >= 0
@@ -141,6 +189,8 @@ export class SpaceGuard implements Disposable {
     usage.dueMs =
       nowMs +
       Math.min(30_000, Math.max(measureMsMin, restFactor * (nowMs - startMs - threadStartMs)))
-    usage.dueFreeBytes = freeBytes - Math.max(2 ** 20, Math.min(limitBytes - bytes, spareBytes))
+    // Half of the room, so that the warning comes before the limit.
+    const roomBytes = Math.min(limitBytes - bytes, spareBytes)
+    usage.dueFreeBytes = freeBytes - Math.max(2 ** 20, roomBytes / 2)
   }
 }

@@ -37,6 +37,8 @@ export interface JournaledLogOptions extends LogTreeOptions {
    * enough to apply what the log accepted. Writes are refused at a quarter of it.
    */
   readonly freeBytesMin: number
+  /** Space that is released when the disk is full. The journal takes the entries until then. */
+  readonly ballastBytes?: () => number
   /** Entries that help to free space are accepted down to a sixteenth of `freeBytesMin`. */
   readonly isDeletion?: (bytes: Uint8Array) => boolean
   /** Size of each journal file, fixed for a directory; 2 MiB by default. */
@@ -93,7 +95,10 @@ export class JournaledLog implements LogStore {
       await ensureJournal(tree, dir, fileBytes)
       files = new SyncedJournalFiles(dir, fileBytes)
       const scheduler = criticalScheduler
-      const freeBytes = () => freeBytesOf(dir)
+      const freeBytes = () => {
+        const bytes = freeBytesOf(dir)
+        return bytes < freeBytesMin ? bytes + (options.ballastBytes?.() ?? 0) : bytes
+      }
       const log = new JournaledLog({ tree, files, freeBytesMin, isDeletion, freeBytes, scheduler })
       const error = await new Promise<FndError | undefined>(done => log.checkpoint(done))
       // On a full disk the entries stay in the journal, and in memory.

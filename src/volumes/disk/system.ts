@@ -93,7 +93,7 @@ export function mayHaveWriter(fd: number): boolean {
 
 /** Takes disk space without writing, where the file system can. */
 export function allocate(path: string, bytes: number): void {
-  const fd = openSync(path, 'w')
+  const fd = openSync(path, 'a')
   call(numbers.fallocate, fd, 0, 0, bytes)
   closeSync(fd)
 }
