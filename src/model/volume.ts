@@ -52,7 +52,7 @@ export const isVolumeChange = is.union(
   is.object({ do: is.literal('close') }),
   is.object({ do: is.literal('hand-over') }),
   is.object({ do: is.literal('fence') }),
-  is.object({ do: is.literal('take-over'), to: is.positive }),
+  is.object({ do: is.literal('take-over'), to: is.positive, restores: is.optional(is.positive) }),
   is.object({ do: is.literal('lease'), lease: is.literal('off', 'promised', 'on') }),
   is.object({
     do: is.literal('snapshot'),
@@ -85,6 +85,9 @@ export function changedVolume(old: Volume, change: VolumeChange): Volume | undef
       if (old.lease !== 'on' || phase === 'arriving') return undefined
       return next({ phase: 'fenced', move: undefined })
     case 'take-over':
+      // The last snapshot is given up, so a former home may have the only copy of its files.
+      if (change.restores !== undefined)
+        return phase === 'arriving' ? arriveAt(change.to, [epoch]) : undefined
       return arriveAt(change.to, phase === 'arriving' ? withThisEpoch : undefined)
     case 'lease':
       return next({ lease: change.lease })

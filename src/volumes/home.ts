@@ -100,17 +100,19 @@ export class Home {
   }
 
   /** Runs a task that has the directory to itself, between two snapshots. Calls wait meanwhile. */
-  exclusively<T>(reason: SnapshotReason, task: () => Promise<T>): Promise<T> {
+  exclusively<T>(work: 'release' | 'copy' | 'removal', task: () => Promise<T>): Promise<T> {
+    // A release or a removal may be the cure for whatever makes snapshots fail.
+    const onFailure = work === 'copy' ? refuseCopy : ignoreOperational
     const done = this.#turns.run(async () => {
       // This one does most of the copying, while the app still serves.
-      await this.#snapshot('periodic').catch(ignoreOperational)
+      await this.#snapshot('periodic').catch(onFailure)
       await this.#close()
-      await this.#snapshot(reason).catch(ignoreOperational)
+      await this.#snapshot(work === 'release' ? 'rollout' : 'copy').catch(onFailure)
       if (!this.mayWrite) throw new FndError('volume-busy')
       this.gate.wasUsed = true
       const result = await task()
       // Gigabytes may have been added, and the app need not wait until they are replicated.
-      if (reason === 'copy') await this.#switchVersion()
+      if (work !== 'release') await this.#switchVersion()
       await this.#snapshot('periodic').catch(ignoreOperational)
       return result
     })
@@ -142,7 +144,12 @@ export class Home {
       if (!disk.has(volume)) await arrivals.install(volume)
       this.problem = undefined
     } catch (error) {
-      this.problem = (error as Error).message
+      const { name, last } = volume
+      const { message } = error as Error
+      this.problem = last
+        ? `snapshot ${last.number} cannot be unpacked (${message}); fnd keeps trying, ` +
+          `or choose an older one with: fnd volumes restore ${name} <snapshot>`
+        : message
       throw error
     }
     await view.change(volume, { do: 'open' })
@@ -273,4 +280,10 @@ export class Home {
   #now(): number {
     return this.#deps.cluster.clock.monotonicMs()
   }
+}
+
+function refuseCopy(cause: unknown): never {
+  if (!(cause instanceof FndError)) throw cause
+  const detail = `nothing was copied, because the present files cannot be saved: ${cause.message}`
+  throw new FndError('volume-refused', { detail, cause })
 }

@@ -29,6 +29,7 @@ import type { VolumeService } from './service.ts'
 
 const longMs = 6 * 3_600_000
 const pollMs = 50
+const diskFailures = ['disk-full', 'volume-full', 'volume-failed', 'pack-damaged']
 
 const snapshotMethod = new PeerMethod('volume.snapshot', {
   request: inHead(is.object({ name: is.text, reason: is.literal(...snapshotReasons) })),
@@ -88,23 +89,22 @@ export class VolumeOperations {
     if (view.node(to) === undefined) throw new FndError('node-not-found')
     if (!view.candidates().includes(to))
       throw refusal(`${view.nodeText(to)} is drained or does not respond`)
-    const problem = await this.#reports.problemOf(name)
+    const problem = (await this.#reports.problemOf(name)) ?? (home === to ? undefined : await this.#whyNoSnapshot(name))
     if (problem === undefined) {
       if (home !== to) await this.#relocate(name, () => ({ do: 'move', to }))
       return true
     }
     if (!isForced)
       throw refusal(`${problem}. Repair that, or pass --force to go on from the last snapshot`)
-    await this.#relocate(name, volume => {
-      // A failover or another operator was first, and the new home may have taken writes.
-      if (volume.epoch !== epoch) throw new FndError('volume-changed')
-      return { do: 'take-over', to }
-    })
+    await this.#takeOver(name, epoch, { to })
     return false
   }
 
   async restore(name: string, restores: number): Promise<void> {
-    this.#service.view.snapshot(await this.#service.settled(name), restores)
+    const volume = await this.#service.require(name)
+    this.#service.view.snapshot(volume, restores)
+    if ((await this.#reports.arrivalProblemOf(volume)) !== undefined)
+      return this.#takeOver(name, volume.epoch, { to: volume.home, restores })
     await this.#relocate(name, ({ home }) => ({ do: 'move', to: home, restores }))
   }
 
@@ -125,7 +125,7 @@ export class VolumeOperations {
       const all = readdirSync(join(dirs.dirOf(home.first), 'files'))
       if (!all.includes(encodeURIComponent(path))) throw notFound(`${name} has no volume ${path}`)
       if (all.length > 1 || users.routes.has(name)) {
-        return home.exclusively('copy', async () => {
+        return home.exclusively('removal', async () => {
           checkUnused()
           dirs.discard(source)
         })
@@ -181,6 +181,26 @@ export class VolumeOperations {
       if (process.geteuid?.() === 0) await dirs.run('changeOwner', scratch.dir, lstatSync(base).uid)
       await dirs.run('mergeInto', scratch.dir, base, below)
       await dirs.run('syncFileSystem', base)
+    })
+  }
+
+  /** Rejects if the failure may pass by itself, because that is no reason to give up writes. */
+  async #whyNoSnapshot(name: string): Promise<string | undefined> {
+    try {
+      await this.snapshot(name, 'periodic')
+      return undefined
+    } catch (error) {
+      if (!(error instanceof FndError && diskFailures.includes(error.code))) throw error
+      return `no snapshot of ${name} can be taken: ${error.message}`
+    }
+  }
+
+  #takeOver(name: string, epoch: number, target: NonNullable<Volume['move']>): Promise<void> {
+    return this.#relocate(name, volume => {
+      // A failover or another operator was first, and the new home may have taken writes.
+      const hasOpened = target.restores !== undefined && volume.phase !== 'arriving'
+      if (volume.epoch !== epoch || hasOpened) throw new FndError('volume-changed')
+      return { do: 'take-over', ...target }
     })
   }
 

@@ -177,7 +177,7 @@ export class VolumeService implements AsyncDisposable {
     const { specs } = this.deps.exec
     await specs.fetch(route)
     const home = await this.homeOf(volumeNameOf(route))
-    return home.exclusively('rollout', async () => {
+    return home.exclusively('release', async () => {
       await this.space.protectLog()
       return run(await mountOf(this.deps, specs.of(route), this.dirs.dirOf(home.first), home.gate))
     })

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { readdirSync } from 'node:fs'
+import { mkdirSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Warning } from '../../src/model/health.ts'
 import { Workspace } from '../deploy/workspace.ts'
@@ -9,11 +9,7 @@ import { Ledger, ledgerFiles } from '../volumes/ledger.ts'
 import { cli, LocalCluster } from './local-cluster.ts'
 
 test('a SQLite app keeps its writes through deploys, moves, a lost node and a backup', async () => {
-  // The first node leads throughout, also on a busy machine.
-  await using cluster = await LocalCluster.start(3, {
-    FND_SPARE_WORKERS: '0',
-    FND_ELECTION_TIMEOUT: '5s',
-  })
+  await using cluster = await LocalCluster.start(3, { FND_SPARE_WORKERS: '0' })
   const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)]
   using user = new Workspace(first, ledgerFiles)
   const ledger = new Ledger()
@@ -23,6 +19,8 @@ test('a SQLite app keeps its writes through deploys, moves, a lost node and a ba
       const { warnings } = (await first.api('GET', '/fnd/v1/status')).cluster
       return warnings.find((one: Warning) => one.code === code)?.message
     }, code)
+  // The node that has just gone may have been the leader.
+  const untilLed = () => until(async () => (await first.request('GET', '/v2/apps')).ok, 'a leader')
   await user.ok('deploy . --app shop --name web --volume data')
   await ledger.writeDuring(first, () => user.ok('volumes move shop/web 2'))
   user.write({ Procfile: `${ledgerFiles.Procfile}release: test -s data/app.db\n` })
@@ -32,6 +30,7 @@ test('a SQLite app keeps its writes through deploys, moves, a lost node and a ba
 
   await user.ok('volumes snapshot shop/web')
   await second.stop('SIGKILL')
+  await untilLed()
   expect(await warning('volume-unavailable')).toMatch(/shop\/web.*last snapshot is \d+ \w+ old/)
   expect(await (await fetch(`${first.url}/t/shop/web/`)).json()).toMatchObject({
     code: 'volume-unavailable',
@@ -47,7 +46,20 @@ test('a SQLite app keeps its writes through deploys, moves, a lost node and a ba
 
   await cluster.waitUntilHealthy()
   await ledger.writeDuring(first, () => first.api('DELETE', '/fnd/v1/nodes/3'))
-  expect((await volume()).node).not.toBe(3)
+  await untilLed()
+  const { node: home } = await volume()
+  expect(home).not.toBe(3)
+
+  // No snapshot can hold such a path.
+  await user.ok('volumes snapshot shop/web')
+  const options = { cwd: cluster.node(home - 1).dataDir, absolute: true }
+  const [database] = new Bun.Glob('volumes/*/4/files/data/app.db').scanSync(options)
+  expect(database).toBeDefined()
+  mkdirSync(`${database}.d${'/d'.repeat(210)}`, { recursive: true })
+  expect(await user.fails('volumes cp Procfile shop/web:data')).toContain('nothing was copied')
+  const leave = `volumes move shop/web ${3 - home}`
+  expect(await user.fails(leave)).toMatch(/200 levels.*--force/)
+  expect(await user.ok(`${leave} --force --yes`)).toContain('it has lost')
 
   const backup = join(first.dir, 'backup')
   expect(await cli(first, 'backup', backup)).toMatchObject({ code: 0 })

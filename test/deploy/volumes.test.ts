@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { renameSync } from 'node:fs'
+import { readdirSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { WireVolume } from '../../src/wire/volumes.ts'
 import { Fnd } from '../e2e/fnd.ts'
@@ -99,13 +99,33 @@ test('a full volume stops its app, and a missing one never starts empty', async 
   await stateIs('ready')
   expect(await call()).toBe('x')
 
-  await user.ok('volumes snapshot small')
+  const { number, created_at, bytes, pause_ms } = await user.json('volumes snapshot small')
+  const gauges = {
+    bytes,
+    limit_bytes: 2 ** 20,
+    snapshot_timestamp_seconds: Date.parse(created_at) / 1000,
+    snapshot_pause_seconds: pause_ms / 1000,
+  }
+  for (const [name, value] of Object.entries(gauges)) {
+    const series = `fnd_volume_${name}{volume="default/small"}`
+    await until(async () => (await fnd.metric(series)) === value, series)
+  }
+  const packs = () => new Set(readdirSync(join(fnd.dataDir, 'packs')))
+  const intact = packs()
   const options = { cwd: fnd.dataDir, absolute: true }
   const [file = ''] = new Bun.Glob('volumes/*/1/files/small/count').scanSync(options)
   renameSync(join(file, '../../..'), join(fnd.dir, 'lost'))
   await stateIs('unavailable')
   expect(await call()).toBe('503')
   await user.ok('volumes move small 1 --force --yes')
+  expect(await call()).toBe('xx')
+
+  await user.ok('volumes snapshot small')
+  renameSync(join(file, '../../../../2'), join(fnd.dir, 'lost again'))
+  for (const name of packs().difference(intact)) rmSync(join(fnd.dataDir, 'packs', name))
+  await stateIs('unavailable')
+  expect(await user.fails('volumes move small 1 --force --yes')).toContain('choose an older one')
+  expect(await user.ok(`volumes restore small ${number} --yes`)).not.toContain('from before')
   expect(await call()).toBe('xx')
 }, 120_000)
 

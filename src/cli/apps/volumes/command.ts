@@ -162,11 +162,13 @@ async function restore(
   }
   await client.request('POST /fnd/v1/volumes/:app/:fn/restore', { ...names, body: { snapshot } })
   const { items } = await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
-  const previous = items.filter(({ reason }) => reason === 'restore').at(-2)?.number
+  // A restore adds two snapshots of one instant, or only one if the volume had no directory.
+  const [saved, restored] = items.filter(({ reason }) => reason === 'restore').slice(-2)
+  const previous = saved?.created_at === restored?.created_at ? saved?.number : undefined
+  const undo = previous === undefined ? '' : `; snapshot ${previous} has the files from before`
   await session.print(
     { restored: snapshot, previous },
-    () =>
-      `restored snapshot ${snapshot} of ${name}; snapshot ${previous} has the files from before`,
+    () => `restored snapshot ${snapshot} of ${name}${undo}`,
   )
 }
 

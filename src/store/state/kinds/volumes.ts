@@ -6,6 +6,7 @@ import {
   isVolumeChange,
   type StoredSnapshot,
   type Volume,
+  type VolumeChange,
   volumesSince,
 } from '../../../model/volume.ts'
 import type { Applied } from '../applied.ts'
@@ -114,16 +115,32 @@ function changeVolume(tx: Tx, { id, revision, change }: is.Fields<typeof changeS
     addSnapshot(tx, id, { ...change.snapshot, packs: change.packs })
     dropSnapshots(tx, id, change.drops)
   }
-  if (change.do === 'hand-over' && old.move?.restores !== undefined) {
-    const restored = snapshotsOf(tx, id).find(one => one.number === old.move?.restores)
+  const restores = restoredBy(old, change)
+  if (restores !== undefined) {
+    const restored = snapshotsOf(tx, id).find(one => one.number === restores)
     if (restored === undefined || old.last === undefined) return conflict('volume-not-found')
     const { root, sizes, packs } = restored
-    const last = { ...old.last, number: old.last.number + 1, root, sizes, copiedBytes: 0 }
+    const { atMs } = change.do === 'hand-over' ? old.last : restored
+    const number = old.last.number + 1
+    const last = {
+      number,
+      atMs,
+      reason: 'restore',
+      root,
+      sizes,
+      copiedBytes: 0,
+      pauseMs: 0,
+    } as const
     addSnapshot(tx, id, { ...last, packs })
     next = { ...next, last }
   }
   putVolume(tx, next)
   return changed
+}
+
+function restoredBy({ move }: Volume, change: VolumeChange): number | undefined {
+  if (change.do === 'take-over') return change.restores
+  return change.do === 'hand-over' ? move?.restores : undefined
 }
 
 function addSnapshot(tx: Tx, id: string, snapshot: StoredSnapshot): void {
