@@ -40,15 +40,13 @@ export async function mountOf(
   }))
   const shipped = dirs.filter(({ path }) => bundle !== undefined && isShipped(bundle, path))
   const uid = uidOf(deps, spec)
-  // Such a container runs as the user that its image names.
-  const hasOwnUser = hash === undefined && !isConfined(spec, deps.config.docker)
   const prepare = async (one: VolumeDir) => {
     if (!existsSync(one.source)) {
       if (hash !== undefined && shipped.includes(one)) await seed(deps, hash, one)
       await makeDir(one.source, 0o755)
     }
     const stats = lstatSync(one.source)
-    if (stats.uid !== uid && !hasOwnUser && process.geteuid?.() === 0)
+    if (stats.uid !== uid && !hasOwnUser(deps, spec) && process.geteuid?.() === 0)
       await deps.dirs.run('changeOwner', one.source, uid)
     // The daemon may map uids. Only fnd can enter the directory above.
     if (hash === undefined && (stats.mode & 0o777) === 0o755) chmodSync(one.source, 0o777)
@@ -65,6 +63,11 @@ export async function mountOf(
         return start()
       }),
   }
+}
+
+/** Such a container runs as the user that its image names, or that its entry point changes to. */
+export function hasOwnUser({ exec, config }: MountDeps, spec: FnSpec): boolean {
+  return !exec.driver.takes(spec.image) && !isConfined(spec, config.docker)
 }
 
 function uidOf({ exec }: MountDeps, { image, volume }: FnSpec): number {

@@ -11,6 +11,7 @@ import { operationalError } from '../cluster/files/kind.ts'
 import { inHead, nothing } from '../cluster/link/formats.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
+import { openToAll } from '../exec/service/copies.ts'
 import {
   isSnapshot,
   type SnapshotReason,
@@ -24,6 +25,7 @@ import { spaceForVolumes } from '../store/disk/volume-space.ts'
 import type { WireVolume } from '../wire/volumes.ts'
 import { packPath, unpackInto } from './archive.ts'
 import { sourceOf } from './directories.ts'
+import { hasOwnUser } from './mounts.ts'
 import { VolumeReports } from './reports.ts'
 import type { VolumeService } from './service.ts'
 
@@ -89,7 +91,9 @@ export class VolumeOperations {
     if (view.node(to) === undefined) throw new FndError('node-not-found')
     if (!view.candidates().includes(to))
       throw refusal(`${view.nodeText(to)} is drained or does not respond`)
-    const problem = (await this.#reports.problemOf(name)) ?? (home === to ? undefined : await this.#whyNoSnapshot(name))
+    const problem =
+      (await this.#reports.problemOf(name)) ??
+      (home === to ? undefined : await this.#whyNoSnapshot(name))
     if (problem === undefined) {
       if (home !== to) await this.#relocate(name, () => ({ do: 'move', to }))
       return true
@@ -178,10 +182,23 @@ export class VolumeOperations {
       const [top = '', ...below] = names
       const base = join(dirs.dirOf(home.first), 'files', top)
       await makeDir(base, 0o755)
-      if (process.geteuid?.() === 0) await dirs.run('changeOwner', scratch.dir, lstatSync(base).uid)
+      await this.#giveToApp(name, scratch.dir, base)
       await dirs.run('mergeInto', scratch.dir, base, below)
       await dirs.run('syncFileSystem', base)
     })
+  }
+
+  /** Lets the app write to the files in `dir`, which are about to be moved into `base`. */
+  async #giveToApp(name: string, dir: string, base: string): Promise<void> {
+    const { dirs, users, deps } = this.#service
+    const route = users.routes.get(name)
+    const isRoot = process.geteuid?.() === 0
+    if (route === undefined || !hasOwnUser(deps, deps.exec.specs.of(route))) {
+      if (isRoot) await dirs.run('changeOwner', dir, lstatSync(base).uid)
+      return
+    }
+    const uid = isRoot ? await dirs.run('findOwner', base) : undefined
+    await (uid === undefined ? openToAll(dir) : dirs.run('changeOwner', dir, uid))
   }
 
   /** Rejects if the failure may pass by itself, because that is no reason to give up writes. */

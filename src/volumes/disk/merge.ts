@@ -2,6 +2,7 @@
 
 import {
   accessSync,
+  chmodSync,
   closeSync,
   constants,
   lchownSync,
@@ -31,8 +32,9 @@ export function mergeInto(source: string, base: string, names: readonly string[]
   for (const next of names) {
     if (kindOf(to) === undefined) {
       mkdirSync(to)
-      const { uid, gid } = lstatSync(from)
+      const { uid, gid, mode } = lstatSync(source)
       lchownSync(to, uid, gid)
+      chmodSync(to, mode)
     }
     if (kindOf(to) !== 'directory') throw refusal(`${basename(to)} is not a directory`)
     to = join(to, next)

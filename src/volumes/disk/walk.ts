@@ -6,6 +6,7 @@ import {
   constants,
   fstatSync,
   lchownSync,
+  lstatSync,
   openSync,
   readSync,
   type Stats,
@@ -140,4 +141,14 @@ export function changeOwner(path: string, uid: number): void {
   using top = new Handle(path)
   new Walk().descend(top, '/', (dir, entry) => lchownSync(dir.pathOf(entry.name()), uid, uid))
   lchownSync(path, uid, uid)
+}
+
+/** A user other than root who owns the directory or one of its entries. */
+export function findOwner(path: string): number | undefined {
+  using top = new Handle(path)
+  let { uid } = top.stats
+  listDirectory(top.open(), entry => {
+    uid ||= lstatSync(top.pathOf(entry.name())).uid
+  })
+  return uid || undefined
 }

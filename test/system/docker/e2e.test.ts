@@ -5,6 +5,7 @@
 
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'bun:test'
 import { readdirSync, readFileSync } from 'node:fs'
+import { instanceLabel } from '../../../src/exec/docker/container-spec.ts'
 import { binary, type Deployed, Fnd, randomFrom, rssBytes } from '../../e2e/fnd.ts'
 import { StreamReceiver } from '../../logs/syslog/receiver.ts'
 import { seed } from '../../seed.ts'
@@ -306,7 +307,11 @@ test('a container keeps its files in a volume, and is paused for a snapshot', as
       fs.appendFileSync('/data/count', 'x')
       return fs.statSync('/data/count').size
     })`
-  const changes = [`ENTRYPOINT ${JSON.stringify(['/bin/node', '-e', code])}`, 'VOLUME /data']
+  const changes = [
+    `ENTRYPOINT ${JSON.stringify(['/bin/node', '-e', code])}`,
+    'VOLUME /data',
+    'USER 4321',
+  ]
   await makeImage(daemon.docker, { base: 'node', repo: 'fn-volume', tag: '1', changes })
   const fnd = await startFnd()
   const { invokeUrl } = await fnd.create('count', 'fn-volume:1', { settings: { volumes: '/data' } })
@@ -316,4 +321,32 @@ test('a container keeps its files in a volume, and is paused for a snapshot', as
   expect(await call()).toBe('2')
   await fnd.api('POST', '/fnd/v1/volumes/e2e/count/restore', { snapshot: number })
   expect(await call()).toBe('2')
+
+  // A container that fnd has lost track of must not write during a snapshot.
+  const running = await daemon.docker.listContainers()
+  const own = running.find(({ Mounts }) => Mounts.some(one => one.Destination === '/data'))
+  const source = own?.Mounts.find(one => one.Destination === '/data')?.Source
+  const stray = await daemon.docker.createContainer({
+    Image: 'fn-volume:1',
+    Entrypoint: ['/bin/node', '-e', 'setInterval(() => {}, 1000)'],
+    Labels: { ...own?.Labels, [instanceLabel]: 'stray' },
+    HostConfig: { Binds: [`${source}:/data`], NetworkMode: 'none' },
+  })
+  await stray.start()
+  await fnd.api('POST', '/fnd/v1/volumes/e2e/count/snapshots')
+  const ids = (await daemon.docker.listContainers()).map(({ Id }) => Id)
+  expect(ids).not.toContain(stray.id)
+  expect(ids).toContain(own?.Id ?? '')
+
+  const unconfined = await startFnd({ FND_DISABLE_UNPRIVILEGED_CONTAINERS: 'true' })
+  await Bun.write(`${unconfined.dir}/count`, 'xxxx')
+  for (const name of ['empty', 'used']) {
+    const { invokeUrl } = await unconfined.create(name, 'fn-volume:1', {
+      settings: { volumes: '/data' },
+    })
+    await unconfined.api('POST', `/fnd/v1/volumes/e2e/${name}/snapshots`)
+    if (name === 'used') await post(invokeUrl)
+    await cli(unconfined, 'volumes', 'cp', `${unconfined.dir}/count`, `e2e/${name}:/data`)
+    expect(await (await post(invokeUrl)).text(), name).toBe('5')
+  }
 })
