@@ -1,9 +1,45 @@
 /** Stops processes for a moment. Signals work without root and without cgroups. */
+
+import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
-import { isStopped, killAll } from './proc.ts'
+import { nextTurn } from '../../base/wait.ts'
+import {
+  allPids,
+  isStopped,
+  killAll,
+  type ProcessEntry,
+  pidsWithEnv,
+  scanProcesses,
+  sessionPids,
+} from './proc.ts'
 
 /** A process stops only after a flush that it has begun. */
 const freezeMsMax = 10_000
+const pidsPerTurn = 64
+
+/**
+ * Returns a function that lists the sessions and descendants of `roots`, and of the processes with
+ * `envText` in their environment. The machine's other processes are read only once, in slices.
+ */
+export async function processFinder(
+  roots: readonly number[],
+  envText?: string,
+): Promise<() => number[]> {
+  const leaders = new Set(roots)
+  const read = (pids: number[]) => {
+    for (const pid of envText === undefined ? [] : pidsWithEnv(envText, pids)) leaders.add(pid)
+    return scanProcesses(pids)
+  }
+  const ownOf = (all: ProcessEntry[]) => new Set([...leaders].flatMap(pid => sessionPids(pid, all)))
+  const all: ProcessEntry[] = []
+  for (const pids = allPids(); pids.length > 0; await nextTurn(systemClock))
+    all.push(...read(pids.splice(0, pidsPerTurn)))
+  // A process whose parent has exited during the scan may still be one of ours.
+  const seen = new Set([0, ...all.map(({ pid }) => pid)])
+  const unsure = all.flatMap(({ pid, parent }) => (seen.has(parent) ? [] : sessionPids(pid, all)))
+  const others = seen.difference(ownOf(all)).difference(new Set(unsure))
+  return () => [...ownOf(read(allPids().filter(pid => !others.has(pid))))]
+}
 
 /** `find` lists the processes, parents first. Rejects with `FndError` if one keeps running. */
 export async function freezeProcesses(find: () => readonly number[]): Promise<AsyncDisposable> {

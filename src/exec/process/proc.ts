@@ -1,6 +1,6 @@
 /** Reads process information from /proc. A process may exit between two reads; that is no error. */
 
-import { readdirSync, readFileSync, statSync } from 'node:fs'
+import { readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs'
 import { ignoreCodes } from '../../base/errors.ts'
 import type { ThreadReading } from '../pool/blocking.ts'
 
@@ -77,14 +77,18 @@ export function namespaceBytes(pid: number): number {
   return numbersIn(proc).reduce((sum, each) => sum + residentBytes(proc, each), 0)
 }
 
-interface ProcessEntry {
+export interface ProcessEntry {
   readonly pid: number
   readonly parent: number
   readonly session: number
 }
 
-export function scanProcesses(): ProcessEntry[] {
-  return numbersIn('/proc').flatMap(pid => {
+export function allPids(): number[] {
+  return numbersIn('/proc')
+}
+
+export function scanProcesses(pids = allPids()): ProcessEntry[] {
+  return pids.flatMap(pid => {
     const [state, parent, , session] = statFields(`/proc/${pid}/stat`)
     const isRunning = session !== undefined && state !== 'Z'
     return isRunning ? { pid, parent: Number(parent), session: Number(session) } : []
@@ -119,8 +123,8 @@ export function sessionBytes(leader: number): number {
 }
 
 /** Processes that were started with this text in their environment. */
-export function pidsWithEnv(text: string): number[] {
-  return numbersIn('/proc').filter(pid => {
+export function pidsWithEnv(text: string, pids = allPids()): number[] {
+  return pids.filter(pid => {
     if (pid === process.pid) return false
     return readProc(`/proc/${pid}/environ`)?.includes(text) ?? false
   })
@@ -157,6 +161,11 @@ export function reachedFileLimit(pid: number): number | undefined {
 export function isStopped(pid: number): boolean {
   const stateOf = (thread: number) => statFields(`/proc/${pid}/task/${thread}/stat`)[0] ?? ''
   return numbersIn(`/proc/${pid}/task`).every(thread => /^[TtZX]?$/.test(stateOf(thread)))
+}
+
+/** What a descriptor refers to, such as `pipe:[123]`. */
+export function descriptorTarget(pid: number, fd: number): string | undefined {
+  return ignoreCodes(['ENOENT', 'ESRCH', 'EACCES'], () => readlinkSync(`/proc/${pid}/fd/${fd}`))
 }
 
 /** Signals each process, ignoring those that have already exited. */

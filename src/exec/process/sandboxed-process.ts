@@ -18,16 +18,16 @@ import { removeTree } from '../remove-tree.ts'
 import { BindWatch, isListening, openChannel, receiveWatch } from './binds.ts'
 import type { Cgroup, Cgroups } from './cgroup.ts'
 import { Child, type Reaper } from './child.ts'
-import { freezeProcesses } from './freeze.ts'
+import { freezeProcesses, processFinder } from './freeze.ts'
 import { isSystemError, makePipe, makeSharedMemory } from './libc.ts'
 import {
   catchesTermination,
+  descriptorTarget,
   killAll,
   namespaceBytes,
   namespaceCpuMs,
   pidsWithEnv,
   processCpuMs,
-  scanProcesses,
   sessionBytes,
   sessionPids,
 } from './proc.ts'
@@ -373,16 +373,17 @@ export class SandboxedProcess {
     this.#descriptors.add(fd)
   }
 
-  freeze(): Promise<AsyncDisposable> {
-    const isNamespaced = this.#host.sandbox.level === 'namespaces'
+  async freeze(): Promise<AsyncDisposable> {
+    const { pid } = this.child
     // Orphans become children of the init, and without one they keep their environment.
-    const others = isNamespaced
-      ? [this.#initPid ?? []].flat()
-      : pidsWithEnv(`FN_LISTENER=${this.listener}`)
-    return freezeProcesses(() => {
-      const all = scanProcesses()
-      return [...new Set([this.child.pid, ...others].flatMap(pid => sessionPids(pid, all)))]
-    })
+    if (this.#host.sandbox.level === 'namespaces')
+      return freezeProcesses(await processFinder([pid, this.#initPid ?? pid]))
+    // The reader of the lifeline keeps running, so that it kills the others if fnd crashes now.
+    const lifeline = descriptorTarget(process.pid, this.#stdinFd)
+    const isReader = (one: number) =>
+      lifeline !== undefined && one !== pid && descriptorTarget(one, 3) === lifeline
+    const find = await processFinder([pid], `FN_LISTENER=${this.listener}`)
+    return freezeProcesses(() => find().filter(one => !isReader(one)))
   }
 
   kill(): void {
