@@ -52,3 +52,16 @@ export function leaderStep(
   if (phase !== 'fenced') return 'fence'
   return unchangedMs >= fenceMs ? 'take-over' : undefined
 }
+
+/**
+ * A write through a mapping changes a file's time only if its page is clean, and the kernel cleans
+ * pages within about 35 s.
+ */
+const writeBackMs = 50_000
+/** Not every file system does so. */
+const unreadMsMax = 600_000
+
+/** Whether a periodic snapshot can be left out, although files may be open for writing. */
+export function isIdle(changedAgoMs: number, readAgoMs: number): boolean {
+  return changedAgoMs > readAgoMs + writeBackMs && readAgoMs < unreadMsMax
+}

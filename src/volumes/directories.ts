@@ -74,6 +74,10 @@ export class Directories implements VolumeDisk, Disposable {
   readonly run: VolumeThread['call'] = (name, ...args) =>
     this.#withThread(thread => thread.call(name, ...args))
 
+  async changedAgoMs(volume: Volume): Promise<number> {
+    return Date.now() - (await this.run('lastChangeMs', join(this.dirOf(volume), 'files')))
+  }
+
   async capture(volume: Volume, { frozen, ...options }: CaptureOptions): Promise<Captured> {
     const { files, dir: packsDir } = this.#packs
     const damaged = Array.from(files.damaged.entries(), ([hash]) => hash)

@@ -6,7 +6,7 @@ import { type Lanes, Serial } from '../base/serial.ts'
 import { sleep } from '../base/wait.ts'
 import type { SnapshotReason, StoredSnapshot, Volume, VolumeSnapshot } from '../model/volume.ts'
 import type { Arrivals } from './arrivals.ts'
-import { isFenced, mayWrite, nextLease } from './decide.ts'
+import { isFenced, isIdle, mayWrite, nextLease } from './decide.ts'
 import { VolumeGate } from './gate.ts'
 import type { VolumeDeps } from './ports.ts'
 import { snapshotsToDrop } from './retention.ts'
@@ -43,6 +43,8 @@ export class Home {
   readonly #jobs = new Set<string>()
   #lastVersion: string | undefined
   #snapshotDueMs: number
+  /** When the last successful snapshot began. */
+  #readMs = -Infinity
   #isEnded = false
 
   constructor(deps: HomeDeps, first: Volume) {
@@ -89,7 +91,7 @@ export class Home {
     if (lease) this.#start('lease', () => view.change(volume, { do: 'lease', lease }))
     if (phase === 'open' && gate.wasUsed && this.#now() >= this.#snapshotDueMs) {
       this.#start('snapshot', () =>
-        this.#deps.lanes.run(() => this.#turns.run(() => this.#snapshot('periodic', true))),
+        this.#deps.lanes.run(() => this.#turns.run(() => this.#snapshotIfChanged())),
       )
     }
   }
@@ -211,6 +213,13 @@ export class Home {
     }
   }
 
+  async #snapshotIfChanged(): Promise<void> {
+    const changedAgoMs = await this.#deps.disk.changedAgoMs(this.#current()).catch(ignoreOperational)
+    if (!this.snapshotFailure && isIdle(changedAgoMs ?? 0, this.#now() - this.#readMs))
+      this.#snapshotDueMs = this.#now() + snapshotEveryMs
+    else await this.#snapshot('periodic', true)
+  }
+
   async #snapshot(reason: SnapshotReason, compacts = false): Promise<VolumeSnapshot> {
     const { disk, users, cluster } = this.#deps
     const { gate } = this
@@ -229,12 +238,14 @@ export class Home {
       }
     }
     gate.wasUsed = gate.hasWriters
+    const beganMs = this.#now()
     try {
       const { limitBytes } = users.settingsOf(volume.name)
       await users.stopStrays?.(volume.name)
       const captured = await disk.capture(volume, { frozen, limitBytes, compacts })
       const snapshot = await this.#record({ ...captured, ...timing, reason }, limitBytes)
       this.snapshotFailure = undefined
+      this.#readMs = beganMs
       return snapshot
     } catch (error) {
       gate.wasUsed = true

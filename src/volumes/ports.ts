@@ -13,6 +13,8 @@ export interface CaptureOptions extends Pick<CaptureRequest, 'limitBytes' | 'com
 export interface VolumeDisk {
   /** Whether this node has the directory of the volume's epoch. */
   has(volume: Volume): boolean
+  /** The age of the latest change that the times of the files show. */
+  changedAgoMs(volume: Volume): Promise<number>
   /** Resolves when a majority has the packs. */
   capture(volume: Volume, options: CaptureOptions): Promise<Captured>
   /** Builds or updates a copy. After a failure, call `unstage`. */

@@ -6,7 +6,7 @@ import { Capture, type CaptureRequest } from './capture.ts'
 import { checkOut, sealCheckout } from './checkout.ts'
 import { mergeInto } from './merge.ts'
 import { allocate, syncFileSystem } from './system.ts'
-import { changeOwner, findOwner, measure } from './walk.ts'
+import { changeOwner, findOwner, lastChangeMs, measure } from './walk.ts'
 
 let capture: Capture | undefined
 
@@ -30,6 +30,7 @@ const tasks = {
   sealCheckout,
   syncFileSystem,
   measure,
+  lastChangeMs,
   changeOwner,
   findOwner,
   mergeInto,

@@ -136,6 +136,15 @@ export function measure(files: string): Record<string, number> {
   return walk.sizes
 }
 
+export function lastChangeMs(files: string): number {
+  using top = new Handle(files)
+  let lastMs = top.stats.ctimeMs
+  new Walk().descend(top, '', (_, { changedMs }) => {
+    lastMs = Math.max(lastMs, changedMs)
+  })
+  return lastMs
+}
+
 /** The top comes last, so its owner shows that the work is complete. */
 export function changeOwner(path: string, uid: number): void {
   using top = new Handle(path)

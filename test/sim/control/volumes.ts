@@ -43,6 +43,7 @@ export class SimVolumes {
       log: pino({ level: 'silent' }),
       disk: {
         has: volume => this.#dirs.has(keyOf(nodeId, volume)),
+        changedAgoMs: async () => 0,
         capture: async volume => {
           const root = String(this.#dirs.get(keyOf(nodeId, volume)))
           await work(300)
