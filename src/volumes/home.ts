@@ -42,6 +42,8 @@ export class Home {
   readonly #turns = new Serial()
   readonly #jobs = new Set<string>()
   #lastVersion: string | undefined
+  /** The version for whose release command a snapshot has been kept. */
+  #releasedVersion: string | undefined
   #snapshotDueMs: number
   /** When the last successful snapshot began. */
   #readMs = -Infinity
@@ -121,6 +123,14 @@ export class Home {
     return done.finally(() => this.advance())
   }
 
+  /** Runs the release command of a version. Its deploy keeps only the snapshot from before that. */
+  release<T>(version: string | undefined, task: () => Promise<T>): Promise<T> {
+    return this.exclusively('release', () => {
+      this.#releasedVersion = this.snapshotFailure ? undefined : version
+      return task()
+    })
+  }
+
   end(): void {
     this.#isEnded = true
     this.gate.kill()
@@ -168,8 +178,10 @@ export class Home {
     if (!this.mayWrite || this.gate.version === wanted()) return
     await this.#close()
     if (this.#lastVersion !== undefined && this.#lastVersion !== wanted()) {
+      const isReleased = wanted() !== undefined && wanted() === this.#releasedVersion
+      this.#releasedVersion = undefined
       // The new version may be the cure for whatever makes snapshots fail.
-      await this.#snapshot('rollout').catch(ignoreOperational)
+      await this.#snapshot(isReleased ? 'periodic' : 'rollout').catch(ignoreOperational)
     }
     if (!this.mayWrite) return
     this.#lastVersion = wanted()
@@ -214,7 +226,9 @@ export class Home {
   }
 
   async #snapshotIfChanged(): Promise<void> {
-    const changedAgoMs = await this.#deps.disk.changedAgoMs(this.#current()).catch(ignoreOperational)
+    const changedAgoMs = await this.#deps.disk
+      .changedAgoMs(this.#current())
+      .catch(ignoreOperational)
     if (!this.snapshotFailure && isIdle(changedAgoMs ?? 0, this.#now() - this.#readMs))
       this.#snapshotDueMs = this.#now() + snapshotEveryMs
     else await this.#snapshot('periodic', true)

@@ -6,6 +6,8 @@ const latestMax = 5
 /** Those that someone asked for, or that precede a change. */
 const eventsMax = 10
 const periods = [
+  // A deploy or a move takes several snapshots within seconds.
+  { ms: 60_000, count: 5 },
   { ms: hourMs, count: 24 },
   { ms: 24 * hourMs, count: 7 },
 ]

@@ -177,9 +177,10 @@ export class VolumeService implements AsyncDisposable {
     const { specs } = this.deps.exec
     await specs.fetch(route)
     const home = await this.homeOf(volumeNameOf(route))
-    return home.exclusively('release', async () => {
+    const spec = specs.of(route)
+    return home.release(spec.volume?.version, async () => {
       await this.space.protectLog()
-      return run(await mountOf(this.deps, specs.of(route), this.dirs.dirOf(home.first), home.gate))
+      return run(await mountOf(this.deps, spec, this.dirs.dirOf(home.first), home.gate))
     })
   }
 

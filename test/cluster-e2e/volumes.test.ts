@@ -25,6 +25,7 @@ test('a SQLite app keeps its writes through deploys, moves, a lost node and a ba
   await ledger.writeDuring(first, () => user.ok('volumes move shop/web 2'))
   user.write({ Procfile: `${ledgerFiles.Procfile}release: test -s data/app.db\n` })
   await ledger.writeDuring(third, () => user.ok('deploy . --app shop --name web'))
+  expect((await user.ok('volumes snapshots shop/web')).match(/rollout/g)).toHaveLength(1)
   expect(await user.ok('exec shop/web -- ls data')).toContain('app.db')
   expect(await volume()).toMatchObject({ node: 2, state: 'ready' })
 

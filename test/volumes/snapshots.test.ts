@@ -29,6 +29,7 @@ import tar from 'tar-stream'
 import { removeTree } from '../../src/exec/remove-tree.ts'
 import type { StoredSnapshot } from '../../src/model/volume.ts'
 import { unpackInto } from '../../src/volumes/archive.ts'
+import { isIdle } from '../../src/volumes/decide.ts'
 import { Capture, type Captured } from '../../src/volumes/disk/capture.ts'
 import { checkOut, sealCheckout } from '../../src/volumes/disk/checkout.ts'
 import { chunkBytes, partBytes } from '../../src/volumes/disk/format.ts'
@@ -209,6 +210,17 @@ test('old snapshots are thinned out by age and by size', () => {
   expect(kept(Infinity)).toEqual([1, ...daily, ...hourly, 1436, 1437, 1438, 1439, 1440])
   expect(kept(10)).toEqual([1439, 1440])
   expect(kept(1)).toEqual([1440])
+  const inDeploy = everyTenMinutes
+    .slice(1, 11)
+    .map((one, index) => ({ ...one, atMs: Math.min(index, 4) * 60_000 }))
+  expect(snapshotsToDrop(inDeploy, Infinity)).toEqual([6])
   const overLimit = everyTenMinutes.slice(-3).map(one => ({ ...one, sizes: { data: 20 } }))
   expect(snapshotsToDrop(overLimit, 1)).toEqual([])
+})
+
+test('open files are read until their pages are clean, and then rarely', () => {
+  expect(isIdle(180_000, 60_000)).toBe(true)
+  expect(isIdle(30_000, 60_000)).toBe(false)
+  expect(isIdle(90_000, 60_000)).toBe(false)
+  expect(isIdle(3_600_000, 600_000)).toBe(false)
 })
