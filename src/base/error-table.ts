@@ -53,6 +53,7 @@ export const errorTable = {
     status: 409,
     message: 'A function with a volume runs only its current version, which gets all calls',
   },
+  'volume-path': { status: 400, message: 'Invalid path for --volume' },
   'volume-not-found': { status: 404, message: 'Not found' },
   'volume-changed': { status: 409, message: 'The volume has changed meanwhile; try again' },
   'volume-refused': { status: 409, message: 'Cannot change the volume' },

@@ -3,19 +3,16 @@
 import { chmodSync, existsSync, lstatSync } from 'node:fs'
 import { rename } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { FndError } from '../base/errors.ts'
 import { fsyncDir, makeDir } from '../base/fsync.ts'
 import { operationalError } from '../cluster/files/kind.ts'
 import type { Config } from '../config/config.ts'
 import { containerUid, isConfined } from '../exec/docker/container-spec.ts'
 import type { FnSpec } from '../exec/driver.ts'
-import type { RunnableBundle } from '../exec/process/driver.ts'
-import { systemDirs } from '../exec/process/namespaces/root.ts'
-import { stepsTo } from '../exec/service/volume-mounts.ts'
 import type { VolumeDir, VolumeMount } from '../exec/volume.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
 import { type Directories, sourceOf } from './directories.ts'
 import type { VolumeGate } from './gate.ts'
+import { isShipped, mountPathOf } from './paths.ts'
 import type { UsersDeps } from './users.ts'
 
 export interface MountDeps extends Pick<UsersDeps, 'cluster' | 'exec'> {
@@ -33,16 +30,15 @@ export async function mountOf(
   const pass = gate.pass(stopTimeoutMsOf(spec))
   const hash = /^bundle:(.*)/.exec(spec.image)?.[1]
   const bundle = hash === undefined ? undefined : await deps.cluster.replicator.ensure(hash)
-  const cwd = (bundle?.manifest.kind === 'service' && bundle.manifest.cwd) || ''
   const dirs = (spec.volume?.paths ?? []).map(path => ({
-    path: path.startsWith('/') ? path : join(cwd, path),
+    path: mountPathOf(bundle, path),
     source: sourceOf(dir, path),
+    hasSeed: bundle !== undefined && isShipped(bundle, path),
   }))
-  const shipped = dirs.filter(({ path }) => bundle !== undefined && isShipped(bundle, path))
   const uid = uidOf(deps, spec)
-  const prepare = async (one: VolumeDir) => {
+  const prepare = async (one: (typeof dirs)[number]) => {
     if (!existsSync(one.source)) {
-      if (hash !== undefined && shipped.includes(one)) await seed(deps, hash, one)
+      if (hash !== undefined && one.hasSeed) await seed(deps, hash, one)
       await makeDir(one.source, 0o755)
     }
     const stats = lstatSync(one.source)
@@ -75,25 +71,6 @@ function uidOf({ exec }: MountDeps, { image, volume }: FnSpec): number {
   if (!exec.driver.takes(image)) return ownUid || containerUid
   if (exec.driver.isolation().level === 'process') return ownUid
   return exec.driver.volumeUid(volume?.name ?? '')
-}
-
-/** Whether the code has a directory at the path. Throws `FndError` if none can be mounted there. */
-function isShipped({ dir, base }: RunnableBundle<unknown>, path: string): boolean {
-  const refuse = (why: string) =>
-    new FndError('init-failed', { detail: `--volume ${path}: ${why}` })
-  if (path.startsWith('/')) {
-    const [top = ''] = stepsTo(path)
-    if (![...systemDirs, '/etc', '/fn'].includes(top)) return false
-    throw refuse(`only an image can have a volume in ${top}; use a relative path, or /data`)
-  }
-  return stepsTo(path).every(step => {
-    const statIn = (layer = dir) => lstatSync(join(layer, step), { throwIfNoEntry: false })
-    const stats = statIn(dir) ?? statIn(base)
-    // A layer marks what it has removed with a device.
-    if (stats === undefined || stats.isCharacterDevice()) return false
-    if (!stats.isDirectory()) throw refuse(`${step} is a file or a link, and not a directory`)
-    return true
-  })
 }
 
 /** A new volume begins with what the project has at its path. */

@@ -2,6 +2,7 @@
 
 import { FndError } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
+import { withTimeout } from '../base/wait.ts'
 import { inBody } from '../cluster/link/formats.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
@@ -14,7 +15,11 @@ import type { Store } from '../store/replica.ts'
 import type { Command } from '../store/state/commands.ts'
 import { patchedFn } from '../store/state/kinds/fns.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import { sizeText } from './texts.ts'
 
+const searchMsMax = 5000
+
+/** Responds with a file for each function id, which is empty if the search took too long. */
 const dataFilesMethod = new PeerMethod('service.data-files', {
   request: inBody(is.array(is.text)),
   response: inBody(is.record(is.text)),
@@ -26,23 +31,30 @@ export function openReview(
   { driver, specs }: ExecParts,
 ): (command: Command) => Promise<string[]> {
   const { store } = cluster
-  const gather = dataFilesMethod.share(cluster, fnIds => driver.findDataFiles(fnIds))
+  const gather = dataFilesMethod.share(cluster, async fnIds => {
+    const found = await withTimeout(cluster.clock, driver.findDataFiles(fnIds), searchMsMax)
+    return found ?? Object.fromEntries(fnIds.map(id => [id, '']))
+  })
   return async command => {
     const steps = command.type === 'batch' ? command.commands : [command]
     for (const step of steps) {
+      await checkPaths(cluster, step)
       const detail = whyDiskIsTooLarge(store, step)
       if (detail && driver.isolation().level === 'namespaces')
         throw new FndError('disk-over-memory', { detail })
     }
     const notices = steps.flatMap(step => reviewStep(store, step))
-    notices.push(...unmountedNotices(store, steps))
+    notices.push(
+      ...unmountedNotices(store, steps),
+      ...steps.flatMap(step => addedNotices(store, step)),
+    )
     const stopped = new Set(steps.flatMap(step => stoppedBy(store, step)))
     const services = [...stopped].filter(route => specs.isService(route))
     if (services.length === 0) return notices
     const { responses } = await gather(services.map(({ fn }) => fn.id))
     for (const route of services) {
-      const path = responses.map(({ value }) => value[route.fn.id]).find(Boolean)
-      if (path !== undefined) notices.push(discardNotice(route, path.slice(0, 100)))
+      const paths = responses.flatMap(({ value }) => value[route.fn.id] ?? [])
+      if (paths.length > 0) notices.push(discardNotice(route, paths.find(Boolean)?.slice(0, 100)))
     }
     return notices
   }
@@ -55,18 +67,47 @@ function stoppedBy({ routes }: Store, step: Command): FnRoute[] {
   return step.type === 'fn.deploy' && (step.percent ?? 100) < 100 ? [] : affectedBy(step, routes)
 }
 
-function discardNotice(route: FnRoute, path: string): string {
+function discardNotice(route: FnRoute, path = ''): string {
   const dir = /^(?:\/.*|[^~/][^/]*)(?=\/)/.exec(path)?.[0]
   const advice = dir ? `deploy with --volume ${dir}` : 'write them to a directory of --volume'
-  const what = `the files that ${volumeNameOf(route)} has written, such as ${path}`
+  const what = `the files that ${volumeNameOf(route)} has written${path && `, such as ${path}`}`
   return `warning: this change discards ${what}; to keep such files, ${advice}`
+}
+
+/** The function that a step creates or changes, before and after it. */
+function changedBy({ routes }: Store, step: Command): { old?: Fn; fn?: Fn } {
+  if (step.type === 'fn.create') return { fn: step.fn }
+  if (step.type !== 'fn.update' && step.type !== 'fn.deploy') return {}
+  const old = routes.fnById(step.id)?.fn
+  return old === undefined ? {} : { old, fn: patchedFn(old, step.patch) }
+}
+
+async function checkPaths({ store, replicator }: ClusterParts, step: Command): Promise<void> {
+  const { old, fn } = changedBy(store, step)
+  const { paths } = volumeSettings(fn?.annotations)
+  if (paths.length === 0 || !fn?.image.startsWith('bundle:')) return
+  if (old?.image === fn.image && Bun.deepEquals(volumeSettings(old.annotations).paths, paths))
+    return
+  const { isShipped } = await import('./paths.ts')
+  const bundle = await replicator.ensure(fn.image.slice('bundle:'.length))
+  for (const path of paths) isShipped(bundle, path)
+}
+
+function addedNotices(store: Store, step: Command): string[] {
+  const { old, fn } = changedBy(store, step)
+  const { paths, sizeMb } = volumeSettings(fn?.annotations)
+  const before: readonly string[] = volumeSettings(old?.annotations).paths
+  const added = paths.filter(path => !before.includes(path))
+  if (added.length === 0) return []
+  const limit = sizeText(sizeMb * 2 ** 20)
+  return [
+    `note: ${fn?.name} keeps ${added.join(' and ')} in a volume of up to ${limit}; see fnd volumes`,
+  ]
 }
 
 /** In the sandbox, what a service writes is in memory. Stored settings stay valid. */
 function whyDiskIsTooLarge(store: Store, step: Command): string | undefined {
-  const isUpdate = step.type === 'fn.update' || step.type === 'fn.deploy'
-  const old = isUpdate ? store.routes.fnById(step.id)?.fn : undefined
-  const fn = step.type === 'fn.create' ? step.fn : isUpdate && old && patchedFn(old, step.patch)
+  const { old, fn } = changedBy(store, step)
   if (!fn || fn.annotations[annotationKeyOf(functionSettings.service.diskMb)] === undefined)
     return undefined
   const diskMbOf = (one: Fn) => readSettings(functionSettings.service, one.annotations).diskMb ?? 0

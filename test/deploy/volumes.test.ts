@@ -30,6 +30,7 @@ test('only fnd volumes rm deletes the data of a function', async () => {
     'only its current version',
   )
   expect((await user.run('fns rm count')).stderr).toContain('its data is kept')
+  await until(async () => (await user.ok('volumes snapshots count')).includes('rollout'))
   expect((await user.run('deploy count.js')).stderr).toContain('does not mount its kept volume')
   await user.ok(deploy)
   expect(await user.get('/t/default/count')).toBe('xx,xx')
@@ -42,6 +43,24 @@ test('only fnd volumes rm deletes the data of a function', async () => {
   await user.ok('volumes rm count --yes')
   await user.ok(deploy)
   expect(await user.get('/t/default/count')).toBe('x,x')
+}, 120_000)
+
+test('pruning and the removal of an app keep the data, and say so', async () => {
+  const project = (name: string, more = '') => ({
+    'app.yaml': 'name: kept\n',
+    [`${name}/func.yaml`]: `name: ${name}\n${more}`,
+    [`${name}/index.js`]: counter('data'),
+  })
+  using user = new Workspace(fnd, project('count', 'volumes: [data]\n'))
+  using other = new Workspace(fnd, project('other'))
+  await user.ok('deploy . --no-check')
+  let count = await user.ok('call kept/count')
+  for (const removal of ['deploy . --prune --no-check', 'apps rm kept --recursive']) {
+    expect((await other.run(removal)).stderr).toMatch(/kept\/count .* its data is kept/)
+    await user.ok('deploy . --no-check')
+    count = `x${count}`
+    expect(await user.ok('call kept/count')).toBe(count)
+  }
 }, 120_000)
 
 test('workers and releases share the volume, trials do not, and versions take turns', async () => {
@@ -57,7 +76,12 @@ test('workers and releases share the volume, trials do not, and versions take tu
     ].join('\n'),
   })
   const ledger = new Ledger()
-  await user.ok('deploy . --app shop')
+  for (const path of ['/etc/app', 'Procfile'])
+    expect(await user.fails(`deploy . --app shop --volume ${path}`)).toMatch(
+      /: Invalid path for --volume/,
+    )
+  expect(await user.ok('volumes')).not.toContain('shop/web')
+  expect((await user.run('deploy . --app shop')).stderr).toContain('web keeps data in a volume')
   await ledger.write(fnd)
   await ledger.writeDuring(fnd, () => user.ok('config set shop/web N=2'))
   expect(await user.ok('exec shop/web -- cat data/log')).toBe('seed\nrelease\nweb\nweb\n')
@@ -94,7 +118,7 @@ test('a full volume stops its app, and a missing one never starts empty', async 
   await user.ok('deploy small.js --volume small --volume-size 1')
   await user.run('exec small -- fallocate -l 2M small/large')
   await stateIs('full')
-  expect(await call()).toBe('507')
+  expect(await user.fails('call small')).toMatch(/507.*--volume-size/s)
   await user.ok('exec small -- rm small/large')
   await stateIs('ready')
   expect(await call()).toBe('x')

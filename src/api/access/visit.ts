@@ -112,6 +112,12 @@ export class Visit {
     checkFitsQuota(this.#deps, command)
   }
 
+  /** Rejects with `FndError` if `propose` would refuse the change. */
+  async review(command: Command): Promise<void> {
+    this.check(command)
+    await this.#deps.review?.(command)
+  }
+
   #checkReach(command: Command): void {
     const { state } = this.#deps
     const what = whyAdminOnly(state, command)
@@ -139,7 +145,11 @@ export class Visit {
 
   addHeaders(headers: Headers): void {
     this.rollouts.addHeaders(headers)
-    const text = this.#notices.slice(0, noticesMax).join('\n').toWellFormed()
+    const isWarning = (text: string) => Number(text.startsWith('warning'))
+    const shown = this.#notices.toSorted((a, b) => isWarning(b) - isWarning(a)).slice(0, noticesMax)
+    const more = this.#notices.length - shown.length
+    if (more > 0) shown.push(`and ${more} more of these; fnd volumes lists all data that is kept`)
+    const text = shown.join('\n').toWellFormed()
     if (text !== '') headers.set('fnd-notices', encodeURIComponent(text))
   }
 

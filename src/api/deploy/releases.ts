@@ -41,6 +41,7 @@ export function releasesApi(
       const own = withVisit(deps, request)
       await deps.readBarrier.linearize()
       await fetchBundles(deps, [body])
+      await own.visit.review({ type: 'batch', commands: planOf(own, body).commands })
       return respond(request, () => {
         const { app, wanted, commands } = planOf(own, body)
         own.visit.check({ type: 'batch', commands })
@@ -54,6 +55,7 @@ export function releasesApi(
       const draft = new Plan(own, body, new Map())
       checkPlan(own, body, draft)
       const names = (body.dry_run ? [] : draft.changedFns.filter(hasRelease)).map(fn => fn.name)
+      if (names.length > 0) await own.visit.review({ type: 'batch', commands: draft.commands })
       if (names.length > 0 && draft.redis === 'enable') await enableRedis(own, draft.app)
       return respond(request, () => {
         const { app, fns } = new Plan(own, body, new Map())
