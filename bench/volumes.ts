@@ -94,6 +94,8 @@ await get(`${url}/rows`)
 const smallMb = await peakDuring(snapshot(), memoryMb)
 // Both databases have been written in the same way so far.
 const commits = await commitRatio()
+// Its checkpoint moves up to 1,000 earlier rows into the database, which no round must count.
+await get(`${url}/change`)
 for (let dir = 0; dir < 200; dir++) await get(`${url}/files/${dir}`)
 const largeMb = await peakDuring(snapshot(), memoryMb)
 const taken: WireVolumeSnapshot[] = []
