@@ -9,7 +9,11 @@ import { Ledger, ledgerFiles } from '../volumes/ledger.ts'
 import { cli, LocalCluster } from './local-cluster.ts'
 
 test('a SQLite app keeps its writes through deploys, moves, a lost node and a backup', async () => {
-  await using cluster = await LocalCluster.start(3, { FND_SPARE_WORKERS: '0' })
+  // A busy machine must not cause an election in the middle of a command.
+  await using cluster = await LocalCluster.start(3, {
+    FND_SPARE_WORKERS: '0',
+    FND_ELECTION_TIMEOUT: '5s',
+  })
   const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)]
   using user = new Workspace(first, ledgerFiles)
   const ledger = new Ledger()
@@ -30,6 +34,7 @@ test('a SQLite app keeps its writes through deploys, moves, a lost node and a ba
   expect(await volume()).toMatchObject({ node: 2, state: 'ready' })
 
   await user.ok('volumes snapshot shop/web')
+  await user.ok('nodes transfer 2')
   await second.stop('SIGKILL')
   await untilLed()
   expect(await warning('volume-unavailable')).toMatch(/shop\/web.*last snapshot is \d+ \w+ old/)
@@ -61,6 +66,9 @@ test('a SQLite app keeps its writes through deploys, moves, a lost node and a ba
   const leave = `volumes move shop/web ${3 - home}`
   expect(await user.fails(leave)).toMatch(/200 levels.*--force/)
   expect(await user.ok(`${leave} --force --yes`)).toContain('it has lost')
+
+  await user.ok(`nodes drain ${3 - home}`)
+  expect((await volume()).node).toBe(home)
 
   const backup = join(first.dir, 'backup')
   expect(await cli(first, 'backup', backup)).toMatchObject({ code: 0 })

@@ -1,6 +1,7 @@
 import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
 import type { WireNode, WireNodes } from '../../wire/cluster.ts'
+import { waitForVolumesToLeave } from '../apps/volumes/drain.ts'
 import type { FndClient } from '../client.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { formatTable, printTable } from '../table.ts'
@@ -129,6 +130,7 @@ function addNodeAction(
       const node = await session.client.request(`POST /fnd/v1/nodes/:node_id/${name}`, {
         node_id: id,
       })
+      if (name === 'drain') await waitForVolumesToLeave(session, id)
       await session.print(node, () => `node ${node.name} (${id}) ${done}`)
     })
 }
