@@ -42,6 +42,7 @@ const lists = [
   [
     { name: 'redis', program: 'run.mjs', args: [binary], wrapper: '.ci/redis.mjs' },
     { name: 'redis', program: 'cts.json', args: [binary], wrapper: '.ci/redis-cases.mjs' },
+    faultsCheck('daily'),
   ],
 ]
 /** Runs alone: the runner gives each application a minute, and Sails needs a core for half of it. */
