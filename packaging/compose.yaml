@@ -63,7 +63,7 @@ services:
         umask 077
         for attempt in $$(seq 60); do
           [ -s /join/token ] && exit
-          [ -s $$FND_TOKEN_FILE ] && fnd token --ttl 1h >/join/token && exit
+          [ -s $$FND_TOKEN_FILE ] && fnd join-tokens create --ttl 1h >/join/token && exit
           sleep 1
         done
         echo 'n1 gave no join token; see: docker compose logs n1' >&2
