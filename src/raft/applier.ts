@@ -17,13 +17,16 @@ export interface ApplierOptions {
   readonly onStall: (code: 'disk-full' | 'write-overload') => void
   /** The state machine works again after a stall. */
   readonly onResume: () => void
-  /** The state machine failed permanently. */
+  /** Whether a full disk is about to get space. */
   readonly expectsRoom?: (() => boolean) | undefined
+  /** The state machine failed permanently. */
   readonly onFail: (error: Error) => void
 }
 
 /** Retry delay while another writer holds the state machine's lock. */
 const lockRetryMs = 2
+/** How long entries wait for disk space that is about to be released. */
+const roomWaitMs = 5000
 
 /**
  * Hands committed entries to the state machine, in order. On a full disk it retries until they are
@@ -32,9 +35,6 @@ const lockRetryMs = 2
  * The state machine's transaction is committed ("settled") a little later, for many batches at
  * once. Configuration changes are settled immediately, so that a restart sees the latest one.
  */
-/** How long entries wait for disk space that is about to be released. */
-const roomWaitMs = 5000
-
 export class Applier {
   readonly #options: ApplierOptions
   #queue: CommittedEntry[] = []
