@@ -26,6 +26,8 @@ export interface MetricsOptions {
 const fnsMaxDefault = 250
 const timesBytesMax = 500_000
 const cacheFactor = 9
+/** A scrape during which the machine stalled must not leave the metrics stale for minutes. */
+const cacheMsMax = 2000
 
 export class Metrics {
   readonly #clock: Clock
@@ -107,7 +109,7 @@ export class Metrics {
     this.#pool = undefined
     this.#text = await this.#registry.text()
     const endMs = this.#clock.monotonicMs()
-    this.#freshUntilMs = endMs + (endMs - startMs) * cacheFactor
+    this.#freshUntilMs = endMs + Math.min(cacheMsMax, (endMs - startMs) * cacheFactor)
     return this.#text
   }
 }

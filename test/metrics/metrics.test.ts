@@ -249,3 +249,20 @@ test('concurrent scrapes share one reading', async () => {
   expect(one).toBe(two)
   expect(reads).toBe(1)
 })
+
+test('a scrape during which the machine stalled is cached for only two seconds', async () => {
+  let nowMs = 0
+  const clock = { nowMs: () => nowMs, monotonicMs: () => nowMs }
+  const metrics = new Metrics({ clock, version: '1.2.3', commit: 'abc' })
+  metrics.watch({
+    dataFreeBytes: () => {
+      nowMs += 30_000
+      return nowMs
+    },
+  })
+  const first = await metrics.scrape()
+  nowMs += 1999
+  expect(await metrics.scrape()).toBe(first)
+  nowMs += 1
+  expect(await metrics.scrape()).not.toBe(first)
+})
