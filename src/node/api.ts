@@ -227,6 +227,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       }),
       historyApi({
         history: history.queries,
+        state: cluster.state,
         routes,
         clock: systemClock,
         onlyAppOf: request => guard.visitOf(request).appId,
@@ -236,7 +237,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       rotationApi(deps.access.rotation, guard),
       scaleApi(scale.report),
       routeApi(balancing.route),
-      searchApi({ routes, guard }),
+      searchApi({ routes, guard, state: cluster.state }),
       usageApi({ routes, guard, usage: deps.usage, redis: deps.redis }),
       testRequestApi({ gateway, baseOf: request => publicBase(config, request) }),
       execApi(deps.oneOffs, guard),

@@ -104,6 +104,9 @@ const fnMatchesSchema = () =>
           memory: t.Number(),
           timeout: t.Number(),
           updated_at: t.String(),
+          version: recent(t.Number({ description: 'The current version.' })),
+          deployed_at: recent(t.String({ description: 'When that version was created.' })),
+          is_split: recent(t.Boolean({ description: 'Other versions get a share of the calls.' })),
         }),
       ),
     },
@@ -174,7 +177,11 @@ export const functionRoutes = {
     'GET /fnd/v1/fns/search': {
       summary: 'Search the functions of all apps by name',
       query: t.Object(
-        { ...namePageQuery, name: optional('Only the function with exactly this `app/name`') },
+        {
+          ...namePageQuery,
+          name: optional('Only the function with exactly this `app/name`'),
+          app_id: optional('Only the functions of this app'),
+        },
         { additionalProperties: true },
       ),
       response: json(fnMatchesSchema, 'The matches'),

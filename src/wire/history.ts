@@ -1,6 +1,6 @@
 /** The history of calls, and the ranking of functions. */
 import { t } from 'elysia'
-import { limitMax, optional, timeForms } from './fields.ts'
+import { limitMax, optional, recent, timeForms } from './fields.ts'
 import { group, type Json, json } from './route.ts'
 
 const latency = () => t.Nullable(t.Number({ description: 'Within 5%; null without calls.' }))
@@ -32,6 +32,16 @@ const common = () => ({
   missing_nodes: t.Array(t.Number(), { description: 'The nodes that did not respond.' }),
 })
 
+export const deploysMax = 200
+
+const deploySchema = () =>
+  t.Object({
+    time: t.String(),
+    function: t.String({ description: '`app/name`' }),
+    version: t.Number(),
+  })
+export type WirePastDeploy = Json<typeof deploySchema>
+
 const historySchema = () =>
   t.Object(
     {
@@ -39,6 +49,11 @@ const historySchema = () =>
       step_seconds: t.Number(),
       total: figuresSchema(),
       items: t.Array(t.Object({ time: t.String(), ...figuresSchema().properties })),
+      deploys: recent(
+        t.Array(deploySchema(), {
+          description: `Up to ${deploysMax} kept versions from this time, newest first.`,
+        }),
+      ),
     },
     { title: 'History', description: 'A time series of a function, an app or all functions.' },
   )

@@ -1,6 +1,8 @@
 /** The routes and commands that the console needs, and its files, on the built executable. */
+
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { bodyBytesMax, bodyToWire } from '../../src/api/inspection/message.ts'
+import type { WireHistory } from '../../src/wire/history.ts'
 import { cli } from '../cluster-e2e/local-cluster.ts'
 import { type Deployed, Fnd } from '../e2e/fnd.ts'
 
@@ -104,4 +106,36 @@ test('the command line searches, and shows usage and the results of a schedule',
   await ok('redis', 'enable', 'e2e')
   expect(await ok('redis', 'list')).toMatch(/e2e +0 /)
   expect((await node.request('GET', '/fnd/v1/fns/search?limit=0')).status).toBe(400)
+})
+
+test('the history has the deploys of its subject, and a search the current version', async () => {
+  const first = await node.deploy('a', { source }, { app: 'marked' })
+  await node.deploy('b', { source }, { app: 'marked' })
+  const image = await node.upload({ source: `${source} // v2` })
+  await node.api('POST', '/fnd/v1/deploys', { app: 'marked', name: 'a', image, percent: 10 })
+  const deploys = async (query: string, token = node.token) => {
+    const headers = { authorization: `Bearer ${token}` }
+    const response = await fetch(`${node.url}/fnd/v1/history?${query}`, { headers })
+    const { deploys = [] } = (await response.json()) as WireHistory
+    return deploys.map(one => `${one.function} v${one.version}`).sort()
+  }
+  const ofApp = ['marked/a v1', 'marked/a v2', 'marked/b v1']
+  expect(await deploys('')).toEqual(['e2e/echo v1', ...ofApp])
+  expect(await deploys(`app_id=${first.appId}`)).toEqual(ofApp)
+  expect(await deploys(`fn_id=${first.id}`)).toEqual(ofApp.slice(0, 2))
+  expect(await deploys('until=2h')).toEqual([])
+  const reader = await node.api('POST', '/fnd/v1/tokens', {
+    name: 'r',
+    role: 'read',
+    app: 'marked',
+  })
+  expect(await deploys('', reader.token)).toEqual(ofApp)
+
+  const search = async () =>
+    (await node.api('GET', `/fnd/v1/fns/search?app_id=${first.appId}`)).items
+  const other = { function: 'marked/b', version: 1, is_split: false }
+  expect(await search()).toMatchObject([{ version: 1, is_split: true }, other])
+  const { items } = await node.api('PUT', `/fnd/v1/fns/${first.id}/traffic`, { shares: { 2: 100 } })
+  const promoted = { version: 2, is_split: false, deployed_at: items[0].created_at }
+  expect(await search()).toMatchObject([promoted, other])
 })

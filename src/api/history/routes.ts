@@ -1,9 +1,12 @@
 /** Routes that read the history of calls, merged over all nodes. */
+
 import type { Clock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { ClusterHistory } from '../../history/cluster.ts'
 import { everything } from '../../history/query.ts'
 import type { RouteTable } from '../../store/state/routes.ts'
+import type { Reads } from '../../store/state/state.ts'
+import { deploysMax } from '../../wire/history.ts'
 import type { JsonResponse } from '../../wire/route.ts'
 import { type QueriedNodes, queriedNodesHeaders } from '../cluster/queried-nodes.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -14,6 +17,7 @@ import { seriesToWire, topToWire } from './wire.ts'
 export interface HistoryApiDeps {
   readonly history: Pick<ClusterHistory, 'series' | 'ranking'>
   readonly routes: Pick<RouteTable, 'fnById' | 'appById'>
+  readonly state: Pick<Reads, 'deploys'>
   readonly clock: Clock
   /** The id of the only app that a request may read; undefined if it may read all. */
   readonly onlyAppOf: (request: Request) => string | undefined
@@ -34,7 +38,7 @@ function scopeOf({ routes, onlyAppOf }: HistoryApiDeps, request: Request, given:
   if (!given.fn_id) return { appId, subject: appId ?? everything }
   const owner = routes.fnById(given.fn_id)?.app.id
   if (owner === undefined || owner !== (appId ?? owner)) throw new FndError('fn-not-found')
-  return { appId: owner, subject: given.fn_id }
+  return { appId: owner, fnId: given.fn_id, subject: given.fn_id }
 }
 
 function respond<Body extends object>(body: Body, sources: QueriedNodes): JsonResponse<Body> {
@@ -42,14 +46,15 @@ function respond<Body extends object>(body: Body, sources: QueriedNodes): JsonRe
 }
 
 export function historyApi(deps: HistoryApiDeps): RouteHandlers {
-  const { history, clock } = deps
+  const { history, state, clock } = deps
   return {
     'GET /fnd/v1/history': async ({ request, query: given }) => {
-      const { subject } = scopeOf(deps, request, given)
+      const { subject, appId, fnId } = scopeOf(deps, request, given)
       const nowMs = clock.nowMs()
       const query = { kind: 'series', subject, ...seriesRange(given, nowMs) } as const
       const series = await history.series(query)
-      return respond(seriesToWire(query, series, nowMs), series)
+      const deploys = state.deploys({ ...query, appId, fnId }, deploysMax)
+      return respond(seriesToWire(query, series, deploys, nowMs), series)
     },
     'GET /fnd/v1/top': async ({ request, query: given }) => {
       const { appId } = scopeOf(deps, request, { app_id: given.app_id })

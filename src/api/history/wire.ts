@@ -1,7 +1,9 @@
 /** The JSON of the history's routes. */
+
 import type { RankedFn, Ranking, Series } from '../../history/cluster.ts'
 import { type Figures, percentileMs } from '../../history/figures.ts'
 import type { Query } from '../../history/query.ts'
+import type { PastDeploy } from '../../store/state/kinds/versions.ts'
 import type { WireFigures, WireHistory, WireRankedFn, WireTop } from '../../wire/history.ts'
 import { timeText } from '../objects/json.ts'
 
@@ -34,7 +36,12 @@ function commonToWire({ fromMs, toMs }: Query, missing: readonly number[], nowMs
   return { since, until, missing_nodes: [...missing] }
 }
 
-export function seriesToWire(query: Query, series: Series, nowMs: number): WireHistory {
+export function seriesToWire(
+  query: Query,
+  series: Series,
+  deploys: readonly PastDeploy[],
+  nowMs: number,
+): WireHistory {
   return {
     ...commonToWire(query, series.missing, nowMs),
     step_seconds: query.stepMs / 1000,
@@ -42,6 +49,11 @@ export function seriesToWire(query: Query, series: Series, nowMs: number): WireH
     items: series.points.map(({ startMs, figures }) => ({
       time: timeText(startMs),
       ...figuresToWire(figures),
+    })),
+    deploys: deploys.map(({ atMs, name, version }) => ({
+      time: timeText(atMs),
+      function: name,
+      version,
     })),
   }
 }

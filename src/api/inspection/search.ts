@@ -1,6 +1,6 @@
 /** Finds functions by name. It reads the route table, so 10,000 take a few milliseconds. */
 import type { RouteTable } from '../../store/state/routes.ts'
-import type { FnRoute } from '../../store/state/state.ts'
+import type { FnRoute, Reads } from '../../store/state/state.ts'
 import type { WireFnMatch } from '../../wire/functions.ts'
 import type { Guard } from '../access/guard.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -12,24 +12,36 @@ export interface InspectionDeps {
   readonly guard: Pick<Guard, 'visitOf'>
 }
 
+interface SearchDeps extends InspectionDeps {
+  readonly state: Pick<Reads, 'currentVersion' | 'splitFns'>
+}
+
 export function nameOf({ app, fn }: FnRoute): string {
   return `${app.name}/${fn.name}`
 }
 
-export function searchApi({ routes, guard }: InspectionDeps): RouteHandlers {
+export function searchApi({ routes, guard, state }: SearchDeps): RouteHandlers {
   return {
     'GET /fnd/v1/fns/search': ({ query, request }) => {
       const visit = guard.visitOf(request)
       const isWanted = (route: FnRoute) =>
-        visit.sees(route.app.name) && (query.name === undefined || query.name === nameOf(route))
+        visit.sees(route.app.name) &&
+        (!query.app_id || query.app_id === route.app.id) &&
+        (query.name === undefined || query.name === nameOf(route))
       const { count, items } = namePage([...routes.all()].filter(isWanted), nameOf, query)
-      return jsonResponse({ count, items: items.map(matchToWire) })
+      const split = new Set(state.splitFns())
+      return jsonResponse({ count, items: items.map(route => matchToWire(state, route, split)) })
     },
   }
 }
 
-function matchToWire(route: FnRoute): WireFnMatch {
+function matchToWire(
+  state: SearchDeps['state'],
+  route: FnRoute,
+  split: ReadonlySet<string>,
+): WireFnMatch {
   const { id, appId, image, memoryMb, timeoutS, updatedMs } = route.fn
+  const current = state.currentVersion(route.fn)
   return {
     fn_id: id,
     app_id: appId,
@@ -38,5 +50,8 @@ function matchToWire(route: FnRoute): WireFnMatch {
     memory: memoryMb,
     timeout: timeoutS,
     updated_at: timeText(updatedMs),
+    version: current.number,
+    deployed_at: timeText(current.createdMs),
+    is_split: split.has(id),
   }
 }

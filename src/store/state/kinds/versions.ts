@@ -30,6 +30,21 @@ export interface Version {
   readonly content: VersionContent
 }
 
+export interface DeployFilter {
+  readonly appId?: string | undefined
+  readonly fnId?: string | undefined
+  readonly fromMs: number
+  /** Exclusive. */
+  readonly toMs: number
+}
+
+export interface PastDeploy {
+  /** `app/function` */
+  readonly name: string
+  readonly version: number
+  readonly atMs: number
+}
+
 const percent = is.where(is.count, value => value <= 100)
 
 export type Deploy = is.Fields<typeof deployShape>
@@ -78,6 +93,31 @@ const rules = {
 const queries = (rows: Rows) => ({
   /** Newest first. */
   versions: (fn: Fn) => versionsOf(rows, fn),
+  /** The number and time of the current version, without the cost of reading any content. */
+  currentVersion(fn: Fn): Pick<Version, 'number' | 'createdMs'> {
+    const sql = 'SELECT number, created_ms FROM versions WHERE fn_id = ? AND image IS NULL'
+    const row = rows.get(sql, fn.id) ?? { number: 1, created_ms: fn.createdMs }
+    return { number: number(row, 'number'), createdMs: number(row, 'created_ms') }
+  },
+  /** Newest first. To bound the work, it reads only the `limit` functions that changed last. */
+  deploys({ appId, fnId, fromMs, toMs }: DeployFilter, limit: number): PastDeploy[] {
+    const column = fnId === undefined ? 'app_id' : 'id'
+    const id = fnId ?? appId ?? null
+    const sql = `WITH changed AS (
+        SELECT id, name, app_id, created_ms FROM fns
+        WHERE updated_ms >= ?2 AND ${id === null ? '?1 IS NULL' : `${column} = ?1`}
+        ORDER BY updated_ms DESC LIMIT ?4
+      )
+      SELECT apps.name || '/' || changed.name AS name, coalesce(number, 1) AS version,
+        coalesce(versions.created_ms, changed.created_ms) AS at_ms
+      FROM changed JOIN apps ON apps.id = app_id LEFT JOIN versions ON fn_id = changed.id
+      WHERE at_ms >= ?2 AND at_ms < ?3 ORDER BY at_ms DESC, version DESC LIMIT ?4`
+    return rows.all(sql, id, fromMs, toMs, limit).map(row => ({
+      name: text(row, 'name'),
+      version: number(row, 'version'),
+      atMs: number(row, 'at_ms'),
+    }))
+  },
   /** The ids of the functions whose calls are split between versions. */
   splitFns: () =>
     rows.all('SELECT fn_id FROM versions WHERE percent > 0').map(row => text(row, 'fn_id')),
