@@ -1,6 +1,8 @@
 /** Inputs of forms, and filters that are bound to the URL. */
+
 import { type Signal, useSignal } from '@preact/signals'
 import { useId, useLayoutEffect, useRef } from 'preact/hooks'
+import { restoreLineEnds, withLineFeeds } from '../lib/line-ends.ts'
 import { api } from '../state/api.ts'
 import { route, setFilter } from '../state/location.ts'
 import { useQuery } from '../state/query.ts'
@@ -17,16 +19,18 @@ interface FieldProps {
   required?: boolean
   readOnly?: boolean
   pattern?: string
+  inputMode?: 'numeric' | 'decimal'
 }
 
 export function Field({ label, value, hint, rows, options, isSecret, ...rest }: FieldProps) {
   const id = useId()
+  const original = useRef(value.peek())
   const shared = {
     id,
-    value: value.value,
+    value: withLineFeeds(value.value),
     'aria-describedby': hint && `${id}-hint`,
     onInput: (event: { currentTarget: { value: string } }) => {
-      value.value = event.currentTarget.value
+      value.value = restoreLineEnds(original.current, event.currentTarget.value)
     },
   }
   const text = { ...shared, ...rest, spellcheck: false, autocomplete: 'off' }
