@@ -1,7 +1,9 @@
 /** Parses, bounds and colours log lines. Pure. */
+
 import Anser from 'anser'
 import { plainText } from '../../cli/terminal-text.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
+import { widthOf } from './log-layout.ts'
 
 export const linesMax = 100_000
 const charactersMax = 50_000_000
@@ -63,6 +65,8 @@ function isAfter(cursor: string, other: string): boolean {
 /** The newest lines. A line's number, `dropped` plus its index, never changes. */
 export class LineBuffer {
   readonly lines: WireLogLine[] = []
+  /** The width of each line, in columns. */
+  readonly widths: number[] = []
   dropped = 0
   /** The position after which a new stream goes on. */
   cursor: string | undefined
@@ -71,6 +75,7 @@ export class LineBuffer {
   add(lines: readonly WireLogLine[]): void {
     for (const line of lines) {
       this.lines.push(line)
+      this.widths.push(widthOf(line.text))
       this.#characters += line.text.length
       if (line.cursor && isAfter(line.cursor, this.cursor ?? '')) this.cursor = line.cursor
     }
@@ -79,6 +84,7 @@ export class LineBuffer {
       this.#characters -= this.lines[excess++]?.text.length ?? 0
     }
     this.lines.splice(0, excess)
+    this.widths.splice(0, excess)
     this.dropped += excess
   }
 }

@@ -1,15 +1,24 @@
 /** A list of log lines that has only the visible ones in the document. */
-import { useLayoutEffect, useRef, useState } from 'preact/hooks'
+import type { RefObject } from 'preact'
+import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
 import type { WireLogLine } from '../../../wire/logs.ts'
 import { localTime } from '../../lib/format.ts'
-import type { LineBuffer } from '../../lib/log-lines.ts'
+import {
+  type Geometry,
+  lineAt,
+  offsetsOf,
+  rowPx,
+  shiftOf,
+  shownText,
+} from '../../lib/log-layout.ts'
+import { type LineBuffer, sourceOf } from '../../lib/log-lines.ts'
 import { useCluster } from '../../state/cluster.ts'
 import { Button } from '../../ui/basics.tsx'
 import { LogText } from '../../ui/message.tsx'
 
-/** The height of `.line` in the styles. */
-const rowPx = 22
-const spareRows = 15
+const spareLines = 15
+/** The width of `.ruler` in the styles. */
+const rulerColumns = 100
 
 interface LinesProps {
   buffer: LineBuffer
@@ -19,28 +28,58 @@ interface LinesProps {
   onSelect: (line: WireLogLine | undefined) => void
 }
 
+function useGeometry(element: RefObject<HTMLElement | null>): Geometry {
+  const [geometry, setGeometry] = useState<Geometry>({ columns: 100, headRows: 0 })
+  useLayoutEffect(() => {
+    const list = element.current
+    if (list === null) return undefined
+    const measure = () => {
+      const [ruler, line, text] = ['.ruler', '.line', '.text'].map(selector =>
+        list.querySelector(selector)?.getBoundingClientRect(),
+      )
+      if (!ruler?.width || !line || !text) return
+      setGeometry({
+        columns: Math.max(1, Math.floor((text.width * rulerColumns) / ruler.width)),
+        headRows: Math.round((text.top - line.top) / rowPx),
+      })
+    }
+    measure()
+    const observer = new ResizeObserver(measure)
+    observer.observe(list)
+    return () => observer.disconnect()
+  }, [])
+  return geometry
+}
+
 /** Follows the end until the user scrolls up, and then keeps the same lines in view. */
-function useScrolling({ lines, dropped }: LineBuffer, selected: number) {
+function useScrolling({ lines, widths, dropped }: LineBuffer, selected: number) {
   const element = useRef<HTMLDivElement>(null)
+  const geometry = useGeometry(element)
+  const offsets = useMemo(
+    () => offsetsOf(widths, geometry),
+    [widths, widths.length, dropped, geometry],
+  )
+  const topOf = (index: number) => offsets[index] ?? 0
   const [top, setTop] = useState<number | undefined>(undefined)
-  const seen = useRef({ dropped, scrollTop: 0 })
+  const seen = useRef({ offsets, dropped, scrollTop: 0 })
   useLayoutEffect(() => {
     const list = element.current
     if (list === null) return
-    const lostPx = (dropped - seen.current.dropped) * rowPx
+    const before = seen.current
+    const shiftPx = shiftOf(before.offsets, offsets, dropped - before.dropped, before.scrollTop)
     // The user may have scrolled up since the last event.
-    const hasLeft = list.scrollTop < Math.min(seen.current.scrollTop, endOf(list)) - 1
+    const hasLeft = list.scrollTop < Math.min(before.scrollTop, endOf(list)) - 1
     if (top === undefined && !hasLeft) list.scrollTop = list.scrollHeight
-    else if (lostPx > 0) list.scrollTop -= lostPx
-    seen.current = { dropped, scrollTop: list.scrollTop }
+    else if (shiftPx !== 0) list.scrollTop = before.scrollTop + shiftPx
+    seen.current = { offsets, dropped, scrollTop: list.scrollTop }
   })
   useLayoutEffect(() => {
     const list = element.current
     if (list === null || selected < 0) return
-    const lowest = (selected + 1) * rowPx - list.clientHeight
-    list.scrollTop = Math.max(lowest, Math.min(list.scrollTop, selected * rowPx))
+    const lowest = topOf(selected + 1) - list.clientHeight
+    list.scrollTop = Math.min(topOf(selected), Math.max(list.scrollTop, lowest))
     setTop(list.scrollTop)
-  }, [lines[selected]])
+  }, [lines[selected], geometry])
   const onScroll = () => {
     const list = element.current
     if (list === null) return
@@ -50,10 +89,10 @@ function useScrolling({ lines, dropped }: LineBuffer, selected: number) {
     seen.current.scrollTop = 0
     setTop(undefined)
   }
-  const rows = Math.ceil(innerHeight / rowPx)
-  const first = top === undefined ? lines.length - rows : Math.floor(top / rowPx)
-  const range = { start: Math.max(0, first - spareRows), end: first + rows + spareRows }
-  return { element, ...range, isAtEnd: top === undefined, onScroll, toEnd }
+  const fromPx = top ?? topOf(lines.length) - innerHeight
+  const start = Math.max(0, lineAt(offsets, fromPx) - spareLines)
+  const end = lineAt(offsets, fromPx + innerHeight) + spareLines
+  return { element, start, end, topOf, isAtEnd: top === undefined, onScroll, toEnd }
 }
 
 function endOf(list: HTMLElement): number {
@@ -62,7 +101,7 @@ function endOf(list: HTMLElement): number {
 
 export function Lines({ buffer, search, selected, onSelect }: LinesProps) {
   const { lines, dropped } = buffer
-  const { element, start, end, isAtEnd, onScroll, toEnd } = useScrolling(buffer, selected)
+  const { element, start, end, topOf, isAtEnd, onScroll, toEnd } = useScrolling(buffer, selected)
   const { nodeName } = useCluster()
   const onKeyDown = (event: KeyboardEvent) => {
     if (event.key === 'Escape') return onSelect(undefined)
@@ -94,11 +133,13 @@ export function Lines({ buffer, search, selected, onSelect }: LinesProps) {
         tabIndex={0}
         {...{ onScroll, onKeyDown, onClick }}
       >
-        <div style={{ height: `${lines.length * rowPx}px`, paddingTop: `${start * rowPx}px` }}>
+        <div class="ruler" />
+        <div style={{ minHeight: `${topOf(lines.length)}px`, paddingTop: `${topOf(start)}px` }}>
           {lines.slice(start, end).map((line, at) => (
             <Line
               key={dropped + start + at}
               number={dropped + start + at}
+              heightPx={topOf(start + at + 1) - topOf(start + at)}
               isSelected={start + at === selected}
               node={nodeName(line.node)}
               {...{ line, search }}
@@ -118,33 +159,31 @@ export function Lines({ buffer, search, selected, onSelect }: LinesProps) {
 interface LineProps {
   line: WireLogLine
   number: number
+  heightPx: number
   node: string
   isSelected: boolean
   search: string | undefined
 }
 
-function Line({ line, number, node, isSelected, search }: LineProps) {
+function Line({ line, number, heightPx, node, isSelected, search }: LineProps) {
   const time = localTime(line.time)
   return (
     // biome-ignore lint/a11y/useFocusableInteractive: the list has the focus, and names its line.
     <div
       id={`line-${number}`}
       class={`line ${line.stream}`}
+      style={{ minHeight: `${heightPx}px` }}
       role="option"
       aria-selected={isSelected}
     >
       <span class="muted">
         <span class="minor">{time.slice(5, 11)}</span>
-        {time.slice(11, 19)}
-        <span class="detail">{time.slice(19)}</span>
+        {time.slice(11)}
       </span>
       <span class="node muted minor">{node}</span>
-      <span class="source muted">
-        {line.fn && <span class="detail">{line.app}/</span>}
-        {line.fn}
-      </span>
+      <span class="source muted">{sourceOf(line)}</span>
       <span class="text">
-        <LogText text={line.text.slice(0, 500)} search={search} />
+        <LogText text={shownText(line.text)} search={search} />
       </span>
     </div>
   )
