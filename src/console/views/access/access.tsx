@@ -1,9 +1,10 @@
 import { auditTarget } from '../../../base/format.ts'
-import type { WireAuditRecord } from '../../../wire/access.ts'
+import { type AuditRow, auditPageOf } from '../../lib/audit-rows.ts'
 import { commands } from '../../lib/commands.ts'
+import { localTime } from '../../lib/format.ts'
 import { api } from '../../state/api.ts'
 import { route } from '../../state/location.ts'
-import { useQuery } from '../../state/query.ts'
+import { mapQuery, useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
 import { Badge, Time } from '../../ui/basics.tsx'
 import { Filter } from '../../ui/fields.tsx'
@@ -30,25 +31,52 @@ export function Access() {
   )
 }
 
-const columns: Column<WireAuditRecord>[] = [
+const size = 25
+
+function Summary({ main, records }: AuditRow) {
+  return (
+    <>
+      {main.summary}
+      {records.length > 1 && (
+        <details class="steps">
+          <summary>{records.length} records</summary>
+          <ol>
+            {records.toReversed().map(one => (
+              <li key={one.id}>
+                <span class="muted">{localTime(one.time).slice(11, 19)}</span>{' '}
+                <Badge>{one.action}</Badge> {auditTarget(one)}{' '}
+                {one !== main && <span class="muted">{one.summary}</span>}
+              </li>
+            ))}
+          </ol>
+        </details>
+      )}
+    </>
+  )
+}
+
+const columns: Column<AuditRow>[] = [
   {
     title: 'Action',
-    cell: ({ action }) => <Badge tone={action === 'refused' ? 'bad' : 'neutral'}>{action}</Badge>,
+    cell: ({ main: { action } }) => (
+      <Badge tone={action === 'refused' ? 'bad' : 'neutral'}>{action}</Badge>
+    ),
   },
-  { title: 'Actor', cell: one => <span class="name">{one.actor}</span> },
+  { title: 'Actor', cell: ({ main }) => <span class="name">{main.actor}</span> },
   {
     title: 'Target',
-    cell: one => auditTarget(one) && <span class="clip">{auditTarget(one)}</span>,
+    cell: ({ main }) => auditTarget(main) && <span class="clip">{auditTarget(main)}</span>,
   },
-  { title: 'Summary', kind: 'wrap', cell: one => one.summary },
-  { title: 'From', kind: 'minor', cell: one => <span class="muted">{one.address}</span> },
-  { title: 'Time', kind: 'number', cell: one => <Time at={one.time} /> },
+  { title: 'Summary', kind: 'wrap', cell: row => <Summary {...row} /> },
+  { title: 'From', kind: 'minor', cell: ({ main }) => <span class="muted">{main.address}</span> },
+  { title: 'Time', kind: 'number', cell: ({ main }) => <Time at={main.time} /> },
 ]
 
 function Audit() {
   const { actor, app, action, cursor } = route.value.params
-  const target = api('GET /fnd/v1/audit', { query: { actor, app, action, cursor, per_page: 25 } })
-  const page = useQuery(target, { keepsData: true })
+  const target = api('GET /fnd/v1/audit', { query: { actor, app, action, cursor, per_page: 100 } })
+  const records = useQuery(target, { keepsData: true })
+  const page = mapQuery(records, data => auditPageOf(data.items, data.next_cursor, size))
   const filters = (
     <>
       <Filter param="actor" label="Actor" />
@@ -59,11 +87,11 @@ function Audit() {
   return (
     <Card title="Audit log" actions={filters}>
       <Loaded query={page}>
-        {({ items, next_cursor: next }) => (
+        {({ rows, next }) => (
           <>
             <Table
-              rows={items}
-              keyOf={one => one.id}
+              rows={rows}
+              keyOf={row => row.main.id}
               columns={columns}
               empty={<Empty title={next ? 'No recent record matches' : 'No records match'} />}
             />
