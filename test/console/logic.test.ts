@@ -11,6 +11,7 @@ import {
   percent,
   webUrl,
 } from '../../src/console/lib/format.ts'
+import { limits } from '../../src/console/lib/limits.ts'
 import { LineBuffer, linesMax, segmentsOf } from '../../src/console/lib/log-lines.ts'
 import { problemOf } from '../../src/console/lib/problems.ts'
 import { fnHref, parseRoute } from '../../src/console/lib/route.ts'
@@ -38,6 +39,12 @@ test.each(odd)('every command parses, and passes %j on unchanged', async word =>
   const filter = { fn: word, state: 'failed', key: word }
   const lines: Record<Exclude<keyof typeof commands, 'join'>, string[]> = {
     functions: [commands.functions(word)],
+    showApp: [commands.showApp(word)],
+    setQuota: [commands.setQuota(word, '512'), commands.setQuota(word, '')],
+    enableRedis: [commands.enableRedis(word)],
+    updateFn: limits.map(({ flag, field }) =>
+      commands.updateFn(word, { [flag]: field ? '5' : '' }),
+    ),
     showFn: [commands.showFn(word)],
     test: [commands.test('a/b', { method: 'PUT', path: '/?a&b', headers: ['A: b'], body: word })],
     rollBack: [commands.rollBack(word, 3)],
@@ -60,7 +67,7 @@ test.each(odd)('every command parses, and passes %j on unchanged', async word =>
     deploy: [commands.deploy('hello.ts', word)],
     invoke: [commands.invoke(word)],
     // These take no text of a user.
-    ...{ status: [], schedules: [], nodes: [], node: [], joinToken: [], tokens: [] },
+    ...{ status: [], apps: [], schedules: [], nodes: [], node: [], joinToken: [], tokens: [] },
   }
   for (const line of Object.values(lines).flat()) {
     expect(await parse(line), line).toContain(word)
@@ -69,8 +76,8 @@ test.each(odd)('every command parses, and passes %j on unchanged', async word =>
 })
 
 test('the commands without text parse, and a body is never taken for a file', async () => {
-  const { status, schedules, nodes, tokens, functions } = commands
-  for (const command of [status, schedules, nodes, tokens, functions]) await parse(command())
+  const { status, schedules, nodes, tokens, functions, apps } = commands
+  for (const command of [status, schedules, nodes, tokens, functions, apps]) await parse(command())
   expect(await parse(commands.node('transfer', 2))).toEqual(['2'])
   expect(await parse(commands.joinToken('24h'))).toEqual(['86400'])
   expect(await parse(commands.replay('ID', ''))).toEqual(['ID', ''])
@@ -140,4 +147,5 @@ test('the buffer of lines is bounded, and knows the latest position', () => {
   const buffer = new LineBuffer()
   buffer.add([line('10-1'), ...Array.from({ length: linesMax }, () => line('9-2'))])
   expect([buffer.lines.length, buffer.dropped, buffer.cursor]).toEqual([linesMax, 1, '10-1'])
+  expect(buffer.widths).toHaveLength(linesMax)
 })

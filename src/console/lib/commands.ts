@@ -1,6 +1,7 @@
 /** The command line for each view and action, quoted for a shell. Pure. */
 
-type Value = string | boolean | undefined | readonly string[]
+/** `null` is an option whose value is the empty string. */
+type Value = string | boolean | null | undefined | readonly string[]
 
 /** Characters that a terminal would act on, or that change how the command looks. */
 const unprintable = /[^\n\P{Cc}]|\p{Bidi_Control}/gu
@@ -18,6 +19,7 @@ export function quote(word: string): string {
 function fnd(name: string, given: (string | undefined)[] = [], all: Record<string, Value> = {}) {
   const options = Object.entries(all).flatMap(([flag, value]) =>
     [value].flat().flatMap(one => {
+      if (one === null) return `--${flag} ''`
       if (typeof one !== 'string' || one === '') return one ? [`--${flag}`] : []
       return `--${flag}${/^-./.test(one) ? '=' : ' '}${quote(one)}`
     }),
@@ -66,6 +68,14 @@ function logs({ app, fn, call, since, until, search, stream }: LogFilter, more =
 export const commands = {
   status: () => fnd('status'),
   functions: (search = '') => (search.trim() ? fnd('fns search', [search]) : fnd('fns list')),
+  apps: () => fnd('apps list'),
+  showApp: (app: string) => fnd('apps show', [app]),
+  setQuota: (app: string, mb: string) => fnd('apps update', [app], { 'memory-quota': mb || null }),
+  enableRedis: (app: string) => fnd('redis enable', [app]),
+  updateFn: (fn: string, flags: Readonly<Record<string, string>>) => {
+    const options = Object.entries(flags).map(([flag, text]) => [flag, text || null])
+    return fnd('fns update', [fn], Object.fromEntries(options))
+  },
   showFn: (fn: string) => fnd('fns show', [fn]),
   test: (fn: string, { method, path, headers, body }: TestRequest) =>
     withBody(body, data => fnd('call', [fn], { method, path, header: headers, data })),
@@ -84,9 +94,7 @@ export const commands = {
   calls: ({ fn, state, key }: CallFilter) => fnd('calls list', [fn], { state, key }),
   call: (verb: 'show' | 'cancel' | 'redrive' | 'drop', id: string) => fnd(`calls ${verb}`, [id]),
   replay: (id: string, body: string) =>
-    body === ''
-      ? `${fnd('calls redrive', [id])} --data ''`
-      : withBody(body, data => fnd('calls redrive', [id], { data })),
+    withBody(body, data => fnd('calls redrive', [id], { data: data || null })),
   changeCalls: (verb: 'cancel' | 'redrive' | 'drop', { fn, state, key }: CallFilter) =>
     fnd(`calls ${verb}`, [fn], { state, key }),
   queue: (verb: 'pause' | 'resume', fn: string) => fnd(`calls ${verb}`, [fn]),

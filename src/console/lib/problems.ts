@@ -1,5 +1,7 @@
 /** Decides which functions need an operator. Pure. */
+
 import type { WireRankedFn } from '../../wire/history.ts'
+import { counted } from './format.ts'
 
 const errorShareMin = 0.01
 const behindMsMin = 10_000
@@ -9,4 +11,45 @@ export function problemOf(fn: WireRankedFn): string | undefined {
   if (fn.problem !== 'failing') return fn.problem ?? undefined
   if (fn.queue_failures > 0 || fn.errors >= fn.calls * errorShareMin) return 'failing'
   return fn.queue_oldest_ms >= behindMsMin ? 'behind' : undefined
+}
+
+/** The state of a function, or the worst state among those of an app. */
+export function stateOf(fns: readonly WireRankedFn[]): string {
+  const problems = fns.map(problemOf)
+  const worst = ['failing', 'behind', 'paused'].find(problem => problems.includes(problem))
+  return worst ?? (fns.some(fn => fn.calls > 0) ? 'active' : 'idle')
+}
+
+const headlineStates = { failing: 'calls-failing', behind: 'queue-behind' }
+
+function subjectOf([first, second, ...rest]: readonly string[]): string {
+  if (second === undefined) return `${first} is`
+  return `${first} and ${rest.length > 0 ? counted(rest.length + 1, 'other function') : second} are`
+}
+
+export interface Headline {
+  /** It decides the colour, and stands for the title where there is little room. */
+  readonly state: string
+  readonly title: string
+}
+
+/** Names the worst thing that is known. `fns` is undefined while their figures are missing. */
+export function headlineOf(
+  { health, warnings }: { health: string; warnings: readonly unknown[] },
+  fns: readonly WireRankedFn[] | undefined,
+): Headline {
+  if (health === 'no-quorum') return { state: health, title: 'The cluster has no quorum' }
+  const warned = counted(warnings.length, 'warning')
+  for (const [problem, state] of Object.entries(headlineStates)) {
+    const names = fns?.filter(fn => problemOf(fn) === problem).map(fn => fn.function) ?? []
+    if (names.length === 0) continue
+    const rest = warnings.length > 0 ? `, and the cluster has ${warned}` : ''
+    return { state, title: `${subjectOf(names)} ${problem}${rest}` }
+  }
+  if (health !== 'healthy') return { state: health, title: `The cluster works, with ${warned}` }
+  if (fns === undefined) return { state: 'unknown', title: 'The nodes are up' }
+  const failed = fns.reduce((sum, fn) => sum + fn.queue_failed, 0)
+  if (failed > 0)
+    return { state: 'failed-calls', title: `The queue holds ${counted(failed, 'failed call')}` }
+  return { state: health, title: 'The cluster is healthy, and no function is failing' }
 }

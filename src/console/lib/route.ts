@@ -36,3 +36,12 @@ export function href(path: readonly string[], params: Params = {}): string {
 export function fnHref(name: string, params: Params = {}): string {
   return href(['functions', ...name.split('/')], params)
 }
+
+export function appHref(name: string, params: Params = {}): string {
+  return href(['apps', name], params)
+}
+
+/** `name` is `app/function`. */
+export function appOf(name: string): string {
+  return name.replace(/\/.*/s, '')
+}

@@ -1,18 +1,24 @@
-/** The cluster's status and nodes, which the shell loads for all views. */
+/** The cluster's status, nodes and active functions, which the shell loads for all views. */
+
 import { createContext } from 'preact'
 import { useContext } from 'preact/hooks'
 import type { WireNodes } from '../../wire/cluster.ts'
 import type { WireFnMatch } from '../../wire/functions.ts'
+import type { WireTop } from '../../wire/history.ts'
+import type { WireApp } from '../../wire/objects.ts'
 import type { WireStatus } from '../../wire/status.ts'
 import { ApiError, api } from './api.ts'
 import { type Query, useQuery } from './query.ts'
+import { identity } from './session.ts'
 
 export interface Cluster {
   readonly status: Query<WireStatus>
   readonly nodes: Query<WireNodes>
+  /** The figures of the last 15 minutes. */
+  readonly top: Query<WireTop>
 }
 
-export const ClusterContext = createContext<Cluster>({ status: {}, nodes: {} })
+export const ClusterContext = createContext<Cluster>({ status: {}, nodes: {}, top: {} })
 
 export function useCluster() {
   const cluster = useContext(ClusterContext)
@@ -32,4 +38,19 @@ export function useFnNamed(name: string | undefined): Query<WireFnMatch> {
   )
   if (data?.count !== 0) return { data: data?.items[0], error }
   return { error: new ApiError(404, 'fn-not-found', `There is no function named ${name}.`) }
+}
+
+/** A name that does not exist, or that the token may not see, is a 404. */
+export function useAppNamed(name: string | undefined): Query<WireApp> {
+  const own = identity.value?.app
+  // Each request for another app would add a refusal to the audit log.
+  const isForeign = Boolean(name && own && name !== own)
+  const { data, error } = useQuery(
+    name && !isForeign ? api('GET /v2/apps', { query: { name } }) : undefined,
+  )
+  if (!isForeign && data?.items.length !== 0) return { data: data?.items[0], error }
+  const message = isForeign
+    ? `Your token is limited to the app ${own}.`
+    : `There is no app named ${name}.`
+  return { error: new ApiError(404, 'app-not-found', message) }
 }

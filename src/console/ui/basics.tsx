@@ -2,7 +2,7 @@
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
 import { capitalised, localTime, none, relative } from '../lib/format.ts'
-import { fnHref } from '../lib/route.ts'
+import { appHref, fnHref } from '../lib/route.ts'
 import { nowMs } from '../state/page.ts'
 import { Icon, type IconName } from './icon.tsx'
 
@@ -44,6 +44,9 @@ const tones: Readonly<Record<string, Tone>> = {
   ...{ failed: 'bad', failing: 'bad', down: 'bad', expired: 'bad', 'no-quorum': 'bad' },
   ...{ paused: 'warn', behind: 'warn', slow: 'warn', draining: 'warn', degraded: 'warn' },
   backoff: 'bad',
+  'calls-failing': 'bad',
+  'queue-behind': 'warn',
+  'failed-calls': 'warn',
 }
 
 export function toneOf(state: string): Tone {
@@ -74,6 +77,14 @@ export function FnLink({ name }: { name: string }) {
     <a class="name" href={fnHref(name)}>
       <span class="muted">{name.slice(0, at)}</span>
       {name.slice(at)}
+    </a>
+  )
+}
+
+export function AppLink({ name }: { name: string }) {
+  return (
+    <a class="name" href={appHref(name)}>
+      {name}
     </a>
   )
 }

@@ -1,6 +1,7 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
 import uPlot from 'uplot'
 import { none, shortTime } from '../lib/format.ts'
+import { type Marker, placeLabels } from '../lib/markers.ts'
 import { theme } from '../state/page.ts'
 
 export interface Series {
@@ -20,6 +21,7 @@ interface ChartProps {
   /** In seconds. */
   times: readonly number[]
   series: readonly Series[]
+  markers: readonly Marker[]
   format: (value: number) => string
   formatAxis?: (value: number) => string
 }
@@ -38,7 +40,7 @@ function optionsOf(props: ChartProps, element: HTMLElement): uPlot.Options {
   return {
     width: element.clientWidth,
     height: element.clientHeight,
-    padding: [8, 16, 0, 0],
+    padding: [20, 16, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false }, points: { show: false }, sync: { key: 'time' } },
     scales: {
@@ -78,17 +80,58 @@ function optionsOf(props: ChartProps, element: HTMLElement): uPlot.Options {
   }
 }
 
+function drawMarkers(plot: uPlot, markers: readonly Marker[]): void {
+  const {
+    ctx,
+    bbox,
+    data: [times],
+  } = plot
+  const style = getComputedStyle(document.body)
+  const px = devicePixelRatio
+  ctx.save()
+  ctx.font = `500 ${11 * px}px ${style.fontFamily}`
+  ctx.textAlign = 'center'
+  ctx.textBaseline = 'bottom'
+  ctx.fillStyle = style.getPropertyValue('--text')
+  ctx.strokeStyle = style.getPropertyValue('--muted')
+  ctx.lineWidth = px
+  ctx.setLineDash([3 * px, 3 * px])
+  // A line stands before the bar of its step, where it hides nothing.
+  const halfStep = ((times[1] ?? 0) - (times[0] ?? 0)) / 2
+  const labels = markers.map(({ step, label }) => ({
+    label,
+    center: Math.floor(plot.valToPos((times[step] ?? 0) - halfStep, 'x', true)) + px / 2,
+    width: ctx.measureText(label).width + 8 * px,
+  }))
+  const lefts = placeLabels(labels, bbox.left + bbox.width + 8 * px)
+  for (const [at, { label, center, width }] of labels.entries()) {
+    const left = lefts[at]
+    // A label may span other lines, so its own is stronger and has a head.
+    ctx.globalAlpha = left === undefined ? 0.5 : 1
+    ctx.stroke(new Path2D(`M${center} ${bbox.top}v${bbox.height}`))
+    if (left === undefined) continue
+    ctx.fill(new Path2D(`M${center} ${bbox.top}l${-3.5 * px} ${-5 * px}h${7 * px}z`))
+    ctx.fillText(label, left + width / 2, bbox.top - 7 * px)
+  }
+  ctx.restore()
+}
+
 /** The legend shows the figures of the whole range, or those under the pointer. */
 export function Chart(props: ChartProps) {
-  const { title, headline, note, times, series, format } = props
+  const { title, headline, note, times, series, markers, format } = props
   const element = useRef<HTMLDivElement>(null)
   const plot = useRef<uPlot | undefined>(undefined)
+  const latestMarkers = useRef(markers)
+  latestMarkers.current = markers
   const [at, setAt] = useState<number | undefined>(undefined)
   const data = [times, ...series.map(one => one.values)] as unknown as uPlot.AlignedData
   useEffect(() => {
     const parent = element.current
     if (parent === null) return undefined
-    const hooks = { setCursor: [({ cursor }: uPlot) => setAt(cursor.idx ?? undefined)] }
+    const hooks = {
+      setCursor: [({ cursor }: uPlot) => setAt(cursor.idx ?? undefined)],
+      draw: [(made: uPlot) => drawMarkers(made, latestMarkers.current)],
+    }
     const made = new uPlot({ ...optionsOf(props, parent), hooks }, data, parent)
     plot.current = made
     const observer = new ResizeObserver(() =>
@@ -102,6 +145,12 @@ export function Chart(props: ChartProps) {
   }, [theme.value])
   useEffect(() => plot.current?.setData(data), [times])
   const time = at === undefined ? undefined : times[at]
+  const pointed =
+    markers.find(({ step }) => step === at) ?? markers.find(({ step }) => step - 1 === at)
+  const deploys = markers.map(
+    ({ step, description }) =>
+      `. Deployed ${description} at ${shortTime((times[step] ?? 0) * 1000)}`,
+  )
   return (
     <section class="card chart" aria-label={title}>
       <h2>{title}</h2>
@@ -109,7 +158,13 @@ export function Chart(props: ChartProps) {
         <strong>{headline}</strong>
         <span class="muted">{time ? shortTime(time * 1000) : note}</span>
       </p>
-      <div ref={element} class="plot" role="img" aria-label={`${title} over time`} />
+      <div
+        ref={element}
+        class="plot"
+        role="img"
+        aria-label={`${title} over time${deploys.join('')}`}
+      />
+      {pointed && <div class="tip">Deployed {pointed.description}</div>}
       <ul class="legend">
         {series.map(({ label, color, values, total }) => {
           const value = at === undefined ? total : (values[at] ?? null)
@@ -119,6 +174,7 @@ export function Chart(props: ChartProps) {
             </li>
           )
         })}
+        {markers.length > 0 && series.length < 3 && <li class="marker muted">Deploy</li>}
       </ul>
     </section>
   )

@@ -2,6 +2,7 @@ const circle = 'M12 3a9 9 0 1 0 0 18a9 9 0 1 0 0-18'
 
 const paths = {
   overview: 'M3 12h4l3-8l4 16l3-8h4',
+  apps: 'M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z',
   functions: 'M4 20c4 0 5.5-1 6.2-4.5l1.6-7C12.5 5 14 4 19 4M7 11h10',
   logs: 'M4 6h16M4 12h11M4 18h14',
   queue: 'M12 3l9 5l-9 5l-9-5zM3 12.5l9 5l9-5M3 16.5l9 5l9-5',

@@ -1,7 +1,9 @@
 /** Bodies and output of calls. Whatever their type, they are shown as text. */
+
 import { useMemo } from 'preact/hooks'
 import type { WireBody, WireFnResponse } from '../../wire/exec.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
+import type { Cause } from '../lib/failures.ts'
 import { bytes, indentJson, localTime } from '../lib/format.ts'
 import { readLines, segmentsOf } from '../lib/log-lines.ts'
 import { href } from '../lib/route.ts'
@@ -56,6 +58,18 @@ export function LogText({ text, search }: { text: string; search?: string | unde
         {text}
       </span>
     ),
+  )
+}
+
+export function ErrorText({ error, exception }: Cause) {
+  if (!exception) return <>{error}</>
+  return (
+    <div class="lines">
+      <code class="failed">
+        <LogText text={exception} />
+      </code>
+      {error && <small>{error}</small>}
+    </div>
   )
 }
 

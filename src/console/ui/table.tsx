@@ -80,14 +80,25 @@ export function Pager({ total, size }: { total: number; size: number }) {
   )
 }
 
-export function CursorPager({ next }: { next: string | undefined }) {
+const orders = {
+  time: { note: 'Newest first', first: 'Newest', further: 'Older' },
+  name: { note: 'By name', first: 'First', further: 'Next' },
+}
+
+interface CursorPagerProps {
+  next: string | undefined
+  order?: keyof typeof orders
+}
+
+export function CursorPager({ next, order = 'time' }: CursorPagerProps) {
+  const { note, first, further } = orders[order]
   const { cursor } = route.value.params
   if (!cursor && !next) return null
   return (
     <footer class="pager">
-      <span class="muted grow">Newest first</span>
-      <PageLink to={cursor && hrefWith({ cursor: '' })}>Newest</PageLink>
-      <PageLink to={next && hrefWith({ cursor: next })}>Older</PageLink>
+      <span class="muted grow">{note}</span>
+      <PageLink to={cursor && hrefWith({ cursor: '' })}>{first}</PageLink>
+      <PageLink to={next && hrefWith({ cursor: next })}>{further}</PageLink>
     </footer>
   )
 }

@@ -1,7 +1,9 @@
-/** The charts of the history, for one function or for all. */
+/** The charts of the history, for one function, one app or all. */
+
 import { useMemo } from 'preact/hooks'
 import type { WireFigures, WireHistory } from '../../wire/history.ts'
 import { compact, count, duration, percent } from '../lib/format.ts'
+import { markersOf } from '../lib/markers.ts'
 import { api } from '../state/api.ts'
 import { route } from '../state/location.ts'
 import { type Query, useQuery } from '../state/query.ts'
@@ -28,13 +30,22 @@ export function RangeChoice() {
   )
 }
 
-export function useHistory(fnId?: string): Query<WireHistory> {
+interface Subject {
+  readonly fnId?: string | undefined
+  readonly appId?: string | undefined
+}
+
+export function useHistory({ fnId, appId }: Subject): Query<WireHistory> {
   const since = currentRange()
-  const target = api('GET /fnd/v1/history', { query: { fn_id: fnId, since, step: steps[since] } })
+  const target = api('GET /fnd/v1/history', {
+    query: { fn_id: fnId, app_id: appId, since, step: steps[since] },
+  })
   return useQuery(target, { everyMs: 10_000, keepsData: true })
 }
 
-export function useSeries({ items, total }: WireHistory) {
+export function useSeries(history: WireHistory, isOneFn: boolean) {
+  const { items, total } = history
+  const markers = markersOf(history, isOneFn)
   const times = useMemo(() => items.map(item => Date.parse(item.time) / 1000), [items])
   const of = (
     label: string,
@@ -43,15 +54,19 @@ export function useSeries({ items, total }: WireHistory) {
   ) => {
     return { label, color, values: items.map(item => item[key]), total: total[key] }
   }
-  return { of, counts: { times, kind: 'bars', format: count, formatAxis: compact } as const }
+  return {
+    of,
+    counts: { times, markers, kind: 'bars', format: count, formatAxis: compact } as const,
+  }
 }
 
-export function TrafficCharts({ fnId }: { fnId?: string }) {
-  return <Loaded query={useHistory(fnId)}>{history => <Traffic history={history} />}</Loaded>
+/** For one app or for all. */
+export function TrafficCharts({ appId }: { appId?: string }) {
+  return <Loaded query={useHistory({ appId })}>{history => <Traffic history={history} />}</Loaded>
 }
 
-function Traffic({ history }: { history: WireHistory }) {
-  const { of, counts } = useSeries(history)
+export function Traffic({ history, isOneFn = false }: { history: WireHistory; isOneFn?: boolean }) {
+  const { of, counts } = useSeries(history, isOneFn)
   const { calls, errors, p95_ms: p95 } = history.total
   return (
     <div class="columns three">
@@ -71,6 +86,7 @@ function Traffic({ history }: { history: WireHistory }) {
       />
       <Chart
         times={counts.times}
+        markers={counts.markers}
         kind="lines"
         format={duration}
         title="Latency"

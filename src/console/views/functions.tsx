@@ -1,19 +1,34 @@
 import { shortImage } from '../../base/format.ts'
 import type { WireFnMatch } from '../../wire/functions.ts'
 import type { WireRankedFn, WireTop } from '../../wire/history.ts'
+import type { WireApp } from '../../wire/objects.ts'
 import { commands } from '../lib/commands.ts'
 import { count, counted, duration, none, percent } from '../lib/format.ts'
-import { problemOf } from '../lib/problems.ts'
+import { stateOf } from '../lib/problems.ts'
 import { api } from '../state/api.ts'
+import { useCluster } from '../state/cluster.ts'
 import { route } from '../state/location.ts'
 import { useQuery } from '../state/query.ts'
-import { FnLink, State, Time } from '../ui/basics.tsx'
+import { Badge, FnLink, State, Time } from '../ui/basics.tsx'
 import { Filter } from '../ui/fields.tsx'
 import { Empty, Loaded, View } from '../ui/layout.tsx'
 import { type Column, currentOffset, Pager, Table } from '../ui/table.tsx'
 import { FirstFunction } from './overview.tsx'
 
 const size = 50
+
+function Version({ fn }: { fn: WireFnMatch }) {
+  if (fn.version === undefined) return <>{none}</>
+  return (
+    <span class="row">
+      <strong>v{fn.version}</strong>
+      <span class="muted">
+        <Time at={fn.deployed_at} />
+      </span>
+      {fn.is_split && <Badge tone="info">Split</Badge>}
+    </span>
+  )
+}
 
 function columnsOf(top: WireTop | undefined): Column<WireFnMatch>[] {
   const ranked = new Map(top?.items.map(fn => [fn.fn_id, fn]))
@@ -25,59 +40,63 @@ function columnsOf(top: WireTop | undefined): Column<WireFnMatch>[] {
     const found = ranked.get(fn.fn_id)
     // The ranking is cut after the worst functions, so one that it lacks may be active.
     if (!found && top?.count !== top?.items.length) return none
-    return top && <State of={(found && problemOf(found)) ?? (found?.calls ? 'active' : 'idle')} />
+    return top && <State of={stateOf(found ? [found] : [])} />
   }
   return [
     { title: 'Function', cell: fn => <FnLink name={fn.function} /> },
     { title: 'State', cell: state },
+    { title: 'Version', cell: fn => <Version fn={fn} /> },
     { title: 'Calls', kind: 'number', cell: figure(fn => count(fn.calls)) },
     { title: 'Errors', kind: 'number', cell: figure(fn => percent(fn.errors, fn.calls)) },
-    { title: 'p95', kind: 'number', cell: figure(fn => duration(fn.p95_ms)) },
+    { title: 'p95', kind: 'number minor', cell: figure(fn => duration(fn.p95_ms)) },
     { title: 'Memory', kind: 'number minor', cell: fn => `${count(fn.memory)} MiB` },
     {
       title: 'Code',
       kind: 'number minor',
       cell: fn => <code class="clip">{shortImage(fn.image)}</code>,
     },
-    { title: 'Updated', kind: 'number minor', cell: fn => <Time at={fn.updated_at} /> },
   ]
 }
 
 export function Functions() {
+  return (
+    <View title="Functions" command={commands.functions(route.value.params.search)}>
+      <FunctionList />
+    </View>
+  )
+}
+
+/** All functions, or those of one app. */
+export function FunctionList({ app }: { app?: WireApp }) {
   const { search } = route.value.params
   const target = api('GET /fnd/v1/fns/search', {
-    query: { search, offset: currentOffset(), limit: size },
+    query: { search, app_id: app?.id, offset: currentOffset(), limit: size },
   })
   const page = useQuery(target, { keepsData: true })
-  const top = useQuery(api('GET /fnd/v1/top', { query: { window: '15m', limit: 1000 } }))
-  const isEmpty = page.data?.count === 0 && !search && !page.isOutdated
+  const { top } = useCluster()
+  if (page.data?.count === 0 && !search && !page.isOutdated)
+    return <FirstFunction app={app?.name} />
   return (
-    <View title="Functions" command={commands.functions(search)}>
-      {isEmpty ? (
-        <FirstFunction />
-      ) : (
-        <section class="card" aria-label="Functions">
-          <header>
-            <Filter param="search" label="Search functions" isSearch />
-            <span class="muted end">
-              {page.data && `${counted(page.data.count, 'function')} · figures of the last 15 min`}
-            </span>
-          </header>
-          <Loaded query={page}>
-            {({ items, count }) => (
-              <>
-                <Table
-                  rows={items}
-                  keyOf={fn => fn.fn_id}
-                  columns={columnsOf(top.data)}
-                  empty={<Empty icon="search" title="No function matches" />}
-                />
-                <Pager total={count} size={size} />
-              </>
-            )}
-          </Loaded>
-        </section>
-      )}
-    </View>
+    <section class="card" aria-label="Functions">
+      <header>
+        <Filter param="search" label="Search functions" isSearch />
+        <span class="muted end">
+          {page.data && `${counted(page.data.count, 'function')} · figures of the last 15 min`}
+        </span>
+      </header>
+      <Loaded query={page}>
+        {({ items, count }) => (
+          <>
+            <Table
+              rows={items}
+              keyOf={fn => fn.fn_id}
+              columns={columnsOf(top.data)}
+              empty={<Empty icon="search" title="No function matches" />}
+            />
+            <Pager total={count} size={size} />
+          </>
+        )}
+      </Loaded>
+    </section>
   )
 }

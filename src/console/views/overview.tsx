@@ -2,7 +2,7 @@ import type { WireRankedFn, WireTop } from '../../wire/history.ts'
 import type { WireStatus } from '../../wire/status.ts'
 import { commands } from '../lib/commands.ts'
 import { count, counted, duration, percent, sentence } from '../lib/format.ts'
-import { problemOf } from '../lib/problems.ts'
+import { headlineOf, problemOf } from '../lib/problems.ts'
 import { href } from '../lib/route.ts'
 import { api } from '../state/api.ts'
 import { useCluster } from '../state/cluster.ts'
@@ -11,15 +11,15 @@ import { identity } from '../state/session.ts'
 import { Badge, Bar, Command, FnLink, State, toneOf } from '../ui/basics.tsx'
 import { Icon } from '../ui/icon.tsx'
 import { Card, Empty, Loaded, View } from '../ui/layout.tsx'
+import { ErrorText } from '../ui/message.tsx'
 import { Table } from '../ui/table.tsx'
 import { RangeChoice, TrafficCharts } from './charts.tsx'
 
 const shownMax = 8
 
 export function Overview() {
-  const { status } = useCluster()
+  const { status, top } = useCluster()
   const total = useQuery(api('GET /fnd/v1/fns/search', { query: { limit: 1 } })).data?.count
-  const top = useQuery(api('GET /fnd/v1/top', { query: { window: '15m', limit: 1000 } }))
   return (
     <View title="Overview" command={commands.status()} actions={total !== 0 && <RangeChoice />}>
       <Loaded query={status}>{data => <Health status={data} functions={total} />}</Loaded>
@@ -42,22 +42,18 @@ export function Overview() {
 }
 
 function Health({ status, functions }: { status: WireStatus; functions: number | undefined }) {
-  const { health, warnings, voters, voters_alive: alive, leader_name: leader } = status.cluster
-  const titles: Record<string, string> = {
-    healthy: 'The cluster is healthy',
-    degraded: `The cluster works, with ${counted(warnings.length, 'warning')}`,
-    'no-quorum': 'The cluster has no quorum',
-  }
+  const { warnings, voters, voters_alive: alive, leader_name: leader } = status.cluster
+  const { state, title } = headlineOf(status.cluster, useCluster().top.data?.items)
   const facts = [
     `${alive} of ${counted(voters.length, 'voter')} up`,
     leader === null ? 'No leader' : `Leader ${leader}`,
     ...(functions === undefined ? [] : [counted(functions, 'function')]),
   ]
   return (
-    <section class={`card health ${toneOf(health)}`} aria-label="Health">
+    <section class={`card health ${toneOf(state)}`} aria-label="Health">
       <header>
-        <Icon name={health === 'healthy' ? 'ok' : 'warning'} />
-        <h2 class="grow">{titles[health] ?? health}</h2>
+        <Icon name={state === 'healthy' ? 'ok' : state === 'unknown' ? 'cluster' : 'warning'} />
+        <h2 class="grow">{title}</h2>
         <span class="muted">{facts.join(' · ')}</span>
       </header>
       {warnings.map(({ code, message, hint }, at) => (
@@ -90,9 +86,11 @@ function Reason({ fn }: { fn: WireRankedFn }) {
   )
   return (
     <div class="lines">
+      <ErrorText exception={fn.last_exception} />
       {errors > 0 && (
         <a href={href(['logs'], { fn: fn.function, since: '15m' })}>
-          {percent(errors, calls)} of {counted(calls, 'call')} failed{last && `, last with ${last}`}
+          {percent(errors, calls)} of {counted(calls, 'call')} failed
+          {last && !fn.last_exception && `, last with ${last}`}
         </a>
       )}
       {depth > 0 &&
@@ -178,8 +176,11 @@ function Capacity() {
   )
 }
 
-export function FirstFunction() {
-  const app = identity.value?.app ?? undefined
+export function FirstFunction({
+  app = identity.value?.app ?? undefined,
+}: {
+  app?: string | undefined
+}) {
   const steps = {
     'Write a function': `echo 'export default () => "Hello!"' > hello.ts`,
     'Deploy it': commands.deploy('hello.ts', app),

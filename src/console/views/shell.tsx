@@ -1,6 +1,8 @@
 /** The frame around the views: navigation, the cluster's health, and warnings about the data. */
+
 import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from 'preact/hooks'
 import { capitalised, localTime } from '../lib/format.ts'
+import { headlineOf } from '../lib/problems.ts'
 import { href } from '../lib/route.ts'
 import { api, token } from '../state/api.ts'
 import { ClusterContext, useCluster } from '../state/cluster.ts'
@@ -13,6 +15,8 @@ import { Overlays, openDialog } from '../ui/dialog.tsx'
 import { Icon, Logo } from '../ui/icon.tsx'
 import { Empty, View } from '../ui/layout.tsx'
 import { Access } from './access/access.tsx'
+import { AppView } from './app/app.tsx'
+import { Apps } from './app/apps.tsx'
 import { Cluster } from './cluster/cluster.tsx'
 import { FunctionView } from './function/function.tsx'
 import { Functions } from './functions.tsx'
@@ -24,6 +28,7 @@ import { Schedules } from './schedules.tsx'
 
 const views = {
   overview: Overview,
+  apps: Apps,
   functions: Functions,
   logs: Logs,
   queue: Queue,
@@ -37,6 +42,7 @@ function CurrentView() {
   const [error] = useErrorBoundary(reportError)
   const [section = 'overview', ...rest] = route.value.path
   if (!error && section === 'functions' && rest[0]) return <FunctionView name={rest.join('/')} />
+  if (!error && section === 'apps' && rest[0]) return <AppView name={rest[0]} />
   if (!error && section === 'queue' && rest[0]) return <CallView id={rest[0]} />
   const known = sections.find(one => one === section)
   const Current = known && views[known]
@@ -64,6 +70,8 @@ export function Shell() {
   const nodes = useQuery(api('GET /fnd/v1/nodes'))
   const main = useRef<HTMLElement>(null)
   const place = route.value.path.join('/')
+  const ranking = api('GET /fnd/v1/top', { query: { window: '15m', limit: 1000 } })
+  const top = useQuery(ranking, { keepsData: true, version: place })
   const firstPlace = useRef<string | undefined>(place)
   useLayoutEffect(() => {
     if (place === firstPlace.current) return
@@ -80,7 +88,7 @@ export function Shell() {
     }
   }, [])
   return (
-    <ClusterContext.Provider value={{ status, nodes }}>
+    <ClusterContext.Provider value={{ status, nodes, top }}>
       <div class="shell">
         <button type="button" class="button skip" onClick={() => main.current?.focus()}>
           Skip to content
@@ -97,7 +105,8 @@ export function Shell() {
 }
 
 function Sidebar() {
-  const { status } = useCluster()
+  const { status, top } = useCluster()
+  const headline = status.data && headlineOf(status.data.cluster, top.data?.items)
   const [current = 'overview'] = route.value.path
   const { name, role, app } = identity.value ?? {}
   const other = theme.value === 'dark' ? 'light' : 'dark'
@@ -122,8 +131,8 @@ function Sidebar() {
             </a>
           ))}
       </nav>
-      <div class="pulse">
-        <State of={(!status.error && status.data?.cluster.health) || 'unknown'} />
+      <div class="pulse" title={headline?.title}>
+        <State of={(!status.error && headline?.state) || 'unknown'} />
         <small>{isSelecting.value ? 'Updates wait while text is selected' : ''}</small>
       </div>
       <div class="account">

@@ -1,5 +1,6 @@
 import type { WireVolume } from '../../wire/volumes.ts'
 import { bytes, duration } from '../lib/format.ts'
+import { appOf } from '../lib/route.ts'
 import { api } from '../state/api.ts'
 import { useCluster } from '../state/cluster.ts'
 import { useQuery } from '../state/query.ts'
@@ -20,37 +21,47 @@ function Size({ of: { bytes: used, bytes_max: max } }: { of: WireVolume }) {
   return <Meter share={used / max}>{`${bytes(used)} of ${bytes(max)}`}</Meter>
 }
 
-/** All volumes, or that of one function. */
-export function Volumes({ name }: { name?: string }) {
+/** The volume of one function, those of an app, or all. The last is hidden if there are none. */
+export function Volumes({ app, fn }: { app?: string; fn?: string }) {
   const { nodeName } = useCluster()
-  const all = useQuery(api('GET /fnd/v1/volumes')).data?.items ?? []
-  const rows = all.filter(one => one.function === (name ?? one.function))
-  if (rows.length === 0) return null
+  const query = useQuery(api('GET /fnd/v1/volumes'))
+  const isWanted = ({ function: name }: WireVolume) =>
+    app ? appOf(name) === app : name === (fn ?? name)
+  if (!app && !fn && !query.data?.items.length) return null
   return (
-    <Card title={name ? 'Volume' : 'Volumes'}>
-      <Table
-        rows={rows}
-        keyOf={one => one.function}
-        columns={[
-          {
-            title: 'Function',
-            cell: one => (one.state === 'unused' ? one.function : <FnLink name={one.function} />),
-          },
-          {
-            title: 'Paths',
-            kind: 'wrap',
-            cell: ({ paths }) =>
-              paths
-                .map(({ path, mounted }) => (mounted ? path : `${path} (not mounted)`))
-                .join(', '),
-          },
-          { title: 'State', cell: ({ state }) => <Badge tone={tones[state]}>{state}</Badge> },
-          { title: 'Node', cell: one => nodeName(one.node) },
-          { title: 'Size', cell: one => <Size of={one} /> },
-          { title: 'Last snapshot', cell: one => <Time at={one.last_snapshot?.created_at} /> },
-        ]}
-        empty={<Empty title="No volumes" />}
-      />
+    <Card title={fn ? 'Volume' : 'Volumes'}>
+      <Loaded query={query}>
+        {({ items }) => (
+          <Table
+            rows={items.filter(isWanted)}
+            keyOf={one => one.function}
+            columns={[
+              {
+                title: 'Function',
+                cell: one =>
+                  one.state === 'unused' ? one.function : <FnLink name={one.function} />,
+              },
+              {
+                title: 'Paths',
+                kind: 'wrap',
+                cell: ({ paths }) =>
+                  paths
+                    .map(({ path, mounted }) => (mounted ? path : `${path} (not mounted)`))
+                    .join(', '),
+              },
+              { title: 'State', cell: ({ state }) => <Badge tone={tones[state]}>{state}</Badge> },
+              { title: 'Node', cell: one => nodeName(one.node) },
+              { title: 'Size', cell: one => <Size of={one} /> },
+              { title: 'Last snapshot', cell: one => <Time at={one.last_snapshot?.created_at} /> },
+            ]}
+            empty={
+              <Empty title="No volumes">
+                <code>fnd deploy --volume data</code> keeps a directory through deploys.
+              </Empty>
+            }
+          />
+        )}
+      </Loaded>
     </Card>
   )
 }

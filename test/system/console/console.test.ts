@@ -1,31 +1,21 @@
 /** The console in Chromium, on three real nodes. The tests build on each other, in order. */
+
 import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { connect, createServer } from 'node:net'
 import type { Browser } from 'playwright-core'
+import { rowPx } from '../../../src/console/lib/log-layout.ts'
 import { cli, type LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { binary, type Deployed, Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { startBrowser } from '../clients/browser.ts'
 import { startNginx } from '../clients/nginx.ts'
-import { enqueue, loginLink, startCluster } from './setup.ts'
+import { deployMany, enqueue, loginLink, source, startCluster, startRelay } from './setup.ts'
 import { Tab } from './tab.ts'
 
 setDefaultTimeout(180_000)
 
 const markup = `<img src=x onerror=alert(1)>"'</script>`
 const oddName = '-x/$a&b:@'
-const source = (version: number) => `export default { async fetch(request) {
-  const body = await request.text()
-  if (body === 'flood') {
-    for (let at = 1; at <= 10_000; at++) console.log('line ' + at)
-    return new Response()
-  }
-  console.log('got ' + body)
-  if (body.includes('bad') && !process.env.FIXED) return new Response('declined', { status: 401 })
-  const text = ['v${version}', request.method, process.env.KEY, body].join(' ')
-  return new Response(text, { headers: { 'content-type': 'text/html' } })
-} }`
 
 let cluster: LocalCluster
 let browser: Browser
@@ -61,7 +51,7 @@ test('a link signs in, and an empty server explains the first deploy', async () 
   expect(tab.page.url()).toBe(`${base}#/`)
   expect(await tab.page.context().cookies()).toEqual([])
   expect(await tab.violations('light')).toEqual([])
-  const settings = { 'schedule.daily': { cron: '0 7 1 1 *' } }
+  const settings = { attempts: 1, 'schedule.daily': { cron: '0 7 1 1 *' } }
   pay = await node.deploy('pay', { source: source(1) }, { app: 'shop', settings })
   await tab.revisit()
   await tab.sees('1 function', tab.card('Health'))
@@ -136,6 +126,26 @@ test('config, secrets and a test request', async () => {
   await tab.act('Remove secret KEY', 'fnd secrets unset shop/pay KEY', 'No secrets')
 })
 
+test("an app's config keeps its line ends, and a quota and limits are edited", async () => {
+  const path = `/v2/apps/${pay.appId}`
+  await node.api('PUT', path, { config: { PEM: 'a\r\nb' } })
+  await tab.go('/apps')
+  await tab.page.getByRole('link', { name: 'shop', exact: true }).click()
+  await tab.sees('v1', tab.row('shop/pay'))
+  await tab.go('/apps/shop?tab=settings')
+  await tab.act('Edit variable PEM', "fnd config set shop $'PEM=a\\x0D\nc'", 'Set PEM', {
+    Value: 'a\nc',
+  })
+  expect((await node.api('GET', path)).config).toEqual({ PEM: 'a\r\nc' })
+  await tab.act('Edit quota', 'fnd apps update shop --memory-quota 4096', 'of 4,096 MiB', {
+    'Quota (MiB)': '4096',
+  })
+  await tab.go('/functions/shop/pay?tab=settings')
+  const command = 'fnd fns update shop/pay --memory 192 --max-instances 9'
+  await tab.act('Edit limits', command, '192 MiB', { 'Memory (MiB)': '192', 'Max instances': '9' })
+  await tab.sees(/^9$/, tab.card('Limits'))
+})
+
 test('a rollback and a traffic split', async () => {
   const image = await node.upload({ source: source(2) })
   await node.api('POST', '/fnd/v1/deploys', { app: 'shop', name: 'pay', image })
@@ -148,6 +158,7 @@ test('a rollback and a traffic split', async () => {
   await tab.act('Shift traffic', 'fnd traffic shop/pay v2=30%', '70%', share)
   await tab.go('/functions/shop/pay')
   await tab.sees('Traffic is split: 30% to v2, 70% to v1 (current)')
+  await tab.card('Errors').getByRole('img', { name: 'Deployed v2' }).waitFor()
   expect(await tab.violations('light')).toEqual([])
   await tab.page.getByRole('link', { name: 'See the versions' }).click()
   await tab.act('End canary', 'fnd rollback shop/pay v1', 'v1 now gets all calls', {}, ['are kept'])
@@ -166,17 +177,28 @@ test("a service's crashing process is shown", async () => {
   await tab.go('/functions/site/jobs')
   await tab.sees('worker: 0 of 1 running', tab.card('Processes'))
   await tab.sees(/^worker\.1exit 3Backoffn\d[1-9]\d*\D.*3/, tab.card('Processes'))
-  await tab.go('/')
+  await tab.go('/access')
+  await tab
+    .row('site/jobs')
+    .getByText(/^\d records$/)
+    .click()
+  await tab.sees('bundle.upload', tab.row('site/jobs'))
   await node.api('DELETE', `/v2/fns/${id}`)
 })
 
 test('a failing job is found, and redriven as it is and with edited input', async () => {
-  failed = await enqueue(node, pay.id, 'bad card')
+  failed = await enqueue(node, pay.id, 'bad card', { 'fnd-key': 'order-7' })
+  await finished(failed)
   const other = await enqueue(node, pay.id, 'bad address')
-  await Promise.all([failed, other].map(finished))
+  await finished(other)
   await tab.go('/')
+  await tab.sees('shop/pay is failing', tab.card('Health'))
+  await tab.sees('Error: no such street', tab.card('Needs attention'))
   await tab.card('Needs attention').getByText('2 failed calls').click()
+  await tab.sees('Error: no such street', tab.card('Failures'))
+  await tab.sees('Error: no such street', tab.card('Calls'))
   await tab.page.getByRole('link', { name: failed }).click()
+  await tab.sees('order-7', tab.card('Summary'))
   await tab.sees('bad card', tab.card('Input'))
   await tab.sees('declined', tab.card('Response'))
   await tab.sees('401', tab.card('Attempts'))
@@ -188,6 +210,7 @@ test('a failing job is found, and redriven as it is and with edited input', asyn
   await node.api('PUT', `/v2/fns/${pay.id}`, { config: { FIXED: 'yes' } })
   await cluster.waitUntilConverged()
   await tab.go(`/queue/${other}`)
+  await tab.sees('Error: no such street', tab.card('Attempts'))
   await tab.act('Redrive', `fnd calls redrive ${other}`, 'Queued again')
   await tab.sees('bad address', tab.card('Response'))
   await tab.act('Delete', `fnd calls drop ${other}`, 'Deleted: 1 call')
@@ -297,6 +320,8 @@ test('tokens are created and revoked, and the audit log shows it', async () => {
 
 const views = () => [
   '/',
+  '/apps',
+  ...['storage', 'settings'].map(name => `/apps/shop?tab=${name}`),
   '/functions',
   ...['activity', 'versions', 'settings', 'test'].map(name => `/functions/shop/pay?tab=${name}`),
   '/logs',
@@ -311,17 +336,8 @@ test("a read-only token of one app is offered no change, behind a proxy's prefix
   const strip =
     'if ($uri !~ ^/ops/) { return 410; } rewrite ^/ops(/.*) $1 break; proxy_buffering off;'
   await using nginx = await startNginx(Number(new URL(base).port), strip)
-  // A browser cannot connect to a Unix socket.
-  const relay = createServer(client => {
-    const upstream = connect(nginx.socket).on('error', () => client.destroy())
-    client.on('error', () => upstream.destroy())
-    client.on('close', () => upstream.destroy())
-    client.pipe(upstream).pipe(client)
-  })
-  await new Promise<void>(resolve => relay.listen(0, '127.0.0.1', resolve))
-  using _closing = { [Symbol.dispose]: () => relay.close() }
-  const { port } = relay.address() as { port: number }
-  await using reader = await Tab.open(browser, `http://127.0.0.1:${port}/ops/fnd/console`)
+  using relay = await startRelay(nginx.socket)
+  await using reader = await Tab.open(browser, `http://127.0.0.1:${relay.port}/ops/fnd/console`)
   readToken = await newToken('reader', 'read', 'shop')
   await reader.signIn(readToken)
   await reader.sees('read in shop')
@@ -333,6 +349,8 @@ test("a read-only token of one app is offered no change, behind a proxy's prefix
     expect(await reader.page.locator('main').textContent(), view).not.toContain(oddName)
   }
   await reader.sees('need the role admin')
+  await reader.go('/apps/site')
+  await reader.sees('Your token is limited to the app shop')
 })
 
 test('every view is accessible in both themes, and fits a phone', async () => {
@@ -350,9 +368,13 @@ test('every view is accessible in both themes, and fits a phone', async () => {
     await tab.go(view)
     expect(await tab.page.evaluate('document.documentElement.scrollWidth'), view).toBe(360)
   }
-  await tab.go('/logs?fn=shop/pay')
-  // biome-ignore lint/performance/useDomNodeTextContent: only the visible text counts.
-  expect(await tab.page.locator('.line .source').last().innerText()).toBe('pay')
+  await post(pay.url, 'long '.repeat(60))
+  await tab.go('/logs?fn=shop/pay&search=long')
+  const line = tab.page.locator('.line')
+  // The browser wraps the line to the height that the list has computed for it.
+  const [text, whole] = [await line.locator('.text').boundingBox(), await line.boundingBox()]
+  expect(text?.height).toBeGreaterThan(5 * rowPx)
+  expect(await line.getAttribute('style')).toBe(`min-height: ${whole?.height}px;`)
   await tab.page.setViewportSize({ width: 1280, height: 720 })
 })
 
@@ -396,7 +418,8 @@ test('100,000 log lines keep the document small', async () => {
 })
 
 test('nodes are drained and made leader, and the join command is shown', async () => {
-  await node.api('PUT', `/fnd/v1/apps/${pay.appId}/redis`)
+  await tab.go('/apps/shop?tab=storage')
+  await tab.act('Enable Redis', 'fnd redis enable shop', 'Connections')
   await post(pay.url, '')
   await tab.go('/cluster')
   await tab.card('Warm functions').locator('tr', { hasText: 'shop/pay' }).waitFor()
@@ -420,15 +443,7 @@ test('nodes are drained and made leader, and the join command is shown', async (
 test('1,000 functions are paged and searched', async () => {
   // Writing them on three nodes would triple the cost, and a search reads only one.
   await using alone = await Fnd.start()
-  const image = await alone.upload({ source: source(2) })
-  const functions = Array.from({ length: 100 }, (_, at) => ({
-    name: `f${at}`,
-    image,
-    triggers: [],
-  }))
-  for (let at = 0; at < 10; at++) {
-    await alone.api('POST', '/fnd/v1/projects', { name: `many${at}`, functions })
-  }
+  await deployMany(alone)
   await using own = await Tab.open(browser, await loginLink(alone))
   await own.go('/functions?search=many')
   await own.sees('1–50 of 1,000')

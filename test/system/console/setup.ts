@@ -1,6 +1,20 @@
-/** Named nodes for the console, and requests to them. */
+/** Named nodes for the console, a function, and requests to them. */
+import { connect, createServer } from 'node:net'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { binary, type Fnd } from '../../e2e/fnd.ts'
+
+export const source = (version: number) => `export default { async fetch(request) {
+  const body = await request.text()
+  if (body === 'flood') {
+    for (let at = 1; at <= 10_000; at++) console.log('line ' + at)
+    return new Response()
+  }
+  console.log('got ' + body)
+  if (body === 'bad address' && !process.env.FIXED) throw new Error('no such street')
+  if (body.includes('bad') && !process.env.FIXED) return new Response('declined', { status: 401 })
+  const text = ['v${version}', request.method, process.env.KEY, body].join(' ')
+  return new Response(text, { headers: { 'content-type': 'text/html' } })
+} }`
 
 export async function startCluster(names: readonly string[]): Promise<LocalCluster> {
   // A browser on the same cores must not cause elections.
@@ -28,4 +42,30 @@ export async function enqueue(node: Fnd, fnId: string, body: string, headers = {
   })
   if (!response.ok) throw new Error(`enqueue: ${response.status} ${await response.text()}`)
   return ((await response.json()) as { call_id: string }).call_id
+}
+
+/** Gives a Unix socket a port, so that a browser can connect to it. */
+export async function startRelay(socket: string): Promise<Disposable & { port: number }> {
+  const relay = createServer(client => {
+    const upstream = connect(socket).on('error', () => client.destroy())
+    client.on('error', () => upstream.destroy())
+    client.on('close', () => upstream.destroy())
+    client.pipe(upstream).pipe(client)
+  })
+  await new Promise<void>(resolve => relay.listen(0, '127.0.0.1', resolve))
+  const { port } = relay.address() as { port: number }
+  return { port, [Symbol.dispose]: () => relay.close() }
+}
+
+/** Deploys `many0/f0` to `many9/f99`. */
+export async function deployMany(node: Fnd): Promise<void> {
+  const image = await node.upload({ source: source(2) })
+  const functions = Array.from({ length: 100 }, (_, at) => ({
+    name: `f${at}`,
+    image,
+    triggers: [],
+  }))
+  for (let at = 0; at < 10; at++) {
+    await node.api('POST', '/fnd/v1/projects', { name: `many${at}`, functions })
+  }
 }

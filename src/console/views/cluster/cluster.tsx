@@ -3,16 +3,17 @@ import type { WireCertificate } from '../../../wire/cluster.ts'
 import type { WireUsage } from '../../../wire/status.ts'
 import { commands } from '../../lib/commands.ts'
 import { bytes, count, counted, none } from '../../lib/format.ts'
-import { ApiError, api } from '../../state/api.ts'
+import { api } from '../../state/api.ts'
 import { useCluster } from '../../state/cluster.ts'
 import { route } from '../../state/location.ts'
 import { type Query, useQuery } from '../../state/query.ts'
 import { can, identity } from '../../state/session.ts'
-import { Button, FnLink, Meter, State, Time } from '../../ui/basics.tsx'
+import { AppLink, Button, FnLink, Meter, State, Time } from '../../ui/basics.tsx'
 import { openDialog } from '../../ui/dialog.tsx'
 import { Filter } from '../../ui/fields.tsx'
 import { Card, Empty, Loaded, View } from '../../ui/layout.tsx'
 import { type Column, currentOffset, Pager, Table } from '../../ui/table.tsx'
+import { noQuorum } from '../app/redis.tsx'
 import { Volumes } from '../volumes.tsx'
 import { AddNode, Nodes } from './nodes.tsx'
 
@@ -87,7 +88,7 @@ function WarmMap({ usage }: { usage: Query<WireUsage> }) {
 }
 
 const redisColumns: Column<ItemOf<'GET /fnd/v1/redis'>>[] = [
-  { title: 'App', cell: ({ app }) => <span class="name">{app}</span> },
+  { title: 'App', cell: ({ app }) => <AppLink name={app} /> },
   {
     title: 'Size',
     cell: one => (
@@ -99,8 +100,6 @@ const redisColumns: Column<ItemOf<'GET /fnd/v1/redis'>>[] = [
   { title: 'Keys', kind: 'number', cell: ({ keys }) => (keys === null ? none : count(keys)) },
   { title: 'Connections', kind: 'number', cell: one => count(one.connections) },
 ]
-
-const noQuorum = new ApiError(503, 'no-leader', 'Only a leader can count the keys.')
 
 function Redis() {
   // Without a quorum, the request would wait for a leader to count the keys.

@@ -4,7 +4,7 @@ import type { WireTrigger } from '../../../wire/objects.ts'
 import type { ResultOf } from '../../../wire/routes.ts'
 import { commands } from '../../lib/commands.ts'
 import { bytes, counted, none, webUrl } from '../../lib/format.ts'
-import { href } from '../../lib/route.ts'
+import { appHref, appOf, href } from '../../lib/route.ts'
 import { api } from '../../state/api.ts'
 import { useCluster, useFnNamed } from '../../state/cluster.ts'
 import { route } from '../../state/location.ts'
@@ -14,7 +14,8 @@ import { Badge, Copy, Notice } from '../../ui/basics.tsx'
 import { Card, Choice, Empty, Loaded, View } from '../../ui/layout.tsx'
 import { LogCard } from '../../ui/message.tsx'
 import { Table } from '../../ui/table.tsx'
-import { RangeChoice, TrafficCharts } from '../charts.tsx'
+import { RangeChoice, Traffic, useHistory } from '../charts.tsx'
+import { FnFailures } from '../failures.tsx'
 import { Snapshots, Volumes } from '../volumes.tsx'
 import { Processes } from './processes.tsx'
 import { Settings } from './settings.tsx'
@@ -35,6 +36,9 @@ export function FunctionView({ name }: { name: string }) {
       command={commands.showFn(name)}
       actions={
         <>
+          <a class="button" href={appHref(appOf(name))}>
+            App
+          </a>
           {link('logs', 'Logs')}
           {link('queue', 'Queue')}
         </>
@@ -77,7 +81,7 @@ function Tabs({ fn }: { fn: WireFnMatch }) {
       {tab === 'activity' && (
         <>
           <SplitNotice fn={fn} />
-          <TrafficCharts fnId={fn_id} />
+          <History fn={fn} />
           <Processes types={details.data?.process_types ?? []} />
           <div class="columns split">
             <Addresses details={details} triggers={triggers} />
@@ -89,17 +93,30 @@ function Tabs({ fn }: { fn: WireFnMatch }) {
       {tab === 'versions' && <Versions fn={fn} />}
       {tab === 'volume' && (
         <>
-          <Volumes name={fn.function} />
+          <Volumes fn={fn.function} />
           <Snapshots name={fn.function} />
         </>
       )}
       {tab === 'settings' && (
-        <Loaded query={details}>{data => <Settings fn={fn} details={data} />}</Loaded>
+        <Loaded query={details}>{data => <Settings name={fn.function} fn={data} />}</Loaded>
       )}
       {tab === 'test' && (
         <Loaded query={triggers}>{({ items }) => <Test fn={fn} trigger={items[0]} />}</Loaded>
       )}
     </div>
+  )
+}
+
+function History({ fn }: { fn: WireFnMatch }) {
+  return (
+    <Loaded query={useHistory({ fnId: fn.fn_id })}>
+      {history => (
+        <div class="stack">
+          <Traffic history={history} isOneFn />
+          <FnFailures name={fn.function} history={history} />
+        </div>
+      )}
+    </Loaded>
   )
 }
 

@@ -1,238 +1,110 @@
-import { useSignal } from '@preact/signals'
+import { signal } from '@preact/signals'
 import type { ComponentChildren } from 'preact'
+import { useMemo } from 'preact/hooks'
 import { shortImage } from '../../../base/format.ts'
-import type { BodyOf } from '../../../wire/client.ts'
-import type { RunningFn, WireFnMatch } from '../../../wire/functions.ts'
-import type { WireApp } from '../../../wire/objects.ts'
-import type { SecretsInput, WireSecret } from '../../../wire/secrets.ts'
+import type { RunningFn } from '../../../wire/functions.ts'
 import { commands } from '../../lib/commands.ts'
-import { type Entry, type Kind, type Owner, overriderOf, sorted } from '../../lib/environment.ts'
-import { capitalised, count } from '../../lib/format.ts'
-import { api, request } from '../../state/api.ts'
-import { type Query, useQuery } from '../../state/query.ts'
+import { capitalised } from '../../lib/format.ts'
+import { annotationOf, changeOf, type Limit, limits, textOf } from '../../lib/limits.ts'
+import { request } from '../../state/api.ts'
 import { can } from '../../state/session.ts'
-import { Badge, Button, Facts, Notice, Time } from '../../ui/basics.tsx'
-import { Action, ask, openDialog } from '../../ui/dialog.tsx'
+import { Button, Facts } from '../../ui/basics.tsx'
+import { Action, openDialog } from '../../ui/dialog.tsx'
 import { Field } from '../../ui/fields.tsx'
-import { Card, Empty, Loaded } from '../../ui/layout.tsx'
-import { type Column, Table } from '../../ui/table.tsx'
+import { Card } from '../../ui/layout.tsx'
+import { Environment } from '../environment.tsx'
 
-/** What a change to the function or its app addresses, and what it affects. */
-function targetOf(fn: WireFnMatch, owner: Owner) {
-  const { fn_id, app_id } = fn
-  if (owner === 'function') {
-    const effect = 'Running instances are replaced.'
-    return {
-      name: fn.function,
-      title: fn.function,
-      setConfig: (body: BodyOf<'PUT /v2/fns/:fn_id'>) =>
-        request('PUT /v2/fns/:fn_id', { fn_id, body }),
-      setSecrets: (body: SecretsInput) =>
-        request('PUT /fnd/v1/fns/:fn_id/secrets', { fn_id, body }),
-      effect,
-    }
-  }
-  const [name = ''] = fn.function.split('/')
-  const effect = `All functions of ${name} restart: their running instances are replaced.`
-  return {
-    name,
-    title: `the app ${name}`,
-    setConfig: (body: BodyOf<'PUT /v2/apps/:app_id'>) =>
-      request('PUT /v2/apps/:app_id', { app_id, body }),
-    setSecrets: (body: SecretsInput) =>
-      request('PUT /fnd/v1/apps/:app_id/secrets', { app_id, body }),
-    effect,
-  }
+interface SettingsProps {
+  /** `app/function` */
+  name: string
+  fn: RunningFn
 }
 
-function useEntries(fn: WireFnMatch, details: RunningFn): Query<Entry[]> {
-  const app = useQuery(api('GET /v2/apps/:app_id', { app_id: fn.app_id }))
-  const own = useQuery(api('GET /fnd/v1/fns/:fn_id/secrets', { fn_id: fn.fn_id }))
-  const shared = useQuery(api('GET /fnd/v1/apps/:app_id/secrets', { app_id: fn.app_id }))
-  if (!app.data || !own.data || !shared.data) {
-    return { error: app.error ?? own.error ?? shared.error }
-  }
-  const variables = (owner: Owner, config: WireApp['config']) =>
-    Object.entries(config ?? {}).map(
-      ([name, value]): Entry => ({ kind: 'variable', owner, name, value }),
-    )
-  const secrets = (owner: Owner, items: readonly WireSecret[]) =>
-    items.map(({ name, updated_at: value }): Entry => ({ kind: 'secret', owner, name, value }))
-  return {
-    data: sorted([
-      ...variables('app', app.data.config),
-      ...variables('function', details.config),
-      ...secrets('app', shared.data.items),
-      ...secrets('function', own.data.items),
-    ]),
-  }
-}
-
-export function Settings({ fn, details }: { fn: WireFnMatch; details: RunningFn }) {
-  const query = useEntries(fn, details)
-  const { data: all } = query
-  const add = (kind: Kind) =>
-    all &&
-    can('deploy') && (
-      <Button icon="plus" onClick={() => openDialog(<Edit {...{ fn, kind, all }} />)}>
-        Set {kind}
-      </Button>
-    )
+export function Settings({ name, fn }: SettingsProps) {
+  const edit = can('deploy') && (
+    <Button label="Edit limits" onClick={() => openDialog(<EditLimits name={name} fn={fn} />)}>
+      Edit
+    </Button>
+  )
   return (
     <div class="columns split">
+      <Environment app={{ id: fn.app_id, name: fn.app_name }} fn={{ ...fn, name }} />
       <div class="stack">
-        <Card title="Config" actions={add('variable')}>
-          <Loaded query={query}>{all => <Entries fn={fn} kind="variable" all={all} />}</Loaded>
-        </Card>
-        <Card title="Secrets" note="Values cannot be read" actions={add('secret')}>
-          <Loaded query={query}>{all => <Entries fn={fn} kind="secret" all={all} />}</Loaded>
+        {!fn.is_static && (
+          <Card title="Limits" actions={edit}>
+            <Facts of={limits.map(limit => [limit.label, effectiveText(fn, limit)])} />
+          </Card>
+        )}
+        <Card title="Settings">
+          <Facts of={factsOf(fn)} />
         </Card>
       </div>
-      <Card title="Settings">
-        <Facts of={factsOf(fn, details)} />
-      </Card>
     </div>
   )
 }
 
-function factsOf(fn: WireFnMatch, details: RunningFn): [string, ComponentChildren][] {
-  const annotations = Object.entries(details.annotations ?? {})
-    .filter(([key]) => !/^(fnproject\.io\/|fnd\.io\/(schedule\.|concurrency$))/.test(key))
-    .map(([key, value]): [string, string] => [
-      key.startsWith('fnd.io/') ? capitalised(key.slice(7).replaceAll('-', ' ')) : key,
-      typeof value === 'string' ? value : JSON.stringify(value),
-    ])
-  const ofInstances: [string, string | undefined][] = [
-    ['Memory', `${count(details.memory)} MiB`],
-    ['Timeout', `${details.timeout} s`],
-    ['Idle timeout', `${details.idle_timeout} s`],
-    ['Concurrency', `${details.concurrency} per instance`],
-    ['Isolation', details.isolation?.level],
-  ]
+function effectiveText(fn: RunningFn, limit: Limit): string | undefined {
+  // Their defaults depend on the code and on volumes.
+  if (limit.flag === 'concurrency') return `${fn.concurrency} per instance`
+  if (limit.flag === 'max-instances') return String(fn.max_instances ?? 'No limit')
+  const text = textOf(fn, limit)
+  return limit.unit ? `${text} ${limit.unit}` : text || limit.absent
+}
+
+function factsOf(fn: RunningFn): [string, ComponentChildren][] {
+  const shown = limits.map(annotationOf)
+  const annotations = Object.entries(fn.annotations ?? {})
+    .filter(([key]) => !shown.includes(key) && !/^(fnproject\.io\/|fnd\.io\/schedule\.)/.test(key))
+    .map(([key, value]): [string, string] => {
+      if (key === 'fnd.io/jwt-key') return ['JWT key', 'Set']
+      return [
+        key.startsWith('fnd.io/') ? capitalised(key.slice(7).replaceAll('-', ' ')) : key,
+        typeof value === 'string' ? value : JSON.stringify(value),
+      ]
+    })
   return [
-    [details.is_static ? 'Static site' : 'Code', shortImage(details.image)],
-    ...(details.is_static ? [] : ofInstances),
+    [fn.is_static ? 'Static site' : 'Code', shortImage(fn.image)],
+    ['Isolation', !fn.is_static && fn.isolation?.level],
     ...annotations,
-    ['Id', <code key="id">{fn.fn_id}</code>],
+    ['Id', <code key="id">{fn.id}</code>],
   ]
 }
 
-function remove(fn: WireFnMatch, { kind, owner, name }: Entry): void {
-  const isSecret = kind === 'secret'
-  const target = targetOf(fn, owner)
-  ask({
-    title: `Remove ${name} from ${target.title}?`,
-    verb: 'Remove',
-    isDestructive: true,
-    text: `The value of this ${kind} is deleted. ${target.effect}`,
-    command: (isSecret ? commands.unsetSecret : commands.unsetConfig)(target.name, name),
-    async run() {
-      if (isSecret) await target.setSecrets({ unset: [name] })
-      else await target.setConfig({ config: { [name]: '' } })
-      return `Removed ${name}`
-    },
-  })
-}
-
-interface EntriesProps {
-  fn: WireFnMatch
-  kind: Kind
-  /** Entries of both kinds, since a secret overrides a variable. */
-  all: readonly Entry[]
-}
-
-function Entries({ fn, kind, all }: EntriesProps) {
-  const buttons = (entry: Entry) => {
-    const label = `${kind} ${entry.name}${entry.owner === 'app' ? ' of the app' : ''}`
-    const edit = () => openDialog(<Edit {...{ fn, kind, all, entry }} />)
-    return (
-      <>
-        <Button kind="quiet" label={`Edit ${label}`} onClick={edit}>
-          Edit
-        </Button>
-        <Button kind="quiet" label={`Remove ${label}`} onClick={() => remove(fn, entry)}>
-          Remove
-        </Button>
-      </>
-    )
-  }
-  const value = (entry: Entry) => {
-    const overrider = overriderOf(entry, all)
-    return (
-      <div class="lines">
-        {kind === 'secret' ? <Time at={entry.value} /> : <code>{entry.value.slice(0, 500)}</code>}
-        {overrider && (
-          <small>
-            <Badge tone="warn">Overridden</Badge> by {overrider}
-          </small>
-        )}
-      </div>
-    )
-  }
-  const columns: (Column<Entry> | false)[] = [
-    {
-      title: 'Name',
-      cell: ({ name, owner }) => (
-        <div class="lines">
-          <code class="name">{name}</code>
-          {owner === 'app' && <small>From the app</small>}
-        </div>
-      ),
-    },
-    { title: kind === 'secret' ? 'Set' : 'Value', kind: 'wrap', cell: value },
-    can('deploy') && { title: 'Actions', kind: 'actions', cell: buttons },
-  ]
-  return (
-    <Table
-      rows={all.filter(one => one.kind === kind)}
-      keyOf={one => `${one.owner} ${one.name}`}
-      columns={columns}
-      empty={<Empty title={`No ${kind}s`} />}
-    />
+function EditLimits({ name, fn }: SettingsProps) {
+  const fields = useMemo(
+    () => limits.map(limit => ({ ...limit, text: signal(textOf(fn, limit)) })),
+    [],
   )
-}
-
-function Edit({ fn, kind, all, entry }: EntriesProps & { entry?: Entry }) {
-  const isSecret = kind === 'secret'
-  const name = useSignal(entry?.name ?? '')
-  const value = useSignal(isSecret ? '' : (entry?.value ?? ''))
-  const choice = useSignal<string>(entry?.owner ?? 'function')
-  const owner = choice.value === 'app' ? 'app' : 'function'
-  const target = targetOf(fn, owner)
-  const overrider = overriderOf({ kind, owner, name: name.value }, all)
+  const texts = Object.fromEntries(fields.map(({ flag, text }) => [flag, text.value]))
+  const { body, flags, restarts, problem } = changeOf(fn, texts)
   const run = async () => {
-    const set = { [name.value]: value.value }
-    const config = value.value === '' ? { empty_config: [name.value] } : { config: set }
-    if (isSecret) await target.setSecrets({ set })
-    else await target.setConfig(config)
-    return `Set ${name.value}${overrider ? `, but ${overrider} overrides it` : ''}`
+    if (Object.keys(flags).length === 0) return 'Nothing was changed'
+    await request('PUT /v2/fns/:fn_id', { fn_id: fn.id, body })
+    return `Changed the limits of ${name}`
   }
-  const shown = name.value || 'NAME'
-  const command = isSecret
-    ? commands.setSecret(target.name, shown)
-    : commands.setConfig(target.name, shown, value.value)
-  const owners = { function: 'This function', app: `All functions of ${targetOf(fn, 'app').title}` }
   return (
-    <Action title={`Set a ${kind} of ${target.title}`} verb="Save" command={command} run={run}>
-      <Field label="Name" value={name} readOnly={entry !== undefined} required />
-      <Field
-        label="Value"
-        value={value}
-        rows={3}
-        isSecret={isSecret}
-        required={isSecret}
-        hint={isSecret ? 'It is encrypted, and cannot be read back.' : undefined}
-      />
-      {entry ? (
-        <p>{target.effect}</p>
-      ) : (
-        <Field label="Applies to" value={choice} options={owners} hint={target.effect} />
-      )}
-      {overrider && (
-        <Notice tone="warn">
-          {fn.function} will not get this value, since {overrider} overrides {name.value}.
-        </Notice>
-      )}
+    <Action
+      title={`Edit the limits of ${name}`}
+      verb="Save"
+      command={commands.updateFn(name, flags)}
+      invalid={problem}
+      run={run}
+    >
+      <div class="field-pairs">
+        {fields.map(({ label, unit, absent = '', scale, text }) => (
+          <Field
+            key={label}
+            label={unit ? `${label} (${unit})` : label}
+            value={text}
+            placeholder={absent}
+            inputMode={scale ? 'decimal' : 'numeric'}
+          />
+        ))}
+      </div>
+      <p>
+        {restarts && 'Running instances are replaced. '}A later deploy overwrites the limits that
+        its files or flags name.
+      </p>
     </Action>
   )
 }

@@ -4,10 +4,10 @@ import { commands, type LogFilter } from '../../lib/commands.ts'
 import { count, counted, localTime } from '../../lib/format.ts'
 import { fileLine, linesMax, readLines, sourceOf } from '../../lib/log-lines.ts'
 import type { Params } from '../../lib/route.ts'
-import { ApiError, api, missingNodesOf, send } from '../../state/api.ts'
-import { useCluster, useFnNamed } from '../../state/cluster.ts'
+import { api, missingNodesOf, send } from '../../state/api.ts'
+import { useAppNamed, useCluster, useFnNamed } from '../../state/cluster.ts'
 import { hrefWith, route, setFilter } from '../../state/location.ts'
-import { type Query, useQuery } from '../../state/query.ts'
+import type { Query } from '../../state/query.ts'
 import { Button, Copy, FnLink } from '../../ui/basics.tsx'
 import { ask } from '../../ui/dialog.tsx'
 import { Filter, Options } from '../../ui/fields.tsx'
@@ -22,17 +22,12 @@ const fileBytesMax = 256 * 2 ** 20
 /** The API's parameters for a filter. As on the command line, its narrowest name applies. */
 function useSearch({ app, fn, call, since, until, search, stream }: LogFilter): Query<Params> {
   const foundFn = useFnNamed(call ? undefined : fn)
-  const foundApp = useQuery(
-    call || fn || !app ? undefined : api('GET /v2/apps', { query: { name: app } }),
-  )
+  const foundApp = useAppNamed(call || fn ? undefined : app)
   const rest = { since, until, grep: search, ignore_case: search && 1, stream }
   if (call) return { data: { call_id: call, ...rest } }
   if (fn) return { ...foundFn, data: foundFn.data && { fn_id: foundFn.data.fn_id, ...rest } }
   if (!app) return { data: rest }
-  const [known] = foundApp.data?.items ?? []
-  if (known) return { data: { app_id: known.id, ...rest } }
-  const unknown = new ApiError(404, 'app-not-found', `There is no app named ${app}.`)
-  return { error: foundApp.data ? unknown : foundApp.error }
+  return { ...foundApp, data: foundApp.data && { app_id: foundApp.data.id, ...rest } }
 }
 
 async function download(params: Params): Promise<string> {

@@ -9,7 +9,7 @@ import { can } from '../../state/session.ts'
 import { Button, Facts, FnLink, HttpStatus, Notice, State, Time } from '../../ui/basics.tsx'
 import { openDialog } from '../../ui/dialog.tsx'
 import { Card, Empty, Loaded, View } from '../../ui/layout.tsx'
-import { BodyText, LogCard, ResponseText } from '../../ui/message.tsx'
+import { BodyText, ErrorText, LogCard, ResponseText } from '../../ui/message.tsx'
 import { type Column, Table } from '../../ui/table.tsx'
 import { CallButton, changesFor, Replay } from './actions.tsx'
 
@@ -71,6 +71,14 @@ function Summary({ call }: { call: WireCall }) {
         of={[
           ['Id', <code key="id">{call.call_id}</code>],
           ['Function', call.function ? <FnLink name={call.function} /> : call.fn_id],
+          [
+            'Key',
+            call.key && (
+              <a href={href(['queue'], { fn: call.function, key: call.key })}>
+                <code>{call.key}</code>
+              </a>
+            ),
+          ],
           ['Delivery to', call.delivery_to],
           ['Queued', time(call.created_at)],
           ['Due', time(call.not_before)],
@@ -93,7 +101,7 @@ const columns: Column<WireCall['attempts'][number]>[] = [
     cell: one => duration(Date.parse(one.ended_at) - Date.parse(one.started_at)),
   },
   { title: 'Status', cell: one => (one.status ? <HttpStatus status={one.status} /> : none) },
-  { title: 'Error', kind: 'wrap', cell: one => one.error },
+  { title: 'Error', kind: 'wrap', cell: one => <ErrorText {...one} /> },
 ]
 
 function Attempts({ attempts }: { attempts: WireCall['attempts'] }) {

@@ -4,7 +4,7 @@ import { commands } from '../../lib/commands.ts'
 import { compact, count, duration, none } from '../../lib/format.ts'
 import { href } from '../../lib/route.ts'
 import { api } from '../../state/api.ts'
-import { useFnNamed } from '../../state/cluster.ts'
+import { useCluster, useFnNamed } from '../../state/cluster.ts'
 import { hrefWith, route } from '../../state/location.ts'
 import { type Query, useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
@@ -12,8 +12,10 @@ import { Badge, State, Time } from '../../ui/basics.tsx'
 import { Chart } from '../../ui/chart.tsx'
 import { Filter } from '../../ui/fields.tsx'
 import { Card, Choice, Empty, Loaded, View } from '../../ui/layout.tsx'
+import { ErrorText } from '../../ui/message.tsx'
 import { type Column, CursorPager, currentOffset, Pager, Table } from '../../ui/table.tsx'
 import { RangeChoice, useHistory, useSeries } from '../charts.tsx'
+import { QueueFailures } from '../failures.tsx'
 import { BulkButton, changesFor, PauseButton } from './actions.tsx'
 
 const backlogsMax = 5
@@ -31,14 +33,16 @@ const states = {
 export function Queue() {
   const { fn, state, key } = route.value.params
   const queues = useQuery(api('GET /fnd/v1/queues'))
-  const top = useQuery(api('GET /fnd/v1/top', { query: { window: '1m', limit: 1000 } }))
+  const { top } = useCluster()
   const found = useFnNamed(fn)
   // A deleted function keeps its calls under its name.
   const rows = (queues.data?.items ?? []).filter(one => !fn || (one.function ?? one.fn_id) === fn)
   const ids = new Set([found.data?.fn_id ?? [], ...rows.map(one => one.fn_id)].flat())
   const fnIds = fn ? [...ids].sort().join() || undefined : ''
-  const history = useHistory(found.data?.fn_id)
+  const history = useHistory({ fnId: found.data?.fn_id })
   const ages = new Map(top.data?.items.map(one => [one.fn_id, one.queue_oldest_ms]))
+  const failed = rows.reduce((sum, one) => sum + one.failed, 0)
+  const listsFailed = failed > 0 && !key && ['all', 'failed'].includes(state ?? 'all')
   return (
     <View title="Queue" command={commands.calls({ fn, state, key })} actions={<RangeChoice />}>
       <div class="columns split reverse">
@@ -49,6 +53,7 @@ export function Queue() {
           <Loaded query={queues}>{() => <Backlogs rows={rows} ages={ages} />}</Loaded>
         </Card>
       </div>
+      {listsFailed && fnIds !== undefined && <QueueFailures fnIds={fnIds} total={failed} />}
       <Calls fnIds={{ data: fnIds, error: found.error }} />
     </View>
   )
@@ -65,7 +70,7 @@ function Depth({
   rows?: WireBacklog[] | undefined
   ages: Ages
 }) {
-  const { of, counts } = useSeries(history)
+  const { of, counts } = useSeries(history, false)
   const oldestMs = Math.max(0, ...(rows ?? []).map(one => ages.get(one.fn_id) ?? 0))
   return (
     <Chart
@@ -146,7 +151,10 @@ const columns: Column<WireCall>[] = [
   {
     title: 'Last error',
     kind: 'wrap',
-    cell: call => call.state !== 'done' && call.attempts.at(-1)?.error?.slice(0, 200),
+    cell({ state, attempts }) {
+      const { error, exception } = attempts.at(-1) ?? {}
+      return state !== 'done' && <ErrorText error={error?.slice(0, 200)} exception={exception} />
+    },
   },
   { title: 'Queued', kind: 'number', cell: call => <Time at={call.created_at} /> },
 ]

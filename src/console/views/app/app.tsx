@@ -1,0 +1,90 @@
+import type { WireApp } from '../../../wire/objects.ts'
+import { commands } from '../../lib/commands.ts'
+import { href } from '../../lib/route.ts'
+import { useAppNamed } from '../../state/cluster.ts'
+import { route } from '../../state/location.ts'
+import { can } from '../../state/session.ts'
+import { Facts, Time } from '../../ui/basics.tsx'
+import { Card, Choice, Loaded, View } from '../../ui/layout.tsx'
+import { RangeChoice, TrafficCharts } from '../charts.tsx'
+import { Environment } from '../environment.tsx'
+import { FunctionList } from '../functions.tsx'
+import { Volumes } from '../volumes.tsx'
+import { Quota } from './quota.tsx'
+import { AppRedis } from './redis.tsx'
+
+const tabs = { activity: 'Activity', storage: 'Storage', settings: 'Settings' }
+
+export function AppView({ name }: { name: string }) {
+  const links = (
+    <>
+      <a class="button" href={href(['logs'], { app: name })}>
+        Logs
+      </a>
+      {can('admin') && (
+        <a class="button" href={href(['access'], { app: name })}>
+          Audit log
+        </a>
+      )}
+    </>
+  )
+  return (
+    <View
+      title={name}
+      parent={{ title: 'Apps', href: href(['apps']) }}
+      command={commands.showApp(name)}
+      actions={links}
+    >
+      <Loaded query={useAppNamed(name)}>{app => <Tabs key={app.id} app={app} />}</Loaded>
+    </View>
+  )
+}
+
+function Tabs({ app }: { app: WireApp }) {
+  const tab = Object.keys(tabs).find(one => one === route.value.params.tab) ?? 'activity'
+  return (
+    <div class="stack">
+      <div class="tab-bar">
+        <Choice kind="tabs" label="App" param="tab" value={tab} options={tabs} />
+        {tab === 'activity' && <RangeChoice />}
+      </div>
+      {tab === 'activity' && (
+        <>
+          <TrafficCharts appId={app.id} />
+          <FunctionList app={app} />
+        </>
+      )}
+      {tab === 'storage' && (
+        <>
+          <AppRedis app={app} />
+          <Volumes app={app.name} />
+        </>
+      )}
+      {tab === 'settings' && (
+        <div class="columns split">
+          <Environment app={app} />
+          <div class="stack">
+            <Quota app={app} />
+            <Details app={app} />
+          </div>
+        </div>
+      )}
+    </div>
+  )
+}
+
+function Details({ app }: { app: WireApp }) {
+  return (
+    <Card title="Settings">
+      <Facts
+        of={[
+          ['Invoke key', app.annotations?.['fnd.io/invoke-key'] === undefined ? 'None' : 'Set'],
+          // The user and the password are left out.
+          ['Syslog', app.syslog_url?.replace(/\/\/.*@/, '//')],
+          ['Created', <Time key="created" at={app.created_at} />],
+          ['Id', <code key="id">{app.id}</code>],
+        ]}
+      />
+    </Card>
+  )
+}
