@@ -21,7 +21,7 @@ function nextBody(commands: readonly Bytes[], start: number): Buffer {
 
 async function failureOf(client: FndClient, response: Response): Promise<CliError> {
   const failure = await client.failure(response)
-  const lacksRoute = [404, 405].includes(response.status) && !/redis|app/i.test(failure.message)
+  const lacksRoute = response.status === 404 && failure.message.startsWith('Path not found')
   if (!lacksRoute) return failure
   return new CliError('failed', 'this server is too old to import or export Redis keys', {
     hint: 'upgrade fnd on all nodes',
