@@ -45,9 +45,10 @@ export function inodeOf(table: string, endpoints: SocketEndpoints): string | und
     const columns = line.trim().split(/\s+/)
     const local = socketAddress(columns[1] ?? '')
     const remote = socketAddress(columns[2] ?? '')
+    if (local === undefined || remote === undefined) continue
     const isMatch =
-      local?.port === endpoints.remotePort &&
-      remote?.port === endpoints.localPort &&
+      local.port === endpoints.remotePort &&
+      remote.port === endpoints.localPort &&
       local.address === toHexAddress(endpoints.remoteAddress) &&
       remote.address === toHexAddress(endpoints.localAddress)
     // Inode 0 means that no process has the socket open any more.

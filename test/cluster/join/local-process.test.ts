@@ -13,6 +13,15 @@ test('a connection that the kernel does not list is not trusted', async () => {
   expect(await isTrustedLocalProcess({ ...endpoints, localPort: 2 })).toBe(false)
 })
 
+test('a socket that has closed, and so has no ports, is not trusted', async () => {
+  const socket = { open: () => {}, data: () => {} }
+  using listener = Bun.listen({ hostname: '127.0.0.1', port: 0, socket })
+  const closed = await Bun.connect({ hostname: '127.0.0.1', port: listener.port, socket })
+  closed.terminate()
+  expect(closed.remotePort).toBeUndefined()
+  expect(await isTrustedLocalProcess(closed)).toBe(false)
+})
+
 test("the kernel's socket table is parsed", () => {
   const table = [
     '  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout',
