@@ -101,18 +101,25 @@ function withFollowUp(
       `the chain exceeds the limit of ${hopsMax} steps`,
     )
   }
+  // Only the function's own app may read what it printed.
+  const isOwnApp = !isUrl && resolve(row.fnId, destination.replace(/.*\//, '')) === fnId
   const headers = [
     ...headerPairs(content.head).filter(([name]) => /^content-(type|encoding)$/.test(name)),
     ['fnd-source-call-id', end.id],
     ['fnd-source-state', end.outcome],
     ['fnd-source-status', String(end.status)],
-    ['fnd-source-error', end.error.replace(/[^ -~]+/g, ' ').slice(0, 500)],
+    ['fnd-source-error', headerText(end.error)],
+    ['fnd-source-exception', isOwnApp ? headerText(end.exception ?? '') : ''],
     ...Object.entries(trace ?? {}),
   ]
   const lines = headers.map(([name, value]) => (value ? `${name}: ${value}\r\n` : '')).join('')
   const request = { ...content, head: encodeHead(lines, isUrl ? { url: destination } : { hops }) }
   const call: NewCall = { id: newId(), fnId, dueMs: 0, orderKey: '', waitingMax: 0, request }
   return { ...end, followUps: [...end.followUps, call] }
+}
+
+function headerText(text: string): string {
+  return text.replace(/[^ -~]+/g, ' ').slice(0, 500)
 }
 
 const afterBugMsMax = 3_600_000

@@ -331,6 +331,24 @@ describe('the result of a call', () => {
     ])
   })
 
+  test('names the exception to a function of its app, but not to the caller', async () => {
+    const code = { source: 'export default () => { throw new Error("no address") }' }
+    for (const [app, exception] of [
+      ['e2e', 'Error: no address'],
+      ['other', undefined],
+    ] as const) {
+      const settings = { attempts: 1, 'on-failure': 'e2e/job' }
+      const { url } = await fnd.deploy('throwing', code, { app, settings })
+      const { id } = await enqueue(url, 'input', { 'fnd-callback': observer.hook })
+      const events = await observer.waitForEvents(2, id, source)
+      const seen = events.map(({ body, headers }) => [body, headers['fnd-source-exception']])
+      expect(seen.sort()).toEqual([
+        ['', undefined],
+        ['input', exception],
+      ])
+    }
+  })
+
   test('is posted to a URL until it is delivered', async () => {
     observer.hookStatuses.push(429)
     const { id } = await enqueue(fn.url, 'result', { 'fnd-callback': observer.hook })
