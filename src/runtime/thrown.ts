@@ -14,8 +14,10 @@ function textOf(value: unknown): string {
   if (typeof value !== 'object' || value === null) return String(value)
   if (value instanceof Response) return `a Response with the status ${value.status} was thrown`
   const { name, message } = value as Partial<Error>
+  // Many subclasses set no name of their own.
+  const kind = value instanceof Error && name === 'Error' ? value.constructor.name || name : name
   if (value instanceof Error || (typeof message === 'string' && message !== ''))
-    return [name, message].filter(Boolean).join(': ')
+    return [kind, message].filter(Boolean).join(': ')
   const { inspect } = require('node:util') as typeof import('node:util')
   return inspect(value, { breakLength: Infinity, compact: true })
 }

@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { Fnd } from '../e2e/fnd.ts'
 import { enqueue, waitForResult } from '../e2e/queued.ts'
+import { until } from '../until.ts'
 import { Workspace } from './workspace.ts'
 
 const fnd = new Fnd()
@@ -39,6 +40,14 @@ describe.each([
 
   test.each(['throws', 'rejects', 'head', 'timer', 'pipeline'])('gets 502: %s', async way => {
     expect((await fetch(`${url}?${way}`)).status).toBe(502)
+  })
+
+  test("logs a stack trace without fnd's frames", async () => {
+    using work = new Workspace(fnd)
+    const name = path === 'site' ? 'site/site' : `default/${path.replace('.js', '')}`
+    const hasTrace = async () =>
+      /at (fail|<anonymous>) .*/s.exec(await work.ok(`logs ${name}`))?.[0]
+    expect(await until(hasTrace, 'the trace is logged', 20_000)).not.toMatch(/(preload|worker)\.js/)
   })
 
   test('has a response that began cut off', async () => {

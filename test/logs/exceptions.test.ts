@@ -69,6 +69,7 @@ test('any thrown value becomes one short line', () => {
     [new Error('[\n  "required"\n]'), 'Error: [ "required" ]'],
     ['x'.repeat(1e6), `${'x'.repeat(199)}…`],
     ['\x1b[2Ja\0b', 'a b'],
+    [new (class PayError extends Error {})('no'), 'PayError: no'],
     [undefined, 'undefined'],
     [{ code: 7 }, '{ code: 7 }'],
     [{ message: 'no' }, 'no'],
