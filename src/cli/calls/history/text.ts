@@ -2,6 +2,9 @@
 import { countOf } from '../../../base/format.ts'
 import type { WireFigures, WireRankedFn, WireTop } from '../../../wire/history.ts'
 import { formatTable } from '../../table.ts'
+import { plainText } from '../../terminal-text.ts'
+
+const exceptionsMax = 8
 
 export function durationText(ms: number | null): string {
   if (ms === null) return '-'
@@ -24,12 +27,11 @@ function shareText({ calls, errors }: WireFigures): string {
 }
 
 function lastErrorText(figures: WireFigures, nowMs: number): string {
-  const { last_error: error, last_error_at: at, last_exception: exception } = figures
+  const { last_error: error, last_error_at: at } = figures
   if (error === null || at === null) return ''
   const seconds = Math.max(1, Math.round((nowMs - Date.parse(at)) / 1000))
   const name = /^\d/.test(error) ? `status ${error}` : error
-  const text = `${name} ${durationText(seconds * 1000)} ago`
-  return exception === undefined ? text : `${text} (${exception})`
+  return `${name} ${durationText(seconds * 1000)} ago`
 }
 
 function problemText(fn: WireRankedFn, nowMs: number): string {
@@ -59,7 +61,15 @@ export function topText({ items, count, until }: WireTop, window: string): strin
       problemText(fn, Date.parse(until)),
     ]),
   )
-  return count > items.length ? `${table}\nand ${count - items.length} more` : table
+  const more = count > items.length ? [`and ${count - items.length} more`] : []
+  return [table, ...more, ...exceptionLines(items)].join('\n')
+}
+
+/** Those of the worst functions stand below the table, where a narrow terminal shows them. */
+export function exceptionLines(items: readonly WireRankedFn[]): string[] {
+  const thrown = items.filter(fn => fn.last_exception !== undefined).slice(0, exceptionsMax)
+  const lines = thrown.map(fn => plainText(`${fn.function}: ${fn.last_exception}`))
+  return lines.length === 0 ? [] : ['', ...lines]
 }
 
 /** The fields of `fnd fns show` for one period. */
@@ -82,5 +92,6 @@ export function summaryFields(name: string, total: WireFigures): [string, string
 
 export function lastErrorFields(total: WireFigures, nowMs: number): [string, string][] {
   const text = lastErrorText(total, nowMs)
-  return text === '' ? [] : [['last error', text]]
+  const exception = total.last_exception === undefined ? '' : ` (${total.last_exception})`
+  return text === '' ? [] : [['last error', text + exception]]
 }

@@ -6,7 +6,7 @@ import { requireApp } from '../../objects.ts'
 import { wholeNumber } from '../../options.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { plainText } from '../../terminal-text.ts'
-import { topText } from './text.ts'
+import { exceptionLines, topText } from './text.ts'
 
 interface TopOptions {
   readonly window: string
@@ -61,7 +61,8 @@ async function redraw(
     const time = new Date(top.until).toLocaleTimeString()
     const status = warning || (missing && `incomplete: no response from node ${missing}`)
     // The heading, the status, the table's heading and its last line, and the cursor's line.
-    const items = top.items.slice(0, Math.max(1, (process.stdout.rows || 24) - 5))
+    const otherLines = 5 + exceptionLines(top.items).length
+    const items = top.items.slice(0, Math.max(1, (process.stdout.rows || 24) - otherLines))
     const table = topText({ ...top, items }, window)
     const lines = plainText(`last ${window} at ${time}; Ctrl-C quits\n${status}\n${table}`)
     // Lines are cut instead of wrapped, and overwritten instead of cleared, which would flicker.
