@@ -6,7 +6,7 @@ import { until } from '../until.ts'
 test('a freeze includes orphans and children that started after the scan', async () => {
   const env = { PATH: process.env.PATH, MARK: crypto.randomUUID() }
   const script = `read _
-    (setsid sleep 60 >&- & echo $!)
+    (sleep 60 >&- & echo $!)
     MARK= sleep 60 >&- & echo $!
     exec sleep 60 >&-`
   await using shell = Bun.spawn(['sh', '-c', script], { env, stdin: 'pipe' })
