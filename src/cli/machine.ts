@@ -65,10 +65,16 @@ export function isServerCommand(name: string): boolean {
   return Object.hasOwn(serverCommands, name)
 }
 
+/** The names that other tools have for a command. */
+const synonyms = new Map([
+  ['start', ['serve']],
+  ['functions', ['fns']],
+])
+
 /** As the default command, `serve` also receives misspelled commands. */
 export function unknownCommand(program: Command, word: string): CliError {
   const names = program.commands.map(one => one.name())
-  const near = nearNames(word, names)
+  const near = synonyms.get(word) ?? nearNames(word, names)
   return new CliError('usage', `unknown command ${word}`, {
     hint: near.length > 0 ? `did you mean ${near.join(' or ')}?` : 'see: fnd --help',
   })

@@ -244,7 +244,7 @@ test('token prints only the token when the output is not a terminal', async () =
   await run(['token', '--ttl', '1h30m'])
   expect(cluster.asked).toEqual(['token 7200000', 'token 86400000', 'token 5400000'])
   expect((await run(['token', '--ttl', 'soon'])).exitCode).toBe(2)
-  expect((await run(['token', '--ttl', '60d'])).stderr).toContain('error:')
+  expect((await run(['token', '--ttl', '60d'])).stderr).toContain('between 1m and 30d')
 })
 
 test('leave waits until the node has exited', async () => {

@@ -1,4 +1,5 @@
 import { CliError } from '../../base/cli-error.ts'
+import { joinTokenTtlMsMax } from '../../config/cluster.ts'
 import { joinTokenKeyOf } from '../../model/access.ts'
 import { wholeSeconds } from '../options.ts'
 import type { CliCommand, Session } from '../session.ts'
@@ -50,6 +51,8 @@ function addListAndRevoke(command: CliCommand, listing: { readonly isDefault: bo
 }
 
 async function createJoinToken(session: Session, options: { ttl?: number }): Promise<void> {
+  if (options.ttl !== undefined && (options.ttl < 60 || options.ttl * 1000 > joinTokenTtlMsMax))
+    throw new CliError('failed', '--ttl must be between 1m and 30d')
   const body = options.ttl === undefined ? {} : { ttl_s: options.ttl }
   const created = await session.client.request('POST /fnd/v1/token', { body })
   await session.print(created, () => created.token)
