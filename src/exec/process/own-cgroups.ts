@@ -69,14 +69,38 @@ function withParents({ dir, top }: OwnGroup): string[] {
   return dirs
 }
 
+export interface MemoryLimit {
+  readonly bytes: number
+  readonly version: 1 | 2
+  /** The group that has this limit. */
+  readonly dir: string
+}
+
+export function memoryLimits(read: ReadText): MemoryLimit[] {
+  const group = ownGroup('memory', read)
+  if (group === undefined) return []
+  const { version } = group
+  // Above `memory.high` the kernel throttles a group almost to a halt.
+  const files = version === 1 ? ['memory.limit_in_bytes'] : ['memory.max', 'memory.high']
+  return withParents(group)
+    .flatMap(dir => files.map(file => ({ bytes: Number(read(join(dir, file))), version, dir })))
+    .filter(({ bytes }) => bytes > 0)
+}
+
 /** Infinity without a limit. */
 export function memoryLimitBytes(read: ReadText): number {
-  const group = ownGroup('memory', read)
-  if (group === undefined) return Number.POSITIVE_INFINITY
-  // Above `memory.high` the kernel throttles a group almost to a halt.
-  const files = group.version === 1 ? ['memory.limit_in_bytes'] : ['memory.max', 'memory.high']
-  const limits = withParents(group).flatMap(dir => files.map(file => Number(read(join(dir, file)))))
-  return Math.min(...limits.filter(bytes => bytes > 0), Number.POSITIVE_INFINITY)
+  return Math.min(...memoryLimits(read).map(({ bytes }) => bytes), Number.POSITIVE_INFINITY)
+}
+
+/** What is left under a limit. Caches that the kernel can drop count as available. */
+export function availableBytes({ bytes, version, dir }: MemoryLimit, read: ReadText): number {
+  const used = Number(read(join(dir, version === 1 ? 'memory.usage_in_bytes' : 'memory.current')))
+  const caches =
+    version === 1
+      ? /^total_(?:in)?active_file (\d+)/gm
+      : /^(?:(?:in)?active_file|slab_reclaimable) (\d+)/gm
+  const matches = read(join(dir, 'memory.stat')).matchAll(caches)
+  return bytes - used + matches.reduce((sum, [, size]) => sum + Number(size), 0)
 }
 
 export interface CpuLimit {

@@ -10,7 +10,7 @@ import { SortedSet } from '../data/sorted-set.ts'
 import { Stream } from '../data/stream.ts'
 import { decodePayload, encodePayload } from '../dump/payload.ts'
 import type { StreamValue, Value } from '../dump/value.ts'
-import { inPairs, ok } from '../reply.ts'
+import { ok } from '../reply.ts'
 import { type Command, type Family, failSyntax, integer, Options, toFloat } from './arguments.ts'
 
 function loadStream(stream: Stream): StreamValue {
@@ -66,9 +66,10 @@ function fill(db: Keyspace, head: Head, items: readonly Bytes[]): void {
   }
   const isSorted = head.type === 'zset'
   const target = isSorted ? new SortedSet(db, head) : new Dictionary(db, head)
-  const entries = head.type === 'set' ? items.map(item => [item, ''] as const) : inPairs(items)
-  for (const [name, value] of entries) {
-    target.set(name, isSorted ? sortableDouble(toFloat(value)) : value)
+  const hasValues = head.type !== 'set'
+  for (let at = 0; at < items.length; at += hasValues ? 2 : 1) {
+    const value = hasValues ? (items[at + 1] as Bytes) : ''
+    target.set(items[at] as Bytes, isSorted ? sortableDouble(toFloat(value)) : value)
   }
   target.save()
 }

@@ -44,6 +44,7 @@ export class Store {
     this.readBytes += bytes
     if (this.steps > limits.steps) this.tooMuch(`visits more than ${limits.steps} rows`)
     if (this.readBytes > limits.readBytes) this.tooMuch(`reads more than ${limits.readBytes} bytes`)
+    limits.onWork?.(steps, Math.max(0, bytes))
   }
 
   /** Bytes that were read and are not kept cost time, but no memory. */
@@ -63,6 +64,7 @@ export class Store {
     this.writtenBytes += size
     if (++this.writtenRows > writtenRows) this.tooMuch(`writes more than ${writtenRows} rows`)
     if (this.writtenBytes > writtenBytes) this.tooMuch(`writes more than ${writtenBytes} bytes`)
+    this.limits.onWork?.(1, size)
   }
 
   chargeMessage(bytes: number): void {

@@ -10,6 +10,8 @@ export interface WorkLimits {
   readonly scriptMs: number
   /** Beyond the limits the request throws `LongWork`, and is not refused. */
   readonly isTrial: boolean
+  /** Gets the work as it is counted. It may throw to end the request. */
+  readonly onWork?: (steps: number, bytes: number) => void
 }
 
 /** Discards a request's effects, so that it can run again with `longWork`. */

@@ -7,6 +7,9 @@ import { trailerLength } from './output.ts'
 /** Bounds the work, since a short payload can expand to a very large value. */
 export type Meter = Pick<Store, 'charge'>
 
+/** About the memory that a decoded item takes beside its content. */
+const itemOverhead = 64
+
 export const failFormat = (): never => fail('Bad data format')
 
 export class Input {
@@ -14,9 +17,9 @@ export class Input {
   private readonly bytes: Buffer
   private at = 0
 
-  constructor(meter: Meter, bytes: Bytes) {
+  constructor(meter: Meter, bytes: Buffer) {
     this.meter = meter
-    this.bytes = Buffer.from(bytes, 'latin1')
+    this.bytes = bytes
   }
 
   take(length: number): Buffer {
@@ -46,7 +49,7 @@ export class Input {
   }
 
   /** Expands LZF. */
-  private expand(): Bytes {
+  private expand(): Buffer {
     const [packedLength, length] = [this.length(), this.length()]
     this.meter.charge(length / 64, length)
     const output = Buffer.alloc(length)
@@ -62,19 +65,26 @@ export class Input {
           output[size] = output[size - distance] ?? 0
       }
     }
-    return size === length ? output.toString('latin1') : failFormat()
+    return size === length ? output : failFormat()
   }
 
   string(): Bytes {
+    return this.buffer().toString('latin1')
+  }
+
+  private buffer(): Buffer {
     const first = this.byte()
     if (first === 0xc3) return this.expand()
-    if (first >= 0xc0 && first < 0xc3) return this.int(1 << (first & 3))
-    return this.take(this.length(first)).toString('latin1')
+    if (first >= 0xc0 && first < 0xc3) return Buffer.from(this.int(1 << (first & 3)))
+    return this.take(this.length(first))
   }
 
   repeat<T>(count: number, read: () => T): T[] {
     const items: T[] = []
-    while (items.length < count) items.push(read())
+    while (items.length < count) {
+      this.meter.charge(1, itemOverhead)
+      items.push(read())
+    }
     return items
   }
 
@@ -94,11 +104,12 @@ export class Input {
   }
 
   listpack(): Bytes[] {
-    const input = new Input(this.meter, this.string())
+    const input = new Input(this.meter, this.buffer())
     const items: Bytes[] = []
     input.take(6)
     for (let first = input.byte(); first !== 255; first = input.byte()) {
       const start = input.at - 1
+      this.meter.charge(1, itemOverhead)
       items.push(input.listpackItem(first))
       input.take(trailerLength(input.at - start))
     }
@@ -106,7 +117,7 @@ export class Input {
   }
 
   intset(): Bytes[] {
-    const input = new Input(this.meter, this.string())
+    const input = new Input(this.meter, this.buffer())
     const width = input.take(4).readUInt32LE()
     if (![2, 4, 8].includes(width)) failFormat()
     return input.repeat(input.take(4).readUInt32LE(), () => input.int(width))

@@ -65,5 +65,5 @@ export function decodePayload(payload: Bytes, meter: Meter): Value {
   if (!isKnown || checksum(payload.slice(0, -8)) !== payload.slice(-8)) {
     fail('DUMP payload version or checksum are wrong')
   }
-  return readValue(new Input(meter, payload.slice(0, -10)))
+  return readValue(new Input(meter, Buffer.from(payload.slice(0, -10), 'latin1')))
 }

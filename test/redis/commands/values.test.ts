@@ -1,7 +1,11 @@
 /** What partial writes cost, the figures about keys, and values that are damaged. */
 import { expect, test } from 'bun:test'
+import { Store } from '../../../src/redis/data/store.ts'
+import { entryWork } from '../../../src/redis/data/work.ts'
 import { checksum } from '../../../src/redis/dump/checksum.ts'
-import { MemoryRedis } from './memory.ts'
+import { listpackBytes, littleEndian, stringBytes } from '../../../src/redis/dump/output.ts'
+import { decodePayload } from '../../../src/redis/dump/payload.ts'
+import { MemoryRedis, MemoryRows } from './memory.ts'
 
 const names = (count: number) => Array.from({ length: count }, (_, index) => `n${1e5 + index}`)
 
@@ -117,6 +121,17 @@ test('the damaged dump of a stream is refused, or gives a sound stream', () => {
       }
       expect(redis.run('xrange k - +')).toHaveLength(redis.run('xlen k') as number)
       expect(redis.run('restore k 0', redis.run('dump k') as string, 'replace')).toBe('+OK')
+    }
+  }
+})
+
+test('each item of a dump counts towards the limits, however small it is', () => {
+  const intset = stringBytes(littleEndian(2, 4) + littleEndian(1000, 4) + '\0'.repeat(2000))
+  for (const value of [`\x0b${intset}`, `\x14${listpackBytes(Array(1000).fill(0))}`]) {
+    const body = value + littleEndian(11, 2)
+    for (const limit of [{ steps: 900 }, { readBytes: 50_000 }]) {
+      const store = new Store(new MemoryRows(), { ...entryWork, ...limit })
+      expect(() => decodePayload(body + checksum(body), store)).toThrow('more than')
     }
   }
 })

@@ -32,10 +32,11 @@ export interface ExecutorOptions extends Partial<EpochStart> {
   readonly isUpgraded?: boolean
   /** Gets the effects of each entry. */
   readonly stored?: RedisMedium
+  readonly checkpoint?: () => void
 }
 
 export function openExecutor(options: ExecutorOptions = {}) {
-  const { isUpgraded = true, stored = new RedisMedium(), ...start } = options
+  const { isUpgraded = true, stored = new RedisMedium(), checkpoint, ...start } = options
   const clock = { ms: 0 }
   const faults: unknown[] = []
   const replies = new Map<number, readonly string[]>()
@@ -90,7 +91,8 @@ export function openExecutor(options: ExecutorOptions = {}) {
   /** Returns whether more work is waiting. */
   const turn = (given: Partial<TurnInput> = {}) => {
     const longResults =
-      given.longResults ?? longInputs.splice(0).map(input => runLong(input, ports, engines))
+      given.longResults ??
+      longInputs.splice(0).map(input => runLong(input, { ...ports, checkpoint }, engines))
     const flags = { isUpgraded, isPartial: false, isDiskFull: false, isWriteBehind: false }
     const output = executor.turn({
       messages,

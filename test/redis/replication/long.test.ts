@@ -1,11 +1,15 @@
 /** Long requests, with limits so low that a few dozen members take many entries. */
 import { expect, test } from 'bun:test'
 import { trialWork } from '../../../src/redis/data/work.ts'
+import { newCheckpoint } from '../../../src/redis/replication/long/checkpoint.ts'
+import { RedisMedium } from '../../sim/redis-medium.ts'
 import { type ExecutorOptions, limits, mib, openExecutor } from './executor.ts'
 
 const small = { turnBytes: 256, trialWork: { ...trialWork, steps: 20, writtenRows: 10 } }
 const members = Array.from({ length: 40 }, (_, at) => `${at} m${at}`).join(' ')
 const pop = 'ZPOPMIN z 30'
+const setPage = `SET page ${'x'.repeat(mib)}`
+const copyPages = Array.from({ length: 7 }, (_, at) => `COPY page ${at}`)
 
 function openFilled(options: ExecutorOptions = small) {
   const node = openExecutor(options)
@@ -156,10 +160,29 @@ test.each([
   ['when the disk fills', {}, true, /^-OOM .*disk is full/],
 ])('a large write is refused %s', (_, options, isDiskFull, error) => {
   const { stored, replies, send, turn, run } = openExecutor(options)
-  run('a', `SET page ${'x'.repeat(mib)}`)
+  run('a', setPage)
   const keys = [...stored.rows.keys()]
-  const id = send('a', [Array.from({ length: 7 }, (_, at) => `COPY page ${at}`)])
+  const id = send('a', [copyPages])
   turn()
   while (turn({ isDiskFull }));
   expect([replies.get(id), [...stored.rows.keys()]]).toEqual([[expect.stringMatching(error)], keys])
+})
+
+test.each([
+  ['cgroup', '1:memory:/fnd', 'limit_in_bytes', 'usage_in_bytes', 'total_active_file'],
+  ['cgroup2', '0::/fnd', 'max', 'current', 'inactive_file'],
+])('a few large rows are refused near the memory limit of a %s', (type, own, max, used, cache) => {
+  const files: Record<string, string> = {
+    '/proc/self/mountinfo': `31 22 0:28 / /groups rw - ${type} ${type} rw,memory`,
+    '/proc/self/cgroup': own,
+    [`/groups/memory.${max}`]: String(256 * mib),
+    [`/groups/memory.${used}`]: String(250 * mib),
+  }
+  const stored = new RedisMedium()
+  const checkpoint = newCheckpoint(stored, new Int32Array(1), path => files[path] ?? '')
+  const { run } = openExecutor({ stored, checkpoint })
+  run('a', setPage)
+  expect(run('a', copyPages)?.[0]).toContain('short of memory')
+  files['/groups/memory.stat'] = `shmem 0\n${cache} ${100 * mib}`
+  expect(run('a', copyPages)).toEqual([`*7\r\n${':1\r\n'.repeat(7)}`])
 })

@@ -17,13 +17,14 @@ interface Change {
 
 export interface DraftPorts {
   readonly stored: StoredRows
-  /** Is called every few thousand rows. It may throw to end the request. */
+  /** Is called every few thousand steps or few MiB. It may throw to end the request. */
   readonly checkpoint?: (() => void) | undefined
 }
 
 /** SQLite reads a whole long row to compare its key, so longer values stay out of the table. */
 const valueBytesMax = 2048
-const rowsPerCheckpoint = 4096
+const stepsPerCheckpoint = 4096
+const bytesPerStep = 1024
 /** A range steps over this many deleted rows before an index is worth its memory. */
 const unindexedDeletionsMax = 1000
 
@@ -52,7 +53,7 @@ export class Draft implements Rows, Disposable {
   readonly #table = openTable()
   readonly #ranges: MergedRanges
   readonly #longValues = new Map<Bytes, Bytes>()
-  #visits = 0
+  #steps = 0
   #deletions = 0
   #isIndexed = false
   /** Most rows are read twice in succession. */
@@ -73,7 +74,7 @@ export class Draft implements Rows, Disposable {
 
   get(key: Bytes): Bytes | undefined {
     if (key === this.#lastKey) return this.#lastValue
-    this.#countVisit()
+    this.countWork(1, 0)
     const change = this.#table.get.get(key)
     this.#lastValue =
       change === null ? this.#ports.stored.get(key) : this.#valueOf(key, change.value)
@@ -107,10 +108,18 @@ export class Draft implements Rows, Disposable {
   *changes(): Generator<readonly [Bytes, Bytes | undefined]> {
     if (this.mark === 0) return
     for (const { key, value } of this.#table.own.iterate()) {
-      this.#countVisit()
-      yield [key, this.#valueOf(key, value)]
+      const bytes = this.#valueOf(key, value)
+      this.countWork(1, bytes?.length ?? 0)
+      yield [key, bytes]
     }
   }
+
+  readonly countWork = (steps: number, bytes: number): void => {
+    this.#steps += steps + bytes / bytesPerStep
+    if (this.#steps < stepsPerCheckpoint) return
+    this.#steps = 0
+    this.#ports.checkpoint?.()
+  };
 
   [Symbol.dispose](): void {
     this.#table.db.close()
@@ -118,10 +127,6 @@ export class Draft implements Rows, Disposable {
 
   #valueOf(key: Bytes, value: Change['value']): Bytes | undefined {
     return value === 0 ? this.#longValues.get(key) : (value ?? undefined)
-  }
-
-  #countVisit(): void {
-    if (++this.#visits % rowsPerCheckpoint === 0) this.#ports.checkpoint?.()
   }
 
   #change(key: Bytes, value: Bytes | undefined, isOwn: boolean): void {

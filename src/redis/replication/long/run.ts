@@ -78,7 +78,8 @@ function computeOutput(input: LongInput, ports: LongPorts, engines: ScriptEngine
   using draft = new Draft(ports, input.effects)
   const rows = new Space(draft, space.key, space.number, space.bytes)
   Object.assign(rows.counters, space.counters)
-  const request = { appId, rows, nowMs, limits, work: longWork, mayPageStrings: true }
+  const work = { ...longWork, onWork: draft.countWork }
+  const request = { appId, rows, nowMs, limits, work, mayPageStrings: true }
   const context = new RequestContext(request, draft, ports)
   const outcome = explainFullDisk(executeWithinQuota(input, context, engines), context)
   const { publications, changedKeys, isTimeLogged } = context
