@@ -87,8 +87,8 @@ export interface Store extends AsyncDisposable {
   readonly state: LocalState
   readonly queue: Queue
   readonly redis: RedisFile
-  /** Whether the disk has free space beyond the reserve for deletions. */
-  hasRoom(): boolean
+  /** The disk's free space beyond the reserve for deletions. Below 0 it counts as full. */
+  spareBytes(): number
   readonly routes: RouteTable
   readonly versions: VersionRoutes
   readonly bundles: Bundles
@@ -180,7 +180,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
     ...views,
     queue: calls,
     redis,
-    hasRoom: () => log.hasRoom(),
+    spareBytes: () => log.spareBytes(),
     bundles,
     machine,
     checked,

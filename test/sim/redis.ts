@@ -117,7 +117,7 @@ export class SimRedis implements RedisRecords {
       trialWork: world.seed % 16 > 10 ? { ...trialWork, writtenRows: prng.below(3) } : trialWork,
       apps: () => apps,
       clusterVersion: () => pauseVersion,
-      isDiskFull: () => !log.hasRoom(),
+      spareBytes: () => (log.hasRoom() ? 2 ** 30 : -1),
       startThread: (start, events) => this.#startThread(start, events),
       whenRoom: (_appId, run) => void process.after(prng.exponential(5), run),
       onFault: cause => {

@@ -40,7 +40,7 @@ export interface EpochDeps {
   readonly turnBytes: number
   readonly trialWork: WorkLimits
   readonly apps: () => Apps
-  readonly isDiskFull: () => boolean
+  readonly spareBytes: () => number
   readonly startThread: (start: EpochStart, events: ThreadEvents) => ExecutorThread
   readonly clusterVersion: () => number
   readonly onFault: OnFault
@@ -165,7 +165,7 @@ export class Epoch {
   /** One turn runs at a time, so that what arrives meanwhile shares the next. */
   #pump(): void {
     if (!this.#isDue || this.#isBusy || this.#isCommitting || this.#isOver) return
-    const { db, apps, isDiskFull, clusterVersion } = this.#deps
+    const { db, apps, spareBytes, clusterVersion } = this.#deps
     const durable = db.durablePosition
     let messages = ''
     let count = 0
@@ -183,7 +183,7 @@ export class Epoch {
       isUpgraded: clusterVersion() >= pauseVersion,
       apps: this.#hasNewApps ? apps() : undefined,
       durableSequence: durable.epoch === this.number ? durable.sequence : -1,
-      isDiskFull: isDiskFull(),
+      spareBytes: spareBytes(),
       isWriteBehind: db.isWriteBehind,
       longResults: this.#longResults,
     })

@@ -131,16 +131,16 @@ export class Executor {
     for (const { stream, batch, block } of this.#interests.takeOverdue(endedMs, this.#long.holds)) {
       this.#answer(stream, batch, newProgress([block.timeoutReply]))
     }
-    return this.#finishTurn(input.isDiskFull, endedMs)
+    return this.#finishTurn(input.spareBytes < 0, endedMs)
   }
 
   #accept(input: TurnInput): void {
-    const { messages, apps, durableSequence, isDiskFull, isUpgraded } = input
+    const { messages, apps, durableSequence, spareBytes, isUpgraded } = input
     this.#answers.mayPause = isUpgraded
     this.#work = isUpgraded ? this.#start.trialWork : entryWork
     this.#overlay.dropDurable(durableSequence)
     // Commands then refuse what may add data, as they do for a full app.
-    this.#limits = isDiskFull ? { ...this.#start.limits, appBytes: -1 } : this.#start.limits
+    this.#limits = spareBytes < 0 ? { ...this.#start.limits, appBytes: -1 } : this.#start.limits
     if (apps !== undefined) this.#setApps(apps)
     this.#long.beginTurn(input)
     for (const reader = new Reader(messages); reader.hasMore; ) {
@@ -309,7 +309,7 @@ export class Executor {
   #attempt(appId: string, operation: string, run: (context: RequestContext) => Outcome): Attempt {
     const overlay = this.#overlay
     const rows = this.#spaces.byApp.get(appId)
-    const failure = this.#long.failures.get(appId)
+    const failure = this.#long.refusalOf(appId)
     if (rows === undefined || failure !== undefined) {
       return { outcome: { reply: failure ?? errors.disabled }, publications: [] }
     }
@@ -402,7 +402,7 @@ export class Executor {
   }
 
   #sweepApp(appId: string): boolean | undefined {
-    if (this.#long.holds(appId)) return false
+    if (this.#long.holds(appId) || this.#long.refusalOf(appId) !== undefined) return false
     let hasMore: boolean | undefined
     this.#attempt(appId, 'Redis expiry', context => {
       hasMore = sweep(context, sweepRows)

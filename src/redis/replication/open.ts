@@ -58,7 +58,7 @@ export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
     trialWork,
     apps,
     clusterVersion: () => store.state.clusterVersion(),
-    isDiskFull: () => !store.hasRoom(),
+    spareBytes: () => store.spareBytes(),
     startThread: (start, events) =>
       startThreads({ path, trust, countSubscribers, onFault, onStart }, start, events),
     whenRoom,

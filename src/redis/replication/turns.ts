@@ -31,7 +31,8 @@ export interface TurnInput {
   readonly apps: Apps | undefined
   /** The last entry of this epoch that is on disk; -1 if not even its start is. */
   readonly durableSequence: number
-  readonly isDiskFull: boolean
+  /** The disk's free space beyond its reserve. Below 0 it counts as full. */
+  readonly spareBytes: number
   /** Changes arrive faster than the file takes them. */
   readonly isWriteBehind: boolean
   readonly longResults: readonly LongResult[] | undefined

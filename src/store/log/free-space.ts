@@ -36,10 +36,15 @@ export class FreeSpace {
   }
 
   has(bytes: number, nowMs: number): boolean {
+    return this.beyond(bytes, nowMs) >= 0
+  }
+
+  /** The free space beyond `bytes`, which is negative if there is less. */
+  beyond(bytes: number, nowMs: number): number {
     const isFresh =
       nowMs - this.#readAtMs < cacheMs && this.#spentBytes < this.#freeBytesMin / spentShare
-    if (isFresh && this.#freeBytes - this.#spentBytes >= bytes) return true
-    return this.refresh(nowMs) >= bytes
+    const cached = this.#freeBytes - this.#spentBytes - bytes
+    return isFresh && cached >= 0 ? cached : this.refresh(nowMs) - bytes
   }
 
   /** Reads the filesystem's free bytes, bypassing the cache. */

@@ -188,6 +188,10 @@ export class JournaledLog implements LogStore {
     return this.#freeSpace.has(needed, this.#scheduler.monotonicMs())
   }
 
+  spareBytes(): number {
+    return this.#freeSpace.beyond(this.#freeBytesMin, this.#scheduler.monotonicMs())
+  }
+
   #hasRoomForAll(entries: readonly Entry[]): boolean {
     return (
       entries.length > 0 &&

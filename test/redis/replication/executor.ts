@@ -93,7 +93,7 @@ export function openExecutor(options: ExecutorOptions = {}) {
     const longResults =
       given.longResults ??
       longInputs.splice(0).map(input => runLong(input, { ...ports, checkpoint }, engines))
-    const flags = { isUpgraded, isPartial: false, isDiskFull: false, isWriteBehind: false }
+    const flags = { isUpgraded, isPartial: false, spareBytes: 2 ** 30, isWriteBehind: false }
     const output = executor.turn({
       messages,
       apps,

@@ -150,21 +150,22 @@ test('a committed slice that cannot be read stops only its app', () => {
 })
 
 test.each([
-  ['beside older nodes', { isUpgraded: false }, false, /^-ERR the request writes more/],
+  ['beside older nodes', { isUpgraded: false }, 99 * mib, /^-ERR the request writes more/],
   [
     'far beyond the quota',
     { limits: { ...limits, appBytes: 2 * mib } },
-    false,
+    99 * mib,
     /^-OOM .*maxmemory/,
   ],
-  ['when the disk fills', {}, true, /^-OOM .*disk is full/],
-])('a large write is refused %s', (_, options, isDiskFull, error) => {
+  ['when the disk fills', {}, -1, /^-OOM .*disk is full/],
+  ['without room to apply it', {}, 10 * mib, /^-OOM .*disk is full/],
+])('a large write is refused %s', (_, options, spareBytes, error) => {
   const { stored, replies, send, turn, run } = openExecutor(options)
   run('a', setPage)
   const keys = [...stored.rows.keys()]
   const id = send('a', [copyPages])
   turn()
-  while (turn({ isDiskFull }));
+  while (turn({ spareBytes }));
   expect([replies.get(id), [...stored.rows.keys()]]).toEqual([[expect.stringMatching(error)], keys])
 })
 
@@ -185,4 +186,17 @@ test.each([
   expect(run('a', copyPages)?.[0]).toContain('short of memory')
   files['/groups/memory.stat'] = `shmem 0\n${cache} ${100 * mib}`
   expect(run('a', copyPages)).toEqual([`*7\r\n${':1\r\n'.repeat(7)}`])
+})
+
+test('on a full disk a large committed change waits, and a small one completes', () => {
+  const first = openExecutor()
+  first.run('a', setPage)
+  first.run('b', `ZADD z ${members}`)
+  for (const id = first.send('a', [copyPages]); !first.replies.has(id); ) first.turn()
+  const { replies, send, turn, run } = openExecutor({ ...small, stored: first.stored })
+  send('b', [pop])
+  const [own, other] = [send('a', ['DBSIZE']), send('b', ['ZCARD z'])]
+  while (turn({ spareBytes: -1 }));
+  expect(replies.get(own)?.[0]).toContain('disk is full')
+  expect([replies.get(other), run('a', 'DBSIZE')]).toEqual([[':10\r\n'], [':8\r\n']])
 })

@@ -41,25 +41,28 @@ interface Uncommitted extends LongRequest {
   /** 0 until a thread has it. */
   id: number
   output: LongOutput | undefined
-  /** How much of the effects and of the answer is in the log. */
-  stagedBytes: number
+  /** The size of the effects and the answer, or 0 if there are no effects. */
+  loggedBytes: number
+  /** How much of the answer is in the log. */
   answeredBytes: number
 }
 
 /** This bounds memory, and one app cannot keep another's long request waiting. */
 const concurrentMax = 2
 const writeBehindCheckMs = 2
+/** Deletions may use the disk's reserve, which is too small for a larger change. */
+const reserveBytesMax = entryWork.writtenBytes
 
 export class LongRequests {
   /** While the file is behind, more slices would stall the log for everyone. */
   #isWriteBehind = false
-  #isDiskFull = false
+  #spareBytes = 0
   readonly #deps: LongRequestsDeps
   /** By app, as are the next two. */
   readonly #uncommitted = new Map<string, Uncommitted>()
   readonly #committed = new Map<string, StagedChange>()
   /** The reply to every command of an app whose committed change cannot be read. */
-  readonly failures = new Map<string, Bytes>()
+  readonly #failures = new Map<string, Bytes>()
   /** The number of requests in threads, including cancelled ones. */
   #running = 0
   #lastId = 0
@@ -77,7 +80,18 @@ export class LongRequests {
   }
 
   readonly holds = (appId: string): boolean =>
-    !this.#isIdle && (this.#uncommitted.has(appId) || this.#committed.has(appId))
+    !this.#isIdle &&
+    (this.#uncommitted.has(appId) || this.#committed.has(appId)) &&
+    !this.#lacksRoom(appId)
+
+  /** The reply to every command of an app whose committed change cannot go on. */
+  refusalOf(appId: string): Bytes | undefined {
+    return this.#lacksRoom(appId) ? errors.diskFull : this.#failures.get(appId)
+  }
+
+  #lacksRoom(appId: string): boolean {
+    return this.#spareBytes < 0 && (this.#committed.get(appId)?.bytes ?? 0) > reserveBytesMax
+  }
 
   hasStep(appId: string): boolean {
     if (this.#isWriteBehind) return false
@@ -97,7 +111,7 @@ export class LongRequests {
   add(long: LongRequest, { appId, rows: space, nowMs }: RequestContext): void {
     if ('transaction' in long.request) this.#deps.interests.unwatch(long.stream, long.batch.session)
     const change = new StagedChange(this.#deps.overlay, space.prefix)
-    const progress = { id: 0, output: undefined, stagedBytes: 0, answeredBytes: 0 }
+    const progress = { id: 0, output: undefined, loggedBytes: 0, answeredBytes: 0 }
     this.#uncommitted.set(appId, { ...long, nowMs, space, change, ...progress })
   }
 
@@ -110,9 +124,9 @@ export class LongRequests {
     return waiting.slice(0, free).map(one => this.#start(one, limits))
   }
 
-  beginTurn({ longResults, isWriteBehind, isDiskFull }: TurnInput): void {
+  beginTurn({ longResults, isWriteBehind, spareBytes }: TurnInput): void {
     this.#isWriteBehind = isWriteBehind
-    this.#isDiskFull = isDiskFull
+    this.#spareBytes = spareBytes
     if (longResults !== undefined) for (const result of longResults) this.#receive(result)
     if (this.#isIdle) return
     for (const appId of [...this.#uncommitted.keys(), ...this.#committed.keys()]) {
@@ -144,7 +158,7 @@ export class LongRequests {
   /** The app's space was abandoned, and its slices with it. The request runs on the next one. */
   abandon(appId: string): void {
     const one = this.#uncommitted.get(appId)
-    for (const byApp of [this.#uncommitted, this.#committed, this.failures]) byApp.delete(appId)
+    for (const byApp of [this.#uncommitted, this.#committed, this.#failures]) byApp.delete(appId)
     const queue = this.#deps.queues.activate(appId)
     if (one !== undefined) queue.add(one.stream, { ...one.batch, requests: [one.request] })
   }
@@ -178,20 +192,22 @@ export class LongRequests {
       this.#deps.onFault(cause, 'Redis command', one.batch.appId)
       this.#refuse(one, errors.internal)
     } else if ('refusal' in result) this.#refuse(one, result.refusal)
-    else one.output = result
+    else {
+      one.output = result
+      one.loggedBytes = loggedBytesOf(result)
+    }
   }
 
   #stage(one: Uncommitted, output: LongOutput): void {
     const { answers, spaces, sliceBytes } = this.#deps
     const { stream, batch, change } = one
-    // Deletions may use the disk's reserve, which is too small for many slices.
-    if (this.#isDiskFull && one.stagedBytes + one.answeredBytes > entryWork.writtenBytes) {
+    // After the commit, the change is written to the log and the file once more.
+    if (one.loggedBytes > reserveBytesMax && this.#spareBytes < 2 * one.loggedBytes) {
       return this.#refuse(one, errors.diskFull)
     }
     const slice = output.slices[change.count]
     if (slice !== undefined) {
       spaces.keep(one.space)
-      one.stagedBytes += slice.byteLength
       return change.add(textOf(slice))
     }
     if (output.block !== undefined) {
@@ -255,9 +271,14 @@ export class LongRequests {
       run()
     } catch (cause) {
       this.#committed.delete(appId)
-      this.failures.set(appId, replyToFailure(cause, this.#deps.onFault, 'Redis command', appId))
+      this.#failures.set(appId, replyToFailure(cause, this.#deps.onFault, 'Redis command', appId))
     }
   }
+}
+
+function loggedBytesOf({ slices, answer }: LongOutput): number {
+  if (slices.length === 0) return 0
+  return slices.reduce((sum, slice) => sum + slice.byteLength, answer.byteLength)
 }
 
 function textOf(buffer: ArrayBuffer): Bytes {

@@ -8,8 +8,9 @@ import { uint32 } from '../../data/encoding.ts'
 import type { Rows } from '../../types.ts'
 
 export class StagedChange {
-  /** The number of slices that were added. */
+  /** The number of slices that were added, and their size. */
   count = 0
+  bytes = 0
   isCommitted = false
   #applied = 0
   readonly #rows: Rows
@@ -23,14 +24,16 @@ export class StagedChange {
 
   /** Reads what an earlier epoch has left. */
   load(): void {
-    const reader = new Reader(this.#rows.get(this.#key) ?? '\0\0\0')
+    const reader = new Reader(this.#rows.get(this.#key) ?? '\0\0\0\0')
     this.count = reader.uint()
     this.isCommitted = reader.uint() === 1
     this.#applied = reader.uint()
+    this.bytes = reader.uint()
   }
 
   add(slice: Bytes): void {
     this.#rows.put(this.#key + uint32(this.count++), slice)
+    this.bytes += slice.length
     this.#save()
   }
 
@@ -60,7 +63,7 @@ export class StagedChange {
   }
 
   #save(): void {
-    const header = [this.count, Number(this.isCommitted), this.#applied]
+    const header = [this.count, Number(this.isCommitted), this.#applied, this.bytes]
     this.#rows.put(this.#key, header.map(uint).join(''))
   }
 }
