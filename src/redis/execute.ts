@@ -94,3 +94,8 @@ export function sweep(context: ExecutionContext, limit: number): boolean {
   // More at once could exceed what one request may write.
   return withKeyspace(context, db => db.sweep(Math.min(limit, 2000)))
 }
+
+/** Like `sweep`, but no key expires. */
+export function collectGarbage(context: ExecutionContext, limit: number): boolean {
+  return withKeyspace(context, db => db.collectGarbage(limit) <= 0)
+}

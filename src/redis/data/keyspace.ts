@@ -323,7 +323,7 @@ export class Keyspace {
   }
 
   /** Deletes up to `limit` discarded rows, and returns how much of the limit is left. */
-  private collectGarbage(limit: number): number {
+  collectGarbage(limit: number): number {
     let left = limit
     for (const [prefix] of take(this.store.range('g'), limit)) {
       if (this.store.isBusy) return 0

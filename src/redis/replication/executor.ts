@@ -7,7 +7,7 @@ import type { Bytes } from '../../store/redis/codec.ts'
 import { Reader } from '../../store/redis/codec.ts'
 import { encodeRedisEntry } from '../../store/redis/entry.ts'
 import { entryWork, LongWork } from '../data/work.ts'
-import { execute, type Outcome, sweep } from '../execute.ts'
+import { collectGarbage, execute, type Outcome, sweep } from '../execute.ts'
 import { ScriptEngines } from '../lua/engines.ts'
 import type { Args, ExecutionLimits, OnFault, Request } from '../types.ts'
 import { Answers } from './answers.ts'
@@ -108,6 +108,7 @@ export class Executor {
       answers: this.#answers,
       sliceBytes: Math.max(16, start.turnBytes >> 2),
       addWaiter: waiter => this.#addWaiter(waiter),
+      collectGarbage: appId => this.#sweepWith(collectGarbage, appId) === true,
       logTime: () => {
         this.#isTimeLogged = true
       },
@@ -403,9 +404,13 @@ export class Executor {
 
   #sweepApp(appId: string): boolean | undefined {
     if (this.#long.holds(appId) || this.#long.refusalOf(appId) !== undefined) return false
+    return this.#sweepWith(sweep, appId)
+  }
+
+  #sweepWith(remove: typeof sweep, appId: string): boolean | undefined {
     let hasMore: boolean | undefined
     this.#attempt(appId, 'Redis expiry', context => {
-      hasMore = sweep(context, sweepRows)
+      hasMore = remove(context, sweepRows)
       return { reply: '' }
     })
     return hasMore

@@ -200,3 +200,26 @@ test('on a full disk a large committed change waits, and a small one completes',
   expect(replies.get(own)?.[0]).toContain('disk is full')
   expect([replies.get(other), run('a', 'DBSIZE')]).toEqual([[':10\r\n'], [':8\r\n']])
 })
+
+test('long requests that follow each other do not fill the quota with discarded rows', () => {
+  const options = { trialWork: small.trialWork, limits: { ...limits, appBytes: 250_000 } }
+  const { replies, send, finish, run } = openExecutor(options)
+  run('a', `SADD s ${Array.from({ length: 3000 }, (_, at) => at).join(' ')}`)
+  const ids = Array.from({ length: 5 }, () => send('a', ['SUNIONSTORE copy s']))
+  finish()
+  expect(ids.map(id => replies.get(id))).toEqual(ids.map(() => [':3000\r\n']))
+})
+
+test('an app has one thread at most, also after a request was cancelled', () => {
+  const { replies, longInputs, post, send, turn, finish } = openFilled()
+  send('a', [pop], 2)
+  turn()
+  post({ type: 'end' }, 2)
+  const again = send('a', [pop])
+  turn({ longResults: [] })
+  send('b', [`ZADD z ${members}`])
+  turn({ longResults: [] })
+  expect(longInputs.map(({ appId }) => appId)).toEqual(['a', 'b'])
+  finish()
+  expect(replies.get(again)?.[0]).toContain('m29')
+})

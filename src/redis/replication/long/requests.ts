@@ -25,6 +25,8 @@ export interface LongRequestsDeps {
   readonly answers: Answers
   readonly sliceBytes: number
   readonly addWaiter: (waiter: Waiter) => void
+  /** Deletes some discarded rows, and returns whether more may be left. */
+  readonly collectGarbage: (appId: string) => boolean
   readonly logTime: () => void
   readonly onFault: OnFault
 }
@@ -38,6 +40,8 @@ interface Uncommitted extends LongRequest {
   readonly nowMs: number
   readonly space: Space
   readonly change: StagedChange
+  /** How often discarded rows may still be deleted before it runs. */
+  sweepsLeft: number
   /** 0 until a thread has it. */
   id: number
   output: LongOutput | undefined
@@ -50,6 +54,11 @@ interface Uncommitted extends LongRequest {
 /** This bounds memory, and one app cannot keep another's long request waiting. */
 const concurrentMax = 2
 const writeBehindCheckMs = 2
+/**
+ * The sweeper skips a held app, so a request first deletes discarded rows: up to twice as many as
+ * the last one wrote. That keeps pace, and does not hold the app for all of a large flush.
+ */
+const sweeps = { min: 50, perSlice: 4 }
 /** Deletions may use the disk's reserve, which is too small for a larger change. */
 const reserveBytesMax = entryWork.writtenBytes
 
@@ -58,13 +67,14 @@ export class LongRequests {
   #isWriteBehind = false
   #spareBytes = 0
   readonly #deps: LongRequestsDeps
-  /** By app, as are the next two. */
+  /** By app, as are the next three. */
   readonly #uncommitted = new Map<string, Uncommitted>()
   readonly #committed = new Map<string, StagedChange>()
   /** The reply to every command of an app whose committed change cannot be read. */
   readonly #failures = new Map<string, Bytes>()
-  /** The number of requests in threads, including cancelled ones. */
-  #running = 0
+  readonly #lastSliceCounts = new Map<string, number>()
+  /** The apps of the requests in threads, including cancelled ones, by id. */
+  readonly #running = new Map<number, string>()
   #lastId = 0
 
   constructor(deps: LongRequestsDeps) {
@@ -95,7 +105,9 @@ export class LongRequests {
 
   hasStep(appId: string): boolean {
     if (this.#isWriteBehind) return false
-    return this.#committed.has(appId) || this.#uncommitted.get(appId)?.output !== undefined
+    const one = this.#uncommitted.get(appId)
+    if (one === undefined) return this.#committed.has(appId)
+    return one.sweepsLeft > 0 || one.output !== undefined
   }
 
   /** Completes or discards what an earlier epoch has left in the app's space. */
@@ -112,15 +124,23 @@ export class LongRequests {
     if ('transaction' in long.request) this.#deps.interests.unwatch(long.stream, long.batch.session)
     const change = new StagedChange(this.#deps.overlay, space.prefix)
     const progress = { id: 0, output: undefined, loggedBytes: 0, answeredBytes: 0 }
-    this.#uncommitted.set(appId, { ...long, nowMs, space, change, ...progress })
+    const sweepsLeft = Math.max(
+      sweeps.min,
+      sweeps.perSlice * (this.#lastSliceCounts.get(appId) ?? 0),
+    )
+    this.#uncommitted.set(appId, { ...long, nowMs, space, change, sweepsLeft, ...progress })
   }
 
   /** Returns the requests that threads must run now. */
   takeInputs(limits: ExecutionLimits): LongInput[] | undefined {
     if (this.#uncommitted.size === 0) return undefined
     const all = [...this.#uncommitted.values()]
-    const free = concurrentMax - this.#running - all.filter(one => one.output !== undefined).length
-    const waiting = all.filter(one => one.id === 0)
+    const free =
+      concurrentMax - this.#running.size - all.filter(one => one.output !== undefined).length
+    const busyApps = new Set(this.#running.values())
+    const waiting = all.filter(
+      one => one.id === 0 && one.sweepsLeft === 0 && !busyApps.has(one.batch.appId),
+    )
     return waiting.slice(0, free).map(one => this.#start(one, limits))
   }
 
@@ -134,10 +154,15 @@ export class LongRequests {
     }
   }
 
-  /** Adds one slice, or one part of the answer, to the turn's entry. */
+  /** Adds one sweep, slice or part of the answer, to the turn's entry. */
   step(appId: string): void {
     const one = this.#uncommitted.get(appId)
-    if (one?.output !== undefined) return this.#stage(one, one.output)
+    if (one === undefined) this.#applyNext(appId)
+    else if (one.output !== undefined) this.#stage(one, one.output)
+    else one.sweepsLeft = this.#deps.collectGarbage(appId) ? one.sweepsLeft - 1 : 0
+  }
+
+  #applyNext(appId: string): void {
     this.#contain(appId, () => {
       if (!this.#committed.get(appId)?.applyNext()) this.#committed.delete(appId)
     })
@@ -159,6 +184,7 @@ export class LongRequests {
   abandon(appId: string): void {
     const one = this.#uncommitted.get(appId)
     for (const byApp of [this.#uncommitted, this.#committed, this.#failures]) byApp.delete(appId)
+    this.#lastSliceCounts.delete(appId)
     const queue = this.#deps.queues.activate(appId)
     if (one !== undefined) queue.add(one.stream, { ...one.batch, requests: [one.request] })
   }
@@ -167,7 +193,7 @@ export class LongRequests {
     const { overlay, sliceBytes } = this.#deps
     const { key, number, bytes, counters, prefix } = one.space
     one.id = ++this.#lastId
-    this.#running += 1
+    this.#running.set(one.id, one.batch.appId)
     return {
       id: one.id,
       appId: one.batch.appId,
@@ -184,7 +210,7 @@ export class LongRequests {
   }
 
   #receive(result: LongResult): void {
-    this.#running -= 1
+    this.#running.delete(result.id)
     const one = this.#uncommitted.values().find(({ id }) => id === result.id)
     if (one === undefined) return
     if ('fault' in result) {
@@ -236,6 +262,7 @@ export class LongRequests {
     if (output.isTimeLogged) logTime()
     if (change.count === 0) return
     change.commit()
+    this.#lastSliceCounts.set(appId, change.count)
     this.#committed.set(appId, change)
     space.bytes = output.usedBytes
     spaces.touch(space)
