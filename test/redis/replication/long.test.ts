@@ -223,3 +223,14 @@ test('an app has one thread at most, also after a request was cancelled', () => 
   finish()
   expect(replies.get(again)?.[0]).toContain('m29')
 })
+
+test('a committed slice that is missing stops its app until a flush', () => {
+  const { stored, replies, send, turn } = openFilled()
+  for (const id = send('a', [pop]); !replies.has(id); ) turn()
+  const last = [...stored.keys('\x01w', '\x01x', false)].at(-1)
+  stored.replace(new Map([...stored.rows].filter(([key]) => key !== last)))
+  const next = openExecutor({ stored })
+  expect(next.run('a', 'ZCARD z')?.[0]).toMatch(/^-ERR Stored data is damaged.*fnd redis flush/)
+  next.turn({ apps: new Map([['a', '2']]) })
+  expect(next.run('a', 'ZCARD z')).toEqual([':0\r\n'])
+})

@@ -2,10 +2,14 @@
  * A change that is too large for one entry. Its slices are first stored as rows, then one row
  * commits them, and then they are applied one by one. Any leader can continue from any entry.
  */
+import { FndError } from '../../../base/errors.ts'
 import { type Bytes, Reader, uint } from '../../../store/redis/codec.ts'
 import { forEachEffect } from '../../../store/redis/entry.ts'
 import { uint32 } from '../../data/encoding.ts'
 import type { Rows } from '../../types.ts'
+
+const lostSlice =
+  "part of a large change to this app's keys is lost; run fnd redis flush, or restore a backup"
 
 export class StagedChange {
   /** The number of slices that were added, and their size. */
@@ -46,8 +50,10 @@ export class StagedChange {
   applyNext(): boolean {
     const rows = this.#rows
     const sliceKey = this.#key + uint32(this.#applied)
+    const slice = rows.get(sliceKey)
     // A slice is missing only if a salvage has dropped it as damaged.
-    forEachEffect(rows.get(sliceKey) ?? '', (key, value) =>
+    if (slice === undefined) throw new FndError('data-damaged', { detail: lostSlice })
+    forEachEffect(slice, (key, value) =>
       value === undefined ? rows.delete(key) : rows.put(key, value),
     )
     rows.delete(sliceKey)
