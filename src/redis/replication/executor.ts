@@ -129,7 +129,7 @@ export class Executor {
     if (!input.isPartial) this.#serveApps()
     ports.onRun(0, 0)
     const endedMs = ports.monotonicMs()
-    for (const { stream, batch, block } of this.#interests.takeOverdue(endedMs, this.#long.holds)) {
+    for (const { stream, batch, block } of this.#interests.takeOverdue(endedMs)) {
       this.#answer(stream, batch, newProgress([block.timeoutReply]))
     }
     return this.#finishTurn(input.spareBytes < 0, endedMs)

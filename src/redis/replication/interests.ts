@@ -18,7 +18,7 @@ export interface Waiter {
   readonly sinceMs: number
 }
 
-const heldCheckMs = 20
+const owedCheckMs = 20
 
 /** Values by two keys. */
 class Table<Outer, Inner, Value> {
@@ -62,6 +62,8 @@ export class Interests {
   readonly #ready = new Table<string, Waiter, true>()
   /** By app: ready waiters whose node has no room for their reply. */
   readonly #parked = new Table<string, Waiter, true>()
+  /** A waiter that is ready at its deadline gets one more try, however often its keys change. */
+  readonly #lastTries = new WeakMap<Waiter, 'owed' | 'taken'>()
   readonly #onReady: (appId: string) => void
   /** No waiter's deadline is earlier. */
   nextDeadlineMs = Number.POSITIVE_INFINITY
@@ -143,7 +145,9 @@ export class Interests {
 
   takeReady(appId: string): Waiter | undefined {
     const [waiter] = this.#ready.group(appId).keys()
-    if (waiter !== undefined) this.#ready.delete(appId, waiter)
+    if (waiter === undefined) return undefined
+    this.#ready.delete(appId, waiter)
+    if (this.#lastTries.has(waiter)) this.#lastTries.set(waiter, 'taken')
     return waiter
   }
 
@@ -158,15 +162,19 @@ export class Interests {
     }
   }
 
-  /** Removes and returns the waiters whose time is up, unless they only wait for a held app. */
-  takeOverdue(nowMs: number, isHeld: (appId: string) => boolean): Waiter[] {
+  /** Removes and returns the waiters whose time is up, unless they are owed a last try. */
+  takeOverdue(nowMs: number): Waiter[] {
     const overdue: Waiter[] = []
     if (nowMs < this.nextDeadlineMs) return overdue
     this.nextDeadlineMs = Number.POSITIVE_INFINITY
     for (const [waiter, deadlineMs] of this.#deadlines) {
       const { appId } = waiter.batch
-      const isOwed = isHeld(appId) && this.#ready.get(appId, waiter)
-      const dueMs = isOwed ? nowMs + heldCheckMs : deadlineMs
+      const isOwed =
+        deadlineMs <= nowMs &&
+        this.#ready.get(appId, waiter) &&
+        this.#lastTries.get(waiter) !== 'taken'
+      if (isOwed) this.#lastTries.set(waiter, 'owed')
+      const dueMs = isOwed ? nowMs + owedCheckMs : deadlineMs
       if (dueMs <= nowMs) overdue.push(waiter)
       else this.nextDeadlineMs = Math.min(this.nextDeadlineMs, dueMs)
     }

@@ -234,3 +234,21 @@ test('a committed slice that is missing stops its app until a flush', () => {
   next.turn({ apps: new Map([['a', '2']]) })
   expect(next.run('a', 'ZCARD z')).toEqual([':0\r\n'])
 })
+
+test('a waiter gets what was committed before its deadline', () => {
+  const { clock, replies, send, turn } = openFilled({ ...small, turnBytes: 1 })
+  const waiter = send('a', ['BZPOPMIN copy 1'])
+  for (const id = send('a', ['COPY z copy']); !replies.has(id); ) turn()
+  while (turn()) clock.ms += 1000
+  expect(replies.get(waiter)?.[0]).toContain('m0')
+})
+
+test('a waiter times out although its key changes in every turn', () => {
+  const { clock, replies, send, turn } = openExecutor({ turnBytes: 1 })
+  const waiter = send('a', ['BLPOP list 1'])
+  for (; clock.ms < 4000; clock.ms += 1000) {
+    send('a', [['RPUSH list job', 'LPOP list']])
+    turn()
+  }
+  expect(replies.get(waiter)).toEqual(['*-1\r\n'])
+})
