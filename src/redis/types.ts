@@ -43,6 +43,8 @@ export interface ExecutionLimits {
 
 /** What `INFO` reports of an app. They are in the leader's memory, and start again with it. */
 export interface KeyCounters {
+  /** Differs each time that they start again. */
+  id: string
   hits: number
   misses: number
   expired: number

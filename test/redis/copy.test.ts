@@ -1,11 +1,14 @@
 /** What a copy of keys does when its source changes, its target is full, or it is stopped. */
 import { expect, test } from 'bun:test'
-import { parseRedisUrl } from '../../src/cli/apps/redis-copy/connection.ts'
+import { parseRedisUrl, RedisConnection } from '../../src/cli/apps/redis-copy/connection.ts'
 import { Copier, type CopyOptions } from '../../src/cli/apps/redis-copy/copier.ts'
+import { exportKeys } from '../../src/cli/apps/redis-copy/export.ts'
 import { ReplyReader, type Send, tooLarge } from '../../src/cli/apps/redis-copy/resp.ts'
 import { Source } from '../../src/cli/apps/redis-copy/source.ts'
+import type { Session } from '../../src/cli/session.ts'
 import type { Args } from '../../src/redis/types.ts'
 import { MemoryRedis } from './commands/memory.ts'
+import { openExecutor } from './replication/executor.ts'
 
 function sendTo(redis: MemoryRedis, before?: (command: Args) => void): Send {
   return async commands => {
@@ -114,4 +117,42 @@ test('the URL of a source', () => {
   for (const text of ['dump.rdb', 'http://host', 'redis://host/x', 'redis://host?db=1']) {
     expect(() => parseRedisUrl(text)).toThrow('not the URL')
   }
+})
+
+test('an app does not count as unchanged after a flush or a change of leader', async () => {
+  let node = openExecutor()
+  const send: Send = async commands => {
+    const reader = new ReplyReader()
+    const replies = node.run('a', ...commands.map(command => command.join(' '))) ?? []
+    reader.feed(Buffer.from(replies.join('')))
+    return reader.replies
+  }
+  const source = await Source.ofApp(send, '*')
+  expect(await source.hasChanged()).toBe(false)
+  node.turn({ apps: new Map([['a', '2']]) })
+  expect(await source.hasChanged()).toBeUndefined()
+  node = openExecutor({ epoch: 2 })
+  expect(await source.hasChanged()).toBeUndefined()
+})
+
+test('an export refuses a URL, and does not repeat it', async () => {
+  const exported = exportKeys({} as Session, 'shop', 'redis://:secret@host', {})
+  await expect(exported).rejects.toThrow(/^the destination must be a file, not a URL$/)
+})
+
+test.each([
+  ["ERR unknown command 'AUTH', with args beginning with: 'secr'", "ERR unknown command 'AUTH'"],
+  ['ERR cannot run AUTH secret', 'ERR cannot run AUTH ***'],
+])('the password is removed from %s', async (reply, shown) => {
+  using server = Bun.listen({
+    hostname: '127.0.0.1',
+    port: 0,
+    socket: { data: socket => void socket.write(`-${reply}\r\n-NOAUTH\r\n`) },
+  })
+  const url = parseRedisUrl(`redis://:secret@127.0.0.1:${server.port}`)
+  using connection = new RedisConnection(url, { ca: [], rejectUnauthorized: true })
+  await expect(connection.logIn()).rejects.toHaveProperty(
+    'message',
+    `the source refused access: ${shown}`,
+  )
 })

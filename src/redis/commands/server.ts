@@ -24,9 +24,9 @@ export const serverCommands: Family = {
   flushall: flush,
   /** The leader's part of `INFO`. */
   info(db, words) {
-    const { hits, misses, expired, writes } = db.context.counters
+    const { id, hits, misses, expired, writes } = db.context.counters
     const sections = {
-      Persistence: { rdb_changes_since_last_save: writes },
+      Persistence: { rdb_changes_since_last_save: writes, fnd_counters_id: id },
       Stats: { expired_keys: expired, keyspace_hits: hits, keyspace_misses: misses },
       Keyspace: keyspaceFields(db),
     }

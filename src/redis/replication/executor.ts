@@ -99,7 +99,7 @@ export class Executor {
     this.#start = start
     this.#ports = ports
     this.#overlay = new Overlay(ports.stored, effects)
-    this.#spaces = new Spaces(this.#overlay)
+    this.#spaces = new Spaces(this.#overlay, start.epoch)
     this.#long = new LongRequests({
       overlay: this.#overlay,
       spaces: this.#spaces,

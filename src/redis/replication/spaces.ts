@@ -35,7 +35,7 @@ export function keyIn(spaceRow: Bytes, key: Bytes): Bytes {
 export class Space implements Rows {
   readonly key: Bytes
   readonly number: number
-  readonly counters: KeyCounters = { hits: 0, misses: 0, expired: 0, writes: 0 }
+  readonly counters: KeyCounters = { id: '', hits: 0, misses: 0, expired: 0, writes: 0 }
   /** The size of the keys and values of all rows. */
   bytes: number
   /** The size that the space's row has; undefined if there is no such row yet. */
@@ -99,9 +99,11 @@ export class Spaces {
   #byApp = new Map<string, Space>()
   #abandoned: Space[] = []
   readonly #resized = new Set<Space>()
+  readonly #epoch: number
   #lastNumber = 0
 
-  constructor(rows: Rows) {
+  constructor(rows: Rows, epoch: number) {
+    this.#epoch = epoch
     this.#rows = rows
     for (const [key, row] of rows.range(spaceKeys.start, spaceKeys.end)) {
       const reader = new Reader(row)
@@ -124,6 +126,7 @@ export class Spaces {
       const key = spaceKey(appId, generation)
       const space = this.#all.get(key) ?? new Space(this.#rows, key, ++this.#lastNumber, undefined)
       this.#all.set(key, space)
+      space.counters.id = `${this.#epoch}-${generation}`
       this.#byApp.set(appId, space)
     }
     const current = new Set(this.#byApp.values())

@@ -93,7 +93,7 @@ export class MemoryRedis implements ExecutionContext {
   readonly appId = 'app'
   readonly rows = new MemoryRows()
   readonly limits: ExecutionLimits
-  readonly counters = { hits: 0, misses: 0, expired: 0, writes: 0 }
+  readonly counters = { id: '', hits: 0, misses: 0, expired: 0, writes: 0 }
   mayPageStrings = true
   readonly work = entryWork
   nowMs = 1_700_000_000_000

@@ -46,6 +46,12 @@ export function parseRedisUrl(text: string): RedisUrl {
   }
 }
 
+/** A Redis without `AUTH` repeats the arguments, and may shorten or alter them. */
+function hidePassword(message: string, password: Bytes): string {
+  const text = message.replace(/,? with args beginning with.*/s, '')
+  return password === '' ? text : text.replaceAll(password, '***')
+}
+
 export class RedisConnection implements Disposable {
   readonly #url: RedisUrl
   readonly #socket: Socket
@@ -76,7 +82,8 @@ export class RedisConnection implements Disposable {
     ])
     const refusal = replies.find(reply => reply instanceof ErrorReply)
     if (refusal === undefined) return
-    throw new CliError('failed', `the source refused access: ${refusal.message}`, {
+    const reason = hidePassword(refusal.message, password)
+    throw new CliError('failed', `the source refused access: ${reason}`, {
       hint: 'check the user, password and database in redis://user:password@host:6379/0',
     })
   }

@@ -32,6 +32,12 @@ function checkDestination({ terminal }: Session, path: string, { force }: Export
     if (!terminal.isOutTty) return
     throw new CliError('usage', 'the export is binary', { hint: 'name a file, or use a pipe' })
   }
+  // A URL may hold a password, which the errors about files would repeat.
+  if (path.includes('://')) {
+    throw new CliError('usage', 'the destination must be a file, not a URL', {
+      hint: 'to copy into a Redis, run: fnd redis export <app> - | redis-cli -u <url> --pipe',
+    })
+  }
   const found = statSync(path, { throwIfNoEntry: false })
   if (found === undefined) return
   if (!found.isFile()) throw new CliError('usage', `${path} is not a regular file`)

@@ -75,9 +75,11 @@ export class Source {
     const [before, after] = [this.info.Persistence, (await this.#readInfo()).Persistence]
     const changes = after?.rdb_changes_since_last_save
     if (before === undefined || changes === undefined) return undefined
-    // Saving resets the count.
-    if (before.rdb_last_save_time !== after?.rdb_last_save_time)
-      return Number(changes) > 0 || undefined
+    // Saving resets the count in Redis, as a new leader or `fnd redis flush` does in fnd.
+    const wasReset = ['rdb_last_save_time', 'fnd_counters_id'].some(
+      name => before[name] !== after?.[name],
+    )
+    if (wasReset) return Number(changes) > 0 || undefined
     return changes !== before.rdb_changes_since_last_save
   }
 
