@@ -7,6 +7,7 @@ export type Suite =
   | 'queue'
   | 'files'
   | 'redis'
+  | 'epoch'
   | 'control'
   | 'raft'
   | 'driver'
@@ -510,7 +511,7 @@ export const mutations: readonly Mutation[] = [
   singleEdit(
     '47',
     'a Redis read is answered without a confirmation',
-    ['redis'],
+    ['epoch'],
     `${redis}/epoch.ts`,
     'member.read(isConfirmed =>',
     ';(run => run(true))(isConfirmed =>',
@@ -518,7 +519,7 @@ export const mutations: readonly Mutation[] = [
   singleEdit(
     '48',
     'a Redis read shows uncommitted rows',
-    ['redis'],
+    ['epoch'],
     `${redis}/epoch.ts`,
     '(this.#held[0]?.sequence ?? Infinity) <= sequence',
     'this.#held.length > 0',

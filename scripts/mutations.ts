@@ -29,6 +29,7 @@ const commands: Readonly<Record<Suite, readonly string[]>> = {
   control: simulateFrom(2 ** 34 + 1),
   raft: ['test', ...raftTests.map(raftTestPath)],
   driver: ['test', raftTestPath('driver')],
+  epoch: ['test', 'test/redis/replication/epoch.test.ts'],
   store: [
     'test',
     'test/store/log',

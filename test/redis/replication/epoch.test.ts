@@ -1,0 +1,68 @@
+/** When an epoch releases the answer to a read. */
+import { expect, test } from 'bun:test'
+import { trialWork } from '../../../src/redis/data/work.ts'
+import { Epoch, type EpochDeps, type ThreadEvents } from '../../../src/redis/replication/epoch.ts'
+import { pauseVersion } from '../../../src/redis/replication/messages.ts'
+import type { RedisDb } from '../../../src/store/redis/db.ts'
+import { noBatch } from '../../../src/store/redis/entry.ts'
+import { limits } from './executor.ts'
+
+function openEpoch() {
+  const position = { index: 1, epoch: 1, leader: 1, sequence: 0, nowMs: 0, hash: 0n }
+  const reads: Parameters<EpochDeps['member']['read']>[0][] = []
+  const proposals: Parameters<EpochDeps['member']['propose']>[1][] = []
+  const sent: string[] = []
+  let thread: ThreadEvents | undefined
+  const deps: EpochDeps = {
+    member: {
+      read: done => void reads.push(done),
+      propose: (_, done) => void proposals.push(done),
+    },
+    db: { position, durablePosition: position, unwrittenEffects: () => '' } as RedisDb,
+    scheduler: { monotonicMs: () => 0, soon: run => run(), after: () => () => {} },
+    limits,
+    turnBytes: 1024,
+    trialWork,
+    apps: () => new Map(),
+    spareBytes: () => 0,
+    clusterVersion: () => pauseVersion,
+    onFault: reportError,
+    startThread: (_, events) => {
+      thread = events
+      return { post: () => {}, runLong: () => {}, stop: () => noBatch }
+    },
+  }
+  new Epoch(deps, () => {}).open(
+    { epoch: 1, stream: 1, isFence: false },
+    { send: answer => void sent.push(answer), close: () => {} },
+  )
+  const endTurn = (sequence: number, entry: string, answer: string) =>
+    thread?.output({ entry, sequence, parcels: [[1, answer]], wakeInMs: 1, longInputs: undefined })
+  const confirm = (isLeader: boolean) => reads.shift()?.(isLeader)
+  const commit = () => {
+    position.sequence += 1
+    proposals.shift()?.(undefined, { index: ++position.index, result: true })
+  }
+  return { sent, endTurn, confirm, commit }
+}
+
+test('a read is answered only after a confirmation that began after it', () => {
+  const { sent, endTurn, confirm } = openEpoch()
+  endTurn(0, '', 'first')
+  endTurn(0, '', 'second')
+  expect(sent).toEqual([])
+  confirm(true)
+  confirm(false)
+  expect(sent).toEqual(['first'])
+})
+
+test('a read is answered only once the rows that it saw are committed', () => {
+  const { sent, endTurn, confirm, commit } = openEpoch()
+  endTurn(1, 'write', 'beside the write')
+  // An epoch starts no turn during a commit, but only to save work. Safety must not depend on it.
+  endTurn(1, '', 'after the write')
+  confirm(true)
+  expect(sent).toEqual([])
+  commit()
+  expect(sent.toSorted()).toEqual(['after the write', 'beside the write'])
+})
