@@ -202,12 +202,13 @@ test('on a full disk a large committed change waits, and a small one completes',
 })
 
 test('long requests that follow each other do not fill the quota with discarded rows', () => {
-  const options = { trialWork: small.trialWork, limits: { ...limits, appBytes: 250_000 } }
-  const { replies, send, finish, run } = openExecutor(options)
-  run('a', `SADD s ${Array.from({ length: 3000 }, (_, at) => at).join(' ')}`)
+  const { stored, replies, send, finish, run } = openExecutor({ trialWork: small.trialWork })
+  run('a', `SADD s ${Array.from({ length: 1000 }, (_, at) => at).join(' ')}`)
   const ids = Array.from({ length: 5 }, () => send('a', ['SUNIONSTORE copy s']))
   finish()
-  expect(ids.map(id => replies.get(id))).toEqual(ids.map(() => [':3000\r\n']))
+  expect(ids.map(id => replies.get(id))).toEqual(ids.map(() => [':1000\r\n']))
+  // The set, its copy, and what is left of the copy before that.
+  expect(stored.rows.size).toBeLessThan(3000)
 })
 
 test('an app has one thread at most, also after a request was cancelled', () => {
