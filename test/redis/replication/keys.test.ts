@@ -40,7 +40,7 @@ async function openNode(dataDir: string, apps = new Map([['a', '1']])) {
   const faults: unknown[] = []
   const hooks = { onCount: () => {} }
   const keys = openRedisKeys({
-    store: { ...store, hasRoom: () => disk.hasRoom },
+    store: { ...store, spareBytes: () => (disk.hasRoom ? 2 ** 30 : -1) },
     peers: { channels: {} as Channels },
     whenRoom: (_appId, run) => void setImmediate(run),
     onFault: (_cause, operation, appId) => faults.push([operation, appId]),
