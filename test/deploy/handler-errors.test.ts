@@ -38,16 +38,17 @@ describe.each([
     ;({ url } = await work.json(`deploy ${path} --attempts 3 --retry-delay 20ms`))
   }, 60_000)
 
-  test.each(['throws', 'rejects', 'head', 'timer', 'pipeline'])('gets 502: %s', async way => {
-    expect((await fetch(`${url}?${way}`)).status).toBe(502)
-  })
-
-  test("logs a stack trace without fnd's frames", async () => {
+  test("logs a throw without fnd's frames", async () => {
+    await fetch(`${url}?throws`)
     using work = new Workspace(fnd)
     const name = path === 'site' ? 'site/site' : `default/${path.replace('.js', '')}`
     const hasTrace = async () =>
       /at (fail|<anonymous>) .*/s.exec(await work.ok(`logs ${name}`))?.[0]
     expect(await until(hasTrace, 'the trace is logged', 20_000)).not.toMatch(/(preload|worker)\.js/)
+  })
+
+  test.each(['throws', 'rejects', 'head', 'timer', 'pipeline'])('gets 502: %s', async way => {
+    expect((await fetch(`${url}?${way}`)).status).toBe(502)
   })
 
   test('has a response that began cut off', async () => {
