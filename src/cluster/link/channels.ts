@@ -41,7 +41,11 @@ export class Channels {
       open = sender
       this.#attach(link, nodeId, sender, back)
       // A part of a long message shows that the leader is alive, as the response to a ping does.
-      link.end.chunkRead = () => back.send('')
+      // The first chunk is the handshake, which also succeeds with a node that then refuses.
+      let chunks = 0
+      link.end.chunkRead = () => {
+        if (++chunks > 1) back.send('')
+      }
       for (const message of waiting.splice(0)) open.send(message)
     }
     const address = this.#addressOf(nodeId) ?? ''
