@@ -189,8 +189,8 @@ async function main(): Promise<Pick<Outcome, 'passed' | 'failed'>> {
     },
   })
   const files = testFiles(positionals, values.system)
-  // Most tests wait for the processes that they start.
-  const jobsDefault = values.system ? 4 : Math.min(availableParallelism() + 2, 8)
+  // Most tests wait for the processes that they start. System tests are heavier.
+  const jobsDefault = values.system ? 3 : Math.min(availableParallelism() + 2, 8)
   const usual = Number(values.jobs ?? jobsDefault)
   const jobs = { usual, max: values.jobs === undefined ? usual + 2 : usual }
   const problem =

@@ -14,10 +14,10 @@ function startLoad(cluster: LocalCluster) {
   const running = cluster.nodes.map(async (node, at) => {
     for (; !load.isOver; await Bun.sleep(25)) {
       if (load.down === at) continue
-      const status = await fetch(`${node.url}/t/shop/web/`).then(
-        async response => (await response.text()) && response.status,
-        String,
-      )
+      const status = await fetch(`${node.url}/t/shop/web/`).then(async response => {
+        const text = await response.text()
+        return response.status === 200 && text !== '' ? 200 : `${response.status} ${text}`
+      }, String)
       if (status !== 200 && load.down !== at) load.failures.push(`node ${at}: ${status}`)
       load.counts[at] = (load.counts[at] ?? 0) + 1
     }
