@@ -3,13 +3,15 @@
 import { freeBytesFor } from '../health/disk.ts'
 
 const mib = 2 ** 20
-export const ballastBytesMax = 256 * mib
 /** What a release leaves free, which is enough for queued calls. */
 const freeBytesWanted = freeBytesFor.calls + 32 * mib
+/** Lasts for two releases, with room for what the node itself writes between them. */
+export const ballastBytesMax = 2 * freeBytesWanted + 32 * mib
 
 export interface BallastFacts {
   readonly freeBytes: number
   readonly ballastBytes: number
+  readonly lacksInodes: boolean
 }
 
 export function wantedBallastBytes({ freeBytes, ballastBytes }: BallastFacts): number {
@@ -21,7 +23,8 @@ export function mustRelease({ freeBytes, ballastBytes }: BallastFacts): boolean 
   return ballastBytes > 0 && freeBytes < freeBytesFor.calls
 }
 
-/** Whether the log would be left without space if an app took all that is free. */
-export function isExhausted(facts: BallastFacts): boolean {
-  return wantedBallastBytes(facts) <= freeBytesFor.changes
+/** Why nothing may write. A writer needs a ballast that can make up for another full disk. */
+export function whyExhausted(facts: BallastFacts): string | undefined {
+  if (facts.lacksInodes) return "its node's disk has too many files"
+  return wantedBallastBytes(facts) < freeBytesWanted ? "its node's disk is full" : undefined
 }

@@ -25,6 +25,7 @@ import { spaceForVolumes } from '../store/disk/volume-space.ts'
 import type { WireVolume } from '../wire/volumes.ts'
 import { packPath, unpackInto } from './archive.ts'
 import { sourceOf } from './directories.ts'
+import type { Home } from './home.ts'
 import { hasOwnUser } from './mounts.ts'
 import { VolumeReports } from './reports.ts'
 import type { VolumeService } from './service.ts'
@@ -127,7 +128,8 @@ export class VolumeOperations {
       const home = await this.#service.homeOf(name)
       const source = sourceOf(dirs.dirOf(home.first), path)
       const all = readdirSync(join(dirs.dirOf(home.first), 'files'))
-      if (!all.includes(encodeURIComponent(path))) throw notFound(`${name} has no volume ${path}`)
+      if (!all.includes(encodeURIComponent(path)))
+        return this.#removeFiles(home, path, all.map(decodeURIComponent))
       if (all.length > 1 || users.routes.has(name)) {
         return home.exclusively('removal', async () => {
           checkUnused()
@@ -186,6 +188,22 @@ export class VolumeOperations {
       await dirs.run('mergeInto', scratch.dir, base, below)
       await dirs.run('syncFileSystem', base)
     })
+  }
+
+  /** The app stops meanwhile, so that it cannot replace a directory of the path with a link. */
+  async #removeFiles(home: Home, path: string, volumePaths: readonly string[]): Promise<void> {
+    const { dirs, space } = this.#service
+    const names = namesOf(path, volumePaths)
+    if (names.length === 1)
+      throw refusal(`name a file in ${path}, or a path as fnd volumes lists it`)
+    const files = join(dirs.dirOf(home.first), 'files')
+    const wasFound = await home.exclusively('removal', async () => {
+      const wasFound = await dirs.run('removeMatches', files, names)
+      await dirs.run('syncFileSystem', files)
+      await space.measureNow(home)
+      return wasFound
+    })
+    if (!wasFound) throw notFound(`${home.first.name} has no ${path}`)
   }
 
   /** Lets the app write to the files in `dir`, which are about to be moved into `base`. */

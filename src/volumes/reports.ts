@@ -127,10 +127,14 @@ export class VolumeReports {
         const state = whyFull
           ? `is full, and its app is stopped: ${whyFull}`
           : `holds ${sizeText(totalBytes(sizes))}, and its limit is ${sizeText(limitBytes)}`
+        const growth =
+          totalBytes(sizes) > almostFullShare * limitBytes
+            ? `run: fnd fns update ${name} --volume-size <size>`
+            : 'enlarge the disk'
         warnings.push({
           code: 'volume-full',
           message: `the volume ${name} ${state}`,
-          hint: `delete files with fnd exec ${name}, or run: fnd fns update ${name} --volume-size <size>`,
+          hint: `delete files with fnd volumes rm ${name} <path>, or ${growth}`,
         })
       }
       if (home.snapshotFailure === undefined) continue

@@ -167,9 +167,11 @@ export class VolumeService implements AsyncDisposable {
     const isOpen = () => this.admits(volume, isOneOff)
     if (isOneOff)
       await pollUntil(this.deps.cluster.clock, isOpen, { ...waitOptions, timeoutMs: 15_000 })
-    await this.space.protectLog()
     const home = this.control.homes.get(volume.name)
-    if (home === undefined || !isOpen()) throw this.refusalOf(volume)
+    if (home === undefined) throw this.refusalOf(volume)
+    await (isOneOff ? this.space.protectLogFromCommand(home) : this.space.protectLog())
+    if (home.volume === undefined) throw new FndError('volume-busy')
+    if (!isOpen()) throw this.refusalOf(volume)
     return mountOf(this.deps, spec, this.dirs.dirOf(home.first), home.gate)
   }
 
@@ -179,7 +181,7 @@ export class VolumeService implements AsyncDisposable {
     const home = await this.homeOf(volumeNameOf(route))
     const spec = specs.of(route)
     return home.release(spec.volume?.version, async () => {
-      await this.space.protectLog()
+      await this.space.protectLogFromCommand(home)
       return run(await mountOf(this.deps, spec, this.dirs.dirOf(home.first), home.gate))
     })
   }

@@ -12,9 +12,9 @@ import { ballastBytesOf, ballastPathOf, spaceForVolumes } from '../store/disk/vo
 import {
   type BallastFacts,
   ballastBytesMax,
-  isExhausted,
   mustRelease,
   wantedBallastBytes,
+  whyExhausted,
 } from './ballast.ts'
 import type { Directories } from './directories.ts'
 import type { VolumeGate } from './gate.ts'
@@ -44,6 +44,7 @@ const threadStartMs = 50
 const slackBytes = 16 * 2 ** 20
 /** Some file systems cannot allocate space without writing. */
 const allocateRetryMs = 60_000
+const namedFilesMax = 5
 const exitWait = { pollMs: 10, timeoutMs: 10_000 }
 
 export class SpaceGuard implements Disposable {
@@ -88,9 +89,31 @@ export class SpaceGuard implements Disposable {
     return usage
   }
 
-  /** Nothing may start to write before this has resolved. */
-  protectLog(): Promise<void> {
-    return this.#resizing.run()
+  /** Nothing may start to write before this has resolved. Rejects with `FndError`. */
+  async protectLog(): Promise<void> {
+    await this.#resizing.runFresh()
+    const detail = whyExhausted(this.#space())
+    if (detail !== undefined) throw new FndError('volume-full', { detail })
+  }
+
+  /** The same for a command, whose user is told how to make room without one. */
+  async protectLogFromCommand(home: Home): Promise<void> {
+    await this.#resizing.runFresh()
+    const reason = whyExhausted(this.#space())
+    if (reason === undefined) return
+    const largest = await this.#dirs
+      .run('findLargest', this.#filesOf(home), namedFilesMax)
+      .catch(ignoreOperational)
+    const files = largest?.map(({ path, bytes }) => `${path} (${sizeText(bytes)})`).join(', ')
+    const advice = `${reason}; delete files with: fnd volumes rm ${home.first.name} <path>`
+    throw new FndError('volume-full', {
+      detail: files ? `${advice}; the largest are ${files}` : advice,
+    })
+  }
+
+  async measureNow(home: Home): Promise<void> {
+    const usage = this.usageOf(home)
+    if (usage.limitBytes > 0) await this.#measure(home, usage)
   }
 
   [Symbol.dispose](): void {
@@ -100,11 +123,16 @@ export class SpaceGuard implements Disposable {
   #check(): void {
     const space = this.#space()
     const { freeBytes, spareBytes } = space
-    if (spareBytes < 0) for (const gate of this.trials) gate.kill()
+    const isExhausted = whyExhausted(space) !== undefined
+    if (spareBytes < 0 || isExhausted) for (const gate of this.trials) gate.kill()
     if (mustRelease(space) || (this.#homes.size > 0 && this.#mayAllocate(space)))
-      contain({ operation: 'measuring volumes' }, () => this.protectLog())
+      contain({ operation: 'measuring volumes' }, () => this.#resizing.run())
     for (const [name, home] of this.#homes) {
       const usage = this.usageOf(home)
+      if (isExhausted && home.gate.hasWriters) {
+        home.gate.kill()
+        usage.dueMs = 0
+      }
       const { limitBytes } = this.#users.settingsOf(name)
       const mayDiffer = home.gate.wasUsed || usage.whyFull !== undefined
       const isDue = performance.now() >= usage.dueMs || freeBytes < usage.dueFreeBytes
@@ -117,6 +145,10 @@ export class SpaceGuard implements Disposable {
           usage.isMeasuring = false
         })
     }
+  }
+
+  #filesOf(home: Home): string {
+    return join(this.#dirs.dirOf(home.first), 'files')
   }
 
   #space(): BallastFacts & { readonly spareBytes: number } {
@@ -151,11 +183,9 @@ export class SpaceGuard implements Disposable {
     await pollUntil(systemClock, () => !gates.some(gate => gate.hasWriters), exitWait)
     const space = this.#space()
     if (mustRelease(space)) await truncate(ballastPathOf(this.#dataDir), wantedBallastBytes(space))
+    this.#allocateDueMs = 0
     // The app that has filled the disk must not start again.
-    for (const home of homes) {
-      const usage = this.usageOf(home)
-      if (usage.limitBytes > 0) await this.#measure(home, usage)
-    }
+    for (const home of homes) await this.measureNow(home)
   }
 
   async #measure(home: Home, usage: VolumeUsage): Promise<void> {
@@ -163,7 +193,7 @@ export class SpaceGuard implements Disposable {
     const { freeBytes } = this.#space()
     let whyFull: string | undefined
     try {
-      usage.sizes = await this.#dirs.run('measure', join(this.#dirs.dirOf(home.first), 'files'))
+      usage.sizes = await this.#dirs.run('measure', this.#filesOf(home))
     } catch (error) {
       if (!(error instanceof FndError)) throw error
       if (error.code === 'volume-full') whyFull = error.detail
@@ -176,8 +206,9 @@ export class SpaceGuard implements Disposable {
     const hasGrown = bytes > usage.allowedBytes + slackBytes
     if (bytes > limitBytes)
       whyFull = `it holds ${sizeText(bytes)}, and its limit is ${sizeText(limitBytes)}`
-    else if (isExhausted(space) || (spareBytes < 0 && (hasGrown || usage.whyFull)))
+    else if (spareBytes < 0 && (hasGrown || usage.whyFull))
       whyFull = "its node's disk is almost full"
+    whyFull = whyExhausted(space) ?? whyFull
     const mustStop = whyFull !== undefined && (usage.whyFull === undefined || hasGrown)
     const hasRoom = whyFull === undefined && spareBytes >= 0
     usage.allowedBytes = mustStop || hasRoom ? bytes : Math.min(bytes, usage.allowedBytes)

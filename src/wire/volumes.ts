@@ -51,9 +51,9 @@ export const volumeRoutes = group({ tag: 'Functions', isReplicated: true })({
   },
   'DELETE /fnd/v1/volumes/:app/:fn': {
     summary: 'Delete a volume and its snapshots',
-    description: 'It must not be mounted.',
+    description: 'It must not be mounted. Deleting only files in it restarts the function.',
     params,
-    query: t.Object({ path: optional('Delete only this directory of the volume') }),
+    query: t.Object({ path: optional('Delete only this path; its last name may contain `*`') }),
     response: noBody('Deleted'),
     errors: [404, 409],
   },

@@ -105,6 +105,7 @@ test('workers and releases share the volume, trials do not, and versions take tu
   await user.ok(`exec shop/web -- ln -s ${user.dir} data/out`)
   expect(await user.fails('volumes cp shop/web:data/out/Procfile stolen')).toContain('has no')
   expect(await user.fails('volumes cp Procfile shop/web:data/out/new')).toContain('not a directory')
+  expect(await user.fails('volumes rm shop/web data/ --yes')).toContain('name a file')
 }, 120_000)
 
 test('a full volume stops its app, and a missing one never starts empty', async () => {

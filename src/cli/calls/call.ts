@@ -177,7 +177,7 @@ function hintFor({ status, headers }: Response, callId: string | null): string {
     return 'pass a token or the invoke key of the app with: -H "Fnd-Invoke-Key: <key>"'
   if (status === 403) return 'a call needs a token with the role invoke or deploy for this app'
   if (status === 507 && retryAfter !== null)
-    return 'see fnd status; for a full volume, raise --volume-size or delete files with fnd exec'
+    return 'see fnd status; for a full volume, raise --volume-size or delete files with fnd volumes rm'
   if (retryAfter !== null) return `try again in ${retryAfter} s`
   // The function did not run, so it has no output.
   if (status === 400 || status === 413) return 'correct the request; see: fnd call --help'

@@ -1,11 +1,21 @@
 import { statfsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 
-/** `spareBytes` is what volumes and snapshots may take. The rest is for the log and deploys. */
-export function spaceForVolumes(dir: string): { freeBytes: number; spareBytes: number } {
-  const { bavail, blocks, bsize } = statfsSync(dir)
+export interface VolumeSpace {
+  readonly freeBytes: number
+  /** What volumes and snapshots may take. The rest is for the log and deploys. */
+  readonly spareBytes: number
+  readonly lacksInodes: boolean
+}
+
+export function spaceForVolumes(dir: string): VolumeSpace {
+  const { bavail, blocks, bsize, ffree, files } = statfsSync(dir)
   const reserveBytes = Math.min(2 ** 30, Math.max(2 ** 27, (blocks * bsize) / 20))
-  return { freeBytes: bavail * bsize, spareBytes: bavail * bsize - reserveBytes }
+  return {
+    freeBytes: bavail * bsize,
+    spareBytes: bavail * bsize - reserveBytes,
+    lacksInodes: ffree < Math.min(files / 4, 20_000),
+  }
 }
 
 /** A node with volumes holds space in this file, and releases it as soon as its disk is full. */

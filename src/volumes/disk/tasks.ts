@@ -4,6 +4,7 @@ import { assert, FndError } from '../../base/errors.ts'
 import { removeTree } from '../../exec/remove-tree.ts'
 import { Capture, type CaptureRequest } from './capture.ts'
 import { checkOut, sealCheckout } from './checkout.ts'
+import { findLargest, removeMatches } from './cleanup.ts'
 import { mergeInto } from './merge.ts'
 import { allocate, syncFileSystem } from './system.ts'
 import { changeOwner, findOwner, lastChangeMs, measure } from './walk.ts'
@@ -33,7 +34,9 @@ const tasks = {
   lastChangeMs,
   changeOwner,
   findOwner,
+  findLargest,
   mergeInto,
+  removeMatches,
   removeTree,
   allocate,
 }

@@ -116,11 +116,15 @@ export class Walk {
   }
 
   /** Visits everything below a directory. */
-  descend(dir: Handle, path: string, visit?: (parent: Handle, entry: Listed) => void): void {
+  descend(
+    dir: Handle,
+    path: string,
+    visit?: (parent: Handle, entry: Listed, parentPath: string) => void,
+  ): void {
     const names: string[] = []
     this.list(dir, path, entry => {
       if (entry.isDirectory) names.push(entry.name())
-      visit?.(dir, entry)
+      visit?.(dir, entry, path)
     })
     for (const name of names) {
       using child = dir.child(name)

@@ -20,7 +20,7 @@ test('no change is refused when volumes fill the disk', async () => {
   const [image, disk] = [join(fnd.dir, 'image'), join(fnd.dir, 'disk')]
   mkdirSync(disk)
   symlinkSync(disk, fnd.dataDir)
-  execFileSync('mkfs.ext4', ['-q', '-m', '0', image, '800M'])
+  execFileSync('mkfs.ext4', ['-q', '-m', '0', image, '900M'])
   execFileSync('mount', ['-o', 'loop', image, disk])
   using _ = { [Symbol.dispose]: () => void execFileSync('umount', ['--lazy', disk]) }
   await fnd.start()
@@ -43,8 +43,12 @@ test('no change is refused when volumes fill the disk', async () => {
     expect(await run(name)).toBe('507')
     await change()
   }
+  expect(await user.fails('exec first -- fallocate -l 1G data/more')).toMatch(
+    /fnd volumes rm default\/first .* the largest are data\/1 /,
+  )
+  await change()
   expect(fnd.logText()).not.toContain('changes are refused')
 
-  await user.ok('exec first -- find data/ -type f -delete')
+  await user.ok('volumes rm first data/* --yes')
   await until(async () => (await run('first')) === 'ok', 'first runs again')
 }, 120_000)

@@ -72,12 +72,12 @@ export function addVolumes(program: CliCommand): void {
     .run(copy)
   add(
     'rm',
-    'delete a volume that is no longer mounted, with its snapshots',
+    'delete files in a volume, or a volume that is no longer mounted',
     'shop/web',
     'asks first',
   )
     .alias('delete')
-    .argument('[path]', 'delete only this directory')
+    .argument('[path]', 'delete only this directory or file; its name may contain *')
     .option(...yesOption)
     .run(remove)
 }
@@ -218,7 +218,11 @@ async function remove(
 ): Promise<void> {
   const { client, terminal } = session
   const { names, volume } = await requireVolume(client, name)
-  const what = `the volume ${path ?? volume.paths.map(one => one.path).join(', ')} of ${volume.function}`
+  const paths = volume.paths.map(one => one.path)
+  const what =
+    path === undefined || paths.includes(path)
+      ? `the volume ${path ?? paths.join(', ')} of ${volume.function}`
+      : `${path} in the volume of ${volume.function}`
   if (!yes) {
     terminal.note(`This deletes ${what} permanently.`)
     await confirmLoss(terminal, 'deleting a volume', name)
