@@ -1,17 +1,23 @@
 /** Explains why a trial start failed. Pure. */
+
 import { CliError } from '../../base/cli-error.ts'
 import type { StartFailure } from '../../base/errors.ts'
 import type { Misfit } from '../../bundler/bundle.ts'
+import { missingVolumeIn } from '../../logs/exceptions/refused-write.ts'
 import { plainText } from '../terminal-text.ts'
 
 export function functionFailure(subject: string, { message }: CliError): CliError {
   const reason = /(?:check the logs|exit code \d+): ([\s\S]*)$/.exec(message)?.[1] ?? message
   // Stack traces are shown without the bundle's directory on the server.
   const trace = reason.replaceAll(/\/fn\/|\/\S*\/sha256-[0-9a-f]{64}\//g, '')
+  const dir = missingVolumeIn(message)
+  const volumeHint = dir && `to write files there and keep them, add --volume ${dir}`
   return new CliError(
     'failed',
     `${subject} does not start, and nothing was changed\n${trace.trim()}`,
-    { hint: functionHints.find(([cause]) => cause.test(message))?.[1] ?? functionHint },
+    {
+      hint: functionHints.find(([cause]) => cause.test(message))?.[1] ?? volumeHint ?? functionHint,
+    },
   )
 }
 
@@ -36,6 +42,7 @@ const functionHints = [
     /read-only file system/i,
     "a function's files are read-only: write below /tmp, keep a directory with --volume, or deploy a web service with --start",
   ],
+  [/The volume is full/, 'make room on that disk first; see fnd status'],
   [/out of memory/, 'raise its limit with --memory'],
   [
     /initialization timed out/,
@@ -111,13 +118,8 @@ function hintFor({ cause, output, exit_code }: StartFailure, { omitted }: Failed
   return 'the command must stay in the foreground and serve; for a handler, pass --mode function'
 }
 
-/** Other platforms have a writable /data or /app, which may not even exist here. */
 function writeHint(output: string): string | undefined {
-  const refusals =
-    output
-      .match(/^.*(?:EROFS|EACCES|ENOENT|read-only file|permission denied|no such file).*/gim)
-      ?.join() ?? ''
-  const dir = /(?<![\w./-])\/(?:data|app(?:\/[\w-]+(?![\w.-]))?)(?![\w.-])/.exec(refusals)?.[0]
-  if (dir === undefined && !/EROFS|read-only file/i.test(refusals)) return undefined
-  return `it can write only to its project, $HOME and $TMPDIR; add a directory with --volume ${dir ?? '<path>'}`
+  const dir = missingVolumeIn(output)
+  if (dir === undefined) return undefined
+  return `it can write only to its project, $HOME and $TMPDIR; add a directory with --volume ${dir}`
 }

@@ -12,9 +12,11 @@
  */
 
 import type { Clock } from '../../base/clock.ts'
+import { scannedLengthMax } from '../../base/exception-line.ts'
 import type { Logger } from '../../base/log.ts'
-import type { OutputSink } from '../../exec/driver.ts'
+import type { FnSpec, OutputSink } from '../../exec/driver.ts'
 import type { Exceptions } from '../exceptions/exceptions.ts'
+import { volumeHintFor } from '../exceptions/refused-write.ts'
 import type { NewLine } from './block.ts'
 import { Followers } from './follow.ts'
 import { LineSplitter } from './lines.ts'
@@ -89,6 +91,9 @@ class InstanceOutput {
   /** Has no function id while the instance's function is unknown. */
   source: LogSource
   copy: LineCopy | undefined
+  /** The paths of its volume. Undefined for an image, which may bring its own /data or /app. */
+  mounted: readonly string[] | undefined
+  hintedCallId: string | undefined
   readonly stdout: StreamState
   readonly stderr: StreamState
   /** Ids of the running calls, oldest first. */
@@ -218,8 +223,14 @@ export class CallOutput implements OutputSink {
    * Must be called before the instance starts, so that its first lines have a function. `copy`
    * also gets every line that is stored.
    */
-  open(instanceId: string, source: LogSource, copy?: LineCopy): void {
-    this.#getOrCreate(instanceId, sourceOf(source)).copy = copy
+  open(
+    instanceId: string,
+    source: LogSource & Partial<Pick<FnSpec, 'image' | 'volume'>>,
+    copy?: LineCopy,
+  ): void {
+    const instance = this.#getOrCreate(instanceId, sourceOf(source))
+    instance.copy = copy
+    if (source.image?.startsWith('bundle:')) instance.mounted = source.volume?.paths ?? []
   }
 
   /** A call begins on the instance. On the invoke path: two lookups, nothing allocated. */
@@ -353,6 +364,15 @@ export class CallOutput implements OutputSink {
     }
     state.begunIn = undefined
     this.#keep(instance, state, text)
+    if (state.stream === 'stderr') this.#hintAtVolume(instance, state, text)
+  }
+
+  #hintAtVolume(instance: InstanceOutput, state: StreamState, line: Uint8Array): void {
+    if (instance.mounted === undefined || instance.hintedCallId === state.callId) return
+    const hint = volumeHintFor(decoder.decode(line.subarray(0, scannedLengthMax)), instance.mounted)
+    if (hint === undefined) return
+    instance.hintedCallId = state.callId
+    this.#keep(instance, state, encoder.encode(hint))
   }
 
   #isFull(instance: InstanceOutput, callId: string): boolean {

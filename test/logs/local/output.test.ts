@@ -74,6 +74,22 @@ function randomFrom(start: number): () => number {
   }
 }
 
+test.each([
+  ["Error: ENOENT: no such file or directory, open '/data/x'", [], '/data'],
+  ["PermissionError: [Errno 13] Permission denied: '/app/uploads'", ['/data'], '/app/uploads'],
+  ["Error: EROFS: read-only file system, open 'x'", [], '<path>'],
+  ["Error: ENOENT: no such file or directory, open '/data/x'", ['/data'], undefined],
+  ["Error: ENOENT: no such file or directory, open '/fn/data/x'", [], undefined],
+])('after "%s" with the volumes %j, a call is told once to add %p', async (line, paths, dir) => {
+  const { output, write } = capture()
+  const volume = { name: 'shop/web', version: '1', paths }
+  output.open('i1', { ...sourceOf({ fnId: 'f1' }), image: 'bundle:1', volume })
+  output.begin('i1', 'f1', a)
+  write('i1', `${line}\n${line}\n`, 'stderr')
+  const hints = dir ? [expect.stringContaining(`--volume ${dir}`)] : []
+  expect(texts(await ofCall(output, a))).toEqual([line, ...hints, line])
+})
+
 describe('attribution of lines to calls', () => {
   test('is to the running call, else the last one; startup output has none', async () => {
     const { output, write } = capture()
