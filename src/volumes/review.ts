@@ -1,10 +1,6 @@
 /** Finds what a change does to the files of functions, before it is proposed. */
 
 import { FndError } from '../base/errors.ts'
-import * as is from '../base/shape.ts'
-import { withTimeout } from '../base/wait.ts'
-import { inBody } from '../cluster/link/formats.ts'
-import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { annotationKeyOf, functionSettings, readSettings } from '../model/function-settings.ts'
@@ -15,15 +11,8 @@ import type { Store } from '../store/replica.ts'
 import type { Command } from '../store/state/commands.ts'
 import { patchedFn } from '../store/state/kinds/fns.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import { dataFilesMethod, discardNotice, searchInTime } from './discards.ts'
 import { sizeText } from './texts.ts'
-
-const searchMsMax = 5000
-
-/** Responds with a file for each function id, which is empty if the search took too long. */
-const dataFilesMethod = new PeerMethod('service.data-files', {
-  request: inBody(is.array(is.text)),
-  response: inBody(is.record(is.text)),
-})
 
 /** The result returns notices for a change's author, and rejects with `FndError` to refuse it. */
 export function openReview(
@@ -31,10 +20,9 @@ export function openReview(
   { driver, specs }: ExecParts,
 ): (command: Command) => Promise<string[]> {
   const { store } = cluster
-  const gather = dataFilesMethod.share(cluster, async fnIds => {
-    const found = await withTimeout(cluster.clock, driver.findDataFiles(fnIds), searchMsMax)
-    return found ?? Object.fromEntries(fnIds.map(id => [id, '']))
-  })
+  const gather = dataFilesMethod.share(cluster, fnIds =>
+    searchInTime(cluster.clock, fnIds, id => driver.findDataFiles([id])),
+  )
   return async command => {
     const steps = command.type === 'batch' ? command.commands : [command]
     for (const step of steps) {
@@ -54,7 +42,7 @@ export function openReview(
     const { responses } = await gather(services.map(({ fn }) => fn.id))
     for (const route of services) {
       const paths = responses.flatMap(({ value }) => value[route.fn.id] ?? [])
-      if (paths.length > 0) notices.push(discardNotice(route, paths.find(Boolean)?.slice(0, 100)))
+      if (paths.length > 0) notices.push(discardNotice(volumeNameOf(route), paths))
     }
     return notices
   }
@@ -65,13 +53,6 @@ function stoppedBy({ routes }: Store, step: Command): FnRoute[] {
   if (step.type === 'fn.delete' || step.type === 'fn.restart')
     return [routes.fnById(step.id) ?? []].flat()
   return step.type === 'fn.deploy' && (step.percent ?? 100) < 100 ? [] : affectedBy(step, routes)
-}
-
-function discardNotice(route: FnRoute, path = ''): string {
-  const dir = /^(?:\/.*|[^~/][^/]*)(?=\/)/.exec(path)?.[0]
-  const advice = dir ? `deploy with --volume ${dir}` : 'write them to a directory of --volume'
-  const what = `the files that ${volumeNameOf(route)} has written${path && `, such as ${path}`}`
-  return `warning: this change discards ${what}; to keep such files, ${advice}`
 }
 
 /** The function that a step creates or changes, before and after it. */
