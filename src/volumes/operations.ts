@@ -197,13 +197,13 @@ export class VolumeOperations {
     if (names.length === 1)
       throw refusal(`name a file in ${path}, or a path as fnd volumes lists it`)
     const files = join(dirs.dirOf(home.first), 'files')
-    const wasFound = await home.exclusively('removal', async () => {
-      const wasFound = await dirs.run('removeMatches', files, names)
+    if (!(await dirs.run('hasMatches', files, names)))
+      throw notFound(`${home.first.name} has no ${path}`)
+    await home.exclusively('removal', async () => {
+      await dirs.run('removeMatches', files, names)
       await dirs.run('syncFileSystem', files)
       await space.measureNow(home)
-      return wasFound
     })
-    if (!wasFound) throw notFound(`${home.first.name} has no ${path}`)
   }
 
   /** Lets the app write to the files in `dir`, which are about to be moved into `base`. */

@@ -134,7 +134,7 @@ export class SpaceGuard implements Disposable {
         usage.dueMs = 0
       }
       const { limitBytes } = this.#users.settingsOf(name)
-      const mayDiffer = home.gate.wasUsed || usage.whyFull !== undefined
+      const mayDiffer = isExhausted || home.gate.wasUsed || usage.whyFull !== undefined
       const isDue = performance.now() >= usage.dueMs || freeBytes < usage.dueFreeBytes
       if (usage.isMeasuring || !home.mayWrite) continue
       if (!(mayDiffer && isDue) && limitBytes === usage.limitBytes) continue

@@ -32,6 +32,7 @@ import { unpackInto } from '../../src/volumes/archive.ts'
 import { isIdle } from '../../src/volumes/decide.ts'
 import { Capture, type Captured } from '../../src/volumes/disk/capture.ts'
 import { checkOut, sealCheckout } from '../../src/volumes/disk/checkout.ts'
+import { findLargest, removeMatches } from '../../src/volumes/disk/cleanup.ts'
 import { chunkBytes, partBytes } from '../../src/volumes/disk/format.ts'
 import { snapshotsToDrop } from '../../src/volumes/retention.ts'
 import { totalBytes } from '../../src/volumes/texts.ts'
@@ -223,4 +224,19 @@ test('open files are read until their pages are clean, and then rarely', () => {
   expect(isIdle(30_000, 60_000)).toBe(false)
   expect(isIdle(90_000, 60_000)).toBe(false)
   expect(isIdle(3_600_000, 600_000)).toBe(false)
+})
+
+test('a cleanup follows no link, and only * is a wildcard', () => {
+  const files = join(base, 'home/files')
+  const remove = (...names: string[]) => removeMatches(files, ['data', ...names])
+  for (const name of ['[a].csv', 'a.csv', '.b.csv']) writeFileSync(at(name), '')
+  writeFileSync(at('café'), randomBytes(65_536))
+  symlinkSync(base, at('out'))
+  expect(findLargest(files, 1)).toMatchObject([{ path: 'data/café' }])
+  remove('out', 'packs')
+  for (const name of ['?.csv', '!a', 'out', '[a].csv']) remove(name)
+  expect(existsSync(at('[a].csv'))).toBe(false)
+  expect([at('a.csv'), join(base, 'packs')].every(existsSync)).toBe(true)
+  remove('*.csv')
+  expect(readdirSync(at(''))).toEqual(['café'])
 })

@@ -1,4 +1,5 @@
 /** One command of `fnd exec`, from its start until its processes are gone. */
+
 import { constants } from 'node:os'
 import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
@@ -13,6 +14,7 @@ import { Stdio } from '../../exec/process/stdio.ts'
 import type { ServiceProcess } from '../../exec/service/service-process.ts'
 import { lastGraceMsMax } from '../../exec/stops.ts'
 import { fnSettings, stopTimeoutMsOf } from '../../model/settings.ts'
+import { hasVolume } from '../../model/volume-settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { ExecEvent, ExecInput, ExecRequest } from '../../wire/exec.ts'
 import type { ProcessesDeps } from '../types.ts'
@@ -127,12 +129,21 @@ export class OneOffCommand {
     // What is left in the pipes is small, and would be discarded if it waited for a slow reader.
     this.#isEnding = true
     this.#drained?.resolve()
-    if (typeof reason !== 'string') return this.#writer.write(exitEventOf(await process.exited))
+    if (typeof reason !== 'string') return this.#reportExit(await process.exited)
     this.#writer.write({ event: 'failed', message: `the command was stopped: ${reason}` })
     // An interactive shell ignores SIGTERM.
     if (hasTerminal) child.kill('SIGHUP')
     const graceMs = stopTimeoutMsOf(fnSettings(this.route.fn.annotations))
     await process.stop(Math.min(graceMs, lastGraceMsMax))
+  }
+
+  #reportExit(exit: Exit): void {
+    if (hasVolume(this.route) && exit.signal === 'SIGKILL' && !exit.outOfMemory) {
+      const note =
+        'fnd: the command was killed; check with fnd volumes whether its volume is full\n'
+      this.#writer.write({ event: 'stderr', data: Buffer.from(note).toBase64() })
+    }
+    this.#writer.write(exitEventOf(exit))
   }
 
   #check(): void {

@@ -1,6 +1,6 @@
 /** Lets an owner make room in a volume without running a command in it. */
 
-import { lstatSync, readdirSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { removeTree } from '../../exec/remove-tree.ts'
 import { Handle, Walk } from './walk.ts'
@@ -23,18 +23,25 @@ export function findLargest(files: string, count: number): SizedFile[] {
   return largest
 }
 
-/**
- * Deletes what `names` lead to below `files`, and returns whether there was any. In the last name,
- * `*` stands for any characters. Nothing else may change the directory meanwhile.
- */
-export function removeMatches(files: string, names: readonly string[]): boolean {
-  let dir = files
+/** Lists what `names` lead to below `files`. In the last name, `*` stands for any characters. */
+function findMatches(files: string, names: readonly string[]): string[] {
+  using handles = new DisposableStack()
+  let dir = handles.use(new Handle(files))
   for (const name of names.slice(0, -1)) {
-    dir = join(dir, name)
-    if (!lstatSync(dir, { throwIfNoEntry: false })?.isDirectory()) return false
+    const child = handles.use(dir.child(Buffer.from(name).toString('latin1')))
+    if (!child?.stats.isDirectory()) return []
+    dir = child
   }
   const pattern = new Bun.Glob((names.at(-1) ?? '').replace(/[\\?[\]{}!]/g, '\\$&'))
-  const matches = readdirSync(dir).filter(name => pattern.match(name))
-  for (const name of matches) removeTree(join(dir, name))
-  return matches.length > 0
+  return readdirSync(dir.pathOf('.')).filter(name => pattern.match(name))
+}
+
+export function hasMatches(files: string, names: readonly string[]): boolean {
+  return findMatches(files, names).length > 0
+}
+
+/** Nothing else may change the directory meanwhile. */
+export function removeMatches(files: string, names: readonly string[]): void {
+  const dir = join(files, ...names.slice(0, -1))
+  for (const name of findMatches(files, names)) removeTree(join(dir, name))
 }

@@ -4,7 +4,7 @@ import { assert, FndError } from '../../base/errors.ts'
 import { removeTree } from '../../exec/remove-tree.ts'
 import { Capture, type CaptureRequest } from './capture.ts'
 import { checkOut, sealCheckout } from './checkout.ts'
-import { findLargest, removeMatches } from './cleanup.ts'
+import { findLargest, hasMatches, removeMatches } from './cleanup.ts'
 import { mergeInto } from './merge.ts'
 import { allocate, syncFileSystem } from './system.ts'
 import { changeOwner, findOwner, lastChangeMs, measure } from './walk.ts'
@@ -35,6 +35,7 @@ const tasks = {
   changeOwner,
   findOwner,
   findLargest,
+  hasMatches,
   mergeInto,
   removeMatches,
   removeTree,
