@@ -78,6 +78,7 @@ export class Arrivals {
       const done = this.#inTurn(volume.id, async () => {
         if (volume.home !== cluster.nodeId) await users.prepare(name)
         await disk.stage(volume.id, snapshot)
+        if (volume.home !== cluster.nodeId) disk.checkRoom?.()
       })
       arrival.job = { root: snapshot.root, done }
     }

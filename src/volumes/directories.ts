@@ -14,6 +14,8 @@ import { fsyncDir, fsyncDirSync, makeDir } from '../base/fsync.ts'
 import type { Logger } from '../base/log.ts'
 import type { Packs } from '../cluster/files/packs.ts'
 import type { StoredSnapshot, Volume } from '../model/volume.ts'
+import { ballastBytesOf, spaceForVolumes } from '../store/disk/volume-space.ts'
+import { whyExhausted } from './ballast.ts'
 import type { Captured } from './disk/capture.ts'
 import type { CheckoutRequest } from './disk/checkout.ts'
 import { VolumeThread } from './disk/thread-client.ts'
@@ -126,6 +128,12 @@ export class Directories implements VolumeDisk, Disposable {
     const staged = this.#staged.get(id)
     this.#staged.delete(id)
     if (staged !== undefined) void this.#delete(staged.dir)
+  }
+
+  checkRoom(): void {
+    const ballastBytes = ballastBytesOf(dirname(this.root))
+    if (whyExhausted({ ...spaceForVolumes(this.root), ballastBytes }))
+      throw new FndError('disk-full')
   }
 
   scratch(): Scratch {

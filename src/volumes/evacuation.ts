@@ -39,7 +39,7 @@ export class Evacuation implements VolumesPort {
     while (this.#on(id).length > 0) {
       const stuck = this.#on(id).find(one => one.move === undefined || !canMove())
       if (stuck !== undefined && clock.monotonicMs() - startMs > stuckMs) {
-        const reason = stuck.failure ?? 'no other node can take it'
+        const reason = view.whyStuck(stuck) ?? 'no other node can take it'
         const detail = `${stuck.name} is still on ${view.nodeText(id)}, which stays drained: ${reason}`
         throw new FndError('volume-refused', { detail })
       }

@@ -196,8 +196,13 @@ export class Home {
     } catch (error) {
       if (!(error instanceof FndError) || this.volume?.move === undefined) throw error
       log.warn({ volume: name, reason: error.message }, 'a volume could not be moved')
+      const { to, restores } = this.volume.move
+      const failure =
+        restores === undefined
+          ? `the move to ${view.nodeText(to)} failed: ${error.message}`
+          : error.message
       // If the handover is still on its way, only one of the two changes takes effect.
-      await view.change(this.#current(), { do: 'open', failure: error.message })
+      await view.change(this.#current(), { do: 'open', failure })
     }
   }
 

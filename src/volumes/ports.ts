@@ -22,6 +22,8 @@ export interface VolumeDisk {
   /** Makes that copy, or else an empty directory, the one of the volume's epoch. */
   install(volume: Volume): Promise<void>
   unstage(id: string): void
+  /** Throws `FndError` if the disk is too full for any volume to be mounted. */
+  checkRoom?(): void
 }
 
 /** The functions that use volumes, by the name of the volume. */

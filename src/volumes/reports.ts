@@ -66,7 +66,7 @@ export class VolumeReports {
         node: home,
         node_name: view.node(home)?.name ?? '',
         state: states.find(([, applies]) => applies)?.[0] ?? 'ready',
-        problem: problem ?? report?.whyFull,
+        problem: problem ?? report?.whyFull ?? view.whyStuck(volume),
         bytes: totalBytes(sizes),
         bytes_max: mounted.length === 0 ? null : users.settingsOf(name).limitBytes,
         paths: Array.from(new Set([...mounted, ...Object.keys(sizes)]), path => ({
@@ -150,12 +150,13 @@ export class VolumeReports {
   #leaderWarnings(): Warning[] {
     const { view } = this.#service
     return view.all().flatMap(volume => {
-      const { name, home, failure } = volume
+      const { name, home } = volume
       const node = view.nodeText(home)
       if (view.silentMs(home) !== undefined)
         return unavailableWarning(volume, `${node} does not respond`)
       if (view.node(home)?.state === 'active') return []
-      const reason = failure ? `: ${failure}` : ''
+      const whyStuck = view.whyStuck(volume)
+      const reason = whyStuck ? `: ${whyStuck}` : ''
       return {
         code: 'volume-not-moved',
         message: `the volume ${name} is still on the drained ${node}${reason}`,

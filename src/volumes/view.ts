@@ -107,6 +107,12 @@ export class VolumeView {
       .sort((a, b) => countOn(a) - countOn(b))
   }
 
+  /** Why a volume does not leave its drained home. */
+  whyStuck({ home, failure }: Volume): string | undefined {
+    if (this.node(home)?.state === 'active') return undefined
+    return this.candidates().length === 0 ? 'no other node can take it' : failure
+  }
+
   async announceStop(): Promise<void> {
     await stoppingMethod.gather(this.#cluster.peers, undefined)
   }

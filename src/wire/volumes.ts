@@ -26,7 +26,7 @@ const volumeSchema = () =>
       node: t.Number(),
       node_name: t.String(),
       state: oneOf(['ready', 'moving', 'full', 'unavailable', 'unused']),
-      problem: optional('Why it is full or unavailable.'),
+      problem: optional('Why it is full or unavailable, or cannot leave a drained node.'),
       bytes: t.Number(),
       bytes_max: t.Nullable(t.Number()),
       paths: t.Array(t.Object({ path: t.String(), bytes: t.Number(), mounted: t.Boolean() })),

@@ -106,6 +106,7 @@ test('workers and releases share the volume, trials do not, and versions take tu
   expect(await user.fails('volumes cp shop/web:data/out/Procfile stolen')).toContain('has no')
   expect(await user.fails('volumes cp Procfile shop/web:data/out/new')).toContain('not a directory')
   expect(await user.fails('volumes rm shop/web data/ --yes')).toContain('name a file')
+  expect(await user.fails('volumes rm shop/web data/out/* --yes')).toContain('has no')
 }, 120_000)
 
 test('a full volume stops its app, and a missing one never starts empty', async () => {
@@ -160,4 +161,14 @@ test('a change names the files that it discards, and the volume that would keep 
   expect(stderr).toContain('data/own.db is deployed although git ignores it')
   expect(await user.get('/t/plain/web/')).toBe('[]')
   expect((await user.run('restart plain/web')).stderr).toMatch(/as data\/app.db;.* --volume data\n/)
+}, 120_000)
+
+test('a drained node serves a volume that cannot move, and says why it stays', async () => {
+  using user = new Workspace(fnd, { 'stuck.js': counter('data') })
+  await user.ok('deploy stuck.js --volume data --no-check')
+  expect(await user.get('/t/default/stuck')).toBe('x')
+  await fnd.api('POST', '/fnd/v1/nodes/1/drain')
+  expect(await user.ok('volumes')).toMatch(/stuck .* no other node can take it/)
+  expect(await user.get('/t/default/stuck')).toBe('xx')
+  await fnd.api('POST', '/fnd/v1/nodes/1/undrain')
 }, 120_000)

@@ -10,7 +10,7 @@ export async function waitForVolumesToLeave(
   { client, terminal }: Session,
   node: number,
 ): Promise<void> {
-  const named = new Set<string>()
+  const noted = new Set<string>()
   for (let idleMs = 0; idleMs < idleMsMax; await Bun.sleep(pollMs)) {
     const response = await client.open('GET /fnd/v1/volumes')
     // An older server has no volumes.
@@ -19,13 +19,14 @@ export async function waitForVolumesToLeave(
       ? (await response.json()).items.filter(one => one.node === node)
       : undefined
     if (left?.length === 0) return
-    for (const { function: name } of left ?? []) {
-      if (!named.has(name)) terminal.note(`waiting for the volume of ${name} to move`)
-      named.add(name)
+    for (const { function: name, problem } of left ?? []) {
+      const note = `waiting for the volume of ${name} to move${problem ? `: ${problem}` : ''}`
+      if (!noted.has(note)) terminal.note(note)
+      noted.add(note)
     }
     if (!left?.some(({ state }) => state === 'moving')) idleMs += pollMs
   }
   throw new CliError('failed', `node ${node} is drained, but its volumes have not all moved`, {
-    hint: 'fnd keeps trying, so keep the node running; fnd status shows the reason',
+    hint: `fnd keeps trying, so keep the node running and see fnd status; to give up: fnd nodes undrain ${node}`,
   })
 }
