@@ -155,6 +155,8 @@ async function runCommand(
       },
     })
     const exit = await withTimeout(systemClock, process.exited, releaseTimeoutS * 1000)
+    if (mount !== undefined && exit?.signal === 'SIGKILL' && !exit.outOfMemory)
+      return 'it was killed; check with fnd volumes whether its volume is full'
     if (exit !== undefined) return exit.code === 0 ? undefined : exitText(exit)
     await process.stop(stopTimeoutMsOf(fnSettings(route.fn.annotations)))
     return `it ran for more than ${releaseTimeoutS} s; raise --release-timeout`
