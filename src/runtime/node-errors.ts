@@ -29,10 +29,6 @@ export function rethrowHandlerErrors(cut: typeof cutDestroyedResponses): void {
       } catch (error) {
         const response = args[1]
         if (response instanceof http.ServerResponse && !response.writableEnded) response.destroy()
-        if (error instanceof Error && typeof error.stack === 'string') {
-          const ownFrame = /\n +at [^\n]*\/commands\/preload\.js:[^\n]*/g
-          Reflect.set(error, 'stack', error.stack.replace(ownFrame, ''))
-        }
         throw error
       }
     }

@@ -6,7 +6,7 @@
 
 import type { AsyncLocalStorage } from 'node:async_hooks'
 import { closeSync, openSync, writeSync } from 'node:fs'
-import { withoutFramesOf } from './thrown.ts'
+import { nameDefaultFrames, withoutFramesOf } from './thrown.ts'
 
 const partBytesMax = 64 * 1024
 
@@ -22,7 +22,7 @@ export class CallOutput {
 
   write(fd: 1 | 2, given: string): void {
     // The runtime is bundled into one file.
-    const text = withoutFramesOf(import.meta.path, given)
+    const text = nameDefaultFrames(withoutFramesOf(import.meta.path, given))
     const callId = this.#calls.getStore() ?? ''
     const key = `${fd}${callId}`
     const waiting = parts.get(key)

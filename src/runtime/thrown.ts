@@ -28,9 +28,17 @@ function textOf(value: unknown): string {
  */
 export function withoutFramesOf(path: string, text: string): string {
   if (!text.includes(path)) return text
-  return text.replace(/\n[ \t]+at [^\n]*[\d)]/g, frame =>
+  return text.replace(frames, frame =>
     frame.includes(`(${path}:`) || frame.includes(` ${path}:`) || builtIn.test(frame) ? '' : frame,
   )
 }
 
+/** Bun's name for the frame of an anonymous default export appears nowhere in the code. */
+export function nameDefaultFrames(text: string): string {
+  return text.replace(defaultFrame, '$1default (')
+}
+
+/** In a line of JSON, the line breaks are escaped. */
+const frames = /\n[ \t]+at [^\n]*[\d)]|\\n +at [^\n\\"]*?:\d[\d:]*\)?/g
+const defaultFrame = /( at (?:async )?)starDefault \(/g
 const builtIn = /\((?:node:async_hooks|node:_http_server|native|unknown)[:\d]*\)$/

@@ -13,6 +13,8 @@ const handler = `const fail = () => { throw new Error('not saved') }
 const ways = {
   throws: fail,
   rejects: async () => fail(),
+  logs: res => res.end(void console.error(new Error('not saved'))),
+  json: res => res.end(void console.log(JSON.stringify(new Error('not saved').stack))),
   head: res => fail(res.writeHead(200)),
   timer: () => setTimeout(fail),
   pipeline: res => require('stream').pipeline(require('fs').createReadStream('no'), res, () => {}),
@@ -38,12 +40,17 @@ describe.each([
     ;({ url } = await work.json(`deploy ${path} --attempts 3 --retry-delay 20ms`))
   }, 60_000)
 
-  test("logs a throw without fnd's frames", async () => {
-    await fetch(`${url}?throws`)
-    using work = new Workspace(fnd)
-    const name = path === 'site' ? 'site/site' : `default/${path.replace('.js', '')}`
-    const hasTrace = async () =>
-      /at (fail|<anonymous>) .*/s.exec(await work.ok(`logs ${name}`))?.[0]
+  test.each(['logs', 'json', 'throws', 'rejects'])("logs no frame of fnd's: %s", async way => {
+    const id = (await fetch(`${url}?${way}`)).headers.get('fn-call-id')
+    const headers = { authorization: `Bearer ${fnd.token}` }
+    // A web service's trace arrives in pieces, and fnd's frame would precede this one.
+    const end = path === 'site' ? 'at onNodeHTTPRequest' : '    at '
+    // The next request must not reach an instance that is about to exit.
+    const exits = path === 'site' && ['throws', 'rejects'].includes(way)
+    const hasTrace = async () => {
+      const log = await (await fetch(`${fnd.url}/fnd/v1/logs?call_id=${id}`, { headers })).text()
+      return log.includes(end) && (!exits || log.includes('the instance ended')) && log
+    }
     expect(await until(hasTrace, 'the trace is logged', 20_000)).not.toMatch(/(preload|worker)\.js/)
   })
 

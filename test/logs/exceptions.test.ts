@@ -1,6 +1,7 @@
 import { expect, test } from 'bun:test'
+import { withoutPreloadFrames } from '../../src/exec/service/frames.ts'
 import { Exceptions, type FailedCall } from '../../src/logs/exceptions/exceptions.ts'
-import { describeThrown, withoutFramesOf } from '../../src/runtime/thrown.ts'
+import { describeThrown, nameDefaultFrames, withoutFramesOf } from '../../src/runtime/thrown.ts'
 
 const call: FailedCall = {
   id: 'a',
@@ -83,4 +84,22 @@ test("a stack trace keeps the code's frames and the error's properties", () => {
   const runtime = '\n    at run (node:async_hooks:6:2)\n    at serve (/fnd/worker.js:3:4)'
   const rest = ' {\n  code: 7\n}\n'
   expect(withoutFramesOf('/fnd/worker.js', own + runtime + rest)).toBe(own + rest)
+})
+
+test('the frame of an anonymous default export is named as in the code', () => {
+  expect(nameDefaultFrames('Error: starDefault (7)\n    at async starDefault (a.js:1:2)')).toBe(
+    'Error: starDefault (7)\n    at async default (a.js:1:2)',
+  )
+})
+
+test("a web service's output loses fnd's frames and nothing else", () => {
+  const filter = (line: string) => withoutPreloadFrames(Buffer.from(line))?.toString()
+  const frame = '    at <anonymous> (/my data/commands/fnd-preload.js:3:4)'
+  const own = '    at größe (/fn/commands/preload.js:1:2)'
+  const json = (...lines: string[]) => JSON.stringify({ stack: lines.join('\n'), code: 7 })
+  expect(filter(frame)).toBeUndefined()
+  expect(filter(`${frame} {`)).toBe(' {')
+  expect(filter(`${own}\n${frame}\n${own}`)).toBe(`${own}\n${own}`)
+  expect(filter(own)).toBe(own)
+  expect(filter(json('Error: no', frame, own, frame))).toBe(json('Error: no', own))
 })

@@ -6,7 +6,7 @@ import { baseEnv, type Env, runtimeEnv, runtimeScript } from '../process/environ
 import { nodeHeapFlags } from '../process/heaps.ts'
 import { sandboxNodeDir } from './mounts.ts'
 import { packageManagerSource } from './package-manager/source.ts'
-import { preferInstalledPackages, serveExportsOnlyAsBun } from './preload.ts'
+import { preferInstalledPackages, preloadName, serveExportsOnlyAsBun } from './preload.ts'
 import type { Workspace } from './workspace.ts'
 
 export const sandboxCommandsDir = '/.fnd/commands'
@@ -23,7 +23,7 @@ export function writeCommands(dir: string, seenDir: string, fndPath: string): vo
     `command=$(BUN_OPTIONS= ${runner} ${tool} "$@") || exit; eval "$command"; exit`
   const manager = (name: string) => [`any/${name}`, `#!/bin/sh\n${runScript(name)}\n`]
   const files = Object.entries({
-    'preload.js': `(${preferInstalledPackages})();
+    [preloadName]: `(${preferInstalledPackages})();
 (${serveExportsOnlyAsBun})();
 (${rethrowHandlerErrors})(${cutDestroyedResponses})\n`,
     'scripts.js': packageManagerSource,
@@ -93,7 +93,7 @@ export function serviceEnv(facts: EnvironmentFacts): Env {
   }
   const nodeDirs = nodeDir ? [join(commandsDir, 'host'), nodeDir] : [join(commandsDir, 'embedded')]
   path.push(join(commandsDir, 'any'), ...nodeDirs, baseEnv.PATH)
-  const preload = join(commandsDir, 'preload.js').replace(/[^\w/.-]/g, '\\$&')
+  const preload = join(commandsDir, preloadName).replace(/[^\w/.-]/g, '\\$&')
   // These also reach the processes that are started by `process.execPath`.
   const embedded = { BUN_BE_BUN: '1', BUN_OPTIONS: `--no-install --preload=${preload}` }
   return {

@@ -3,6 +3,9 @@
  * text, so it must refer to nothing else in this file.
  */
 
+/** The log recognises the file's frames by this name, so it must differ from a project's files. */
+export const preloadName = 'fnd-preload.js'
+
 /** Makes installed packages win over Bun's built-in replacements. */
 export function preferInstalledPackages(): void {
   const fs = process.getBuiltinModule('node:fs')

@@ -4,6 +4,7 @@ import { dataWarning } from '../../model/service-manifest.ts'
 import type { Exit } from '../driver.ts'
 import type { OutputReceiver } from '../process/child.ts'
 import type { SandboxedProcess } from '../process/sandboxed-process.ts'
+import { withoutPreloadFrames } from './frames.ts'
 import type { Workspace } from './workspace.ts'
 import { findWritten, type WritableDir } from './written.ts'
 
@@ -76,7 +77,7 @@ export class ServiceProcess {
 
   /** The last of what it wrote to both streams. */
   output(): string {
-    return Bun.stripANSI(this.#tail.toString()).trim()
+    return Bun.stripANSI(new TextDecoder().decode(withoutPreloadFrames(this.#tail))).trim()
   }
 
   /** Adds a line of fnd's own to its output. */

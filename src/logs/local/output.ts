@@ -15,6 +15,7 @@ import type { Clock } from '../../base/clock.ts'
 import { scannedLengthMax } from '../../base/exception-line.ts'
 import type { Logger } from '../../base/log.ts'
 import type { FnSpec, OutputSink } from '../../exec/driver.ts'
+import { withoutPreloadFrames } from '../../exec/service/frames.ts'
 import type { Exceptions } from '../exceptions/exceptions.ts'
 import { volumeHintFor } from '../exceptions/refused-write.ts'
 import type { NewLine } from './block.ts'
@@ -363,7 +364,8 @@ export class CallOutput implements OutputSink {
       }
     }
     state.begunIn = undefined
-    this.#keep(instance, state, text)
+    const kept = withoutPreloadFrames(text)
+    if (kept !== undefined) this.#keep(instance, state, kept)
     if (state.stream === 'stderr') this.#hintAtVolume(instance, state, text)
   }
 
