@@ -42,7 +42,7 @@ export const callSchema = () =>
       fn_id: t.String(),
       function: optional('`app/name`'),
       delivery_to: optional('The URL, if the call delivers a result.'),
-      key: optional('Its `Fnd-Key`. Needs a token, and is not in lists.'),
+      key: optional('Its `Fnd-Key`. Needs a token.'),
       state: oneOf(allStates),
       queue_paused: t.Optional(t.Boolean()),
       created_at: t.String(),

@@ -69,6 +69,7 @@ test('calls are found, cancelled and redriven by key and state', async () => {
   const [ada, bob] = [await keyed('ada,1'), await keyed('bob')]
   const found: WireCall[] = await work.json('calls e2e/orders --key ada,1 --state delayed,running')
   expect(found.map(call => call.call_id)).toEqual([ada.id])
+  expect(await work.ok('calls e2e/orders')).toMatch(/ KEY .* ada,1\n/s)
   expect(await work.ok('calls cancel e2e/orders --key ada,1')).toBe('1 call cancelled\n')
   expect(await work.fails('calls drop e2e/orders --state waiting')).toContain('among done, failed')
   expect(await work.run('calls redrive e2e/orders --state cancelled')).toEqual({

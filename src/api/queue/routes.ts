@@ -10,6 +10,7 @@ import { holdConnection, noteCallee } from '../../http/server/request.ts'
 import type { CallFilter } from '../../queue/call-filter.ts'
 import type { CallView, ChangeOptions, QueuedCalls } from '../../queue/calls.ts'
 import type { FnRoute } from '../../store/state/state.ts'
+import type { WireCall } from '../../wire/calls.ts'
 import type { Guard } from '../access/guard.ts'
 import type { Visit } from '../access/visit.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -64,6 +65,10 @@ export function changeBy(
   return { toFnId, auditOf }
 }
 
+function callForReader(deps: CallsApiDeps, view: CallView): WireCall {
+  return { ...callToWire(deps, view, 'reader'), key: deps.calls.keyOf(view) }
+}
+
 /** Routes for tokens, and for anyone who has a call's signed URL. */
 export function callApi(deps: CallsApiDeps): RouteHandlers {
   const { calls, acceptor, guard } = deps
@@ -71,7 +76,7 @@ export function callApi(deps: CallsApiDeps): RouteHandlers {
     calls.get(name.includes('.') ? acceptor.verify(name) : name, waitMsFrom(wait))
   const show = (request: Request, view: CallView, status = 200, more = {}) => {
     const call = guard.findVisit(request)
-      ? { ...callToWire(deps, view, 'reader'), key: calls.keyOf(view) }
+      ? callForReader(deps, view)
       : callToWire(deps, view, 'caller')
     return withHeaders(jsonResponse({ ...call, ...more }, status), noStore)
   }
@@ -132,7 +137,7 @@ export function callsAdminApi(deps: CallsApiDeps): RouteHandlers {
       const { views, next } = await calls.list(filter, limit, after)
       return jsonResponse({
         next_cursor: cursorOf(next),
-        items: views.map(view => callToWire(deps, view, 'reader')),
+        items: views.map(view => callForReader(deps, view)),
       })
     },
     'GET /fnd/v1/calls/:call_id/request': async ({ params }) =>

@@ -60,16 +60,26 @@ async function list(
     if (found.push(call) > options.limit) break
   }
   const shown = found.slice(0, options.limit)
+  const hasKeys = shown.some(call => call.key)
   const rows = shown.map(call => [
     call.call_id,
     targetOf(call),
     call.state,
     call.created_at,
     String(call.attempts.length),
+    ...(hasKeys ? [call.key || '-'] : []),
     failureText(call.attempts.at(-1)),
   ])
   const empty = `no ${options.failed ? 'failed' : isFiltered ? 'matching' : 'queued'} calls`
-  const heading = ['CALL', 'FUNCTION', 'STATE', 'CREATED', 'ATTEMPTS', 'ERROR']
+  const heading = [
+    'CALL',
+    'FUNCTION',
+    'STATE',
+    'CREATED',
+    'ATTEMPTS',
+    ...(hasKeys ? ['KEY'] : []),
+    'ERROR',
+  ]
   await printTable(session, shown, heading, rows, empty)
   if (found.length > shown.length) session.terminal.note('there are more; raise --limit')
 }

@@ -139,10 +139,13 @@ function Backlogs({ rows, ages }: { rows: WireBacklog[]; ages: Ages }) {
 const columns: Column<WireCall>[] = [
   {
     title: 'Call',
-    cell: ({ call_id: id }) => (
-      <a href={href(['queue', id], route.value.params)}>
-        <code>{id}</code>
-      </a>
+    cell: ({ call_id: id, key }) => (
+      <div class="lines">
+        <a href={href(['queue', id], route.value.params)}>
+          <code>{id}</code>
+        </a>
+        {key && <small class="call-key">key {key}</small>}
+      </div>
     ),
   },
   { title: 'State', cell: call => <State of={call.state} /> },
