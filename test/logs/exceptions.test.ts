@@ -1,4 +1,6 @@
 import { expect, test } from 'bun:test'
+import { FndError } from '../../src/base/errors.ts'
+import { failureText } from '../../src/cli/calls/failure.ts'
 import { withoutPreloadFrames } from '../../src/exec/service/frames.ts'
 import { Exceptions, type FailedCall } from '../../src/logs/exceptions/exceptions.ts'
 import { describeThrown, nameDefaultFrames, withoutFramesOf } from '../../src/runtime/thrown.ts'
@@ -102,4 +104,10 @@ test("a web service's output loses fnd's frames and nothing else", () => {
   expect(filter(`${own}\n${frame}\n${own}`)).toBe(`${own}\n${own}`)
   expect(filter(own)).toBe(own)
   expect(filter(json('Error: no', frame, own, frame))).toBe(json('Error: no', own))
+})
+
+test('a call that died is explained, unless its exception does that', () => {
+  const error = new FndError('function-died').message
+  expect(failureText({ error })).toBe(`${error}: the function exited or closed the connection`)
+  expect(failureText({ error, exception: 'Error: no' })).toBe(`${error}: Error: no`)
 })

@@ -1,6 +1,7 @@
 import { InvalidArgumentError, Option } from 'commander'
 import { CliError, type ExitReason } from '../../base/cli-error.ts'
 import { strictTextOf } from '../../base/text.ts'
+import { explainCallError } from '../../wire/call-errors.ts'
 import { bodyFrom, detectContentType } from '../body.ts'
 import { messageOf } from '../client.ts'
 import { queueHeaderWarnings } from '../input-warnings.ts'
@@ -190,7 +191,7 @@ function callFailure(response: Response, callId: string | null, text: string): C
     403: 'unauthorized',
     404: 'not-found',
   }
-  const message = messageOf(text) || response.statusText
+  const message = explainCallError(messageOf(text) || response.statusText)
   const id = callId === null ? '' : ` (call ${callId})`
   const hint = hintFor(response, callId)
   return new CliError(reasons[response.status] ?? 'failed', `${response.status} ${message}${id}`, {

@@ -1,5 +1,6 @@
 /** Says why a call failed. */
 import { CliError } from '../../base/cli-error.ts'
+import { explainCallError } from '../../wire/call-errors.ts'
 import type { WireCall } from '../../wire/calls.ts'
 import type { Session } from '../session.ts'
 
@@ -8,12 +9,10 @@ type Failure = Pick<WireCall['attempts'][number], 'error' | 'exception'>
 const errorLinesMax = 30
 const lineLengthMax = 1000
 
-export function failureText({ error, exception }: Failure = {}): string {
+export function failureText({ error = '', exception }: Failure = {}): string {
+  const text = exception ? [error, exception].filter(Boolean).join(': ') : explainCallError(error)
   // The error of a failed start ends with lines of its output.
-  return [error, exception]
-    .filter(Boolean)
-    .join(': ')
-    .replace(/\s*\n\s*/g, ' ')
+  return text.replace(/\s*\n\s*/g, ' ')
 }
 
 /** The stack trace is only in the call's log. */

@@ -1,6 +1,7 @@
 /** Bodies and output of calls. Whatever their type, they are shown as text. */
 
 import { useMemo } from 'preact/hooks'
+import { explainCallError } from '../../wire/call-errors.ts'
 import type { WireBody, WireFnResponse } from '../../wire/exec.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import type { Cause } from '../lib/failures.ts'
@@ -62,7 +63,7 @@ export function LogText({ text, search }: { text: string; search?: string | unde
 }
 
 export function ErrorText({ error, exception }: Cause) {
-  if (!exception) return <>{error}</>
+  if (!exception) return <>{error && explainCallError(error)}</>
   return (
     <div class="lines">
       <code class="failed">
