@@ -9,14 +9,8 @@ import { shellQuote } from '../../../base/text.ts'
 import type { Session } from '../../session.ts'
 import { openAppKeys } from './app-keys.ts'
 import { utf8Bytes } from './connection.ts'
-import { Copier, type Counts } from './copier.ts'
-import {
-  catchInterrupt,
-  describeCounts,
-  quoteKey,
-  rethrowForUser,
-  warnOfChanges,
-} from './reporting.ts'
+import type { Counts } from './copier.ts'
+import { describeCounts, quoteKey, runCopy, warnOfChanges } from './reporting.ts'
 import { encodeCommand } from './resp.ts'
 import { Source } from './source.ts'
 
@@ -65,11 +59,11 @@ async function saveFile<T>(path: string, fill: (write: Write) => Promise<T>): Pr
   }
 }
 
-async function writeKeys({ terminal }: Session, source: Source, write: Write): Promise<Counts> {
-  using interrupt = catchInterrupt()
+function writeKeys(session: Session, source: Source, write: Write): Promise<Counts> {
   /** After a write that failed in part, nothing may follow. */
   let written = Promise.resolve()
-  const copier = new Copier({
+  return runCopy(session, {
+    verb: 'exported',
     source,
     async target(commands) {
       written = written.then(() =>
@@ -79,14 +73,10 @@ async function writeKeys({ terminal }: Session, source: Source, write: Write): P
       return []
     },
     existing: 'refuse',
-    signal: interrupt.signal,
     onFailure(key, reason) {
       throw new CliError('failed', `cannot export ${quoteKey(key)}: ${reason}`)
     },
-    onProgress: ({ copied }) => terminal.progress(`exported ${countOf(copied, 'key')}`),
   })
-  await copier.run().catch(rethrowForUser)
-  return copier.counts
 }
 
 export async function exportKeys(

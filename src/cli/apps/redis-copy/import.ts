@@ -12,14 +12,8 @@ import {
   type Trust,
   utf8Bytes,
 } from './connection.ts'
-import { Copier, type CopyOptions, findExisting } from './copier.ts'
-import {
-  catchInterrupt,
-  describeCounts,
-  quoteKey,
-  rethrowForUser,
-  warnOfChanges,
-} from './reporting.ts'
+import { type CopyOptions, findExisting } from './copier.ts'
+import { describeCounts, quoteKey, rethrowForUser, runCopy, warnOfChanges } from './reporting.ts'
 import type { Send } from './resp.ts'
 import { Source } from './source.ts'
 
@@ -83,19 +77,15 @@ async function copyAndReport(
   options: Pick<CopyOptions, 'source' | 'target' | 'existing'>,
 ): Promise<void> {
   const { terminal } = session
-  using interrupt = catchInterrupt()
-  const copier = new Copier({
-    ...options,
-    signal: interrupt.signal,
-    onFailure: (key, reason) => terminal.note(`not imported: ${quoteKey(key)}: ${reason}`),
-    onProgress: ({ copied }) => terminal.progress(`imported ${countOf(copied, 'key')}`),
-  })
-  const { counts } = copier
   const again = `run it again with ${options.existing === 'replace' ? '--replace' : '--keep-existing'}`
-  await copier.run().catch((cause: unknown) => {
-    const done = countOf(counts.copied, 'whole key')
-    terminal.note(`the import stopped after ${done}, which ${app} keeps; to continue, ${again}`)
-    rethrowForUser(cause)
+  const counts = await runCopy(session, {
+    ...options,
+    verb: 'imported',
+    onFailure: (key, reason) => terminal.note(`not imported: ${quoteKey(key)}: ${reason}`),
+    onStop({ copied }) {
+      const done = countOf(copied, 'whole key')
+      terminal.note(`the import stopped after ${done}, which ${app} keeps; to continue, ${again}`)
+    },
   })
   const hasChanged = await options.source.hasChanged()
   warnOfChanges(session, 'the source', hasChanged)

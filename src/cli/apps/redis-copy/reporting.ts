@@ -3,7 +3,7 @@ import { CliError } from '../../../base/cli-error.ts'
 import { countOf } from '../../../base/format.ts'
 import type { Bytes } from '../../../store/redis/codec.ts'
 import type { Session } from '../../session.ts'
-import type { Counts } from './copier.ts'
+import { Copier, type CopyOptions, type Counts } from './copier.ts'
 import { ErrorReply } from './resp.ts'
 
 const signals = ['SIGHUP', 'SIGINT', 'SIGTERM'] as const
@@ -43,8 +43,32 @@ export function rethrowForUser(cause: unknown): never {
   throw new CliError('failed', `Redis refused a command: ${cause.message}`, { cause })
 }
 
+interface CopyRun extends Omit<CopyOptions, 'signal' | 'onProgress'> {
+  readonly verb: 'imported' | 'exported'
+  /** Called if the copy fails or is interrupted. */
+  readonly onStop?: (counts: Counts) => void
+}
+
+/** Copies the keys, and shows the progress. */
+export async function runCopy(
+  { terminal }: Session,
+  { verb, onStop, ...options }: CopyRun,
+): Promise<Counts> {
+  using interrupt = catchInterrupt()
+  const copier = new Copier({
+    ...options,
+    signal: interrupt.signal,
+    onProgress: ({ copied }) => terminal.progress(`${verb} ${countOf(copied, 'key')}`),
+  })
+  await copier.run().catch((cause: unknown) => {
+    onStop?.(copier.counts)
+    rethrowForUser(cause)
+  })
+  return copier.counts
+}
+
 /** Lets the copy clean up after the first Ctrl-C. A second one ends the process. */
-export function catchInterrupt(): { readonly signal: AbortSignal } & Disposable {
+function catchInterrupt(): { readonly signal: AbortSignal } & Disposable {
   const controller = new AbortController()
   const release = () => {
     for (const name of signals) process.off(name, abort)
