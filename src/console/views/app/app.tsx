@@ -2,13 +2,13 @@ import type { WireApp } from '../../../wire/objects.ts'
 import { commands } from '../../lib/commands.ts'
 import { href } from '../../lib/route.ts'
 import { useAppNamed } from '../../state/cluster.ts'
-import { route } from '../../state/location.ts'
 import { can } from '../../state/session.ts'
 import { Facts, Time } from '../../ui/basics.tsx'
-import { Card, Choice, Loaded, View } from '../../ui/layout.tsx'
-import { RangeChoice, TrafficCharts } from '../charts.tsx'
+import { Card, Loaded, View } from '../../ui/layout.tsx'
+import { TrafficCharts } from '../charts.tsx'
 import { Environment } from '../environment.tsx'
 import { FunctionList } from '../functions.tsx'
+import { currentTab, TabBar } from '../tab-bar.tsx'
 import { Volumes } from '../volumes.tsx'
 import { Quota } from './quota.tsx'
 import { AppRedis } from './redis.tsx'
@@ -41,13 +41,10 @@ export function AppView({ name }: { name: string }) {
 }
 
 function Tabs({ app }: { app: WireApp }) {
-  const tab = Object.keys(tabs).find(one => one === route.value.params.tab) ?? 'activity'
+  const tab = currentTab(tabs)
   return (
     <div class="stack">
-      <div class="tab-bar">
-        <Choice kind="tabs" label="App" param="tab" value={tab} options={tabs} />
-        {tab === 'activity' && <RangeChoice />}
-      </div>
+      <TabBar label="App" tabs={tabs} />
       {tab === 'activity' && (
         <>
           <TrafficCharts appId={app.id} />

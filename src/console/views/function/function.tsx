@@ -7,15 +7,15 @@ import { bytes, counted, none, webUrl } from '../../lib/format.ts'
 import { appHref, appOf, href } from '../../lib/route.ts'
 import { api } from '../../state/api.ts'
 import { useCluster, useFnNamed } from '../../state/cluster.ts'
-import { route } from '../../state/location.ts'
 import { mapQuery, type Query, useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
 import { Badge, Copy, Notice } from '../../ui/basics.tsx'
-import { Card, Choice, Empty, Loaded, View } from '../../ui/layout.tsx'
+import { Card, Empty, Loaded, View } from '../../ui/layout.tsx'
 import { LogCard } from '../../ui/message.tsx'
 import { Table } from '../../ui/table.tsx'
-import { RangeChoice, Traffic, useHistory } from '../charts.tsx'
+import { Traffic, useHistory } from '../charts.tsx'
 import { FnFailures } from '../failures.tsx'
+import { currentTab, TabBar } from '../tab-bar.tsx'
 import { Snapshots, Volumes } from '../volumes.tsx'
 import { Processes } from './processes.tsx'
 import { Settings } from './settings.tsx'
@@ -70,13 +70,10 @@ function Tabs({ fn }: { fn: WireFnMatch }) {
     settings: 'Settings',
     ...(can('deploy') && { test: 'Test' }),
   }
-  const tab = Object.keys(tabs).find(one => one === route.value.params.tab) ?? 'activity'
+  const tab = currentTab(tabs)
   return (
     <div class="stack">
-      <div class="tab-bar">
-        <Choice kind="tabs" label="Function" param="tab" value={tab} options={tabs} />
-        {tab === 'activity' && <RangeChoice />}
-      </div>
+      <TabBar label="Function" tabs={tabs} />
       <RolloutNotice rollout={details.data?.rollout} />
       {tab === 'activity' && (
         <>
