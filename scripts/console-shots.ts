@@ -222,6 +222,7 @@ const shots: [name: string, hash: string, button?: string][] = [
   ['traffic', `${checkout}?tab=versions`, 'Shift traffic'],
   ['settings', `${checkout}?tab=settings`],
   ['limits', `${checkout}?tab=settings`, 'Edit limits'],
+  ['value', `${checkout}?tab=settings`, 'Edit variable REGION'],
   ['test', `${checkout}?tab=test`, 'Send'],
   ['logs', '/logs'],
   ['queue', '/queue'],

@@ -156,7 +156,7 @@ export function Chart(props: ChartProps) {
       <h2>{title}</h2>
       <p>
         <strong>{headline}</strong>
-        <span class="muted">{time ? shortTime(time * 1000) : note}</span>
+        <span class="muted">{note}</span>
       </p>
       <div
         ref={element}
@@ -164,7 +164,12 @@ export function Chart(props: ChartProps) {
         role="img"
         aria-label={`${title} over time${deploys.join('')}`}
       />
-      {pointed && <div class="tip">Deployed {pointed.description}</div>}
+      {time !== undefined && (
+        <div class="tip">
+          {shortTime(time * 1000)}
+          {pointed && <div>Deployed {pointed.description}</div>}
+        </div>
+      )}
       <ul class="legend">
         {series.map(({ label, color, values, total }) => {
           const value = at === undefined ? total : (values[at] ?? null)

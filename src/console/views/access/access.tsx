@@ -81,7 +81,7 @@ function Audit() {
     <>
       <Filter param="actor" label="Actor" />
       <Filter param="app" label="App" suggests="app" />
-      <Filter param="action" label="Action, such as fn" />
+      <Filter param="action" label="Action" />
     </>
   )
   return (
