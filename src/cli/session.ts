@@ -8,6 +8,7 @@ import {
   type Example,
   examplesText,
   helpFormOf,
+  programListing,
   programSummary,
 } from './help/text.ts'
 import type { Machine } from './machine.ts'
@@ -155,7 +156,8 @@ export class CliCommand extends Command {
       const content = { common: this.#commonOptions, examples: this.#examples }
       return commandSummary(this, help, content, form)
     }
-    const exitCodes = this.parent === null ? `\n${exitCodesHelp}\n` : ''
-    return super.helpInformation(context) + examplesText(this.#examples) + exitCodes
+    const examples = examplesText(this.#examples)
+    if (this.parent !== null) return super.helpInformation(context) + examples
+    return `${programListing(this, help)}${examples}\n${exitCodesHelp}\n`
   }
 }

@@ -41,6 +41,15 @@ export function programSummary(program: Command, help: Help, commands: readonly 
   ].join('\n')
 }
 
+/** All commands, and then the global options, which Commander would put first. */
+export function programListing(program: Command, help: Help): string {
+  const rows = help
+    .visibleOptions(program)
+    .map(one => [one.flags, help.optionDescription(one)] as const)
+  help.visibleOptions = () => []
+  return [help.formatHelp(program, help), 'Options:', ...table(help, rows), ''].join('\n')
+}
+
 /** The help of a command with only its `common` options, given by their long flags. */
 export function commandSummary(
   command: Command,
