@@ -22,13 +22,13 @@ export function readTextFile(path: string): string {
   try {
     return decodeText(readFileSync(path === '-' ? 0 : path))
   } catch (cause) {
-    const { code, message } = cause as NodeJS.ErrnoException
+    const { code = '', message } = cause as NodeJS.ErrnoException
     const name = path === '-' ? 'standard input' : path
-    throw new CliError(
-      'usage',
-      code === 'ENOENT' ? `there is no file ${path}` : `${name}: ${message}`,
-      { cause },
-    )
+    const known: Record<string, string> = {
+      ENOENT: `there is no file ${path}`,
+      EISDIR: `${name} is a directory, not a file`,
+    }
+    throw new CliError('usage', known[code] ?? `${name}: ${message}`, { cause })
   }
 }
 

@@ -45,7 +45,7 @@ import { addCerts } from './server/certs.ts'
 import { addDoctor } from './server/doctor.ts'
 import { CliCommand, type GlobalOptions, type Host } from './session.ts'
 import { isBrokenPipe } from './terminal.ts'
-import { explainUnknownCommands } from './unknown-command.ts'
+import { explainUnknownArgument, explainUnknownCommands } from './unknown-command.ts'
 
 export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands): Command {
   const program = new CliCommand(host, 'fnd')
@@ -220,7 +220,8 @@ export async function runCli(host: Host): Promise<number> {
       // `--help` and `--version` throw too. Commander has already printed the message.
       return error.exitCode === 0 ? exitCodes.ok : exitCodes.usage
     }
-    return isBrokenPipe(error) ? exitCodes.ok : report(host, error)
+    if (isBrokenPipe(error)) return exitCodes.ok
+    return report(host, explainUnknownArgument(program, error))
   }
 }
 

@@ -8,17 +8,18 @@ const synonyms: readonly (readonly string[])[] = [
   ['retry', 'redrive'],
   ['rm', 'delete', 'remove', 'drop', 'unset', 'revoke'],
   ['switch', 'set', 'use'],
+  ['get', 'show', 'inspect', 'info'],
   ['add', 'create', 'set'],
 ]
 
 export function explainUnknownCommands(group: Command): void {
-  const list = group.commands.find(command => command.name() === 'list')
+  const list = commandNamed(group, 'list')
   if (list === undefined) return
   const check = (words: readonly string[]) => {
     if (words.length > list.registeredArguments.length) throw unknownIn(group, words[0] ?? '')
   }
   group.hook('preSubcommand', ({ args }, command) => {
-    if (command !== list || ['list', ...list.aliases()].includes(args[0] ?? '')) return
+    if (command !== list || commandNamed(group, args[0])) return
     // The flags of the command that was meant would be refused before the action.
     const flagAt = args.findIndex(word => word.startsWith('-'))
     if (flagAt >= 0) check(args.slice(0, flagAt))
@@ -26,12 +27,49 @@ export function explainUnknownCommands(group: Command): void {
   })
 }
 
-function unknownIn(group: Command, word: string): CliError {
-  const names = group.commands.map(command => command.name())
+/** In `fnd fns lst`, the word may name an app. Only if that fails is it an unknown command. */
+export function explainUnknownArgument(program: Command, error: unknown): unknown {
+  if (!(error instanceof CliError) || !['not-found', 'usage'].includes(error.reason)) return error
+  const group = commandNamed(program, program.args[0])
+  const word = group && commandNamed(group, 'list')?.args[0]
+  if (!group || word === undefined || commandNamed(group, group.args[0])) return error
+  const unknown = unknownIn(group, word)
+  if (error.message === unknown.message) return error
+  if (meantIn(group, word) !== undefined && error.message.includes(word)) {
+    return new CliError('usage', `${unknown.message}, and ${error.message}`, {
+      hint: hintFor(group, word),
+    })
+  }
+  // Released versions exit with `not-found` in these groups, and with `usage` in all others.
+  if (['calls', 'schedules'].includes(group.name())) return error
+  return new CliError('usage', error.message, {
+    hint: error.hint ?? `see: fnd help ${group.name()}`,
+  })
+}
+
+function commandNamed(parent: Command, word = ''): Command | undefined {
+  return parent.commands.find(one => [one.name(), ...one.aliases()].includes(word))
+}
+
+function namesIn(group: Command): string[] {
+  return group.commands.map(command => command.name())
+}
+
+function meantIn(group: Command, word: string): string | undefined {
+  const names = namesIn(group)
   const alike = synonyms.filter(words => words.includes(word)).flat()
-  const meant = alike.find(name => names.includes(name)) ?? nearNames(word, names)[0]
-  const prefix = `fnd ${group.name()}`
-  return new CliError('usage', `unknown command '${word}' for ${prefix}`, {
-    hint: meant ? `did you mean ${prefix} ${meant}?` : `its commands: ${names.join(', ')}`,
+  return alike.find(name => names.includes(name)) ?? nearNames(word, names)[0]
+}
+
+function hintFor(group: Command, word: string): string {
+  const meant = meantIn(group, word)
+  return meant
+    ? `did you mean fnd ${group.name()} ${meant}?`
+    : `its commands: ${namesIn(group).join(', ')}`
+}
+
+function unknownIn(group: Command, word: string): CliError {
+  return new CliError('usage', `unknown command '${word}' for fnd ${group.name()}`, {
+    hint: hintFor(group, word),
   })
 }

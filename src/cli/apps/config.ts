@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
 import { type EnvFiles, envFile } from '../env-file.ts'
@@ -64,7 +65,7 @@ function addWrite(config: CliCommand): void {
     .command('set')
     .description('set variables; running instances are replaced')
     .argument('<app|app/fn>', 'an app, or a function as app/name')
-    .argument('[KEY=VALUE...]', 'variables to set; they override those of a file', keyValue)
+    .argument('[KEY=VALUE...]', 'variables to set; they override those of a file', variable)
     .option('--env-file <file>', 'set all variables of a .env file; repeatable', envFile)
     .addOption(noWaitOption())
     .example('fnd config set shop/pay KEY=abc DEBUG=1', 'set two variables')
@@ -107,6 +108,13 @@ function addWrite(config: CliCommand): void {
       const gone = Object.fromEntries(keys.map(key => [key, '']))
       await session.print(await put(gone), () => `removed ${keys.join(', ')}`)
     })
+}
+
+function variable(text: string, before?: Values): Values {
+  if (text.includes('=') || !existsSync(text)) return keyValue(text, before)
+  throw new CliError('usage', `expected KEY=VALUE, but got the path ${text}`, {
+    hint: `to set the variables of a file, write: --env-file ${text}`,
+  })
 }
 
 interface Target {

@@ -117,7 +117,7 @@ async function readValue(session: Session, name: string): Promise<string> {
   const value = await readSecret(session, `value of ${name}`)
   if (value !== '') return value
   throw new CliError('usage', `standard input had no value for ${name}`, {
-    hint: `to set an empty secret, write ${name}=`,
+    hint: `to set an empty secret, write ${name}=; to read a file of variables, use --env-file`,
   })
 }
 

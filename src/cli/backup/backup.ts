@@ -1,4 +1,13 @@
-import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from 'node:fs'
+import {
+  closeSync,
+  existsSync,
+  fsyncSync,
+  openSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeSync,
+} from 'node:fs'
 import { dirname } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { fsyncDirSync } from '../../base/fsync.ts'
@@ -17,6 +26,11 @@ export function addBackup(program: CliCommand): void {
     .example('fnd backup /var/backups/fnd --force', 'overwrite the previous backup')
     .example('fnd backup - | gpg -e -r ops > fnd.gpg', 'encrypt the backup')
     .run(async (session, file: string | undefined, options: { force?: boolean }) => {
+      if (file && statSync(file, { throwIfNoEntry: false })?.isDirectory()) {
+        throw new CliError(options.force ? 'failed' : 'usage', `${file} is a directory`, {
+          hint: 'name a file in it',
+        })
+      }
       const response = await session.client.open('GET /fnd/v1/backup')
       if (!response.ok || response.body === null) throw await session.client.failure(response)
       const path = file ?? nameFrom(response)

@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import type { RestoredBackup } from '../../backup/offline.ts'
 import { CliError } from '../../base/cli-error.ts'
@@ -19,6 +19,9 @@ export function addRestore(program: CliCommand): void {
       const dataDir = resolve(options.data)
       const path = file === '-' ? '/dev/stdin' : resolve(file)
       if (!existsSync(path)) throw new CliError('usage', `there is no file ${file}`)
+      if (statSync(path).isDirectory()) {
+        throw new CliError('failed', `${file} is a directory, not a file from fnd backup`)
+      }
       const { isFreeToRestore, restoreBackup } = await import('../../backup/offline.ts')
       if (!isFreeToRestore(dataDir)) {
         throw new CliError('usage', `${dataDir} is not empty`, {
