@@ -1,4 +1,4 @@
-/** Counts and names as the server, the CLI and the console show them. Pure. */
+/** Counts, names and errors as the server, the CLI and the console show them. Pure. */
 
 /** `1 call`, `2 calls`. `numberText` may group the digits. */
 export function countOf(count: number, word: string, numberText = String(count)): string {
@@ -21,4 +21,10 @@ export function auditTarget({
   object,
 }: Readonly<Record<'app' | 'object', string | null>>): string {
   return [app, object?.replace(/^sha256-(.{12}).*/, '$1')].filter(Boolean).join('/')
+}
+
+/** The message of `function-died` is Fn's, and names no cause. */
+export function explainCallError(message: string): string {
+  if (message !== 'error receiving function response') return message
+  return `${message}: the function exited or closed the connection`
 }

@@ -1,7 +1,7 @@
 import { InvalidArgumentError, Option } from 'commander'
 import { CliError, type ExitReason } from '../../base/cli-error.ts'
+import { explainCallError } from '../../base/format.ts'
 import { strictTextOf } from '../../base/text.ts'
-import { explainCallError } from '../../wire/call-errors.ts'
 import { bodyFrom, detectContentType } from '../body.ts'
 import { messageOf } from '../client.ts'
 import { queueHeaderWarnings } from '../input-warnings.ts'

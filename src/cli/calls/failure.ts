@@ -1,6 +1,6 @@
 /** Says why a call failed. */
 import { CliError } from '../../base/cli-error.ts'
-import { explainCallError } from '../../wire/call-errors.ts'
+import { explainCallError } from '../../base/format.ts'
 import type { WireCall } from '../../wire/calls.ts'
 import type { Session } from '../session.ts'
 

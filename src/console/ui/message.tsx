@@ -1,7 +1,7 @@
 /** Bodies and output of calls. Whatever their type, they are shown as text. */
 
 import { useMemo } from 'preact/hooks'
-import { explainCallError } from '../../wire/call-errors.ts'
+import { explainCallError } from '../../base/format.ts'
 import type { WireBody, WireFnResponse } from '../../wire/exec.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import type { Cause } from '../lib/failures.ts'
