@@ -1,5 +1,10 @@
 import { expect, test } from 'bun:test'
-import { type Failure, failuresOfHistory, groupFailures } from '../../src/console/lib/failures.ts'
+import {
+  type Failure,
+  failuresOfHistory,
+  groupFailures,
+  versionsText,
+} from '../../src/console/lib/failures.ts'
 import type { WireHistory } from '../../src/wire/history.ts'
 
 const time = (minute: number) => new Date(minute * 60_000).toISOString()
@@ -30,6 +35,7 @@ test('failures without an exception are grouped by their exact error and their f
 
 test('an error of the history is first seen after a deploy', () => {
   const step = (minute: number, errors: number, exception?: string) => ({
+    time: time(minute),
     errors,
     last_error: '500',
     last_error_at: time(minute),
@@ -43,7 +49,15 @@ test('an error of the history is first seen after a deploy', () => {
     ],
   } as unknown as WireHistory
   expect(groupFailures(failuresOfHistory(history))).toMatchObject([
-    { count: 12, first: { time: time(4), version: 2 }, last: { time: time(6) } },
-    { count: 1, first: { error: 'status 500', version: undefined } },
+    { count: 12, first: { time: time(4), versions: [2] }, last: { time: time(6) } },
+    { count: 1, first: { error: 'status 500', versions: [] } },
   ])
+})
+
+test('an error may have begun with any deploy of its step that precedes it', () => {
+  const history = {
+    items: [{ time: time(30), errors: 28, last_error: '500', last_error_at: time(45) }],
+    deploys: [5, 4, 3, 2].map(version => ({ time: time(version * 10), version })),
+  } as unknown as WireHistory
+  expect(failuresOfHistory(history).map(one => versionsText(one.versions))).toEqual(['v3 or v4'])
 })

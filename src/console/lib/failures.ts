@@ -58,21 +58,42 @@ export function failureOfCall(call: WireCall): CallFailure {
   return { error, exception, time, count: 1, fn: call.function ?? call.fn_id, callId: call.call_id }
 }
 
-/** `version` is that of the last deploy before the failure, if that is in the history's range. */
-export type StepFailure = Failure & { readonly version: number | undefined }
+/** `versions` are those that the failure may have begun with, oldest first. */
+export type StepFailure = Failure & { readonly versions: readonly number[] }
+
+/** Only a step's last error has a time, so any earlier deploy in that step may be the cause. */
+function suspectVersions(
+  deploys: NonNullable<WireHistory['deploys']>,
+  start: string,
+  end: string,
+): number[] {
+  const before = deploys.filter(one => Date.parse(one.time) <= Date.parse(end))
+  const within = before.filter(one => Date.parse(one.time) >= Date.parse(start))
+  return (within.length > 0 ? within : before.slice(0, 1)).map(one => one.version).reverse()
+}
+
+export function versionsText(versions: readonly number[]): string {
+  const names = versions.map(version => `v${version}`)
+  return names.length > 2 ? `one of ${names[0]} to ${names.at(-1)}` : names.join(' or ')
+}
 
 /** The history keeps only the last error of each step, so all errors of a step count as that. */
 export function failuresOfHistory({ items, deploys }: WireHistory): StepFailure[] {
   return items.flatMap(
-    ({ errors: count, last_error: code, last_error_at: time, last_exception: exception }) => {
+    ({
+      time: start,
+      errors: count,
+      last_error: code,
+      last_error_at: time,
+      last_exception: exception,
+    }) => {
       if (count === 0 || !code || !time) return []
-      const version = deploys?.find(one => Date.parse(one.time) <= Date.parse(time))?.version
       return {
         error: /^\d+$/.test(code) ? `status ${code}` : code,
         exception,
         time,
         count,
-        version,
+        versions: suspectVersions(deploys ?? [], start, time),
       }
     },
   )

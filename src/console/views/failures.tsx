@@ -7,6 +7,7 @@ import {
   failuresOfHistory,
   groupFailures,
   type StepFailure,
+  versionsText,
 } from '../lib/failures.ts'
 import { count, counted } from '../lib/format.ts'
 import { href } from '../lib/route.ts'
@@ -58,7 +59,7 @@ export function FnFailures({ name, history }: { name: string; history: WireHisto
       cell: ({ first }) => (
         <span class="row">
           <Time at={first.time} />
-          {first.version && <Badge>after v{first.version}</Badge>}
+          {first.versions.length > 0 && <Badge>after {versionsText(first.versions)}</Badge>}
         </span>
       ),
     },

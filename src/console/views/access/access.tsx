@@ -36,7 +36,8 @@ const size = 25
 function Summary({ main, records }: AuditRow) {
   return (
     <>
-      {main.summary}
+      {main.summary ||
+        (main.action === 'fn.trial' && 'trial start before a deploy; it changes nothing')}
       {records.length > 1 && (
         <details class="steps">
           <summary>{records.length} records</summary>
