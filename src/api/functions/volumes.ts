@@ -1,8 +1,10 @@
 /** The routes of `fnd volumes`. */
 
+import { FndError, ignoreOperational } from '../../base/errors.ts'
 import { streamOf } from '../../base/streams.ts'
 import { bodyChunks } from '../../http/read-body.ts'
 import { holdConnection } from '../../http/server/request.ts'
+import type { VolumeOperations } from '../../volumes/operations.ts'
 import { wireSnapshotOf } from '../../volumes/texts.ts'
 import type { Volumes } from '../../volumes/volumes.ts'
 import type { AdminDeps } from '../admin.ts'
@@ -18,12 +20,25 @@ export function volumesApi(
   volumes: Pick<Volumes, 'list' | 'operations'>,
   guard: AdminDeps['guard'],
 ): RouteHandlers {
-  /** With a summary, the request is audited. The work itself takes several entries, or none. */
-  const begin = async ({ request, params }: Named, summary?: string) => {
+  /** The record comes first, because the work itself takes several entries, or none. */
+  const audited = async <T>(
+    { request, params }: Named,
+    summary: string,
+    work: (operations: VolumeOperations, name: string) => Promise<T>,
+  ): Promise<T> => {
     const [app, object] = [String(params.app), String(params.fn)]
-    if (summary !== undefined) await guard.visitOf(request).record({ app, object, summary })
+    const visit = guard.visitOf(request)
+    await visit.record({ app, object, summary })
     holdConnection(request)
-    return { name: `${app}/${object}`, operations: await volumes.operations() }
+    try {
+      return await work(await volumes.operations(), `${app}/${object}`)
+    } catch (error) {
+      if (error instanceof FndError) {
+        const failure = `failed (${error.code}) ${summary}`.trim()
+        await visit.record({ app, object, summary: failure }).catch(ignoreOperational)
+      }
+      throw error
+    }
   }
   const noContent = () => new Response(null, { status: 204 })
   return {
@@ -34,48 +49,41 @@ export function volumesApi(
       )
       return jsonResponse({ items })
     },
-    'DELETE /fnd/v1/volumes/:app/:fn': async ({ request, params, query }) => {
-      const { name, operations } = await begin({ request, params }, query.path ?? '')
-      await operations.remove(name, query.path)
-      return noContent()
+    'DELETE /fnd/v1/volumes/:app/:fn': ({ request, params, query }) =>
+      audited({ request, params }, query.path ?? '', async (operations, name) => {
+        await operations.remove(name, query.path)
+        return noContent()
+      }),
+    'GET /fnd/v1/volumes/:app/:fn/snapshots': async ({ params }) => {
+      const snapshots = await (await volumes.operations()).snapshots(`${params.app}/${params.fn}`)
+      return jsonResponse({ items: snapshots.map(wireSnapshotOf) })
     },
-    'GET /fnd/v1/volumes/:app/:fn/snapshots': async ({ request, params }) => {
-      const { name, operations } = await begin({ request, params })
-      return jsonResponse({ items: (await operations.snapshots(name)).map(wireSnapshotOf) })
-    },
-    'POST /fnd/v1/volumes/:app/:fn/snapshots': async ({ request, params }) => {
-      const { name, operations } = await begin({ request, params }, '')
-      return jsonResponse(wireSnapshotOf(await operations.snapshot(name, 'manual')))
-    },
-    'POST /fnd/v1/volumes/:app/:fn/restore': async ({ request, params, body }) => {
-      const { name, operations } = await begin({ request, params }, `snapshot ${body.snapshot}`)
-      await operations.restore(name, body.snapshot)
-      return noContent()
-    },
-    'POST /fnd/v1/volumes/:app/:fn/move': async ({
-      request,
-      params,
-      body: { node, force = false },
-    }) => {
-      const { name, operations } = await begin(
+    'POST /fnd/v1/volumes/:app/:fn/snapshots': ({ request, params }) =>
+      audited({ request, params }, '', async (operations, name) => {
+        return jsonResponse(wireSnapshotOf(await operations.snapshot(name, 'manual')))
+      }),
+    'POST /fnd/v1/volumes/:app/:fn/restore': ({ request, params, body }) =>
+      audited({ request, params }, `snapshot ${body.snapshot}`, async (operations, name) => {
+        await operations.restore(name, body.snapshot)
+        return noContent()
+      }),
+    'POST /fnd/v1/volumes/:app/:fn/move': ({ request, params, body: { node, force = false } }) =>
+      audited(
         { request, params },
         `to node ${node}${force ? ', forced' : ''}`,
-      )
-      return jsonResponse({ from_snapshot: !(await operations.move(name, node, force)) })
-    },
-    'GET /fnd/v1/volumes/:app/:fn/files': async ({
-      request,
-      params,
-      query: { path = '', snapshot },
-    }) => {
-      const { name, operations } = await begin({ request, params }, path)
-      const tar = await operations.copyOut(name, path, snapshot ? Number(snapshot) : undefined)
-      return new Response(streamOf(tar), { headers: { 'content-type': 'application/x-tar' } })
-    },
-    'PUT /fnd/v1/volumes/:app/:fn/files': async ({ request, params, query: { path = '' } }) => {
-      const { name, operations } = await begin({ request, params }, path)
-      await operations.copyIn(name, path, bodyChunks(request))
-      return noContent()
-    },
+        async (operations, name) => {
+          return jsonResponse({ from_snapshot: !(await operations.move(name, node, force)) })
+        },
+      ),
+    'GET /fnd/v1/volumes/:app/:fn/files': ({ request, params, query: { path = '', snapshot } }) =>
+      audited({ request, params }, path, async (operations, name) => {
+        const tar = await operations.copyOut(name, path, snapshot ? Number(snapshot) : undefined)
+        return new Response(streamOf(tar), { headers: { 'content-type': 'application/x-tar' } })
+      }),
+    'PUT /fnd/v1/volumes/:app/:fn/files': ({ request, params, query: { path = '' } }) =>
+      audited({ request, params }, path, async (operations, name) => {
+        await operations.copyIn(name, path, bodyChunks(request))
+        return noContent()
+      }),
   }
 }
