@@ -29,8 +29,12 @@ export async function searchInTime(
   return Object.assign({}, ...(await Promise.all(searches)))
 }
 
-/** `paths` are the results of all nodes for one function. */
-export function discardNotice(name: string, paths: readonly string[]): string {
+/** `paths` are the results of all nodes, and `mounted` is the volume after the change. */
+export function discardNotice(
+  name: string,
+  paths: readonly string[],
+  mounted: readonly string[] = [],
+): string {
   const path = paths.find(Boolean)?.slice(0, 100)
   const dir = path?.match(/^(?:\/.*|[^~/][^/]*)(?=\/)/)?.[0]
   const advice = dir ? `deploy with --volume ${dir}` : 'write them to a directory of --volume'
@@ -38,5 +42,10 @@ export function discardNotice(name: string, paths: readonly string[]): string {
     path === undefined
       ? `any files that ${name} has written outside a volume (the search for them took too long)`
       : `the files that ${name} has written, such as ${path}`
-  return `warning: this change discards ${what}; to keep such files, ${advice}`
+  const covering = mounted.find(one => path?.startsWith(`${one}/`))
+  const outlook =
+    covering === undefined
+      ? `to keep such files in future, ${advice}`
+      : `--volume ${covering} keeps only what is written from now on`
+  return `warning: this change discards ${what}; ${outlook}`
 }

@@ -90,8 +90,9 @@ export class VolumeOperations {
     const { view } = this.#service
     const { home, epoch } = await this.#service.require(name)
     if (view.node(to) === undefined) throw new FndError('node-not-found')
+    if (view.silentMs(to) !== undefined) throw refusal(`${view.nodeText(to)} does not respond`)
     if (!view.candidates().includes(to))
-      throw refusal(`${view.nodeText(to)} is drained or does not respond`)
+      throw refusal(`${view.nodeText(to)} is drained; first run: fnd nodes undrain ${to}`)
     const problem =
       (await this.#reports.problemOf(name)) ??
       (home === to ? undefined : await this.#whyNoSnapshot(name))
@@ -270,7 +271,8 @@ function namesOf(path: string, volumePaths: readonly string[]): string[] {
   const clean = `${posix.normalize(path)}/`
   const top = volumePaths.find(one => clean.startsWith(`${one}/`))
   if (top === undefined || path.includes('\0')) {
-    throw notFound(`${path} is not in ${[...new Set(volumePaths)].join(' or ') || 'the volume'}`)
+    const tops = [...new Set(volumePaths)].join(' or ') || 'a directory of --volume'
+    throw notFound(`${path} is outside the volume; the path must begin with ${tops}`)
   }
   return [encodeURIComponent(top), ...clean.slice(top.length).split('/').filter(Boolean)]
 }

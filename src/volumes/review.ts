@@ -42,7 +42,13 @@ export function openReview(
     const { responses } = await gather(services.map(({ fn }) => fn.id))
     for (const route of services) {
       const paths = responses.flatMap(({ value }) => value[route.fn.id] ?? [])
-      if (paths.length > 0) notices.push(discardNotice(volumeNameOf(route), paths))
+      if (paths.length === 0) continue
+      const after = steps
+        .map(step => changedBy(store, step).fn)
+        .findLast(fn => fn?.id === route.fn.id)
+      notices.push(
+        discardNotice(volumeNameOf(route), paths, volumeSettings(after?.annotations).paths),
+      )
     }
     return notices
   }

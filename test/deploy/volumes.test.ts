@@ -26,6 +26,8 @@ test('only fnd volumes rm deletes the data of a function', async () => {
   await user.ok(deploy)
   expect(await user.get('/t/default/count')).toBe('x,x')
   expect(await user.fails('volumes rm count --yes')).toContain('still mounts it')
+  expect(await user.ok('audit --action volume.delete')).toContain('failed (volume-refused)')
+  expect(await user.fails('volumes restore count 999')).toContain('has no snapshot 999')
   expect(await user.fails(`${deploy} --traffic 10 --no-check`)).toContain(
     'only its current version',
   )
@@ -161,6 +163,11 @@ test('a change names the files that it discards, and the volume that would keep 
   expect(stderr).toContain('data/own.db is deployed although git ignores it')
   expect(await user.get('/t/plain/web/')).toBe('[]')
   expect((await user.run('restart plain/web')).stderr).toMatch(/as data\/app.db;.* --volume data\n/)
+  expect(await user.get('/t/plain/web/')).toBe('[]')
+  const isWarned = async () => (await user.ok('fns show plain/web')).includes('will not be kept')
+  await until(isWarned, 'the next scan', 90_000)
+  expect((await user.run('fns update plain/web --volume data')).stderr).toContain('from now on')
+  await until(async () => !(await isWarned()))
 }, 120_000)
 
 test('a drained node serves a volume that cannot move, and says why it stays', async () => {

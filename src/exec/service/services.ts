@@ -265,8 +265,8 @@ export class Services {
   }
 
   /** A file that looks like data, if the function's code has written one on this node. */
-  dataFileOf({ fnId, image }: FnSpec): string | undefined {
-    return this.#memories.get(`${fnId} ${image}`)?.dataFile
+  dataFileOf(spec: FnSpec): string | undefined {
+    return this.#memories.get(memoryKeyOf(spec))?.dataFile
   }
 
   close(): Promise<void> {
@@ -281,8 +281,8 @@ export class Services {
     return { ...env, [name]: `${headSizeFlag(requestHeadBytesMax)} ${env[name] ?? ''}`.trim() }
   }
 
-  #memoryOf({ fnId, image }: FnSpec): Memory {
-    const key = `${fnId} ${image}`
+  #memoryOf(spec: FnSpec): Memory {
+    const key = memoryKeyOf(spec)
     const memory = this.#memories.get(key) ?? { habit: {} }
     this.#memories.set(key, memory)
     const [oldest = ''] = this.#memories.keys()
@@ -325,4 +325,8 @@ export class Services {
       return this.#spawnIn(request, specOf, mount, hadOverlay)
     }
   }
+}
+
+function memoryKeyOf({ fnId, image, volume }: FnSpec): string {
+  return [fnId, image, ...(volume?.paths ?? [])].join(' ')
 }

@@ -1,4 +1,5 @@
 import { InvalidArgumentError } from 'commander'
+import { CliError } from '../../../base/cli-error.ts'
 import { ageText, sizeText } from '../../../volumes/texts.ts'
 import type { WireVolumeSnapshot } from '../../../wire/volumes.ts'
 import { requireNode } from '../../cluster/nodes.ts'
@@ -157,7 +158,16 @@ async function restore(
   const { client, terminal } = session
   const { names } = await requireVolume(client, name)
   if (!yes) {
-    terminal.note(`All files of ${name} go back to snapshot ${snapshot}.`)
+    const { items } = await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
+    const taken = items.find(({ number }) => number === snapshot)
+    if (taken === undefined) {
+      const hint = `list them with: fnd volumes snapshots ${name}`
+      throw new CliError('not-found', `${name} has no snapshot ${snapshot}`, { hint })
+    }
+    terminal.note(
+      `All files of ${name} go back to snapshot ${snapshot}, taken ${takenText(taken)}.`,
+    )
+    terminal.note('A new snapshot saves the present files first.')
     await confirmLoss(terminal, 'a restore', name)
   }
   await client.request('POST /fnd/v1/volumes/:app/:fn/restore', { ...names, body: { snapshot } })
@@ -186,7 +196,9 @@ async function move(
     ? `everything written after snapshot ${last.number}, taken ${takenText(last)}`
     : 'all its files, because it has no snapshot'
   if (force && !yes) {
-    terminal.note(`Unless node ${volume.node} can hand it over, ${name} will lose ${loss}.`)
+    terminal.note(
+      `Unless ${volume.node_name} (node ${volume.node}) can hand it over, ${name} will lose ${loss}.`,
+    )
     await confirmLoss(terminal, 'a forced move', name)
   }
   terminal.progress(`copying ${sizeText(volume.bytes)}`)
@@ -225,6 +237,8 @@ async function remove(
       : `${path} in the volume of ${volume.function}`
   if (!yes) {
     terminal.note(`This deletes ${what} permanently.`)
+    if (paths.every(one => one === (path ?? one)))
+      terminal.note('Its snapshots, and any copies that former homes have set aside, go with it.')
     await confirmLoss(terminal, 'deleting a volume', name)
   }
   await client.request('DELETE /fnd/v1/volumes/:app/:fn', { ...names, query: { path } })
