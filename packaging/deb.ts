@@ -69,7 +69,7 @@ async function tarballOf(files: readonly File[]): Promise<Uint8Array> {
   }
   for (const { path, content, mode } of files) tar.entry({ ...owner, name: `.${path}`, mode }, content)
   tar.finalize()
-  return Bun.gzipSync(new Uint8Array(await bytes))
+  return Bun.gzipSync(new Uint8Array(await bytes), { library: 'libdeflate' })
 }
 
 /** A member of an ar archive: name, time, uid, gid, mode and size, then content of even length. */

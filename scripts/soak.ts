@@ -33,6 +33,7 @@ const randomTests = {
     'test/system/long/store-crash.test.ts',
   ],
   admin: ['test/cluster-e2e/admin-model.test.ts', 'test/system/long/fuzz-api.test.ts'],
+  crashes: ['test/system/cluster/recover.test.ts', 'test/system/store/queue-install.test.ts'],
   injection: ['test/system/injection/injection.test.ts'],
 }
 const testRounds = 10
@@ -47,12 +48,13 @@ const { values } = parseArgs({
 })
 
 if (![undefined, 'simulation', 'control', ...Object.keys(randomTests)].includes(values.only)) {
-  console.error('--only must be simulation, control, parsers, models, admin or injection')
+  console.error('--only must be simulation, control, parsers, models, admin, crashes or injection')
   process.exit(2)
 }
 
 const isChosen = (name: string) => (values.only ?? name) === name
-if (isChosen('admin') || isChosen('injection')) await Bun.$`${process.execPath} build.ts`.cwd(root)
+if (['admin', 'crashes', 'injection'].some(isChosen))
+  await Bun.$`${process.execPath} build.ts`.cwd(root)
 
 const startedMs = performance.now()
 const endMs = startedMs + Number(values.hours) * 3_600_000

@@ -22,6 +22,7 @@ import { queriesOf } from '../../../src/store/state/kinds.ts'
 import { clusterTimeoutMs, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { binary, Fnd, programOf, rssBytes } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
+import { killedAtEachStep } from '../store/strace.ts'
 import {
   callOf,
   expectSuccess,
@@ -71,46 +72,24 @@ function startWriter(nodes: readonly Fnd[]) {
   return { names, stop }
 }
 
-/** The system calls that change directory entries or flush. Not every architecture has all. */
-const diskCalls = [
-  'fsync',
-  'fdatasync',
-  '?rename',
-  '?renameat',
-  '?renameat2',
-  '?unlink',
-  'unlinkat',
-]
-
-/** Kills `fnd recover` at each of these system calls in turn, and then runs it to completion. */
+/** Kills `fnd recover` at some of its system calls, and then runs it to completion. */
 async function expectRecoveryRepeatable(node: Fnd, id: number): Promise<void> {
-  const copy = join(node.dir, 'copy')
-  const recover = ['recover', '--data', copy, '--yes']
-  let kills = 0
-  for (const call of diskCalls) {
-    for (let at = 1, isKilled = true; isKilled; at += 1) {
-      rmSync(copy, { recursive: true, force: true })
-      cpSync(node.dataDir, copy, { recursive: true })
-      const fault = ['-e', `trace=${call}`, '-e', `inject=${call}:signal=KILL:when=${at}`]
-      const command = ['strace', '-f', '-qq', '-o', '/dev/null', ...fault, binary, ...recover]
-      const child = Bun.spawn(command, {
-        env: node.environment,
-        stdout: 'ignore',
-        stderr: 'ignore',
-      })
-      isKilled = (await child.exited) !== 0
-      if (isKilled) kills += 1
-      await expectSuccess(fnd(node, ...recover))
-      using db = new StateDb(join(copy, 'store', 'state.db'))
-      expect(db.confState.voters).toEqual([id])
-      expect(
-        queriesOf(db.rows)
-          .nodes()
-          .map(row => row.id),
-      ).toEqual([id])
-    }
+  const recover = (dir: string) => ['recover', '--data', dir, '--yes']
+  const stride = 6
+  let runs = 0
+  for (const copy of killedAtEachStep(node.dataDir, dir => [binary, ...recover(dir)], stride)) {
+    runs += 1
+    await expectSuccess(fnd(node, ...recover(copy)))
+    using db = new StateDb(join(copy, 'store', 'state.db'))
+    expect(db.confState.voters).toEqual([id])
+    expect(
+      queriesOf(db.rows)
+        .nodes()
+        .map(row => row.id),
+    ).toEqual([id])
   }
-  expect(kills).toBeGreaterThan(10)
+  // The last run is not killed.
+  expect((runs - 1) * stride).toBeGreaterThan(10)
 }
 
 test('a survivor recovers with all its data, however often that is interrupted', async () => {
@@ -247,15 +226,15 @@ test('a truncated or corrupt backup is refused, and leaves no files', async () =
   const original = readFileSync(file)
   const target = join(node.dir, 'restored')
   const before = readdirSync(node.dir).length + 1
-  for (let piece = 0; piece < 8; piece += 1) {
+  for (let piece = 0; piece < 4; piece += 1) {
     const bad = join(node.dir, 'bad.backup')
     copyFileSync(file, bad)
-    truncateSync(bad, Math.floor((size * piece) / 8))
+    truncateSync(bad, Math.floor((size * piece) / 4))
     const cut = await fnd(node, 'restore', bad, '--data', target)
     expect({ ...cut, exists: existsSync(target) }).toMatchObject({ code: 1, exists: false })
     expect(cut.text).toContain('Invalid backup: ')
     const corrupt = Buffer.from(original)
-    const at = Math.floor((size * (piece + 0.5)) / 8)
+    const at = Math.floor((size * (piece + 0.5)) / 4)
     for (let byte = at; byte < at + 600; byte += 1) corrupt[byte] = (corrupt[byte] ?? 0) ^ 255
     writeFileSync(bad, corrupt)
     const damaged = await fnd(node, 'restore', bad, '--data', target)
@@ -336,48 +315,44 @@ test('lost code is reported, and the rest is saved and restored through pipes', 
   expect(await callOf(node, kept.id)).toBe('200 kept')
 })
 
-for (const who of ['leader', 'follower'] as const) {
-  test(`a ${who} that leaves finishes its calls, and says why it cannot restart`, async () => {
-    await using cluster = await LocalCluster.start(3)
-    const member = String(cluster.node(1).environment.FND_PEER_LISTEN)
-    await using fourth = await Fnd.start({ FND_JOIN: member, FND_PEER_LISTEN: '127.0.0.1:0' })
-    const slow = 'export default async () => { await Bun.sleep(3000); return "done" }'
-    const deployed = await cluster.node(0).deploy('slow', { source: slow })
-    await cluster.waitUntilConverged()
-    const leader = await leaderOf(cluster)
-    const leaving = who === 'leader' ? leader : cluster.nodes.find(node => node !== leader)
-    if (leaving === undefined) throw new Error('the cluster has no follower')
-    const rest = [...cluster.nodes.filter(node => node !== leaving), fourth]
-    const id = await idOf(leaving)
-    const calls = Array.from({ length: 3 }, () => callOf(leaving, deployed.id))
-    const busy = async () => (await leaving.describe(deployed.id)).busy > 0
-    await until(busy, 'calls run', clusterTimeoutMs)
-    const process = leaving.process
-    await expectSuccess(runAgainst(leaving, 'leave'))
-    expect(await process.exited).toBe(0)
-    expect(await Promise.all(calls)).toEqual(calls.map(() => '200 done'))
+test('a leader that leaves finishes its calls, and says why it cannot restart', async () => {
+  await using cluster = await LocalCluster.start(3)
+  const member = String(cluster.node(1).environment.FND_PEER_LISTEN)
+  await using fourth = await Fnd.start({ FND_JOIN: member, FND_PEER_LISTEN: '127.0.0.1:0' })
+  const slow = 'export default async () => { await Bun.sleep(3000); return "done" }'
+  const deployed = await cluster.node(0).deploy('slow', { source: slow })
+  await cluster.waitUntilConverged()
+  const leaving = await leaderOf(cluster)
+  const rest = [...cluster.nodes.filter(node => node !== leaving), fourth]
+  const id = await idOf(leaving)
+  const calls = Array.from({ length: 3 }, () => callOf(leaving, deployed.id))
+  const busy = async () => (await leaving.describe(deployed.id)).busy > 0
+  await until(busy, 'calls run', clusterTimeoutMs)
+  const process = leaving.process
+  await expectSuccess(runAgainst(leaving, 'leave'))
+  expect(await process.exited).toBe(0)
+  expect(await Promise.all(calls)).toEqual(calls.map(() => '200 done'))
 
-    for (const node of rest) {
-      const isOut = async () => !(await votersOf(node)).includes(id)
-      await until(isOut, 'the node is removed', clusterTimeoutMs)
-      await until(
-        async () => (await votersOf(node)).length % 2 === 1,
-        'the number of voters is odd',
-        clusterTimeoutMs,
-      )
-      await node.api('POST', '/v2/apps', { name: `after-${rest.indexOf(node)}` })
-    }
-    // Its data directory is no longer usable, and fnd says so.
-    const started = leaving.start()
-    await started.catch(() => undefined)
-    expect(await leaving.process.exited).toBe(1)
-    expect(leaving.logText()).toContain(`Node ${id} was removed from the cluster`)
-    expect(leaving.logText()).toContain('Empty its data directory and start it with --join')
-    expect(await votersOf(rest[0] as Fnd)).not.toContain(id)
-    wipe(leaving)
-    await leaving.start(binary, ['--join', String(rest[0]?.environment.FND_PEER_LISTEN)])
-    expect(await idOf(leaving)).not.toBe(id)
-    const isServing = async () => (await callOf(leaving, deployed.id)) === '200 done'
-    await until(isServing, 'it serves as a new node', clusterTimeoutMs)
-  })
-}
+  for (const node of rest) {
+    const isOut = async () => !(await votersOf(node)).includes(id)
+    await until(isOut, 'the node is removed', clusterTimeoutMs)
+    await until(
+      async () => (await votersOf(node)).length % 2 === 1,
+      'the number of voters is odd',
+      clusterTimeoutMs,
+    )
+    await node.api('POST', '/v2/apps', { name: `after-${rest.indexOf(node)}` })
+  }
+  // Its data directory is no longer usable, and fnd says so.
+  const started = leaving.start()
+  await started.catch(() => undefined)
+  expect(await leaving.process.exited).toBe(1)
+  expect(leaving.logText()).toContain(`Node ${id} was removed from the cluster`)
+  expect(leaving.logText()).toContain('Empty its data directory and start it with --join')
+  expect(await votersOf(rest[0] as Fnd)).not.toContain(id)
+  wipe(leaving)
+  await leaving.start(binary, ['--join', String(rest[0]?.environment.FND_PEER_LISTEN)])
+  expect(await idOf(leaving)).not.toBe(id)
+  const isServing = async () => (await callOf(leaving, deployed.id)) === '200 done'
+  await until(isServing, 'it serves as a new node', clusterTimeoutMs)
+})

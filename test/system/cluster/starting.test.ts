@@ -94,6 +94,12 @@ test('a lagging node never returns 404 for a function that exists', async () => 
   expect((await fetch(`${third.url}/healthz`, { headers: { host: 'lb.example' } })).ok).toBe(true)
   for (const node of [first, second]) node.process.kill('SIGCONT')
   await expectSuccessOrRetry(third, unknown)
+
+  // The peers refuse connections, and the node serves the functions that it knows.
+  for (const node of cluster.nodes) await node.stop()
+  await first.start()
+  expect((await fetch(`${first.url}/t/shop/none`)).status).toBe(503)
+  expect(await (await fetch(`${first.url}/t/shop/known`)).text()).toBe('hello')
 })
 
 test('a restarted node starts no function that is warm on its peers', async () => {
@@ -133,13 +139,3 @@ async function untilAllTakeCalls(cluster: LocalCluster): Promise<void> {
     )
   }
 }
-
-test('a node whose peers are down serves the functions that it knows', async () => {
-  await using cluster = await LocalCluster.start(3, env)
-  const node = cluster.node(0)
-  await node.deploy('known', { source: echoSocket })
-  for (const each of cluster.nodes) await each.stop()
-  await node.start()
-  expect((await fetch(`${node.url}/t/e2e/unknown`)).status).toBe(503)
-  expect(await (await fetch(`${node.url}/t/e2e/known`)).text()).toBe('hello')
-})

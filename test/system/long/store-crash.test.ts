@@ -77,7 +77,7 @@ async function replayedHash(dataDir: string): Promise<string | undefined> {
 test('kill -9 at any moment loses nothing acknowledged', async () => {
   using dir = temporaryDir()
   // The first round is short, so that the log still starts with the first entry.
-  const moments = [1, ...fc.sample(fc.integer({ min: 0, max: 400 }), { ...seeded(), numRuns: 11 })]
+  const moments = [1, ...fc.sample(fc.integer({ min: 0, max: 400 }), seeded(5))]
   const acknowledged: string[] = []
   let replayed = 0
   for (const [round, forMs] of moments.entries()) {

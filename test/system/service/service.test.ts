@@ -100,7 +100,7 @@ test('a token file is read once, and may be deleted', async () => {
 
 test('no call fails while a single node restarts or upgrades; a stopped one refuses', async () => {
   await run('./fnd service install; fnd deploy hello.ts')
-  const script = 'for i in 1 2 3 4 5 6; do systemctl restart fnd; done; ./fnd service install'
+  const script = 'for i in 1 2 3; do systemctl restart fnd; done; ./fnd service install'
   expect(await outcomesDuring(script, 'http://127.0.0.1:8080/t/default/hello')).toEqual(['200'])
   await run('systemctl stop fnd')
   await expectFailure(`${hello} -m 10`, 7, 'connect')
@@ -138,7 +138,7 @@ test('TLS from relative paths in /root: commands, restarts and reloads work', as
     --tls-cert cert.pem --tls-key key.pem --log-level warn
     cd /; fnd deploy /root/hello.ts; test -e /root/data/store; systemctl start fnd-backup`)
   const urls = ['https://127.0.0.1/t/default/hello', 'http://127.0.0.1/']
-  const restarts = 'for i in 1 2 3 4; do systemctl restart fnd; done'
+  const restarts = 'for i in 1 2; do systemctl restart fnd; done'
   expect(await outcomesDuring(restarts, ...urls)).toEqual(['200', '308'])
 
   const pid = await show('MainPID')

@@ -37,7 +37,7 @@ test('a killed snapshot install is completed by the next start', async () => {
   await log.close()
   const expected = spawnSync(starter, [from], { encoding: 'utf8' }).stdout
   expect(expected).toStartWith(`${index} 200 `)
-  for (const own of killedAtEachStep(template, own => [starter, own])) {
+  for (const own of killedAtEachStep(template, own => [starter, own], 4)) {
     const again = spawnSync(starter, [own], { encoding: 'utf8' })
     expect([again.stdout, again.stderr]).toEqual([expected, ''])
   }

@@ -1,6 +1,7 @@
 /** Runs strace, and parses the system calls in its output. */
 import { spawnSync } from 'node:child_process'
 import { cpSync, readFileSync, rmSync } from 'node:fs'
+import { rounds, seed } from '../../seed.ts'
 
 export function strace(...args: string[]) {
   return spawnSync('strace', ['-f', '-qq', ...args], { encoding: 'utf8', timeout: 60_000 })
@@ -14,10 +15,14 @@ const writes = ['write', 'pwrite64']
  * Runs a command on fresh copies of `template`, and yields each copy after the command was killed:
  * at every flush, rename and removal, and at the 1st, 2nd, 4th, … write. The last runs to its end.
  * strace counts each system call by itself, so one run can only aim at one of them.
+ *
+ * With a `stride`, only every so many steps are tried, from an offset that the seed chooses.
+ * `npm run soak -- --only crashes` tries all.
  */
 export function* killedAtEachStep(
   template: string,
   commandFor: (dir: string) => readonly string[],
+  stride = 1,
 ): Generator<string> {
   const [dir, trace] = [`${template}.copy`, `${template}.trace`]
   const run = (...options: string[]): boolean => {
@@ -29,9 +34,11 @@ export function* killedAtEachStep(
   }
   run('-e', `trace=${[...steps, ...writes]}`)
   for (const call of new Set(callsIn(readFileSync(trace, 'utf8')).map(({ name }) => name))) {
-    const isKilledAt = (nth: number) =>
-      run('-e', `trace=${call}`, '-e', `inject=${call}:signal=KILL:when=${nth}`)
-    for (let nth = 1; isKilledAt(nth); nth += writes.includes(call) ? nth : 1) yield dir
+    for (let nth = 1, step = seed; ; nth += writes.includes(call) ? nth : 1) {
+      if (rounds === 1 && ++step % stride !== 0) continue
+      if (!run('-e', `trace=${call}`, '-e', `inject=${call}:signal=KILL:when=${nth}`)) break
+      yield dir
+    }
   }
   yield dir
 }
