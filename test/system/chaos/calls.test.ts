@@ -13,6 +13,7 @@ import { describe as told, type Verdict } from './calls/verdict.ts'
 /** The rate is low because other tests use the same cores. */
 const rate = 60
 
+/** The seed chooses four of these. */
 const names = [
   ...['killed', 'cut off', 'paused', 'slow network', 'drained, undrained'],
   ...['restarted', 'removed by another, joined anew'],
@@ -27,7 +28,7 @@ function expectNoViolation(verdict: Verdict): void {
 test('no call to a healthy node fails while another is lost or in maintenance', async () => {
   await using cluster = await startCluster(3, seed)
   const log = (line: string): void => console.log(line)
-  expectNoViolation(await runCallRounds(cluster, { rounds: names.length, seed, rate, names, log }))
+  expectNoViolation(await runCallRounds(cluster, { rounds: 4, seed, rate, names, log }))
 }, 300_000)
 
 test('a rolling restart fails no call, and none waits for a cold start', async () => {

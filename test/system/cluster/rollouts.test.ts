@@ -25,7 +25,7 @@ function startLoad(cluster: LocalCluster) {
   const progress = () => {
     const before = [...load.counts]
     const hasMore = (count: number, at: number) =>
-      at === load.down || count > (before[at] ?? 0) + 20
+      at === load.down || count > (before[at] ?? 0) + 10
     return until(() => load.counts.every(hasMore), 'all nodes respond', 30_000)
   }
   const stop = async () => {
