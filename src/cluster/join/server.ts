@@ -258,6 +258,8 @@ export class JoinServer {
     const { ca, clusterId, propose, secrets, onBug } = this.#options
     link.markIdentified()
     try {
+      // This creates keys that were never used, which a node may do only while it is alone.
+      await secrets()
       const { nodeId, nodes } = await propose(request, token)
       const certificate = await ca.issue(nodeId, request.publicKey)
       const { adminToken, secretsKey } = await secrets()
