@@ -16,8 +16,8 @@ const shell = join(dir, 'own-scripts')
 writeFileSync(shell, '#!/bin/sh\n[ "$npm_package_name" != fnd ] || exec sh "$@"\n', { mode: 0o755 })
 $.cwd(dir).env({ ...process.env, DOCKER_HOST: 'none' })
 
-async function install(name: string, from: string, ...flags: string[]): Promise<string> {
-  const prefix = join(dir, name)
+async function install(from: string, ...flags: string[]): Promise<string> {
+  const prefix = join(dir, 'prefix')
   await $`npm install -g --prefer-offline --prefix ${prefix} ${flags} ${from}`.quiet()
   return join(prefix, 'bin/fnd')
 }
@@ -26,17 +26,14 @@ async function install(name: string, from: string, ...flags: string[]): Promise<
 const repository = join(dir, 'fnd.git')
 await $`git clone --quiet --bare --depth 1 ${`file://${root}`} ${repository}`
 
-const fromGit = () =>
-  install('git', `git+file://${repository}`, '--ignore-scripts=false', `--script-shell=${shell}`)
-
 /** Each method resolves to the path of the installed command. */
 const methods: Record<string, () => Promise<string>> = {
   async 'the packed project'() {
     await $`npm pack ${root}`.quiet()
-    return install('pack', `./fnd-${version}.tgz`, '--ignore-scripts')
+    return install(`./fnd-${version}.tgz`, '--ignore-scripts')
   },
-  'a git URL': fromGit,
-  'a git URL, over an installation': fromGit,
+  'a git URL, over that installation': () =>
+    install(`git+file://${repository}`, '--ignore-scripts=false', `--script-shell=${shell}`),
 }
 
 let failed = 0

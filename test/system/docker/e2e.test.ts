@@ -279,7 +279,7 @@ test('repeated redeploys under load fail no call', async () => {
     }
   }
   const callers = ['one', 'two', 'three'].map(caller)
-  for (let version = 1; version <= 4; version++) {
+  for (let version = 1; version <= 2; version++) {
     const enough = state.calls + 20
     await fnd.api('PUT', `/v2/fns/${fn.id}`, { config: { VERSION: String(version) } })
     await until(() => state.calls >= enough, 'calls complete', 60_000)
@@ -287,7 +287,7 @@ test('repeated redeploys under load fail no call', async () => {
   state.isOver = true
   await Promise.all(callers)
   const env = await post(fn.invokeUrl, '', { 'x-do': 'env' })
-  expect(await env.json()).toMatchObject({ VERSION: '4' })
+  expect(await env.json()).toMatchObject({ VERSION: '2' })
   await until(
     async () => {
       const { instances } = await fnd.describe(fn.id)

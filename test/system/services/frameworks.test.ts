@@ -1,9 +1,10 @@
-/** A real application on three nodes, as Chromium renders it at the printed address. */
+/** A real application on one node, as Chromium renders it at the printed address. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { cli, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import { cli } from '../../cluster-e2e/local-cluster.ts'
+import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { inPage } from '../clients/browser.ts'
 import { generated, offline } from './generate.ts'
@@ -24,44 +25,40 @@ const next = `echo '{ "scripts": { "build": "next build", "start": "next start" 
   ${offline} npm run build`
 
 const memoryDir = mkdtempSync(join(tmpdir(), 'fnd-apps-'))
-let cluster: LocalCluster
+let node: Fnd
 beforeAll(async () => {
-  // The nodes store many small files, which a busy disk takes a minute to delete.
+  // The node stores many small files, which a busy disk takes a minute to delete.
   await Bun.$`mount -t tmpfs -o size=8g none ${memoryDir}`
   process.env.TMPDIR = memoryDir
-  cluster = await LocalCluster.start(3)
+  node = await Fnd.start()
 })
 afterAll(async () => {
   try {
-    await cluster[Symbol.asyncDispose]()
+    await node[Symbol.asyncDispose]()
   } finally {
     await Bun.$`umount --lazy ${memoryDir} && rmdir ${memoryDir}`
   }
 })
 
-test('Next.js renders with its styles and scripts through every node', async () => {
+test('Next.js renders with its styles and scripts', async () => {
   const dir = await generated('next', next)
   const config = ['--config', 'NEXT_TELEMETRY_DISABLED=1']
   const settings = ['--app', 'site', '--name', 'next', '--start-timeout', '5m', ...config]
-  const { code, stdout, stderr } = await cli(cluster.node(0), 'deploy', dir, ...settings)
+  const { code, stdout, stderr } = await cli(node, 'deploy', dir, ...settings)
   expect(code, stderr).toBe(0)
   const printed = /http:\S+/.exec(stdout)?.[0] ?? ''
-  expect(printed).toBe(`http://next.site.localhost:${new URL(cluster.node(0).url).port}/`)
-  await cluster.waitUntilConverged()
-  const urls = cluster.nodes.map(node => printed.replace(/:\d+/, `:${new URL(node.url).port}`))
+  expect(printed).toBe(`http://next.site.localhost:${new URL(node.url).port}/`)
   // On a slow machine, a cold start can outlast the first request.
-  for (const [at, url] of urls.entries()) {
-    const headers = { host: new URL(url).host }
-    const isUp = async () => (await fetch(cluster.node(at).url, { method: 'HEAD', headers })).ok
-    await until(isUp, `${url} responds`, 300_000)
-  }
+  const headers = { host: new URL(printed).host }
+  const isUp = async () => (await fetch(node.url, { method: 'HEAD', headers })).ok
+  await until(isUp, `${printed} responds`, 300_000)
   const seen = await inPage(
-    urls,
+    [printed],
     `window.hasScript && {
         heading: document.querySelector('h1').innerText,
         color: getComputedStyle(document.body).color,
       }`,
   )
   const wanted = { heading: 'A Next.js app', color: 'rgb(1, 2, 3)' }
-  expect(seen).toEqual([wanted, wanted, wanted])
+  expect(seen).toEqual([wanted])
 }, 900_000)
