@@ -37,12 +37,11 @@ const lists = [
     faultsCheck('input'),
     { name: 'cases', program: 'run.mjs', args: [binary] },
   ],
-  ['production', 'background'].map(faultsCheck),
-  ['services', 'edge', 'volumes'].map(faultsCheck),
+  ['production', 'background', 'edge'].map(faultsCheck),
+  ['services', 'volumes', 'daily'].map(faultsCheck),
   [
     { name: 'redis', program: 'run.mjs', args: [binary], wrapper: '.ci/redis.mjs' },
     { name: 'redis', program: 'cts.json', args: [binary], wrapper: '.ci/redis-cases.mjs' },
-    faultsCheck('daily'),
   ],
 ]
 /** Runs alone: the runner gives each application a minute, and Sails needs a core for half of it. */

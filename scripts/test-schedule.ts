@@ -1,11 +1,12 @@
 /** Decides which test files belong to a tier, and when each of them starts. */
 
-/** These tests depend on Raft's timeouts under load, so no other servers run beside them. */
+/** These tests depend on Raft's timeouts under load, so no other cluster runs beside them. */
 const exclusive = /^test\/system\/chaos\//
 /** These tests use one core and no cluster, so one of them may run beside an exclusive file. */
-const computing = /^test\/system\/(store\/|long\/(sim|store-crash|(balancer|pool|scale)-model)\.)/
+const computing = /^test\/system\/(store\/|long\/(sim|store-crash|forms|platforms|\w+-model)\.)/
 /** These tests mostly wait for a long timer, so they start first and take no slot. */
-const sleeping = /^test\/system\/long\/scale-hint\./
+const sleeping =
+  /^test\/(system\/long\/scale-hint|cluster\/members\/members|logs\/syslog\/sender)\./
 /** Folders with long files start first, so that no file is left running alone at the end. */
 const slow =
   /^test\/(cluster-e2e|deploy|docs|e2e|sim|system\/(cluster|console|services?|upgrade))\b/

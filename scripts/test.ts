@@ -21,7 +21,7 @@ const root = join(import.meta.dir, '..')
 const bun = process.execPath
 const fileTimeoutMs = 15 * 60_000
 const testTimeoutMs = 120_000
-const idlePeriodMs = 1000
+const idlePeriodMs = 400
 
 /** Chromium aborts its requests whenever another test adds a network interface. */
 const ownNetworkFolders = /^test\/system\/(console|clients)\//
@@ -126,7 +126,7 @@ function reasonsIn(output: string): string {
   return lines.slice(0, 12).join('\n')
 }
 
-/** Calls `onIdle` after each period in which more than a third of a core had nothing to do. */
+/** Calls `onIdle` after each period in which more than a fifth of a core had nothing to do. */
 function watchIdleTime(onIdle: () => void): Disposable {
   const sample = () => ({
     atMs: performance.now(),
@@ -139,7 +139,7 @@ function watchIdleTime(onIdle: () => void): Disposable {
     const now = sample()
     const idleCores = (now.idleMs - before.idleMs) / (now.atMs - before.atMs)
     before = now
-    if (idleCores - otherCores > 1 / 3) onIdle()
+    if (idleCores - otherCores > 1 / 5) onIdle()
   }, idlePeriodMs)
 }
 
