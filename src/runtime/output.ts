@@ -5,7 +5,7 @@
  */
 
 import type { AsyncLocalStorage } from 'node:async_hooks'
-import { closeSync, openSync, writeSync } from 'node:fs'
+import { writeSync } from 'node:fs'
 import { nameDefaultFrames, withoutFramesOf } from './thrown.ts'
 
 const partBytesMax = 64 * 1024
@@ -91,6 +91,9 @@ export class CallOutput {
       }
       return Object.assign(new Writable({ write }), { fd, isTTY: false })
     }
+    // Without this, Bun first creates its own stream. That takes two fifths of the runtime's start,
+    // and makes the descriptor non-blocking.
+    Reflect.set(process, name, undefined)
     Object.defineProperty(process, name, {
       configurable: true,
       enumerable: true,
@@ -99,19 +102,7 @@ export class CallOutput {
         return stream
       },
     })
-    reopen(fd)
   }
-}
-
-/**
- * Replacing the stream makes Bun create its own, which sets the descriptor to non-blocking. A newly
- * opened file is blocking again, so that a function gets backpressure and loses no output.
- */
-function reopen(fd: 1 | 2): void {
-  const reopened = openSync(`/proc/self/fd/${fd}`, 'w')
-  closeSync(fd)
-  openSync(`/proc/self/fd/${reopened}`, 'w')
-  closeSync(reopened)
 }
 
 function writeLines(fd: 1 | 2, callId: string, text: string): void {
