@@ -6,6 +6,9 @@
 import { afterAll } from 'bun:test'
 import { versionShownBy } from '../src/cli/provenance.ts'
 
+// Most test files end before compiling their code has paid off.
+Bun.unsafe.setJITPolicy(10)
+
 type Exchange = [method: string, path: string, response: Response, text: string]
 
 /** A test that polls gets the same response many times, and one under load very many. */
