@@ -12,7 +12,7 @@ import { Reaper } from './child.ts'
 import type { Refusal } from './namespaces/requirements.ts'
 import type { SandboxOptions } from './namespaces/root.ts'
 import { openCgroups } from './open-cgroups.ts'
-import { killAll, pidsWithEnv, pidsWithUid } from './proc.ts'
+import { killAll, pidsWithEnv, pidsWithUid, seesLinkedFile } from './proc.ts'
 import { writeRunFiles, writeRuntimeCommands } from './run-files.ts'
 import { type OpenedSandbox, openSandbox, plainSandbox } from './sandbox.ts'
 import type { ProcessHost } from './sandboxed-process.ts'
@@ -64,7 +64,10 @@ export async function openHost(options: HostOptions): Promise<OpenedHost> {
   const groups = openCgroups(name, options.onNotDelegated)
   await groups.cgroups?.sweep()
   if (sandbox.level === 'namespaces' && uids.isExclusive) {
-    killAll(pidsWithUid(uids.first, uids.count))
+    // Two data directories may get the same block of uids. The instances of another server still
+    // have its runtime file, while that of an earlier start was deleted above.
+    const isLeftover = (pid: number) => !seesLinkedFile(pid, sandbox.runtimePath)
+    killAll(pidsWithUid(uids.first, uids.count).filter(isLeftover))
   }
   removeTree(socketsDir)
   mkdirSync(socketsDir, { recursive: true, mode: 0o700 })

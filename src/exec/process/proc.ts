@@ -142,6 +142,12 @@ function uidOf(pid: number): number | undefined {
   return statSync(`/proc/${pid}`, { throwIfNoEntry: false })?.uid
 }
 
+/** Whether the process's root has this file. A bind mount of a deleted file does not count. */
+export function seesLinkedFile(pid: number, path: string): boolean {
+  const stat = () => statSync(`/proc/${pid}/root${path}`)
+  return (ignoreCodes(['ENOENT', 'ESRCH', 'EACCES', 'EPERM'], stat)?.nlink ?? 0) > 0
+}
+
 /** Whether a handler for SIGTERM is installed: pid 1 of a namespace ignores the signal without. */
 export function catchesTermination(pid: number): boolean {
   const caught = /^SigCgt:\s*([0-9a-f]+)/m.exec(readProc(`/proc/${pid}/status`) ?? '')?.[1]

@@ -70,13 +70,13 @@ export function ownBlock(dataDirHash: number): number {
 export class UidRange {
   readonly first: number
   readonly count: number
-  /** Whether every process with one of these uids is an instance of this server. */
+  /** Whether every process with one of these uids is an instance, and no user's. */
   readonly isExclusive: boolean
   readonly #volumes: Span
   readonly #taken = new Set<number>()
   #next: number
 
-  /** `block` (0 to 4095) keeps two fnd servers on one host apart. */
+  /** `block` (0 to 4095) nearly always keeps two fnd servers on one host apart. */
   constructor(block: number, maps: IdMaps) {
     assert(block >= 0 && block < blockCount, 'the block lies within the uids of instances')
     const layout = layoutFor(maps) ?? wide

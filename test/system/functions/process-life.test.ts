@@ -1,11 +1,24 @@
 /** No function outlives its server, with or without root. */
 
 import { expect, test } from 'bun:test'
-import { chmodSync, chownSync, existsSync, mkdtempSync, readdirSync, readFileSync } from 'node:fs'
+import { createHash } from 'node:crypto'
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { ownBlock } from '../../../src/exec/process/uids.ts'
 import { fixtures } from '../../exec/process-driver.ts'
 import { cgroupsOf, dirs } from '../../exec/process-life-setup.ts'
+import { isAlive } from '../../processes.ts'
 import { until } from '../../until.ts'
 
 const nobody = 65_534
@@ -101,6 +114,45 @@ test('the next start cleans up after a killed fnd', async () => {
   expect(await second.host.exited).toBe(0)
   expect(cgroupsOf(dataDir)).toEqual([])
   expect(existsSync(join(dataDir, 'run'))).toBe(false)
+})
+
+/** Returns a new data directory whose instances get the same block of uids as those of `other`. */
+function collidingDataDir(other: string): string {
+  const blockOf = (dir: string) =>
+    ownBlock(createHash('sha256').update(dir).digest().readUInt16BE(0))
+  const parent = newDataDir()
+  for (let count = 0; ; count++) {
+    const dir = join(parent, `${count}`)
+    if (blockOf(dir) !== blockOf(other)) continue
+    mkdirSync(dir)
+    return dir
+  }
+}
+
+test("a start kills leftovers with its uids, but not another server's instances", async () => {
+  const dataDir = newDataDir()
+  const { host, report } = await startHost(dataDir)
+  const runAnother = async () => {
+    const { host: other } = await startHost(collidingDataDir(dataDir))
+    other.stdin.end()
+    expect(await other.exited).toBe(0)
+  }
+  try {
+    const { uid } = statSync(`/proc/${report.pids[0]}`)
+    await using stray = Bun.spawn(['setpriv', `--reuid=${uid}`, 'sleep', '600'])
+    await until(() => statSync(`/proc/${stray.pid}`).uid === uid, 'it has the uid of an instance')
+    await runAnother()
+    await until(() => !isAlive(stray.pid), 'the stray process is killed')
+    expect(report.pids.map(isAlive)).toEqual([true, true])
+
+    // A restart on their data directory deletes this file.
+    rmSync(join(dataDir, 'run/worker.js'))
+    await runAnother()
+    await until(() => !report.pids.some(isAlive), 'the instances are killed as leftovers')
+  } finally {
+    host.stdin.end()
+    await host.exited
+  }
 })
 
 test('without root: only limits are enforced, fnd says so, and calls work', async () => {
