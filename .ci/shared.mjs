@@ -34,15 +34,13 @@ const lists = [
     { name: 'raft-conformance', program: 'run.mjs', args: shim },
     { name: 'released', program: 'check.mjs', args: [binary] },
     { name: 'zoo', program: 'run.mjs', args: [binary, ...zoo] },
+    { name: 'redis', program: 'cts.json', args: [binary], wrapper: '.ci/redis-cases.mjs' },
     faultsCheck('input'),
     { name: 'cases', program: 'run.mjs', args: [binary] },
   ],
   ['production', 'background', 'edge'].map(faultsCheck),
   ['services', 'volumes', 'daily'].map(faultsCheck),
-  [
-    { name: 'redis', program: 'run.mjs', args: [binary], wrapper: '.ci/redis.mjs' },
-    { name: 'redis', program: 'cts.json', args: [binary], wrapper: '.ci/redis-cases.mjs' },
-  ],
+  [{ name: 'redis', program: 'run.mjs', args: [binary], wrapper: '.ci/redis.mjs' }],
 ]
 /** Runs alone: the runner gives each application a minute, and Sails needs a core for half of it. */
 const appsCheck = { name: 'zoo', title: 'apps', program: 'run.mjs', args: [binary, ...apps] }

@@ -9,7 +9,7 @@ const sleeping =
   /^test\/(system\/long\/scale-hint|cluster\/members\/members|logs\/syslog\/sender)\./
 /** Folders with long files start first, so that no file is left running alone at the end. */
 const slow =
-  /^test\/(cluster-e2e|deploy|docs|e2e|sim|system\/(cluster|console|services?|upgrade))\b/
+  /^test\/(cluster-e2e|deploy|docs|e2e|sim|system\/(cluster|console|services?|tls|upgrade))\b/
 /** Functions run in the sandbox only under root, so both tiers have the tests that depend on it. */
 const sandboxed =
   /^test\/e2e\/(bad-jobs|errors|instances|life|limits|listener|odd-bundles|recall|samples|slices)\./

@@ -8,6 +8,9 @@ import { join } from 'node:path'
 import { runSeed } from '../../sim/run-seed.ts'
 import { fileSeeds, queueSeeds, redisSeeds, type SimResult } from '../../sim/sim.ts'
 
+// Unlike most test files, this one runs long enough to repay early compilation.
+Bun.unsafe.setJITPolicy(1)
+
 const seedsPerKind = 20
 /** More seeds of Raft and the state run, up to this one, while a required event is too rare. */
 const seedMax = 100
