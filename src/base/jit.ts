@@ -1,4 +1,4 @@
-import { backgroundClock, type TimerClock } from './clock.ts'
+import { backgroundClock } from './clock.ts'
 
 /** The parts of the JavaScript engine that `deferJit` uses. */
 export interface Engine {
@@ -16,25 +16,17 @@ const ownEngine: Engine = {
 }
 
 const deferredScale = 50
-const periodMs = 1000
-const deferMsMax = 60_000
-const busyCores = 0.5
+const deferredCpuMs = 3000
+const checkEveryMs = 500
 
 /**
- * Compiles only the hottest code of this thread until the process is busy, or a minute old. Most
- * code of a start or a command stops running before compiling it has paid off (decision 0015).
+ * Compiles only the hottest code of this thread during the first seconds of CPU time. Most code of
+ * a start or a command stops running before compiling it has paid off (decision 0015).
  */
-export function deferJit(clock: TimerClock = backgroundClock, engine: Engine = ownEngine): void {
-  const startedMs = clock.monotonicMs()
-  const sample = () => ({ ageMs: clock.monotonicMs() - startedMs, cpuMs: engine.cpuMs() })
-  // The first period is not measured, because the start itself keeps a core busy.
-  let before: ReturnType<typeof sample> | undefined
+export function deferJit(engine: Engine = ownEngine): void {
   engine.scaleThresholds(deferredScale)
-  const cancel = clock.repeat(periodMs, () => {
-    const now = sample()
-    const isBusy = before && now.cpuMs - before.cpuMs > busyCores * (now.ageMs - before.ageMs)
-    before = now
-    if (!isBusy && now.ageMs < deferMsMax) return
+  const cancel = backgroundClock.repeat(checkEveryMs, () => {
+    if (engine.cpuMs() < deferredCpuMs) return
     engine.scaleThresholds(1)
     cancel()
   })
