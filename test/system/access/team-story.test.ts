@@ -1,10 +1,10 @@
 /** A team's day on three nodes, with the manual's commands. Their clocks begin a day behind. */
 import { expect, test } from 'bun:test'
-import { execFileSync } from 'node:child_process'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
+import { shiftedClock } from '../shifted-clock.ts'
 
 const pay = `export default {
   fetch(request) {
@@ -14,9 +14,7 @@ const pay = `export default {
 }`
 
 function startYesterday(node: Fnd, ...flags: string[]): Promise<void> {
-  const library = execFileSync('faketime', ['-f', '+0', 'printenv', 'LD_PRELOAD']).toString().trim()
-  const fake = [`LD_PRELOAD=${library}`, 'FAKETIME=-1d', 'FAKETIME_DONT_FAKE_MONOTONIC=1']
-  return node.start('env', [...fake, binary, ...flags])
+  return node.start('env', [...shiftedClock('-1d'), binary, ...flags])
 }
 
 /** Calls every node in a loop, and keeps each response as `<status> <body>`. */

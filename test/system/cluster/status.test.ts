@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { binary, descendants } from '../../e2e/fnd.ts'
 import { cli, freePort } from '../../tls/clients.ts'
 import { until } from '../../until.ts'
+import { shiftedClock } from '../shifted-clock.ts'
 import { startCluster, type TmpfsNode } from './tmpfs-cluster.ts'
 
 setDefaultTimeout(180_000)
@@ -22,7 +23,7 @@ function issue(ageDays: number, lifeDays: number): void {
   const names = ['-subj', '/CN=shop.test', '-addext', 'subjectAltName=DNS:shop.test']
   const files = ['-keyout', tls.FND_TLS_KEY_FILE, '-out', tls.FND_TLS_CERT_FILE]
   const openssl = ['openssl', 'req', '-x509', '-days', String(lifeDays), ...key, ...names, ...files]
-  execFileSync('faketime', ['-f', `-${ageDays}d`, ...openssl], { stdio: 'ignore' })
+  execFileSync('env', [...shiftedClock(`-${ageDays}d`), ...openssl], { stdio: 'pipe' })
 }
 
 beforeAll(async () => {
@@ -119,9 +120,7 @@ test('reports a certificate that expires soon, has expired, or cannot be loaded'
 })
 
 test('reports a wrong clock, and every node names the same one', async () => {
-  const library = execFileSync('faketime', ['-f', '+0', 'printenv', 'LD_PRELOAD']).toString().trim()
-  const fake = [`LD_PRELOAD=${library}`, 'FAKETIME=+10', 'FAKETIME_DONT_FAKE_MONOTONIC=1']
-  await restartN2('env', ...fake, binary)
+  await restartN2('env', ...shiftedClock('+10'), binary)
   for (const node of cluster.nodes) {
     await expectWarning(node, 'clock-skew', /the clock of n2 .* is (9|10)\.\d s ahead/, 'NTP')
   }
