@@ -8,6 +8,7 @@ import { once } from 'node:events'
 import { mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 const [suite, binary, ...suiteArgs] = process.argv.slice(2)
@@ -55,6 +56,14 @@ function statusOf({ env, url }) {
   return stdout.length > 0 ? JSON.parse(stdout) : undefined
 }
 
+/** Runs scenarios, prints their results, and returns how many were right. */
+async function countRight(urls, names) {
+  const args = [suite, urls.join(), ...suiteArgs, '--only', names.join()]
+  const output = await text(spawn('node', args, { stdio: ['ignore', 'pipe', 'inherit'] }).stdout)
+  process.stdout.write(output)
+  return output.match(/^right /gm)?.length ?? 0
+}
+
 try {
   for (const name of ['a', 'b', 'c']) await startNode(name)
   await until(() => statusOf(nodes[0])?.cluster.voters.length === 3, 'there are three voters')
@@ -62,13 +71,20 @@ try {
     () => nodes.find(node => statusOf(node)?.role === 'leader'),
     'one leads',
   )
-  cli(leader, 'apps', 'create', 'shop')
-  cli(leader, 'redis', 'enable', 'shop')
   const ordered = nodes.filter(node => node !== leader).toSpliced(1, 0, leader)
-  const urls = ordered.map(node => cli(node, 'redis', 'url', 'shop'))
-  const child = spawn('node', [suite, urls.join(), ...suiteArgs], { stdio: 'inherit' })
-  const [status] = await once(child, 'exit')
-  process.exitCode = status ?? 1
+  const listed = execFileSync('node', [suite, '--list', ...suiteArgs], { encoding: 'utf8' })
+  const scenarios = listed.trim().split('\n')
+  // The scenarios mostly wait, so two apps take half of them each.
+  const runs = ['shop', 'blog'].slice(0, scenarios.length).map((app, half) => {
+    cli(leader, 'apps', 'create', app)
+    cli(leader, 'redis', 'enable', app)
+    const urls = ordered.map(node => cli(node, 'redis', 'url', app))
+    const names = scenarios.filter((_, at) => at % 2 === half)
+    return countRight(urls, names)
+  })
+  const right = (await Promise.all(runs)).reduce((sum, count) => sum + count)
+  console.log(`libraries: ${right} of ${scenarios.length}`)
+  process.exitCode = right === scenarios.length ? 0 : 1
 } finally {
   for (const { child } of nodes) child.kill()
   await Promise.all(nodes.map(node => node.exited))

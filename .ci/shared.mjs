@@ -38,9 +38,12 @@ const lists = [
     faultsCheck('input'),
     { name: 'cases', program: 'run.mjs', args: [binary] },
   ],
-  ['production', 'background', 'edge'].map(faultsCheck),
-  ['services', 'volumes', 'daily'].map(faultsCheck),
-  [{ name: 'redis', program: 'run.mjs', args: [binary], wrapper: '.ci/redis.mjs' }],
+  ['production', 'background'].map(faultsCheck),
+  ['services', 'edge'].map(faultsCheck),
+  [
+    { name: 'redis', program: 'run.mjs', args: [binary], wrapper: '.ci/redis.mjs' },
+    ...['daily', 'volumes'].map(faultsCheck),
+  ],
 ]
 /** Runs alone: the runner gives each application a minute, and Sails needs a core for half of it. */
 const appsCheck = { name: 'zoo', title: 'apps', program: 'run.mjs', args: [binary, ...apps] }
