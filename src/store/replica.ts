@@ -304,6 +304,7 @@ function localState(
     addressClash: (trigger, ignoredIds) => routes.addressClash(trigger, ignoredIds),
     triggersAtHost: name => routes.triggersAtHost(name),
     appNames: () => routes.appNames(),
+    appsMarkedWith: key => routes.appsMarkedWith(key),
     hostNames: () => routes.hostNames(),
     clusterVersion: () => db.clusterVersion,
     nextNodeId: () => db.nextNodeId,

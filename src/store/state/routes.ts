@@ -64,6 +64,12 @@ export class RouteTable implements Routes {
     return [...this.#appIdByName.keys()]
   }
 
+  /** Every status and scrape asks this. In SQLite, it would read the config of every app. */
+  appsMarkedWith(key: string): string[] {
+    const marked = this.#apps.values().filter(app => app.annotations[key] === 'true')
+    return marked.map(app => app.name).toArray()
+  }
+
   fnBySource(app: App, source: string): FnRoute | undefined {
     const trigger = this.#addresses.exact(app.id, source)
     return trigger === undefined ? undefined : this.#fns.get(trigger.fnId)

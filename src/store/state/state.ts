@@ -13,6 +13,8 @@ export interface Reads extends Queries {
   triggersAtHost(name: string): Trigger[]
   hostNames(): string[]
   appNames(): string[]
+  /** The names of the apps in which this annotation is true. */
+  appsMarkedWith(key: string): string[]
 }
 
 /** The state as the store provides it, without forwarding to other nodes. */

@@ -49,6 +49,14 @@ test('a change of an app replaces the routes of its functions, and of no others'
   ])
 })
 
+test('the apps in which an annotation is true are known without the database', () => {
+  const marked = (id: string, value: string) => app(id, { name: id, annotations: { mark: value } })
+  const { table } = tableWith(marked('A', 'true'), marked('B', 'false'), app('C'))
+  expect(table.appsMarkedWith('mark')).toEqual(['A'])
+  table.update([app('A'), marked('B', 'true'), marked('D', 'true'), gone('app', 'D')])
+  expect(table.appsMarkedWith('mark')).toEqual(['B'])
+})
+
 test('a change of a trigger leaves the route of its function unchanged', () => {
   const { table, notified } = tableWith(app('A'), fn('F', 'A'), trigger('T', 'A', 'F', '/a'))
   const route = table.fnById('F')

@@ -49,11 +49,6 @@ const queries = (rows: Rows) => ({
   app: (id: string) => findApp(rows, id),
   apps: ({ name }: { name?: string }, page: Page) =>
     pageOf(rows, 'apps', 'name', { name }, page).map(appFrom),
-  /** The names of the apps in which this annotation is true. */
-  appsMarkedWith: (key: string): string[] =>
-    rows
-      .all('SELECT name FROM apps WHERE instr(annotations, ?) > 0', `${JSON.stringify(key)}:"true"`)
-      .map(row => String(row.name)),
 })
 
 const damage: DamagePolicies<typeof tables> = {
