@@ -136,6 +136,12 @@ export function memoryKb(pid: number, field: 'Rss' | 'Pss'): number {
   return Number(new RegExp(`^${field}: +(\\d+)`, 'm').exec(text)?.[1] ?? 0)
 }
 
+/** The resident memory of a process in MiB: now (`VmRSS`), or at its peak (`VmHWM`). */
+export function statusMb(pid: number, field: 'VmRSS' | 'VmHWM'): number {
+  const status = readFileSync(`/proc/${pid}/status`, 'utf8')
+  return Number(new RegExp(`${field}:\\s+(\\d+)`).exec(status)?.[1]) / 1024
+}
+
 export function table(rows: readonly (readonly (string | number)[])[]): void {
   const cells = rows.map(row => row.map(cell => (typeof cell === 'number' ? round(cell) : cell)))
   const widths = (cells[0] ?? []).map((_, i) => Math.max(...cells.map(row => row[i]?.length ?? 0)))

@@ -5,13 +5,13 @@
  * npm run bench:image -- [--megabytes 300,900]
  */
 import { randomBytes } from 'node:crypto'
-import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { appendFileSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { Daemon } from '../test/system/docker/daemon.ts'
 import { makeImages } from '../test/system/docker/images.ts'
 import { type Figure, printFigures } from './figures.ts'
-import { BenchFnd, binary } from './fnd.ts'
+import { BenchFnd, binary, statusMb } from './fnd.ts'
 import { uploadedBytes } from './uploaded.ts'
 
 const { values } = parseArgs({ options: { megabytes: { type: 'string', default: '300,900' } } })
@@ -23,10 +23,6 @@ async function buildBase(builder: Daemon, dir: string, megabytes: number): Promi
   writeFileSync(`${dir}/Dockerfile`, 'FROM fn-static:1\nCOPY data /\n')
   await Bun.$`docker --host ${builder.host} build --tag base:1 ${dir}`.quiet()
   rmSync(`${dir}/data`)
-}
-
-function peakMb(pid: number): number {
-  return Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]) / 1024
 }
 
 async function measure(megabytes: number): Promise<Figure[]> {
@@ -53,7 +49,11 @@ async function measure(megabytes: number): Promise<Figure[]> {
   return [
     { name: `${megabytes} MB: uploaded by a redeploy`, value: percent, unit: '%', targetMax: 5 },
     { name: `${megabytes} MB: peak memory of the client`, value: clientMb, unit: 'MiB' },
-    { name: `${megabytes} MB: peak memory of the server`, value: peakMb(fnd.pid), unit: 'MiB' },
+    {
+      name: `${megabytes} MB: peak memory of the server`,
+      value: statusMb(fnd.pid, 'VmHWM'),
+      unit: 'MiB',
+    },
   ]
 }
 

@@ -4,13 +4,13 @@
  *
  * npm run bench:logs -- [--rounds N] [--seconds S] [--megabytes M] [--other PATH] [--parts P,P]
  */
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { Block } from '../src/logs/local/block.ts'
 import { Segments } from '../src/logs/local/segments.ts'
 import { printFigures, quantile } from './figures.ts'
-import { BenchFnd, median, table } from './fnd.ts'
+import { BenchFnd, median, statusMb, table } from './fnd.ts'
 import { requestTo } from './front.ts'
 import { runLoad } from './load.ts'
 
@@ -77,11 +77,6 @@ async function fill(dir: string, bytesMax: number): Promise<void> {
     }
     await segments.append(fn, [block], () => undefined)
   }
-}
-
-function statusMb(pid: number, field: 'VmRSS' | 'VmHWM'): number {
-  const status = readFileSync(`/proc/${pid}/status`, 'utf8')
-  return Number(new RegExp(`${field}:\\s+(\\d+)`).exec(status)?.[1]) / 1024
 }
 
 /** Times /healthz, which waits for the event loop as a heartbeat does, while `work` runs. */

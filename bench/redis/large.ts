@@ -1,7 +1,7 @@
 /** Large Redis commands: how long they take, and how much they delay another app meanwhile. */
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { quantile } from '../figures.ts'
-import { table } from '../fnd.ts'
+import { statusMb, table } from '../fnd.ts'
 import { BenchCluster, type BenchMember } from '../members.ts'
 
 export interface LargeOptions {
@@ -86,7 +86,7 @@ async function measure(large: Case, { cli, baselineUrl }: LargeOptions) {
   const term = (await leader.status())?.term
   // This resets the peak to the current size.
   writeFileSync(`/proc/${leader.pid}/clear_refs`, '5')
-  const beforeMb = peakMb(leader)
+  const beforeMb = statusMb(leader.pid, 'VmHWM')
   const pending: Promise<Timed>[] = []
   const timer = setInterval(() => pending.push(timed(() => neighbour.get('key'))), 20)
   clients.defer(() => clearInterval(timer))
@@ -97,7 +97,7 @@ async function measure(large: Case, { cli, baselineUrl }: LargeOptions) {
   if (!Bun.deepEquals(actual.reply, expected.reply)) throw new Error(`${large.name}: wrong reply`)
   if ((await leader.status())?.term !== term) throw new Error(`${large.name} caused an election`)
   const delays = [0.5, 0.99, 1].map(part => quantile(latencies, part))
-  const growthMb = peakMb(leader) - beforeMb
+  const growthMb = statusMb(leader.pid, 'VmHWM') - beforeMb
   return [large.name, actual.ms, expected.ms, actual.ms + next.ms, ...delays, growthMb]
 }
 
@@ -118,8 +118,4 @@ async function timed(send: () => Promise<unknown>): Promise<Timed> {
   const startedMs = performance.now()
   const reply = await send()
   return { reply, ms: performance.now() - startedMs }
-}
-
-function peakMb({ pid }: BenchMember): number {
-  return Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]) / 1024
 }
