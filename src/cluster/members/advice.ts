@@ -116,8 +116,8 @@ function nodeWarnings(
       code: 'node-leaving',
       message: `${name} is being removed${isVoter ? ', and is still a voter' : ''}`,
       hint:
-        'it first finishes its calls, and its volumes move; if this persists, see `fnd volumes`, ' +
-        'or removing it would lose the quorum: bring another node back, or add one',
+        'wait for its calls to finish and its volumes to move (see `fnd volumes`); ' +
+        'if the other voters would have no quorum, bring another node back, or add one',
     })
   } else if (node.health === 'down') {
     found.push({
