@@ -30,8 +30,15 @@ function isScaleOut({ fn, sentMs, endedMs }: Call, calls: readonly Call[]): bool
   return fn === 'single' && calls.some(overlaps)
 }
 
-/** `rate` is in calls per second. */
-export async function rollingRestart(cluster: Cluster, rate: number) {
+/**
+ * `rate` is in calls per second. With `withdrawsNodes`, each node leaves the load balancer before
+ * it stops. It still runs the calls that other nodes forward to it.
+ */
+export async function rollingRestart(
+  cluster: Cluster,
+  rate: number,
+  { withdrawsNodes = false } = {},
+) {
   using recorder = new CallRecorder(cluster.machines.clientAddress)
   const targets = await deployAll(cluster, recorder.address)
   await prewarm(cluster, targets)
@@ -44,7 +51,8 @@ export async function rollingRestart(cluster: Cluster, rate: number) {
   await traffic.start(rate)
   for (const member of cluster.members) {
     await Bun.sleep(quietMs)
-    await restart(member)
+    if (withdrawsNodes) await traffic.without(member, () => restart(member))
+    else await restart(member)
   }
   await Bun.sleep(quietMs)
   await traffic.stop()

@@ -31,6 +31,7 @@ export class Traffic {
   readonly #prefix: string
   readonly #token: string
   readonly #ready = new Set<Member>()
+  readonly #withdrawn = new Set<Member>()
   readonly #inFlight = new Set<Promise<void>>()
   #watches: Promise<void>[] = []
   #pacer: ReturnType<typeof setInterval> | undefined
@@ -73,6 +74,14 @@ export class Traffic {
     await Bun.sleep(100)
   }
 
+  /** Takes a member out of the load balancer while `action` runs, as an operator would. */
+  async without(member: Member, action: () => Promise<void>): Promise<void> {
+    this.#withdrawn.add(member)
+    await Promise.all([...this.#inFlight])
+    await action()
+    this.#withdrawn.delete(member)
+  }
+
   async #watch(member: Member): Promise<void> {
     for (let missedPolls = 0; !this.#isStopped; ) {
       const response = await member.request('GET', '/readyz', { timeoutMs: pollTimeoutMs })
@@ -92,7 +101,8 @@ export class Traffic {
   async #call(number: number): Promise<void> {
     const target = this.#targets[number % this.#targets.length]
     // If no node is ready, the polls are probably unreliable, so try all nodes.
-    const ready = this.#ready.size > 0 ? [...this.#ready] : this.#members
+    const candidates = this.#ready.size > 0 ? [...this.#ready] : this.#members
+    const ready = candidates.filter(member => !this.#withdrawn.has(member))
     // Rotate so that each function is called through each node.
     const first = Math.floor(number / this.#targets.length)
     if (target === undefined) throw new Error('there is nothing to call')
