@@ -39,6 +39,8 @@ export interface FnSpec {
   readonly onSpawn?: (process: MeasuredProcess) => void
   /** Set at the start of a service with private ports. */
   readonly hasTrigger?: boolean
+  /** It has a volume or a private port; see `model/stateful.ts`. */
+  readonly holdsState?: boolean
   readonly volume?: VolumeSpec
   /** Set at a start, if it has a volume. */
   readonly mount?: VolumeMount

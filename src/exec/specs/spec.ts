@@ -4,6 +4,7 @@ import { defaultsOf, functionSettings, readSettings } from '../../model/function
 import type { App, Fn } from '../../model/objects.ts'
 import { hasTcpPorts } from '../../model/private-ports.ts'
 import { type FnSettings, routeSettings } from '../../model/settings.ts'
+import { holdsState } from '../../model/stateful.ts'
 import { volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
 import { identityOfSealed } from '../../store/state/kinds/sealed.ts'
 import type { FnSpec, Format } from '../driver.ts'
@@ -69,6 +70,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     ...(routeId === undefined ? {} : { routeId }),
     ...(secrets?.length ? { secrets } : {}),
     ...(redis === undefined ? {} : { redis }),
+    ...(holdsState(fn) && { holdsState: true }),
   } as const
   if (paths.length === 0) return { ...spec, key: keyOf(spec) }
   const volume = { name: volumeNameOf({ app, fn }), paths, version: '' }
