@@ -1,9 +1,13 @@
-/** Volumes: SQLite beside a plain directory, a snapshot's cost, and a move's pause. */
+/**
+ * Volumes: SQLite beside a plain directory, a snapshot's cost, and a move's pause. `--only-growth`
+ * measures only how the pause of a snapshot grows with the number of files.
+ */
 
+import { parseArgs } from 'node:util'
 import type { WireVolumeSnapshot } from '../src/wire/volumes.ts'
 import { LocalCluster } from '../test/cluster-e2e/local-cluster.ts'
 import { Workspace } from '../test/deploy/workspace.ts'
-import { binary, rssBytes } from '../test/e2e/fnd.ts'
+import { binary, Fnd, rssBytes } from '../test/e2e/fnd.ts'
 import { freePort } from '../test/launcher.ts'
 import { until } from '../test/until.ts'
 import { printFigures, quantile } from './figures.ts'
@@ -40,6 +44,53 @@ const server = `
 
 /** The time for commits on each side, in which a volume gets one periodic snapshot. */
 const commitS = 60
+
+/** Adds files up to the number in its path, 250 to a directory or all to one, and changes one. */
+const manyFiles = (perDir: number) => `
+  const fs = require('fs')
+  let count = 0
+  require('http').createServer((request, response) => {
+    for (const wanted = Number(request.url.slice(1)); count < wanted; count++) {
+      const dir = 'data/' + Math.floor(count / ${perDir})
+      if (count % ${perDir} === 0) fs.mkdirSync(dir)
+      fs.writeFileSync(dir + '/' + count, String(count))
+    }
+    if (count > 0) fs.writeFileSync('data/0/' + crypto.randomUUID(), 'new')
+    response.end('0')
+  }).listen(process.env.PORT)`
+
+/** The median pause with 100,000 files, divided by that with 10,000. */
+async function pauseGrowth(perDir: number): Promise<number> {
+  await using fnd = await Fnd.start()
+  using owner = new Workspace(fnd, {
+    'server.js': manyFiles(perDir),
+    Procfile: 'web: node server.js',
+  })
+  await owner.ok('deploy . --app shop --name web --volume data --timeout 300')
+  async function medianMs(files: number): Promise<number> {
+    const pausesMs: number[] = []
+    for (let round = 0; round < 6; round++) {
+      await get(`${fnd.url}/t/shop/web/${files}`)
+      pausesMs.push((await fnd.api('POST', '/fnd/v1/volumes/shop/web/snapshots')).pause_ms)
+    }
+    // The first snapshot copies all files.
+    return quantile(pausesMs.slice(1), 0.5)
+  }
+  const [fewMs, manyMs] = [await medianMs(10_000), await medianMs(100_000)]
+  console.log(`pause with up to ${perDir} files in a directory: ${fewMs} and ${manyMs} ms`)
+  return manyMs / fewMs
+}
+
+const { values } = parseArgs({ options: { 'only-growth': { type: 'boolean' } } })
+const [nested, flat] = [await pauseGrowth(250), await pauseGrowth(100_000)]
+const growth = [
+  { name: 'pause, ten times the files', value: nested, unit: '×', targetMax: 3 },
+  { name: 'the same in one directory', value: flat, unit: '×', targetMax: 3 },
+]
+if (values['only-growth']) {
+  printFigures(growth)
+  process.exit()
+}
 
 await using cluster = await LocalCluster.start(3)
 const node = cluster.node(0)
@@ -107,6 +158,7 @@ const pauses = taken.map(one => one.pause_ms)
 const copiedBytes = Math.max(...taken.map(one => one.copied_bytes))
 const moveMs = await peakDuring(node.api('POST', `${route}/move`, { node: 2 }), requestMs)
 printFigures([
+  ...growth,
   { name: 'pause of a snapshot, median', value: quantile(pauses, 0.5), unit: 'ms', targetMax: 300 },
   { name: 'pause of a snapshot, longest', value: Math.max(...pauses), unit: 'ms', targetMax: 300 },
   { name: 'copied, of the database', value: copiedBytes / 2e6, unit: '%', targetMax: 1 },

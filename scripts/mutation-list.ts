@@ -1,5 +1,5 @@
 // biome-ignore-all lint/style/noExcessiveLinesPerFile: a single table, looked up by number
-/** Known bugs of Raft systems as edits of fnd's sources. `--only` selects them by number. */
+/** Known bugs, mostly of Raft systems, as edits of the sources. `--only` selects them by number. */
 
 /** A test suite. Those of a mutation run in order until one fails. */
 export type Suite =
@@ -16,6 +16,7 @@ export type Suite =
   | 'store'
   | 'install'
   | 'crash'
+  | 'snapshots'
 
 export interface Edit {
   readonly file: string
@@ -45,6 +46,7 @@ function singleEdit(
 
 const raft = 'src/raft'
 const redis = 'src/redis/replication'
+const disk = 'src/volumes/disk'
 const leader = `${raft}/core/leader.ts`
 
 export const mutations: readonly Mutation[] = [
@@ -885,5 +887,85 @@ export const mutations: readonly Mutation[] = [
     `${redis}/sessions.ts`,
     "calls[0]?.route === 'leader'",
     "calls.at(-1)?.route === 'leader'",
+  ),
+  singleEdit(
+    '67a',
+    'a file that is open before the scan is not noted',
+    ['snapshots'],
+    `${disk}/change-watch.ts`,
+    "probe.writers === 'some'",
+    'false',
+  ),
+  singleEdit(
+    '67b',
+    'opening a file is not watched',
+    ['snapshots'],
+    `${disk}/change-watch.ts`,
+    'if (mask === FAN_OPEN && buffer.readInt32LE(start + event.pidAt) === process.pid)',
+    'if (mask === FAN_OPEN)',
+  ),
+  singleEdit(
+    '67c',
+    'a truncation is not watched',
+    ['snapshots'],
+    `${disk}/change-watch.ts`,
+    'FAN_OPEN | FAN_MODIFY |',
+    'FAN_OPEN |',
+  ),
+  singleEdit(
+    '67d',
+    'attributes are not watched',
+    ['snapshots'],
+    `${disk}/change-watch.ts`,
+    '| FAN_ATTRIB | FAN_ONDIR',
+    '| FAN_ONDIR',
+  ),
+  singleEdit(
+    '67e',
+    'renames are not watched',
+    ['snapshots'],
+    `${disk}/change-watch.ts`,
+    'FAN_DELETE | FAN_MOVE',
+    'FAN_DELETE',
+  ),
+  singleEdit(
+    '67f',
+    'an overflow of the queue is ignored',
+    ['snapshots'],
+    `${disk}/change-watch.ts`,
+    'return this.#fail("the kernel\'s queue of changes overflowed")',
+    'return',
+  ),
+  singleEdit(
+    '67g',
+    'only one name of a changed file is visited',
+    ['snapshots'],
+    `${disk}/changed-paths.ts`,
+    "WHERE inode = ?'",
+    "WHERE inode = ? LIMIT 1'",
+  ),
+  singleEdit(
+    '67h',
+    'only the names that the catalog has are visited',
+    ['snapshots'],
+    `${disk}/changed-paths.ts`,
+    'for (const name of names) select',
+    "for (const name of names) if (catalog.attributesOf(dir + '/' + name)) select",
+  ),
+  singleEdit(
+    '67i',
+    'a scan of the changes observes nothing',
+    ['snapshots'],
+    `${disk}/capture.ts`,
+    'this.#newScan(watch).runOn',
+    'this.#newScan(undefined).runOn',
+  ),
+  singleEdit(
+    '67j',
+    'a scan of the changes counts as a full one',
+    ['snapshots'],
+    `${disk}/scan.ts`,
+    '    this.#visitTop(files, selection)',
+    '    this.#catalog.beginScan()\n    this.#visitTop(files, selection)',
   ),
 ]

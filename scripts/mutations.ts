@@ -42,6 +42,7 @@ const commands: Readonly<Record<Suite, readonly string[]>> = {
     'test/system/store/log-disk',
   ),
   install: runTests('test/store/snapshot', 'test/system/store/snapshot-install'),
+  snapshots: runTests('test/volumes/changes.test.ts'),
   crash: runTests('store-crash', 'test/store/state/db', 'test/system/store/state-db'),
 }
 

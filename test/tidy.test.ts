@@ -305,6 +305,7 @@ describe('files', () => {
       'test/raft/conformance/shim.ts',
       'test/system/clients/through-proxies.ts',
       'test/system/injection/preload.ts',
+      'test/volumes/writer.ts',
     )
     const reached = new Set<string>()
     const visit = (path: string) => {

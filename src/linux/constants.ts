@@ -58,6 +58,30 @@ export const IN_ONESHOT = 0x8000_0000
 export const IN_NONBLOCK = 0o4000
 export const IN_CLOEXEC = 0o2000000
 
+// fanotify(7)
+export const FAN_MODIFY = 0x2
+export const FAN_ATTRIB = 0x4
+export const FAN_OPEN = 0x20
+export const FAN_MOVE = 0xc0
+export const FAN_CREATE = 0x100
+export const FAN_DELETE = 0x200
+export const FAN_Q_OVERFLOW = 0x4000
+export const FAN_ONDIR = 0x4000_0000
+export const FAN_CLOEXEC = 0x1
+export const FAN_NONBLOCK = 0x2
+export const FAN_REPORT_FID = 0x200
+export const FAN_REPORT_DFID_NAME = 0xc00
+export const FAN_MARK_ADD = 0x1
+export const FAN_MARK_DONT_FOLLOW = 0x4
+export const FAN_MARK_FILESYSTEM = 0x100
+export const FAN_EVENT_INFO_TYPE_DFID_NAME = 2
+
+// statfs(2)
+export const BTRFS_SUPER_MAGIC = 0x9123_683e
+export const EXT4_SUPER_MAGIC = 0xef53
+export const TMPFS_MAGIC = 0x0102_1994
+export const XFS_SUPER_MAGIC = 0x5846_5342
+
 // ioctl_tty(2)
 export const TIOCSCTTY = 0x540e
 export const TIOCSWINSZ = 0x5414

@@ -56,6 +56,8 @@ export class Directories implements Disposable {
   readonly #idle: VolumeThread[] = [this.#resident]
   readonly #turns = new Serial()
   readonly #staged = new Map<string, Staged>()
+  /** Why the last pause had to check all files, by the name of the volume. */
+  readonly #fullScans = new Map<string, string>()
   #isClosed = false
 
   constructor(dataDir: string, packs: Packs, log: Logger) {
@@ -105,7 +107,8 @@ export class Directories implements Disposable {
       thread.isPinned = true
       try {
         const hasChanges = await thread.call('copyAhead', { ...options, dir, packsDir, damaged })
-        if (hasChanges) await frozen(() => thread.call('copyRest'))
+        if (hasChanges)
+          await frozen(async () => this.#reportFullScan(volume, await thread.call('copyRest')))
         return await thread.call('finishCapture')
       } finally {
         thread.isPinned = false
@@ -205,6 +208,13 @@ export class Directories implements Disposable {
       verified.add(hash)
     }
     await this.run('checkOut', { ...options, dir, root, packsDir: this.#packs.dir })
+  }
+
+  #reportFullScan({ name }: Volume, reason: string | undefined): void {
+    if (reason === undefined) return void this.#fullScans.delete(name)
+    if (reason === this.#fullScans.get(name)) return
+    this.#fullScans.set(name, reason)
+    this.#log.warn({ volume: name, reason }, 'a snapshot had to check all files during its pause')
   }
 
   #newScratchDir(): string {

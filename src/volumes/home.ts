@@ -43,7 +43,10 @@ const snapshotSoonMs = 10_000
 const restPerPause = 120
 /** Longer work goes on without its lane, so that it does not hold up other volumes. */
 const laneMsMax = 3000
-const overdueAfterMs = 120_000
+/** The manual promises a warning when more than this is at risk. */
+const atRiskMsMax = 120_000
+/** Fewer files are checked in about 10 ms, which watching them would hardly shorten. */
+const watchedFilesMin = 2000
 const retryMs = 1000
 const copyRoundsMax = 3
 /** After a longer round of a move, too much may have changed for a short pause. */
@@ -60,12 +63,16 @@ export class Home {
   readonly #deps: HomeDeps
   /** Snapshots, and all that needs the gate closed. The gate opens only in a turn. */
   readonly #turns = new Serial()
-  /** With the time at which each began. */
-  readonly #jobs = new Map<Job, number>()
+  readonly #jobs = new Set<Job>()
   #lastVersion: string | undefined
   /** The version for whose release command a snapshot has been kept. */
   #releasedVersion: string | undefined
   #snapshotDueMs: number
+  /** Until then, a long pause keeps periodic snapshots from being taken. */
+  #restUntilMs = -Infinity
+  /** The last time at which a snapshot was known to hold all writes. */
+  #savedMs: number
+  #isCapturing = false
   /** When the last successful snapshot began. */
   #readMs = -Infinity
   /** `stopping`: the node takes a last snapshot. `ended`: the epoch is over, or the node closed. */
@@ -82,6 +89,7 @@ export class Home {
       },
       onKill: reason => deps.users.onKill?.(first.name, reason),
     })
+    this.#savedMs = this.#now()
     this.#snapshotDueMs = this.#now() + (first.last ? snapshotEveryMs : snapshotSoonMs)
   }
 
@@ -110,10 +118,22 @@ export class Home {
     return this.#jobs.size === 0 && this.mayWrite
   }
 
-  /** Whether a periodic snapshot has been waiting or running for too long. */
+  /** For how long writes may have gone without a snapshot. */
+  get atRiskMs(): number {
+    return this.#mayHaveUnsavedWrites ? this.#now() - this.#savedMs : 0
+  }
+
   get isSnapshotOverdue(): boolean {
-    const sinceMs = this.#jobs.get('snapshot')
-    return sinceMs !== undefined && this.#now() - sinceMs > overdueAfterMs
+    return this.atRiskMs > atRiskMsMax
+  }
+
+  /** For how long the last pause still puts off the next periodic snapshot. */
+  get restMs(): number {
+    return Math.max(0, this.#restUntilMs - this.#now())
+  }
+
+  get #mayHaveUnsavedWrites(): boolean {
+    return this.#isCapturing || this.gate.wasUsed
   }
 
   /** Starts what the row and the function's settings call for. */
@@ -123,6 +143,7 @@ export class Home {
     if (this.isFenced) gate.kill(closeReasons.lost)
     if (volume === undefined || this.#state !== 'active') return
     const { name, phase } = volume
+    if (phase === 'arriving' || !this.#mayHaveUnsavedWrites) this.#savedMs = this.#now()
     if (phase === 'arriving') return this.#start('arrive', () => this.#arrive(volume))
     this.problem = disk.has(volume) ? undefined : 'its directory is missing'
     if (this.problem) gate.kill(closeReasons.missing)
@@ -208,7 +229,7 @@ export class Home {
   /** Runs a job unless it is running. After a failure, `advance` starts it again. */
   #start(job: Job, run: () => Promise<unknown>): void {
     if (this.#jobs.has(job)) return
-    this.#jobs.set(job, this.#now())
+    this.#jobs.add(job)
     const unit = { operation: 'keeping a volume', details: { volume: this.first.name, job } }
     contain(unit, async () => {
       await run().catch(cause => {
@@ -311,10 +332,14 @@ export class Home {
   }
 
   async #snapshotIfChanged(): Promise<void> {
-    const changedAgoMs = await this.#deps.disk
-      .changedAgoMs(this.#current())
-      .catch(ignoreOperational)
-    if (!this.snapshotFailure && isIdle(changedAgoMs ?? 0, this.#now() - this.#readMs))
+    const checkedMs = this.#now()
+    const changedAgoMs =
+      (await this.#deps.disk.changedAgoMs(this.#current()).catch(ignoreOperational)) ?? 0
+    // No file has changed since all writes were saved, so they still are.
+    if (this.#readMs > -Infinity && this.#now() - changedAgoMs < this.#savedMs)
+      this.#savedMs = checkedMs
+    if (this.restMs > 0) this.#snapshotDueMs = this.#now() + Math.min(this.restMs, snapshotEveryMs)
+    else if (!this.snapshotFailure && isIdle(changedAgoMs, this.#now() - this.#readMs))
       this.#snapshotDueMs = this.#now() + snapshotEveryMs
     else await this.#snapshot(routine, true)
   }
@@ -326,34 +351,40 @@ export class Home {
     if (this.problem) throw new FndError('volume-unavailable', { detail: this.problem })
     if (volume.phase === 'arriving') throw new FndError('volume-busy')
     const timing = { atMs: cluster.clock.nowMs(), pauseMs: 0 }
+    const beganMs = this.#now()
+    let instantMs = beganMs
     const frozen = async (task: () => Promise<void>) => {
+      instantMs = this.#now()
       if (!gate.hasWriters) return gate.frozen(task)
-      const startMs = this.#now()
       timing.atMs = cluster.clock.nowMs()
       try {
         await gate.frozen(task)
       } finally {
-        timing.pauseMs = Math.ceil(this.#now() - startMs)
+        timing.pauseMs = Math.ceil(this.#now() - instantMs)
       }
     }
     // Whatever still runs may write after the capture, and so needs another snapshot.
     gate.wasUsed = gate.hasWriters
-    const beganMs = this.#now()
+    this.#isCapturing = true
     try {
       const { limitBytes } = users.settingsOf(volume.name)
       await users.stopStrays?.(volume.name)
-      const captured = await disk.capture(volume, { frozen, limitBytes, compacts })
+      // Watching slows the scan, and without a writer there is no pause to shorten.
+      const watching = gate.hasWriters ? { watchedFilesMin } : {}
+      const captured = await disk.capture(volume, { frozen, limitBytes, compacts, ...watching })
       const snapshot = await this.#record({ ...captured, ...timing, reason }, limitBytes)
       this.snapshotFailure = undefined
       this.#readMs = beganMs
+      this.#savedMs = instantMs
       return snapshot
     } catch (error) {
       gate.wasUsed = true
       this.snapshotFailure = (error as Error).message
       throw error
     } finally {
-      const restMs = this.snapshotFailure ? snapshotSoonMs : snapshotEveryMs
-      this.#snapshotDueMs = this.#now() + Math.max(restMs, restPerPause * timing.pauseMs)
+      this.#isCapturing = false
+      this.#snapshotDueMs = this.#now() + (this.snapshotFailure ? snapshotSoonMs : snapshotEveryMs)
+      this.#restUntilMs = this.#now() + restPerPause * timing.pauseMs
     }
   }
 

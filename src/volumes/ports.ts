@@ -7,7 +7,7 @@ import type { Audit } from '../store/state/kinds/audit.ts'
 import type { Captured, CaptureRequest } from './disk/capture.ts'
 
 export interface CaptureOptions
-  extends Pick<CaptureRequest, 'limitBytes' | 'compacts' | 'marginBytes'> {
+  extends Pick<CaptureRequest, 'limitBytes' | 'compacts' | 'marginBytes' | 'watchedFilesMin'> {
   /** Runs a task while nothing writes. */
   readonly frozen: (task: () => Promise<void>) => Promise<void>
 }

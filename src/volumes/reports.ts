@@ -11,7 +11,7 @@ import { mountedPathsOf } from '../model/volume-settings.ts'
 import type { WireVolume } from '../wire/volumes.ts'
 import type { Home } from './home.ts'
 import type { NodeVolumes } from './node-volumes.ts'
-import { lastSnapshotText, sizeText, totalBytes, wireSnapshotOf } from './texts.ts'
+import { ageText, lastSnapshotText, sizeText, totalBytes, wireSnapshotOf } from './texts.ts'
 
 type HomeReport = is.Infer<typeof isHomeReport>
 const isHomeReport = is.object({
@@ -222,9 +222,14 @@ function snapshotWarnings(home: Home, volume: Volume): Warning[] {
     const hint = 'fnd keeps trying; check the free disk space of all nodes'
     return [{ code: 'volume-snapshot-failed', message, subject: name, hint }]
   }
-  if (!home.isSnapshotOverdue) return []
-  const message = `a snapshot of the volume ${name} is overdue, and ${age}`
-  const hint = 'wait for its release command or a large copy to end, or check the disks and network'
+  if (!home.isSnapshotOverdue || home.problem) return []
+  const atRisk = `the writes of up to ${ageText(home.atRiskMs)} are at risk`
+  const message = `a snapshot of the volume ${name} is overdue, so ${atRisk}; ${age}`
+  const hint =
+    home.restMs > 0
+      ? `the last one froze the app for long, so the next waits ${ageText(home.restMs)} more; ` +
+        `to take one now, run: fnd volumes snapshot ${name}`
+      : 'wait for its release command or a large copy to end, or check the disks and network'
   return [{ code: 'volume-snapshot-overdue', message, subject: name, hint }]
 }
 

@@ -2,8 +2,10 @@
 import { afterEach, beforeEach, expect, jest, test } from 'bun:test'
 import { pino } from 'pino'
 import { systemClock } from '../../src/base/clock.ts'
+import { sleep } from '../../src/base/wait.ts'
 import { changedVolume, type Volume, type VolumeChange } from '../../src/model/volume.ts'
 import type { Contact } from '../../src/volumes/decide.ts'
+import type { CaptureOptions } from '../../src/volumes/ports.ts'
 import { VolumeReconciler } from '../../src/volumes/reconciler.ts'
 
 beforeEach(() => void jest.useFakeTimers())
@@ -26,6 +28,7 @@ function aVolume(name: string, home: number): Volume {
 /** Node 1, the leader of three. Snapshots of the volumes named `slow` never end. */
 function openLeader(volumes: Volume[]) {
   const world = { connected: [2, 3], contactOf2: 'lost' as Contact, transfers: [] as number[] }
+  const files = { changedMs: Infinity, pauseMs: 0, snapshots: 0 }
   const listeners: (() => void)[] = []
   const state = {
     volumes: () => volumes,
@@ -57,9 +60,13 @@ function openLeader(volumes: Volume[]) {
   }
   const disk = {
     has: () => true,
-    changedAgoMs: async () => 0,
-    capture: async ({ name }: Volume) =>
-      name.startsWith('slow') ? Promise.withResolvers().promise : { root: 'new', packs: {} },
+    changedAgoMs: async () => Math.max(0, Date.now() - files.changedMs),
+    async capture({ name }: Volume, { frozen }: CaptureOptions) {
+      if (name.startsWith('slow')) await Promise.withResolvers().promise
+      if (files.pauseMs > 0) await frozen(() => sleep(cluster.clock, files.pauseMs))
+      files.snapshots += 1
+      return { root: 'new', packs: {} }
+    },
   }
   const users = {
     versionOf: () => undefined,
@@ -68,7 +75,7 @@ function openLeader(volumes: Volume[]) {
   }
   const log = pino({ level: 'silent' })
   const control = new VolumeReconciler({ cluster, disk, users, log } as never)
-  return Object.assign(control, { world })
+  return Object.assign(control, { world, files })
 }
 
 test('slow volumes do not hold up the snapshot of another, and become overdue', async () => {
@@ -80,6 +87,34 @@ test('slow volumes do not hold up the snapshot of another, and become overdue', 
   expect(overdue()).toEqual([])
   await pass(120)
   expect(overdue()).toEqual(names.slice(0, 4))
+})
+
+test('after a long pause, a snapshot is overdue once a write has waited two minutes', async () => {
+  using node = openLeader([aVolume('a/f', 1)])
+  await pass(1)
+  const home = node.homes.get('a/f')
+  const writer = { released: Promise.withResolvers().promise, freeze: async () => undefined }
+  await home?.gate.pass(0)(async () => ({ ...writer, stop: async () => undefined }) as never)
+  Object.assign(node.files, { pauseMs: 5000, changedMs: Date.now() })
+  await pass(300)
+  expect(node.files.snapshots).toBe(1)
+  expect(home?.isSnapshotOverdue).toBe(false)
+  node.files.changedMs = Date.now()
+  await pass(50)
+  expect(home?.isSnapshotOverdue).toBe(false)
+  await pass(71)
+  expect([home?.isSnapshotOverdue, node.files.snapshots]).toEqual([true, 1])
+  expect(home?.restMs).toBeWithin(200_000, 300_000)
+  await pass(260)
+  expect([home?.isSnapshotOverdue, node.files.snapshots]).toEqual([false, 2])
+})
+
+test('nothing is at risk while nothing has mounted the volume', async () => {
+  using node = openLeader([aVolume('a/f', 1)])
+  await pass(600)
+  const home = node.homes.get('a/f')
+  if (home !== undefined) home.gate.wasUsed = true
+  expect(home?.atRiskMs).toBeLessThan(2000)
 })
 
 test('a home that another voter reaches stays, and that voter is asked to lead', async () => {

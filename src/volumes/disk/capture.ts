@@ -1,10 +1,16 @@
-/** Takes a snapshot in three steps, of which only the second needs the app to stand still. */
+/**
+ * Takes a snapshot in three steps, of which only the second needs the app to stand still. The first
+ * always scans all files. In a large volume it also starts to watch them, so that the second visits
+ * only those that have changed or are open.
+ */
 
 import { existsSync, utimesSync } from 'node:fs'
 import { join } from 'node:path'
 import { assert, FndError } from '../../base/errors.ts'
 import type { StoredSnapshot } from '../../model/volume.ts'
 import { Catalog } from './catalog.ts'
+import { ChangeWatch } from './change-watch.ts'
+import { selectPaths } from './changed-paths.ts'
 import { type PackRange, pageCount, type SnapshotRoot } from './format.ts'
 import { type PackSink, PackWriter, packBytesMax } from './pack-writer.ts'
 import { Scan } from './scan.ts'
@@ -20,6 +26,8 @@ export interface CaptureRequest {
   readonly compacts: boolean
   /** The spare disk space to leave. */
   readonly marginBytes?: number
+  /** The number of files from which they are watched. Without it, they never are. */
+  readonly watchedFilesMin?: number
 }
 
 export type Captured = Pick<StoredSnapshot, 'root' | 'packs' | 'sizes' | 'copiedBytes'>
@@ -42,7 +50,9 @@ export class Capture implements Disposable {
   readonly #catalog: Catalog
   readonly #writer: PackWriter
   #retired: ReadonlySet<number> = new Set()
+  /** As of the last scan of all files. */
   #sizes: Captured['sizes'] = {}
+  #watch: ChangeWatch | undefined
 
   constructor(request: CaptureRequest) {
     this.#request = request
@@ -55,15 +65,20 @@ export class Capture implements Disposable {
     this.#retirePacks()
     for (let count = 0; count < scansMax; count++) {
       const startMs = performance.now()
-      this.#scan()
-      if (performance.now() - startMs < shortScanMs || !this.#hasChanges()) break
+      if (this.#needsWatch()) {
+        this.#watch = new ChangeWatch(this.#files)
+        this.#scanAll(this.#watch)
+      } else this.#scanChanges()
+      const isReady = performance.now() - startMs < shortScanMs && !this.#needsWatch()
+      if (isReady || !this.#hasChanges()) break
     }
     return this.#hasChanges()
   }
 
-  copyRest(): void {
+  /** Returns the reason if it had to scan all files although they should have been watched. */
+  copyRest(): string | undefined {
     this.#writer.flushesEarly = false
-    this.#scan()
+    return this.#scanChanges() ? undefined : this.#watch?.failure
   }
 
   finish(): Captured {
@@ -78,24 +93,52 @@ export class Capture implements Disposable {
   }
 
   [Symbol.dispose](): void {
+    this.#watch?.[Symbol.dispose]()
     this.#catalog[Symbol.dispose]()
     this.#writer[Symbol.dispose]()
+  }
+
+  get #files(): string {
+    return join(this.#request.dir, 'files')
   }
 
   #hasChanges(): boolean {
     return this.#catalog.value('SELECT count(*) FROM pages') !== pageCount
   }
 
-  #scan(): void {
-    const { dir, limitBytes } = this.#request
-    const scan = new Scan({
+  #needsWatch(): boolean {
+    const { watchedFilesMin } = this.#request
+    if (this.#watch !== undefined || watchedFilesMin === undefined) return false
+    const sql = 'SELECT count(*) FROM (SELECT 1 FROM entries LIMIT ?)'
+    return this.#catalog.value(sql, watchedFilesMin) === watchedFilesMin
+  }
+
+  /** Returns false if the changes were not known, so that it has scanned all files. */
+  #scanChanges(): boolean {
+    const watch = this.#watch
+    const changes = watch?.take()
+    if (watch === undefined || changes === undefined) {
+      this.#scanAll()
+      return false
+    }
+    this.#newScan(watch).runOn(this.#files, selectPaths(this.#catalog, watch.topInode, changes))
+    this.#writer.requireWritten()
+    return true
+  }
+
+  #scanAll(watch?: ChangeWatch): void {
+    this.#sizes = this.#newScan(watch).run(this.#files)
+    this.#writer.requireWritten()
+  }
+
+  #newScan(watch: ChangeWatch | undefined): Scan {
+    return new Scan({
       catalog: this.#catalog,
       writer: this.#writer,
       retired: this.#retired,
-      readBytesMax: readBytesMaxOf(limitBytes),
+      readBytesMax: readBytesMaxOf(this.#request.limitBytes),
+      watch,
     })
-    this.#sizes = scan.run(join(dir, 'files'))
-    this.#writer.requireWritten()
   }
 
   #updatePacks(): void {

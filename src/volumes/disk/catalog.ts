@@ -104,18 +104,21 @@ export class Catalog implements Disposable {
       this.run('INSERT INTO packs VALUES (?1, ?2, ?3, ?3)', id, hash, bytes)
   }
 
-  /** Records that a scan begins. Files that have changed since the last have at least this time. */
-  beginScan(): number {
-    const uptimeMs = () => Number.parseFloat(readFileSync('/proc/uptime', 'utf8')) * 1000
-    const boot = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8')
+  /** Files that have changed since the last full scan began have at least this time. */
+  lastScanMs(): number {
     const sql = 'SELECT wall_ms, uptime_ms FROM scan WHERE boot = ?'
-    const [last] = this.rows<[number, number]>(sql, boot)
-    this.run('UPDATE scan SET boot = ?, wall_ms = ?, uptime_ms = ?', boot, Date.now(), uptimeMs())
+    const [last] = this.rows<[number, number]>(sql, bootId())
     // A power cut can undo writes and leave the times of their files.
     if (last === undefined) return 0
     // The clock may have been set back.
     const passedMs = uptimeMs() - last[1]
     return Math.min(last[0], Date.now() - passedMs)
+  }
+
+  /** Records that a scan of all files begins. */
+  beginScan(): void {
+    const sql = 'UPDATE scan SET boot = ?, wall_ms = ?, uptime_ms = ?'
+    this.run(sql, bootId(), Date.now(), uptimeMs())
   }
 
   commit(): void {
@@ -132,6 +135,14 @@ export class Catalog implements Disposable {
     this.#statements.set(sql, statement)
     return statement
   }
+}
+
+function bootId(): string {
+  return readFileSync('/proc/sys/kernel/random/boot_id', 'utf8')
+}
+
+function uptimeMs(): number {
+  return Number.parseFloat(readFileSync('/proc/uptime', 'utf8')) * 1000
 }
 
 function openDatabase(path: string): Database {

@@ -3,6 +3,8 @@
 import { fstatSync, readlinkSync, type Stats } from 'node:fs'
 import { FndError, ignoreMissing } from '../../base/errors.ts'
 import type { Catalog, FilePart } from './catalog.ts'
+import type { ChangeWatch } from './change-watch.ts'
+import type { Selection } from './changed-paths.ts'
 import {
   type Attributes,
   chunkBytes,
@@ -13,16 +15,19 @@ import {
   partBytes,
 } from './format.ts'
 import type { PackSink } from './pack-writer.ts'
-import { mayHaveWriter, nextDataOffset } from './system.ts'
+import { type Listed, nextDataOffset, writersOf } from './system.ts'
 import { Handle, readFully, Walk } from './walk.ts'
 
 const block = Buffer.allocUnsafe(32 * chunkBytes)
 const zeros = Buffer.alloc(chunkBytes)
 
+type Scope = Selection | 'all'
+
 interface Child {
   readonly name: string
   readonly inode: number
   readonly hasChanged: boolean
+  readonly below: Scope
 }
 
 interface OpenFile {
@@ -39,6 +44,8 @@ export interface ScanOptions {
   readonly readBytesMax: number
   /** Packs the files in about the order of a checkout, which then needs few packs at a time. */
   readonly sorts?: boolean
+  /** Observes each entry that is visited, and so knows of its later changes. */
+  readonly watch?: ChangeWatch | undefined
 }
 
 export class Scan {
@@ -53,41 +60,65 @@ export class Scan {
   constructor(options: ScanOptions) {
     this.#options = options
     this.#catalog = options.catalog
-    this.#sinceMs = options.catalog.beginScan()
+    this.#sinceMs = options.catalog.lastScanMs()
   }
 
-  /** Returns the sizes of the volume's paths. */
+  /** Visits all files, and returns the sizes of the volume's paths. */
   run(files: string): Record<string, number> {
-    using top = new Handle(files)
-    this.#visitDirectory(top, '', true)
-    for (const path of this.#gone) this.#forget(path)
+    this.#catalog.beginScan()
+    this.#visitTop(files, 'all')
     return this.#walk.sizes
   }
 
-  #visitDirectory(dir: Handle, path: string, mayHaveOtherNames: boolean): void {
-    const catalog = this.#catalog
-    const namesSql = 'SELECT path, inode FROM entries WHERE parent = ?'
-    const known = mayHaveOtherNames
-      ? new Map(catalog.rows<[string, number]>(namesSql, path))
-      : undefined
+  /**
+   * Visits only some paths. This does not count as a scan in the catalog, so the next `run` finds
+   * whatever the selection has left out.
+   */
+  runOn(files: string, selection: Selection): void {
+    this.#visitTop(files, selection)
+  }
+
+  #visitTop(files: string, scope: Scope): void {
+    using top = new Handle(files)
+    this.#visitDirectory(top, '', scope, true)
+    for (const path of this.#gone) this.#forget(path)
+  }
+
+  #visitDirectory(dir: Handle, path: string, scope: Scope, mayHaveOtherNames: boolean): void {
+    const known = scope !== 'all' || mayHaveOtherNames ? this.#knownIn(path, scope) : undefined
     const toReadSql = 'SELECT inode FROM entries WHERE must_read = 1 AND parent = ?'
-    const toRead = new Set(catalog.rows<[number]>(toReadSql, path).flat())
+    const toRead = new Set(this.#catalog.rows<[number]>(toReadSql, path).flat())
     const children: Child[] = []
-    this.#walk.list(dir, path, ({ name, inode, changedMs, isDirectory }) => {
+    const collect = ({ name, inode, changedMs, isDirectory }: Listed) => {
       let hasChanged = changedMs >= this.#sinceMs || toRead.has(inode)
+      let below: Scope = 'all'
       if (known !== undefined) {
         const own = `${path}/${name()}`
-        hasChanged ||= known.get(own) !== inode
+        if (known.get(own) !== inode) hasChanged = true
+        else if (scope !== 'all') below = scope.get(name()) ?? 'all'
         known.delete(own)
       }
-      if (hasChanged || isDirectory) children.push({ name: name(), inode, hasChanged })
-    })
+      if (hasChanged || isDirectory) children.push({ name: name(), inode, hasChanged, below })
+    }
+    const only = scope === 'all' ? undefined : scope.keys()
+    this.#walk.list(dir, path, collect, { only, observe: this.#options.watch?.observe })
     for (const own of known?.keys() ?? []) this.#gone.push(own)
     if (this.#options.sorts) children.sort((a, b) => (a.name < b.name ? -1 : 1))
     for (const child of children) this.#visit(dir, `${path}/${child.name}`, child)
   }
 
-  #visit(parent: Handle, path: string, { name, inode, hasChanged }: Child): void {
+  /** The inodes that the catalog has in a directory, by their paths. */
+  #knownIn(dir: string, scope: Scope): Map<string, number> {
+    const rowsWhere = (column: 'parent' | 'path', value: string) =>
+      this.#catalog.rows<[string, number]>(
+        `SELECT path, inode FROM entries WHERE ${column} = ?`,
+        value,
+      )
+    if (scope === 'all') return new Map(rowsWhere('parent', dir))
+    return new Map(scope.keys().flatMap(name => rowsWhere('path', `${dir}/${name}`)))
+  }
+
+  #visit(parent: Handle, path: string, { name, inode, hasChanged, below }: Child): void {
     using handle = parent.child(name)
     const attributes = handle && attributesOf(handle.stats, parent.pathOf(name))
     // If the name has been replaced since the listing, the next scan finds it as a new one.
@@ -96,11 +127,11 @@ export class Scan {
     if (old !== undefined && JSON.parse(old).type !== attributes.type) this.#forget(path)
     const isStale = hasChanged || old === undefined
     let mustRead = false
-    if (attributes.type === 'directory') this.#visitDirectory(handle, path, isStale)
+    if (attributes.type === 'directory') this.#visitDirectory(handle, path, below, isStale)
     if (attributes.type === 'file') {
       const fd = handle.open()
       // A write may have ended between the two looks at the file.
-      mustRead = mayHaveWriter(fd) || fstatSync(fd).size !== handle.stats.size
+      mustRead = writersOf(fd) !== 'none' || fstatSync(fd).size !== handle.stats.size
       const sql = 'SELECT path FROM entries WHERE inode = ? LIMIT 1'
       const formerPath = old === undefined ? this.#catalog.value<string>(sql, inode) : undefined
       this.#readFile(fd, handle.stats.size, path, formerPath ?? path)
@@ -160,6 +191,7 @@ export class Scan {
       this.#readBytes += length
       offset = nextDataOffset(fd, offset + block.length)
     }
+    this.#options.watch?.readEvents()
     if (this.#readBytes > readBytesMax) {
       throw new FndError('volume-full', { detail: 'its files are far larger than --volume-size' })
     }

@@ -1,21 +1,28 @@
 /** The system calls that `node:fs` lacks, or makes too slowly for the pause of a snapshot. */
 import { ptr } from 'bun:ffi'
-import { closeSync, openSync } from 'node:fs'
+import { closeSync, constants as fileConstants, openSync } from 'node:fs'
 import { constants } from 'node:os'
 import {
+  AT_EMPTY_PATH,
+  AT_FDCWD,
   AT_SYMLINK_NOFOLLOW,
   F_RDLCK,
   F_SETLEASE,
   F_SETSIG,
   F_UNLCK,
+  O_CLOEXEC,
+  O_NONBLOCK,
+  O_PATH,
   S_IFDIR,
   S_IFMT,
+  S_IFREG,
   SEEK_DATA,
   STATX_BASIC_STATS,
 } from '../../linux/constants.ts'
 import { fileSyscall } from '../../linux/libc.ts'
 
-const { ENOENT, ENXIO } = constants.errno
+const { EAGAIN, ENOENT, ENXIO } = constants.errno
+const { O_NOFOLLOW } = fileConstants
 
 /** An entry of a directory. It is valid only during the call that receives it. */
 export interface Listed {
@@ -29,45 +36,94 @@ export interface Listed {
   changedMs: number
 }
 
+export interface ListOptions {
+  /** Limits the listing to these names. */
+  readonly only?: Iterable<string> | undefined
+  /** Is called before the times of an entry are read, with the address of its name. */
+  readonly observe?: ((dirFd: number, nameAt: number) => void) | undefined
+}
+
+export interface Probe {
+  readonly device: number
+  readonly inode: number
+  readonly writers: Writers
+}
+
+/** Whether any process has a file open or mapped for writing. */
+type Writers = 'none' | 'some' | 'unknown'
+
 const names = Buffer.from(new ArrayBuffer(65_536))
 /** `struct statx`, which is the same on all architectures. */
 const status = new Uint32Array(new ArrayBuffer(256))
-const word = { mode: 7, inode: 8, blocks: 12, changedS: 24, changedNs: 26 }
+const word = { mode: 7, inode: 8, blocks: 12, changedS: 24, changedNs: 26, major: 34, minor: 35 }
+const field = (index: number) => status[index] ?? 0
 /** Offsets in `struct linux_dirent64`. */
 const [lengthAt, nameAt] = [16, 19]
 const dot = 0x2e
+const emptyPath = new Uint8Array(new ArrayBuffer(1))
+const fdPath = Buffer.from(new ArrayBuffer(32))
 
 /** Lists a directory that has just been opened. `visit` must not list another. */
-export function listDirectory(fd: number, visit: (entry: Listed) => void): void {
+export function listDirectory(
+  fd: number,
+  visit: (entry: Listed) => void,
+  { only, observe }: ListOptions = {},
+): void {
   const [namesAt, statusAt] = [ptr(names), ptr(status)]
-  const field = (index: number) => status[index] ?? 0
   let start = 0
   const name = () => names.toString('latin1', start, names.indexOf(0, start))
   const entry: Listed = { name, isDirectory: false, inode: 0, diskBytes: 0, changedMs: 0 }
-  for (;;) {
+  const inspect = () => {
+    const at = namesAt + start
+    observe?.(fd, at)
+    const result = fileSyscall('statx', fd, at, AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, statusAt)
+    if (isGone(result, 'statx')) return
+    entry.isDirectory = (field(word.mode) & S_IFMT) === S_IFDIR
+    entry.inode = field(word.inode)
+    entry.diskBytes = (field(word.blocks) + field(word.blocks + 1) * 2 ** 32) * 512
+    // File times advance in ticks, and on some file systems in whole seconds.
+    const fractionMs = field(word.changedNs) === 0 ? 2000 : field(word.changedNs) / 1e6 + 100
+    entry.changedMs = field(word.changedS) * 1000 + fractionMs
+    visit(entry)
+  }
+  for (const one of only ?? []) {
+    names.write(`${one}\0`, 'latin1')
+    inspect()
+  }
+  while (only === undefined) {
     const end = fileSyscall('getdents64', fd, namesAt, names.length)
     if (end === 0 || isGone(end, 'getdents')) return
     for (let at = 0; at < end; at += names.readUInt16LE(at + lengthAt)) {
       start = at + nameAt
-      if (names[start] === dot && ['.', '..'].includes(name())) continue
-      const result = fileSyscall(
-        'statx',
-        fd,
-        namesAt + start,
-        AT_SYMLINK_NOFOLLOW,
-        STATX_BASIC_STATS,
-        statusAt,
-      )
-      if (isGone(result, 'statx')) continue
-      entry.isDirectory = (field(word.mode) & S_IFMT) === S_IFDIR
-      entry.inode = field(word.inode)
-      entry.diskBytes = (field(word.blocks) + field(word.blocks + 1) * 2 ** 32) * 512
-      // File times advance in ticks, and on some file systems in whole seconds.
-      const fractionMs = field(word.changedNs) === 0 ? 2000 : field(word.changedNs) / 1e6 + 100
-      entry.changedMs = field(word.changedS) * 1000 + fractionMs
-      visit(entry)
+      if (names[start] !== dot || !['.', '..'].includes(name())) inspect()
     }
   }
+}
+
+/** Looks for the writers of an entry, and opens nothing but a regular file. Undefined if gone. */
+export function probeEntry(dirFd: number, nameAt: number): Probe | undefined {
+  const pathFd = fileSyscall('openat', dirFd, nameAt, O_PATH | O_CLOEXEC | O_NOFOLLOW)
+  if (isGone(pathFd, 'openat')) return undefined
+  try {
+    const flags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW
+    const result = fileSyscall('statx', pathFd, emptyPath, flags, STATX_BASIC_STATS, ptr(status))
+    if (isGone(result, 'statx')) return undefined
+    const writers = (field(word.mode) & S_IFMT) === S_IFREG ? reopenForWriters(pathFd) : 'none'
+    const device = field(word.major) * 2 ** 20 + field(word.minor)
+    return { device, inode: field(word.inode), writers }
+  } finally {
+    fileSyscall('close', pathFd)
+  }
+}
+
+function reopenForWriters(pathFd: number): Writers {
+  fdPath.write(`/proc/self/fd/${pathFd}\0`, 'latin1')
+  const fd = fileSyscall('openat', AT_FDCWD, fdPath, O_NONBLOCK | O_CLOEXEC)
+  // The app may have taken the right to read from itself, or hold a lease of its own.
+  if (fd < 0) return 'some'
+  const writers = writersOf(fd)
+  fileSyscall('close', fd)
+  return writers
 }
 
 function isGone(result: number, what: string): boolean {
@@ -81,13 +137,14 @@ export function nextDataOffset(fd: number, offset: number): number {
   return found === -ENXIO ? Infinity : Math.max(found, offset)
 }
 
-/** False only if no process has the file open or mapped for writing. */
-export function mayHaveWriter(fd: number): boolean {
+/** The kernel refuses a read lease while a file has writers, and to all but its owner and root. */
+export function writersOf(fd: number): Writers {
   // A writer that comes during the lease would otherwise end fnd with SIGIO.
-  if (fileSyscall('fcntl', fd, F_SETSIG, constants.signals.SIGURG) < 0) return true
-  if (fileSyscall('fcntl', fd, F_SETLEASE, F_RDLCK) < 0) return true
+  if (fileSyscall('fcntl', fd, F_SETSIG, constants.signals.SIGURG) < 0) return 'unknown'
+  const result = fileSyscall('fcntl', fd, F_SETLEASE, F_RDLCK)
+  if (result < 0) return result === -EAGAIN ? 'some' : 'unknown'
   fileSyscall('fcntl', fd, F_SETLEASE, F_UNLCK)
-  return false
+  return 'none'
 }
 
 /** Takes disk space without writing, where the file system can. */

@@ -14,7 +14,7 @@ import {
 import { FndError, ignoreMissing } from '../../base/errors.ts'
 import { type TreeListing, watchedDirsMax } from '../../exec/files/tree-watch.ts'
 import { O_CLOEXEC, O_PATH } from '../../linux/constants.ts'
-import { type Listed, listDirectory } from './system.ts'
+import { type Listed, type ListOptions, listDirectory } from './system.ts'
 
 const entriesMax = 1_000_000
 const depthMax = 200
@@ -95,21 +95,22 @@ export class Walk {
   }
 
   /** `path` is empty for the top, which has a directory for each path of the volume. */
-  list(dir: Handle, path: string, visit: (entry: Listed) => void): void {
+  list(dir: Handle, path: string, visit: (entry: Listed) => void, options?: ListOptions): void {
     const [, top, ...below] = path.split('/')
     if (below.length > depthMax || path.length > pathBytesMax) {
       const detail = `it has a path of more than ${depthMax} levels or ${pathBytesMax} bytes`
       throw new FndError('volume-full', { detail })
     }
     let bytes = 0
-    listDirectory(dir.open(), entry => {
+    const count = (entry: Listed) => {
       this.#entries += 1
       if (this.#entries > entriesMax) {
         throw new FndError('volume-full', { detail: `it has more than ${entriesMax} files` })
       }
       bytes += Math.max(entry.diskBytes, entryBytesMin)
       visit(entry)
-    })
+    }
+    listDirectory(dir.open(), count, options)
     if (top === undefined) return
     const key = decodeURIComponent(top)
     this.#sizes.set(key, (this.#sizes.get(key) ?? 0) + bytes)

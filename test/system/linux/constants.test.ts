@@ -24,7 +24,7 @@ test('the constants have the values of the headers', () => {
     ...['fcntl', 'poll', 'signal', 'unistd', 'net/if', 'net/if_arp', 'netinet/in', 'netinet/tcp'],
     ...['inotify', 'ioctl', 'mount', 'prctl', 'resource', 'stat', 'wait'].map(one => `sys/${one}`),
     ...['audit', 'capability', 'close_range', 'filter', 'if_ether'].map(one => `linux/${one}`),
-    ...['memfd', 'rtnetlink', 'sched', 'seccomp'].map(one => `linux/${one}`),
+    ...['fanotify', 'magic', 'memfd', 'rtnetlink', 'sched', 'seccomp'].map(one => `linux/${one}`),
     'asm/unistd',
   ]
   // The headers of Debian 12 are older than the first, and only x64 has the second.
