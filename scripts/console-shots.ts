@@ -16,6 +16,7 @@ import type { WireHistory } from '../src/wire/history.ts'
 import { Workspace } from '../test/deploy/workspace.ts'
 import { annotationsFrom, type Fnd, randomFrom } from '../test/e2e/fnd.ts'
 import { startBrowser } from '../test/system/clients/browser.ts'
+import { databaseFiles } from '../test/system/console/database.ts'
 import { enqueue, loginLink, startCluster } from '../test/system/console/setup.ts'
 
 const [directory = 'console-shots', ...wanted] = process.argv.slice(2)
@@ -78,11 +79,14 @@ async function deployReviews(node: Fnd): Promise<void> {
     'reviews.js': source(30),
     'ratings.js': source(31),
     'feed.js': source(32),
+    ...databaseFiles,
   })
   await work.ok('apps update shop --memory-quota 2g --config CURRENCY=EUR --config LOCALES=de,en')
   await work.ok('secrets set shop DATABASE_URL', { stdin: 'invented' })
   await work.ok('deploy .')
   await work.ok('deploy feed.js --app shop')
+  await work.ok('deploy db --app billing --name db --tcp 5432 --volume data --memory 256')
+  await work.ok('volumes snapshot billing/db')
 }
 
 function writeHistory(node: Fnd, keys: Map<string, string>): void {
@@ -218,6 +222,8 @@ const shots: [name: string, hash: string, button?: string][] = [
   ['app-settings', '/apps/shop?tab=settings'],
   ['functions', '/functions'],
   ['function', `${checkout}?range=6h`],
+  ['database', '/functions/billing/db'],
+  ['function-volume', '/functions/shop/reviews'],
   ['versions', `${checkout}?tab=versions`],
   ['traffic', `${checkout}?tab=versions`, 'Shift traffic'],
   ['settings', `${checkout}?tab=settings`],

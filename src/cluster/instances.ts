@@ -17,16 +17,27 @@ const isFnInstances = is.object({
   instances: is.array(
     is.object({ id: is.text, pid: is.number, memory_bytes: is.nullable(is.number) }),
   ),
+  // Older nodes send none of the rest.
+  serves_http: is.optional(is.boolean),
+  connections: is.optional(is.count),
+  restarts: is.optional(is.count),
+  /** An age, because the nodes' clocks may differ. */
+  lastExit: is.optional(is.object({ reason: is.text, ageMs: is.number })),
+  workerBytes: is.optional(is.array(is.number)),
 })
 
-/** One function's instances, in the shape of the API response. */
+/** One function's instances on one node. Fields in snake case are those of the API response. */
 export type FnInstances = is.Infer<typeof isFnInstances>
-type Counts = Omit<FnInstances, 'instances' | 'data_file'>
+type Counts = Pick<FnInstances, 'waiting' | 'starting' | 'idle' | 'busy' | 'paused'>
+/** What other parts of a node than its pool know about a function. */
+export type FnFigures = Pick<FnInstances, 'connections' | 'restarts' | 'lastExit' | 'workerBytes'>
 
 export interface AllInstances {
-  readonly total: Omit<FnInstances, 'instances'> & {
+  readonly total: Omit<FnInstances, 'instances' | 'lastExit' | 'workerBytes'> & {
     readonly instances: (FnInstances['instances'][number] & { readonly node: NodeId })[]
   }
+  readonly lastExit: FnInstances['lastExit']
+  readonly workerBytes: readonly number[]
   readonly nodes: readonly NodeId[]
   readonly missing: readonly NodeId[]
 }
@@ -45,14 +56,20 @@ export function shareInstances(
   return async fnId => {
     const { responses, missing } = await gather({ fnId })
     const sorted = responses.toSorted((a, b) => a.node - b.node)
+    const all = sorted.map(({ value }) => value)
     const total = {
-      ...sumCounts(sorted.map(({ value }) => value)),
-      data_file: sorted.find(({ value }) => value.data_file)?.value.data_file,
+      ...sumCounts(all),
+      data_file: all.find(one => one.data_file)?.data_file,
+      serves_http: all.find(one => one.serves_http !== undefined)?.serves_http,
+      connections: sumIfKnown(all.map(one => one.connections)),
+      restarts: sumIfKnown(all.map(one => one.restarts)),
       instances: sorted.flatMap(({ node, value }) =>
         value.instances.map(instance => ({ ...instance, node })),
       ),
     }
-    return { total, nodes: sorted.map(({ node }) => node), missing }
+    const [lastExit] = all.flatMap(one => one.lastExit ?? []).sort((a, b) => a.ageMs - b.ageMs)
+    const workerBytes = all.flatMap(one => one.workerBytes ?? [])
+    return { total, lastExit, workerBytes, nodes: sorted.map(({ node }) => node), missing }
   }
 }
 
@@ -66,13 +83,21 @@ export function localInstances(
     .knownSpecs()
     .filter(spec => spec.fnId === fnId && (spec.routeId || spec.isIsolated))
   const keys = [...(route ? [invocations.specOf(route)] : []), ...versions].map(spec => spec.key)
+  const tcp = route && runner.tcpPortsOf(invocations.specOf(route).key)
   return {
+    serves_http: tcp && !tcp.refusesCalls,
     ...sumCounts(runner.stats().fns.filter(one => keys.includes(one.key))),
     data_file: route && driver.records.dataFileOf(invocations.specOf(route)),
     instances: keys
       .flatMap(key => runner.instancesOf(key))
       .map(({ id, pid, memoryBytes }) => ({ id, pid, memory_bytes: memoryBytes ?? null })),
   }
+}
+
+/** A sum without the share of an older node would look exact, and be wrong. */
+function sumIfKnown(values: readonly (number | undefined)[]): number | undefined {
+  if (values.includes(undefined)) return undefined
+  return values.reduce<number>((total, value) => total + (value ?? 0), 0)
 }
 
 function sumCounts(all: readonly Counts[]): Counts {

@@ -72,6 +72,7 @@ import type { OffsiteService } from '../offsite/service.ts'
 import type { OneOffs } from '../processes/one-off/open.ts'
 import type { Processes } from '../processes/open.ts'
 import type { RolloutService } from '../rollout/service.ts'
+import { memoryUseOf } from '../status/memory-use.ts'
 import { reportQuotaUse } from '../status/quotas.ts'
 import type { Scale } from '../status/scale.ts'
 import { versionRouteId } from '../store/state/version-routes.ts'
@@ -255,11 +256,16 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       scaleApi(scale.report),
       routeApi(balancing.route),
       searchApi({ routes, guard, state: cluster.state }),
-      usageApi({ routes, guard, usage: deps.usage, redis: deps.redis }),
+      usageApi({ routes, guard, usage: deps.usage, memoryUse: memoryUse(deps), redis: deps.redis }),
       testRequestApi({ gateway, baseOf: request => publicBase(config, request) }),
       execApi(deps.oneOffs, guard),
       platformsApi(sharePlatform(cluster)),
     ],
   })
   return makeDispatcher({ config, api, gateway, store, log, adminPorts })
+}
+
+function memoryUse({ usage, queries, processes }: HandlerDeps): UsageApiDeps['memoryUse'] {
+  const hasWorkers = (fnId: string) => processes.countsOf(fnId).size > 0
+  return fnIds => memoryUseOf({ usage, allInstances: queries.allInstances, hasWorkers }, fnIds)
 }

@@ -18,6 +18,7 @@ import { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { commit, version } from '../base/version.ts'
 import { BundleCollector } from '../cluster/files/collect.ts'
+import type { FnFigures } from '../cluster/instances.ts'
 import { PeerCalls } from '../cluster/link/handlers.ts'
 import type { Config } from '../config/config.ts'
 import { announceServer } from '../config/local-servers.ts'
@@ -187,7 +188,12 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     }),
   )
 
-  const queries = openClusterQueries({ cluster, handlers, exec })
+  const figuresOf = (fnId: string): FnFigures => ({
+    ...services.local.restartsOf(fnId),
+    connections: ports.connectionsOf(fnId),
+    workerBytes: processes.memoryBytesOf(fnId),
+  })
+  const queries = openClusterQueries({ cluster, handlers, exec, figuresOf })
   const isDraining = () => lifecycle.isDraining || balancing.balancer.isDraining
   const collector = new BundleCollector({
     cluster,

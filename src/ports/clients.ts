@@ -12,7 +12,8 @@ export interface ClientLimits {
 }
 
 interface AppClients {
-  readonly open: Set<SocketSide>
+  /** With the id of the function that each has connected to. */
+  readonly open: Map<SocketSide, string>
   readonly refused: { limit: number; unavailable: number }
   limitedMs: number
 }
@@ -40,7 +41,7 @@ export class Clients implements Disposable {
       app.limitedMs = this.#clock.monotonicMs()
       return client.reset()
     }
-    app.open.add(client)
+    app.open.set(client, fnId)
     this.#count += 1
     client.onClosed = () => {
       app.open.delete(client)
@@ -55,6 +56,10 @@ export class Clients implements Disposable {
         client.reset()
       }
     }
+  }
+
+  countOf(appName: string, fnId: string): number {
+    return [...(this.#apps.get(appName)?.open.values() ?? [])].filter(id => id === fnId).length
   }
 
   /** Forgets the apps that have neither ports nor clients. */
@@ -97,12 +102,12 @@ export class Clients implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    for (const { open } of this.#apps.values()) for (const client of open) client.close()
+    for (const { open } of this.#apps.values()) for (const client of open.keys()) client.close()
   }
 
   #appOf(name: string): AppClients {
     const app = this.#apps.get(name) ?? {
-      open: new Set(),
+      open: new Map(),
       refused: { limit: 0, unavailable: 0 },
       limitedMs: -Infinity,
     }

@@ -9,6 +9,7 @@ export class LazyPorts implements AsyncDisposable {
   readonly #routes = new Map<string, FnRoute>()
   readonly #deps = Promise.withResolvers<PrivatePortsDeps>()
   #loading: Promise<PrivatePorts> | undefined
+  #loaded: PrivatePorts | undefined
   #isClosed = false
 
   start(deps: PrivatePortsDeps): void {
@@ -35,6 +36,10 @@ export class LazyPorts implements AsyncDisposable {
     return (await this.#load()).connect({ ...spec, env, hasTrigger: triggers.length > 0 })
   }
 
+  connectionsOf(fnId: string): number {
+    return this.#loaded?.connectionsOf(fnId) ?? 0
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isClosed = true
     const ports = await this.#loading
@@ -44,7 +49,8 @@ export class LazyPorts implements AsyncDisposable {
   #load(): Promise<PrivatePorts> {
     this.#loading ??= this.#deps.promise.then(async deps => {
       const { PrivatePorts } = await import('./private-ports.ts')
-      return new PrivatePorts(deps, this.#routes)
+      this.#loaded = new PrivatePorts(deps, this.#routes)
+      return this.#loaded
     })
     return this.#loading
   }

@@ -102,6 +102,12 @@ export class PrivatePorts implements Disposable {
     this.#openListeners()
   }
 
+  /** The clients that have connected to this node, wherever the function runs. */
+  connectionsOf(fnId: string): number {
+    const route = this.#routes.get(fnId)
+    return route === undefined ? 0 : this.#clients.countOf(route.app.name, fnId)
+  }
+
   /** Lets the container of this spec reach its app's ports, also those that are added later. */
   connect(spec: FnSpec): FnSpec {
     const { exec, config } = this.#deps

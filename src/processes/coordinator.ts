@@ -158,6 +158,10 @@ export class Coordinator {
     }))
   }
 
+  memoryBytesOf(fnId: string): number[] {
+    return this.#supervisor.memoryBytesOf(fnId)
+  }
+
   report(): WorkersReport {
     const nowMs = this.#deps.cluster.clock.monotonicMs()
     const unplaced = [...this.#withoutNode.values()]

@@ -37,6 +37,8 @@ export interface Processes extends AsyncDisposable {
   /** The function's process types with their processes on all nodes; undefined if it has none. */
   describe(fnId: string): Promise<WireProcessType[] | undefined>
   countsOf(fnId: string): ProcessCounts
+  /** The memory of each of the function's workers on this node. */
+  memoryBytesOf(fnId: string): number[]
   /** The workers on this node, and on the leader those without a node. */
   report(): WorkersReport
   /** This node's report for the route's rollout; undefined if that has no workers to try. */
@@ -85,6 +87,7 @@ export function openProcesses(deps: ProcessesDeps): Processes {
       (await releases()).runReleases({ ...deps, runningReleases, releasing, holders }, ...args),
     describe: async fnId => (await coordinator)?.describe(fnId),
     countsOf: fnId => formations.get(fnId)?.counts ?? new Map(),
+    memoryBytesOf: fnId => opened?.memoryBytesOf(fnId) ?? [],
     report: () => opened?.report() ?? { processes: [], unplaced: [] },
     workersOf(route) {
       if (!hasWorkersToTry(cluster.store, route)) return undefined

@@ -7,6 +7,7 @@ import { withTimeout } from '../base/wait.ts'
 import { exitText } from '../exec/driver.ts'
 import { lastGraceMsMax } from '../exec/instances/stops.ts'
 import type { Reservation } from '../exec/memory/node-memory.ts'
+import { readIfRunning } from '../exec/process/sandboxed-process.ts'
 import type { ServiceProcess } from '../exec/service/service-process.ts'
 import { keyOf, type ProcessId } from '../lb/process-assignment.ts'
 import { workersRouteOf } from '../model/rollout.ts'
@@ -38,6 +39,8 @@ interface Supervised {
   startedMs: number
   isRemoved: boolean
   reservation?: Reservation
+  /** The present or the last run. */
+  process?: ServiceProcess
   /** Ends the current run or backoff. */
   interrupt: () => void
 }
@@ -78,6 +81,14 @@ export class Supervisor {
   list(): ProcessReport[] {
     const nowMs = this.#clock.monotonicMs()
     return Array.from(this.#all.values(), one => reportOf(one, nowMs))
+  }
+
+  memoryBytesOf(fnId: string): number[] {
+    return [...this.#all.values()].flatMap(({ report, process }) => {
+      if (report.fnId !== fnId || process === undefined) return []
+      const { sandboxed } = process
+      return readIfRunning(sandboxed, () => sandboxed.memoryBytes()) ?? []
+    })
   }
 
   /** Whether the process has started in the version that it should run. */
@@ -229,6 +240,7 @@ export class Supervisor {
         reservation: one.reservation,
       })
       one.startedMs = this.#clock.monotonicMs()
+      one.process = process
       Object.assign(report, { state: 'running', pid: process.pid })
       using _ = this.#watchStart(one, process)
       const exit = await Promise.race([process.exited, interrupted])

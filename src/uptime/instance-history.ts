@@ -3,6 +3,7 @@
  * only the present, in which a service that dies every few seconds mostly looks healthy. Pure.
  */
 import { FndError } from '../base/errors.ts'
+import type { FnFigures } from '../cluster/instances.ts'
 import type { InstanceEvent } from '../exec/observers.ts'
 import type { Failures, InstanceReport } from './report.ts'
 
@@ -40,6 +41,8 @@ export class InstanceHistory {
   #failedStarts: Series | undefined
   #endedMs: number | undefined
   #lastCrash: { readonly atMs: number; readonly afterMs: number } | undefined
+  #restarts = 0
+  #lastExit: { readonly reason: string; readonly atMs: number } | undefined
   /** The last start of any version failed, or its instance crashed. */
   hasFailed = false
 
@@ -66,12 +69,26 @@ export class InstanceHistory {
       if (instance.phase === 'ready') this.#endedMs = nowMs
       if (this.#isStable(nowMs - instance.sinceMs)) version.crashes = undefined
       instance.phase = 'stopping'
+      if (event.why === 'unfit') this.#countRestart('fnd replaced it after a failure', nowMs)
     } else if (kind === 'gone') {
       version.crashes = extend(recent(version.crashes, nowMs), event.reason, nowMs)
       this.#lastCrash = { atMs: nowMs, afterMs: nowMs - instance.sinceMs }
       this.#endedMs = nowMs
       this.hasFailed = true
+      this.#countRestart(event.reason, nowMs)
     }
+  }
+
+  /** Counts the ends that no deploy, command or idle timeout has asked for. */
+  restarts(nowMs: number): Pick<FnFigures, 'restarts' | 'lastExit'> {
+    const last = this.#lastExit
+    const lastExit = last && { reason: last.reason, ageMs: nowMs - last.atMs }
+    return { restarts: this.#restarts, lastExit }
+  }
+
+  #countRestart(reason: string, atMs: number): void {
+    this.#restarts += 1
+    this.#lastExit = { reason, atMs }
   }
 
   #recordFailedStart(version: Version, error: FndError, nowMs: number): void {

@@ -47,6 +47,11 @@ export class LocalServices {
     if (event.kind === 'ready') this.#firstStarts.check(fnId)
   }
 
+  restartsOf(fnId: string): ReturnType<InstanceHistory['restarts']> {
+    const history = this.#histories.get(fnId) ?? new InstanceHistory()
+    return history.restarts(this.#deps.cluster.clock.monotonicMs())
+  }
+
   #isUp(route: FnRoute): boolean {
     const { cluster, exec, isDraining } = this.#deps
     const history = this.#histories.get(route.fn.id)

@@ -130,6 +130,7 @@ export class Services {
       since: keepsDate ? last.since : new Date(sinceMs).toISOString(),
       wanted: goal.count,
       running: runningOf(goal, facts),
+      is_service: this.#deps.exec.specs.isService(route),
       is_settled: state !== 'starting' && state !== 'stopping' && !isUnproven,
       exits_at_once: exitsAtOnce,
     }

@@ -76,6 +76,23 @@ const runtimeSchema = () =>
     is_service: recent(t.Boolean()),
     is_static: recent(t.Boolean()),
     tcp: t.Optional(tcpPortsSchema()),
+    holds_state: recent(t.Boolean({ description: 'It has a volume or a private port.' })),
+    serves_http: t.Optional(
+      t.Boolean({ description: 'Set while an instance with private ports runs.' }),
+    ),
+    connections: t.Optional(
+      t.Number({ description: 'Clients of its private ports. Absent if a node is too old.' }),
+    ),
+    restarts: t.Optional(
+      t.Number({
+        description:
+          'How often an instance has crashed or failed its checks since each node started. ' +
+          'Absent if a node is too old.',
+      }),
+    ),
+    last_exit: t.Optional(
+      t.Object({ reason: t.String(), at: t.String() }, { description: 'The last of `restarts`.' }),
+    ),
     process_types: t.Optional(t.Array(processTypeSchema())),
   })
 export type FnRuntime = Json<typeof runtimeSchema>

@@ -1,7 +1,7 @@
 /** Whether services and their workers run, and stopping and starting them. */
 import { t } from 'elysia'
 import { serviceStates } from '../model/service-state.ts'
-import { fnParams, oneOf, optional } from './fields.ts'
+import { fnParams, oneOf, optional, recent } from './fields.ts'
 import { group, type Json, json, noBody } from './route.ts'
 
 export const serviceSchema = () =>
@@ -17,6 +17,7 @@ export const serviceSchema = () =>
       since: t.String({ description: 'When the state began.' }),
       wanted: t.Number({ description: 'How many should run without any request.' }),
       running: t.Number(),
+      is_service: recent(t.Boolean({ description: 'False for a function with a handler.' })),
       is_settled: t.Boolean({ description: 'False while the result of a start or stop is open.' }),
       exits_at_once: t.Boolean({ description: 'The worker ends early without an error.' }),
     },

@@ -196,6 +196,22 @@ const usageSchema = () =>
   )
 export type WireUsage = Json<typeof usageSchema>
 
+/** As many as two pages of the console's list. */
+export const memoryUseFnsMax = 100
+
+const memoryUseSchema = () =>
+  t.Object(
+    {
+      fn_id: t.String(),
+      largest_bytes: t.Number({ description: 'Its largest instance or worker on any node.' }),
+    },
+    {
+      title: 'MemoryUse',
+      description: 'The memory that a function uses, to compare with its limit.',
+    },
+  )
+export type WireMemoryUse = Json<typeof memoryUseSchema>
+
 const quotaUseSchema = () =>
   t.Object(
     { app_id: t.String(), node: t.Number(), used_mb: t.Number() },
@@ -263,6 +279,19 @@ export const statusRoutes = {
       summary: 'Get the load of each node, and where functions are warm',
       query: t.Object(namePageQuery),
       response: json(usageSchema, 'The usage'),
+      errors: [400],
+    },
+  }),
+  ...group({ tag: 'Functions', isCounted: false })({
+    'GET /fnd/v1/memory-use': {
+      summary: 'Get the memory that functions use',
+      description:
+        'One item for each of the functions that has a measurable instance or worker. ' +
+        '`Fnd-Missing-Nodes` lists the nodes that did not respond.',
+      query: t.Object({
+        fn_ids: optional(`The functions, separated by commas; at most ${memoryUseFnsMax}.`),
+      }),
+      response: json(listOf(memoryUseSchema), '`items` of `fn_id` and `largest_bytes`'),
       errors: [400],
     },
   }),

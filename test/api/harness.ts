@@ -162,6 +162,7 @@ const reports: NodeReports = {
       data_file: `${fnId}.db`,
       is_service: false,
       is_static: false,
+      holds_state: false,
     },
     nodes: [1],
     missing: [],

@@ -226,6 +226,7 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'GET /fnd/v1/doctor': read(allApps),
   'GET /fnd/v1/scale': read(noApp),
   'GET /fnd/v1/usage': read(limitedByHandler),
+  'GET /fnd/v1/memory-use': read(limitedByHandler),
   'GET /fnd/v1/nodes': read(noApp),
   'GET /fnd/v1/nodes/:node_id': read(noApp),
   'GET /fnd/v1/nodes/pending': admin(),

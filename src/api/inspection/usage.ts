@@ -1,7 +1,10 @@
 /** What the nodes' resources are used for: their load, warm functions, and Redis by app. */
 
+import { invalidParameter } from '../../base/errors.ts'
+import type { MemoryUse } from '../../status/memory-use.ts'
 import type { ClusterUsage } from '../../status/usage.ts'
 import type { WireRedisUsage } from '../../wire/redis.ts'
+import { memoryUseFnsMax } from '../../wire/status.ts'
 import { queriedNodesHeaders } from '../cluster/queried-nodes.ts'
 import type { RedisReports } from '../functions/redis.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -12,6 +15,7 @@ import { type InspectionDeps, nameOf } from './search.ts'
 
 export interface UsageApiDeps extends InspectionDeps {
   readonly usage: () => Promise<ClusterUsage>
+  readonly memoryUse: (fnIds: readonly string[]) => Promise<MemoryUse>
   readonly redis: Pick<RedisReports, 'report'> & {
     bytesByApp(): Promise<ReadonlyMap<string, number>>
   }
@@ -37,6 +41,19 @@ export function usageApi(deps: UsageApiDeps): RouteHandlers {
         jsonResponse({ nodes: all.map(one => one.load), ...page }),
         queriedNodesHeaders(sources),
       )
+    },
+    'GET /fnd/v1/memory-use': async ({ query, request }) => {
+      const visit = guard.visitOf(request)
+      const fnIds = [...new Set(query.fn_ids?.split(','))]
+      if (fnIds.length > memoryUseFnsMax) {
+        throw invalidParameter('fn_ids', `may name at most ${memoryUseFnsMax} functions`)
+      }
+      const isVisible = (fnId: string) => {
+        const route = routes.fnById(fnId)
+        return route !== undefined && visit.sees(route.app.name)
+      }
+      const { items, ...sources } = await deps.memoryUse(fnIds.filter(isVisible))
+      return withHeaders(jsonResponse({ items }), queriedNodesHeaders(sources))
     },
     'GET /fnd/v1/redis': async ({ query, request }) =>
       jsonResponse(await redisUsage(deps, request, limitFrom(query.limit))),

@@ -5,6 +5,7 @@ import { useContext } from 'preact/hooks'
 import type { WireNodes } from '../../wire/cluster.ts'
 import type { WireFnMatch } from '../../wire/functions.ts'
 import type { WireTop } from '../../wire/history.ts'
+import type { WireLogLine } from '../../wire/logs.ts'
 import type { WireApp } from '../../wire/objects.ts'
 import type { WireStatus } from '../../wire/status.ts'
 import { ApiError, api } from './api.ts'
@@ -29,10 +30,16 @@ export function useCluster() {
     return nodes.filter(node => node.name === name).length > 1 ? `${name}#${id}` : name
   }
   const services = cluster.status.data?.services ?? []
+  // Many servers write their ordinary log to stderr, so only that of a handler is marked.
+  const streamClassOf = ({ stream, fn_id: fnId }: WireLogLine) => {
+    if (stream !== 'stderr' || cluster.status.data === undefined) return ''
+    return services.some(one => one.fn_id === fnId && one.is_service) ? '' : 'stderr'
+  }
   return {
     ...cluster,
     services,
     nodeName,
+    streamClassOf,
     hasQuorum: cluster.status.data?.cluster.health !== 'no-quorum',
   }
 }

@@ -9,6 +9,7 @@ import { bytes, indentJson, localTime } from '../lib/format.ts'
 import { readLines, segmentsOf } from '../lib/log-lines.ts'
 import { href } from '../lib/route.ts'
 import { api } from '../state/api.ts'
+import { useCluster } from '../state/cluster.ts'
 import { useQuery } from '../state/query.ts'
 import { type Children, Facts } from './basics.tsx'
 import { Card, Empty, Loaded } from './layout.tsx'
@@ -92,6 +93,7 @@ export function LogCard(props: LogCardProps) {
     read,
     everyMs: 3000,
   })
+  const { streamClassOf } = useCluster()
   const isCut = query.data?.length === props.lines
   return (
     <Card
@@ -106,7 +108,7 @@ export function LogCard(props: LogCardProps) {
           ) : (
             <Code>
               {lines.map((line, at) => (
-                <span key={line.cursor ?? at} class={`output ${line.stream}`}>
+                <span key={line.cursor ?? at} class={`output ${streamClassOf(line)}`}>
                   <span class="muted">{localTime(line.time).slice(11)}</span>
                   <span>
                     <LogText text={line.text.slice(0, 2000)} />

@@ -9,10 +9,12 @@ import { stateOf } from '../lib/problems.ts'
 import { api } from '../state/api.ts'
 import { useCluster } from '../state/cluster.ts'
 import { route } from '../state/location.ts'
+import { useMemoryUse } from '../state/memory.ts'
 import { useQuery } from '../state/query.ts'
 import { Badge, FnLink, State, Time } from '../ui/basics.tsx'
 import { Filter } from '../ui/fields.tsx'
 import { Empty, Loaded, View } from '../ui/layout.tsx'
+import { Memory } from '../ui/memory.tsx'
 import { type Column, currentOffset, Pager, Table } from '../ui/table.tsx'
 import { FirstFunction } from './overview.tsx'
 
@@ -34,6 +36,7 @@ function Version({ fn }: { fn: WireFnMatch }) {
 function columnsOf(
   top: WireTop | undefined,
   services: readonly WireService[],
+  memoryUse: ReadonlyMap<string, number>,
 ): Column<WireFnMatch>[] {
   const ranked = new Map(top?.items.map(fn => [fn.fn_id, fn]))
   const figure = (show: (fn: WireRankedFn) => string) => (fn: WireFnMatch) => {
@@ -54,7 +57,11 @@ function columnsOf(
     { title: 'Calls', kind: 'number', cell: figure(fn => count(fn.calls)) },
     { title: 'Errors', kind: 'number', cell: figure(fn => percent(fn.errors, fn.calls)) },
     { title: 'p95', kind: 'number minor', cell: figure(fn => duration(fn.p95_ms)) },
-    { title: 'Memory', kind: 'number minor', cell: fn => `${count(fn.memory)} MiB` },
+    {
+      title: 'Memory',
+      kind: 'minor',
+      cell: fn => <Memory usedBytes={memoryUse.get(fn.fn_id)} limitMb={fn.memory} />,
+    },
     {
       title: 'Code',
       kind: 'number minor',
@@ -79,6 +86,7 @@ export function FunctionList({ app }: { app?: WireApp }) {
   })
   const page = useQuery(target, { keepsData: true })
   const { top, services } = useCluster()
+  const memoryUse = useMemoryUse(page.data?.items.map(fn => fn.fn_id) ?? [])
   if (page.data?.count === 0 && !search && !page.isOutdated)
     return <FirstFunction app={app?.name} />
   return (
@@ -95,7 +103,7 @@ export function FunctionList({ app }: { app?: WireApp }) {
             <Table
               rows={items}
               keyOf={fn => fn.fn_id}
-              columns={columnsOf(top.data, services)}
+              columns={columnsOf(top.data, services, memoryUse)}
               empty={<Empty icon="search" title="No function matches" />}
             />
             <Pager total={count} size={size} />

@@ -1,4 +1,9 @@
-import { type AllInstances, localInstances, shareInstances } from '../../cluster/instances.ts'
+import {
+  type AllInstances,
+  type FnFigures,
+  localInstances,
+  shareInstances,
+} from '../../cluster/instances.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import { openTrials, type Trials } from '../../cluster/trials.ts'
 import { ClusterLogs } from '../../logs/cluster/logs.ts'
@@ -15,6 +20,7 @@ export function openClusterQueries(deps: {
   readonly cluster: ClusterNode
   readonly handlers: PeerHandlerRegistry
   readonly exec: ExecNode
+  readonly figuresOf: (fnId: string) => FnFigures
 }): ClusterQueries {
   const { cluster, handlers, exec } = deps
   const { store, peers } = cluster
@@ -24,6 +30,9 @@ export function openClusterQueries(deps: {
   return {
     ...openTrials(cluster, exec),
     logs,
-    allInstances: shareInstances(cluster, fnId => localInstances(store, exec, fnId)),
+    allInstances: shareInstances(cluster, fnId => ({
+      ...localInstances(store, exec, fnId),
+      ...deps.figuresOf(fnId),
+    })),
   }
 }

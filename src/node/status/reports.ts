@@ -9,6 +9,7 @@ import type { OpenAddresses } from '../../health/addresses.ts'
 import type { DiskSpace } from '../../health/disk.ts'
 import type { MetricSources, RaftPeerStats, RaftStats } from '../../metrics/sources.ts'
 import { describeTcpPorts } from '../../model/private-ports.ts'
+import { holdsState } from '../../model/stateful.ts'
 import type { Processes } from '../../processes/open.ts'
 import { doctorChecks } from '../../status/doctor.ts'
 import type { Scale } from '../../status/scale.ts'
@@ -57,7 +58,7 @@ function isolationOf({ driver, docker }: ExecNode, spec: FnSpec): Isolation {
 async function describeFn(deps: ReportDeps, fnId: string): ReturnType<NodeReports['describeFn']> {
   const { store, exec, queries } = deps
   const { docker, invocations } = exec
-  const { total, nodes, missing } = await queries.allInstances(fnId)
+  const { total, lastExit, nodes, missing } = await queries.allInstances(fnId)
   const route = store.routes.fnById(fnId)
   if (route === undefined) return { report: undefined, nodes, missing }
   const spec = invocations.specOf(route)
@@ -78,6 +79,11 @@ async function describeFn(deps: ReportDeps, fnId: string): ReturnType<NodeReport
     is_service: serviceOf(store, route.fn) !== undefined,
     is_static: spec.staticSite !== undefined,
     tcp: spec.isService ? describeTcpPorts(route.fn) : undefined,
+    holds_state: holdsState(route.fn),
+    last_exit: lastExit && {
+      reason: lastExit.reason,
+      at: new Date(Date.now() - lastExit.ageMs).toISOString(),
+    },
     process_types: await deps.processes.describe(fnId),
   }
   return { report, nodes, missing }

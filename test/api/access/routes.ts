@@ -196,6 +196,7 @@ export const samples: readonly Sample[] = [
   ['GET /fnd/v1/doctor', 'read all'],
   ['GET /fnd/v1/scale', 'read any'],
   ['GET /fnd/v1/usage', 'read any'],
+  ['GET /fnd/v1/memory-use', 'read any'],
   ['GET /fnd/v1/nodes', 'read any'],
   ['GET /fnd/v1/nodes/1', 'read any'],
   ['GET /fnd/v1/nodes/pending', 'admin all'],

@@ -4,7 +4,8 @@ import type { WireTrigger } from '../../../wire/objects.ts'
 import type { ResultOf } from '../../../wire/routes.ts'
 import type { WireService } from '../../../wire/services.ts'
 import { commands } from '../../lib/commands.ts'
-import { bytes, counted, none, webUrl } from '../../lib/format.ts'
+import { hasVolume, takesCalls } from '../../lib/fn-page.ts'
+import { counted, none, webUrl } from '../../lib/format.ts'
 import { appHref, appOf, href } from '../../lib/route.ts'
 import { api } from '../../state/api.ts'
 import { useCluster, useFnNamed } from '../../state/cluster.ts'
@@ -12,6 +13,7 @@ import { mapQuery, type Query, useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
 import { Badge, Copy, Notice } from '../../ui/basics.tsx'
 import { Card, Empty, Loaded, View } from '../../ui/layout.tsx'
+import { Memory } from '../../ui/memory.tsx'
 import { LogCard } from '../../ui/message.tsx'
 import { Table } from '../../ui/table.tsx'
 import { Traffic, useHistory } from '../charts.tsx'
@@ -21,11 +23,29 @@ import { Snapshots, Volumes } from '../volumes.tsx'
 import { Processes } from './processes.tsx'
 import { Settings } from './settings.tsx'
 import { StateNotices } from './state-notices.tsx'
+import { PrivateAddresses, StatefulFigures } from './stateful.tsx'
 import { Test } from './test.tsx'
 import { SplitNotice, Versions } from './versions.tsx'
 
+interface Runtime {
+  details: Query<RunningFn>
+  triggers: Query<ResultOf<'GET /v2/triggers'>>
+  /** False for a service that has only private ports. */
+  showsCalls: boolean
+}
+
+function useRuntime(fn: WireFnMatch | undefined): Runtime {
+  const report = useQuery(fn && api('GET /fnd/v1/fns/:fn_id', { fn_id: fn.fn_id }))
+  const details = mapQuery(report, data => ('instances' in data ? data : undefined))
+  const query = fn && { app_id: fn.app_id, fn_id: fn.fn_id, per_page: 100 }
+  const triggers = useQuery(query && api('GET /v2/triggers', { query }))
+  const hasTrigger = Boolean(triggers.data?.items.length)
+  return { details, triggers, showsCalls: !details.data || takesCalls(details.data, hasTrigger) }
+}
+
 export function FunctionView({ name }: { name: string }) {
   const found = useFnNamed(name)
+  const runtime = useRuntime(found.data)
   const link = (view: string, text: string) => (
     <a class="button" href={href([view], { fn: name })}>
       {text}
@@ -42,11 +62,11 @@ export function FunctionView({ name }: { name: string }) {
             App
           </a>
           {link('logs', 'Logs')}
-          {link('queue', 'Queue')}
+          {runtime.showsCalls && link('queue', 'Queue')}
         </>
       }
     >
-      <Loaded query={found}>{fn => <Tabs key={fn.fn_id} fn={fn} />}</Loaded>
+      <Loaded query={found}>{fn => <Tabs key={fn.fn_id} fn={fn} runtime={runtime} />}</Loaded>
     </View>
   )
 }
@@ -60,35 +80,25 @@ function RolloutNotice({ rollout }: { rollout: RunningFn['rollout'] }) {
   )
 }
 
-function Tabs({ fn }: { fn: WireFnMatch }) {
-  const { fn_id, app_id } = fn
-  const report = useQuery(api('GET /fnd/v1/fns/:fn_id', { fn_id }))
-  const details = mapQuery(report, data => ('instances' in data ? data : undefined))
-  const triggers = useQuery(api('GET /v2/triggers', { query: { app_id, fn_id, per_page: 100 } }))
+function Tabs({ fn, runtime }: { fn: WireFnMatch; runtime: Runtime }) {
+  const { details, triggers, showsCalls } = runtime
   const tabs = {
     activity: 'Activity',
     versions: 'Versions',
-    ...(details.data?.annotations?.['fnd.io/volumes'] !== undefined && { volume: 'Volume' }),
+    ...(details.data && hasVolume(details.data) && { volume: 'Volume' }),
     settings: 'Settings',
-    ...(can('deploy') && { test: 'Test' }),
+    ...(can('deploy') && showsCalls && { test: 'Test' }),
   }
   const tab = currentTab(tabs)
   return (
     <div class="stack">
       <TabBar label="Function" tabs={tabs} />
-      <StateNotices fnId={fn_id} />
+      <StateNotices fnId={fn.fn_id} />
       <RolloutNotice rollout={details.data?.rollout} />
       {tab === 'activity' && (
-        <>
-          <SplitNotice fn={fn} />
-          <History fn={fn} />
-          <Processes types={details.data?.process_types ?? []} />
-          <div class="columns split">
-            <Addresses details={details} triggers={triggers} />
-            <Instances details={details} />
-          </div>
-          <LogCard title="Recent output" lines={10} fnId={fn_id} name={fn.function} />
-        </>
+        <Loaded query={details}>
+          {data => <Activity fn={fn} details={data} runtime={runtime} />}
+        </Loaded>
       )}
       {tab === 'versions' && <Versions fn={fn} />}
       {tab === 'volume' && (
@@ -103,6 +113,31 @@ function Tabs({ fn }: { fn: WireFnMatch }) {
       {tab === 'test' && (
         <Loaded query={triggers}>{({ items }) => <Test fn={fn} trigger={items[0]} />}</Loaded>
       )}
+    </div>
+  )
+}
+
+interface ActivityProps {
+  fn: WireFnMatch
+  details: RunningFn
+  runtime: Runtime
+}
+
+function Activity({ fn, details, runtime: { triggers, showsCalls } }: ActivityProps) {
+  return (
+    <div class="stack">
+      <SplitNotice fn={fn} />
+      {details.holds_state && <StatefulFigures fn={fn} details={details} />}
+      {showsCalls && <History fn={fn} />}
+      <Processes types={details.process_types ?? []} />
+      <div class="columns split">
+        <div class="stack">
+          <PrivateAddresses name={fn.function} tcp={details.tcp} />
+          {showsCalls && <Addresses details={details} triggers={triggers} />}
+        </div>
+        <Instances details={details} limitMb={fn.memory} showsCalls={showsCalls} />
+      </div>
+      <LogCard title="Recent output" lines={10} fnId={fn.fn_id} name={fn.function} />
     </div>
   )
 }
@@ -131,14 +166,8 @@ function addressesOf({ annotations = {} }: WireTrigger) {
   return [...atHosts, endpoint].map(text => ({ methods, text, isPage: !text.includes('*') }))
 }
 
-function Addresses({
-  details,
-  triggers,
-}: {
-  details: Query<RunningFn>
-  triggers: Query<ResultOf<'GET /v2/triggers'>>
-}) {
-  const invoke = details.data?.annotations?.['fnproject.io/fn/invokeEndpoint']
+function Addresses({ details, triggers }: { details: RunningFn; triggers: Runtime['triggers'] }) {
+  const invoke = details.annotations?.['fnproject.io/fn/invokeEndpoint']
   const byId = invoke ? [{ methods: 'POST', text: String(invoke), isPage: false }] : []
   return (
     <Card title="Addresses">
@@ -167,37 +196,39 @@ function Addresses({
   )
 }
 
-function Instances({ details }: { details: Query<RunningFn> }) {
+interface InstancesProps {
+  details: RunningFn
+  limitMb: number
+  showsCalls: boolean
+}
+
+function Instances({ details, limitMb, showsCalls }: InstancesProps) {
   const { nodeName, services } = useCluster()
-  const web = services.find(one => one.fn_id === details.data?.id && one.type === 'web')
-  const { busy = 0, waiting = 0 } = details.data ?? {}
+  const { id, busy, waiting, instances, process_types: types, is_static: isStatic } = details
+  const web = services.find(one => one.fn_id === id && one.type === 'web')
   const memory = (all: RunningFn['instances']) => {
     const sum = all.reduce((total, one) => total + (one.memory_bytes ?? 0), 0)
-    return sum === 0 ? none : bytes(sum)
+    return sum === 0 ? none : <Memory usedBytes={sum} limitMb={all.length * limitMb} />
   }
   return (
     <Card
       title="Instances"
-      note={details.data && `${busy} busy, ${counted(waiting, 'call')} waiting`}
+      note={showsCalls && `${busy} busy, ${counted(waiting, 'call')} waiting`}
     >
-      <Loaded query={details}>
-        {({ instances, process_types: types, is_static: isStatic }) => (
-          <Table
-            rows={[...Map.groupBy(instances, one => one.node)]}
-            keyOf={([node]) => node ?? 0}
-            columns={[
-              { title: 'Node', cell: ([node]) => nodeName(node) },
-              { title: 'Instances', kind: 'number', cell: ([, all]) => all.length },
-              { title: 'Memory', kind: 'number', cell: ([, all]) => memory(all) },
-            ]}
-            empty={
-              <Empty title="No instances">
-                {whyNoInstances(isStatic === true, Boolean(types?.length), web)}
-              </Empty>
-            }
-          />
-        )}
-      </Loaded>
+      <Table
+        rows={[...Map.groupBy(instances, one => one.node)]}
+        keyOf={([node]) => node ?? 0}
+        columns={[
+          { title: 'Node', cell: ([node]) => nodeName(node) },
+          { title: 'Instances', kind: 'number', cell: ([, all]) => all.length },
+          { title: 'Memory', cell: ([, all]) => memory(all) },
+        ]}
+        empty={
+          <Empty title="No instances">
+            {whyNoInstances(isStatic === true, Boolean(types?.length), web)}
+          </Empty>
+        }
+      />
     </Card>
   )
 }

@@ -102,7 +102,7 @@ function endOf(list: HTMLElement): number {
 export function Lines({ buffer, search, selected, onSelect }: LinesProps) {
   const { lines, dropped } = buffer
   const { element, start, end, topOf, isAtEnd, onScroll, toEnd } = useScrolling(buffer, selected)
-  const { nodeName } = useCluster()
+  const { nodeName, streamClassOf } = useCluster()
   const onKeyDown = (event: KeyboardEvent) => {
     if (event.key === 'Escape') return onSelect(undefined)
     const step = { ArrowUp: -1, ArrowDown: 1 }[event.key]
@@ -142,6 +142,7 @@ export function Lines({ buffer, search, selected, onSelect }: LinesProps) {
               heightPx={topOf(start + at + 1) - topOf(start + at)}
               isSelected={start + at === selected}
               node={nodeName(line.node)}
+              streamClass={streamClassOf(line)}
               {...{ line, search }}
             />
           ))}
@@ -161,17 +162,18 @@ interface LineProps {
   number: number
   heightPx: number
   node: string
+  streamClass: string
   isSelected: boolean
   search: string | undefined
 }
 
-function Line({ line, number, heightPx, node, isSelected, search }: LineProps) {
+function Line({ line, number, heightPx, node, streamClass, isSelected, search }: LineProps) {
   const time = localTime(line.time)
   return (
     // biome-ignore lint/a11y/useFocusableInteractive: the list has the focus, and names its line.
     <div
       id={`line-${number}`}
-      class={`line ${line.stream}`}
+      class={`line ${streamClass}`}
       style={{ minHeight: `${heightPx}px` }}
       role="option"
       aria-selected={isSelected}

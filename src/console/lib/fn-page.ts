@@ -1,0 +1,17 @@
+/** Decides which parts the page of a function has. Pure. */
+import type { RunningFn } from '../../wire/functions.ts'
+
+export function hasVolume({ annotations }: Pick<RunningFn, 'annotations'>): boolean {
+  return annotations?.['fnd.io/volumes'] !== undefined
+}
+
+/**
+ * Only a running instance shows whether a service with private ports also serves HTTP. Without one,
+ * or on an older node, a trigger stands for that.
+ */
+export function takesCalls(
+  fn: Pick<RunningFn, 'tcp' | 'serves_http'>,
+  hasTrigger: boolean,
+): boolean {
+  return fn.tcp === undefined || (fn.serves_http ?? hasTrigger)
+}
