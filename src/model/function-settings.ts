@@ -74,6 +74,8 @@ type Section = Readonly<Record<string, Setting>>
 
 export const formats = ['http-stream', 'http', 'json', 'cloudevent', 'default'] as const
 export const volumeMbMax = 102_400
+/** Fn's ceiling. It does not bind services. */
+export const functionMemoryMbMax = 8192
 export const milliCpusMax = 1_024_000
 
 /** Fields of Fn's function object. The settings of all other sections are annotations. */
@@ -81,10 +83,10 @@ const limits = {
   memoryMb: {
     name: 'memory',
     since: 1,
-    type: mebibytes(1, 8192),
+    type: mebibytes(1, 1_048_576),
     default: 128,
     help: 'memory limit of an instance, in MiB or with a unit',
-    note: 'It covers all processes of the instance. The kernel kills an instance that exceeds it. A new web service gets 512.',
+    note: 'It covers all processes of the instance. The kernel kills an instance that exceeds it. A new web service gets 512. Only a service may have more than 8192.',
     restarts: true,
   },
   timeoutS: {

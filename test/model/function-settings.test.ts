@@ -93,8 +93,8 @@ const words = (...valid: string[]): Samples => ({ valid: texts(...valid), invali
 // Older nodes read the stored values, so these must not change.
 const samples: Readonly<Record<string, Samples>> = {
   memory: {
-    valid: [...numbers(8192, 1), ['256MiB', 256], ['1GiB', 1024]],
-    invalid: [...numbers(-1, 8193), ['9GiB', 9216], ['512KiB', 0.5]],
+    valid: [...numbers(1_048_576, 1), ['256MiB', 256], ['1GiB', 1024]],
+    invalid: [...numbers(-1, 1_048_577), ['1025GiB', 1_049_600], ['512KiB', 0.5]],
   },
   timeout: {
     valid: [...numbers(300, 1), ['1m30s', 90]],

@@ -1,8 +1,9 @@
-/** What depends on the kind of a function's code: its defaults, and the limits on its config. */
+/** What depends on the kind of a function's code: its defaults, and the limits on its size. */
 
 import { FndError, ignoreOperational } from '../../base/errors.ts'
 import type { Bundles } from '../../cluster/files/bundle-port.ts'
-import { commandsSetting } from '../../model/image-service.ts'
+import { functionMemoryMbMax } from '../../model/function-settings.ts'
+import { commandsSetting, imageServiceOf } from '../../model/image-service.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import type { App, Config, Fn } from '../../model/objects.ts'
 import { type ServiceManifest, serviceDefaults } from '../../model/service-manifest.ts'
@@ -27,7 +28,7 @@ export interface EnvironmentDeps {
 /** Gets the bundles that other nodes received, so that a deploy can read their manifests. */
 export async function fetchBundles(
   { bundles }: Pick<EnvironmentDeps, 'bundles'>,
-  inputs: readonly FnInput[],
+  inputs: readonly Pick<FnInput, 'image'>[],
 ): Promise<void> {
   for (const { image = '' } of inputs) {
     if (!image.startsWith(bundlePrefix)) continue
@@ -57,12 +58,20 @@ export function defaultsFor(
   return 'web' in processes ? { ...limits, annotations: { 'fnd.io/always-on': true } } : limits
 }
 
-/** Throws `FndError` if the config would prevent every instance from starting. */
+/** Throws `FndError` if the function asks for more memory than its kind of code may have. */
+export function checkFnMemory({ bundles }: Pick<EnvironmentDeps, 'bundles'>, fn: Fn): void {
+  if (fn.memoryMb <= functionMemoryMbMax) return
+  if (imageServiceOf(fn) !== undefined || kindOf(fn.image, bundles) === 'service') return
+  throw new FndError('fn-memory-range', { field: 'memory' })
+}
+
+/** Throws `FndError` if the memory or the config would prevent every instance from starting. */
 export function checkFnStarts(
   { bundles }: Pick<EnvironmentDeps, 'bundles'>,
   app: Pick<App, 'config'>,
-  fn: Pick<Fn, 'image' | 'config'>,
+  fn: Fn,
 ): void {
+  checkFnMemory({ bundles }, fn)
   // Modules receive config at run time, without a limit.
   if (kindOf(fn.image, bundles) === 'module') return
   const message = environmentError({ ...app.config, ...fn.config })

@@ -1,5 +1,7 @@
 import { FndError } from '../../base/errors.ts'
 import { idFrom } from '../../http/url.ts'
+import { functionMemoryMbMax } from '../../model/function-settings.ts'
+import { patchedFn } from '../../store/state/kinds/fns.ts'
 import {
   type AdminDeps,
   deletedResponse,
@@ -10,6 +12,7 @@ import {
 } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import {
+  checkFnMemory,
   checkFnStarts,
   defaultsFor,
   type EnvironmentDeps,
@@ -54,11 +57,11 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       checkSameId(body, id, 'fn')
       const old = requireFn(state, id)
       const patch = fnPatch(body, old)
-      if (patch.config !== undefined || patch.image !== undefined) {
-        const config = { ...old.config, ...patch.config }
-        const app = state.app(old.appId) ?? { config: {} }
-        checkFnStarts(deps, app, { image: patch.image ?? old.image, config })
-      }
+      const wanted = patchedFn(old, patch)
+      if (wanted.memoryMb > functionMemoryMbMax) await fetchBundles(deps, [wanted])
+      // A config that is too long already does not stand in the way of other changes.
+      if (patch.config === undefined && patch.image === undefined) checkFnMemory(deps, wanted)
+      else checkFnStarts(deps, state.app(old.appId) ?? { config: {} }, wanted)
       const atMs = deps.clock.nowMs()
       const outcome = await deps.guard
         .visitOf(request)

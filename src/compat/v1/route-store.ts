@@ -23,6 +23,7 @@ import {
   sourceOf,
 } from '../../model/v1-route.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
+import { patchedFn } from '../../store/state/kinds/fns.ts'
 import type { Reads } from '../../store/state/state.ts'
 import { firstOnly, unpaged, type V1Deps } from './admin.ts'
 import { pathOfRoute, type Route } from './json.ts'
@@ -90,8 +91,7 @@ export function planUpdate(
     fn.image.startsWith('bundle:') && !(input.image || fn.image).startsWith('bundle:')
   const format = isImageAgain && !input.format && { format: 'default' }
   const patch = fnPatch(fnChangesOf({ ...input, ...format, ...merged, path }), fn)
-  const config = { ...fn.config, ...patch.config }
-  checkFnStarts(deps, app, { image: patch.image ?? fn.image, config })
+  checkFnStarts(deps, app, patchedFn(fn, patch))
   const ofTrigger = triggerPatch({ annotations: input.annotations ?? {} }, trigger)
   const annotations = mergedTexts(trigger.annotations, ofTrigger.annotations)
   checkAddress(deps, { ...trigger, annotations })

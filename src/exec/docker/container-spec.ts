@@ -6,6 +6,7 @@
 import { resolve } from 'node:path'
 import type { ContainerCreateOptions, HostConfig } from 'dockerode'
 import type { DockerConfig } from '../../config/docker.ts'
+import { hostNameOf } from '../../model/stateful.ts'
 import type { FnSpec } from '../driver.ts'
 import { cpuPeriodUs, cpuQuotaUs } from '../host/cpu-quota.ts'
 import { openFilesMaxFor } from '../instances/open-files.ts'
@@ -77,6 +78,7 @@ const serviceCapabilities = [
 ]
 
 const mib = 1024 * 1024
+const dockerShmMb = 64
 
 export const containerUid = 1000
 
@@ -115,14 +117,25 @@ export function isOldRoute({ route, format }: FnSpec): boolean {
   return route?.path !== undefined && format !== 'http-stream'
 }
 
+/** Undefined for a container that holds no state, and so may have any name. */
+export function fixedHostNameOf({ spec, env }: Pick<ContainerPlan, 'spec' | 'env'>) {
+  return spec.holdsState ? hostNameOf(spec.fnName, env.FND_PROCESS) : undefined
+}
+
+function ownHostNameOf(plan: ContainerPlan): string | undefined {
+  const fixed = fixedHostNameOf(plan)
+  if (!plan.network.startsWith('container:')) return fixed ?? containerName(plan.containerId)
+  // Docker gives a container the host name of the one whose network it joins, and refuses another.
+  return plan.daemon.isPodman ? fixed : undefined
+}
+
 export function createOptions(plan: ContainerPlan): ContainerCreateOptions {
   const { spec, containerId, config, service } = plan
   const isStdio = spec.format !== 'http-stream' || service?.input !== undefined
-  const joinsNetwork = plan.network.startsWith('container:')
+  const hostName = ownHostNameOf(plan)
   return {
     name: containerName(containerId),
-    // Docker gives a container the host name of the one whose network it joins.
-    ...(joinsNetwork ? {} : { Hostname: containerName(containerId) }),
+    ...(hostName !== undefined && { Hostname: hostName }),
     Image: plan.image,
     Env: Object.entries(plan.env).map(([name, value]) => `${name}=${value}`),
     ...(isConfined(spec, config) ? { User: `${uidOf(spec)}:${containerUid}` } : {}),
@@ -143,11 +156,16 @@ export function createOptions(plan: ContainerPlan): ContainerCreateOptions {
   }
 }
 
-function serviceHostConfig({ config, limits }: ContainerPlan, service: ServicePlan): HostConfig {
+function serviceHostConfig(
+  { spec, config, limits }: ContainerPlan,
+  service: ServicePlan,
+): HostConfig {
   return {
     Init: service.needsInit,
     ReadonlyRootfs: false,
     Tmpfs: {},
+    // What is stored there counts towards the memory limit, so no second limit is needed.
+    ShmSize: Math.max(dockerShmMb, spec.memoryMb) * mib,
     CapDrop: ['ALL'],
     // A program with this file capability, such as Caddy, cannot be executed without it.
     CapAdd: ['NET_BIND_SERVICE', ...(config.isRootForbidden ? [] : serviceCapabilities)],
@@ -194,10 +212,7 @@ function hostConfig(plan: ContainerPlan): HostConfig {
     ...(plan.cpuShares && { CpuShares: plan.cpuShares }),
     PidsLimit: limits.pidsMax,
     Ulimits: [
-      ulimit(
-        'nofile',
-        plan.service?.openFilesMax ?? openFilesMaxFor(spec.concurrency, limits.openFilesMax),
-      ),
+      ulimit('nofile', plan.service?.openFilesMax ?? openFilesMaxFor(spec, limits.openFilesMax)),
       ulimit('memlock', config.lockedMemoryBytesMax),
       ulimit('sigpending', config.pendingSignalsMax),
       ulimit('msgqueue', config.messageQueueBytesMax),

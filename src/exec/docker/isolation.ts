@@ -67,7 +67,7 @@ export function containerIsolation(facts: ContainerFacts): Isolation {
       measure(
         'open-files',
         true,
-        `at most ${openFilesMaxFor(spec?.concurrency ?? 1, limits.openFilesMax)} descriptors`,
+        `at most ${openFilesMaxFor(spec ?? {}, limits.openFilesMax)} descriptors`,
       ),
       measure(
         'no-new-privileges',

@@ -8,6 +8,7 @@ import { Container, isOperational } from './container.ts'
 import {
   type ContainerLimits,
   createOptions,
+  fixedHostNameOf,
   instanceLabel,
   labelsOf,
   nodeLabel,
@@ -88,10 +89,11 @@ export class ContainerLauncher {
 
   async #launch(request: LaunchRequest): Promise<Container> {
     const { listenInside } = request.spec
+    const hostName = fixedHostNameOf(request)
     if (listenInside !== undefined) {
-      return this.#launchOn(request, await this.networks.takeWithPort(listenInside))
+      return this.#launchOn(request, await this.networks.takeWithPort(listenInside, hostName))
     }
-    const network = this.networks.take(request.spec)
+    const network = this.networks.take(request.spec, hostName)
     try {
       return await this.#launchOn(request, network)
     } catch (cause) {

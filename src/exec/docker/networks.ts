@@ -76,19 +76,20 @@ export class Networks {
     return this.#waiting.length
   }
 
-  take(spec: FnSpec): Network {
+  take(spec: FnSpec, hostName?: string): Network {
     if (spec.network === 'none') return { mode: 'none', release: () => undefined }
-    const holder = this.#waiting.shift()
-    this.#refillIn(refillMs)
+    const holder = this.#takeSpare(hostName)
     if (holder !== undefined) return this.#held(holder)
     return this.plain()
   }
 
   /** A network in which `listen` has opened a port before the container starts. */
-  async takeWithPort(listen: NonNullable<FnSpec['listenInside']>): Promise<Network> {
-    const spare = this.#waiting.shift()
-    this.#refillIn(refillMs)
-    const holder = spare ?? (await this.#createHolder())
+  async takeWithPort(
+    listen: NonNullable<FnSpec['listenInside']>,
+    hostName?: string,
+  ): Promise<Network> {
+    const spare = this.#takeSpare(hostName)
+    const holder = spare ?? (await this.#createHolder(hostName))
     const network = this.#held(holder)
     try {
       const { engine } = this.#options
@@ -107,6 +108,12 @@ export class Networks {
       if (spare !== undefined) return this.takeWithPort(listen)
       throw cause
     }
+  }
+
+  /** A container gets the host name of its holder, so one with a fixed name cannot use a spare. */
+  #takeSpare(hostName: string | undefined): Holder | undefined {
+    this.#refillIn(refillMs)
+    return hostName === undefined ? this.#waiting.shift() : undefined
   }
 
   /** A network namespace that is created together with the container. */
@@ -193,7 +200,7 @@ export class Networks {
     }
   }
 
-  async #createHolder(): Promise<Holder> {
+  async #createHolder(hostName?: string): Promise<Holder> {
     const { engine, config, nodeId, newId } = this.#options
     this.#image ??= this.#ensureImage()
     await this.#image.catch(cause => {
@@ -205,7 +212,7 @@ export class Networks {
     const label = `network-${name}`
     const labels = labelsOf(nodeId, label, config.labelTag)
     this.known.add(label)
-    const options = { labels, name, network }
+    const options = { labels, name, network, hostName: hostName ?? `fnd-${name}` }
     const container = await engine
       .request(docker => docker.createContainer(holderOptions(options)))
       .catch(cause => {
@@ -271,12 +278,13 @@ export class Networks {
 
 function holderOptions(about: {
   readonly name: string
+  readonly hostName: string
   readonly labels: Record<string, string>
   readonly network: string
 }): ContainerCreateOptions {
   return {
     name: `fnd-net-${about.name}`,
-    Hostname: `fnd-${about.name}`,
+    Hostname: about.hostName,
     Image: holderImage,
     User: '65534:65534',
     // As PID 1 the holder ignores other signals, and the daemon's shutdown would wait for it.

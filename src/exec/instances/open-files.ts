@@ -2,6 +2,7 @@
 
 import { isSystemError } from '../../linux/errors.ts'
 import type { ActiveCall, RunningInstance } from '../calls/active-call.ts'
+import type { FnSpec } from '../driver.ts'
 import type { InstanceObserver } from '../observers.ts'
 import { extraCallsMax } from '../pool/overbooking.ts'
 import { reachedFileLimit } from '../process/proc.ts'
@@ -10,12 +11,26 @@ import { reachedFileLimit } from '../process/proc.ts'
 const baseConcurrency = 100
 /** A call's connection, and room for those that it opens. */
 const filesPerCall = 3.5
+/** Elasticsearch does not start with fewer than 65,535, and MongoDB asks for 64,000. */
+const databaseFiles = 65_536
 /** A full instance accepts no connection, so the symptom is a call without a response. */
 const suspectMs = 1000
 
-export function openFilesMaxFor(concurrency: number, nodeMax: number): number {
-  if (concurrency <= baseConcurrency) return nodeMax
-  return Math.max(nodeMax, Math.ceil(concurrency * filesPerCall))
+/** What the limit of an instance follows from. */
+export interface FileUse {
+  /** Calls that it takes at a time. */
+  readonly concurrency?: number | undefined
+  readonly holdsState?: boolean | undefined
+}
+
+export function openFilesMaxFor({ concurrency = 1, holdsState }: FileUse, nodeMax: number): number {
+  const forCalls = concurrency <= baseConcurrency ? 0 : Math.ceil(concurrency * filesPerCall)
+  return Math.max(nodeMax, forCalls, holdsState ? databaseFiles : 0)
+}
+
+/** The `FileUse` of a service's processes, which may get calls beyond their `concurrency`. */
+export function fileUseOfService({ concurrency, mayOverbook, holdsState }: FnSpec): FileUse {
+  return { concurrency: concurrency + (mayOverbook ? extraCallsMax : 0), holdsState }
 }
 
 /** A call takes two of fnd's own files, and a third of them is left for everything else. */

@@ -247,7 +247,7 @@ export class ProcessDriver implements Driver {
       hasPidsGroup: cgroups?.hasPids === true,
       cpu: cgroups?.cpu ?? { refusal: this.#refusals.cgroups },
       milliCpus: spec?.milliCpus,
-      limits: { ...limits, openFilesMax: openFilesMaxOn(this.#host, spec?.concurrency) },
+      limits: { ...limits, openFilesMax: openFilesMaxOn(this.#host, spec) },
       refusals: this.#refusals,
       network: spec?.network ?? 'host',
     })
@@ -329,7 +329,8 @@ export class ProcessDriver implements Driver {
     const atStart = startEnvOf(bundle.manifest, this.#moduleEnv(spec, bundle))
     const { network, concurrency } = spec
     // A running process cannot be given a higher limit.
-    const needsMoreFiles = openFilesMaxOn(this.#host, concurrency) > this.#host.limits.openFilesMax
+    const needsMoreFiles =
+      openFilesMaxOn(this.#host, { concurrency }) > this.#host.limits.openFilesMax
     const canUseSpare =
       network === 'host' && tsconfig === undefined && atStart === undefined && !needsMoreFiles
     const spare = canUseSpare ? this.#claimSpare(spec, bundle.dir) : undefined

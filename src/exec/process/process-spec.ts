@@ -1,6 +1,6 @@
 /** What a sandboxed process is started with, and what its host offers. */
 import type { FnSpec } from '../driver.ts'
-import { openFilesMaxFor } from '../instances/open-files.ts'
+import { type FileUse, openFilesMaxFor } from '../instances/open-files.ts'
 import type { Cgroups } from './cgroup.ts'
 import type { Reaper } from './child.ts'
 import type { ChildLimits, ChildSpec, Sandbox } from './sandbox.ts'
@@ -23,7 +23,8 @@ export interface ProcessHost {
 export type Owner = Pick<FnSpec, 'appId' | 'milliCpus'>
 
 export interface ProcessSpec
-  extends Pick<ChildSpec, 'path' | 'argv' | 'cwd' | 'fnDir' | 'network' | 'mounts'> {
+  extends Pick<ChildSpec, 'path' | 'argv' | 'cwd' | 'fnDir' | 'network' | 'mounts'>,
+    FileUse {
   /** Unique among the running processes. Short, because it is part of a socket's path. */
   readonly name: string
   /** FN_LISTENER is added. */
@@ -48,12 +49,10 @@ export interface ProcessSpec
   readonly isKilledFirst?: boolean
   /** The owner of its volume, which it shares with the function's other processes. */
   readonly sharedUid?: number | undefined
-  /** Calls that it takes at a time, from which its limit of open files follows. */
-  readonly concurrency?: number | undefined
   /** A port that it may listen on as it is. */
   readonly freePort?: number | undefined
 }
 
-export function openFilesMaxOn(host: ProcessHost, concurrency = 1): number {
-  return Math.min(openFilesMaxFor(concurrency, host.limits.openFilesMax), host.openFilesHardMax)
+export function openFilesMaxOn(host: ProcessHost, use: FileUse = {}): number {
+  return Math.min(openFilesMaxFor(use, host.limits.openFilesMax), host.openFilesHardMax)
 }

@@ -62,6 +62,7 @@ const hostName = 'localhost'
 const serviceMountPoints = [
   ...['var/', 'run/', 'home/', 'home/app/', '.fnd/rw/', '.fnd/commands/', '.fnd/transpiled/'],
   ...['.fnd/node/', '.fnd/node/lib/', '.fnd/node/bin/', '.fnd/node/bin/node', 'dev/console'],
+  'dev/shm/',
   // A mount on top of the host's file would go when the host replaces that file.
   ...['etc/passwd', 'etc/group'],
 ]

@@ -155,7 +155,7 @@ export class SandboxedProcess implements MeasuredProcess {
 
   #spawn(spec: ProcessSpec, procsFiles: readonly string[]): { child: Child; stdinFd: number } {
     const { sandbox, limits, reaper } = this.#host
-    const openFilesMax = openFilesMaxOn(this.#host, spec.concurrency)
+    const openFilesMax = openFilesMaxOn(this.#host, spec)
     const opened: number[] = []
     const open = (pipe = makePipe()) => {
       opened.push(pipe.readFd, pipe.writeFd)

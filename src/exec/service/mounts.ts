@@ -39,13 +39,16 @@ export interface SandboxFiles {
   /** Read-only layers for an overlay, top first, or a copy that everybody may write to. */
   readonly project: { readonly layers: readonly string[] } | { readonly copy: string }
   readonly bytesMax: number
+  /** The size of `/dev/shm`. */
+  readonly sharedBytesMax: number
   /** Host paths to mount read-only, by their path in the sandbox, below `/.fnd`. */
   readonly tools: Readonly<Record<string, string>>
   readonly volumes?: readonly VolumeDir[] | undefined
 }
 
-/** For level `namespaces`. All that the instance writes is in one tmpfs, and goes with it. */
-export function sandboxMounts({ project, bytesMax, tools, volumes = [] }: SandboxFiles): Mounts {
+/** For level `namespaces`. All that the instance writes is in memory, and goes with it. */
+export function sandboxMounts(files: SandboxFiles): Mounts {
+  const { project, bytesMax, sharedBytesMax, tools, volumes = [] } = files
   const add: Mounts['add'] = (script, uid, fds) => {
     const makeOwn = (name: string) =>
       script
@@ -66,9 +69,11 @@ export function sandboxMounts({ project, bytesMax, tools, volumes = [] }: Sandbo
       script.must('move_mount', fd, '', AT_FDCWD, target, MOVE_MOUNT_F_EMPTY_PATH)
     }
     const size = `size=${bytesMax},nr_inodes=${Math.max(4096, bytesMax / 4096)}`
+    const shared = `mode=1777,size=${sharedBytesMax},nr_inodes=65536`
     script
       .must('umask', 0o22)
       .must('mount', 'tmpfs', scratchDir, 'tmpfs', MS_NOSUID | MS_NODEV, `mode=0700,${size}`)
+      .must('mount', 'shm', '/dev/shm', 'tmpfs', MS_NOSUID | MS_NODEV, shared)
     for (const [name, target] of Object.entries(scratchMounts)) {
       makeOwn(name).must('mount', join(scratchDir, name), target, 0, MS_BIND, 0)
     }

@@ -15,7 +15,7 @@ import type { ServiceManifest } from '../../model/service-manifest.ts'
 import type { FnSpec, Instance } from '../driver.ts'
 import type { VolumeMount } from '../files/volume.ts'
 import { fitsNode, type HostNode, noNodeError } from '../host/host-node.ts'
-import { extraCallsMax } from '../pool/overbooking.ts'
+import { fileUseOfService } from '../instances/open-files.ts'
 import { freePort } from '../process/binds.ts'
 import { type Env, headSizeFlag, runtimeHeadBytes } from '../process/environment.ts'
 import { withHeapSizes } from '../process/heaps.ts'
@@ -210,7 +210,7 @@ export class Services {
         memoryBytesMax: memoryMb * mib,
         owner: spec,
         pidsMax: pidsMax * servicePidsFactor,
-        concurrency: spec.concurrency + (spec.mayOverbook ? extraCallsMax : 0),
+        ...fileUseOfService(spec),
         hasStdin: false,
         needsInit: true,
         isShell: true,
@@ -233,7 +233,13 @@ export class Services {
   ): Promise<HostProcess> {
     const { diskMb } = { ...defaults, ...spec.service }
     const layers = base === undefined ? [dir] : [dir, base]
-    const request = { image: spec.image, layers, bytesMax: diskMb * mib, tools }
+    const request = {
+      image: spec.image,
+      layers,
+      bytesMax: diskMb * mib,
+      sharedBytesMax: spec.memoryMb * mib,
+      tools,
+    }
     const { sandboxed, workspace } = await this.#spawn(request, specOf, spec.mount)
     try {
       spec.onSpawn?.(sandboxed)

@@ -14,6 +14,8 @@ export interface WorkspaceRequest {
   /** The bundle's directories, top first. */
   readonly layers: readonly string[]
   readonly bytesMax: number
+  /** The size of `/dev/shm`. */
+  readonly sharedBytesMax: number
   readonly tools: Readonly<Record<string, string>>
   readonly volumes?: readonly VolumeDir[] | undefined
 }

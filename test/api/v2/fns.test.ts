@@ -88,6 +88,16 @@ describe('POST /v2/fns accepts', () => {
 })
 
 describe('PUT /v2/fns/:id', () => {
+  test("only a service may exceed Fn's limit of memory", async () => {
+    const annotations = { 'fnd.io/commands': { web: '' } }
+    const service = await create({ memory: 16_384, annotations })
+    const put = (id: string, body: object) => api.call('PUT', `/v2/fns/${id}`, body)
+    expect((await put(service.id, { memory: 32_768 })).body.memory).toBe(32_768)
+    const refused = { status: 400, body: { message: memoryFault } }
+    expect(await put(service.id, { annotations: { 'fnd.io/commands': '' } })).toMatchObject(refused)
+    expect(await put((await create()).id, { memory: 16_384 })).toMatchObject(refused)
+  })
+
   test('merges fields, ignores zeros, and ignores name, app and shape', async () => {
     const fn = await create({ config: { a: '1', b: '1' }, annotations: { x: 1 }, timeout: 7 })
     const { status, body } = await api.call('PUT', `/v2/fns/${fn.id}`, {

@@ -22,6 +22,12 @@ describe('in the sandbox', () => {
     expect(fnd.logText()).not.toContain('no overlay')
   })
 
+  test('/dev/shm is as large as the memory limit', async () => {
+    const { run } = await deployService(fnd)
+    const size = `(({ bsize, blocks }) => bsize * blocks)(fs.statfsSync('/dev/shm'))`
+    expect(await run(`${size} / 2 ** 20 - process.env.FN_MEMORY`)).toBe(0)
+  })
+
   test('the usual runtime paths are writable, and nothing else', async () => {
     const { run } = await deployService(fnd)
     const write = (dir: string) => run(`fs.writeFileSync('${dir}/file', '')`)

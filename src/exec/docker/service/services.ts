@@ -9,8 +9,7 @@ import {
 } from '../../../model/image-volumes.ts'
 import type { FnSpec, Instance, OutputSink } from '../../driver.ts'
 import { openFilesHardMax } from '../../host/host.ts'
-import { openFilesMaxFor } from '../../instances/open-files.ts'
-import { extraCallsMax } from '../../pool/overbooking.ts'
+import { fileUseOfService, openFilesMaxFor } from '../../instances/open-files.ts'
 import type { OutputReceiver } from '../../process/child.ts'
 import type { ServiceRecords } from '../../service/records.ts'
 import type { CommandOptions } from '../../service/running.ts'
@@ -147,8 +146,7 @@ export class ContainerServices {
     const command = oneOff
       ? oneOffCommandOf(oneOff.words, line)
       : commandOf(line, image, stopSignal)
-    const callsMax = spec.concurrency + (spec.mayOverbook ? extraCallsMax : 0)
-    const openFiles = openFilesMaxFor(callsMax, this.#deps.limits.openFilesMax)
+    const openFiles = openFilesMaxFor(fileUseOfService(spec), this.#deps.limits.openFilesMax)
     return {
       command,
       // On some hosts, the daemon cannot exceed the limit that fnd has either.

@@ -116,6 +116,7 @@ export function openTemplate(
     addBind(script, path, join(root, path))
   }
   for (const [target, name] of deviceLinks) {
+    if (mountPoints.includes(`dev/${name}/`)) continue
     script.must('symlinkat', target, AT_FDCWD, join(root, 'dev', name))
   }
   script.must('mount_setattr', AT_FDCWD, root, AT_RECURSIVE, readOnlyAttr, MOUNT_ATTR_SIZE_VER0)
