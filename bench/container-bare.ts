@@ -39,7 +39,7 @@ export async function startBare(
     config,
     limits: exec,
     userProcessesMax: undefined,
-    daemon: { isPodman: false, hasSelinux: false },
+    daemon: { isPodman: false, hasSelinux: false, hasCpuWeights: false },
   })
   const container = await docker.createContainer(options)
   await container.start()

@@ -11,6 +11,11 @@ import type { SiteSpec } from './static/spec.ts'
 export interface FnSpec {
   /** SHA-256 over all that an instance depends on: image, config, memory and the like. */
   readonly key: string
+  /**
+   * For a service: like `key`, but the same in every release of fnd. A container that outlives an
+   * upgrade is recognized by it.
+   */
+  readonly lastingKey?: string
   readonly fnId: string
   /** Set for instances of one version, whose load is counted apart from the function's. */
   readonly routeId?: string

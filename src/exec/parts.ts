@@ -3,6 +3,7 @@ import type { FnRoute } from '../store/state/state.ts'
 import type { DockerRuntime } from './docker/open.ts'
 import type { FnSpec } from './driver.ts'
 import type { VolumeMount, VolumeSpec } from './files/volume.ts'
+import type { InstanceOrder } from './instances/lifecycle.ts'
 import type { Invocations } from './invocations.ts'
 import type { Reservation } from './memory/node-memory.ts'
 import type { ProcessDriver } from './process/driver.ts'
@@ -22,6 +23,8 @@ export interface VolumeAccess {
   admits(spec: FnSpec): boolean
   /** Why it may not. `volume-busy` passes by itself. */
   refusalOf(volume: VolumeSpec): FndError | undefined
+  /** Set if the volume's node has been lost, or is this one and stops. */
+  failureOf(route: FnRoute): FndError | undefined
   /** Why this node last stopped everything that mounts the volume. */
   whyClosed(route: FnRoute): string | undefined
   /** On the home: runs a command of a new version, while nothing else has the volume. */
@@ -37,6 +40,9 @@ export interface ExecParts {
   readonly invocations: Invocations
   readonly specs: Specs
   readonly probe: FunctionProbe
+  readonly order: InstanceOrder
+  /** Whether its containers go on running, because fnd stops only for an upgrade. */
+  staysRunning(spec: FnSpec, isWorker: boolean): boolean
   /**
    * Starts a process type of a web service, without a port, and logs its output as the function's,
    * unless it is a one-off command. `reservation` measures it. Rejects with `FndError`.

@@ -187,6 +187,11 @@ export class Runner {
     return [...this.#specs.values()]
   }
 
+  /** The spec of each instance that is starting, running or stopping. */
+  runningSpecs(): FnSpec[] {
+    return Array.from(this.#lifecycle.running.values(), ({ spec }) => spec)
+  }
+
   instancesOf(key: string): ReturnType<Lifecycle['instancesOf']> {
     return this.#lifecycle.instancesOf(key)
   }
@@ -547,7 +552,7 @@ export class Runner {
 
   /**
    * Refuses new calls, waits at most `timeoutMs` for current ones and for background work, and
-   * stops every instance. Resolves when none is left.
+   * stops the instances. Resolves when only those are left that stay running through an upgrade.
    */
   async drain(timeoutMs: number, lastGraceMs = timeoutMs): Promise<void> {
     const untilMs = this.#now() + timeoutMs
@@ -562,7 +567,7 @@ export class Runner {
     this.interrupt(() => true, 'its node is stopping')
     const stopped = Promise.all(
       [...this.#lifecycle.running.values()].map(({ id, spec }) =>
-        this.#lifecycle.stop(id, 'draining', this.#specs.get(spec.key)),
+        this.#lifecycle.stopInOrder(id, 'draining', this.#specs.get(spec.key)),
       ),
     )
     await withTimeout(systemClock, stopped, Math.max(0, untilMs - this.#now()))

@@ -4,7 +4,7 @@
  */
 import type { Fn } from './objects.ts'
 import { hasTcpPorts } from './private-ports.ts'
-import { volumesSetting } from './volume-settings.ts'
+import { volumeSettings, volumesSetting } from './volume-settings.ts'
 
 const hostNameLengthMax = 63
 
@@ -25,4 +25,13 @@ export function hostNameOf(fnName: string, process?: string): string {
     .replace(/[^a-z\d]+/g, '-')
     .slice(0, hostNameLengthMax)
     .replace(/-$/, '')
+}
+
+/**
+ * Whether another node of a cluster takes over this work while its node is away, although it must
+ * run only once. Its container then cannot go on without fnd.
+ */
+export function movesWhenNodeIsAway(fn: Pick<Fn, 'annotations'>, isWorker: boolean): boolean {
+  const { paths, failsOver } = volumeSettings(fn.annotations)
+  return paths.length > 0 ? failsOver : isWorker || hasTcpPorts(fn)
 }

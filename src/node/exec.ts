@@ -10,6 +10,7 @@ import { Throughput } from '../compat/fnlb/throughput.ts'
 import { MetricLines } from '../compat/metric-lines.ts'
 import type { Config } from '../config/config.ts'
 import { openDocker } from '../exec/docker/open.ts'
+import type { ResumeLog } from '../exec/docker/survivors/survivor.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import { availableCores, availableMemoryMb, Cores, openFilesHardMax } from '../exec/host/host.ts'
 import { extraCallsMaxFor } from '../exec/instances/open-files.ts'
@@ -25,20 +26,25 @@ import { siteOf } from '../exec/specs/site.ts'
 import { bundleHashOf, Specs } from '../exec/specs/specs.ts'
 import { SiteCalls } from '../exec/static/calls.ts'
 import type { SiteDeps } from '../exec/static/sites.ts'
+import type { Balancer } from '../lb/balancer.ts'
 import type { Exceptions } from '../logs/exceptions/exceptions.ts'
 import { InstanceWatch } from '../logs/instance-watch.ts'
 import type { LogSource } from '../logs/local/log-line.ts'
 import { CallOutput } from '../logs/local/output.ts'
+import { storeMissedOutput } from '../logs/missed-output.ts'
 import { SyslogSender } from '../logs/syslog/sender.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { quotaMbOf } from '../model/memory-quota.ts'
 import { withoutRollout } from '../model/rollout.ts'
+import { movesWhenNodeIsAway } from '../model/stateful.ts'
 import { isStopped } from '../model/stopped.ts'
 import { layersOf } from '../model/stored-image.ts'
 import type { LazyPorts } from '../ports/lazy-ports.ts'
+import { ServiceOrder } from '../rollout/order.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
+import type { Lifecycle } from './lifecycle.ts'
 import type { OwnUrls } from './own-url.ts'
 import type { RedisNode } from './redis.ts'
 
@@ -53,6 +59,9 @@ export interface ExecNodeDeps {
   readonly redis: Pick<RedisNode, 'connect'>
   readonly ports: Pick<LazyPorts, 'connect'>
   readonly volumes: LazyVolumes
+  /** These two are not called before the node has been built. */
+  readonly balancer: () => Balancer
+  readonly lifecycle: () => Pick<Lifecycle, 'isStopping' | 'isUpgrading'>
   /** Settles once the node listens; undefined if it failed to. */
   readonly ownUrls: Promise<OwnUrls | undefined>
 }
@@ -110,6 +119,16 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
         log.warn({ detail }, 'spare runtimes cannot start; cold starts will take longer'),
     }),
   )
+  const specs = new Specs(cluster, config.docker.pauseAfterMs)
+  const resumeLog: ResumeLog = async ({ fnId }, instanceId, kept) => {
+    const route = store.routes.fnById(fnId)
+    const spec = route && specs.of(route)
+    if (spec !== undefined) {
+      output.open(instanceId, spec, syslog.copyFor(spec, instanceId))
+      await storeMissedOutput(output, { fnId, instanceId }, kept, performance.timeOrigin)
+    }
+    return { [Symbol.dispose]: () => output.close(instanceId) }
+  }
   const docker = opening.use(
     openDocker({
       dataDir,
@@ -121,6 +140,13 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
         bodyBytesMax: limits.responseBytesMax,
       },
       output,
+      resumeLog,
+      urlSettings: JSON.stringify([
+        config.host,
+        config.port,
+        config.publicUrl,
+        Boolean(config.tls),
+      ]),
       records: driver.records,
       checkSyslog: url => syslog.check(url),
       newId,
@@ -143,6 +169,13 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   }
   const drivers = [withSecrets(driver, reveal), withSecrets(docker.driver, reveal)]
 
+  const staysRunning = (spec: FnSpec, isWorker = false): boolean => {
+    if (!deps.lifecycle().isUpgrading || !spec.isService || driver.takes(spec.image)) return false
+    const route = store.routes.fnById(spec.fnId)
+    if (route === undefined) return false
+    return store.state.nodes().length === 1 || !movesWhenNodeIsAway(route.fn, isWorker)
+  }
+
   const cpus = availableCores()
   const counter = new CallCounter(spec => metrics.fn(spec))
   const legacyCounts = makeLegacyCounts(config, counter)
@@ -152,6 +185,8 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     clock: systemClock,
     ids,
     drivers,
+    order: () => exec.order,
+    staysRunning,
     pool: {
       memoryMbMax: availableMemoryMb(
         config.exec.memoryBytesMax,
@@ -180,7 +215,6 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   })
   const { memory } = runner
   cluster.problems.add(() => memory.warnings())
-  const specs = new Specs(cluster, config.docker.pauseAfterMs)
   // A node that has no room for both versions of a rollout changes over before the others.
   const here = (route: FnRoute) =>
     route.rollout?.steps[store.identity.nodeId] === 'replace' ? withoutRollout(route) : route
@@ -222,8 +256,19 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   })
   store.versions.onChange((id, after) => invocations.routeChanged(id, after))
 
+  const order = opening.use(
+    new ServiceOrder({
+      cluster,
+      exec: () => exec,
+      balancer: deps.balancer,
+      isStopping: () => deps.lifecycle().isStopping,
+      variablesOf: spec => addSecrets(spec, secrets).env,
+    }),
+  )
   const resources = opening.move()
-  return {
+  const exec: ExecNode = {
+    order,
+    staysRunning,
     volumes,
     driver,
     docker,
@@ -265,6 +310,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     },
     [Symbol.asyncDispose]: () => resources.disposeAsync(),
   }
+  return exec
 }
 
 function siteDepsOf({ store, replicator }: ClusterNode): SiteDeps {

@@ -24,9 +24,13 @@ export interface LifecycleDeps {
   readonly virtualIp: VirtualIp
   /** How long running work may take to finish. */
   readonly drainMs: number
+  /** Stops the containers that are left after the drain, or leaves them to the next process. */
+  readonly endContainers: (isUpgrade: boolean) => Promise<void>
 }
 
 export interface StopOptions {
+  /** Another process follows at once, and adopts the containers of services. */
+  readonly isUpgrade?: boolean
   readonly beforeClosingPorts?: () => Promise<void>
 }
 
@@ -49,6 +53,7 @@ export class Lifecycle {
   #stopping: Promise<void> | undefined
   #isServing = true
   #isClosing = false
+  #isUpgrading = false
 
   constructor(deps: LifecycleDeps) {
     this.#deps = deps
@@ -62,6 +67,10 @@ export class Lifecycle {
 
   get isStopping(): boolean {
     return this.#stopping !== undefined
+  }
+
+  get isUpgrading(): boolean {
+    return this.#isUpgrading
   }
 
   /** False once a node that stops has begun to close its ports. */
@@ -127,6 +136,7 @@ export class Lifecycle {
   async #shutDown(resources: AsyncDisposable, options: StopOptions): Promise<void> {
     const { cluster, balancing, virtualIp, drainMs } = this.#deps
     this.#state.isDraining = true
+    this.#isUpgrading = options.isUpgrade === true
     await virtualIp.retire()
     // A node without peers goes on as usual, and starts instances, until its ports close.
     const handOff = balancing.balancer.isAlone ? [] : [balancing.drain(), Bun.sleep(notReadyMs)]
@@ -154,6 +164,7 @@ export class Lifecycle {
       Math.min(lastReadMs, msUntil(deadlineMs)),
     )
     await Promise.all(this.#listeners.map(listener => listener.stop(true)))
+    await this.#deps.endContainers(this.#isUpgrading)
     this.#isClosing = true
     await resources[Symbol.asyncDispose]()
   }

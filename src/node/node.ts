@@ -22,6 +22,7 @@ import type { FnFigures } from '../cluster/instances.ts'
 import { PeerCalls } from '../cluster/link/handlers.ts'
 import type { Config } from '../config/config.ts'
 import { announceServer } from '../config/local-servers.ts'
+import { extraStopMsOf } from '../exec/instances/stops.ts'
 import { Slices } from '../exec/process/slices.ts'
 import { Callers } from '../gateway/forwarded.ts'
 import { NodeCatchUp } from '../gateway/node-catch-up.ts'
@@ -47,7 +48,7 @@ import { openAccess } from './cluster/access.ts'
 import { openCluster } from './cluster/cluster.ts'
 import { openClusterQueries } from './cluster/queries.ts'
 import { VirtualIp } from './cluster/virtual-ip.ts'
-import { openExec } from './exec.ts'
+import { type ExecNode, openExec } from './exec.ts'
 import { exitAfterFatalError } from './fatal.ts'
 import { writeUnlessFull } from './full-disk.ts'
 import { Lifecycle, type StopOptions } from './lifecycle.ts'
@@ -60,6 +61,7 @@ import { RedisNode } from './redis.ts'
 import { openRollouts } from './rollouts.ts'
 import { makeReports, metricSources } from './status/reports.ts'
 import { openStatus } from './status/status.ts'
+import { SurvivorAdoption } from './survivors.ts'
 
 export interface FndNode extends AsyncDisposable {
   /** The node's URL for clients on this machine. */
@@ -72,6 +74,8 @@ export interface FndNode extends AsyncDisposable {
   readyChecks(): readonly ReadyCheck[]
   /** Whether the cluster has no other member. */
   isOnlyNode(): boolean
+  /** How long its services with state may take to stop, beyond the drain timeout. */
+  extraStopMs(): number
   reloadCertificates(): Promise<void>
 }
 
@@ -124,7 +128,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const listening = Promise.withResolvers<OwnUrls | undefined>()
   const volumes = new LazyVolumes(cluster)
   const ports = opening.use(new LazyPorts())
-  const exec = opening.use(
+  const exec: ExecNode = opening.use(
     await openExec({
       config,
       log,
@@ -136,9 +140,14 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
       redis,
       ports,
       volumes,
+      balancer: () => balancing.balancer,
+      lifecycle: () => lifecycle,
       ownUrls: listening.promise,
     }),
   )
+  // A start that fails must not stop the containers that the next attempt can adopt.
+  using ifFailed = new DisposableStack()
+  ifFailed.defer(() => exec.docker.driver.leaveRunning())
   const { invocations, runner, cores } = exec
   const balancing = opening.use(
     openBalancer(cluster, peerCalls, {
@@ -155,7 +164,15 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const scale = opening.use(openScale(cluster, handlers, runner))
   const catchUp = new NodeCatchUp(cluster, balancing)
   const { drainMs } = config.limits
-  const lifecycle = new Lifecycle({ cluster, balancing, catchUp, runner, virtualIp, drainMs })
+  const lifecycle = new Lifecycle({
+    cluster,
+    balancing,
+    catchUp,
+    runner,
+    virtualIp,
+    drainMs,
+    endContainers: isUpgrade => survivors.end(isUpgrade),
+  })
   const rollouts = opening.use(
     openRollouts({
       config,
@@ -228,6 +245,10 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const oneOffs = openOneOffs({ cluster, handlers, exec, queries, isDraining }, metrics)
   lifecycle.addDrain(() => oneOffs.stop())
   lifecycle.addDrain(() => processes.drain(drainMs))
+  const { balancer } = balancing
+  const survivors: SurvivorAdoption = opening.use(
+    new SurvivorAdoption({ log, cluster, exec, balancer, processes, current: catchUp.current }),
+  )
   // The queue and the processes may be starting instances, and wait for those when they close.
   opening.defer(() => listening.resolve(undefined))
   const services = new Services({
@@ -321,6 +342,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   if (forget !== undefined) opening.defer(forget)
   exec.loadFunctions()
   rollouts.start()
+  survivors.start()
   void volumes.whenLoaded().then(() => {
     handlers.isStarting = false
   })
@@ -355,6 +377,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     isOnlyNode = countsOnlyItself()
   })
 
+  ifFailed.move()
   const { stop, closed } = lifecycle.run(opening.move())
   return {
     url,
@@ -362,6 +385,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     closed,
     readyChecks,
     isOnlyNode: () => isOnlyNode,
+    extraStopMs: () => extraStopMsOf(runner.runningSpecs()),
     reloadCertificates: async () => tls?.reload(),
     [Symbol.asyncDispose]: stop,
   }

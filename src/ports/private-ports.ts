@@ -70,7 +70,9 @@ export class PrivatePorts implements Disposable {
       links: peers.portLinks,
       nodeOf: fnId => {
         const route = routes.get(fnId)
-        return route && deps.balancer.soleNodeOf(route)
+        const node = route && deps.balancer.soleNodeOf(route)
+        // A node that drains takes no calls, but its own clients still need the server.
+        return node ?? (this.#instanceOf(fnId) && nodeId)
       },
       instanceOf: fnId => this.#instanceOf(fnId),
       waitMsOf: target => this.#waitMsOf(target),

@@ -182,6 +182,10 @@ export class Coordinator {
     return isUnplaced ? { name: id.name, state: 'unplaced' } : this.#supervisor.workerReportOf(id)
   }
 
+  startHere(id: ProcessId): void {
+    if (!this.#isClosed) this.#supervisor.start(id)
+  }
+
   stopProcesses(graceMs: number): Promise<void> {
     return this.#supervisor.close(graceMs)
   }

@@ -14,6 +14,7 @@ import { inBody, inHead } from '../cluster/link/formats.ts'
 import { joinLists, PeerMethod } from '../cluster/link/peer-method.ts'
 import { lastGraceMsMax } from '../exec/instances/stops.ts'
 import { bundleHashOf } from '../exec/specs/specs.ts'
+import type { ProcessId } from '../lb/process-assignment.ts'
 import { imageServiceOf } from '../model/image-service.ts'
 import { processCountsOf, workerNamesOf } from '../model/process-types.ts'
 import { withoutRollout } from '../model/rollout.ts'
@@ -43,6 +44,8 @@ export interface Processes extends AsyncDisposable {
   report(): WorkersReport
   /** This node's report for the route's rollout; undefined if that has no workers to try. */
   workersOf(route: FnRoute): WorkerReport[] | undefined
+  /** Starts a worker without the leader, which stops it again if it also runs elsewhere. */
+  startHere(id: ProcessId): void
   /** For a node that stops: stops its workers, and waits for its release commands. */
   drain(timeoutMs: number): Promise<void>
 }
@@ -95,6 +98,7 @@ export function openProcesses(deps: ProcessesDeps): Processes {
       const names = workerNamesOf(formations.get(fnId)?.counts ?? new Map())
       return names.map(name => opened?.workerReportOf({ fnId, name }) ?? { name, state: 'absent' })
     },
+    startHere: id => opened?.startHere(id),
     async drain(timeoutMs) {
       runningReleases.isClosed = true
       const workers = opened?.stopProcesses(Math.max(timeoutMs, lastGraceMsMax))

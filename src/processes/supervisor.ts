@@ -2,9 +2,9 @@
 
 import { backoffMs } from '../base/backoff.ts'
 import type { TimerClock } from '../base/clock.ts'
-import { FndError } from '../base/errors.ts'
+import { FndError, ignoreOperational } from '../base/errors.ts'
 import { withTimeout } from '../base/wait.ts'
-import { exitText } from '../exec/driver.ts'
+import { exitText, type FnSpec } from '../exec/driver.ts'
 import { lastGraceMsMax } from '../exec/instances/stops.ts'
 import type { Reservation } from '../exec/memory/node-memory.ts'
 import { readIfRunning } from '../exec/process/sandboxed-process.ts'
@@ -232,11 +232,16 @@ export class Supervisor {
     const { report } = one
     const type = processTypeOf(report.name)
     report.state = 'starting'
+    const { exec } = this.#deps
     try {
-      this.#note(report, `starting ${report.name}`)
+      const spec = exec.specs.of(route)
+      if (!(await this.#waitForServers(spec, interrupted))) return undefined
+      if (!exec.docker.driver.survivors.hasVersion(spec))
+        this.#note(report, `starting ${report.name}`)
       const env = { FND_PROCESS: report.name }
-      const process = await this.#deps.exec.startProcess(route, type, {
+      const process = await exec.startProcess(route, type, {
         env,
+        isWorker: true,
         reservation: one.reservation,
       })
       one.startedMs = this.#clock.monotonicMs()
@@ -249,6 +254,7 @@ export class Supervisor {
         if (stopReason) this.#note(report, `stopped ${report.name}, because ${stopReason}`)
         return { reason: exitText(exit), output: process.output(), isFailure: exit.code !== 0 }
       }
+      if (exec.staysRunning(spec, true)) return undefined
       report.state = 'stopping'
       this.#note(report, `stopping ${report.name}, because ${this.#whyStopped(one)}`)
       const { fn } = this.#formations.get(report.fnId)?.route ?? route
@@ -260,6 +266,14 @@ export class Supervisor {
       const { reason = error.detail ?? error.message, output = '' } = error.failure ?? {}
       return { reason, output, isFailure: true }
     }
+  }
+
+  /** False if the wait was interrupted. */
+  async #waitForServers(spec: FnSpec, interrupted: Promise<undefined>): Promise<boolean> {
+    const waiting = new AbortController()
+    void interrupted.then(() => waiting.abort())
+    const waited = this.#deps.exec.order.waitForServers(spec, waiting.signal)
+    return (await waited.then(() => true, ignoreOperational)) === true
   }
 
   /** Counts checks instead of time, because an exit is noticed late while the node is stalled. */

@@ -23,6 +23,7 @@ interface WatchedNode {
   readonly url: string
   readyChecks(): readonly ReadyCheck[]
   isOnlyNode(): boolean
+  extraStopMs(): number
 }
 
 export class Systemd {
@@ -84,7 +85,8 @@ export class Systemd {
   /** Extends systemd's stop timeout to cover the drain, regardless of TimeoutStopSec. */
   prepareStop(node: WatchedNode): void {
     this.sockets.hold(node.isOnlyNode())
-    this.#notify(`STOPPING=1\nEXTEND_TIMEOUT_USEC=${Math.ceil(this.#drainMs + closingMs) * 1000}`)
+    const stopMs = this.#drainMs + node.extraStopMs() + closingMs
+    this.#notify(`STOPPING=1\nEXTEND_TIMEOUT_USEC=${Math.ceil(stopMs) * 1000}`)
   }
 
   readonly #notify: Notify = (message, fd) => {

@@ -63,12 +63,17 @@ export class VolumeGate {
       this.#turns.run(async () => {
         if (closings !== this.#closings) throw new FndError('volume-busy')
         const writer = await start()
-        this.wasUsed = true
-        this.#writers.set(writer, graceMs)
-        void writer.released.then(() => this.#writers.delete(writer))
+        this.add(writer, graceMs)
         if (closings !== this.#closings) await this.#stop(writer, 0)
         return writer
       })
+  }
+
+  /** Registers a writer that is running already. */
+  add(writer: VolumeWriter, graceMs: number): void {
+    this.wasUsed = true
+    this.#writers.set(writer, graceMs)
+    void writer.released.then(() => this.#writers.delete(writer))
   }
 
   /** Resolves when nothing writes. `drain` lets instances finish first. */

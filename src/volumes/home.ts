@@ -259,14 +259,27 @@ export class Home {
 
   async #close(reason: string): Promise<void> {
     const { users } = this.#deps
-    await this.gate.close(reason, () => users.evict(this.first.name, reason))
-    await users.stopStrays?.(this.first.name)
+    const { name } = this.first
+    // Containers that have outlived fnd are known by now, unless the gate has never been open.
+    if (this.#lastVersion === undefined) await users.settleStrays?.(name, this.gate)
+    await this.gate.close(reason, () => users.evict(name, reason))
+    await users.settleStrays?.(name, this.gate)
+  }
+
+  /** Whether containers of the version that should run have outlived fnd, and no others write. */
+  async #findSurvivors(): Promise<boolean> {
+    const { users } = this.#deps
+    const { name } = this.first
+    if (this.#lastVersion !== undefined || users.settleStrays === undefined) return false
+    const version = users.versionOf(name)
+    await users.settleStrays(name, this.gate)
+    return this.gate.hasWriters && version === users.versionOf(name)
   }
 
   async #switchVersion(): Promise<void> {
     const wanted = () => this.#deps.users.versionOf(this.first.name)
     if (!this.mayWrite || this.gate.version === wanted()) return
-    await this.#close(closeReasons.version)
+    if (!(await this.#findSurvivors())) await this.#close(closeReasons.version)
     if (this.#lastVersion !== undefined && this.#lastVersion !== wanted()) {
       const isReleased = wanted() !== undefined && wanted() === this.#releasedVersion
       this.#releasedVersion = undefined
@@ -303,6 +316,7 @@ export class Home {
       await this.#stage(await this.snapshot(routine))
       if (this.#now() - startMs < shortRoundMs) break
     }
+    await this.#deps.users.waitForClients?.(this.first.name)
     // A release command may have the directory, and must not lose it halfway.
     await this.#turns.run(() => this.#deps.view.change(this.#current(), { do: 'close' }))
   }
@@ -368,7 +382,7 @@ export class Home {
     this.#isCapturing = true
     try {
       const { limitBytes } = users.settingsOf(volume.name)
-      await users.stopStrays?.(volume.name)
+      await users.settleStrays?.(volume.name, gate)
       // Watching slows the scan, and without a writer there is no pause to shorten.
       const watching = gate.hasWriters ? { watchedFilesMin } : {}
       const captured = await disk.capture(volume, { frozen, limitBytes, compacts, ...watching })

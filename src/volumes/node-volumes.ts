@@ -25,7 +25,7 @@ import type { FnSpec } from '../exec/driver.ts'
 import type { VolumeMount, VolumeSpec } from '../exec/files/volume.ts'
 import type { Trial } from '../exec/instances/trial.ts'
 import type { Metrics } from '../metrics/metrics.ts'
-import type { Volume } from '../model/volume.ts'
+import { routine, type Volume } from '../model/volume.ts'
 import { volumeNameOf, volumeSettings } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { Adoption } from './adoption.ts'
@@ -286,7 +286,11 @@ export class NodeVolumes implements AsyncDisposable {
     const homes = [...this.reconciler.homes.values()]
     if (homes.length === 0 || !peers.states().some(one => one.isConnected)) return
     const saveAll = homes.map(async home => {
-      const saving = home.shutDown().then(() => true, ignoreOperational)
+      const goesOn = home.gate.hasWriters && this.deps.exec.docker.driver.isLeavingRunning
+      const saving = (goesOn ? home.snapshot(routine) : home.shutDown()).then(
+        () => true,
+        ignoreOperational,
+      )
       if (await withTimeout(clock, saving, lastSnapshotsMs)) return
       const fields = { volume: home.first.name, reason: home.snapshotFailure ?? 'it took too long' }
       this.deps.log.warn(fields, 'no last snapshot was taken; only this node has the latest writes')

@@ -5,6 +5,7 @@ import type { ClusterParts } from '../cluster/parts.ts'
 import type { StoredSnapshot, Volume } from '../model/volume.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import type { Captured, CaptureRequest } from './disk/capture.ts'
+import type { VolumeGate } from './gate.ts'
 
 export interface CaptureOptions
   extends Pick<CaptureRequest, 'limitBytes' | 'compacts' | 'marginBytes' | 'watchedFilesMin'> {
@@ -37,8 +38,13 @@ export interface VolumeUsers {
   evict(name: string, reason: string): Promise<void>
   /** The instances are about to be killed with their calls. */
   onKill?(name: string, reason: string): void
-  /** Stops writers that the gate does not know of. Rejects if some may remain. */
-  stopStrays?(name: string): Promise<void>
+  /**
+   * Finds the containers that mount the volume without the gate's knowledge. It adds those of the
+   * version that should run to the gate, and stops the others. Rejects if some may remain.
+   */
+  settleStrays?(name: string, gate: VolumeGate): Promise<void>
+  /** Resolves when the clients that leave this node together with the volume have stopped. */
+  waitForClients?(name: string): Promise<void>
   onGateChange(name: string): void
   /** Fetches the code. Rejects with `FndError` if this node cannot run it. */
   prepare(name: string): Promise<void>

@@ -3,10 +3,13 @@
 import { FndError } from '../base/errors.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Trials } from '../cluster/trials.ts'
+import { isOperational } from '../exec/docker/container.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { volumeMbMax } from '../model/function-settings.ts'
+import { stopTimeoutMsOf } from '../model/settings.ts'
 import { volumeSettings } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import type { VolumeGate } from './gate.ts'
 import type { VolumeUsers } from './ports.ts'
 
 export interface UsersDeps {
@@ -52,10 +55,26 @@ export class FunctionUsers implements VolumeUsers {
     this.#deps.exec.runner.interrupt(({ spec }) => spec.volume?.name === name, reason)
   }
 
-  async stopStrays(name: string): Promise<void> {
-    const { driver, docker } = this.#deps.exec
+  async settleStrays(name: string, gate: VolumeGate): Promise<void> {
+    const { driver, docker, invocations } = this.#deps.exec
     const route = this.routes.get(name)
-    if (route && !driver.takes(route.fn.image)) await docker.driver.removeVolumeStrays()
+    const spec = route && invocations.specOf(route)
+    const version = spec?.isStopped ? undefined : spec?.lastingKey
+    const usesDocker = route !== undefined && !driver.takes(route.fn.image)
+    try {
+      for (const one of await docker.driver.survivors.keepOnVolume(name, version))
+        gate.add(one.container, stopTimeoutMsOf(spec ?? {}))
+    } catch (cause) {
+      // A service that needs no daemon must start without one.
+      if (usesDocker || !isOperational(cause)) throw cause
+    }
+    if (usesDocker) await docker.driver.removeVolumeStrays()
+  }
+
+  async waitForClients(name: string): Promise<void> {
+    const { order, invocations } = this.#deps.exec
+    const route = this.routes.get(name)
+    if (route !== undefined) await order.waitForClients(invocations.specOf(route))
   }
 
   onGateChange(name: string): void {

@@ -1,8 +1,8 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: config refers to ports in this form
 import { expect, test } from 'bun:test'
 import { once } from 'node:events'
-import { startOrderOf } from '../../src/cli/project/order.ts'
 import { resolveReferences } from '../../src/model/private-ports.ts'
+import { startOrderOf } from '../../src/model/service-order.ts'
 import { claimAddress } from '../../src/ports/claim.ts'
 import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../deploy/workspace.ts'

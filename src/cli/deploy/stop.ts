@@ -1,6 +1,6 @@
 /** `fnd stop` and `fnd start`. */
 import { CliError } from '../../base/cli-error.ts'
-import { tcpSetting } from '../../model/private-ports.ts'
+import { stopGroupsOf } from '../../model/service-order.ts'
 import { stoppedSetting } from '../../model/stopped.ts'
 import type { WireApp, WireFn } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
@@ -38,16 +38,19 @@ async function change(session: Session, target: string, verb: 'stop' | 'start'):
       await session.client.request(`POST /fnd/v1/fns/:fn_id/${verb}`, { fn_id: id })
   }
   // Clients need their database from their start until they have finished their work.
-  const servers = fns.filter(({ annotations }) => annotations?.[tcpSetting] !== undefined)
-  const clients = fns.filter(fn => !servers.includes(fn))
-  if (verb === 'start') await changeAll([...servers, ...clients])
+  const groups = stopGroupsOf(fns)
+  if (verb === 'start') await changeAll(groups.reverse().flat())
   else {
-    await changeAll(clients)
-    try {
-      await session.checkServices()
-    } finally {
-      await changeAll(servers)
+    const stopInOrder = async ([group = [], ...later]: readonly WireFn[][]): Promise<void> => {
+      await changeAll(group)
+      if (later.length === 0) return
+      try {
+        await session.checkServices()
+      } finally {
+        await stopInOrder(later)
+      }
     }
+    await stopInOrder(groups)
   }
   const results = fns.map(fn => ({
     app: app.name,

@@ -5,6 +5,7 @@ import { resumeJit } from '../../base/jit.ts'
 import type { Logger } from '../../base/log.ts'
 import { type Config, type ConfigFlags, readConfig } from '../../config/config.ts'
 import { readService, type ServiceConfig } from '../../config/service.ts'
+import { isUpgradeAnnounced } from '../../config/upgrade-marker.ts'
 import type { Listen } from '../../node/listener.ts'
 import type { FndNode } from '../../node/node.ts'
 import type { Systemd } from '../../systemd/systemd.ts'
@@ -112,7 +113,10 @@ async function serve(host: Host, flags: ConfigFlags): Promise<void> {
   started.resolve({ node, logger })
   const stop = async (): Promise<void> => {
     systemd?.prepareStop(node)
-    await node.stop({ beforeClosingPorts: async () => systemd?.sockets.stopAccepting() })
+    await node.stop({
+      isUpgrade: isUpgradeAnnounced(process.pid),
+      beforeClosingPorts: async () => systemd?.sockets.stopAccepting(),
+    })
   }
   stopOnSignals({ stop }, signal => {
     logger.info({ signal }, 'stopping; a second signal stops immediately')

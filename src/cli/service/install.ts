@@ -1,4 +1,5 @@
 /** `fnd service install`: checks the settings, writes the files, and restarts the service. */
+
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Command } from 'commander'
@@ -8,6 +9,7 @@ import { commit, version } from '../../base/version.ts'
 import { readConfig } from '../../config/config.ts'
 import type { Env } from '../../config/reader.ts'
 import { parseSettings, type Settings, servicePaths, withSettings } from '../../config/service.ts'
+import { announceUpgrade } from '../../config/upgrade-marker.ts'
 import { readTextFile } from '../env-file.ts'
 import type { Session } from '../session.ts'
 import {
@@ -71,7 +73,9 @@ export async function installService(
   }
   await systemctl('daemon-reload')
   await systemctl('enable', 'fnd.service')
-  const result = await restartService(readyTimeoutMs, note)
+  // A node with another data directory would never find the containers.
+  const isSameNode = realPathOf(dataDir) === realPathOf(dataDirBefore)
+  const result = await upgradeService(isSameNode, readyTimeoutMs, note)
   if (result.kind === 'failed') {
     const hint = await rollBack(before, state, after !== before)
     const cause = result.reason.replace(/^/gm, '  ')
@@ -101,6 +105,13 @@ export async function installService(
         'deploy a function with: sudo fnd deploy hello.ts',
       ].join('\n'),
   )
+}
+
+/** Restarts the service. With `keepsContainers`, the old process leaves them to the new one. */
+async function upgradeService(keepsContainers: boolean, readyTimeoutMs: number, note: Note) {
+  const pid = Number((await serviceState()).MainPID)
+  using _ = keepsContainers && pid > 0 ? announceUpgrade(pid) : undefined
+  return await restartService(readyTimeoutMs, note)
 }
 
 function checkPackageNotShadowed(): void {

@@ -40,7 +40,7 @@ export async function systemctl(...args: string[]): Promise<string> {
 }
 
 export async function serviceState(): Promise<Settings> {
-  const properties = 'LoadState,ActiveState,UnitFileState,StatusText'
+  const properties = 'LoadState,ActiveState,UnitFileState,StatusText,MainPID'
   return parseSettings(await systemctl('show', 'fnd.service', `--property=${properties}`))
 }
 

@@ -15,6 +15,7 @@ import type { EngineFacts } from './engine.ts'
 
 export const nodeLabel = 'fnd.io/node'
 export const instanceLabel = 'fnd.io/instance'
+export const fnLabel = 'fnd.io/fn-id'
 /** Where a function finds the directory for its socket. */
 export const iofsTarget = '/tmp/iofs'
 
@@ -39,7 +40,7 @@ export interface ContainerPlan {
   readonly network: string
   readonly config: DockerConfig
   readonly limits: ContainerLimits
-  readonly daemon: Pick<EngineFacts, 'isPodman' | 'hasSelinux'>
+  readonly daemon: Pick<EngineFacts, 'isPodman' | 'hasSelinux' | 'hasCpuWeights'>
   /**
    * RLIMIT_NPROC, if it must be set: podman otherwise uses the kernel's maximum, which not
    * every root may set. It counts the processes of a user on the host, so it limits no container.
@@ -53,6 +54,8 @@ export interface ContainerPlan {
 
 /** How the container of a web service differs from that of a function. */
 export interface ServicePlan {
+  /** `web` or the name of a worker. Undefined for what runs once, and so does not outlive fnd. */
+  readonly process: string | undefined
   /** Empty for the image's own command. */
   readonly command: Pick<ContainerCreateOptions, 'Entrypoint' | 'Cmd'>
   /** Replaces the image's user. */
@@ -150,7 +153,7 @@ export function createOptions(plan: ContainerPlan): ContainerCreateOptions {
     Labels: {
       ...labelsOf(plan.nodeId, containerId, config.labelTag),
       'fnd.io/app-id': spec.appId,
-      'fnd.io/fn-id': spec.fnId,
+      [fnLabel]: spec.fnId,
     },
     HostConfig: { ...hostConfig(plan), ...(service && serviceHostConfig(plan, service)) },
   }

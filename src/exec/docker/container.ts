@@ -29,7 +29,9 @@ export interface ContainerOptions {
   readonly output: OutputSink
   /** Receives stdout instead of `output`, for the stdio formats; there is a stdin then. */
   readonly stdout: ContainerStdio | undefined
-  readonly service?: ServicePlan | undefined
+  readonly service?: Pick<ServicePlan, 'stopSignal' | 'input'> | undefined
+  /** Set if an earlier process of fnd has created it. */
+  readonly createdMs?: number
 }
 
 interface State {
@@ -76,15 +78,22 @@ export class Container {
   #hasServed = false
   #pid: number | undefined
   #holds = 0
-  readonly #createdMs = Date.now()
+  #isLeftRunning = false
+  readonly #createdMs: number
   readonly #exited = Promise.withResolvers<Exit>()
 
   constructor(options: ContainerOptions) {
     this.#options = options
     this.id = options.id
+    this.#createdMs = options.createdMs ?? Date.now()
     const { promise, resolve } = Promise.withResolvers<Exit>()
     this.removed = promise
     this.#settle = resolve
+  }
+
+  /** Whether an earlier process of fnd has started it. */
+  get isAdopted(): boolean {
+    return this.#options.createdMs !== undefined
   }
 
   /** The last bytes of its stderr and stdout, for the error of a failed start. */
@@ -119,6 +128,35 @@ export class Container {
     this.#hasStarted = true
   }
 
+  /** Like `start`, for a container that an earlier process of fnd has started. */
+  async attachToRunning(isPaused: boolean): Promise<void> {
+    this.#hasStarted = true
+    this.#isPaused = isPaused
+    if (isPaused) await this.resume()
+    await this.#attach()
+    // The stream of a container that has just exited would stay open.
+    const state = await this.#stateNow()
+    if (state === 'gone') await this.#onMissing()
+    else if (state !== 'unknown' && !state.Running) await this.#onExit(state)
+  }
+
+  /** From now on, `stop` and `remove` only wait for it to end by itself. It can still be frozen. */
+  leaveRunning(): void {
+    this.#isLeftRunning = this.#hasStarted && this.#removing === undefined
+  }
+
+  get isLeftRunning(): boolean {
+    return this.#isLeftRunning && this.#exit === undefined
+  }
+
+  /** Closes fnd's connection to a container that is left running. */
+  async detach(): Promise<void> {
+    if (this.#isPaused) await this.requestIfRunning(handle => handle.unpause())
+    const stream = this.#stream
+    this.#stream = undefined
+    stream?.destroy()
+  }
+
   /**
    * Fetches the pid. That costs a request, so it runs while the function starts. A function works
    * even if the daemon is unresponsive, so this rejects only for bugs.
@@ -148,7 +186,8 @@ export class Container {
 
   /** Its stop signal, then SIGKILL after `graceMs`; resolves when it is removed. */
   async stop(graceMs: number): Promise<void> {
-    if (this.#exit === undefined && graceMs > 0 && this.#removing === undefined) {
+    const isSignalled = graceMs > 0 && this.#removing === undefined && !this.isLeftRunning
+    if (this.#exit === undefined && isSignalled) {
       try {
         // Podman, and Docker for some images, would leave it frozen for all of its grace period.
         if (this.#isPaused) await this.resume()
@@ -172,6 +211,7 @@ export class Container {
    * label, so the sweep removes it when the daemon is back.
    */
   remove(): Promise<void> {
+    if (this.isLeftRunning) return this.removed.then(() => undefined)
     this.#removing ??= this.#remove()
     return this.#removing
   }
@@ -416,6 +456,6 @@ export class Container {
 }
 
 /** Whether the daemon refused or is unreachable, as opposed to a bug in fnd. */
-export function isOperational(cause: unknown): boolean {
+export function isOperational(cause: unknown): cause is DockerError | FndError {
   return cause instanceof DockerError || cause instanceof FndError
 }

@@ -2,7 +2,7 @@
  * The Docker driver: runs images as containers. Calls go over a Unix socket in a directory that is
  * mounted into each container, or over stdin and stdout for the older formats. Every container is
  * labelled; labelled containers that the driver does not track are removed periodically, and
- * whenever the daemon comes up.
+ * whenever the daemon comes up. Those of services may outlive fnd; see `survivors/`.
  */
 
 import { createHash } from 'node:crypto'
@@ -38,6 +38,7 @@ import {
 import { toStartError, waitForSocket } from './start.ts'
 import { containerEnv } from './stdio/format-env.ts'
 import { startPerCallInstance, startPersistentInstance } from './stdio/instance.ts'
+import type { Survivors } from './survivors/survivors.ts'
 import { containerCpuMs, containerMemoryBytes } from './usage.ts'
 
 /** What the driver needs of images. */
@@ -75,6 +76,7 @@ export class DockerDriver implements Driver {
   #lateSweep: ReturnType<typeof setTimeout> | undefined
   readonly #sweeping = new Serial()
   #isClosed = false
+  #isLeavingRunning = false
   /** Whether the daemon was found to share fnd's mount namespace. */
   #isSharing = false
 
@@ -101,7 +103,22 @@ export class DockerDriver implements Driver {
     )
   }
 
-  /** Containers outlive a crash of fnd, and a removal that the daemon did not answer. */
+  get survivors(): Survivors {
+    return this.#launcher.survivors
+  }
+
+  /** Whether the containers of services go on running when the driver closes. */
+  get isLeavingRunning(): boolean {
+    return this.#isLeavingRunning
+  }
+
+  /** Leaves the containers of services that are still running to the next process of fnd. */
+  leaveRunning(): void {
+    this.#isLeavingRunning = true
+    this.#launcher.leaveRunning()
+  }
+
+  /** A container outlives a removal that the daemon did not answer. */
   removeVolumeStrays(): Promise<void> {
     return this.#sweeping.run(() => this.#launcher.removeVolumeStrays())
   }

@@ -1,5 +1,6 @@
-/** Creates and starts containers, tracks them, and removes those that are left over. */
+/** Starts or adopts containers, tracks them, and removes those that are left over. */
 
+import type { ContainerInfo } from 'dockerode'
 import { FndError } from '../../base/errors.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import type { FnSpec, OutputSink } from '../driver.ts'
@@ -7,6 +8,7 @@ import { processesHardMax } from '../host/host.ts'
 import { Container, isOperational } from './container.ts'
 import {
   type ContainerLimits,
+  type ContainerPlan,
   createOptions,
   fixedHostNameOf,
   instanceLabel,
@@ -17,6 +19,9 @@ import {
 import { DockerError, type Engine } from './engine.ts'
 import { type Network, Networks } from './networks.ts'
 import type { ContainerStdio } from './stdio/container-stdio.ts'
+import { type ServiceLabel, serviceLabelOf, withServiceLabel } from './survivors/label.ts'
+import { mountsVolume, type ResumeLog } from './survivors/survivor.ts'
+import { Survivors } from './survivors/survivors.ts'
 import { ContainerWeights, type Weight } from './weights.ts'
 
 export interface LauncherOptions {
@@ -26,6 +31,9 @@ export interface LauncherOptions {
   readonly limits: ContainerLimits
   readonly engine: Engine
   readonly output: OutputSink
+  readonly resumeLog: ResumeLog
+  /** The settings from which `FND_URL` follows. No container outlives a change of them. */
+  readonly urlSettings: string
   readonly newId: () => string
   readonly onNotice: (detail: string) => void
 }
@@ -46,12 +54,21 @@ export interface LaunchRequest {
   readonly output?: OutputSink
 }
 
+interface Creation {
+  readonly plan: ContainerPlan
+  readonly label: ServiceLabel | undefined
+  readonly network: Network
+}
+
 export class ContainerLauncher {
   readonly networks: Networks
+  readonly survivors: Survivors
   readonly #options: LauncherOptions
   /** By `containerId`, from before the container is created until it is removed. */
   readonly #containers = new Map<string, Container | undefined>()
   readonly #specs = new WeakMap<Container, FnSpec>()
+  /** Those that a later process of fnd can adopt. */
+  readonly #adoptable = new WeakSet<Container>()
   /** Stopped containers whose files a volume is about to get, by Docker's id. */
   readonly #held = new Map<string, Container>()
   readonly #launches = new Set<Promise<unknown>>()
@@ -63,6 +80,11 @@ export class ContainerLauncher {
     const { engine, config, nodeId, newId, onNotice } = options
     const onGivenUp = (reason: string) => onNotice(`cannot create spare networks: ${reason}`)
     this.networks = new Networks({ engine, config, nodeId, newId, onGivenUp })
+    this.survivors = new Survivors({
+      ...options,
+      networks: this.networks,
+      isOwn: label => this.#containers.has(label),
+    })
   }
 
   /** Creates, attaches to and starts a container. Rejects with `FndError` or `DockerError`. */
@@ -88,54 +110,104 @@ export class ContainerLauncher {
   }
 
   async #launch(request: LaunchRequest): Promise<Container> {
+    this.#throwIfClosed()
+    const plan = await this.#planOf(request)
+    const label = serviceLabelOf(plan, this.#options.urlSettings)
+    const adopted = label && (await this.#adopt(request, plan, label))
+    if (adopted) return adopted
+    const launchOn = (network: Network) => this.#launchOn(request, { plan, label, network })
     const { listenInside } = request.spec
     const hostName = fixedHostNameOf(request)
     if (listenInside !== undefined) {
-      return this.#launchOn(request, await this.networks.takeWithPort(listenInside, hostName))
+      return launchOn(await this.networks.takeWithPort(listenInside, hostName))
     }
     const network = this.networks.take(request.spec, hostName)
     try {
-      return await this.#launchOn(request, network)
+      return await launchOn(network)
     } catch (cause) {
       // The holder of a spare network may be gone, for example after a restart of the daemon.
       const isJoined = network.mode.startsWith('container:')
       if (!(isJoined && cause instanceof DockerError && joinErrorPattern.test(cause.message)))
         throw cause
-      return this.#launchOn(request, this.networks.plain())
+      return launchOn(this.networks.plain())
     }
   }
 
-  async #launchOn(request: LaunchRequest, network: Network): Promise<Container> {
+  /** Everything but the network and the CPU weight, which are assigned at the creation. */
+  async #planOf(request: LaunchRequest): Promise<ContainerPlan> {
     const { engine, config, limits, nodeId } = this.#options
-    const { service, output = this.#options.output } = request
-    const { spec, instanceId, containerId, image, env, iofsSource, stdout } = request
+    const { spec, containerId, image, env, iofsSource, service } = request
+    const daemon = await engine.facts()
+    const inspected =
+      spec.mount && (await engine.request(docker => docker.getImage(image).inspect()))
+    return {
+      workingDir: inspected?.Config.WorkingDir,
+      service,
+      spec,
+      containerId,
+      nodeId,
+      image,
+      env,
+      config,
+      limits,
+      iofsSource,
+      network: '',
+      daemon,
+      userProcessesMax: daemon.isPodman
+        ? Math.min(processesHardMax(), userProcessesMax)
+        : undefined,
+    }
+  }
+
+  /** Takes a container that has outlived fnd, if it equals the one that would be created. */
+  async #adopt(
+    { spec, containerId, instanceId, output = this.#options.output }: LaunchRequest,
+    plan: ContainerPlan,
+    label: ServiceLabel,
+  ): Promise<Container | undefined> {
+    const survivor = await this.survivors.take(label, !spec.holdsState && label.process === 'web')
+    if (survivor === undefined) return undefined
+    const { container } = survivor
+    let { network } = survivor
+    const weight = this.#weightOf(plan)
+    this.#containers.set(containerId, container)
+    this.#adoptable.add(container)
+    try {
+      if (spec.listenInside) network = await this.networks.openPort(network, spec.listenInside)
+    } catch (cause) {
+      await survivor.stop()
+      throw cause
+    } finally {
+      void container.removed.then(() => this.#forget(containerId, network, weight))
+    }
+    survivor.redirectOutput({ output: (_, ...rest) => output.output(instanceId, ...rest) })
+    this.#specs.set(container, spec)
+    weight?.attach(container)
+    return container
+  }
+
+  #weightOf({ spec, daemon }: ContainerPlan): Weight | undefined {
+    return daemon.hasCpuWeights ? this.#weights.add(spec.appId) : undefined
+  }
+
+  async #launchOn(request: LaunchRequest, creation: Creation): Promise<Container> {
+    const { engine } = this.#options
+    const { label, network } = creation
+    const {
+      spec,
+      instanceId,
+      containerId,
+      stdout,
+      service,
+      output = this.#options.output,
+    } = request
     this.#containers.set(containerId, undefined)
     let container: Container | undefined
-    let weight: Weight | undefined
+    const weight = this.#weightOf(creation.plan)
     try {
       this.#throwIfClosed()
-      const daemon = await engine.facts()
-      if (daemon.hasCpuWeights) weight = this.#weights.add(spec.appId)
-      const inspected =
-        spec.mount && (await engine.request(docker => docker.getImage(image).inspect()))
-      const options = createOptions({
-        workingDir: inspected?.Config.WorkingDir,
-        service,
-        spec,
-        containerId,
-        nodeId,
-        image,
-        env,
-        config,
-        limits,
-        iofsSource,
-        network: network.mode,
-        daemon,
-        cpuShares: weight?.shares,
-        userProcessesMax: daemon.isPodman
-          ? Math.min(processesHardMax(), userProcessesMax)
-          : undefined,
-      })
+      const plan = { ...creation.plan, network: network.mode, cpuShares: weight?.shares }
+      const options = label ? withServiceLabel(plan, label) : createOptions(plan)
       const { id } = await engine.request(docker => docker.createContainer(options))
       container = new Container({ engine, instanceId, id, output, stdout, service })
       this.#containers.set(containerId, container)
@@ -143,6 +215,7 @@ export class ContainerLauncher {
       this.#throwIfClosed()
       await container.start()
       this.#specs.set(container, spec)
+      if (label !== undefined) this.#adoptable.add(container)
       weight?.attach(container)
       return container
     } catch (cause) {
@@ -188,15 +261,12 @@ export class ContainerLauncher {
   async removeStrays(): Promise<void> {
     const { engine, nodeId, onNotice } = this.#options
     try {
+      await this.survivors.find()
       const filters = { label: [`${nodeLabel}=${nodeId}`] }
       const listed = await engine.request(docker => docker.listContainers({ all: true, filters }))
       if (!Array.isArray(listed)) return onNotice(`${engine.address} is not a Docker daemon`)
       for (const [id, { isHeld }] of this.#held) if (!isHeld) this.#held.delete(id)
-      const strays = listed.filter(({ Id, Labels }) => {
-        if (this.#held.has(Id)) return false
-        const label = Labels[instanceLabel] ?? ''
-        return !this.#containers.has(label) && !this.networks.known.has(label)
-      })
+      const strays = this.#straysOf(listed)
       const removers = Array.from({ length: removersMax }, async () => {
         for (let stray = strays.pop(); stray !== undefined; stray = strays.pop()) {
           await this.#removeStray(stray.Id)
@@ -216,15 +286,21 @@ export class ContainerLauncher {
     const filters = { label: [`${nodeLabel}=${nodeId}`] }
     for (let round = 0; round < 3; round++) {
       const running = await engine.request(docker => docker.listContainers({ filters }))
-      const strays = running.filter(
-        ({ Labels, Mounts }) =>
-          !this.#containers.has(Labels[instanceLabel] ?? '') &&
-          Mounts?.some(({ Source }) => /\/volumes\/[^/]+\/\d+\/files\//.test(Source)),
-      )
+      const strays = this.#straysOf(running).filter(mountsVolume)
       if (strays.length === 0) return
       for (const { Id } of strays) await this.#removeStray(Id)
     }
     throw new FndError('docker-unavailable', { detail: 'a container with a volume does not stop' })
+  }
+
+  #straysOf(listed: readonly ContainerInfo[]): ContainerInfo[] {
+    // An adopted container has the label of its first instance.
+    const ids = new Set(Array.from(this.#containers.values(), container => container?.id))
+    return listed.filter(({ Id, Labels }) => {
+      if (ids.has(Id) || this.survivors.has(Id) || this.#held.has(Id)) return false
+      const label = Labels[instanceLabel] ?? ''
+      return !this.#containers.has(label) && !this.networks.known.has(label)
+    })
   }
 
   async #removeStray(id: string): Promise<void> {
@@ -239,10 +315,26 @@ export class ContainerLauncher {
     }
   }
 
-  /** Removes all containers, including those that are still being launched. */
+  /** Launches nothing more, and protects the containers that the next process of fnd can adopt. */
+  leaveRunning(): void {
+    this.#isClosed = true
+    for (const container of this.#containers.values())
+      if (container !== undefined && this.#adoptable.has(container)) container.leaveRunning()
+    for (const { container, isStopping } of this.survivors.list())
+      if (!isStopping) container.leaveRunning()
+  }
+
+  /** Removes all containers that are not left running, including those that are being launched. */
   async close(): Promise<void> {
     this.#isClosed = true
-    await Promise.all([...this.#containers.values()].map(container => container?.remove()))
+    await Promise.all([
+      ...Array.from(this.#containers.values(), one =>
+        one?.isLeftRunning ? one.detach() : one?.remove(),
+      ),
+      ...this.survivors
+        .list()
+        .map(one => (one.container.isLeftRunning ? one.container.detach() : one.stop())),
+    ])
     await Promise.allSettled(this.#launches)
     await Promise.all([...this.#held.values()].map(container => container.delete()))
     await this.networks.close()

@@ -3,14 +3,14 @@
  * spare ones are created in advance, each kept alive by an idle holder container. One function
  * container joins each, and the holder is removed together with it.
  */
-import type { ContainerCreateOptions } from 'dockerode'
+import type { ContainerCreateOptions, ContainerInfo } from 'dockerode'
 import { assert } from '../../base/errors.ts'
 import { SingleFlight } from '../../base/serial.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import type { FnSpec } from '../driver.ts'
 import { pauseProgram } from '../host/pause-program.ts'
 import { isOperational } from './container.ts'
-import { labelsOf } from './container-spec.ts'
+import { instanceLabel, labelsOf } from './container-spec.ts'
 import { DockerError, type Engine } from './engine.ts'
 import { waitForHolder } from './enter-network.ts'
 
@@ -92,22 +92,43 @@ export class Networks {
     const holder = spare ?? (await this.#createHolder(hostName))
     const network = this.#held(holder)
     try {
-      const { engine } = this.#options
-      const { State } = await engine.request(docker => docker.getContainer(holder.id).inspect())
-      if (spare === undefined) await waitForHolder(State.Pid)
-      let port = listen(State.Pid)
-      const release = () => {
-        port?.[Symbol.dispose]()
-        port = undefined
-        network.release()
-      }
-      return { mode: network.mode, release }
+      return await this.openPort(network, listen, spare === undefined)
     } catch (cause) {
       network.release()
       // The holder of a spare network may be gone.
       if (spare !== undefined) return this.takeWithPort(listen)
       throw cause
     }
+  }
+
+  /** Lets `listen` open a port in a network. One without a holder is returned as it is. */
+  async openPort(
+    network: Network,
+    listen: NonNullable<FnSpec['listenInside']>,
+    isNew = false,
+  ): Promise<Network> {
+    const [, holderId] = /^container:(.*)/.exec(network.mode) ?? []
+    if (holderId === undefined) return network
+    const { engine } = this.#options
+    const { State } = await engine.request(docker => docker.getContainer(holderId).inspect())
+    if (isNew) await waitForHolder(State.Pid)
+    let port = listen(State.Pid)
+    const release = () => {
+      port?.[Symbol.dispose]()
+      port = undefined
+      network.release()
+    }
+    return { mode: network.mode, release }
+  }
+
+  /** The network of a container that an earlier process of fnd has started. */
+  takeOver(mode: string, holder: ContainerInfo | undefined): Network {
+    if (holder === undefined) return this.plain(mode)
+    const label = holder.Labels[instanceLabel] ?? ''
+    const [network = this.#leastUsed()] = Object.keys(holder.NetworkSettings?.Networks ?? {})
+    this.known.add(label)
+    this.#count(network, 1)
+    return this.#held({ id: holder.Id, label, network })
   }
 
   /** A container gets the host name of its holder, so one with a fixed name cannot use a spare. */
@@ -117,8 +138,7 @@ export class Networks {
   }
 
   /** A network namespace that is created together with the container. */
-  plain(): Network {
-    const network = this.#leastUsed()
+  plain(network = this.#leastUsed()): Network {
     this.#count(network, 1)
     let isReleased = false
     return {

@@ -13,7 +13,20 @@ import type { Effect, InstanceId, Pool } from '../pool/pool.ts'
 import { asServiceError, nodeMemoryError } from './service-error.ts'
 import { Stops } from './stops.ts'
 
+/** Keeps servers, which are services with a private port, running for as long as their clients. */
+export interface InstanceOrder {
+  /** The name of a server that has to start first; undefined if the spec can start now. */
+  serverAwaitedBy(spec: FnSpec): string | undefined
+  /** Resolves when there is none. Rejects with `FndError` if `signal` is aborted first. */
+  waitForServers(spec: FnSpec, signal: AbortSignal): Promise<void>
+  /** On a node that stops or drains: resolves when the clients that leave it have stopped. */
+  waitForClients(spec: FnSpec): Promise<void>
+}
+
 export interface LifecycleOptions extends ExchangeLimits {
+  readonly order?: () => InstanceOrder
+  /** Whether its containers go on running, because fnd stops only for an upgrade. */
+  readonly staysRunning?: (spec: FnSpec) => boolean
   readonly clock: Clock
   readonly ids: IdSource
   readonly drivers: readonly Driver[]
@@ -54,7 +67,7 @@ export class Lifecycle {
     const { instance: id } = effect
     const done = Promise.try(() => {
       if (effect.do === 'start') return this.start(id, spec)
-      return effect.do === 'stop' ? this.stop(id, effect.why, spec) : this[effect.do](id)
+      return effect.do === 'stop' ? this.stopInOrder(id, effect.why, spec) : this[effect.do](id)
     })
     // The pool counts on a report that will not come now, and must be repaired.
     done.catch(cause => this.#owner.repairAfter(cause, unitOf(`instance ${effect.do}`, spec)))
@@ -101,8 +114,11 @@ export class Lifecycle {
     else this.#owner.changePool(() => this.#pool.ready(id, nowMs, canPause(started)), spec)
   }
 
-  /** A pull may take minutes, so a slow one stops counting against the limit of parallel starts. */
-  async #prepare({ id, spec }: RunningInstance, driver: Driver): Promise<void> {
+  /**
+   * A pull or the start of a database may take minutes, so a start that waits for one stops
+   * counting against the limit of parallel starts.
+   */
+  async #prepare({ id, spec, starting }: RunningInstance, driver: Driver): Promise<void> {
     const fetching = (isFetching: boolean) =>
       this.#owner.changePool(() => this.#pool.fetching(id, isFetching, this.#now()), spec)
     let isLong = false
@@ -112,6 +128,7 @@ export class Lifecycle {
     }, fetchingFromMs)
     try {
       await driver.prepare(spec)
+      if (spec.isService) await this.#options.order?.().waitForServers(spec, starting.signal)
     } finally {
       clearTimeout(timer)
     }
@@ -129,8 +146,10 @@ export class Lifecycle {
     return found
   }
 
-  /** Describes the fetch that a timed-out call was waiting for, if there is one. */
+  /** Describes the fetch or the server that a timed-out call was waiting for, if there is one. */
   describeFetch(spec: FnSpec): string | undefined {
+    const server = this.#options.order?.().serverAwaitedBy(spec)
+    if (server !== undefined) return `it starts after ${server}, which is not ready yet`
     return this.#options.drivers
       .find(candidate => candidate.takes(spec.image))
       ?.describeFetch?.(spec)
@@ -179,6 +198,19 @@ export class Lifecycle {
     memory?.[Symbol.dispose]()
     this.#emit(running, { kind: 'gone', reason })
     this.#owner.changePool(() => this.#pool.gone(id, this.#now()), spec)
+  }
+
+  /** Like `stop`, but a server outlasts its clients, and a container may outlast fnd. */
+  async stopInOrder(id: InstanceId, why: string, spec?: FnSpec): Promise<void> {
+    const running = this.running.get(id)
+    if (running === undefined) return
+    const { order, staysRunning } = this.#options
+    // A database that is starting may be in the middle of a long recovery.
+    const isWorthKeeping = running.instance !== null || running.spec.holdsState
+    if (why === 'draining' && isWorthKeeping && staysRunning?.(running.spec)) return
+    if (running.instance?.tcp !== undefined && (why === 'draining' || why === 'idle'))
+      await order?.().waitForClients(running.spec)
+    await this.stop(id, why, spec)
   }
 
   /** `spec` is the function's current one, if its limits may have changed since the start. */

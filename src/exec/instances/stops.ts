@@ -35,6 +35,20 @@ export interface StopRequest {
   readonly onCutOff: (cutOff: CutOff) => void
 }
 
+/** The time to stop for an instance that has failed. A kill would cost a database a recovery. */
+export function forcedGraceMsOf(spec: FnSpec, usualMs: number): number {
+  return getsWholeTimeout(spec) ? stopTimeoutMsOf(spec) : usualMs
+}
+
+/** The most that these instances add to a shutdown, if they have to stop one after the other. */
+export function extraStopMsOf(specs: readonly FnSpec[]): number {
+  return specs.reduce((sum, spec) => sum + forcedGraceMsOf(spec, 0), 0)
+}
+
+function getsWholeTimeout({ isService, holdsState, isTrial }: FnSpec): boolean {
+  return isService === true && holdsState === true && !isTrial
+}
+
 export class Stops {
   /** Oldest first. */
   readonly #all = new Map<RunningInstance, Stop>()
@@ -113,6 +127,7 @@ class Stop {
 
   /** Leaves the instance at most `graceMs` from now. */
   hurry(graceMs: number, cause: Cause): void {
+    if (cause !== 'memory' && getsWholeTimeout(this.spec)) return
     const passedMs = this.#signalledMs === undefined ? 0 : performance.now() - this.#signalledMs
     const isShorter = passedMs + graceMs < this.#graceMs
     if (isShorter) this.#graceMs = passedMs + graceMs

@@ -1,12 +1,17 @@
 /** Tracks the running commands of services in both drivers, and what this node learns from them. */
+
 import { functionSettings } from '../../model/function-settings.ts'
 import type { FnSpec, OutputSink } from '../driver.ts'
 import { DirectoryWatches } from '../files/directory-watches.ts'
+import { forcedGraceMsOf } from '../instances/stops.ts'
 import type { Habit } from './endpoint.ts'
 import type { CommandOptions } from './running.ts'
 import type { ServiceProcess, ServiceProcessOptions } from './service-process.ts'
 
-type CommonOptions = Pick<ServiceProcessOptions, 'watches' | 'diskMb' | 'onData' | 'onOutput'>
+type CommonOptions = Pick<
+  ServiceProcessOptions,
+  'watches' | 'diskMb' | 'overDiskGraceMs' | 'onData' | 'onOutput'
+>
 
 /** What this node has learnt about one version of a function's code. */
 interface Memory {
@@ -22,6 +27,7 @@ export class ServiceRecords implements Disposable {
   readonly #memories = new Map<string, Memory>()
   /** Without trials and one-off commands. */
   readonly #running = new Map<ServiceProcess, FnSpec>()
+  readonly #workers = new WeakSet<ServiceProcess>()
   /** The last trial of each `app/fn`, if it wrote a database outside its volumes. */
   readonly #trialDatabases = new Map<string, { readonly image: string; readonly path: string }>()
 
@@ -32,7 +38,7 @@ export class ServiceRecords implements Disposable {
   /** Logs the output of the process that `create` returns, and tracks it until it exits. */
   follow<Process extends ServiceProcess>(
     spec: FnSpec,
-    { id, oneOff, onOutput }: CommandOptions,
+    { id, oneOff, onOutput, isWorker }: CommandOptions,
     create: (options: CommonOptions) => Process,
   ): Process {
     const memory = spec.isTrial || oneOff ? undefined : this.#memoryOf(spec)
@@ -45,6 +51,7 @@ export class ServiceRecords implements Disposable {
     const started = create({
       watches: this.#watches,
       diskMb: spec.service?.diskMb ?? functionSettings.service.diskMb.default,
+      overDiskGraceMs: forcedGraceMsOf(spec, 0),
       onData: memory && onData,
       onOutput: async (stream, chunk) => {
         const logged = oneOff ? undefined : this.#output.output(id, stream, chunk)
@@ -52,6 +59,7 @@ export class ServiceRecords implements Disposable {
       },
     })
     if (memory !== undefined) this.#running.set(started, spec)
+    if (isWorker) this.#workers.add(started)
     void started.exited.then(() => this.#running.delete(started))
     return started
   }
@@ -77,6 +85,11 @@ export class ServiceRecords implements Disposable {
 
   running(): [ServiceProcess, FnSpec][] {
     return [...this.#running]
+  }
+
+  /** The spec of each running worker. */
+  workers(): FnSpec[] {
+    return this.running().flatMap(([process, spec]) => (this.#workers.has(process) ? spec : []))
   }
 
   trialDatabaseOf(name: string, image: string): string | undefined {

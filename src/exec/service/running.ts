@@ -12,6 +12,7 @@ export interface CommandOptions {
   readonly id: string
   /** These override the config. */
   readonly env?: Env
+  readonly isWorker?: boolean
   readonly onOutput?: OutputReceiver
   /** Set for a command of `fnd exec`. Its output is not logged, since it may hold secrets. */
   readonly oneOff?: {

@@ -14,6 +14,8 @@ import { findWritten, type WritableDir, type Written } from './written.ts'
 export interface ServiceProcessOptions {
   readonly watches: DirectoryWatches
   readonly diskMb: number
+  /** Its time to stop when it has exceeded `diskMb`. */
+  readonly overDiskGraceMs: number
   readonly cwd: string | undefined
   /** Whether the host gives no hard limit, so that fnd must measure. */
   readonly isDiskPolled: boolean
@@ -182,9 +184,12 @@ export class ServiceProcess<
     this.#mayOutgrowUnseen = bytes + holeBytes > diskMb * 2 ** 20
     this.database = database
     if (dataFile !== undefined && onData?.(dataFile)) this.note(dataWarning(dataFile))
-    if (!isDiskPolled || bytes <= diskMb * 2 ** 20 || this.sandboxed.child.hasExited) return
+    if (!isDiskPolled || bytes <= diskMb * 2 ** 20) return
+    if (this.#isOverDisk || this.sandboxed.child.hasExited) return
     this.#isOverDisk = true
     this.note(`stopping the instance, because it wrote more than ${diskMb} MiB; raise --disk`)
-    this.sandboxed.kill()
+    const { overDiskGraceMs } = this.#options
+    if (overDiskGraceMs === 0) this.sandboxed.kill()
+    else void this.sandboxed.stop(overDiskGraceMs)
   }
 }

@@ -16,6 +16,7 @@ import type { FnSpec, Instance } from '../driver.ts'
 import type { VolumeMount } from '../files/volume.ts'
 import { fitsNode, type HostNode, noNodeError } from '../host/host-node.ts'
 import { fileUseOfService } from '../instances/open-files.ts'
+import { forcedGraceMsOf } from '../instances/stops.ts'
 import { freePort } from '../process/binds.ts'
 import { type Env, headSizeFlag, runtimeHeadBytes } from '../process/environment.ts'
 import { withHeapSizes } from '../process/heaps.ts'
@@ -137,7 +138,7 @@ export class Services {
       if (tmp !== undefined) await this.#caches.collect(spec.key, tmp)
       return instance
     } catch (cause) {
-      await process.stop(0)
+      await process.stop(forcedGraceMsOf(spec, 0))
       throw cause
     }
   }

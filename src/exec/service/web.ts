@@ -5,6 +5,7 @@ import type { TcpAddress } from '../../http/client/client.ts'
 import { PlainClient } from '../../http/client/plain.ts'
 import { defaultsOf, functionSettings } from '../../model/function-settings.ts'
 import type { FnSpec, Instance } from '../driver.ts'
+import { forcedGraceMsOf } from '../instances/stops.ts'
 import { readIfRunning } from '../process/sandboxed-process.ts'
 import type { Endpoint, Habit } from './endpoint.ts'
 import { describeOrigin, Probe, type ProbeResult } from './probe.ts'
@@ -22,6 +23,8 @@ export interface WebOptions {
   readonly isChecked: boolean
   readonly startTimeoutMs: number
   readonly callTimeoutMs: number
+  /** Its time to stop after failed checks. */
+  readonly failedGraceMs: number
   readonly fndUrl: string | undefined
   readonly signal: AbortSignal
 }
@@ -43,6 +46,7 @@ export function webOptionsOf(
     isChecked: spec.isTrial === true || spec.isStandby === true,
     startTimeoutMs: startTimeoutS * 1000,
     callTimeoutMs: spec.timeoutMs,
+    failedGraceMs: forcedGraceMsOf(spec, retryMs),
     fndUrl: spec.env.FND_URL,
   }
 }
@@ -168,7 +172,7 @@ export class Web {
         this.#options.habit.bindsOnce = false
         this.#failedCheck = `GET ${healthPath ?? '/'} got ${got}`
         this.#process.note(`replacing the instance: ${this.#failedCheck}`)
-        return this.#process.stop(retryMs)
+        return this.#process.stop(this.#options.failedGraceMs)
       }
       await Bun.sleep(retryMs)
     }

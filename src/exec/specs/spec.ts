@@ -72,23 +72,50 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     ...(redis === undefined ? {} : { redis }),
     ...(holdsState(fn) && { holdsState: true }),
   } as const
-  if (paths.length === 0) return { ...spec, key: keyOf(spec) }
+  const lasting = defaults.isService && { lastingKey: lastingKeyOf(spec, paths, given.restarts) }
+  if (paths.length === 0) return { ...spec, ...lasting, key: keyOf(spec) }
   const volume = { name: volumeNameOf({ app, fn }), paths, version: '' }
   const key = keyOf({ ...spec, volume })
   const instancesMax = settings.instancesMax ?? Math.max(1, settings.instancesMin)
   // Only snapshots pause its containers.
-  return { ...spec, key, instancesMax, pauseAfterMs: Infinity, volume: { ...volume, version: key } }
+  return {
+    ...spec,
+    ...lasting,
+    key,
+    instancesMax,
+    pauseAfterMs: Infinity,
+    volume: { ...volume, version: key },
+  }
 }
 
 /** A new key replaces the instances, so it leaves out the limits that fnd applies from outside. */
 function keyOf(spec: Omit<FnSpec, 'key'>): string {
   const { timeoutMs, idleTimeoutMs, instancesMin, instancesMax, pauseAfterMs, ...rest } = spec
   const { stopTimeoutS, env, service: { startTimeoutS, ...service } = {}, ...inside } = rest
-  // A rotation of the secrets key changes the ciphertexts, but not the values.
-  const secrets = inside.secrets?.map(one => ({ ...one, sealed: identityOfSealed(one.sealed) }))
-  const redis = inside.redis && identityOfSealed(inside.redis)
-  const identity = JSON.stringify([{ ...inside, secrets, redis }, service, sorted(env)])
-  return createHash('sha256').update(identity).digest('hex')
+  return hashOf([{ ...inside, ...secretsOf(inside) }, service, sorted(env)])
+}
+
+/** It names each field, so that a new setting does not restart every database at an upgrade. */
+function lastingKeyOf(spec: Omit<FnSpec, 'key'>, paths: readonly string[], restarts = 0): string {
+  const { fnId, routeId, image, digest, memoryMb, milliCpus, service, env } = spec
+  const { secrets = [], redis } = secretsOf(spec)
+  return hashOf([
+    [fnId, routeId, restarts, image, digest, memoryMb, milliCpus, paths],
+    [sorted(service?.commands ?? {}), service?.port],
+    [sorted(env), secrets.map(({ name, sealed }) => [name, sealed]), redis],
+  ])
+}
+
+/** A rotation of the secrets key changes the ciphertexts, but not the values. */
+function secretsOf({ secrets, redis }: Pick<FnSpec, 'secrets' | 'redis'>) {
+  return {
+    secrets: secrets?.map(one => ({ ...one, sealed: identityOfSealed(one.sealed) })),
+    redis: redis && identityOfSealed(redis),
+  }
+}
+
+function hashOf(value: unknown): string {
+  return createHash('sha256').update(JSON.stringify(value)).digest('hex')
 }
 
 /** As in Fn, the function's config overrides the app's, and reserved names override both. */

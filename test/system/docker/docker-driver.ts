@@ -46,6 +46,8 @@ export async function openDockerDriver(options: {
       bodyBytesMax: config.limits.responseBytesMax,
     },
     output: options.output,
+    resumeLog: async () => new DisposableStack(),
+    urlSettings: '',
     clock: systemClock,
     credentials: () => [],
     checkSyslog: async () => undefined,

@@ -10,6 +10,7 @@ import {
 import type { FnSpec, Instance, OutputSink } from '../../driver.ts'
 import { openFilesHardMax } from '../../host/host.ts'
 import { fileUseOfService, openFilesMaxFor } from '../../instances/open-files.ts'
+import { forcedGraceMsOf } from '../../instances/stops.ts'
 import type { OutputReceiver } from '../../process/child.ts'
 import type { ServiceRecords } from '../../service/records.ts'
 import type { CommandOptions } from '../../service/running.ts'
@@ -71,7 +72,7 @@ export class ContainerServices {
         process.note(uncoveredVolumeText(path))
       return instance
     } catch (cause) {
-      await process?.stop(0)
+      await process?.stop(forcedGraceMsOf(spec, 0))
       if (!(cause instanceof FndError) || cause.failure === undefined) throw cause
       const failure = { ...cause.failure, exposed: image.ports }
       throw new FndError(cause.code, { detail: cause.detail, failure })
@@ -122,6 +123,8 @@ export class ContainerServices {
         options,
         common => new ServiceProcess(command, files, { ...common, ...own }),
       )
+      if (container.isAdopted)
+        started.note('fnd has restarted, and this container has kept running')
       this.#imageIds.set(started, image.id)
       void started.exited.then(() => this.#imageIds.delete(started))
       return started
@@ -135,7 +138,7 @@ export class ContainerServices {
     spec: FnSpec,
     image: ImageInfo,
     type: string,
-    { oneOff }: CommandOptions,
+    { oneOff, env }: CommandOptions,
   ): Promise<ServicePlan> {
     const whyHidden = whyVolumeIsHidden(image, spec.volume?.paths)
     if (whyHidden !== undefined) throw refusal(whyHidden)
@@ -147,7 +150,9 @@ export class ContainerServices {
       ? oneOffCommandOf(oneOff.words, line)
       : commandOf(line, image, stopSignal)
     const openFiles = openFilesMaxFor(fileUseOfService(spec), this.#deps.limits.openFilesMax)
+    const runsOnce = oneOff !== undefined || spec.isTrial || type === 'release'
     return {
+      process: runsOnce ? undefined : (env?.FND_PROCESS ?? type),
       command,
       // On some hosts, the daemon cannot exceed the limit that fnd has either.
       openFilesMax: Math.min(openFiles, openFilesHardMax()),

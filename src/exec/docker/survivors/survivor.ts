@@ -1,0 +1,114 @@
+/** A running container that an earlier process of this node has started. */
+import type { ContainerInspectInfo } from 'dockerode'
+import { stopTimeoutMsOf } from '../../../model/settings.ts'
+import type { OutputSink } from '../../driver.ts'
+import { Container } from '../container.ts'
+import type { Engine } from '../engine.ts'
+import type { Network } from '../networks.ts'
+import { type KeptLine, linesBeforeLive, readKeptOutput } from './kept-output.ts'
+import type { ServiceLabel } from './label.ts'
+
+/**
+ * Opens the log of an instance, and stores those of `kept` that the function's log lacks.
+ * Disposing of the result closes it. Never rejects.
+ */
+export type ResumeLog = (
+  label: ServiceLabel,
+  instanceId: string,
+  kept: readonly KeptLine[],
+) => Promise<Disposable>
+
+export interface SurvivorDeps {
+  readonly engine: Engine
+  readonly output: OutputSink
+  readonly resumeLog: ResumeLog
+}
+
+export interface Found {
+  readonly info: ContainerInspectInfo
+  readonly instanceId: string
+  /** Undefined for a command that ran once, and for a container of fnd 0.5.0 or earlier. */
+  readonly label: ServiceLabel | undefined
+  readonly network: Network
+}
+
+export class Survivor {
+  readonly container: Container
+  readonly label: ServiceLabel | undefined
+  readonly network: Network
+  readonly mountsVolume: boolean
+  readonly stopTimeoutMs: number
+  readonly #deps: SurvivorDeps
+  readonly #found: Found
+  /** Live output waits for this, so that it follows the lines that were missed. */
+  readonly #log = Promise.withResolvers<Disposable | undefined>()
+  #output: OutputSink | undefined
+  #firstPiece: Uint8Array | undefined
+  #stopping: Promise<void> | undefined
+
+  constructor(deps: SurvivorDeps, found: Found) {
+    const { info, instanceId, label } = found
+    const { StopSignal, StopTimeout } = info.Config as { StopSignal?: string; StopTimeout?: number }
+    this.#deps = deps
+    this.#found = found
+    this.label = label
+    this.network = found.network
+    this.mountsVolume = mountsVolume(info)
+    this.stopTimeoutMs = stopTimeoutMsOf(StopTimeout ? { stopTimeoutS: StopTimeout } : {})
+    // The output of `fnd exec` may hold secrets.
+    this.#output = label && deps.output
+    const output: OutputSink = {
+      output: async (id, stream, piece) => {
+        this.#firstPiece ??= piece
+        await this.#log.promise
+        await this.#output?.output(id, stream, piece)
+      },
+    }
+    this.container = new Container({
+      engine: deps.engine,
+      id: info.Id,
+      instanceId,
+      output,
+      stdout: undefined,
+      service: { stopSignal: String(StopSignal || 'SIGTERM'), input: undefined },
+      createdMs: Date.parse(info.Created),
+    })
+    this.container.markServing()
+    void this.container.removed.then(async () => (await this.#log.promise)?.[Symbol.dispose]())
+  }
+
+  get isStopping(): boolean {
+    return this.#stopping !== undefined
+  }
+
+  /** Resumes it if it is frozen, and logs its output. Rejects with `FndError` or `DockerError`. */
+  async attach(): Promise<void> {
+    const { engine, resumeLog } = this.#deps
+    const { info, instanceId, label } = this.#found
+    let log: Promise<Disposable> | undefined
+    try {
+      const attachingMs = Date.now()
+      await this.container.attachToRunning(info.State.Paused)
+      if (label === undefined) return
+      const kept = await readKeptOutput(engine, info.Id)
+      log = resumeLog(label, instanceId, linesBeforeLive(kept, attachingMs, this.#firstPiece))
+    } finally {
+      this.#log.resolve(log)
+    }
+  }
+
+  /** Its further output belongs to the instance that adopts it. */
+  redirectOutput(output: OutputSink): void {
+    this.#output = output
+  }
+
+  /** Gives it its stop signal and its timeout. Resolves when it is gone. */
+  stop(timeoutMs = this.stopTimeoutMs): Promise<void> {
+    this.#stopping ??= this.container.stop(timeoutMs)
+    return this.#stopping
+  }
+}
+
+export function mountsVolume({ Mounts }: { Mounts?: { Source?: string }[] }): boolean {
+  return Mounts?.some(({ Source = '' }) => /\/volumes\/[^/]+\/\d+\/files\//.test(Source)) === true
+}

@@ -1,0 +1,160 @@
+/**
+ * The containers that have outlived a crash or an upgrade of fnd, until each is adopted or stopped.
+ *
+ * They are listed once, when the daemon first responds. A container is adopted by the ordinary
+ * start of an instance or a worker, which takes it instead of creating an equal one. So everything
+ * above the launcher treats it like a new container. `node/survivors.ts` causes those starts, and
+ * stops the containers that are no longer wanted.
+ */
+import type { ContainerInfo } from 'dockerode'
+import { Lanes } from '../../../base/serial.ts'
+import type { FnSpec } from '../../driver.ts'
+import { isOperational } from '../container.ts'
+import { fnLabel, instanceLabel, nodeLabel } from '../container-spec.ts'
+import { DockerError } from '../engine.ts'
+import type { Networks } from '../networks.ts'
+import { readKeptOutput } from './kept-output.ts'
+import { readServiceLabel, type ServiceLabel } from './label.ts'
+import { mountsVolume, Survivor, type SurvivorDeps } from './survivor.ts'
+
+export interface SurvivorsDeps extends SurvivorDeps {
+  readonly nodeId: string
+  readonly networks: Networks
+  /** Whether this process has created the container with this instance label. */
+  readonly isOwn: (label: string) => boolean
+  readonly onNotice: (detail: string) => void
+}
+
+const parallelMax = 4
+
+export class Survivors {
+  readonly #deps: SurvivorsDeps
+  /** By Docker's id. */
+  readonly #all = new Map<string, Survivor>()
+  /** Docker's ids of the containers that have been looked at. */
+  readonly #seen = new Set<string>()
+  readonly #found = Promise.withResolvers<void>()
+  #finding: Promise<void> | undefined
+
+  constructor(deps: SurvivorsDeps) {
+    this.#deps = deps
+  }
+
+  /** Resolves when they have been listed. Without a daemon, that is never. */
+  get found(): Promise<void> {
+    return this.#found.promise
+  }
+
+  list(): Survivor[] {
+    return [...this.#all.values()]
+  }
+
+  has(containerId: string): boolean {
+    return this.#all.has(containerId)
+  }
+
+  hasVersion({ lastingKey }: FnSpec): boolean {
+    return this.list().some(one => !one.isStopping && one.label?.version === lastingKey)
+  }
+
+  /** Lists them, unless that has been done. Rejects with `FndError` or `DockerError`. */
+  find(): Promise<void> {
+    this.#finding ??= this.#find().then(this.#found.resolve, cause => {
+      this.#finding = undefined
+      throw cause
+    })
+    return this.#finding
+  }
+
+  /**
+   * Removes from the list a container that equals the one about to be created. Without one, it
+   * stops those that the new one replaces, and waits for them if the two must not overlap.
+   */
+  async take(wanted: ServiceLabel, mayOverlap: boolean): Promise<Survivor | undefined> {
+    await this.find()
+    const siblings = this.list().filter(
+      ({ label }) => label?.routeId === wanted.routeId && label.process === wanted.process,
+    )
+    const equal = siblings.find(
+      ({ label, isStopping, container }) =>
+        label?.version === wanted.version &&
+        label.options === wanted.options &&
+        !isStopping &&
+        container.exit === undefined,
+    )
+    if (equal !== undefined) {
+      this.#all.delete(equal.container.id)
+      return equal
+    }
+    // During a rollout, the old version still has to serve.
+    const replaced = siblings.filter(one => !mayOverlap || one.label?.version === wanted.version)
+    const stopped = Promise.all(replaced.map(one => one.stop()))
+    if (!mayOverlap) await stopped
+    return undefined
+  }
+
+  /** Returns those of one version that mount the volume, and stops its other writers. */
+  async keepOnVolume(name: string, version: string | undefined): Promise<Survivor[]> {
+    await this.find()
+    const writers = this.list().filter(
+      one => one.mountsVolume && (one.label?.volume ?? name) === name,
+    )
+    const kept = writers.filter(one => !one.isStopping && one.label?.version === version)
+    await Promise.all(writers.filter(one => !kept.includes(one)).map(one => one.stop()))
+    return kept
+  }
+
+  async #find(): Promise<void> {
+    const { engine, nodeId } = this.#deps
+    const filters = { label: [`${nodeLabel}=${nodeId}`] }
+    const listed = await engine.request(docker => docker.listContainers({ all: true, filters }))
+    // The sweep of stray containers reports a server that is no daemon.
+    if (!Array.isArray(listed)) return
+    const lanes = new Lanes(parallelMax)
+    const results = await Promise.allSettled(
+      listed
+        .filter(({ Id, Labels }) => fnLabel in Labels && !this.#seen.has(Id))
+        .filter(({ Labels }) => !this.#deps.isOwn(Labels[instanceLabel] ?? ''))
+        .map(one => lanes.run(() => this.#add(one, listed))),
+    )
+    for (const result of results) if (result.status === 'rejected') throw result.reason
+  }
+
+  async #add({ Id: id }: ContainerInfo, listed: readonly ContainerInfo[]): Promise<void> {
+    const { engine, networks, resumeLog, onNotice } = this.#deps
+    const info = await engine.request(docker => docker.getContainer(id).inspect()).catch(ifMissing)
+    if (info === undefined) return
+    this.#seen.add(id)
+    const { Labels, Env } = info.Config
+    const instanceId = Labels[instanceLabel] ?? id
+    const label = readServiceLabel(Labels)
+    if (!info.State.Running && !info.State.Paused) {
+      // Its last lines may say why it has ended.
+      const kept = label && (await readKeptOutput(engine, id))
+      if (label && kept) void resumeLog(label, instanceId, kept).then(log => log[Symbol.dispose]())
+      return
+    }
+    // The container of a function has nothing to save, and is removed as a stray.
+    if (Env?.some(one => one.startsWith('FN_FORMAT=')) && !label && !mountsVolume(info)) return
+    const mode = info.HostConfig.NetworkMode ?? ''
+    const holder = listed.find(one => mode === `container:${one.Id}` && one.State === 'running')
+    const network = networks.takeOver(mode, holder)
+    const survivor = new Survivor(this.#deps, { info, instanceId, label, network })
+    this.#all.set(id, survivor)
+    void survivor.container.removed.then(() => this.#all.delete(id) && network.release())
+    const hasNetwork = holder !== undefined || !mode.startsWith('container:')
+    try {
+      await survivor.attach()
+      if (label !== undefined && hasNetwork) return
+    } catch (cause) {
+      if (!isOperational(cause)) throw cause
+      onNotice(`cannot adopt a container left by an earlier run: ${cause.message}`)
+    }
+    void survivor.stop()
+  }
+}
+
+function ifMissing(cause: unknown): undefined {
+  if (cause instanceof DockerError && cause.statusCode === 404) return undefined
+  throw cause
+}

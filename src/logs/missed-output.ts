@@ -1,0 +1,42 @@
+/** Adds to a function's log what its container wrote while fnd was not running. */
+import { ignoreOperational } from '../base/errors.ts'
+import type { KeptLine } from '../exec/docker/survivors/kept-output.ts'
+import type { CallOutput } from './local/output.ts'
+import { pageLinesMax } from './local/search.ts'
+
+type StoredLine = Pick<KeptLine, 'timeMs' | 'text'>
+
+/** The daemon and fnd each note the time at which they read a line, so the two times differ. */
+const skewMs = 250
+const everything = { after: 0, before: Number.MAX_SAFE_INTEGER }
+
+/** Those of `kept` that came after the `stored` lines. Both lists begin with the oldest. */
+export function missedLinesOf(
+  kept: readonly KeptLine[],
+  stored: readonly StoredLine[],
+): KeptLine[] {
+  const lastMs = stored.at(-1)?.timeMs ?? 0
+  const unmatched = stored.filter(one => one.timeMs >= lastMs - skewMs)
+  // Earlier lines may be missing from `stored` only because it is the end of a longer log.
+  const fromMs = stored.length < pageLinesMax ? lastMs - skewMs : (unmatched[0]?.timeMs ?? 0) + 1
+  return kept.filter(({ timeMs, text }) => {
+    if (timeMs < fromMs) return false
+    const at = timeMs > lastMs + skewMs ? -1 : unmatched.findIndex(one => one.text === text)
+    if (at >= 0) unmatched.splice(at, 1)
+    return at < 0
+  })
+}
+
+/** The instance's log must be open. `startedMs` is when this process of fnd started. */
+export async function storeMissedOutput(
+  output: CallOutput,
+  { fnId, instanceId }: { readonly fnId: string; readonly instanceId: string },
+  kept: readonly KeptLine[],
+  startedMs: number,
+): Promise<void> {
+  const filter = { fnId, untilMs: startedMs }
+  const request = { filter, range: everything, isBackward: true, linesMax: pageLinesMax }
+  const page = await output.store.page(request).catch(ignoreOperational)
+  for (const { stream, text } of missedLinesOf(kept, page?.lines.toReversed() ?? []))
+    await output.output(instanceId, stream, Buffer.from(`${text}\n`))
+}

@@ -1,0 +1,149 @@
+/**
+ * Decides about the containers that have outlived the previous process of this node. Those of
+ * unchanged services get an instance or a worker that adopts them, and the others are stopped.
+ */
+import { contain, every } from '../base/faults.ts'
+import type { Logger } from '../base/log.ts'
+import { isOperational } from '../exec/docker/container.ts'
+import type { ServiceLabel } from '../exec/docker/survivors/label.ts'
+import type { Survivor } from '../exec/docker/survivors/survivor.ts'
+import type { Balancer } from '../lb/balancer.ts'
+import { runsInstances } from '../lb/keeper.ts'
+import { hasTcpPorts } from '../model/private-ports.ts'
+import { workerNamesOf } from '../model/process-types.ts'
+import { workersRouteOf } from '../model/rollout.ts'
+import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
+import { movesWhenNodeIsAway } from '../model/stateful.ts'
+import { isStopped } from '../model/stopped.ts'
+import type { Processes } from '../processes/open.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import { leaseMs } from '../volumes/decide.ts'
+import type { ClusterNode } from './cluster/cluster.ts'
+import type { ExecNode } from './exec.ts'
+
+export interface SurvivorsDeps {
+  readonly log: Logger
+  readonly cluster: ClusterNode
+  readonly exec: ExecNode
+  readonly balancer: Balancer
+  readonly processes: Processes
+  /** Resolves when the node knows the current routes, and the instances of its peers. */
+  readonly current: Promise<void>
+}
+
+const roundMs = 100
+/** How long a container waits for a majority, its volume, its image and memory. */
+const waitMsMax = 60_000
+
+export class SurvivorAdoption implements Disposable {
+  readonly #deps: SurvivorsDeps
+  /** How many instances have survived, by their version. */
+  #counts = new Map<string | undefined, number>()
+  #rounds: Disposable | undefined
+  #isCurrent = false
+  #isClosed = false
+
+  constructor(deps: SurvivorsDeps) {
+    this.#deps = deps
+  }
+
+  /** Call it after the pool has got the functions. */
+  start(): void {
+    const { cluster, exec, current } = this.#deps
+    const { survivors } = exec.docker.driver
+    contain({ operation: 'adopting containers' }, async () => {
+      await survivors.found
+      if (this.#isClosed || survivors.list().length === 0) return
+      const instances = survivors.list().filter(({ label }) => label?.process === 'web')
+      const groups = Map.groupBy(instances, ({ label }) => label?.version)
+      this.#counts = new Map(Array.from(groups, ([version, { length }]) => [version, length]))
+      const foundMs = cluster.clock.monotonicMs()
+      const round = () => this.#round(cluster.clock.monotonicMs() - foundMs)
+      this.#rounds = every(cluster.clock, 'adopting containers', roundMs, round)
+      // `Lifecycle` reports a failure to catch up.
+      this.#isCurrent = await current.then(
+        () => true,
+        () => false,
+      )
+    })
+  }
+
+  /** For a node that has drained. Only an upgrade leaves containers running. */
+  async end(isUpgrade: boolean): Promise<void> {
+    const { driver } = this.#deps.exec.docker
+    const { survivors } = driver
+    this[Symbol.dispose]()
+    if (isUpgrade) return driver.leaveRunning()
+    await survivors.find().catch(cause => {
+      // Without a daemon, there is nothing to stop.
+      if (!isOperational(cause)) throw cause
+    })
+    await Promise.all(survivors.list().map(one => this.#stop(one, 'fnd is stopping')))
+  }
+
+  [Symbol.dispose](): void {
+    this.#isClosed = true
+    this.#rounds?.[Symbol.dispose]()
+  }
+
+  #round(waitedMs: number): void {
+    const { cluster, exec } = this.#deps
+    const waiting = exec.docker.driver.survivors.list().filter(one => !one.isStopping)
+    if (waiting.length === 0) this.#rounds?.[Symbol.dispose]()
+    for (const survivor of waiting) {
+      const { label } = survivor
+      if (label === undefined) continue
+      const route = cluster.store.versions.byId(label.routeId)
+      const reason =
+        (this.#isCurrent ? this.#whyUnwanted(label, route) : undefined) ??
+        this.#whyOverdue(label, route, waitedMs)
+      if (reason !== undefined) void this.#stop(survivor, reason)
+      else if (route && this.#isCurrent && !cluster.safeMode.isOn) this.#adopt(label, route)
+    }
+  }
+
+  #whyUnwanted(label: ServiceLabel, route: FnRoute | undefined): string | undefined {
+    const { cluster, exec, balancer, processes } = this.#deps
+    if (route === undefined || isStopped(route.fn)) return 'its service was stopped or removed'
+    const isWorker = label.process !== 'web'
+    const spec = isWorker ? exec.specs.of(workersRouteOf(route)) : exec.invocations.specOf(route)
+    if (spec.lastingKey !== label.version) return 'its service has changed'
+    if (isWorker && !workerNamesOf(processes.countsOf(label.fnId)).includes(label.process))
+      return 'its service was scaled down'
+    const home = exec.volumes.homeOf(route)
+    if (home !== undefined)
+      return home === 0 || home === cluster.nodeId ? undefined : 'its volume has moved'
+    const isReplaced =
+      !isWorker &&
+      hasTcpPorts(route.fn) &&
+      balancer.explain(route).seen.some(one => !one.isLocal && runsInstances(one))
+    return isReplaced ? 'another node has taken over its service' : undefined
+  }
+
+  /** A node that is cut off does not learn that another one has taken over. */
+  #whyOverdue(label: ServiceLabel, route: FnRoute | undefined, waitedMs: number) {
+    const mayMove =
+      route !== undefined &&
+      this.#deps.cluster.store.state.nodes().length > 1 &&
+      movesWhenNodeIsAway(route.fn, label.process !== 'web')
+    const limitMs = mayMove ? leaseMs : waitMsMax
+    return waitedMs < limitMs ? undefined : `it was not adopted within ${limitMs / 1000} s`
+  }
+
+  #adopt({ fnId, process, version }: ServiceLabel, route: FnRoute): void {
+    const { exec, processes } = this.#deps
+    const spec = exec.invocations.specOf(route)
+    if (!exec.volumes.admits(spec)) return
+    if (process !== 'web') processes.startHere({ fnId, name: process })
+    else exec.invocations.prewarm(route, (this.#counts.get(version) ?? 1) * spec.concurrency)
+  }
+
+  #stop(survivor: Survivor, reason: string): Promise<void> {
+    const { cluster, log } = this.#deps
+    const route = cluster.store.routes.fnById(survivor.label?.fnId ?? '')
+    const about = { app: route?.app.name, fn: route?.fn.name, process: survivor.label?.process }
+    if (!survivor.isStopping)
+      log.info({ ...about, reason }, 'stopping a container of an earlier run')
+    return survivor.stop(route && stopTimeoutMsOf(fnSettings(route.fn.annotations)))
+  }
+}
