@@ -90,7 +90,7 @@ export interface Limits {
 }
 
 export interface ExecConfig {
-  /** FN_MAX_TOTAL_MEMORY_BYTES; 0 = the host's (or the cgroup's) memory minus some headroom. */
+  /** FN_MAX_TOTAL_MEMORY_BYTES; 0 = whatever the machine or cgroup has available. */
   readonly memoryBytesMax: number
   /** FN_HOT_START_TIMEOUT_MSECS. */
   readonly startTimeoutMs: number

@@ -42,6 +42,8 @@ export interface FnSpec {
   readonly site?: () => Site
   /** Set at a start that is charged by its use. Gets the process as soon as it exists. */
   readonly onSpawn?: (process: MeasuredProcess) => void
+  /** Set with `onSpawn`: the memory that its heap is sized for, which fits the node. */
+  readonly heapMb?: number
   /** Set at the start of a service with private ports. */
   readonly hasTrigger?: boolean
   /** It has a volume or a private port; see `model/stateful.ts`. */

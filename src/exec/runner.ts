@@ -46,6 +46,8 @@ import type { SiteCalls } from './static/calls.ts'
 
 export interface RunnerOptions extends LifecycleOptions {
   readonly pool: PoolLimits
+  /** Absent: only `pool.memoryMbMax` limits memory. */
+  readonly hostMemory?: NodeMemoryDeps['host']
   /** Whether the cores were saturated since the previous check. */
   readonly isSaturated: () => boolean
   readonly sites?: SiteCalls
@@ -91,11 +93,12 @@ export class Runner {
     this.memory = new NodeMemory({
       pool,
       changePool,
-      totalMb: options.pool.memoryMbMax,
+      host: options.hostMemory,
+      totalMbMax: options.pool.memoryMbMax,
       specs: this.#specs,
       instances: () => lifecycle.running.values(),
       interrupt: (id, reason) => this.interrupt(call => call.running?.id === id, reason),
-      hurryStops: () => lifecycle.stops.hurryAll(shortGraceMs, 'memory'),
+      hurryStops: () => lifecycle.stops.hurryForMemory(),
       nowMs: () => this.#now(),
       wake: () => this.sweeper.wake(),
       onEnded: options.onEndedForMemory,

@@ -87,11 +87,6 @@ export function memoryLimits(read: ReadText): MemoryLimit[] {
     .filter(({ bytes }) => bytes > 0)
 }
 
-/** Infinity without a limit. */
-export function memoryLimitBytes(read: ReadText): number {
-  return Math.min(...memoryLimits(read).map(({ bytes }) => bytes), Number.POSITIVE_INFINITY)
-}
-
 /** What is left under a limit. Caches that the kernel can drop count as available. */
 export function availableBytes({ bytes, version, dir }: MemoryLimit, read: ReadText): number {
   const used = Number(read(join(dir, version === 1 ? 'memory.usage_in_bytes' : 'memory.current')))

@@ -12,7 +12,8 @@ import type { Config } from '../config/config.ts'
 import { openDocker } from '../exec/docker/open.ts'
 import type { ResumeLog } from '../exec/docker/survivors/survivor.ts'
 import type { FnSpec } from '../exec/driver.ts'
-import { availableCores, availableMemoryMb, Cores, openFilesHardMax } from '../exec/host/host.ts'
+import { availableCores, Cores, openFilesHardMax } from '../exec/host/host.ts'
+import { openHostMemory } from '../exec/host/host-memory.ts'
 import { extraCallsMaxFor } from '../exec/instances/open-files.ts'
 import { type TryStart, tryStart } from '../exec/instances/trial.ts'
 import { CallCounter, Invocations } from '../exec/invocations.ts'
@@ -79,9 +80,6 @@ export interface ExecNode extends ExecParts, AsyncDisposable {
   /** Registers the functions that exist at the start. Later changes are followed automatically. */
   loadFunctions(): void
 }
-
-/** Memory of a spare runtime, with a margin. It is not available to functions. */
-const spareRuntimeMb = 24
 
 export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   const { config, log, cluster, ids, metrics, volumes, exceptions } = deps
@@ -181,17 +179,17 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   const legacyCounts = makeLegacyCounts(config, counter)
   const instanceWatch = new InstanceWatch(output, syslog, log)
   const cores = new Cores()
+  const hostMemory = openHostMemory()
+  const capMb = Math.floor((config.exec.memoryBytesMax || Number.POSITIVE_INFINITY) / 2 ** 20)
   const runner = new Runner({
+    hostMemory,
     clock: systemClock,
     ids,
     drivers,
     order: () => exec.order,
     staysRunning,
     pool: {
-      memoryMbMax: availableMemoryMb(
-        config.exec.memoryBytesMax,
-        config.exec.spareRuntimes * spareRuntimeMb,
-      ),
+      memoryMbMax: Math.min(hostMemory.usableMb, capMb),
       startsMax: config.exec.startsMax === 0 ? 2 * cpus : config.exec.startsMax,
       cpus,
       waitingPerFnMax: limits.waitingPerFnMax,

@@ -41,8 +41,8 @@ export async function waitToReplace(wait: MemoryWait): Promise<string | undefine
 }
 
 async function waitUntil(wait: MemoryWait, fits: () => boolean): Promise<void> {
-  const { memory, spec, timeoutMs, isCancelled, onWait } = wait
-  if (fits() || memory.isTooLarge(spec)) return
+  const { timeoutMs, isCancelled, onWait } = wait
+  if (fits()) return
   onWait(`fnd: waiting up to ${timeoutMs / 1000} s for memory: ${shortageOf(wait)}\n`)
   await pollUntil(systemClock, () => isCancelled() || fits(), { pollMs, timeoutMs })
 }

@@ -85,10 +85,6 @@ export class LocalServices {
     if (cluster.safeMode.isOn) return 'its node is in safe mode'
     if (!exec.specs.isLocal(route)) return undefined
     if (exec.runner.holdingOf(spec.key).roomMb >= spec.memoryMb) return undefined
-    const { totalMb } = exec.runner.memory
-    if (spec.memoryMb > totalMb) {
-      return `its --memory of ${spec.memoryMb} MiB is above the node's total of ${totalMb} MiB`
-    }
     const quota = Number.isFinite(quotaMbOf(route.app)) ? " within the app's memory quota" : ''
     return `no node has memory for an instance${quota}`
   }

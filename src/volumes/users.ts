@@ -88,7 +88,8 @@ export class FunctionUsers implements VolumeUsers {
     if (route === undefined) return
     const spec = exec.specs.of(route)
     await (exec.driver.takes(spec.image) ? exec.driver : exec.docker.driver).prepare(spec)
-    if (spec.memoryMb > exec.runner.limits.memoryMbMax) throw new FndError('node-too-small')
+    const { runner } = exec
+    if (runner.needMbOf(spec) > runner.limits.memoryMbMax) throw new FndError('node-too-small')
     if ((await this.fittingNodes(name))?.includes(cluster.nodeId) === false) {
       throw new FndError('volume-refused', {
         detail: 'the node has no version of Node or Docker daemon that fits',

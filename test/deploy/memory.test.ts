@@ -133,3 +133,38 @@ test('the service that outgrows the node is ended, named and started again', asy
   expect(await visit(work, 'leak')).not.toBe(leak)
   expect(await visit(work, 'shop')).toBe(shop)
 })
+
+test('a large database outlives a smaller leak, and gets its stop signal for its own', async () => {
+  await using fnd = await Fnd.start(smallNode)
+  const db = sizedApp('db', { web: 280 })
+  const onStop =
+    "process.on('SIGTERM', () => setTimeout(() => process.exit(console.log('saved')), 1500))"
+  using work = new Workspace(fnd, {
+    ...db,
+    'db/hold.js': `${db['db/hold.js']}\n${onStop}`,
+    ...sizedApp('leak', { web: 0 }),
+  })
+  await work.ok('deploy leak --memory 4096')
+  await work.ok('deploy db --memory 4096 --volume data --stop-timeout 60')
+  const id = await visit(work, 'db')
+  expect(await work.get('/t/leak/leak/?grow=260&pause=20&hang')).toBe('502')
+  expect(await visit(work, 'db')).toBe(id)
+  await visit(work, 'leak')
+
+  const savedCount = async () => (await work.ok('logs db/db')).split('saved').length
+  const before = await savedCount()
+  expect(await work.get('/t/db/db/?grow=260&pause=20&hang')).toBe('502')
+  await printed(work, 'status', 'which ended leak/leak, db/db')
+  await until(async () => (await savedCount()) === before + 1, 'it has stopped by itself')
+})
+
+test('a limit above the total keeps no process of a service from starting', async () => {
+  await using fnd = await Fnd.start(smallNode)
+  using work = new Workspace(fnd, sizedApp('shop', { web: 0, worker: 0 }, 'release: true'))
+  const deployed = await work.run('deploy shop --memory 4096 --processes worker=1')
+  expect(deployed).toMatchObject({ code: 0, stderr: expect.not.stringContaining('skipped') })
+  await visit(work, 'shop')
+  await printed(work, 'fns show shop/shop', '1 of 1 running')
+  // Three quarters of the node's total, less 32 MiB.
+  expect(await work.ok('exec shop/shop -- env')).toContain('--max-old-space-size=358')
+})

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'bun:test'
 import { execFileSync } from 'node:child_process'
 import { pageSize } from '../../src/exec/process/proc.ts'
-import { cpuLimit, memoryLimitBytes, ownGroup, type ReadText } from '../../src/linux/own-cgroups.ts'
+import { cpuLimit, memoryLimits, ownGroup, type ReadText } from '../../src/linux/own-cgroups.ts'
 
 const gib = 2 ** 30
 const mountOf = (root: string, point: string, type: string, options: string) =>
@@ -10,6 +10,10 @@ const mountOf = (root: string, point: string, type: string, options: string) =>
 
 function files(contents: Record<string, string>): ReadText {
   return path => contents[path] ?? ''
+}
+
+function memoryLimitBytes(read: ReadText): number {
+  return Math.min(...memoryLimits(read).map(({ bytes }) => bytes))
 }
 
 const fs = '/sys/fs/cgroup'

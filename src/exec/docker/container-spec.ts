@@ -10,6 +10,7 @@ import { hostNameOf } from '../../model/stateful.ts'
 import type { FnSpec } from '../driver.ts'
 import { cpuPeriodUs, cpuQuotaUs } from '../host/cpu-quota.ts'
 import { openFilesMaxFor } from '../instances/open-files.ts'
+import { oomScoreOf } from '../memory/oom-scores.ts'
 import { servicePidsFactor } from '../service/running.ts'
 import type { EngineFacts } from './engine.ts'
 
@@ -211,6 +212,7 @@ function hostConfig(plan: ContainerPlan): HostConfig {
     ...(isConfined(spec, config) ? { CapDrop: ['ALL'], SecurityOpt: ['no-new-privileges'] } : {}),
     Memory: spec.memoryMb * mib,
     MemorySwap: spec.memoryMb * mib,
+    OomScoreAdj: oomScoreOf(spec),
     ...(milliCpus && { CpuPeriod: cpuPeriodUs, CpuQuota: cpuQuotaUs(milliCpus) }),
     ...(plan.cpuShares && { CpuShares: plan.cpuShares }),
     PidsLimit: limits.pidsMax,

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import { isSystemError } from '../../linux/errors.ts'
 
 const root = '/sys/fs/cgroup'
+const anyContainerId = /[0-9a-f]{64}/
 
 /** Whether the local process with this pid is in the container; the daemon may be remote. */
 export function isInContainer(pid: number, containerId: string): boolean {
@@ -69,7 +70,8 @@ function readText(pid: number | undefined, controller: string, file: string): st
       .map(line => /^\d+:([^:]*):(.*)$/.exec(line))
       .find(match => match?.[1]?.split(',').includes(controller))
     const path = own?.[2]
-    if (path === undefined) return undefined
+    // Version 1 shows an exiting process in the root group, which has the figures of the machine.
+    if (path === undefined || !anyContainerId.test(path)) return undefined
     return readFileSync(`${root}/${controller}${path}/${file}`, 'utf8')
   } catch (cause) {
     if (!isSystemError(cause)) throw cause

@@ -1,23 +1,7 @@
-/** Measures the memory, cores and limits that the host offers to functions. */
-import { availableParallelism, totalmem } from 'node:os'
+/** Measures the cores and limits that the host offers to functions. */
+import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
-import { type CpuLimit, cpuLimit, memoryLimitBytes, readOrEmpty } from '../../linux/own-cgroups.ts'
-
-const mib = 1024 * 1024
-/** Fn's headroom for everything that is not a function: a tenth, within these bounds. */
-const headroomMbMin = 256
-const headroomMbMax = 5 * 1024
-
-/**
- * Memory that instances may take together, in MB: `bytesMax` if set, and never more than the host's
- * memory, or that of the cgroup fnd runs in, less the headroom and what is held in reserve.
- */
-export function availableMemoryMb(bytesMax: number, reserveMb: number): number {
-  const hostMb = Math.floor(Math.min(totalmem(), memoryLimitBytes(readOrEmpty)) / mib)
-  const headroomMb = Math.min(headroomMbMax, Math.max(headroomMbMin, Math.floor(hostMb / 10)))
-  const availableMb = Math.max(0, hostMb - headroomMb - reserveMb)
-  return bytesMax === 0 ? availableMb : Math.min(availableMb, Math.floor(bytesMax / mib))
-}
+import { type CpuLimit, cpuLimit, readOrEmpty } from '../../linux/own-cgroups.ts'
 
 /** fnd's own hard limit of open files, which is also the most that its children can get. */
 export function openFilesHardMax(): number {

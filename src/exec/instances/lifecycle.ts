@@ -34,7 +34,7 @@ export interface LifecycleOptions extends ExchangeLimits {
 }
 
 export interface LifecycleOwner {
-  readonly memory: Pick<NodeMemory, 'follow'>
+  readonly memory: Pick<NodeMemory, 'follow' | 'roomForStopsMb'>
   /** Runs an operation of the pool, and then its effects. Does not throw. */
   changePool(change: () => void, spec?: FnSpec): void
   /** Reports a bug, and has the pool rebuilt. */
@@ -169,7 +169,7 @@ export class Lifecycle {
           detail: `'${spec.image}': no driver on this node runs such images`,
         })
       }
-      await this.stops.makeWayFor(spec, this.#pool.memoryMbFree)
+      await this.stops.makeWayFor(spec, this.#owner.memory.roomForStopsMb)
       await this.#prepare(running, driver)
       instance = await driver.start(memory?.measure(spec) ?? spec, name, starting.signal)
       memory?.markReady()

@@ -1,6 +1,7 @@
 /**
  * Stops instances in three steps: wait for `waitUntil` work, send SIGTERM, send SIGKILL. The pool
  * has already freed their memory, so a start cuts these steps short if the node would overflow.
+ * For a service that holds state, the start waits instead.
  */
 
 import { systemClock } from '../../base/clock.ts'
@@ -20,8 +21,6 @@ const backgroundMsMin = 30_000
 const backgroundPollMs = 20
 /** The longest that a start waits for memory: stops never finish while a Docker daemon hangs. */
 const memoryWaitMs = 2000
-/** What stopping instances may use beyond the pool's memory: half of the host's least headroom. */
-const overdraftMb = 128
 
 type Cause = CutOff['cause'] | 'failure'
 
@@ -68,18 +67,24 @@ export class Stops {
     for (const stop of this.#all.values()) stop.hurry(graceMs, cause)
   }
 
-  /** Waits for the stops that a start depends on. `freeMb` is what the pool has left after it. */
-  async makeWayFor({ fnId, volume }: FnSpec, freeMb: number): Promise<void> {
+  /** Spares those that hold state. `memory/relief.ts` ends these when there is no time left. */
+  hurryForMemory(stops: Iterable<Stop> = this.#all.values()): void {
+    for (const stop of stops) if (!stop.holdsState) stop.hurry(shortGraceMs, 'memory')
+  }
+
+  /** Waits for the stops that a start depends on. `roomMb` is what these may use beside it. */
+  async makeWayFor({ fnId, volume }: FnSpec, roomMb: number): Promise<void> {
     if (this.#all.size === 0) return
     const all = [...this.#all.values()]
-    const mayOverflow = all.reduce((sum, { spec }) => sum + spec.memoryMb, 0) > freeMb
-    const hurried = mayOverflow ? chooseToHurry(all, freeMb + overdraftMb) : []
-    for (const stop of hurried) stop.hurry(shortGraceMs, 'memory')
+    const mayOverflow = all.reduce((sum, { spec }) => sum + spec.memoryMb, 0) > roomMb
+    const inTheWay = mayOverflow ? chooseToHurry(all, roomMb) : []
+    this.hurryForMemory(inTheWay)
+    const stopsMs = inTheWay.map(stop => (stop.holdsState ? stopTimeoutMsOf(stop.spec) : 0))
     // A predecessor may be saving what the new instance will load.
     const own = all.filter(stop => stop.spec.fnId === fnId && !stop.hasBackgroundWork)
     const allDone = (stops: Stop[]) => Promise.all(stops.map(({ done }) => done))
     await Promise.all([
-      withTimeout(systemClock, allDone(hurried), memoryWaitMs),
+      withTimeout(systemClock, allDone(inTheWay), Math.max(0, ...stopsMs) + memoryWaitMs),
       withTimeout(systemClock, allDone(own), shortGraceMs),
       // On a volume, both would write to the same files.
       volume && allDone(all.filter(stop => stop.spec.fnId === fnId)),
@@ -106,6 +111,10 @@ class Stop {
       this.#hasExited = true
     })
     this.done = this.#run()
+  }
+
+  get holdsState(): boolean {
+    return this.spec.holdsState === true
   }
 
   get isHurried(): boolean {

@@ -1,8 +1,11 @@
 /** Follows the memory of one service instance, worker, command or trial start. */
-import type { FnSpec, MeasuredProcess } from '../driver.ts'
+import { type FnSpec, type MeasuredProcess, nodeMemoryText } from '../driver.ts'
 import { chargeOf } from '../pool/estimates.ts'
 
 export type MeterKind = 'instance' | 'trial' | 'worker' | 'command'
+
+/** An instance that overflows the node this soon after its start never had room. */
+const newcomerMs = 10_000
 
 export class Meter {
   readonly kind: MeterKind
@@ -22,6 +25,8 @@ export class Meter {
   hasFitted = false
   /** It was ended for the node's memory. */
   isEnded = false
+  /** The reason for its end, while it has time to stop by itself. */
+  #graceReason: string | undefined
 
   constructor(kind: MeterKind, spec: FnSpec, type: string, expectedMb: number) {
     this.kind = kind
@@ -35,11 +40,29 @@ export class Meter {
     return this.process !== undefined && !this.isEnded
   }
 
+  isNewcomer(nowMs: number): boolean {
+    return !this.hasFitted || nowMs - this.spawnedMs < newcomerMs
+  }
+
+  end(detail: string, graceMs: number): void {
+    const reason = nodeMemoryText(detail)
+    this.isEnded = true
+    this.#graceReason = graceMs > 0 ? reason : undefined
+    this.process?.endForNode(reason, graceMs)
+  }
+
+  /** Kills it if `end` has left it time. */
+  endGrace(): void {
+    if (this.#graceReason !== undefined) this.process?.endForNode(this.#graceReason, 0)
+    this.#graceReason = undefined
+  }
+
   /** Keeps the last figures if the process cannot be read. */
   read(): void {
-    const bytes = this.isEnded ? undefined : this.process?.heldBytes()
+    const bytes = this.process?.heldBytes()
     if (bytes === undefined) return
-    this.usedMb = bytes / 2 ** 20
+    // The host may not have the memory back yet, which must not count against other processes.
+    this.usedMb = Math.max(bytes / 2 ** 20, this.isEnded ? this.usedMb : 0)
     const chargeMb = chargeOf(this.usedMb, this.spec.memoryMb)
     this.chargeMb = this.startedMb === undefined ? Math.max(chargeMb, this.chargeMb) : chargeMb
     this.admittedMb = Math.min(this.admittedMb, this.chargeMb)
@@ -50,6 +73,11 @@ export class Meter {
     if (this.hasFitted || this.startedMb === undefined) return
     this.hasFitted = true
     this.admittedMb = this.startedMb
+  }
+
+  admitAsItIs(): void {
+    this.read()
+    this.admittedMb = this.chargeMb
   }
 
   markStarted(): void {

@@ -4,26 +4,23 @@
  */
 
 import type { Warning } from '../../model/health.ts'
-import type { ActiveCall, RunningInstance } from '../calls/active-call.ts'
-import { nodeMemoryReason } from '../calls/interruption.ts'
-import { type Exit, type FnSpec, type MeasuredProcess, nodeMemoryText } from '../driver.ts'
+import type { Exit, FnSpec, MeasuredProcess } from '../driver.ts'
+import type { HostMemory } from '../host/host-memory.ts'
 import { Estimates, guessOf } from '../pool/estimates.ts'
-import type { InstanceId, Pool } from '../pool/pool.ts'
+import type { InstanceId } from '../pool/pool.ts'
 import type { ProcessRoom, Reserved } from '../pool/room.ts'
+import { Budget } from './budget.ts'
+import { FunctionUse } from './function-use.ts'
 import { MemoryGauge } from './gauge.ts'
 import { Meter, type MeterKind } from './meter.ts'
-import { type Consumer, chooseToEnd, type Role } from './overflow.ts'
+import { Relief, type ReliefDeps } from './relief.ts'
 import { Shortages } from './shortages.ts'
 
-export interface NodeMemoryDeps {
-  readonly pool: Pool<ActiveCall>
-  readonly totalMb: number
+export interface NodeMemoryDeps extends ReliefDeps {
+  readonly host?: HostMemory | undefined
+  /** The node's total if the host has that much available. */
+  readonly totalMbMax: number
   readonly specs: ReadonlyMap<string, FnSpec>
-  readonly instances: () => Iterable<RunningInstance>
-  /** Shortens the time of the instances that are stopping. */
-  readonly hurryStops: () => void
-  /** Tells the calls of an instance why it is about to be killed. */
-  readonly interrupt: (id: InstanceId, reason: string) => void
   readonly changePool: <T>(change: (nowMs: number) => T) => T | undefined
   readonly nowMs: () => number
   /** Asks for a `sweep` soon. */
@@ -41,10 +38,6 @@ export interface Reservation extends Disposable {
   markReady(): void
 }
 
-interface Candidate extends Consumer {
-  end(): void
-}
-
 /** Between readings, while all limits together fit the node, and while they do not. */
 const relaxedMs = 1000
 export const watchfulMs = 200
@@ -52,10 +45,9 @@ export const watchfulMs = 200
 const dueShare = 0.85
 /** Workers and commands give no sign when they have loaded their code. */
 const startMs = 5000
-/** An instance that overflows the node this soon after its start never had room. */
-const newcomerMs = 10_000
-/** For a worker that makes way for a service, whose visitors wait meanwhile. */
-const yieldGraceMs = 2000
+/** Between readings of the host while the node runs nothing. */
+const emptyMs = 10_000
+const noHost: HostMemory = { reserveMb: 512, usableMb: Infinity, availableMb: () => undefined }
 
 export class NodeMemory {
   readonly #deps: NodeMemoryDeps
@@ -65,7 +57,14 @@ export class NodeMemory {
   readonly #processes = new Map<Meter, Reserved>()
   /** All meters, by the id of their function. */
   readonly #byFn = new Map<string, Set<Meter>>()
+  readonly #functions = new FunctionUse()
+  readonly #budget: Budget
+  readonly #relief: Relief
+  /** By function: the containers that have outlived the previous fnd, and are not measured yet. */
+  readonly #survivors = new Map<string, number>()
   #gauge: MemoryGauge | undefined
+  readonly #hostGauge = new MemoryGauge(() => this.#budget.availableMb * 2 ** 20)
+  #measuredMs = 0
   readonly #outsideGauge = new Set<MeasuredProcess>()
   #dueMs = 0
   /** A process has started or exited, or is still loading its code. */
@@ -76,15 +75,21 @@ export class NodeMemory {
 
   constructor(deps: NodeMemoryDeps) {
     this.#deps = deps
+    const budget = new Budget(deps.host ?? noHost, deps.totalMbMax)
+    this.#budget = budget
+    const meters = { instances: this.#instances, processes: this.#processes }
+    this.#relief = new Relief(deps, { budget, functions: this.#functions, ...meters })
+    this.#measure(deps.nowMs())
+    this.report()
   }
 
-  get totalMb(): number {
-    return this.#deps.totalMb
+  /** What the instances that are stopping may use, beside all that the pool has admitted. */
+  get roomForStopsMb(): number {
+    return this.#deps.pool.memoryMbFree + this.#budget.overdraftMb
   }
 
   /** What another process of this type would be charged at its start. */
   needMbOf(spec: FnSpec, type: string): number {
-    if (this.isTooLarge(spec)) return spec.memoryMb
     // One-off commands have nothing in common.
     if (type === 'exec') return guessOf(spec.memoryMb)
     let needMb = this.#estimates.of(keyOf({ spec, type }), this.#deps.nowMs()) ?? 0
@@ -95,11 +100,6 @@ export class NodeMemory {
       else otherVersionMb = Math.min(one.startedMb, one.chargeMb)
     }
     return Math.min(spec.memoryMb, needMb || otherVersionMb || guessOf(spec.memoryMb))
-  }
-
-  /** A node does not run what has a limit that it could never grant. */
-  isTooLarge({ memoryMb }: FnSpec): boolean {
-    return memoryMb > this.#deps.totalMb
   }
 
   /** What all processes of a service count against the node. */
@@ -146,8 +146,19 @@ export class NodeMemory {
     })
   }
 
+  /**
+   * Admits `count` instances of a service whatever is free, until the result is disposed of. It is
+   * for containers that are running already, so that the host counts their memory as used.
+   */
+  admitSurvivors(fnId: string, count: number): Disposable {
+    this.#survivors.set(fnId, count)
+    this.#deps.wake()
+    return { [Symbol.dispose]: () => void this.#survivors.delete(fnId) }
+  }
+
   warnings(): Warning[] {
-    return this.#shortages.warnings(this.#deps.nowMs())
+    const { missingMb, availableMb } = this.#budget
+    return this.#shortages.warnings(this.#deps.nowMs(), missingMb > 0 ? availableMb : undefined)
   }
 
   /** Runs as an operation of the pool. `isResting`: nothing has changed the pool meanwhile. */
@@ -155,10 +166,25 @@ export class NodeMemory {
     this.#hasPoolChanged ||= !isResting
     if (nowMs < this.#dueMs) return
     const mustRead =
-      this.#gauge?.mayHaveChanged(nowMs) || this.#mustRead || this.#outsideGauge.size > 0
+      this.#gauge?.mayHaveChanged(nowMs) ||
+      this.#mustRead ||
+      this.#outsideGauge.size > 0 ||
+      this.#budget.roomMb < 0
+    const isEmpty = this.#byFn.size === 0 && this.#functions.isEmpty && !this.#hasPoolChanged
+    const isHostDue = nowMs - this.#measuredMs >= (isEmpty ? emptyMs : relaxedMs) * dueShare
+    const { totalMb } = this.#budget
     if (mustRead) this.#read(nowMs)
-    if (mustRead || this.#hasPoolChanged) this.#enforce(nowMs)
+    if (mustRead || isHostDue) this.#measure(nowMs)
+    if (mustRead || this.#hasPoolChanged || this.#budget.totalMb !== totalMb) this.#enforce(nowMs)
     this.#dueMs = nowMs + (this.isOvercommitted ? watchfulMs : relaxedMs) * dueShare
+  }
+
+  /** Reads the host, and sets it against the last readings of the processes. */
+  #measure(nowMs: number): void {
+    this.#measuredMs = nowMs
+    this.#budget.readHost()
+    this.#functions.update(this.#deps.instances(), this.#hostGauge.mayHaveChanged(nowMs))
+    this.#budget.update(this.#meters(), this.#functions.sumMb, nowMs)
   }
 
   #meters(): Meter[] {
@@ -185,10 +211,12 @@ export class NodeMemory {
     const { pool } = this.#deps
     this.#hasPoolChanged = false
     this.report()
-    pool.evictExcess()
-    if (pool.memoryMbFree < 0) this.#endOverflow(nowMs)
+    // The instances of other apps do not make way for a leak.
+    if (this.#budget.suspectedMb === 0) pool.evictExcess()
+    if (pool.memoryMbFree < 0 || this.#budget.roomMb < 0) this.#relief.endOverflow(nowMs)
+    this.#reportSupply()
     for (const meter of this.#instances.values()) if (meter.isRunning) meter.confirm()
-    this.#endWorkers(pool.wantedFromWorkersMb())
+    this.#relief.endWorkers(pool.wantedFromWorkersMb())
     const growthMb = this.#meters().reduce((sum, one) => sum + one.spec.memoryMb - one.chargeMb, 0)
     this.isOvercommitted = growthMb > pool.memoryMbFree
   }
@@ -196,11 +224,21 @@ export class NodeMemory {
   /** Gives the pool the last readings. */
   report(): void {
     const { pool, specs } = this.#deps
+    this.#reportSupply()
     for (const [id, { chargeMb }] of this.#instances) pool.charge(id, chargeMb)
     for (const [{ chargeMb }, reserved] of this.#processes) pool.chargeReserved(reserved, chargeMb)
     for (const key of pool.serviceKeys()) {
       const spec = specs.get(key)
       if (spec !== undefined) pool.expect(key, this.needMbOf(spec, 'web'))
+    }
+  }
+
+  #reportSupply(): void {
+    this.#deps.pool.supply = {
+      totalMb: this.#budget.totalMb,
+      suspectedMb: this.#budget.suspectedMb,
+      isEnding: this.#instances.values().some(({ isEnded }) => isEnded),
+      survivors: this.#survivors,
     }
   }
 
@@ -212,11 +250,20 @@ export class NodeMemory {
       get isRevoked() {
         return meter.isEnded
       },
-      measure: spec => ({ ...spec, onSpawn: process => this.#attach(meter, spec, process) }),
+      measure: spec => ({
+        ...spec,
+        heapMb: Math.min(spec.memoryMb, this.#deps.totalMbMax),
+        onSpawn: process => this.#attach(meter, spec, process),
+      }),
       markReady: () => {
         this.#markStarted(meter)
         // Until the next sweep, an instance that does not fit would count as up.
-        if (meter.kind === 'instance') this.#deps.changePool(nowMs => this.#enforce(nowMs))
+        if (meter.kind !== 'instance') return
+        this.#deps.changePool(nowMs => {
+          this.#read(nowMs)
+          this.#measure(nowMs)
+          this.#enforce(nowMs)
+        })
       },
       [Symbol.dispose]: () => {
         if (!siblings.delete(meter)) return
@@ -231,6 +278,8 @@ export class NodeMemory {
     meter.process = process
     meter.spawnedMs = this.#deps.nowMs()
     meter.startedMb = undefined
+    // What a survivor holds is not growth.
+    if (meter.kind === 'instance' && this.#survivors.has(spec.fnId)) meter.admitAsItIs()
     if (process.totalBytes === undefined) this.#outsideGauge.add(process)
     else this.#gauge = new MemoryGauge(process.totalBytes.bind(process))
     this.#readSoon()
@@ -247,87 +296,27 @@ export class NodeMemory {
   }
 
   /** The kernel may have been quicker than the readings, so ends are recorded only here. */
-  #onExit(meter: Meter, { nodeMemory }: Exit): void {
+  #onExit(meter: Meter, { nodeMemory, outOfMemory }: Exit): void {
     meter.process = undefined
-    if (nodeMemory === undefined) return
+    meter.usedMb = 0
+    this.#readSoon()
     const { spec, type, kind, hasFitted, chargeMb } = meter
     const nowMs = this.#deps.nowMs()
+    const name = `${type === 'web' ? '' : `${type} of `}${spec.appName}/${spec.fnName}`
+    // The caller of a trial or a command sees its end.
+    const isUnattended = kind === 'instance' || kind === 'worker'
+    if (outOfMemory && isUnattended) this.#shortages.atOwnLimit.add(name, nowMs)
+    if (nodeMemory === undefined) return
     // Only an instance is ever confirmed. One that grew while it served starts small again.
-    if (isNewcomer(meter, nowMs)) {
+    if (meter.isNewcomer(nowMs)) {
       this.#estimates.recordMisfit(keyOf(meter), chargeMb, hasFitted ? 1 : 0, nowMs)
     }
     meter.isEnded = true
     meter.chargeMb = 0
-    this.#readSoon()
     if (kind === 'trial') return
-    const path = `${spec.appName}/${spec.fnName}`
-    this.#shortages.add(type === 'web' ? path : `${type} of ${path}`, nowMs)
+    this.#shortages.forNode.add(name, nowMs)
     this.#deps.onEnded?.(spec, type, nodeMemory)
   }
-
-  #endOverflow(nowMs: number): void {
-    this.#deps.hurryStops()
-    const processes = [...this.#processes.keys()].flatMap(meter =>
-      this.#candidateOf(meter, meter.kind === 'trial' ? 'extra' : 'process'),
-    )
-    const all = [...this.#instanceCandidates(nowMs), ...processes]
-    for (const one of chooseToEnd(all, this.#deps.totalMb)) one.end()
-  }
-
-  #instanceCandidates(nowMs: number): Candidate[] {
-    const { pool, instances } = this.#deps
-    const standings = pool.standings()
-    return [...instances()].flatMap(({ id, spec, instance }): Candidate[] => {
-      const standing = standings.get(id)
-      if (standing === undefined) return []
-      const role = standing === 'last' ? 'last' : 'extra'
-      const meter = this.#instances.get(id)
-      if (meter !== undefined) {
-        const isNew = role === 'last' && isNewcomer(meter, nowMs)
-        return this.#candidateOf(meter, isNew ? 'newcomer' : role, id)
-      }
-      // A function stays within what it has reserved, so its running calls may finish.
-      if (standing === 'doomed' || instance === null) return []
-      const bytes = instance.memoryBytes()
-      const usedMb = bytes === undefined ? spec.memoryMb : bytes / 2 ** 20
-      return [{ role, usedMb, admittedMb: spec.memoryMb, end: () => pool.replace(id, true, nowMs) }]
-    })
-  }
-
-  #candidateOf(meter: Meter, role: Role, id?: InstanceId): Candidate[] {
-    if (!meter.isRunning) return []
-    const { usedMb, admittedMb } = meter
-    const detail = `it used ${Math.round(usedMb)} of the node's ${this.#deps.totalMb} MiB`
-    const kill = (): void => {
-      if (id !== undefined) this.#deps.interrupt(id, nodeMemoryReason)
-      end(meter, detail, 0)
-    }
-    return [{ role, usedMb, admittedMb, end: kill }]
-  }
-
-  /** Ends the largest workers, after counting those that are ending already. */
-  #endWorkers(wantedMb: number): void {
-    if (wantedMb <= 0) return
-    const workers = [...this.#processes.keys()]
-      .filter(({ kind }) => kind === 'worker')
-      .sort((a, b) => Number(b.isEnded) - Number(a.isEnded) || b.chargeMb - a.chargeMb)
-    let leftMb = wantedMb
-    for (const worker of workers) {
-      if (leftMb <= 0) return
-      leftMb -= worker.chargeMb
-      if (worker.isRunning) end(worker, 'a web service needed the room', yieldGraceMs)
-      else if (worker.process === undefined) worker.chargeMb = 0
-    }
-  }
-}
-
-function end(meter: Meter, detail: string, graceMs: number): void {
-  meter.isEnded = true
-  meter.process?.endForNode(nodeMemoryText(detail), graceMs)
-}
-
-function isNewcomer({ hasFitted, spawnedMs }: Meter, nowMs: number): boolean {
-  return !hasFitted || nowMs - spawnedMs < newcomerMs
 }
 
 function kindOf(type: string): MeterKind {

@@ -1,45 +1,84 @@
 /** Chooses what to end when the processes of a node really use more than its total. Pure. */
 
 /**
- * `extra`: its function serves without it. `process`: a worker or a command. `newcomer`: the only
- * instance of a service, which has just started. `last`: any other only instance.
+ * In the order in which they go if they have grown alike. `extra`: its function serves without it.
+ * `process`: a worker or a command. `newcomer`: the only instance of a service, which has just
+ * started. `last`: any other only instance. `stateful`: that of a service that holds state.
  */
-export type Role = 'extra' | 'process' | 'newcomer' | 'last'
+const roles = ['trial', 'extra', 'process', 'newcomer', 'last', 'stateful'] as const
+export type Role = (typeof roles)[number]
 
 export interface Consumer {
   readonly role: Role
   readonly usedMb: number
-  /** The least that it has been charged. Others may have been admitted on that assumption. */
-  readonly admittedMb: number
+  /** How far it is above the least that it has been charged. */
+  readonly grownMb: number
+  /** The part of that which is recent; see `growth.ts`. */
+  readonly recentMb: number
+  /** The part of that which came with the last `patienceMb` that the node has lost. */
+  readonly latestMb: number
 }
 
-export function chooseToEnd<T extends Consumer>(all: readonly T[], totalMb: number): T[] {
-  // With equal shares of the node, the largest is the one that is furthest over its share.
-  let left = all.toSorted((a, b) => b.usedMb - a.usedMb)
-  let excessMb = left.reduce((sum, { usedMb }) => sum + usedMb, 0) - totalMb
+export interface Overflow {
+  /** How far the use is above the total. */
+  readonly excessMb: number
+  /** The part of it that must be freed even if other programs have caused it. */
+  readonly urgentMb: number
+  /** The part of that for which steady processes may be ended. */
+  readonly forcedMb: number
+  /** The recent growth of all else on the host, fnd and Docker included. */
+  readonly outsideMb: number
+  /** The excess that is accepted to see whether a service with state is still growing. */
+  readonly patienceMb: number
+}
+
+/** Less than this is not growth. */
+const noiseMb = 8
+
+export function chooseToEnd<T extends Consumer>(all: readonly T[], overflow: Overflow): T[] {
   const chosen: T[] = []
-  while (excessMb > 0) {
-    const next =
-      left.find(({ role }) => role === 'extra') ??
-      mostOutgrown(left, 'process', excessMb) ??
-      mostOutgrown(left, 'newcomer', excessMb) ??
-      left[0]
+  for (let freedMb = 0; freedMb < overflow.excessMb; ) {
+    const left = all.filter(one => !chosen.includes(one))
+    const next = left.find(({ role }) => role === 'trial') ?? nextToEnd(left, overflow, freedMb)
     if (next === undefined) break
     chosen.push(next)
-    excessMb -= next.usedMb
-    left = left.filter(one => one !== next)
+    freedMb += next.usedMb
   }
   return chosen
 }
 
-/** Undefined unless the node would fit if those of this role had kept to their admission. */
-function mostOutgrown<T extends Consumer>(
+/**
+ * By this mean, a long leak outweighs a neighbour's one large request, and a new leak outweighs a
+ * large heap that has moved a little.
+ */
+function growthOf({ recentMb, grownMb }: Consumer): number {
+  const meanMb = Math.sqrt(recentMb * grownMb)
+  return meanMb < noiseMb ? 0 : meanMb
+}
+
+function nextToEnd<T extends Consumer>(
   all: readonly T[],
-  role: Role,
-  excessMb: number,
+  { excessMb, urgentMb, forcedMb, outsideMb, patienceMb }: Overflow,
+  freedMb: number,
 ): T | undefined {
-  const growthOf = ({ usedMb, admittedMb }: T) => Math.max(0, usedMb - admittedMb)
-  const ofRole = all.filter(one => one.role === role).sort((a, b) => growthOf(b) - growthOf(a))
-  const growthMb = ofRole.reduce((sum, one) => sum + growthOf(one), 0)
-  return growthMb >= excessMb ? ofRole[0] : undefined
+  const isPatient = excessMb - freedMb < patienceMb
+  const blameOf = (one: T): number => {
+    const growthMb = growthOf(one)
+    // A database that has warmed its cache has grown much, but has stopped.
+    const mayBeExcused = (one.role === 'stateful' && !isPatient) || growthMb <= outsideMb
+    const hasStopped = one.latestMb < patienceMb / 3
+    return mayBeExcused && hasStopped ? 0 : growthMb
+  }
+  const mostMb = Math.max(0, ...all.map(blameOf))
+  if (mostMb <= outsideMb && freedMb >= urgentMb) return undefined
+  if (mostMb === 0 && freedMb >= forcedMb) return undefined
+  const [first] = all
+    .filter(one => blameOf(one) >= mostMb / 2)
+    .sort(
+      (a, b) =>
+        roles.indexOf(a.role) - roles.indexOf(b.role) ||
+        growthOf(b) - growthOf(a) ||
+        b.usedMb - a.usedMb,
+    )
+  return first?.role === 'stateful' && isPatient ? undefined : first
 }

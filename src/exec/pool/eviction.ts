@@ -33,15 +33,20 @@ export function chooseVictims<V extends Candidate>(candidates: V[], needMb: numb
 export interface Stopping {
   readonly isHurried: boolean
   readonly hasBackgroundWork: boolean
+  readonly holdsState?: boolean
   usedMb(): number
 }
 
 /**
  * The stopping instances that must exit soon, so that the others fit into `roomMb`. Those that are
- * hurried already go first, then the oldest, and those with background work last.
+ * hurried already go first, then the oldest, then those with background work, and those that hold
+ * state last.
  */
 export function chooseToHurry<S extends Stopping>(oldestFirst: readonly S[], roomMb: number): S[] {
-  const rank = (one: S) => (one.isHurried ? 0 : one.hasBackgroundWork ? 2 : 1)
+  const rank = (one: S) => {
+    if (one.isHurried) return 0
+    return one.holdsState ? 3 : one.hasBackgroundWork ? 2 : 1
+  }
   const sized = oldestFirst.map(one => ({ one, mb: one.usedMb(), rank: rank(one) }))
   let excessMb = sized.reduce((sum, { mb }) => sum + mb, 0) - roomMb
   const chosen: S[] = []

@@ -75,7 +75,7 @@ export class Fairness<C extends object> {
   /** `donor` keeps instances for an app with over half the node, and `claimant` needs less. */
   #locksOut(donor: Fleet<C>, claimant: Fleet<C>): boolean {
     if (donor.demand.instancesMin === 0 || donor.floor > 0 || !hasNoInstance(claimant)) return false
-    const halfMb = this.#inventory.memoryMbMax / 2
+    const halfMb = this.#inventory.supply.totalMb / 2
     const askedMb = this.#heldMb(claimant) + claimant.needMb
     return this.#heldMb(donor) > halfMb && askedMb <= halfMb
   }

@@ -24,6 +24,8 @@ export interface Demand {
   readonly memoryMb: number
   /** Its instances are charged by their use, and the last one is protected; see `room.ts`. */
   readonly isService?: boolean
+  /** The last instance of such a service gives way to nothing. */
+  readonly holdsState?: boolean
   readonly isIsolated?: boolean
   /** `fnd stop` has turned it off. */
   readonly isStopped?: boolean
@@ -155,6 +157,11 @@ export class Fleet<C extends object> {
   /** Whether its last instance is protected from eviction. */
   get keepsLast(): boolean {
     return this.demand.isService === true && this.demand.isIsolated !== true && !this.isRetired
+  }
+
+  /** The idle instances that give way to the first instance of another function. */
+  get yielding(): number {
+    return this.demand.holdsState ? this.evictable : this.surplus
   }
 
   /** The charges of the first `count` of `unused`. Allocates nothing. */

@@ -11,7 +11,7 @@ import type { Demand, Fleet, FnLoad, FnStats, PoolInstance } from './fleet.ts'
 import { type InstanceId, InstanceState } from './instance.ts'
 import { Overbooking } from './overbooking.ts'
 import { type QuotaOf, Quotas } from './quotas.ts'
-import { type Reserved, Room } from './room.ts'
+import { fixedSupply, type Reserved, Room, type Supply } from './room.ts'
 import { shareBetween } from './spread.ts'
 
 export type StopReason = 'idle' | 'evicted' | 'retired' | 'unfit' | 'draining'
@@ -38,6 +38,7 @@ export type Effect<C> =
     }
 
 export interface InventoryLimits {
+  /** The most that the node's total can be. */
   readonly memoryMbMax: number
   /** A change takes effect by the next tick. Absent: no app has a quota. */
   readonly quotaMbOf?: QuotaOf
@@ -115,8 +116,9 @@ export class Inventory<C extends object> {
   readonly quotas: Quotas<C>
   readonly overbooking: Overbooking<C>
   readonly room: Room<C> = new Room(this)
+  supply: Supply
   effects: Effect<C>[] = []
-  /** The charges of all instances and processes. Their growth can take it past the maximum. */
+  /** The charges of all instances and processes. Their growth can take it past the total. */
   memoryMb = 0
   /** The part of it that eviction could free. */
   evictableMb = 0
@@ -135,6 +137,7 @@ export class Inventory<C extends object> {
 
   constructor(limits: InventoryLimits) {
     this.memoryMbMax = limits.memoryMbMax
+    this.supply = fixedSupply(limits.memoryMbMax)
     this.quotas = new Quotas(limits.quotaMbOf)
     this.overbooking = new Overbooking(limits.extraCallsMax)
   }
@@ -253,11 +256,12 @@ export class Inventory<C extends object> {
   }
 
   start(fleet: Fleet<C>, nowMs: number): void {
+    const isRunning = this.room.hasSurvivor(fleet)
     this.#lastId += 1
     const instance = this.#add(this.#lastId, fleet, nowMs)
     this.room.vacancies.take(fleet)
-    const allowedMb = this.memoryMbMax + this.room.creditMbOf(fleet)
-    assert(this.memoryMb <= allowedMb, 'the memory of all instances fits the node')
+    const allowedMb = this.supply.totalMb + this.room.creditMbOf(fleet)
+    assert(isRunning || this.memoryMb <= allowedMb, 'the memory of all instances fits the node')
     assert(this.quotas.freeMb(fleet.demand.appId) >= 0, 'an instance starts within its quota')
     this.effects.push({ do: 'start', instance: instance.id, key: fleet.demand.key })
   }
@@ -275,6 +279,7 @@ export class Inventory<C extends object> {
 
   emptied(limits: InventoryLimits): Inventory<C> {
     const empty = new Inventory<C>(limits)
+    empty.supply = this.supply
     empty.isDraining = this.isDraining
     empty.#lastId = this.#lastId
     empty.#refusedTotal = this.#refusedTotal
@@ -395,7 +400,7 @@ export class Inventory<C extends object> {
   }
 
   get freeMb(): number {
-    return this.memoryMbMax - this.memoryMb
+    return this.supply.totalMb - this.memoryMb
   }
 
   /** Takes memory for a process that is not an instance. */

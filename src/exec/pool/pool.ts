@@ -27,7 +27,7 @@ import {
   type Strain,
 } from './inventory.ts'
 import type { Quotas } from './quotas.ts'
-import type { ProcessRoom, Reserved, Standing } from './room.ts'
+import type { ProcessRoom, Reserved, Standing, Supply } from './room.ts'
 import { backoffMsMax, startBackoffMs } from './scale.ts'
 import { Scaler } from './scaler.ts'
 import { WaitingCalls } from './waiting-calls.ts'
@@ -96,6 +96,11 @@ export class Pool<C extends object> {
   /** Whether the host's cores are busy, set by the runner. Slows growth beyond one per core. */
   set isSaturated(isSaturated: boolean) {
     this.#scaler.isSaturated = isSaturated
+  }
+
+  /** The next tick uses any memory that this adds. */
+  set supply(supply: Supply) {
+    this.#inventory.supply = supply
   }
 
   has(key: string): boolean {
@@ -257,7 +262,8 @@ export class Pool<C extends object> {
 
   #queue(fleet: Fleet<C>, call: C, nowMs: number, needsSlot: boolean): SlotResult {
     const { demand, failure } = fleet
-    if (demand.memoryMb > this.#limits.memoryMbMax) return 'too-large'
+    // A function reserves its limit, and a service only what it uses.
+    if (!demand.isService && demand.memoryMb > this.#limits.memoryMbMax) return 'too-large'
     assert(!this.#waiting.has(call), 'a call waits once')
     const hasNoInstance = fleet.usable + fleet.paused === 0
     if (failure !== undefined && hasNoInstance && nowMs < fleet.backoffUntilMs) {

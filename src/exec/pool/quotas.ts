@@ -100,11 +100,11 @@ export class Quotas<C extends object> {
     const freeMb = this.freeMb(appId)
     if (freeMb === unlimited) return unlimited
     // The functions and services of an app take turns if its quota cannot hold them all.
-    const kind = fleet !== undefined && this.isFirst(fleet) ? 'surplus' : 'evictable'
+    const kind = fleet !== undefined && this.isFirst(fleet) ? 'yielding' : 'evictable'
     return freeMb + this.#idleMb(appId, kind, fleet)
   }
 
-  #idleMb(appId: string, kind: 'surplus' | 'evictable', except?: Fleet<C>): number {
+  #idleMb(appId: string, kind: 'yielding' | 'evictable', except?: Fleet<C>): number {
     const others = this.fleetsOf(appId).filter(one => one !== except)
     return sumOf(others, one => one[kind] * one.demand.memoryMb)
   }
@@ -180,7 +180,7 @@ export class Quotas<C extends object> {
     for (const appId of this.#accounts.keys()) {
       const [quotaMb, usedMb] = [this.#quotaMbOf(appId), this.#usedMb(appId)]
       if (quotaMb === unlimited || usedMb === 0) continue
-      const roomMb = quotaMb - usedMb + this.#idleMb(appId, 'surplus')
+      const roomMb = quotaMb - usedMb + this.#idleMb(appId, 'yielding')
       uses.push({ appId, quotaMb, usedMb, roomMb })
     }
     return uses
@@ -209,7 +209,7 @@ export class Quotas<C extends object> {
 }
 
 function keptOf<C extends object>({ isRetired, demand }: Fleet<C>): number {
-  return isRetired ? 0 : demand.instancesMin
+  return isRetired ? 0 : Math.max(demand.instancesMin, demand.holdsState ? 1 : 0)
 }
 
 function sinceMsOf<C extends object>({ firstWaiter }: Fleet<C>): number {
@@ -218,7 +218,7 @@ function sinceMsOf<C extends object>({ firstWaiter }: Fleet<C>): number {
 
 interface Ranked<C extends object> {
   readonly instance: PoolInstance<C>
-  /** It is one of its function's `instancesMin`. */
+  /** It is one of its function's `instancesMin`, or the last one that holds its state. */
   readonly isKept: boolean
 }
 

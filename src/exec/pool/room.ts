@@ -13,10 +13,29 @@ import { Vacancies } from './vacancies.ts'
 interface Inventory<C extends object> {
   readonly fleets: ReadonlyMap<string, Fleet<C>>
   readonly quotas: Quotas<C>
-  readonly memoryMbMax: number
+  readonly supply: Supply
   readonly freeMb: number
   readonly evictableMb: number
   instancesKept(fleet: Fleet<C>): number
+}
+
+/** What the measurements of the host and of the processes say about the node's memory. */
+export interface Supply {
+  /** What all charges may add up to now. */
+  readonly totalMb: number
+  /**
+   * The growth of the processes that are still filling the node. A first instance may count on
+   * it, so that a leak does not keep the other apps from starting.
+   */
+  readonly suspectedMb: number
+  /** A process is being ended for memory, which gives it no claim to the room that it had. */
+  readonly isEnding: boolean
+  /** By function: its instances that were running before fnd started, and need no room. */
+  readonly survivors: ReadonlyMap<string | undefined, number>
+}
+
+export function fixedSupply(totalMb: number): Supply {
+  return { totalMb, suspectedMb: 0, isEnding: false, survivors: new Map() }
 }
 
 /** The memory of a process that is not an instance. */
@@ -53,14 +72,15 @@ export class Room<C extends object> {
 
   /** How far the margins exceed the node's total. 0 if the use itself does. */
   get overdraftMb(): number {
-    const { freeMb, memoryMbMax } = this.#inventory
-    return -freeMb > memoryMbMax * marginShare ? 0 : Math.max(0, -freeMb)
+    const { freeMb, supply } = this.#inventory
+    return -freeMb > supply.totalMb * marginShare ? 0 : Math.max(0, -freeMb)
   }
 
   /** Margins only keep newcomers out, so a service may start again in the room that it had. */
   beforeRemoval({ fleet, phase }: PoolInstance<C>): void {
     if (phase === 'starting' || !(fleet.keepsLast || this.vacancies.isLastOf(fleet))) return
-    if (this.overdraftMb > 0) this.#creditsMb.set(fleet.demand.fnId, this.overdraftMb)
+    const hasClaim = this.overdraftMb > 0 && !this.#inventory.supply.isEnding
+    if (hasClaim) this.#creditsMb.set(fleet.demand.fnId, this.overdraftMb)
     else this.#creditsMb.delete(fleet.demand.fnId)
   }
 
@@ -69,13 +89,20 @@ export class Room<C extends object> {
   }
 
   creditMbOf({ demand }: Fleet<C>): number {
-    return this.#creditsMb.get(demand.fnId) ?? 0
+    return Math.max(this.#creditsMb.get(demand.fnId) ?? 0, this.#inventory.supply.suspectedMb)
+  }
+
+  /** Whether the next instance of the function takes over one that is running already. */
+  hasSurvivor({ demand, instances }: Fleet<C>): boolean {
+    const { survivors } = this.#inventory.supply
+    return survivors.size > 0 && instances.size < (survivors.get(demand.fnId) ?? 0)
   }
 
   /** The free memory that the next instance of `fleet` may take, or without it, a process. */
   freeMbFor(fleet: Fleet<C> | undefined): number {
-    const { freeMb, evictableMb, quotas } = this.#inventory
-    if (this.services.size === 0) return freeMb
+    const { freeMb, evictableMb, quotas, supply } = this.#inventory
+    if (fleet !== undefined && this.hasSurvivor(fleet)) return Math.max(freeMb, fleet.needMb)
+    if (this.services.size + supply.suspectedMb === 0) return freeMb
     if (fleet !== undefined && quotas.isFirst(fleet)) {
       return this.vacancies.leftMbFor(fleet, freeMb + this.creditMbOf(fleet))
     }
@@ -131,10 +158,10 @@ export class Room<C extends object> {
     return this.idleLastFor(fleet).filter(one => !one.fleet.keepsOne)
   }
 
-  /** The idle last instances of services; none unless `fleet` needs its first instance. */
+  /** The idle last instances of services without state, if `fleet` needs its first instance. */
   idleLastFor(fleet: Fleet<C>): PoolInstance<C>[] {
     if (this.services.size === 0 || !this.#inventory.quotas.isFirst(fleet)) return []
-    return [...this.services].flatMap(one => [...one.unused()].slice(one.evictable, one.surplus))
+    return [...this.services].flatMap(one => [...one.unused()].slice(one.evictable, one.yielding))
   }
 
   /** Marks, among all versions of each function, the one instance that it needs most. */

@@ -45,8 +45,8 @@ export interface ProcessSpec
   readonly hasLifeline?: boolean
   readonly stdio?: Stdio | undefined
   readonly pidsMax?: number
-  /** Whether the kernel should kill it before any instance when the node has no memory left. */
-  readonly isKilledFirst?: boolean
+  /** One of `memory/oom-scores.ts`; absent: that of an instance. */
+  readonly oomScore?: number
   /** The owner of its volume, which it shares with the function's other processes. */
   readonly sharedUid?: number | undefined
   /** A port that it may listen on as it is. */

@@ -16,6 +16,7 @@ import { type Exit, type MeasuredProcess, nodeMemoryText } from '../driver.ts'
 import { removeTree } from '../files/remove-tree.ts'
 import { cpuQuotaUs } from '../host/cpu-quota.ts'
 import { openListenerDir } from '../instances/listener.ts'
+import { oomScores } from '../memory/oom-scores.ts'
 import { BindWatch, openChannel, receiveWatch } from './binds.ts'
 import type { Cgroup } from './cgroup.ts'
 import { Child } from './child.ts'
@@ -41,8 +42,6 @@ import { type Owner, openFilesMaxOn, type ProcessHost, type ProcessSpec } from '
 /** How long draining a dead process's output may delay its release. */
 const drainMsMax = 5000
 const pipeBytes = 60_000
-/** Thousandths of the memory that the OOM killer adds to a process's size. fnd itself has none. */
-const oomScores = { instance: 500, killedFirst: 1000 }
 
 export class SandboxedProcess implements MeasuredProcess {
   readonly name: string
@@ -103,7 +102,7 @@ export class SandboxedProcess implements MeasuredProcess {
       throw cause
     }
     this.#joined = this.#killOnFailure(async () => {
-      raiseOomScore(this.child.pid, spec.isKilledFirst ? oomScores.killedFirst : oomScores.instance)
+      raiseOomScore(this.child.pid, spec.oomScore ?? oomScores.instance)
       if (cgroup === undefined) await this.#join(spec.owner)
       this.#limitCpu(spec.owner)
     })

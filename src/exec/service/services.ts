@@ -17,6 +17,7 @@ import type { VolumeMount } from '../files/volume.ts'
 import { fitsNode, type HostNode, noNodeError } from '../host/host-node.ts'
 import { fileUseOfService } from '../instances/open-files.ts'
 import { forcedGraceMsOf } from '../instances/stops.ts'
+import { oomScoreOf } from '../memory/oom-scores.ts'
 import { freePort } from '../process/binds.ts'
 import { type Env, headSizeFlag, runtimeHeadBytes } from '../process/environment.ts'
 import { withHeapSizes } from '../process/heaps.ts'
@@ -168,7 +169,7 @@ export class Services {
   ): Promise<HostProcess> {
     const { manifest } = bundle
     const { sandbox, runDir, pidsMax } = this.#deps
-    const [commandsDir, memoryMb] = [this.#commandsDir, spec.memoryMb]
+    const [commandsDir, memoryMb] = [this.#commandsDir, spec.heapMb ?? spec.memoryMb]
     const command = Object.hasOwn(manifest.processes, type) ? manifest.processes[type] : undefined
     if (command === undefined) {
       const detail = `${spec.appName}/${spec.fnName} has no ${type} process`
@@ -208,14 +209,14 @@ export class Services {
         cwd,
         fnDir: undefined,
         network: spec.network,
-        memoryBytesMax: memoryMb * mib,
+        memoryBytesMax: spec.memoryMb * mib,
         owner: spec,
         pidsMax: pidsMax * servicePidsFactor,
         ...fileUseOfService(spec),
         hasStdin: false,
         needsInit: true,
         isShell: true,
-        isKilledFirst: type !== 'web' || spec.isTrial === true,
+        oomScore: oomScoreOf(spec, type),
         mayListen: spec.network === 'host',
         freePort,
       }

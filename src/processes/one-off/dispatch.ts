@@ -135,6 +135,6 @@ function admit(
       `it needs ${fn.memoryMb} MiB free within the app's memory quota of ${quotaMb} MiB${beside}`,
     )
   }
-  if (mayWait && !memory.isTooLarge(spec)) return undefined
+  if (mayWait) return undefined
   throw refuse(`it needs ${memory.needMbOf(spec, 'exec')} MiB free`)
 }

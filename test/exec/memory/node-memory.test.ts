@@ -13,7 +13,7 @@ function startWorkers(hasTotal: boolean) {
   const node = { nowMs: 0, reads: 0, usedMb: Array<number>(10).fill(50), ended: [] as number[] }
   const memory = new NodeMemory({
     pool: new Pool<ActiveCall>({ ...limits, memoryMbMax: totalMb }),
-    totalMb,
+    totalMbMax: totalMb,
     specs: new Map(),
     instances: () => [],
     hurryStops() {},
@@ -79,7 +79,7 @@ test.each([
   const running: RunningInstance[] = []
   const memory = new NodeMemory({
     pool,
-    totalMb,
+    totalMbMax: totalMb,
     specs: new Map(),
     instances: () => running,
     hurryStops() {},

@@ -1,7 +1,6 @@
 /** Services are charged by their use, and their last instance is protected. */
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { chooseToEnd, type Role } from '../../../src/exec/memory/overflow.ts'
 import { Estimates } from '../../../src/exec/pool/estimates.ts'
 import type { Demand, Pool } from '../../../src/exec/pool/pool.ts'
 import type { Reserved } from '../../../src/exec/pool/room.ts'
@@ -213,21 +212,26 @@ test('the charges always add up, and no always-on service loses its last instanc
   fc.assert(property, { numRuns: 300 })
 })
 
-test.each([
-  [1000, []],
-  [990, [50]],
-  [900, [50, 200]],
-  [700, [50, 600]],
-  [300, [50, 600, 200]],
-])('with %d MiB, the processes of these sizes are ended: %j', (totalMb, sizes) => {
-  const one = (role: Role, usedMb: number, admittedMb: number) => ({ role, usedMb, admittedMb })
-  const all = [
-    one('last', 600, 64),
-    one('last', 150, 64),
-    one('process', 200, 64),
-    one('extra', 50, 64),
-  ]
-  expect(chooseToEnd(all, totalMb).map(({ usedMb }) => usedMb)).toEqual(sizes)
+test('the last instance of a service with state gives way to nothing', () => {
+  const db = { ...service('db', 'app'), holdsState: true }
+  const full = poolOf([db, hello])
+  warm(full, 'db', 1000)
+  expect(full.acquire('hello', call('x'), 1)).toBe('busy')
+  const atQuota = poolOf([db, service('web', 'app')], { quotaMbOf: () => 1000 })
+  warm(atQuota, 'db', 10)
+  atQuota.acquire('web', call('x'), 1)
+  expect(takeEffects(full)).toEqual([])
+  expect(takeEffects(atQuota)).toEqual([expect.stringContaining('fail x quota-reached')])
+})
+
+test('a limit above the total keeps only a function from starting', () => {
+  const pool = poolOf([
+    { ...service('a'), memoryMb: 4096 },
+    { ...hello, memoryMb: 4096 },
+  ])
+  expect(pool.acquire('hello', call('x'), 0)).toBe('too-large')
+  expect(pool.acquire('a', call('y'), 0)).toBe('waiting')
+  expect(takeEffects(pool)).toEqual(['start a 1'])
 })
 
 test('the size of a process that did not fit is believed for longer each time', () => {

@@ -20,6 +20,7 @@ import { join } from 'node:path'
 import type { Subprocess } from 'bun'
 import Docker from 'dockerode'
 import { freePort } from '../../launcher.ts'
+import type { MemoryLimit } from '../../memory-limit.ts'
 import { until } from '../../until.ts'
 import { makeCerts } from './certs.ts'
 import {
@@ -42,6 +43,8 @@ export interface DaemonOptions {
   readonly diskMb?: number
   /** `userns-remap`: container users map to different users on the host. */
   readonly isRemapped?: boolean
+  /** Binds the daemon and its containers. */
+  readonly memoryLimit?: MemoryLimit
   /** Containers outlive the daemon. */
   readonly liveRestore?: boolean
   /**
@@ -94,8 +97,12 @@ export class Daemon implements AsyncDisposable {
       const size = `size=${options.diskMb ?? 2048}m`
       runOrThrow('mount', '-t', 'tmpfs', '-o', size, 'fnd-test', join(dir, 'data'))
     }
+    const { memoryLimit } = options
+    const dockerd = memoryLimit
+      ? [memoryLimit.wrap('dockerd'), `--cgroup-parent=${memoryLimit.parent}`]
+      : ['dockerd']
     this.#arguments = [
-      ...(options.isRemapped === true ? remappedDockerd(dir) : ['dockerd']),
+      ...(options.isRemapped === true ? remappedDockerd(dir) : dockerd),
       ...['--host', this.host, '--config-file', join(dir, 'daemon.json')],
       ...['--data-root', join(dir, 'data'), '--exec-root', join(dir, 'exec')],
       ...['--pidfile', join(dir, 'pid'), '--iptables=false', '--ip6tables=false'],

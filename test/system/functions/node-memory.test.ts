@@ -66,3 +66,48 @@ test('an app that exceeds its own limit is not blamed on the node', async () => 
   await until(async () => (await work.ok('logs web/web')).includes('ended: out of memory'))
   expect(fnd.logText()).not.toContain('the node is out of memory')
 })
+
+test('eight apps of 35 MiB run in 512 MiB without flags', async () => {
+  await using limit = new MemoryLimit(512)
+  await using fnd = new Fnd()
+  await fnd.start(limit.wrap(binary))
+  using work = new Workspace(fnd, sizedApp('web', { web: 28 }))
+  const ids = new Map<string, string>()
+  for (const app of [...apps, 'g', 'h']) {
+    await work.ok(`deploy web --app ${app} --name web`)
+    ids.set(app, await work.get(`/t/${app}/web/`))
+  }
+  for (const [app, id] of ids) {
+    expect([id, await work.get(`/t/${app}/web/`)]).toEqual([expect.stringMatching(/^inst/), id])
+  }
+})
+
+test('another program that fills the host costs one app, and cached files cost none', async () => {
+  await using limit = new MemoryLimit(1024)
+  await using fnd = new Fnd()
+  await fnd.start(limit.wrap(binary))
+  using work = new Workspace(fnd, {
+    ...sizedApp('db', { web: 300 }),
+    ...sizedApp('web', { web: 150 }),
+  })
+  await work.ok('deploy db --volume data')
+  await work.ok('deploy web')
+  const visitBoth = () => Promise.all([work.get('/t/db/db/'), work.get('/t/web/web/')])
+  const freeMb = async () => (await fnd.api('GET', '/fnd/v1/status')).memory_mb_available
+  const [db, web] = await visitBoth()
+
+  await Bun.$`${limit.wrap('dd')} if=/dev/zero of=${work.dir}/cached bs=1M count=1100`.quiet()
+  expect(await visitBoth()).toEqual([db, web])
+  await until(async () => (await freeMb()) > 200, 'the cache counts as available')
+
+  // What is free, the margins of the two apps, and two thirds of the reserve.
+  const takenMb = (await freeMb()) + 45 + 95
+  const source = `globalThis.held = Buffer.alloc(${takenMb} * 2 ** 20, 1); setInterval(() => {}, 1000)`
+  {
+    await using _other = Bun.spawn([limit.wrap(process.execPath), '-e', source])
+    await until(async () => (await work.run('status')).stdout.includes('which ended web/web'))
+    await until(async () => (await work.run('status')).stdout.includes('no node has memory'))
+  }
+  await until(async () => (await work.get('/t/web/web/')).startsWith('instance'))
+  expect(await work.get('/t/db/db/')).toBe(db)
+})
