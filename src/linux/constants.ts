@@ -35,7 +35,9 @@ export const MFD_CLOEXEC = 1
 export const MFD_ALLOW_SEALING = 2
 export const MFD_EXEC = 0x10
 export const POLLIN = 1
+export const POLLERR = 8
 export const POLLHUP = 0x10
+export const POLLRDHUP = 0x2000
 
 // inode(7) and statx(2)
 export const S_IFMT = 0o170000
@@ -188,6 +190,7 @@ export const SOCK_STREAM = 1
 export const SOCK_DGRAM = 2
 export const SOCK_NONBLOCK = 0o4000
 export const SOCK_CLOEXEC = 0o2000000
+export const MSG_OOB = 1
 export const MSG_DONTWAIT = 0x40
 export const MSG_NOSIGNAL = 0x4000
 export const MSG_CMSG_CLOEXEC = 0x4000_0000

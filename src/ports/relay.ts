@@ -37,13 +37,14 @@ export class Relay implements Disposable {
       new PeerStreams(link, onClosed, target => this.#connectLocally(target))
   }
 
-  /** False if no instance has accepted in time. */
+  /** False if no instance has accepted in time, or the client has left. */
   async join(client: SocketSide, target: Target): Promise<boolean> {
     const { clock, waitMsOf } = this.#deps
     const startMs = clock.monotonicMs()
     for (let round = 1; !client.isClosed && !this.#isClosed; round++) {
       if (clock.monotonicMs() - startMs >= waitMsOf(target)) break
       if (await this.#tryJoin(client, target)) return true
+      client.markWaiting()
       await sleep(clock, backoffMs(round, retryMsMin, retryMsMax))
     }
     return false

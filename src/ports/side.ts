@@ -13,6 +13,7 @@ export interface Side {
 }
 
 export function joinSides(client: Side, server: Side): void {
-  server.attach(client)
+  // A client is checked for having left before it is sent a server's greeting.
   client.attach(server)
+  server.attach(client)
 }

@@ -2,6 +2,7 @@
 import type { Socket, SocketHandler } from 'bun'
 import type { Address } from '../base/address.ts'
 import { reportFault } from '../base/faults.ts'
+import { hasClientLeft } from './departure.ts'
 import type { Side } from './side.ts'
 import type { Turns } from './turns.ts'
 
@@ -22,6 +23,7 @@ export class SocketSide implements Side {
   #other: Side | undefined
   #output: 'open' | 'ending' | 'ended' = 'open'
   #hasInputEnded = false
+  #isWaiting = false
   #isOtherFull = false
   #isYielding = false
   #isPaused = false
@@ -69,7 +71,19 @@ export class SocketSide implements Side {
     this.#turns = turns
   }
 
+  /**
+   * For a client that has to wait for an instance. If it leaves before `attach`, what it has sent
+   * is dropped: it has taken that for failed, and may send it again.
+   */
+  markWaiting(): void {
+    if (this.#isWaiting) return
+    this.#isWaiting = true
+    if (this.#hasInputEnded) this.#dropIfLeft()
+  }
+
   attach(other: Side): void {
+    if (this.#isWaiting) this.#dropIfLeft()
+    this.#isWaiting = false
     const early = this.#early
     this.#other = other
     this.#early = Buffer.alloc(0)
@@ -117,6 +131,14 @@ export class SocketSide implements Side {
     this.#updateReading()
   }
 
+  #dropIfLeft(): void {
+    // Bun's types lack `fd`.
+    const { fd } = this.#socket as unknown as { fd: number }
+    if (!this.isClosed && !hasClientLeft(fd, this.#isPaused)) return
+    this.#early = Buffer.alloc(0)
+    this.reset()
+  }
+
   #receive(bytes: Buffer): void {
     if (!this.#isYielding) this.#isYielding = this.#turns.mustYield(bytes.length, this.#endYield)
     if (this.#other === undefined) this.#early = Buffer.concat([this.#early, bytes])
@@ -155,6 +177,7 @@ export class SocketSide implements Side {
   #onInputEnded(): void {
     if (this.#hasInputEnded) return
     this.#hasInputEnded = true
+    if (this.#isWaiting) return this.#dropIfLeft()
     this.#other?.end()
     if (this.#output === 'ended') this.#socket.close()
   }
