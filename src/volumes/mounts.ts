@@ -13,6 +13,7 @@ import { stopTimeoutMsOf } from '../model/settings.ts'
 import type { Adoption } from './adoption.ts'
 import { type Directories, sourceOf } from './directories.ts'
 import type { VolumeGate } from './gate.ts'
+import { shiftToRange } from './id-ranges.ts'
 import { copyFromImage, findImageUser } from './image-seed.ts'
 import { hasDirectory, innerPathsOf, narrowTo, widenTo } from './nesting.ts'
 import { isShipped, mountPathOf } from './paths.ts'
@@ -41,7 +42,8 @@ export async function mountOf(
     hasSeed: bundle === undefined ? spec.isService === true : isShipped(bundle, path),
   }))
   const uid = uidOf(deps, spec)
-  const prepare = async (one: (typeof dirs)[number]) => {
+  const isRoot = process.geteuid?.() === 0
+  const prepare = async (one: (typeof dirs)[number], owner: number) => {
     // The sources of a directory's content, in the order of their precedence: the volume itself,
     // the processes that ran without it, and the project.
     if (!gate.hasWriters) narrowTo(dir, one.volumePath)
@@ -52,8 +54,8 @@ export async function mountOf(
     }
     if (!gate.hasWriters) widenTo(dir, one.volumePath)
     const stats = lstatSync(one.source)
-    if (stats.uid !== uid && !hasOwnUser(deps, spec) && process.geteuid?.() === 0)
-      await deps.dirs.run('changeOwner', one.source, uid)
+    if (stats.uid !== owner && !hasOwnUser(deps, spec) && isRoot)
+      await deps.dirs.run('changeOwner', one.source, owner)
     // The service ran as a process before, with a uid that no image knows.
     const wasOfProcess = stats.uid === deps.exec.driver.volumeUid(spec.volume?.name ?? '')
     if (hash === undefined && spec.isService && wasOfProcess) {
@@ -64,6 +66,17 @@ export async function mountOf(
     if (hash === undefined && !spec.isService && (stats.mode & 0o777) === 0o755)
       chmodSync(one.source, 0o777)
   }
+  const prepareAll = async () => {
+    let owner = uid
+    if (hash === undefined && isRoot) {
+      const { engine } = deps.exec.docker
+      // The daemon may have restarted unnoticed. A function cannot afford to ask at each start.
+      const { idOffsets } = await (spec.isService ? engine.rereadFacts() : engine.facts())
+      if (!gate.hasWriters) await shiftToRange(deps.dirs, dir, idOffsets)
+      owner += idOffsets.uid
+    }
+    for (const one of dirs) await prepare(one, owner)
+  }
   return {
     dirs,
     uid,
@@ -71,10 +84,7 @@ export async function mountOf(
       pass(async () => {
         // The preparation may change files, even if the start then fails.
         gate.wasUsed = true
-        for (const one of dirs)
-          await prepare(one).catch(cause =>
-            Promise.reject(operationalError(cause, 'volume-failed')),
-          )
+        await prepareAll().catch(cause => Promise.reject(operationalError(cause, 'volume-failed')))
         return start()
       }),
   }

@@ -27,6 +27,7 @@ import type { WireVolume } from '../wire/volumes.ts'
 import { unpackInto } from './archive.ts'
 import { sourceOf } from './directories.ts'
 import type { Home } from './home.ts'
+import { isIdMarker } from './id-ranges.ts'
 import { hasOwnUser } from './mounts.ts'
 import { hasDirectory, narrowTo, widenTo } from './nesting.ts'
 import type { NodeVolumes } from './node-volumes.ts'
@@ -175,7 +176,7 @@ export class OperatorCommands {
       if (node !== nodeId) return removeMethod.call(peers, node, { name, path })
       const home = await this.#service.homeOf(name)
       const source = sourceOf(dirs.dirOf(home.first), path)
-      const all = readdirSync(join(dirs.dirOf(home.first), 'files'))
+      const all = readdirSync(join(dirs.dirOf(home.first), 'files')).filter(one => !isIdMarker(one))
       if (!all.includes(encodeURIComponent(path)))
         return this.#removeFiles(home, path, innermostFirst(all.map(decodeURIComponent)))
       if (all.length > 1 || users.routes.has(name)) {
@@ -275,7 +276,11 @@ export class OperatorCommands {
     })
     const tops = readdirSync(scratch.dir)
     // A link in this place would be followed by the mount.
-    const stray = tops.find(top => !isEncodedPath(top) || !hasDirectory(scratch.dir, top))
+    const isValid = (top: string) =>
+      isIdMarker(top)
+        ? lstatSync(join(scratch.dir, top)).isFile()
+        : isEncodedPath(top) && hasDirectory(scratch.dir, top)
+    const stray = tops.find(top => !isValid(top))
     if (stray !== undefined) throw refusal(`${stray} is not the directory of a path`)
     await home.exclusively('copy', async () => {
       const files = join(dirs.dirOf(home.first), 'files')

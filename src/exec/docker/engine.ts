@@ -164,6 +164,12 @@ export class Engine {
     return this.#facts
   }
 
+  /** Like `facts`, without trusting an earlier response. */
+  rereadFacts(): Promise<EngineFacts> {
+    this.#facts = undefined
+    return this.facts()
+  }
+
   /** Sets `lastFacts`, if the daemon responds. */
   async refreshFacts(): Promise<void> {
     if (this.#state.kind !== 'up') return

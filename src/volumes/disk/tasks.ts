@@ -9,6 +9,7 @@ import { findLargest, hasMatches, removeMatches } from './cleanup.ts'
 import { indexExcerpt, readExcerpt, readExcerptPart } from './excerpt.ts'
 import { mergeInto } from './merge.ts'
 import { NoRoomError } from './pack-writer.ts'
+import { shiftOwners } from './shift-owners.ts'
 import { allocate, syncFileSystem } from './system.ts'
 import { readUnwrittenPack } from './unwritten-packs.ts'
 import { changeOwner, findOwner, lastChangeMs, measure, measureOnDisk, survey } from './walk.ts'
@@ -40,6 +41,7 @@ const tasks = {
   survey,
   lastChangeMs,
   changeOwner,
+  shiftOwners,
   findOwner,
   findLargest,
   hasMatches,
