@@ -27,6 +27,7 @@ import { Slices } from '../exec/process/slices.ts'
 import { Callers } from '../gateway/forwarded.ts'
 import { NodeCatchUp } from '../gateway/node-catch-up.ts'
 import { OpenAddresses } from '../health/addresses.ts'
+import { CrashReport } from '../health/crash-report.ts'
 import { FaultLog } from '../health/fault-log.ts'
 import { clientAddress } from '../http/server/request.ts'
 import { Metrics } from '../metrics/metrics.ts'
@@ -89,7 +90,11 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const metrics = new Metrics({ clock: systemClock, version, commit })
   const faults = new FaultLog(log, systemClock)
   opening.use(onFault((cause, unit) => faults.record(cause, unit)))
-  const onFatal = (cause: unknown) => exitAfterFatalError(log, cause)
+  let crashReport: CrashReport | undefined
+  const onFatal = (cause: unknown) => {
+    crashReport?.recordFatal(cause)
+    return exitAfterFatalError(log, cause)
+  }
   opening.use(onFatalFault(onFatal))
   metrics.add(faults.series)
   const peerCalls = new PeerCalls()
@@ -109,7 +114,8 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     }),
   )
   const { store } = cluster
-  cluster.problems.add(() => faults.warnings())
+  crashReport = opening.use(new CrashReport(config.dataDir, log))
+  cluster.problems.add(() => [...faults.warnings(), ...crashReport.warnings()])
   const ids = newIdSource()
   const addresses = new OpenAddresses(log)
   addresses.set('peers', { host: config.cluster.peerListen.host, port: cluster.peers.port })

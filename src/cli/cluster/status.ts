@@ -24,7 +24,7 @@ export function addStatus(program: CliCommand): void {
       'show this warning, but do not exit with 6 for it; repeatable',
       collectValues,
     )
-    .option('--strict', 'exit with 6 for any warning, also for an app that is down')
+    .option('--strict', 'exit with 6 for any current problem, also an app that is down')
     .example('fnd status', 'exits with 0 if the cluster is healthy')
     .example('fnd status --url http://10.0.0.2:8080', 'as another node sees it')
     .example('fnd status --ignore disk-low', 'exits with 0 despite that warning')
@@ -39,8 +39,11 @@ export function addStatus(program: CliCommand): void {
       const { health, warnings } = status.cluster
       if (health === 'no-quorum')
         throw new CliError('no-quorum', 'the cluster has no quorum and accepts no changes')
+      // A crash is over by the time it is reported, so it never counts.
       const counted = warnings.filter(
-        ({ code, expected }) => (options.strict || !expected) && !options.ignore?.includes(code),
+        ({ code, expected }) =>
+          ((options.strict && code !== 'fnd-crashed') || !expected) &&
+          !options.ignore?.includes(code),
       )
       if (counted.length > 0 && warnings.some(({ code }) => code === 'node-wiped')) {
         throw new CliError('degraded', 'this node lost its data, and refuses calls and changes', {

@@ -37,3 +37,21 @@ test.concurrent('a service that is down is reported once, also across a restart'
   expect(events()).toEqual(['+service-down'])
   expect(JSON.stringify(receiver.messages)).not.toContain('PRIVATE-OUTPUT')
 }, 360_000)
+
+test.concurrent('a crash is shown on every node, and reported once', async () => {
+  await using receiver = new Receiver()
+  await using cluster = await LocalCluster.start(3, { FND_ELECTION_TIMEOUT: '5s' })
+  using work = new Workspace(cluster.node(0))
+  const events = () => receiver.events.filter(event => event.endsWith('fnd-crashed'))
+  await work.ok(`webhook set ${receiver.url}`)
+  await cluster.node(2).stop('SIGKILL')
+  await cluster.node(2).start()
+  await until(() => events().length > 0, 'the crash is reported', 120_000)
+  expect(await work.ok('status')).toMatch(/\(node 3\): fnd crashed/)
+  // Another crash must not pass for the one that was reported.
+  await cluster.node(2).stop('SIGKILL')
+  await cluster.node(2).start()
+  await until(() => events().includes('-fnd-crashed'), 'the first warning ends', 180_000)
+  await until(() => events().length > 2, 'the second crash is reported', 120_000)
+  expect(events().sort()).toEqual(['+fnd-crashed', '+fnd-crashed', '-fnd-crashed'])
+}, 480_000)
