@@ -54,6 +54,7 @@ export const errorTable = {
     status: 409,
     message: 'A function with a volume runs only its current version, which gets all calls',
   },
+  'discards-database': { status: 409, message: 'The request would discard a database' },
   'volume-path': { status: 400, message: 'Invalid path for --volume' },
   'volume-not-found': { status: 404, message: 'Not found' },
   'volume-changed': { status: 409, message: 'The volume has changed meanwhile; try again' },

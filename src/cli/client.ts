@@ -68,6 +68,8 @@ export interface ClientEvents {
   changed?(fnIds: readonly string[]): void
   /** What a change has done to the files of a function. */
   notice?(text: string): void
+  /** If set, a change that would discard a database is made only after this has resolved. */
+  discarding?(warnings: readonly string[]): Promise<void>
   /** A change of an app or a function awaits its response, until the result is disposed. */
   sending(): Disposable
   /** The response to the change waits for the result. */
@@ -137,9 +139,7 @@ export class FndClient {
     if (request.isPublic === true) return await this.#fetch(target, request)
     // A change is checked first, because it may hold a secret or end the server.
     if (isChange(request)) this.#version ??= await this.#identify(request)
-    using _ = mayRollOut(target, request) ? this.#events?.sending() : undefined
-    const sentMs = performance.now()
-    const response = await this.#fetch(target, request)
+    const { response, sentMs } = await this.#sendConfirmed(target, request)
     const changed = response.headers.get('fnd-changed-fns')
     if (changed !== null) this.#events?.changed?.(changed.split(','))
     const notices = response.headers.get('fnd-notices')
@@ -154,6 +154,24 @@ export class FndClient {
     this.#version ??= await this.#identify(request)
     if (lacksMark(response, this.#version)) throw notFndError(this.url, response)
     return response
+  }
+
+  async #sendConfirmed(target: string, request: Request) {
+    const sendWith = async (headers: Headers) => {
+      using _ = mayRollOut(target, request) ? this.#events?.sending() : undefined
+      const sentMs = performance.now()
+      return { sentMs, response: await this.#fetch(target, { ...request, headers }) }
+    }
+    const headers = new Headers(request.headers)
+    // A stream cannot be sent twice, so its command asks beforehand.
+    const asksFirst = isChange(request) && !(request.body instanceof ReadableStream)
+    if (!asksFirst || this.#events?.discarding === undefined) return sendWith(headers)
+    const first = await sendWith(new Headers([...headers, ['prefer', 'confirm-discards']]))
+    if (first.response.status !== 409) return first
+    const { code, message } = Object(tryParseJson(await first.response.clone().text()))
+    if (code !== 'discards-database') return first
+    await this.#events.discarding(String(message).split('\n'))
+    return sendWith(headers)
   }
 
   async #identify({ signal }: Request): Promise<number> {

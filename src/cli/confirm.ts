@@ -4,6 +4,10 @@ import type { Terminal } from './terminal.ts'
 
 export const yesOption = ['--yes', 'skip the confirmation prompt'] as const
 
+export function isInteractive({ isInTty, isOutTty, isErrTty }: Terminal): boolean {
+  return isInTty && isOutTty && isErrTty
+}
+
 /**
  * For commands that scripts run without `--yes`: asks only if somebody can see and answer the
  * question. Throws `CliError` unless that user types `word`.
@@ -13,7 +17,7 @@ export async function confirmOnTerminal(
   loss: string,
   word: string,
 ): Promise<void> {
-  if (!terminal.isInTty || !terminal.isOutTty || !terminal.isErrTty) return
+  if (!isInteractive(terminal)) return
   terminal.note(loss)
   await requireWord(word)
 }

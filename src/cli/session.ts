@@ -3,6 +3,7 @@ import { exitCodesHelp } from '../base/cli-error.ts'
 import type { ClientConfig } from '../config/config.ts'
 import { type ContextFlags, localContext, selectServer } from '../config/contexts.ts'
 import { FndClient } from './client.ts'
+import { DiscardPrompt } from './discards.ts'
 import {
   commandSummary,
   type Example,
@@ -29,6 +30,8 @@ export interface GlobalOptions extends ContextFlags, RolloutFlags {
   readonly json?: boolean
   /** Such a restart promises only that the old instances stop. */
   readonly stopFirst?: boolean
+  readonly yes?: boolean
+  readonly watch?: boolean
 }
 
 /** The state of one command: its client, terminal and output format. */
@@ -37,6 +40,7 @@ export class Session {
   readonly terminal: Terminal
   readonly isJson: boolean
   readonly flags: GlobalOptions
+  readonly discards: DiscardPrompt
   readonly #expectation: Expectation
   /** The functions that the command has changed, and whose states are not checked yet. */
   readonly #changed = new Set<string>()
@@ -51,6 +55,7 @@ export class Session {
     this.terminal = host.terminal
     this.flags = flags
     this.isJson = flags.json === true
+    this.discards = new DiscardPrompt(host.terminal, flags)
   }
 
   /** Returns a copy of this session that talks to another server. */
@@ -102,7 +107,10 @@ export class Session {
       changed: fnIds => {
         for (const id of fnIds) this.#changed.add(id)
       },
-      notice: text => this.terminal.note(text),
+      notice: text => {
+        for (const line of this.discards.withoutShown(text.split('\n'))) this.terminal.note(line)
+      },
+      ...(this.discards.asks && { discarding: warnings => this.discards.confirm(warnings) }),
       stale: reason =>
         this.#warnOnce('stale', `${reason}; showing possibly stale data from ${config.url}`),
       sending: () =>

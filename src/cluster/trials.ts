@@ -5,11 +5,11 @@ import * as is from '../base/shape.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import { fitsNode, noNodeError } from '../exec/host/host-node.ts'
 import { asServiceError } from '../exec/instances/service-error.ts'
-import type { Trial, TryStart } from '../exec/instances/trial.ts'
+import { postponeTrial, type Trial, type TryStart } from '../exec/instances/trial.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { functionSettings, readSettings } from '../model/function-settings.ts'
 import { containerRuntime, imageServiceOf } from '../model/image-service.ts'
-import { appShape, fnShape } from '../model/objects.ts'
+import { appShape, type Fn, fnShape } from '../model/objects.ts'
 import { isStartFailure } from '../model/start-failure.ts'
 import { shareDaemons } from './image-nodes.ts'
 import { inBody, inHead, nothing } from './link/formats.ts'
@@ -18,6 +18,8 @@ import type { ClusterParts } from './parts.ts'
 
 export interface Trials {
   readonly tryStart: TryStart
+  /** Adds to the result or the failure of a web service's start what is known of its runtimes. */
+  withRuntimes<T extends Trial | undefined>(fn: Fn, start: Promise<T>): Promise<T>
   /**
    * The connected nodes that have the function's Node or daemon, this one first; undefined if it
    * needs neither. Rejects if no node has its Node.
@@ -31,6 +33,7 @@ const isTrial = is.objectOf<Trial>({
   runtime: is.optional(is.text),
   node: is.optional(is.text),
   skipped: is.optional(is.text),
+  isPostponed: is.optional(is.boolean),
 })
 
 /** A failure is a response, because an error between nodes has only a code and a detail. */
@@ -108,26 +111,46 @@ export function openTrials(
     if ('trial' in outcome) return outcome.trial
     throw new FndError(outcome.code, { detail: outcome.detail })
   }
-  const tryStart: TryStart = async (app, fn, hosts) => {
+  const manifestOf = async (fn: Fn) => {
     const hash = /^bundle:(.*)/.exec(fn.image)?.[1]
-    const manifest =
-      hash === undefined ? imageServiceOf(fn) : (await replicator.ensure(hash)).manifest
+    return hash === undefined ? imageServiceOf(fn) : (await replicator.ensure(hash)).manifest
+  }
+  const runtimesOf = async (fn: Fn, isBad: boolean) => {
+    if (imageServiceOf(fn) !== undefined) return { runtime: containerRuntime }
+    const { runtime = 'embedded' } = readSettings(functionSettings.service, fn.annotations)
+    const manifest = await manifestOf(fn)
+    const range = manifest?.kind === 'service' ? manifest.engines?.node : undefined
+    const others = isBad && runtime === 'embedded' ? await versions() : []
+    const version = others.find(({ value }) => fitsNode(value, range))?.value
+    return { runtime, ...(version !== undefined && { node: version }) }
+  }
+  const withRuntimes: Trials['withRuntimes'] = async (fn, start) => {
+    try {
+      const trial = await start
+      return trial && { ...trial, ...(await runtimesOf(fn, (trial.status ?? 0) >= 500)) }
+    } catch (error) {
+      if (!(error instanceof FndError)) throw error
+      const { code, detail, failure } = error
+      if (failure === undefined) throw asServiceError(error)
+      const explained = { ...failure, ...(await runtimesOf(fn, true)) }
+      throw asServiceError(new FndError(code, { detail, failure: explained }))
+    }
+  }
+  const tryStart: TryStart = async (app, fn, hosts) => {
+    const manifest = await manifestOf(fn)
     if (manifest?.kind === 'static') return { isApp: true }
     if (manifest === undefined) return tryFunctionImage(app, fn)
     if (manifest.kind !== 'service') return exec.tryStart(app, fn, hosts)
-    const { runtime: chosen = 'embedded' } = readSettings(functionSettings.service, fn.annotations)
-    const runtime = hash === undefined ? containerRuntime : chosen
-    const range = manifest.engines?.node
-    const [node = selfId] = (await nodesFor(exec.specs.of({ app, fn }))) ?? []
+    const spec = exec.specs.of({ app, fn })
+    const [node = selfId] = (await nodesFor(spec)) ?? []
     if (manifest.processes.web === undefined) return { isApp: false }
-    const outcome = await tryAt(node, app, fn, hosts)
-    const isBad = 'failure' in outcome || (outcome.trial.status ?? 0) >= 500
-    const others = isBad && runtime === 'embedded' ? await versions() : []
-    const version = others.find(({ value }) => fitsNode(value, range))?.value
-    const facts = { runtime, ...(version !== undefined && { node: version }) }
-    if ('trial' in outcome) return { ...outcome.trial, ...facts }
-    const { code, detail, failure } = outcome
-    throw asServiceError(new FndError(code, { detail, failure: { ...failure, ...facts } }))
+    // A node of an older release would start it.
+    return postponeTrial(spec) ?? withRuntimes(fn, tryAt(node, app, fn, hosts).then(trialOf))
   }
-  return { tryStart, nodesFor }
+  return { tryStart, withRuntimes, nodesFor }
+}
+
+function trialOf(outcome: Outcome): Trial {
+  if ('trial' in outcome) return outcome.trial
+  throw new FndError(outcome.code, outcome)
 }

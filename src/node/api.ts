@@ -18,6 +18,7 @@ import { webhookApi } from '../api/cluster/webhook.ts'
 import { sessionsApi } from '../api/console/session-routes.ts'
 import { bundlesApi } from '../api/deploy/bundles.ts'
 import { deploysApi } from '../api/deploy/deploys.ts'
+import { PostponedTrials } from '../api/deploy/first-starts.ts'
 import { imagesApi } from '../api/deploy/images.ts'
 import { noteApi } from '../api/deploy/note.ts'
 import { platformsApi, sharePlatform } from '../api/deploy/platforms.ts'
@@ -77,6 +78,7 @@ import { reportQuotaUse } from '../status/quotas.ts'
 import type { Scale } from '../status/scale.ts'
 import { versionRouteId } from '../store/state/version-routes.ts'
 import type { Services } from '../uptime/services.ts'
+import type { StartQuery } from '../uptime/start-results.ts'
 import type { WebhookService } from '../webhook/open.ts'
 import type { BalancerNode } from './balancer.ts'
 import type { AccessNode } from './cluster/access.ts'
@@ -166,6 +168,9 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     reports,
     redis: deps.redis,
     tryStart: cluster.gate.guardTrial(queries.tryStart),
+    waitForStart: (query: StartQuery) =>
+      queries.withRuntimes(query.fn, deps.services.starts.waitFor(query)),
+    postponedTrials: new PostponedTrials(),
     rollouts: deps.rollouts,
     runReleases: deps.processes.runReleases,
     releases: deps.processes.releases,
@@ -200,11 +205,11 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       projectsApi(admin),
       versionsApi(admin),
       rolloutsApi(admin),
-      servicesApi(admin, fnIds => deps.services.list(fnIds)),
+      servicesApi(admin, cluster.nodeId, fnIds => deps.services.list(fnIds)),
       secretsApi(admin),
       redisApi(admin),
       redisCommandsApi(admin),
-      volumesApi(exec.volumes, guard),
+      volumesApi(exec.volumes, admin),
       registriesApi(admin),
       fnReportApi(admin),
       auditApi(admin),

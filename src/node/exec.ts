@@ -15,7 +15,7 @@ import type { FnSpec } from '../exec/driver.ts'
 import { availableCores, Cores, openFilesHardMax } from '../exec/host/host.ts'
 import { openHostMemory } from '../exec/host/host-memory.ts'
 import { extraCallsMaxFor } from '../exec/instances/open-files.ts'
-import { type TryStart, tryStart } from '../exec/instances/trial.ts'
+import { postponeTrial, type TryStart, tryStart } from '../exec/instances/trial.ts'
 import { CallCounter, Invocations } from '../exec/invocations.ts'
 import { bothObservers, type CallObserver } from '../exec/observers.ts'
 import type { ExecParts } from '../exec/parts.ts'
@@ -283,8 +283,10 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     cores,
     legacyCounts,
     probe,
-    tryStart(app, fn, hosts) {
+    async tryStart(app, fn, hosts) {
       const spec = specs.of({ app, fn })
+      const postponed = postponeTrial(spec)
+      if (postponed !== undefined) return postponed
       const site = () => siteOf(spec, store, config, hosts)
       const start = (more = {}) => tryStart({ ...spec, site, ...more }, { drivers, newId, memory })
       return spec.volume ? volumes.tryOnCopy(spec, mount => start({ mount })) : start()

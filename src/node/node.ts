@@ -265,7 +265,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     isDraining,
     nextNodeOf: route => balancing.balancer.placeQueued(route, []),
   })
-  exec.instanceWatch.onEvent = event => services.local.record(event)
+  exec.instanceWatch.onEvent = event => services.record(event)
   const status = opening.use(
     openStatus({ config, log, cluster, handlers, exec, queue, services, metrics }),
   )

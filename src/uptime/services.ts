@@ -4,6 +4,7 @@
  * pure `stateOf`. So it works without a leader, and costs nothing while nobody asks.
  */
 import type { GatherResult } from '../cluster/link/peer-method.ts'
+import type { InstanceEvent } from '../exec/observers.ts'
 import { worstFirst } from '../model/service-state.ts'
 import { stoppedMsOf } from '../model/stopped.ts'
 import type { Processes } from '../processes/open.ts'
@@ -13,6 +14,7 @@ import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
 import type { WireService } from '../wire/services.ts'
 import { type LocalDeps, LocalServices } from './local.ts'
 import { type NodeReport, reportMethod } from './report.ts'
+import { StartResults } from './start-results.ts'
 import { type Facts, type Goal, runningOf, stateOf, type VolumeOutage } from './state.ts'
 
 export interface ServicesDeps extends LocalDeps {
@@ -24,6 +26,7 @@ type Reports = GatherResult<NodeReport>
 
 export class Services {
   readonly local: LocalServices
+  readonly starts: StartResults
   readonly #deps: ServicesDeps
   readonly #gather: (request: { index: number; fnIds: readonly string[] }) => Promise<Reports>
   /** The last result for each function. It dates a state whose start no node has recorded. */
@@ -33,6 +36,7 @@ export class Services {
     const { cluster, processes } = deps
     this.#deps = deps
     this.local = new LocalServices(deps)
+    this.starts = new StartResults(cluster, deps.exec)
     this.#gather = reportMethod.share(cluster, async ({ index, fnIds }) => {
       // A node that lags would describe the version from before a change.
       await cluster.readBarrier.atLeast(index)
@@ -40,6 +44,11 @@ export class Services {
       return { ...workers, services: this.#routesOf(fnIds).map(one => this.local.report(one)) }
     })
     cluster.store.routes.onChange(({ fnId, after }) => after ?? this.#last.delete(fnId))
+  }
+
+  record(event: InstanceEvent): void {
+    this.local.record(event)
+    this.starts.record(event)
   }
 
   /** The worst comes first. */

@@ -254,15 +254,11 @@ export class NodeVolumes implements AsyncDisposable {
     })
   }
 
-  /** An app may not start without its data, so a trial gets a copy of the last snapshot. */
+  /** A function may not start without its data, so its trial gets a copy of the last snapshot. */
   async tryOnCopy(spec: FnSpec, start: (mount: VolumeMount) => Promise<Trial>): Promise<Trial> {
     await this.deps.cluster.readBarrier.linearize()
     const volume = this.view.get(spec.volume?.name ?? '')
-    // A database would take the lock file in a copy for a running server, or replicate twice.
-    if (volume !== undefined && spec.isService && spec.service?.tcpPorts) return { isApp: false }
     const isLarge = totalBytes(volume?.last?.sizes) > trialBytesMax
-    // Its rollout will show whether it starts.
-    if (isLarge && spec.isService) return { isApp: true }
     const snapshot = isLarge
       ? undefined
       : volume?.last && this.view.snapshot(volume, volume.last.number)

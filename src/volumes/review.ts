@@ -6,35 +6,33 @@ import type { ExecParts } from '../exec/parts.ts'
 import { annotationKeyOf, functionSettings, readSettings } from '../model/function-settings.ts'
 import { imageServiceOf } from '../model/image-service.ts'
 import type { Fn } from '../model/objects.ts'
-import { served } from '../model/rollout.ts'
 import { hasVolume, pathsOutside, volumeNameOf, volumeSettings } from '../model/volume-settings.ts'
-import { affectedBy } from '../rollout/affected.ts'
 import type { Store } from '../store/replica.ts'
 import type { Command } from '../store/state/commands.ts'
 import { patchedFn } from '../store/state/kinds/fns.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { databaseNotice, databaseWarnings, trialDatabasesMethod } from './databases.ts'
-import { dataFilesMethod, discardNotice, searchInTime } from './discards.ts'
-import { adoptionNotices, fileNotices, removalNotice } from './path-notices.ts'
+import type { DiscardReview } from './discard-review.ts'
+import { changedBy, endingsOf } from './endings.ts'
+import { fileNotices, removalNotice } from './path-notices.ts'
 import { sizeText } from './texts.ts'
-import { findUnkept, serveUnkept } from './unkept.ts'
+import { serveUnkept } from './unkept.ts'
 
 /** The result returns notices for a change's author, and rejects with `FndError` to refuse it. */
 export function openReview(
   cluster: ClusterParts,
   exec: ExecParts,
-): (command: Command) => Promise<string[]> {
+  discards: DiscardReview,
+): (command: Command, asksFirst: boolean) => Promise<string[]> {
   const { store } = cluster
   const { driver } = exec
   const reviewTrials = openTrialReview(cluster, exec)
-  const reviewStops = openStopReview(cluster, exec)
   serveUnkept({ cluster, exec })
   cluster.problems.add(() => databaseWarnings(driver))
-  return async command => {
+  return async (command, asksFirst) => {
     const steps = command.type === 'batch' ? command.commands : [command]
-    if (!steps.some(step => step.type.startsWith('fn.') || stoppedBy(store, step).length > 0)) {
-      return []
-    }
+    const endings = endingsOf(store.routes, steps)
+    if (endings.length === 0 && !steps.some(step => step.type.startsWith('fn.'))) return []
     for (const step of steps) {
       await checkPaths(cluster, step)
     }
@@ -45,14 +43,12 @@ export function openReview(
     )
     if (driver.isolation().level === 'namespaces')
       notices.push(...steps.flatMap(step => diskWarning(store, step) ?? []))
-    const [ofTrials, ofStops] = await Promise.all([reviewTrials(steps), reviewStops(steps)])
+    const [ofTrials, ofStops] = await Promise.all([
+      reviewTrials(steps),
+      discards.review(endings, asksFirst),
+    ])
     return [...notices, ...ofTrials, ...ofStops]
   }
-}
-
-interface DataFile {
-  readonly node: number
-  readonly path: string
 }
 
 type StepsReview = (steps: readonly Command[]) => Promise<string[]>
@@ -68,7 +64,7 @@ function openTrialReview(cluster: ClusterParts, { driver }: ExecParts): StepsRev
   return async steps => {
     const newApps = steps.flatMap(step => (step.type === 'app.create' ? step.app : []))
     const deployed = steps.flatMap(step => {
-      const { old, fn } = changedBy(store, step)
+      const { old, fn } = changedBy(store.routes, step)
       if (fn === undefined) return []
       if (step.type === 'fn.update' && old?.image === fn.image) return []
       const app = store.routes.appById(fn.appId) ?? newApps.find(one => one.id === fn.appId)
@@ -90,64 +86,8 @@ function openTrialReview(cluster: ClusterParts, { driver }: ExecParts): StepsRev
   }
 }
 
-/** Reports what becomes of the files of the services and containers that a change stops. */
-function openStopReview(cluster: ClusterParts, exec: ExecParts): StepsReview {
-  const { store } = cluster
-  const gather = dataFilesMethod.share(cluster, fnIds =>
-    searchInTime(cluster.clock, fnIds, id => exec.driver.records.findDataFiles([id])),
-  )
-  const noticesOf = async (route: FnRoute, after: Fn | undefined, dataFiles: DataFile[]) => {
-    const name = volumeNameOf(route)
-    const { paths } = volumeSettings(after?.annotations)
-    const added = pathsOutside(paths, volumeSettings(served(route).fn.annotations).paths)
-    const unkept = await findUnkept({ cluster, exec }, { fnId: route.fn.id, paths: added })
-    // A node of an older release names its files, but does not hand them over.
-    const lost = dataFiles.flatMap(({ node, path }) => {
-      const adopted = unkept.filter(one => one.node === node).map(one => one.path)
-      return pathsOutside([path], adopted)
-    })
-    const notices = lost.length === 0 ? [] : [discardNotice(name, lost, paths)]
-    if (unkept.length === 0) return notices
-    const volume = store.state.volumes().find(one => one.name === name)
-    return [...notices, ...adoptionNotices(name, unkept, volume?.last?.sizes ?? {})]
-  }
-  return async steps => {
-    const stopped = new Set(steps.flatMap(step => stoppedBy(store, step)))
-    const services = [...stopped].filter(route => exec.specs.isService(route))
-    const images = [...stopped].filter(({ fn }) => exec.docker.driver.takes(fn.image))
-    if (services.length + images.length === 0) return []
-    const serviceIds = services.map(({ fn }) => fn.id)
-    const responses = services.length === 0 ? [] : (await gather(serviceIds)).responses
-    const changed = steps.map(step => changedBy(store, step).fn)
-    const notices = [...new Set([...services, ...images])].map(route => {
-      const after = changed.findLast(fn => fn?.id === route.fn.id)
-      const dataFiles = responses.flatMap(({ node, value }) => {
-        const path = value[route.fn.id]
-        return path === undefined ? [] : { node, path }
-      })
-      return noticesOf(route, after, dataFiles)
-    })
-    return (await Promise.all(notices)).flat()
-  }
-}
-
-function stoppedBy({ routes }: Store, step: Command): FnRoute[] {
-  if (step.type === 'app.delete') return routes.fnsOfApp(step.id)
-  if (step.type === 'fn.delete' || step.type === 'fn.restart')
-    return [routes.fnById(step.id) ?? []].flat()
-  return step.type === 'fn.deploy' && (step.percent ?? 100) < 100 ? [] : affectedBy(step, routes)
-}
-
-/** The function that a step creates or changes, before and after it. */
-function changedBy({ routes }: Store, step: Command): { old?: Fn; fn?: Fn } {
-  if (step.type === 'fn.create') return { fn: step.fn }
-  if (step.type !== 'fn.update' && step.type !== 'fn.deploy') return {}
-  const old = routes.fnById(step.id)?.fn
-  return old === undefined ? {} : { old, fn: patchedFn(old, step.patch) }
-}
-
 async function checkPaths({ store, replicator }: ClusterParts, step: Command): Promise<void> {
-  const { old, fn } = changedBy(store, step)
+  const { old, fn } = changedBy(store.routes, step)
   const { paths } = volumeSettings(fn?.annotations)
   if (paths.length === 0 || !fn?.image.startsWith('bundle:')) return
   if (old?.image === fn.image && Bun.deepEquals(volumeSettings(old.annotations).paths, paths))
@@ -158,7 +98,7 @@ async function checkPaths({ store, replicator }: ClusterParts, step: Command): P
 }
 
 function addedNotices(store: Store, step: Command): string[] {
-  const { old, fn } = changedBy(store, step)
+  const { old, fn } = changedBy(store.routes, step)
   const { paths, sizeMb } = volumeSettings(fn?.annotations)
   const before: readonly string[] = volumeSettings(old?.annotations).paths
   const added = paths.filter(path => !before.includes(path))
@@ -172,7 +112,7 @@ function addedNotices(store: Store, step: Command): string[] {
 
 /** In the sandbox, what a service writes is in memory. */
 function diskWarning(store: Store, step: Command): string | undefined {
-  const { old, fn } = changedBy(store, step)
+  const { old, fn } = changedBy(store.routes, step)
   if (!fn || fn.annotations[annotationKeyOf(functionSettings.service.diskMb)] === undefined)
     return undefined
   const diskMbOf = (one: Fn) => readSettings(functionSettings.service, one.annotations).diskMb ?? 0

@@ -46,6 +46,13 @@ const deployBody = wireObject(
     is_app: t.Optional(
       t.Boolean({ description: 'The code has its own routes, so `/*` is appended to the source.' }),
     ),
+    check: t.Optional(
+      t.Boolean({
+        description:
+          'Start a service that holds state, and fail if it does not start. The deploy is stored ' +
+          'either way. Default: whether this node has just postponed its trial start.',
+      }),
+    ),
   },
   'A function, its app and its trigger, identified by name.',
 )
@@ -63,6 +70,17 @@ const deploySchema = () =>
       has_web: t.Optional(t.Boolean({ description: 'False for a service without HTTP.' })),
       tcp: t.Optional(tcpPortsSchema()),
       widened_from: optional('The former exact source, which is now a prefix for all versions.'),
+      start: t.Optional(
+        t.Object(
+          {
+            status: t.Optional(t.Number({ description: 'The status of its response.' })),
+            node: optional('After a 5xx on the embedded runtime: a version of Node to try.'),
+          },
+          {
+            description: 'The start of a service that holds state, if the request has checked it.',
+          },
+        ),
+      ),
     },
     { title: 'Deploy', description: 'The objects after the deploy.' },
   )
@@ -108,7 +126,10 @@ const projectBody = wireObject(
     redis: flag('Enable or disable Redis. Disabling deletes its keys.'),
     is_whole: flag('The request describes the whole app, not only some of its functions.'),
     prune: flag('Remove everything that the request does not mention.'),
-    check: flag('Start each changed bundle once before anything is changed.'),
+    check: flag(
+      'Start each changed bundle once before anything is changed. A service that holds state is ' +
+        'started afterwards instead, and its failure leaves the changes stored.',
+    ),
     dry_run: flag('Only report the changes.'),
     percent: t.Optional(percentSchema),
   },
@@ -155,6 +176,9 @@ const trialSchema = () =>
       warning: optional('With `detect`: why the image started in neither way.'),
       runtime: optional('The runtime of a web service.'),
       skipped: optional('Why a web service was not started, such as a lack of memory.'),
+      is_postponed: t.Optional(
+        t.Boolean({ description: 'The service holds state, so deploy it with `check` instead.' }),
+      ),
       node: optional('After a 5xx on the embedded runtime: a version of Node to try.'),
     },
     { title: 'Trial', description: 'A successful trial start.' },
@@ -189,7 +213,7 @@ export const deployRoutes = {
       description: 'Atomic: if the path is already in use, nothing changes.',
       body: deployBody,
       response: json(deploySchema, 'The deployed objects'),
-      errors: [400, 409, 413],
+      errors: [400, 409, 413, 502, 504],
     },
   }),
   ...group({ tag: 'Apps', isReplicated: true })({

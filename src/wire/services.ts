@@ -25,6 +25,18 @@ export const serviceSchema = () =>
   )
 export type WireService = Json<typeof serviceSchema>
 
+const discardSchema = () =>
+  t.Object(
+    {
+      function: t.String({ description: '`app/function`' }),
+      path: t.String(),
+      is_container: t.Boolean(),
+      warning: t.String({ description: 'As a request that ends the service would word it.' }),
+    },
+    { title: 'Discard', description: 'A database outside a volume.' },
+  )
+export type WireDiscard = Json<typeof discardSchema>
+
 export const serviceRoutes = group({ tag: 'Functions', isReplicated: true, isCounted: false })({
   'GET /fnd/v1/services': {
     summary: 'Get the states of services and their workers',
@@ -34,6 +46,15 @@ export const serviceRoutes = group({ tag: 'Functions', isReplicated: true, isCou
       { additionalProperties: true },
     ),
     response: json(() => t.Object({ items: t.Array(serviceSchema()) }), 'The worst comes first'),
+  },
+  'GET /fnd/v1/discards': {
+    summary: 'List the databases that services would lose if they stopped',
+    description: 'It names one database outside a volume for each running service that has any.',
+    query: t.Object({
+      fn_ids: optional('Ids of functions, separated by commas. Default: all.'),
+      own_node: optional('`true` considers only the processes on the node that responds.'),
+    }),
+    response: json(() => t.Object({ items: t.Array(discardSchema()) }), 'The databases'),
   },
   'POST /fnd/v1/fns/:fn_id/stop': {
     summary: 'Stop a function',

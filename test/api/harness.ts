@@ -17,6 +17,7 @@ import { fnReportApi, type NodeReports, nodeApi } from '../../src/api/cluster/no
 import { nodeActionsApi, nodesApi } from '../../src/api/cluster/nodes.ts'
 import { bundlesApi } from '../../src/api/deploy/bundles.ts'
 import { deploysApi } from '../../src/api/deploy/deploys.ts'
+import { PostponedTrials } from '../../src/api/deploy/first-starts.ts'
 import { type Images, imagesApi } from '../../src/api/deploy/images.ts'
 import { noteApi } from '../../src/api/deploy/note.ts'
 import { registriesApi } from '../../src/api/deploy/registries.ts'
@@ -261,6 +262,8 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     redis: { report: noRedis, urls: noRedis, waitForPeers: noRedis },
     reports,
     tryStart: options.tryStart ?? (() => Promise.resolve({ isApp: false })),
+    waitForStart: () => Promise.resolve(undefined),
+    postponedTrials: new PostponedTrials(),
     runReleases: () => Promise.resolve(),
     releases: { list: noReleases, abort: noReleases },
     guard,

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { systemClock, type TimerClock } from '../../src/base/clock.ts'
 import type { PeerEndpoint } from '../../src/cluster/link/peer-method.ts'
-import { dataFilesMethod, discardNotice, searchInTime } from '../../src/volumes/discards.ts'
+import { discardNotice, searchInTime, writtenMethod } from '../../src/volumes/discards.ts'
 
 test('a search that takes too long is reported in time, and hides no other result', async () => {
   let [searchMs, callMs] = [0, 0]
@@ -12,13 +12,19 @@ test('a search that takes too long is reported in time, and hides no other resul
       return systemClock.after(0, run)
     },
   }
-  const results: Record<string, Record<string, string>> = { db: { db: 'data/a.db' }, clean: {} }
-  const found = await searchInTime(
-    clock,
-    ['slow', 'db', 'clean'],
-    async id => results[id] ?? new Promise(() => undefined),
-  )
-  expect(found).toEqual({ slow: '', db: 'data/a.db' })
+  const searches = ['slow', 'known', 'db', 'clean'].map(fnId => ({ fnId }))
+  const found = await searchInTime(clock, searches, {
+    async findDataFile(fnId) {
+      if (fnId === 'db') return { path: 'data/a.db', isDatabase: true }
+      return fnId === 'clean' ? undefined : new Promise(() => undefined)
+    },
+    knownDatabaseOf: fnId => (fnId === 'known' ? 'b.db' : undefined),
+  })
+  expect(found).toEqual([
+    { fnId: 'slow', path: '', isDatabase: false },
+    { fnId: 'known', path: 'b.db', isDatabase: true },
+    { fnId: 'db', path: 'data/a.db', isDatabase: true },
+  ])
   expect(discardNotice('shop/web', [''])).toMatch(/any files .* took too long.*--volume/)
   expect(discardNotice('shop/web', ['', 'data/a.db'])).toEndWith('--volume data')
 
@@ -26,9 +32,9 @@ test('a search that takes too long is reported in time, and hides no other resul
     states: () => [{ id: 2, isConnected: true }] as never,
     async call(_to, _name, _head, options) {
       callMs = options?.timeoutMs ?? 0
-      return { head: {}, body: Buffer.from('{}') }
+      return { head: {}, body: Buffer.from('[]') }
     },
   }
-  await dataFilesMethod.gather(peers, ['slow'])
+  await writtenMethod.gather(peers, [{ fnId: 'slow' }])
   expect(callMs).toBeGreaterThan(searchMs)
 })

@@ -26,6 +26,7 @@ export interface GuardDeps extends AuditorDeps, Pick<Owners, 'fnOfCall'> {
   readonly manifestOf: VisitDeps['manifestOf']
   readonly rollouts: VisitDeps['rollouts']
   readonly review?: VisitDeps['review']
+  readonly discards?: VisitDeps['discards']
   readonly table?: AccessTable
 }
 

@@ -10,6 +10,8 @@ import type { Outcome } from '../../store/state/applied.ts'
 import type { Command } from '../../store/state/commands.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'
 import type { State } from '../../store/state/state.ts'
+import type { DiscardReview, EndedProcesses } from '../../volumes/discard-review.ts'
+import type { WireDiscard } from '../../wire/services.ts'
 import type { Identity } from '../auth.ts'
 import { overlapWarnings } from '../deploy/overlaps.ts'
 import { checkFitsQuota, type QuotaDeps, withoutQuota } from '../limits/quota-check.ts'
@@ -34,7 +36,10 @@ export interface VisitDeps extends Owners, QuotaDeps {
   readonly log: Logger
   readonly rollouts: RolloutService
   /** Returns what a change does to files that its author should know. Rejects to refuse it. */
-  readonly review?: ((command: Command) => Promise<readonly string[]>) | undefined
+  readonly review?:
+    | ((command: Command, asksFirst: boolean) => Promise<readonly string[]>)
+    | undefined
+  readonly discards?: Pick<DiscardReview, 'review' | 'databases'> | undefined
 }
 
 /** Proxies limit the size of headers. */
@@ -122,7 +127,23 @@ export class Visit {
   /** Rejects with `FndError` if `propose` would refuse the change. */
   async review(command: Command): Promise<void> {
     this.check(command)
-    await this.#deps.review?.(command)
+    await this.#deps.review?.(command, this.asksFirst)
+  }
+
+  /** The client asks its user before a database is discarded, and then repeats the request. */
+  get asksFirst(): boolean {
+    return /\bconfirm-discards\b/i.test(this.parts.request.headers.get('prefer') ?? '')
+  }
+
+  /** For a request that ends processes without a command. Rejects with `FndError` to refuse it. */
+  async reviewEnding(ended: EndedProcesses): Promise<void> {
+    this.#notices.push(...((await this.#deps.discards?.review(ended, this.asksFirst)) ?? []))
+  }
+
+  /** The databases that would be lost with these processes, as far as the caller may see them. */
+  async discardsOf(ended: EndedProcesses): Promise<WireDiscard[]> {
+    const all = (await this.#deps.discards?.databases(ended)) ?? []
+    return all.filter(one => this.sees(one.function.split('/')[0] ?? ''))
   }
 
   #checkReach(command: Command): void {
@@ -141,7 +162,7 @@ export class Visit {
     const limited = this.has('admin') ? given : withoutQuota(given)
     const command = this.app === undefined ? limited : withWholeHosts(state, limited)
     const audit = this.audit(describeCommand(state, command))
-    const notices = (await this.#deps.review?.(command)) ?? []
+    const notices = (await this.#deps.review?.(command, this.asksFirst)) ?? []
     const outcome = await this.rollouts.propose(
       audit === undefined ? command : { ...command, audit },
       state,
@@ -155,6 +176,10 @@ export class Visit {
   #deployAgeMs(): number {
     const beforeMs = Number(this.parts.request.headers.get(deployAgeHeader)) || 0
     return Math.floor(beforeMs + performance.now() - this.#startedMs)
+  }
+
+  addNotice(text: string): void {
+    this.#notices.push(text)
   }
 
   addHeaders(headers: Headers): void {

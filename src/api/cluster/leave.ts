@@ -11,7 +11,9 @@ export function leaveApi(deps: AdminDeps & { readonly cluster: ClusterControl })
     'POST /fnd/v1/leave': async ({ request }) => {
       // Its volumes move first.
       holdConnection(request)
-      await cluster.leave(deps.guard.visitOf(request).audit())
+      const visit = deps.guard.visitOf(request)
+      await visit.reviewEnding({ node: (await cluster.nodes()).seenBy })
+      await cluster.leave(visit.audit())
       return jsonResponse({ state: 'leaving' }, 202)
     },
   }

@@ -115,7 +115,9 @@ export function nodesApi(deps: NodesApiDeps): RouteHandlers {
       const id = idFrom(params.node_id)
       const force = isForced(query.force)
       const node = await nodeBody(cluster, id)
-      const audit = deps.guard.visitOf(request).audit({ summary: force ? 'forced' : '' })
+      const visit = deps.guard.visitOf(request)
+      await visit.reviewEnding({ node: id })
+      const audit = visit.audit({ summary: force ? 'forced' : '' })
       // Its volumes move first.
       holdConnection(request)
       const lost = await cluster.remove(id, force, audit)
@@ -136,7 +138,11 @@ export function nodeActionsApi(deps: NodesApiDeps): RouteHandlers {
       return jsonResponse(await nodeBody(cluster, id))
     }
   return {
-    'POST /fnd/v1/nodes/:node_id/drain': change((id, audit) => cluster.drain(id, audit)),
+    'POST /fnd/v1/nodes/:node_id/drain': async context => {
+      const node = idFrom(context.params.node_id)
+      await deps.guard.visitOf(context.request).reviewEnding({ node })
+      return change((id, audit) => cluster.drain(id, audit))(context)
+    },
     'POST /fnd/v1/nodes/:node_id/undrain': change((id, audit) => cluster.undrain(id, audit)),
     'POST /fnd/v1/nodes/:node_id/promote': change(id => cluster.promote(id)),
     'POST /fnd/v1/nodes/:node_id/demote': change(id => cluster.demote(id)),

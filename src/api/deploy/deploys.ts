@@ -2,10 +2,12 @@
  * The server's side of a deploy. A client first uploads the code (`bundles.ts`, `trees.ts`), which
  * is copied to a majority of the voters. It may then run the release command (`releases.ts`) and a
  * trial start (`trials.ts`). None of these changes what serves. Its last request is `deploy` below,
- * which creates or updates the function, its app and its trigger in one atomic change.
+ * which creates or updates the function, its app and its trigger in one atomic change. A service
+ * that holds state is started only after that (`first-starts.ts`).
  */
 
 import { FndError } from '../../base/errors.ts'
+import { holdConnection } from '../../http/server/request.ts'
 import type { HostFields } from '../../model/hosts.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import { isWholeApp } from '../../model/manifest.ts'
@@ -20,7 +22,9 @@ import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
 import { contentOf, currentOf } from '../../store/state/kinds/versions.ts'
 import type { Reads } from '../../store/state/state.ts'
+import type { StartResult } from '../../uptime/start-results.ts'
 import type { WireDeploy } from '../../wire/deploys.ts'
+import type { JsonResponse } from '../../wire/route.ts'
 import { type AdminDeps, publicBase, stampFrom, type WithVisit, withVisit } from '../admin.ts'
 import { type VersionDeps, versionToWire } from '../functions/versions.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -46,6 +50,7 @@ import {
   newTrigger,
   triggerPatch,
 } from '../objects/validate.ts'
+import { checkFirstStart, type FirstStartDeps, storedFailure } from './first-starts.ts'
 
 interface DeployInput extends FnInput, HostFields {
   readonly app: string
@@ -53,9 +58,10 @@ interface DeployInput extends FnInput, HostFields {
   readonly source?: string
   readonly is_app?: boolean
   readonly percent?: number
+  readonly check?: boolean
 }
 
-export type DeployDeps = VersionDeps & EnvironmentDeps
+export type DeployDeps = VersionDeps & EnvironmentDeps & FirstStartDeps
 
 interface Plan {
   readonly app: App
@@ -70,8 +76,7 @@ const all = { after: '', limit: 2 ** 31 - 1 }
 
 export function deploysApi(deps: DeployDeps): RouteHandlers {
   return {
-    'POST /fnd/v1/deploys': async ({ body, request }) =>
-      jsonResponse(await deploy(withVisit(deps, request), body, request)),
+    'POST /fnd/v1/deploys': ({ body, request }) => deploy(withVisit(deps, request), body, request),
   }
 }
 
@@ -79,7 +84,7 @@ async function deploy(
   deps: WithVisit<DeployDeps>,
   input: DeployInput,
   request: Request,
-): Promise<WireDeploy> {
+): Promise<JsonResponse<WireDeploy>> {
   // 1. Get the code onto this node, because its manifest decides the defaults and the route.
   await fetchBundles(deps, [input])
 
@@ -91,12 +96,34 @@ async function deploy(
 
   // 4. Check the caller's rights, and commit the commands. If the function is in use, they start a
   //    rollout (`src/rollout`), whose end this waits for unless the client prefers to poll.
-  const { wanted, triggerId, formerSource } = await proposePlan(deps, makePlan)
+  const sinceMs = performance.now()
+  let plan = await proposePlan(deps, makePlan)
+  const { app, wanted, formerSource } = plan
 
-  // 5. Respond with what is stored now.
+  // 5. Start a service that has had no trial start. Only this shows whether one with private ports
+  //    serves HTTP too, and so needs a trigger.
+  const postponed = deps.postponedTrials.take(app, wanted)
+  let start: StartResult | undefined
+  if (input.check ?? postponed !== undefined) {
+    holdConnection(request)
+    const first = { ...postponed, app, fnId: wanted.id, isChanged: true }
+    try {
+      start = await checkFirstStart(deps, { ...first, sinceMs, signal: request.signal })
+    } catch (error) {
+      return storedFailure(request, error)
+    }
+  }
+  if (start?.isApp && input.has_trigger && plan.triggerId === undefined)
+    plan = await proposePlan(deps, () => onlyTrigger(planOf(deps, { ...input, is_app: true })))
+
+  // 6. Respond with what is stored now.
   const fn = deps.state.fn(wanted.id)
-  const trigger = triggerId === undefined ? undefined : deps.state.trigger(triggerId)
-  return deployedToWire(deps, request, { fn, trigger, wanted, formerSource })
+  const trigger = plan.triggerId === undefined ? undefined : deps.state.trigger(plan.triggerId)
+  return jsonResponse(deployedToWire(deps, request, { fn, trigger, wanted, formerSource, start }))
+}
+
+function onlyTrigger(plan: Plan): Plan {
+  return { ...plan, commands: plan.commands.filter(({ type }) => type.startsWith('trigger.')) }
 }
 
 interface Deployed {
@@ -106,12 +133,13 @@ interface Deployed {
   readonly wanted: Fn | undefined
   /** The source of the trigger before the deploy. */
   readonly formerSource?: string | undefined
+  readonly start?: StartResult | undefined
 }
 
 export function deployedToWire(
   deps: DeployDeps,
   request: Request,
-  { fn, trigger, wanted, formerSource }: Deployed,
+  { fn, trigger, wanted, formerSource, start }: Deployed,
 ): WireDeploy {
   const app = fn && deps.state.app(fn.appId)
   // A concurrent request may have deleted them.
@@ -135,6 +163,7 @@ export function deployedToWire(
     ...(hasWeb ? {} : { has_web: false }),
     ...(tcp && { tcp }),
     ...(isWidened && versions.length > 1 ? { widened_from: formerSource } : {}),
+    ...(start && { start: { status: start.status, node: start.node } }),
   }
 }
 

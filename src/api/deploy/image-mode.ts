@@ -6,6 +6,7 @@ import { commandsSetting, ownCommandOnly } from '../../model/image-service.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { serviceDefaults } from '../../model/service-manifest.ts'
+import { holdsState } from '../../model/stateful.ts'
 import { ownImageDomain } from '../../model/stored-image.ts'
 import type { Reads } from '../../store/state/state.ts'
 
@@ -26,6 +27,15 @@ export interface ImageMode extends Trial {
   readonly isService?: boolean
   /** Set if it started in neither way, and is taken for a function. */
   readonly warning?: string
+  /** Set if its start as a service is postponed, and it may still turn out to be a function. */
+  readonly asFunction?: AsFunction
+}
+
+export interface AsFunction {
+  /** The function as it would have been deployed, without the defaults of a service. */
+  readonly fn: Fn
+  /** Why it did not start. */
+  readonly reason: string
 }
 
 /** Rejects with `FndError` if the image should not be deployed. */
@@ -34,14 +44,11 @@ export async function detectMode(
   { app, fn, input, hosts }: UnknownImage,
 ): Promise<ImageMode> {
   // This comes first, so that a working function never gets the wider rights of a service.
-  const asFunction = await tryStart(app, fn, hosts).catch(keepOperational)
+  const asFunction = await tryStart(app, withoutEffects(fn), hosts).catch(keepOperational)
   if (!(asFunction instanceof FndError)) return { isApp: false }
   const fallBack = (reason: string): ImageMode => {
     if (asFunction.code === 'image-has-volume') throw asFunction
-    const warning =
-      'the image started neither as a function nor as a web service, and is deployed as a ' +
-      `function; --mode chooses. As a function: ${reasonOf(asFunction)}. As a service: ${reason}`
-    return { isApp: false, warning }
+    return { isApp: false, warning: neitherWarning(reasonOf(asFunction), reason) }
   }
   if (state.clusterVersion() < functionSettings.service.commands.since)
     return fallBack('that needs a newer fnd on every node')
@@ -52,14 +59,38 @@ export async function detectMode(
     annotations: { ...fn.annotations, [commandsSetting]: JSON.stringify(ownCommandOnly) },
   }
   const asService = await tryStart(app, service, hosts).catch(keepOperational)
+  // Deploys of Fn's images have never depended on a start, for which secrets may be missing yet.
+  const mustStart = isNew && fn.image.startsWith(`${ownImageDomain}/`)
   if (asService instanceof FndError) {
-    // Deploys of Fn's images have never depended on a start, for which secrets may be missing yet.
-    const isBuilt = fn.image.startsWith(`${ownImageDomain}/`)
-    if (isNew && isBuilt) throw asService
+    if (mustStart) throw asService
     return fallBack(reasonOf(asService))
+  }
+  if (asService.isPostponed) {
+    const mayFallBack = !mustStart && asFunction.code !== 'image-has-volume'
+    return {
+      ...asService,
+      isService: true,
+      ...(mayFallBack && { asFunction: { fn, reason: reasonOf(asFunction) } }),
+    }
   }
   if (asService.status === undefined) return fallBack(asService.skipped ?? 'it was not tried')
   return { ...asService, isService: true }
+}
+
+/**
+ * The image may be a service that installs itself into a database at its first start. Its volume is
+ * only a copy in this attempt, so it must not reach that database either.
+ */
+function withoutEffects(fn: Fn): Fn {
+  if (!holdsState(fn)) return fn
+  return { ...fn, annotations: { ...fn.annotations, 'fnd.io/network': JSON.stringify('none') } }
+}
+
+export function neitherWarning(asFunction: string, asService: string): string {
+  return (
+    'the image started neither as a function nor as a web service, and is deployed as a ' +
+    `function; --mode chooses. As a function: ${asFunction}. As a service: ${asService}`
+  )
 }
 
 export function withOwnCommand<Input extends FnInput>(input: Input): Input {

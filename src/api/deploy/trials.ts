@@ -13,12 +13,13 @@ import { type EnvironmentDeps, fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { newApp } from '../objects/validate.ts'
 import { deployCommand, newDeployedFn } from './deploys.ts'
+import type { FirstStartDeps } from './first-starts.ts'
 import { detectMode, type ImageMode } from './image-mode.ts'
 
 const one = { after: '', limit: 1 }
 
 export function trialsApi(
-  deps: AdminDeps & EnvironmentDeps & { readonly tryStart: TryStart },
+  deps: AdminDeps & EnvironmentDeps & FirstStartDeps & { readonly tryStart: TryStart },
 ): RouteHandlers {
   const { state, tryStart } = deps
   return {
@@ -41,12 +42,19 @@ export function trialsApi(
       deps.guard.visitOf(request).checkCode(fn)
       checkInstanceFits(app, fn)
       const startedMs = deps.clock.monotonicMs()
-      const { isApp, isService, ...service }: ImageMode =
+      const { isApp, isService, isPostponed, asFunction, ...service }: ImageMode =
         query.detect === 'true'
           ? await detectMode(deps, { app, fn, input, hosts })
           : await tryStart(app, fn, hosts)
+      if (isPostponed) deps.postponedTrials.add(app, fn, { asFunction })
       const tookMs = Math.round(deps.clock.monotonicMs() - startedMs)
-      return jsonResponse({ took_ms: tookMs, is_app: isApp, is_service: isService, ...service })
+      return jsonResponse({
+        took_ms: tookMs,
+        is_app: isApp,
+        is_service: isService,
+        is_postponed: isPostponed,
+        ...service,
+      })
     },
   }
 }

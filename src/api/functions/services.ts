@@ -9,7 +9,11 @@ import { jsonResponse } from '../objects/json.ts'
 
 export type ListServices = (fnIds?: readonly string[]) => Promise<WireService[]>
 
-export function servicesApi({ state, guard, clock }: AdminDeps, list: ListServices): RouteHandlers {
+export function servicesApi(
+  { state, guard, clock }: AdminDeps,
+  nodeId: number,
+  list: ListServices,
+): RouteHandlers {
   const store = async (request: Request, id: string, value: number | '') => {
     const patch = { annotations: { [stoppedSetting]: JSON.stringify(value) } }
     const command = { type: 'fn.update', id, atMs: clock.nowMs(), patch } as const
@@ -20,6 +24,11 @@ export function servicesApi({ state, guard, clock }: AdminDeps, list: ListServic
       const { appId } = guard.visitOf(request)
       const all = await list(query.fn_ids?.split(','))
       return jsonResponse({ items: all.filter(one => appId === undefined || one.app_id === appId) })
+    },
+    'GET /fnd/v1/discards': async ({ query, request }) => {
+      const node = query.own_node === 'true' ? nodeId : undefined
+      const ended = { fnIds: query.fn_ids?.split(','), node }
+      return jsonResponse({ items: await guard.visitOf(request).discardsOf(ended) })
     },
     'POST /fnd/v1/fns/:fn_id/stop': ({ params, request }) => {
       const fn = requireFn(state, params.fn_id)

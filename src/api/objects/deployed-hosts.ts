@@ -58,7 +58,7 @@ export function takesRequests(deps: Pick<Deps, 'bundles'>, fn: Code): boolean {
 
 /**
  * A service with private ports gets its first trigger only on a sign that it serves HTTP too.
- * `is_app` says that it has responded in its trial start.
+ * `is_app` says that it has responded there.
  */
 export function needsTrigger(
   deps: Deps,

@@ -68,7 +68,7 @@ export class Plan {
         const { name } = wanted
         const old = stored.get(name) ?? deps.state.fns({ appId: this.app.id, name }, all)[0]
         const fn = this.#planFn(wanted, old)
-        // Only its trial start shows whether a service with private ports serves HTTP.
+        // Only its start shows whether a service with private ports serves HTTP.
         const known = hasTcpPorts(fn) ? undefined : wanted.is_app
         this.#planTriggers(fn, wanted, known ?? isApp.get(name))
       } catch (error) {

@@ -10,11 +10,13 @@ import { batchMax } from '../../store/state/command-shape.ts'
 import type { ProjectChange, ProjectInput } from '../../wire/deploys.ts'
 import { appOf, type WithVisit, withVisit } from '../admin.ts'
 import { type DeployDeps, deployedToWire, proposePlan } from '../deploy/deploys.ts'
+import { type Postponed, storedFailure } from '../deploy/first-starts.ts'
 import { detectMode, type ImageMode, withOwnCommand } from '../deploy/image-mode.ts'
 import { changeRedis, type RedisDeps, redisCommand } from '../functions/redis.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
+import { checkFirstStarts, type Started } from './first-starts.ts'
 import { invalid, Plan, withFnName } from './plan.ts'
 
 export type ProjectsApiDeps = DeployDeps & RedisDeps & { readonly tryStart: TryStart }
@@ -37,18 +39,29 @@ export function projectsApi(shared: ProjectsApiDeps): RouteHandlers {
       checkPlan(deps, body, draft)
       // The trial starts of many functions can take longer than the connection's idle timeout.
       holdConnection(request)
+      // The client repeats the request after its question, and nothing should run twice.
+      if (deps.visit.asksFirst) await deps.visit.review({ type: 'batch', commands: draft.commands })
       if (draft.redis === 'enable') await enableRedis(deps, draft.app)
-      const { isApp, input, warnings } = await tryStartAll(deps, body, draft, request.signal)
+      const trials = await tryStartAll(deps, body, draft, request.signal)
+      const { isApp, input, warnings } = trials
       const sources = new Map(
         state.triggers({ appId: draft.app.id }, all).map(old => [old.id, old.source]),
       )
+      const sinceMs = performance.now()
       const plan = await proposePlan(deps, () => new Plan(deps, input, isApp))
       const { app } = plan
       if (plan.redis === 'disable') await changeRedis(deps, 'disable', app.id)
+      let started: Started
+      try {
+        started = await checkFirstStarts(deps, app, trials, { sinceMs, signal: request.signal })
+      } catch (error) {
+        return storedFailure(request, error)
+      }
       const isAppChange = ({ kind }: ProjectChange) => kind === 'app'
       const changes = [
         ...(draft.redis === 'enable' ? draft : plan).changes.filter(isAppChange),
         ...plan.changes.filter(change => !isAppChange(change)),
+        ...started.changes,
       ]
       const functions = body.functions.map(({ name }) => {
         const [fn] = state.fns({ appId: app.id, name }, one)
@@ -58,7 +71,8 @@ export function projectsApi(shared: ProjectsApiDeps): RouteHandlers {
           changed => changed.name === name,
         )
         const formerSource = sources.get(trigger?.id ?? '')
-        return deployedToWire(deps, request, { fn, trigger, wanted, formerSource })
+        const start = started.results.get(name)
+        return deployedToWire(deps, request, { fn, trigger, wanted, formerSource, start })
       })
       return jsonResponse({
         changes: [...changes, ...kept],
@@ -141,6 +155,7 @@ async function tryStartAll(deps: Deps, body: ProjectInput, plan: Plan, signal: A
   const { app } = plan
   const isApp = new Map<string, boolean>()
   const warnings: string[] = []
+  const postponed = new Map<string, Postponed>()
   let input = body
   for (const fn of body.check ? plan.changedFns : []) {
     const isKnown = fn.image.startsWith('bundle:') || imageServiceOf(fn) !== undefined
@@ -154,12 +169,13 @@ async function tryStartAll(deps: Deps, body: ProjectInput, plan: Plan, signal: A
       : detectMode(deps, { app, fn, input: given, hosts })
     const trial: ImageMode = await trying.catch(error => Promise.reject(withFnName(fn.name, error)))
     if (signal.aborted) throw new FndError('client-gone')
-    if (isKnown) isApp.set(fn.name, trial.isApp)
+    if (isKnown || trial.isPostponed) isApp.set(fn.name, trial.isApp)
+    if (trial.isPostponed) postponed.set(fn.name, { asFunction: trial.asFunction })
     if (trial.warning !== undefined) warnings.push(`${fn.name}: ${trial.warning}`)
     if (trial.isService) {
       const service = { ...withOwnCommand(given), is_app: true }
       input = { ...input, functions: input.functions.map(one => (one === given ? service : one)) }
     }
   }
-  return { isApp, input, warnings }
+  return { isApp, input, warnings, postponed }
 }

@@ -7,6 +7,7 @@ import { commandsSetting } from '../../model/image-service.ts'
 import { storedImages } from '../../store/bundles/features.ts'
 import { gitCommitOf } from '../access/git-commit.ts'
 import { processNotes } from '../apps/processes.ts'
+import { yesOption } from '../confirm.ts'
 import { addFnOptions, fnFieldsFrom } from '../function-options.ts'
 import { lostLetterWarnings } from '../input-warnings.ts'
 import { curlOf, privateNotes } from '../limits/text.ts'
@@ -78,6 +79,7 @@ export function addDeploy(program: CliCommand): void {
     .option('--no-traffic', 'serve the new version only at its own URL')
     .option('--push', 'push the images that a project builds')
     .addOption(noWaitOption())
+    .option(...yesOption)
   addFnOptions(addProjectOptions(command))
     .example('fnd deploy hello.ts', 'function default/hello at /t/default/hello')
     .example('fnd deploy ./shop --memory 256MiB', 'a directory with its npm dependencies')

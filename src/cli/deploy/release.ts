@@ -5,7 +5,7 @@ import { commandsSetting, ownCommandOnly } from '../../model/image-service.ts'
 import { privateSetting } from '../../model/settings.ts'
 import type { BodyOf } from '../../wire/client.ts'
 import type { WireDeploy } from '../../wire/deploys.ts'
-import type { FndClient } from '../client.ts'
+import type { FndClient, RouteResponse } from '../client.ts'
 import { fnFieldsFrom } from '../function-options.ts'
 import { endpointOf, findApp, httpEndpoint, invokeEndpoint } from '../objects.ts'
 import { isHandler, withStdioAdapter } from '../project/stdio-adapter.ts'
@@ -18,12 +18,13 @@ import {
   pathConflictError,
   sourceKey,
 } from './conflicts.ts'
+import { checkFirstResponse } from './first-response.ts'
 import { hostFieldsFrom, hostUrlsOf } from './hosts.ts'
 import { hasImageRelease, type ImagePlan } from './image-mode.ts'
 import { seenPathsOf } from './prefixes.ts'
 import { afterRelease, hasRelease } from './release-command.ts'
 import { checkStillDeployed } from './superseded.ts'
-import { isWebService, tryStart } from './trial.ts'
+import { detectMode, sendTrial, tryStart } from './trial.ts'
 import type { Code, Deployed, ReleaseOptions } from './types.ts'
 import { uploadBundle } from './upload.ts'
 
@@ -61,7 +62,7 @@ async function checkAndRelease(
   // The server knows a web service and a static site by its manifest.
   const isApp = trial.isApp === true
   const tried = { ...options, ...(trial.runtime && { runtime: trial.runtime }) }
-  return releaseCode(session.client, { image, digest: null, isApp, content }, tried)
+  return releaseTried(session, { image, digest: null, isApp, content }, tried, trial)
 }
 
 /** Runs the release command and the trial start of an image that the server has, and deploys it. */
@@ -74,16 +75,40 @@ export async function releaseImage(
   const annotate = (more: object) => ({ ...flags, annotation: { ...flags.annotation, ...more } })
   const options = annotate(annotations)
   const service = { ...code, isApp: true }
-  if (mode === 'detect' && (await isWebService(session, code, options)))
-    return releaseCode(session.client, service, annotate({ [commandsSetting]: ownCommandOnly }))
+  const found = mode === 'detect' ? await detectMode(session, code, options) : undefined
+  if (found?.isService)
+    return releaseTried(session, service, annotate({ [commandsSetting]: ownCommandOnly }), found)
   if (mode !== 'service') return releaseCode(session.client, code, options)
   const deploy = async () => {
     const trial = options.check === true ? await tryStart(session, code, options) : {}
-    return releaseCode(session.client, { ...code, isApp: trial.isApp === true }, options)
+    return releaseTried(session, { ...code, isApp: trial.isApp === true }, options, trial)
   }
   if (!hasImageRelease(annotations)) return deploy()
   const body = deployOf(service, options)
   return afterRelease(session, { app: options.app, route: 'POST /fnd/v1/deploys', body }, deploy)
+}
+
+/** If the trial start was postponed, the deploy fails as that would have. */
+async function releaseTried(
+  session: Pick<Session, 'client' | 'terminal'>,
+  code: Code,
+  options: ReleaseOptions,
+  trial: { readonly isPostponed?: boolean | undefined },
+): Promise<Deployed> {
+  const { client } = session
+  if (!trial.isPostponed) return releaseCode(client, code, options)
+  const body = { ...deployOf(code, options), check: true }
+  const annotations = Object(body.annotations)
+  const candidate = { subject: 'the service', content: code.content, annotations }
+  const send = () => client.open('POST /fnd/v1/deploys', { body })
+  const response = await sendTrial(session, { send, blame: () => candidate })
+  const deployed = await checkFirstResponse(session, {
+    ...candidate,
+    deployed: await readDeploy(client, response, options),
+    isFollowed: response.headers.has('fnd-rollout-path'),
+    resend: async () => readDeploy(client, await send(), options),
+  })
+  return confirmed(client, response, deployed)
 }
 
 /** Changes the app, the function and its trigger atomically. */
@@ -99,12 +124,21 @@ export async function releaseCode(
     const { releaseInSteps } = await import('./release-steps.ts')
     return releaseInSteps(client, code, options)
   }
-  if (!response.ok) {
-    const failure = await client.failure(response)
-    if (!failure.message.includes('same type and source')) throw failure
-    throw pathConflictError(options.app, failure)
-  }
-  const deployed = deployedFrom(client, await response.json())
+  return confirmed(client, response, await readDeploy(client, response, options))
+}
+
+async function readDeploy(
+  client: FndClient,
+  response: RouteResponse<'POST /fnd/v1/deploys'>,
+  { app }: ReleaseOptions,
+): Promise<WireDeploy> {
+  if (response.ok) return response.json()
+  const failure = await client.failure(response)
+  throw failure.message.includes('same type and source') ? pathConflictError(app, failure) : failure
+}
+
+async function confirmed(client: FndClient, response: Response, released: WireDeploy) {
+  const deployed = deployedFrom(client, released)
   await checkStillDeployed(client, response, [deployed])
   return deployed
 }

@@ -1,5 +1,6 @@
 import { CliError } from '../../base/cli-error.ts'
 import { stoppedSetting } from '../../model/stopped.ts'
+import { yesOption } from '../confirm.ts'
 import { requireFn } from '../objects.ts'
 import { noWaitOption } from '../options.ts'
 import type { CliCommand } from '../session.ts'
@@ -22,6 +23,7 @@ export function addRestart(program: CliCommand): void {
     .argument('<app/fn>', 'function, as app/name or just its name')
     .option('--stop-first', 'stop the old instances at once; calls wait for the new ones')
     .addOption(noWaitOption())
+    .option(...yesOption)
     .example('fnd restart shop/web', 'the old instances serve until the new ones are ready')
     .example('fnd restart shop/web --stop-first', 'for a service that cannot run twice at a time')
     .run(async (session, given: string, options: RestartOptions) => {

@@ -106,12 +106,19 @@ export interface FailedStart {
   readonly onNode?: StartFailure | undefined
   /** The paths that were left out of the bundle. */
   readonly omitted: readonly string[]
+  /** It was the real start of a service that holds state. */
+  readonly isStored?: boolean
 }
 
+const unchanged = ', and nothing was changed'
+export const storedText =
+  'the deploy is stored, and the next start finds what this one has written; see also fnd logs'
+
 export function serviceFailure(subject: string, failed: FailedStart): CliError {
-  const { failure, onNode } = failed
-  const lines = [`${subject} does not start, and nothing was changed: ${reportOf(failure)}`]
+  const { failure, onNode, isStored } = failed
+  const lines = [`${subject} does not start${isStored ? '' : unchanged}: ${reportOf(failure)}`]
   if (onNode !== undefined) lines.push(`it does not start on Node either: ${reportOf(onNode)}`)
+  if (isStored) lines.push(onNode ? `${storedText}; it is now set to run on Node` : storedText)
   // Projects are written for Node, so its failure is the one to fix.
   return new CliError('failed', lines.join('\n'), { hint: hintFor(onNode ?? failure, failed) })
 }

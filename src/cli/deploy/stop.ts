@@ -4,6 +4,7 @@ import { stopGroupsOf } from '../../model/service-order.ts'
 import { stoppedSetting } from '../../model/stopped.ts'
 import type { WireApp, WireFn } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
+import { yesOption } from '../confirm.ts'
 import { listFns, requireApp, requireFn } from '../objects.ts'
 import type { CliCommand, Session } from '../session.ts'
 
@@ -12,8 +13,9 @@ const targetHelp = 'all functions of an app, or one as app/name'
 export function addStop(program: CliCommand): void {
   program
     .command('stop')
-    .description('turn off an app or a function, and keep its data')
+    .description('turn off an app or a function, and keep its volume and settings')
     .argument('<app[/fn]>', targetHelp)
+    .option(...yesOption)
     .example('fnd stop shop', 'visitors get 503, queued calls wait, and workers end')
     .example('fnd stop shop/admin', 'only one of its services')
     .expects('stopped')
@@ -50,6 +52,8 @@ async function change(session: Session, target: string, verb: 'stop' | 'start'):
         await stopInOrder(later)
       }
     }
+    const fnIds = fns.map(({ id }) => id)
+    await session.discards.confirmAhead(session.client, fnIds)
     await stopInOrder(groups)
   }
   const results = fns.map(fn => ({

@@ -1,6 +1,6 @@
 /** Sends the requests for trial starts, and repeats them on Node for a service that needs it. */
 
-import type { CliError } from '../../base/cli-error.ts'
+import { CliError } from '../../base/cli-error.ts'
 import type { StartFailure } from '../../base/errors.ts'
 import { tryParseJson } from '../../base/json-text.ts'
 import { fieldsOf } from '../../base/shape.ts'
@@ -10,7 +10,13 @@ import { isStartFailure } from '../../model/start-failure.ts'
 import { fnFieldsFrom } from '../function-options.ts'
 import type { Session } from '../session.ts'
 import { annotationsOf, digestKey } from './conflicts.ts'
-import { functionFailure, rootWarning, serviceFailure, withMisfits } from './start-failure.ts'
+import {
+  functionFailure,
+  rootWarning,
+  serviceFailure,
+  storedText,
+  withMisfits,
+} from './start-failure.ts'
 import type { Code, ReleaseOptions } from './types.ts'
 
 export const runtimeKey = 'fnd.io/runtime'
@@ -49,11 +55,17 @@ export async function sendTrial<Sent extends Response>(
     const { subject, annotations, content } = blamed
     const failure = failureIn(text)
     const explained = (cause: CliError) => withMisfits(cause, content?.misfits ?? [])
-    if (failure === undefined) throw explained(functionFailure(subject, error))
+    const isStored = response.headers.has('fnd-changed-fns')
+    if (failure === undefined)
+      throw isStored
+        ? new CliError('failed', `${error.message}\n${storedText}`)
+        : explained(functionFailure(subject, error))
     const first = onEmbedded.get(subject)
     if (failure.node === undefined || !mayUseNode(blamed)) {
       const attempts = first === undefined ? { failure } : { failure: first, onNode: failure }
-      throw explained(serviceFailure(subject, { ...attempts, omitted: content?.omitted ?? [] }))
+      throw explained(
+        serviceFailure(subject, { ...attempts, isStored, omitted: content?.omitted ?? [] }),
+      )
     }
     terminal.note(`${subject} does not start on the embedded runtime; trying Node ${failure.node}`)
     onEmbedded.set(subject, failure)
@@ -63,13 +75,14 @@ export async function sendTrial<Sent extends Response>(
 
 /**
  * Runs the trial start, and throws if the first call would fail to start. Returns whether the
- * code has its own routes, and the runtime to set. Older servers have no trial starts.
+ * code has its own routes, the runtime to set, and whether the deploy must check the start. Older
+ * servers have no trial starts.
  */
 export async function tryStart(
   session: Pick<Session, 'client' | 'terminal'>,
   code: Code,
   options: ReleaseOptions,
-): Promise<{ isApp?: boolean; runtime?: string }> {
+): Promise<{ isApp?: boolean; runtime?: string; isPostponed?: boolean }> {
   using _ = session.terminal.interrupts.explain(() => 'nothing was deployed')
   const { content } = code
   const { annotations, send } = trialOf(session, code, options)
@@ -79,7 +92,8 @@ export async function tryStart(
   const response = await sendTrial(session, { send, blame })
   if (response.status === 404) return {}
   if (!response.ok) throw await session.client.failure(response)
-  const { is_app: isApp = false, status = 0, node, skipped } = await response.json()
+  const { is_app: isApp = false, status = 0, node, skipped, is_postponed } = await response.json()
+  if (is_postponed) return { isApp, isPostponed: true }
   if (skipped !== undefined) session.terminal.note(`skipped the trial start: ${skipped}`)
   // Frameworks catch what the runtime lacks, and respond with 500.
   if (status >= 500 && node !== undefined && mayUseNode(blame())) {
@@ -99,22 +113,28 @@ export async function tryStart(
 }
 
 /** Has the server find out what an image is. Throws if it is a service that does not start. */
-export async function isWebService(
+export async function detectMode(
   session: Pick<Session, 'client' | 'terminal'>,
   code: Code,
   options: ReleaseOptions,
-): Promise<boolean> {
+): Promise<{ isService: boolean; isPostponed?: boolean | undefined }> {
   const { client, terminal } = session
   // Older servers run images only as functions.
   const { hasCommandVersion } = await import('./release-support.ts')
-  if (!(await hasCommandVersion(client, functionSettings.service.commands.since))) return false
+  if (!(await hasCommandVersion(client, functionSettings.service.commands.since)))
+    return { isService: false }
   using _ = terminal.interrupts.explain(() => 'nothing was deployed')
   const response = await trialOf(session, code, options, 'true').send()
   if (response.ok) {
-    const { is_service: isService = false, warning, status = 0 } = await response.json()
+    const {
+      is_service: isService = false,
+      warning,
+      status = 0,
+      is_postponed,
+    } = await response.json()
     if (warning !== undefined) terminal.note(`warning: ${warning}`)
     if (status >= 500) terminal.note(rootWarning('the service', status))
-    return isService
+    return { isService, isPostponed: is_postponed }
   }
   const text = await response.text()
   const failure = failureIn(text)
@@ -145,7 +165,7 @@ function trialOf(
   return { annotations, send }
 }
 
-function switchNote(subject: string, node = ''): string {
+export function switchNote(subject: string, node = ''): string {
   return `${subject} runs on Node ${node}; pass --runtime embedded to switch back`
 }
 
@@ -156,7 +176,7 @@ function failureIn(text: string): StartFailure | undefined {
 }
 
 /** The user has chosen no runtime, and the service is in JavaScript. */
-function mayUseNode({ content, annotations }: Candidate): boolean {
+export function mayUseNode({ content, annotations }: Candidate): boolean {
   if (annotations[runtimeKey] || content?.manifest.kind !== 'service') return false
   const { cwd, processes } = content.manifest
   const manifest = cwd === undefined ? 'package.json' : `${cwd}/package.json`

@@ -106,7 +106,7 @@ class DevRun {
     // For `${NAME}` in project files. The client's own settings must not come from there.
     const variables = Object.entries(env.values).filter(([name]) => !/^FND?_/.test(name))
     const hostEnv = { ...Object.fromEntries(variables), ...host.env }
-    const session = new Session({ ...host, env: hostEnv }, flags)
+    const session = new Session({ ...host, env: hostEnv }, { ...flags, watch: true })
     const options = { ...this.#options, envFile: { ...env, values: {} } }
     const plan = await planDeploy(session, this.#path, {
       ...options,

@@ -21,6 +21,7 @@ import { hintAtRedis } from '../deploy/redis-hint.ts'
 import { deployedFrom, percentOf } from '../deploy/release.ts'
 import { afterRelease, hasRelease } from '../deploy/release-command.ts'
 import { adoptSchedules, stagedScheduleWarnings } from '../deploy/schedules.ts'
+import { rootWarning } from '../deploy/start-failure.ts'
 import { checkStillDeployed } from '../deploy/superseded.ts'
 import { tcpNotes } from '../deploy/tcp-notes.ts'
 import { type Candidate, sendTrial } from '../deploy/trial.ts'
@@ -291,7 +292,11 @@ async function send(session: Session, { body, candidates, writes }: Prepared): P
   }
   const { changes, functions, warnings = [] } = await response.json()
   for (const text of warnings) session.terminal.note(`warning: ${text}`)
-  for (const { fn } of functions) {
+  for (const { app, fn, start } of functions) {
+    const { status = 0 } = start ?? {}
+    // The rollouts that the command has followed give the same warning.
+    if (status >= 500 && !response.headers.has('fnd-rollout-path'))
+      session.terminal.note(rootWarning(`${app.name}/${fn.name}`, status))
     // The warnings about settings must know which images turned out to be web services.
     const sent = candidates.get(`function ${fn.name}`)?.annotations
     if (sent !== undefined) sent[commandsSetting] = fn.annotations?.[commandsSetting]

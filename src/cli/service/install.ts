@@ -12,6 +12,7 @@ import { parseSettings, type Settings, servicePaths, withSettings } from '../../
 import { announceUpgrade } from '../../config/upgrade-marker.ts'
 import { readTextFile } from '../env-file.ts'
 import type { Session } from '../session.ts'
+import { confirmDiscards } from './discards.ts'
 import {
   isPackaged,
   putExecutable,
@@ -61,6 +62,8 @@ export async function installService(
   if (existsSync(join(dataDirBefore, 'store')) && !existsSync(join(dataDir, 'store'))) {
     note(`warning: the node starts empty in ${dataDir}; its former data stays in ${dataDirBefore}`)
   }
+
+  await confirmDiscards(session, 'upgrade')
 
   await makeDir(dataDir, 0o711)
   await saveEditedUnit(note)

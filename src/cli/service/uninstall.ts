@@ -3,6 +3,7 @@ import { existsSync, readdirSync, rmdirSync, rmSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { parseSettings, servicePaths } from '../../config/service.ts'
 import type { Session } from '../session.ts'
+import { confirmDiscards } from './discards.ts'
 import { isPackaged, readIfExists, removeProgram, unitPath } from './files.ts'
 import { hasService } from './find.ts'
 import { requireRootAndSystemd, resetFailed, systemctl } from './systemctl.ts'
@@ -12,6 +13,7 @@ export async function uninstallService(session: Session): Promise<void> {
   requireRootAndSystemd('uninstall')
   const { executable, unitDir, packagedUnitDir, settings, stateDir } = servicePaths
   if (!hasService()) return session.print({ removed: false }, () => 'the service is not installed')
+  await confirmDiscards(session, 'stop')
   const names = Object.keys(unitsFor(executable))
   const installed = names.filter(name =>
     [unitDir, packagedUnitDir].some(dir => existsSync(join(dir, name))),

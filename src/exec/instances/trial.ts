@@ -21,6 +21,15 @@ export interface Trial {
   readonly node?: string
   /** Why a web service was not tried. */
   readonly skipped?: string
+  /** It holds state, so its deploy checks the real start instead. */
+  readonly isPostponed?: boolean
+}
+
+/** What such a start writes cannot be taken back, and a second copy may disturb the first. */
+export function postponeTrial(spec: FnSpec): Trial | undefined {
+  if (!spec.isService || !spec.holdsState) return undefined
+  const skipped = 'a service with a volume or a private port is started only for real'
+  return { isApp: spec.service?.tcpPorts === undefined, skipped, isPostponed: true }
 }
 
 /** `hosts` replace the stored ones. Rejects with `FndError` when the code does not start. */
@@ -30,8 +39,7 @@ export type TryStart = (app: App, fn: Fn, hosts?: readonly string[]) => Promise<
 export async function tryStart(spec: FnSpec, deps: TrialDeps): Promise<Trial> {
   if (!spec.isService) return startOnce(spec, deps)
   // The service may still fit in place of its old version, or on another node.
-  const isApp = spec.service?.tcpPorts === undefined
-  const skipped = { isApp, skipped: 'the node has no memory for another instance' }
+  const skipped = { isApp: true, skipped: 'the node has no memory for another instance' }
   using reservation = deps.memory.reserve(spec, 'web')
   if (reservation === undefined) return skipped
   try {

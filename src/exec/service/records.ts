@@ -28,6 +28,8 @@ export class ServiceRecords implements Disposable {
   /** Without trials and one-off commands. */
   readonly #running = new Map<ServiceProcess, FnSpec>()
   readonly #workers = new WeakSet<ServiceProcess>()
+  /** The process type of each one that is not a web instance. */
+  readonly #types = new WeakMap<ServiceProcess, string>()
   /** The last trial of each `app/fn`, if it wrote a database outside its volumes. */
   readonly #trialDatabases = new Map<string, { readonly image: string; readonly path: string }>()
 
@@ -38,7 +40,7 @@ export class ServiceRecords implements Disposable {
   /** Logs the output of the process that `create` returns, and tracks it until it exits. */
   follow<Process extends ServiceProcess>(
     spec: FnSpec,
-    { id, oneOff, onOutput, isWorker }: CommandOptions,
+    { id, oneOff, onOutput, isWorker, env }: CommandOptions,
     create: (options: CommonOptions) => Process,
   ): Process {
     const memory = spec.isTrial || oneOff ? undefined : this.#memoryOf(spec)
@@ -60,6 +62,7 @@ export class ServiceRecords implements Disposable {
     })
     if (memory !== undefined) this.#running.set(started, spec)
     if (isWorker) this.#workers.add(started)
+    if (env?.FND_PROCESS) this.#types.set(started, env.FND_PROCESS.replace(/\.\d+$/, ''))
     void started.exited.then(() => this.#running.delete(started))
     return started
   }
@@ -68,14 +71,39 @@ export class ServiceRecords implements Disposable {
     return spec.isTrial ? {} : this.#memoryOf(spec).habit
   }
 
-  /** Looks at what the processes of these functions hold now. Returns a file for each id. */
-  async findDataFiles(fnIds: readonly string[]): Promise<Record<string, string>> {
-    const found: Record<string, string> = {}
-    for (const [running, { fnId }] of [...this.#running]) {
-      const path = fnIds.includes(fnId) && (found[fnId] ?? (await running.findWritten())?.dataFile)
-      if (path) found[fnId] = path
+  /** Searches a function's processes of these types, or of all, and prefers a database. */
+  async findDataFile(
+    fnId: string,
+    types?: readonly string[],
+  ): Promise<{ path: string; isDatabase: boolean } | undefined> {
+    let path: string | undefined
+    for (const running of this.#processesOf(fnId, types)) {
+      const { dataFile, database } = (await running.findWritten()) ?? {}
+      if (database !== undefined) return { path: database, isDatabase: true }
+      path ??= dataFile
     }
-    return found
+    return path === undefined ? undefined : { path, isDatabase: false }
+  }
+
+  /** What the regular scans of those processes have found. */
+  knownDatabaseOf(fnId: string, types?: readonly string[]): string | undefined {
+    return this.#processesOf(fnId, types).find(({ database }) => database)?.database
+  }
+
+  #processesOf(fnId: string, types: readonly string[] | undefined): ServiceProcess[] {
+    return [...this.#running]
+      .filter(([, spec]) => spec.fnId === fnId)
+      .map(([running]) => running)
+      .filter(running => types?.includes(this.#types.get(running) ?? 'web') ?? true)
+  }
+
+  /** Looks for a database that the running processes of this spec hold outside their volume. */
+  async findDatabase(key: string): Promise<string | undefined> {
+    for (const [running, spec] of [...this.#running]) {
+      const path = spec.key === key ? (await running.findWritten())?.database : undefined
+      if (path !== undefined) return path
+    }
+    return undefined
   }
 
   /** A file that looks like data, if the function's code has written one on this node. */

@@ -188,7 +188,13 @@ export class Services {
       // `ttyname` looks for the terminal in /dev.
       ...(stdio?.terminalPath !== undefined && { '/dev/console': stdio.terminalPath }),
     }
-    const runOptions = { ...options, tools, cwd: manifest.cwd, hasLastScan: type !== 'web' }
+    const runOptions = {
+      ...options,
+      ...(env && { env }),
+      tools,
+      cwd: manifest.cwd,
+      hasLastScan: type !== 'web',
+    }
     const started = await this.run(spec, bundle, runOptions, workspace => {
       const cwd = join(workspace.root, manifest.cwd ?? '')
       const cacheDir =

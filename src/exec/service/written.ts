@@ -47,6 +47,10 @@ export function looksLikeData(path: string): boolean {
   return ![disposableDir, generatedDir, disposableFile].some(pattern => pattern.test(path))
 }
 
+export function isNamedLikeDatabase(path: string): boolean {
+  return database.test(path) || databaseMarker.test(path.slice(path.lastIndexOf('/') + 1))
+}
+
 const depthMax = 64
 
 /** `cwd` is the project's directory in its bundle, to which the name of a file is relative. */
@@ -81,7 +85,7 @@ export async function findWritten(
       if (size === 0 || !looksLikeData(shown) || top.disposable?.test(shown)) return
       const printable = shown.replace(/\p{Cc}/gu, '?')
       written.dataFile ??= printable
-      if (database.test(name) || databaseMarker.test(name)) written.database ??= printable
+      if (isNamedLikeDatabase(name)) written.database ??= printable
       else if (size % pageBytesMin === 0 && headerReads < headerReadsMax) {
         headerReads += 1
         if (await hasSqliteHeader(`${base}/${name}`)) written.database ??= printable

@@ -18,6 +18,7 @@ import { Rotation } from '../../keys/rotation.ts'
 import { reviewPorts } from '../../ports/review.ts'
 import { fnIdOf } from '../../queue/envelope.ts'
 import type { RolloutService } from '../../rollout/service.ts'
+import { DiscardReview } from '../../volumes/discard-review.ts'
 import { openReview } from '../../volumes/review.ts'
 import type { ExecNode } from '../exec.ts'
 import type { ClusterNode } from './cluster.ts'
@@ -65,7 +66,8 @@ export function openAccess(deps: {
     publicUrl: config.publicUrl,
     corsOrigins: config.cors.origins,
   })
-  const reviewFiles = openReview(cluster, deps.exec)
+  const discards = new DiscardReview(cluster, deps.exec)
+  const reviewFiles = openReview(cluster, deps.exec, discards)
   const guard = new Guard({
     config,
     state,
@@ -76,8 +78,9 @@ export function openAccess(deps: {
     tokens,
     catchUp: () => catchUp.confirm(),
     rollouts: deps.rollouts,
-    review: async command => [
-      ...(await reviewFiles(command)),
+    discards,
+    review: async (command, asksFirst) => [
+      ...(await reviewFiles(command, asksFirst)),
       ...reviewPorts(store.routes, fn => manifestOf(store, fn), command),
       ...redisUrlNotices(store, command),
     ],

@@ -162,6 +162,22 @@ test('the watchdog leaves a healthy server alone and replaces a stuck one', asyn
   // The connection waits in the socket that systemd holds.
   expect(await run(`${hello} -m 40`)).toBe('Hello')
   expect(await show('NRestarts')).toBe('1')
+  expect(await run('fnd status')).toMatch(/fnd crashed at 2\S+Z: systemd's watchdog killed it/)
+})
+
+test('a kill is reported with its signal, and a restart or an upgrade is not', async () => {
+  await run(`./fnd service install; kill -KILL $(systemctl show fnd -P MainPID)`)
+  await untilSucceeds('fnd status | grep "fnd crashed at .*: it got SIGKILL"')
+  for (const restart of ['systemctl restart fnd', './fnd service install'])
+    expect(await run(`${restart}; fnd status`)).not.toContain('crashed')
+})
+
+test('an upgrade and an uninstall name the database that a process loses', async () => {
+  await machine.write('shop/Procfile', 'web: echo rows > shop.db; exec busybox httpd -f -p $PORT')
+  await run('./fnd service install; fnd deploy shop')
+  expect(await run('./fnd service install')).toMatch(/discards .* shop\.db/)
+  await run('curl -s http://127.0.0.1:8080/t/shop/shop/')
+  expect(await run('./fnd service uninstall')).toMatch(/discards .* shop\.db/)
 })
 
 test('a stop waits for a running call beyond TimeoutStopSec', async () => {

@@ -7,6 +7,7 @@ import { CliError } from '../../../base/cli-error.ts'
 import { streamOf } from '../../../base/streams.ts'
 import { unpackInto } from '../../../volumes/archive.ts'
 import { mergeInto } from '../../../volumes/disk/merge.ts'
+import { requireFn } from '../../objects.ts'
 import type { Session } from '../../session.ts'
 import { requireVolume } from './find.ts'
 import { LocalSource } from './local-source.ts'
@@ -30,6 +31,10 @@ export async function copyFiles(
   const { names, volume } = await requireVolume(client, name)
   const path = given || volume.paths[0]?.path
   if (from === null) {
+    if (session.discards.asks && volume.state !== 'unused')
+      await session.discards.confirmAhead(client, [
+        (await requireFn(client, volume.function)).fn.id,
+      ])
     const local = new LocalSource(realpathSync(source), basename(resolve(source)))
     const bytes = streamOf(local.tar())
     const isIntoDirectory = path?.endsWith('/') && statSync(source).isFile()

@@ -134,6 +134,10 @@ async function replaceApp(
   const { name } = saved.app
   // The app may have changed while the question was open.
   const present = await findPresent(client, name)
+  await session.discards.confirmAhead(
+    client,
+    present.fns.map(({ id }) => id),
+  )
   const app = await markAsRestoring(client, saved, present)
   const unfinished = `${name} is partly restored and stays stopped; ${retry}`
   using _ = terminal.interrupts.explain(() => unfinished)

@@ -1,0 +1,107 @@
+/**
+ * A service that holds state has no trial start, because what a start writes cannot be taken back.
+ * Its deploy is stored first, and then checks the real start in the same way.
+ */
+import { FndError } from '../../base/errors.ts'
+import { commandsSetting } from '../../model/image-service.ts'
+import type { App, Fn } from '../../model/objects.ts'
+import { holdsState } from '../../model/stateful.ts'
+import { isStopped } from '../../model/stopped.ts'
+import type { StartQuery, StartResult } from '../../uptime/start-results.ts'
+import { databaseNotice } from '../../volumes/databases.ts'
+import type { JsonResponse } from '../../wire/route.ts'
+import type { AdminDeps, WithVisit } from '../admin.ts'
+import { errorResponseTo } from '../errors.ts'
+import { serviceOf } from '../objects/deployed-hosts.ts'
+import type { EnvironmentDeps } from '../objects/environment.ts'
+import { fnPatch } from '../objects/validate.ts'
+import { type AsFunction, neitherWarning } from './image-mode.ts'
+
+export interface FirstStartDeps {
+  /** Undefined if no start is to be awaited. Rejects with `FndError` if the start fails. */
+  readonly waitForStart: (query: StartQuery) => Promise<StartResult | undefined>
+  readonly postponedTrials: PostponedTrials
+}
+
+type Deps = WithVisit<AdminDeps & EnvironmentDeps & FirstStartDeps>
+
+/** A trial start that was requested, and left to the deploy. */
+export interface Postponed {
+  /** Set for an image that is taken for a service, but may still be a function. */
+  readonly asFunction?: AsFunction | undefined
+}
+
+export interface FirstStart extends Postponed, Pick<StartQuery, 'sinceMs' | 'signal'> {
+  readonly app: App
+  readonly fnId: string
+  readonly isChanged: boolean
+}
+
+/** Rejects with `FndError` if the service does not start. The deploy stays stored. */
+export async function checkFirstStart(
+  deps: Deps,
+  { app, asFunction, isChanged, fnId, ...query }: FirstStart,
+): Promise<StartResult | undefined> {
+  const fn = deps.state.fn(fnId)
+  if (fn === undefined || !holdsState(fn) || isStopped(fn)) return undefined
+  if (serviceOf(deps, fn)?.processes.web === undefined) return undefined
+  const ofChange = asFunction === undefined ? 'start' : 'rollout'
+  try {
+    const result = await deps.waitForStart({ ...query, fn, scope: isChanged ? ofChange : 'repair' })
+    if (result?.database !== undefined)
+      deps.visit.addNotice(databaseNotice(`${app.name}/${fn.name}`, result.database))
+    return result
+  } catch (error) {
+    // An image that exposes a port is meant to be a service, and its data waits for a correction.
+    const failure = error instanceof FndError ? error.failure : undefined
+    if (asFunction === undefined || failure?.exposed?.length !== 0) throw error
+    await turnIntoFunction(deps, fn, asFunction.fn)
+    const asService = [failure.reason, failure.output].filter(Boolean).join(': ')
+    deps.visit.addNotice(`warning: ${neitherWarning(asFunction.reason, asService).slice(0, 1000)}`)
+    return undefined
+  }
+}
+
+/** Unlike a thrown error, this response gets the headers that describe the stored change. */
+export function storedFailure(request: Request, error: unknown): JsonResponse<never> {
+  if (!(error instanceof FndError)) throw error
+  return errorResponseTo(request, error) as JsonResponse<never>
+}
+
+async function turnIntoFunction({ visit, clock }: Deps, fn: Fn, wanted: Fn): Promise<void> {
+  const ofService = [commandsSetting, 'fnd.io/always-on'].filter(key => !wanted.annotations[key])
+  const annotations = Object.fromEntries(ofService.map(key => [key, '']))
+  const limits = { memory: wanted.memoryMb, idle_timeout: wanted.idleTimeoutS }
+  const patch = fnPatch({ ...limits, annotations }, fn)
+  const outcome = await visit.propose({ type: 'fn.update', id: fn.id, atMs: clock.nowMs(), patch })
+  if (!outcome.ok) throw new FndError(outcome.code)
+}
+
+const keptMs = 60_000
+const keptMax = 1000
+
+/**
+ * Connects a request for a trial start with the deploy that follows it on this node. Clients of
+ * earlier releases do not ask that deploy for a check, but rely on one.
+ */
+export class PostponedTrials {
+  readonly #all = new Map<string, Postponed & { readonly atMs: number }>()
+
+  add(app: App, fn: Fn, postponed: Postponed): void {
+    this.#all.set(keyOf(app, fn), { ...postponed, atMs: performance.now() })
+    const [oldest = ''] = this.#all.keys()
+    if (this.#all.size > keptMax) this.#all.delete(oldest)
+  }
+
+  take(app: App, fn: Fn): Postponed | undefined {
+    const found = this.#all.get(keyOf(app, fn))
+    this.#all.delete(keyOf(app, fn))
+    if (found === undefined || performance.now() - found.atMs > keptMs) return undefined
+    return { asFunction: found.asFunction }
+  }
+}
+
+/** A new app or function gets its id only in the deploy. */
+function keyOf(app: App, fn: Fn): string {
+  return `${app.name}/${fn.name} ${fn.image}`
+}

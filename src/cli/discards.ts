@@ -1,0 +1,57 @@
+/** Asks on a terminal before a command discards a database that is outside a volume. */
+import { CliError } from '../base/cli-error.ts'
+import type { QueryOf } from '../wire/client.ts'
+import type { WireDiscard } from '../wire/services.ts'
+import type { FndClient } from './client.ts'
+import { confirmOnTerminal, isInteractive } from './confirm.ts'
+import type { Terminal } from './terminal.ts'
+
+/** Longer than the server's search. */
+const listMsMax = 15_000
+
+export class DiscardPrompt {
+  /** False if the command only passes on the server's warnings. */
+  readonly asks: boolean
+  readonly #terminal: Terminal
+  readonly #shown = new Set<string>()
+
+  constructor(terminal: Terminal, flags: { readonly yes?: boolean; readonly watch?: boolean }) {
+    this.#terminal = terminal
+    this.asks = isInteractive(terminal) && !flags.yes && !flags.watch
+  }
+
+  /** Shows the warnings that are new. Throws `CliError` if the user is asked, and declines. */
+  async confirm(warnings: readonly string[]): Promise<void> {
+    const fresh = this.withoutShown(warnings)
+    if (fresh.length === 0) return
+    for (const warning of fresh) this.#shown.add(warning)
+    if (this.asks) await confirmOnTerminal(this.#terminal, fresh.join('\n'), 'discard')
+    else this.#terminal.note(fresh.join('\n'))
+  }
+
+  /** For a command of several requests, which should not be declined halfway. */
+  async confirmAhead(client: FndClient, fnIds: readonly string[]): Promise<void> {
+    if (!this.asks || fnIds.length === 0) return
+    const discards = await listDiscards(client, { fn_ids: fnIds.join() })
+    await this.confirm(discards.map(({ warning }) => warning))
+  }
+
+  withoutShown(lines: readonly string[]): string[] {
+    return lines.filter(line => !this.#shown.has(line))
+  }
+}
+
+/** Empty if the server is too old to know, or does not respond. */
+export async function listDiscards(
+  client: FndClient,
+  query: QueryOf<'GET /fnd/v1/discards'>,
+): Promise<readonly WireDiscard[]> {
+  const signal = AbortSignal.timeout(listMsMax)
+  try {
+    const response = await client.open('GET /fnd/v1/discards', { query, signal })
+    return response.ok ? (await response.json()).items : []
+  } catch (error) {
+    if (error instanceof CliError || signal.aborted) return []
+    throw error
+  }
+}

@@ -1,0 +1,15 @@
+/** Names the databases outside a volume that end with the running service. */
+
+import { localContext } from '../../config/contexts.ts'
+import { listDiscards } from '../discards.ts'
+import { Session } from '../session.ts'
+import { serviceState } from './systemctl.ts'
+
+/** Containers outlive an upgrade, but not a stop. Throws `CliError` if the user declines. */
+export async function confirmDiscards(session: Session, change: 'upgrade' | 'stop'): Promise<void> {
+  if ((await serviceState()).ActiveState !== 'active') return
+  const { client } = new Session(session.host, { context: localContext })
+  const all = await listDiscards(client, { own_node: 'true' })
+  const ended = all.filter(one => change === 'stop' || !one.is_container)
+  await session.discards.confirm(ended.map(({ warning }) => warning))
+}

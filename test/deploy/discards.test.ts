@@ -1,0 +1,104 @@
+/** Every command that discards a database outside a volume names it, and asks on a terminal. */
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { bareEnv } from '../cli/run-cli.ts'
+import { binary, Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
+import { Workspace } from './workspace.ts'
+
+let fnd: Fnd
+beforeAll(async () => {
+  fnd = await Fnd.start()
+})
+afterAll(() => fnd[Symbol.asyncDispose]())
+
+/** Each instance of `web` responds with the content of its own database. */
+const project = {
+  'app.yaml': 'functions:\n  plain: { code: plain.js }\n  web: { code: web, volumes: [kept] }\n',
+  'plain.js': `export default () => 'plain'`,
+  'web/Procfile': 'web: node server.js\n',
+  'web/server.js': `const fs = require('fs')
+    fs.writeFileSync('shop.sqlite3', crypto.randomUUID())
+    require('http').createServer((_, res) => res.end(fs.readFileSync('shop.sqlite3')))
+      .listen(process.env.PORT)`,
+}
+
+/** Types `answer` at each question. Returns the exit code and the screen. */
+async function runOnTerminal({ dir: cwd }: Workspace, line: string, answer: string) {
+  let [screen, answered] = ['', 0]
+  await using terminal = new Bun.Terminal({
+    data(self, bytes) {
+      screen += Buffer.from(bytes)
+      for (; answered < screen.split('to continue').length - 1; answered++)
+        self.write(`${answer}\n`)
+    },
+  })
+  const env = bareEnv({ server: fnd })
+  const code = await Bun.spawn([binary, ...line.split(' ')], { cwd, env, terminal }).exited
+  return { code, screen, questions: answered }
+}
+
+test('on a terminal, each command asks first, and can be declined', async () => {
+  using user = new Workspace(fnd, project)
+  await user.ok('deploy . --app shop')
+  const { number } = await user.json('volumes snapshot shop/web')
+  const database = await user.get('/t/shop/web/')
+  user.write({ 'less/app.yaml': 'functions:\n  plain: { code: plain.js }\n' })
+  user.write({ 'less/plain.js': project['plain.js'], 'web/new.txt': '' })
+  for (const line of [
+    'stop shop',
+    'restart shop/web',
+    'deploy . --app shop',
+    'deploy web --app shop',
+    'deploy less --app shop --prune',
+    'fns rm shop/web',
+    'config set shop A=1',
+    'secrets set shop/web B=2',
+    'redis enable shop',
+    'fns update shop/web --volume=',
+    'fns update shop/web --no-always-on',
+    'volumes cp plain.js shop/web:kept/',
+    'nodes drain 1',
+  ]) {
+    const { code, screen } = await runOnTerminal(user, line, 'no')
+    expect(screen, line).toMatch(/discards .* shop\.sqlite3.*Type "discard"/s)
+    expect(code, line).toBe(2)
+  }
+  expect(await user.get('/t/shop/web/')).toBe(database)
+  expect(await user.get('/t/shop/plain')).toBe('plain')
+
+  const harmless = await runOnTerminal(user, 'fns update shop/web --timeout 20', 'no')
+  expect(harmless).toMatchObject({ code: 0, questions: 0 })
+  const restore = await runOnTerminal(user, `volumes restore shop/web ${number} --yes`, 'no')
+  expect(restore).toMatchObject({ code: 0, questions: 0 })
+  expect(restore.screen).toContain('shop.sqlite3')
+  expect(await user.get('/t/shop/web/')).not.toBe(database)
+  const stop = await runOnTerminal(user, 'stop shop', 'discard')
+  expect(stop).toMatchObject({ code: 0, questions: 1 })
+  expect(stop.screen.split('shop.sqlite3')).toHaveLength(2)
+  expect(await user.get('/t/shop/web/')).toBe('503')
+}, 240_000)
+
+test('without a terminal, a command names the database and goes on', async () => {
+  using user = new Workspace(fnd, { ...project, 'less/app.yaml': 'functions: {}\n' })
+  await user.ok('deploy . --app script')
+  for (const line of ['stop script', 'deploy less --app script --prune']) {
+    await user.ok('start script')
+    expect(await user.run(line)).toMatchObject({
+      code: 0,
+      stderr: expect.stringMatching(/discards .* shop\.sqlite3/),
+    })
+  }
+}, 120_000)
+
+test('scaling down names only the database of the type that shrinks', async () => {
+  using user = new Workspace(fnd, {
+    ...project,
+    'web/Procfile': `web: node server.js
+idle: sleep 600
+jobs: echo rows > jobs.db; echo written; sleep 600\n`,
+  })
+  await user.ok('deploy web --app scaled')
+  await until(async () => (await user.ok('logs scaled/web')).includes('written'))
+  expect((await user.run('fns scale scaled/web idle=0')).stderr).not.toContain('discards')
+  expect((await user.run('fns scale scaled/web jobs=0')).stderr).toMatch(/discards .* jobs\.db/)
+}, 120_000)

@@ -1,0 +1,143 @@
+/** A service that holds state has no trial start: its deploy checks the real one. */
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
+import { Fnd } from '../e2e/fnd.ts'
+import { Workspace } from './workspace.ts'
+
+let fnd: Fnd
+/** Stands for a database. It records what each start of an app has found in its volume. */
+let database: Bun.Server<undefined>
+const rows: string[] = []
+let isDatabaseReady = true
+beforeAll(async () => {
+  fnd = await Fnd.start()
+  database = Bun.serve({
+    port: 0,
+    hostname: '127.0.0.1',
+    async fetch(request) {
+      rows.push(await request.text())
+      return new Response(null, { status: isDatabaseReady ? 200 : 503 })
+    },
+  })
+})
+afterAll(async () => {
+  await database.stop()
+  await fnd[Symbol.asyncDispose]()
+})
+
+function installer(name: string, ending = ''): Record<string, string> {
+  return {
+    Procfile: 'web: node server.js\n',
+    'server.js': `const fs = require('fs')
+      fs.mkdirSync('data', { recursive: true })
+      fs.appendFileSync('data/starts', 'x')
+      const starts = fs.readFileSync('data/starts', 'utf8')
+      fetch('${database.url}', { method: 'POST', body: '${name} ' + starts }).then(({ ok }) => {
+        console.log('start ' + starts)
+        ${ending}
+        require('http').createServer((_, res) => res.end(starts)).listen(process.env.PORT)
+      })`,
+  }
+}
+
+const startsOf = (name: string) => rows.filter(row => row.startsWith(`${name} `))
+const fail = `console.error('half done'); process.exit(3)`
+
+test('the first start and a redeploy each run once, on the real volume', async () => {
+  using user = new Workspace(fnd, installer('once'))
+  await user.ok('deploy . --app once --name web --volume data')
+  expect(startsOf('once')).toEqual(['once x'])
+  expect(await user.get('/t/once/web/')).toBe('x')
+  expect(await user.ok('logs once/web')).toContain('start x')
+
+  user.write({ 'new.txt': '' })
+  await user.ok('deploy . --app once --name web')
+  expect(startsOf('once')).toEqual(['once x', 'once xx'])
+
+  user.write(installer('once', fail))
+  expect(await user.fails('deploy . --app once --name web')).toMatch(/exit code 3.*half done/s)
+  expect(await user.get('/t/once/web/')).toBe('xxxx')
+}, 120_000)
+
+test('a service with only a private port starts once, and gets its trigger', async () => {
+  using user = new Workspace(fnd, installer('port', `require('net').createServer().listen(5432)`))
+  const { url } = await user.json('deploy . --app port --name web --tcp 5432')
+  expect(await user.get(url)).toBe('x')
+  expect(startsOf('port')).toEqual(['port x'])
+
+  user.write({ 'func.yaml': 'name: web\ntcp: [5432]\n' })
+  const project = await user.json('deploy . --app project')
+  expect(await user.get(project.url)).toBe('x')
+  expect(startsOf('port')).toHaveLength(2)
+}, 120_000)
+
+test.each([
+  ['directory', {}, ' --name web --volume data'],
+  ['project', { 'func.yaml': 'name: web\nvolumes: [data]\n' }, ''],
+])(
+  'a failed first start of a %s fails the deploy, and the retries find its files',
+  async (kind, files, flags) => {
+    const app = `failed-${kind}`
+    using user = new Workspace(fnd, { ...installer(app, `if (!ok) { ${fail} }`), ...files })
+    const deploy = `deploy . --app ${app} --runtime embedded${flags}`
+    isDatabaseReady = false
+    const error = await user.fails(deploy)
+    expect(error).toMatch(/does not start: exit code 3.*half done.*the deploy is stored/s)
+    expect(await user.ok(`logs ${app}/web`)).toContain('half done')
+    expect(await user.fails(deploy)).toContain('start xx')
+    isDatabaseReady = true
+    await user.ok(deploy)
+    expect(await user.get(`/t/${app}/web/`)).toBe('x'.repeat(startsOf(app).length))
+  },
+  120_000,
+)
+
+test('a service that needs Node gets it after its first start', async () => {
+  using user = new Workspace(fnd, installer('exits', `if (process.versions.bun) { ${fail} }`))
+  const exits = await user.run('deploy . --app exits --name web --volume data')
+  expect(exits).toMatchObject({ code: 0, stderr: expect.stringContaining('runs on Node') })
+  expect(await user.get('/t/exits/web/')).toStartWith('xx')
+
+  const respond = (status: string) =>
+    `return require('http').createServer((_, res) => res.writeHead(${status}).end()).listen(process.env.PORT)`
+  user.write(installer('errs', respond('process.versions.bun ? 500 : 200')))
+  const errs = await user.run('deploy . --app errs --name web --volume data')
+  expect(errs).toMatchObject({ code: 0, stderr: expect.stringContaining('runs on Node') })
+  expect(await user.get('/t/errs/web/')).toBe('')
+
+  user.write(installer('both', respond('500')))
+  const both = await user.run('deploy . --app both --name web --volume data')
+  expect(both).toMatchObject({ code: 0, stderr: expect.stringContaining('GET / with 500') })
+  expect(await user.ok('fns show both/web --json')).not.toContain('fnd.io/runtime')
+}, 180_000)
+
+test('a client that asks for a trial start gets its failure from the deploy', async () => {
+  using user = new Workspace(fnd, installer('client', fail))
+  const { fn_id } = await user.json('deploy . --app source --name web --no-always-on --no-check')
+  const { image } = await fnd.api('GET', `/v2/fns/${fn_id}`)
+  const body = { name: 'web', image, annotations: { 'fnd.io/volumes': 'data' } }
+  expect(await fnd.api('POST', '/fnd/v1/trials?app=client', body)).toMatchObject({
+    is_postponed: true,
+  })
+  expect(startsOf('client')).toEqual([])
+  const response = await fetch(`${fnd.url}/fnd/v1/deploys`, {
+    method: 'POST',
+    headers: { authorization: `Bearer ${fnd.token}`, 'content-type': 'application/json' },
+    body: JSON.stringify({ ...body, app: 'client' }),
+  })
+  expect(response.status).toBe(502)
+  expect(await response.json()).toMatchObject({ failure: { cause: 'exit', exit_code: 3 } })
+}, 120_000)
+
+test('every node of a cluster reports the first start on the home', async () => {
+  await using cluster = await LocalCluster.start(3, { FND_ELECTION_TIMEOUT: '5s' })
+  using user = new Workspace(cluster.node(0), installer('far', `if (process.env.FAIL) { ${fail} }`))
+  // The release command creates the volume, which then moves away from the node that is asked.
+  user.write({ Procfile: 'web: node server.js\nrelease: test -z "$REFUSE"\n' })
+  const deploy = 'deploy . --app far --name web --volume data --runtime embedded --no-always-on'
+  await user.fails(`${deploy} --config REFUSE=1`)
+  await user.ok('volumes move far/web 2')
+  expect(await user.fails(`${deploy} --config FAIL=1`)).toMatch(/exit code 3.*half done/s)
+  await user.ok(`${deploy} --config FAIL=`, { server: cluster.node(2) })
+  expect(startsOf('far')).toEqual(['far x', 'far xx'])
+}, 240_000)

@@ -1,0 +1,84 @@
+/** An image with a volume installs itself once, whether or not the deploy names its mode. */
+import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { Workspace } from '../../deploy/workspace.ts'
+import { Fnd } from '../../e2e/fnd.ts'
+import { Daemon } from './daemon.ts'
+import { makeServiceImage } from './service-images.ts'
+
+let daemon: Daemon
+let fnd: Fnd
+/** Stands for a database, in which each app can be installed once. */
+let database: Bun.Server<undefined>
+const installs: string[] = []
+
+beforeAll(async () => {
+  daemon = await Daemon.start({ bridge: true })
+  database = Bun.serve({
+    port: 0,
+    hostname: daemon.gateway ?? '',
+    fetch({ url }) {
+      const app = new URL(url).pathname.slice(1)
+      const status = installs.includes(app) ? 409 : 200
+      installs.push(app)
+      return new Response('', { status })
+    },
+  })
+  const start = `#!/bin/sh
+set -e
+[ -e /data/key ] || { wget -qO- ${database.url}$APP; echo secret > /data/key; echo installed; }
+[ -z "$FAIL" ] || { echo told to fail; exit 3; }
+exec httpd -f -p $PORT -h /data`
+  for (const [image, changes] of Object.entries({ 'exposed:1': ['EXPOSE 80'], 'silent:1': [] }))
+    await makeServiceImage(daemon.docker, 'httpd', image, [...changes, 'CMD ["/start"]'], {
+      '/start': start,
+    })
+  fnd = await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
+}, 120_000)
+
+afterAll(async () => {
+  await fnd.stop()
+  await fnd[Symbol.asyncDispose]()
+  await database.stop()
+  await daemon.stop()
+}, 120_000)
+
+const deployOf = (app: string, image: string) =>
+  `deploy --image ${image} --pull never --app ${app} --name web --volume /data --config APP=${app}`
+
+async function expectInstalled(work: Workspace, app: string): Promise<void> {
+  expect(await work.get(`/t/${app}/web/key`)).toBe('secret\n')
+  expect(installs.filter(one => one === app)).toEqual([app])
+  expect(await work.ok(`logs ${app}/web`)).toContain('installed')
+}
+
+test('with and without --mode, and in a project', async () => {
+  using work = new Workspace(fnd, {
+    'app.yaml': `name: project
+functions:
+  web: { image: 'exposed:1', pull: never, volumes: [/data], config: { APP: project } }\n`,
+  })
+  await work.ok(`${deployOf('named', 'exposed:1')} --mode service`)
+  await work.ok(deployOf('detected', 'exposed:1'))
+  await work.ok('deploy .')
+  for (const app of ['named', 'detected', 'project']) await expectInstalled(work, app)
+}, 240_000)
+
+test('a retry finds what a failed first start has written', async () => {
+  using work = new Workspace(fnd)
+  const deploy = deployOf('retried', 'exposed:1')
+  expect(await work.fails(`${deploy} --config FAIL=1`)).toMatch(/exit code 3.*told to fail/s)
+  await work.ok(`${deploy} --config FAIL=`)
+  await expectInstalled(work, 'retried')
+}, 240_000)
+
+test('an image without a port that starts in neither way is deployed as a function', async () => {
+  using work = new Workspace(fnd)
+  const deploy = deployOf('unsure', 'silent:1')
+  expect(await work.run(`${deploy} --config FAIL=1`)).toMatchObject({
+    code: 0,
+    stderr: expect.stringMatching(/neither.*exit code 3/s),
+  })
+  expect(await work.json('fns show unsure/web')).toMatchObject({ is_service: false, memory: 128 })
+  await work.ok(`${deploy} --config FAIL=`)
+  await expectInstalled(work, 'unsure')
+}, 240_000)
