@@ -1,4 +1,4 @@
-import { count } from '../lib/format.ts'
+import { count, none } from '../lib/format.ts'
 import { Meter } from './basics.tsx'
 
 interface MemoryProps {
@@ -9,9 +9,8 @@ interface MemoryProps {
 
 /** The memory that one instance uses, beside its limit. */
 export function Memory({ usedBytes, limitMb }: MemoryProps) {
-  if (usedBytes === undefined) return <span class="muted">{`${count(limitMb)} MiB`}</span>
+  const limit = `of ${count(limitMb)} MiB`
+  if (usedBytes === undefined) return <span class="muted">{`${none} ${limit}`}</span>
   const usedMb = usedBytes / 2 ** 20
-  return (
-    <Meter share={usedMb / limitMb}>{`${count(Math.ceil(usedMb))} of ${count(limitMb)} MiB`}</Meter>
-  )
+  return <Meter share={usedMb / limitMb}>{`${count(Math.ceil(usedMb))} ${limit}`}</Meter>
 }

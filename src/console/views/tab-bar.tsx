@@ -1,4 +1,4 @@
-/** The tabs of an app or a function. The first is its activity, which has a time range. */
+/** The tabs of an app or a function. The first is its activity, whose charts have a range. */
 import { route } from '../state/location.ts'
 import { Choice } from '../ui/layout.tsx'
 import { RangeChoice } from './charts.tsx'
@@ -9,12 +9,18 @@ export function currentTab(tabs: Tabs): string {
   return Object.keys(tabs).find(one => one === route.value.params.tab) ?? 'activity'
 }
 
-export function TabBar({ label, tabs }: { label: string; tabs: Tabs }) {
+interface TabBarProps {
+  label: string
+  tabs: Tabs
+  hasCharts?: boolean
+}
+
+export function TabBar({ label, tabs, hasCharts = true }: TabBarProps) {
   const tab = currentTab(tabs)
   return (
     <div class="tab-bar">
       <Choice kind="tabs" label={label} param="tab" value={tab} options={tabs} />
-      {tab === 'activity' && <RangeChoice />}
+      {tab === 'activity' && hasCharts && <RangeChoice />}
     </div>
   )
 }

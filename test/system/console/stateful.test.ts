@@ -81,6 +81,7 @@ test("a database's page has its address and figures, and nothing about calls", a
     ...['Calls', 'Errors', 'Latency', 'Addresses'].map(name => tab.card(name)),
     ...['Test', 'Queue'].map(name => tab.page.locator('main').getByRole('link', { name })),
     tab.page.getByText('POST'),
+    tab.page.getByRole('navigation', { name: 'Range' }),
   ]
   for (const part of absent) expect(await part.count(), String(part)).toBe(0)
   expect([...(await tab.violations('light')), ...(await tab.violations('dark'))]).toEqual([])
@@ -131,7 +132,7 @@ test('the list has the memory in use beside the limit, also of workers', async (
   await visit('/functions')
   await tab.sees(/^([5-9]\d|1\d\d) of 256 MiB$/, tab.row('shop/db'))
   await tab.sees(/^\d+ of 200 MiB$/, tab.row('shop/jobs'))
-  await tab.sees(/^512 MiB$/, tab.row('shop/blog'))
+  await tab.sees(/^– of 512 MiB$/, tab.row('shop/blog'))
 })
 
 test("a token of another app learns nothing of a function's memory", async () => {

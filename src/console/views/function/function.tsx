@@ -92,7 +92,7 @@ function Tabs({ fn, runtime }: { fn: WireFnMatch; runtime: Runtime }) {
   const tab = currentTab(tabs)
   return (
     <div class="stack">
-      <TabBar label="Function" tabs={tabs} />
+      <TabBar label="Function" tabs={tabs} hasCharts={showsCalls} />
       <StateNotices fnId={fn.fn_id} />
       <RolloutNotice rollout={details.data?.rollout} />
       {tab === 'activity' && (
