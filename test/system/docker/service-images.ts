@@ -1,11 +1,12 @@
 /**
- * Images that are shaped like the official nginx, node and postgres ones, made from this machine's
- * programs. Each has busybox, and is imported as `like-<name>:1`. `httpd` is the cheapest.
+ * Images that are shaped like the official nginx, node, postgres and rabbitmq ones, made from this
+ * machine's programs. Each has busybox, and is imported as `like-<name>:1`. `httpd` is the
+ * cheapest.
  */
 import { execFileSync } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync, realpathSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, readlinkSync, realpathSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { Readable } from 'node:stream'
+import { PassThrough } from 'node:stream'
 import type Docker from 'dockerode'
 import { type Headers, pack } from 'tar-stream'
 import { followProgress } from './images.ts'
@@ -18,7 +19,7 @@ interface Recipe {
   readonly stopSignal?: string
 }
 
-const users = { root: 0, nginx: 101, postgres: 999, node: 1001 }
+const users = { root: 0, nginx: 101, postgres: 999, node: 1001, rabbitmq: 998 }
 
 const recipes = {
   /** Serves /www on `$PORT` as root, without an `EXPOSE`. */
@@ -110,6 +111,29 @@ const recipes = {
       stopSignal: 'SIGINT',
     }
   },
+  /** Takes the user `guest` from any address. */
+  rabbitmq: (): Recipe => {
+    const files = ['/usr/lib/erlang', '/usr/lib/rabbitmq'].flatMap(hostTree)
+    const isBinary = ({ content }: Entry) => content?.slice(1, 4).toString() === 'ELF'
+    const binaries = files.filter(one => isBinary(one) && !/\.[ao]$/.test(one.name))
+    return {
+      files: [
+        ...files,
+        ...librariesOf(binaries.map(({ name }) => name)).map(hostFile),
+        { name: '/etc/rabbitmq/rabbitmq.conf', content: 'loopback_users = none\n' },
+        directory('/var/lib/rabbitmq', users.rabbitmq),
+        directory('/var/log/rabbitmq', users.rabbitmq),
+      ],
+      changes: [
+        'ENV PATH=/usr/lib/rabbitmq/bin:/usr/lib/erlang/bin:/bin HOME=/var/lib/rabbitmq',
+        'ENV RABBITMQ_LOGS=- LANG=C.UTF-8',
+        'CMD ["rabbitmq-server"]',
+        'USER rabbitmq',
+        'VOLUME /var/lib/rabbitmq',
+        'EXPOSE 5672',
+      ],
+    }
+  },
 }
 
 export type ServiceImageName = keyof typeof recipes
@@ -121,14 +145,11 @@ export async function makeServiceImages(
   for (const name of names) await makeServiceImage(docker, name, `like-${name}:1`)
 }
 
-/** Imports a variant with further Dockerfile lines, and further executable files by their path. */
-export async function makeServiceImage(
-  docker: Docker,
+/** The files of an image as a tar, and the settings with which to import it. */
+export function serviceImageOf(
   base: ServiceImageName,
-  repo: string,
-  changes: readonly string[] = [],
   files: Readonly<Record<string, string>> = {},
-): Promise<void> {
+) {
   const recipe = recipes[base]()
   const added = Object.entries(files).map(([name, content]) => ({ name, content }))
   const entries: Entry[] = [...commonFiles(), ...recipe.files, ...added]
@@ -141,8 +162,20 @@ export async function makeServiceImage(
   }
   for (const entry of new Map(entries.map(one => [one.name, one])).values()) add(entry)
   tar.finalize()
+  return { ...recipe, tar: tar.pipe(new PassThrough()) }
+}
+
+/** Imports a variant with further Dockerfile lines, and further executable files by their path. */
+export async function makeServiceImage(
+  docker: Docker,
+  base: ServiceImageName,
+  repo: string,
+  changes: readonly string[] = [],
+  files: Readonly<Record<string, string>> = {},
+): Promise<void> {
+  const recipe = serviceImageOf(base, files)
   const options = { repo, changes: [...recipe.changes, ...changes] }
-  await followProgress(docker, await docker.importImage(Readable.from(tar), options as object))
+  await followProgress(docker, await docker.importImage(recipe.tar, options as object))
   if (recipe.stopSignal === undefined) return
   // Older daemons take no STOPSIGNAL in an import.
   const container = await docker.createContainer({ Image: repo, StopSignal: recipe.stopSignal })
@@ -175,6 +208,14 @@ function directory(name: string, uid = 0, mode = 0o755): Entry {
 
 function hostFile(name: string): Entry {
   return { name, content: readFileSync(name) }
+}
+
+function hostTree(dir: string): Entry[] {
+  return readdirSync(dir, { recursive: true, withFileTypes: true }).flatMap((one): Entry[] => {
+    const name = join(one.parentPath, one.name)
+    if (one.isSymbolicLink()) return [{ name, type: 'symlink', linkname: readlinkSync(name) }]
+    return one.isFile() ? [hostFile(name)] : []
+  })
 }
 
 function fixture(source: string, name: string): Entry {

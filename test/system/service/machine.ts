@@ -4,7 +4,7 @@
  * takes a few minutes; every machine is an overlay on that installation.
  */
 
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { $ } from 'bun'
@@ -55,40 +55,55 @@ function ownCgroups(): string[] {
     .filter(path => existsSync(path))
 }
 
+function limitMemory(cgroups: readonly string[], memoryMb: number): void {
+  const [group = ''] =
+    cgroups.length === 1 ? cgroups : cgroups.filter(one => /\/memory\//.test(one))
+  mkdirSync(group, { recursive: true })
+  const file = cgroups.length === 1 ? 'memory.max' : 'memory.limit_in_bytes'
+  writeFileSync(join(group, file), `${memoryMb}M`)
+}
+
 /** Machines would otherwise share one cgroup tree, and stop each other's units. */
 const bootScript = `
   for group in $CGROUPS; do
-    mkdir "$group"
+    mkdir -p "$group"
     case $group in */cpuset/*)
       for file in cpuset.cpus cpuset.mems; do cat "$group/../$file" > "$group/$file"; done
     esac
     echo $$ > "$group/cgroup.procs"
   done
-  mkdir upper work root
+  # The overlay of an earlier boot has marked its work directory as not reusable.
+  rm -rf work
+  mkdir -p upper work root docker
   mount -t overlay overlay -o "lowerdir=$BASE,upperdir=upper,workdir=work,volatile" root
   # Every daemon-reload would run a dozen generators, and Debian's timers could fire during a test.
-  rm -r root/lib/systemd/system-generators root/etc/systemd/system/timers.target.wants
+  rm -rf root/lib/systemd/system-generators root/etc/systemd/system/timers.target.wants
   echo "$NAME" > root/etc/hostname
   echo "127.0.0.1 localhost $NAME" > root/etc/hosts
   exec systemd-nspawn --quiet --boot --directory root --machine "$NAME" --private-network \\
     --register=no --keep-unit --capability=all --console=passive --resolv-conf=off \\
-    --link-journal=no --system-call-filter='@keyring bpf pidfd_getfd'`
+    --link-journal=no $MORE --system-call-filter='@keyring bpf pidfd_getfd'`
+
+export interface MachineOptions {
+  readonly memoryMb?: number
+  /** Keeps Docker's files outside the overlay, on which it would copy each container's image. */
+  readonly hasDockerDisk?: boolean
+}
 
 export class Machine implements AsyncDisposable {
   readonly #dir = mkdtempSync(join(tmpdir(), 'fnd-machine-'))
   readonly #cgroups = ownCgroups().map(group => join(group, basename(this.#dir)))
-  readonly #nspawn: Bun.Subprocess
+  readonly #name: string
+  readonly #options: MachineOptions
+  #nspawn: Bun.Subprocess
   /** The pid of the machine's systemd, as this process sees it. */
   #init = ''
 
-  static async boot(name = 'node1'): Promise<Machine> {
+  static async boot(name = 'node1', options: MachineOptions = {}): Promise<Machine> {
     await installDebian()
-    const machine = new Machine(name)
+    const machine = new Machine(name, options)
     try {
       await machine.#booted()
-      // With cgroup v1, nspawn mounts the machine's own groups read-only; a real machine can write.
-      await machine.run(`awk '$3 == "cgroup" { print $2 }' /proc/mounts |
-        xargs -r -n 1 mount -o remount,bind,rw`)
     } catch (cause) {
       const log = readFileSync(join(machine.#dir, 'log'), 'utf8')
       await machine[Symbol.asyncDispose]()
@@ -97,13 +112,41 @@ export class Machine implements AsyncDisposable {
     return machine
   }
 
-  private constructor(name: string) {
+  private constructor(name: string, options: MachineOptions) {
+    this.#name = name
+    this.#options = options
+    this.#nspawn = this.#powerOn()
+  }
+
+  #powerOn(): Bun.Subprocess {
+    const { memoryMb, hasDockerDisk } = this.#options
+    if (memoryMb !== undefined) limitMemory(this.#cgroups, memoryMb)
     const log = Bun.file(join(this.#dir, 'log'))
-    this.#nspawn = Bun.spawn(['unshare', '--mount', 'sh', '-ec', bootScript], {
+    return Bun.spawn(['unshare', '--mount', 'sh', '-ec', bootScript], {
       cwd: this.#dir,
-      env: { PATH: process.env.PATH, BASE: base, NAME: name, CGROUPS: this.#cgroups.join(' ') },
+      env: {
+        PATH: process.env.PATH,
+        BASE: base,
+        NAME: this.#name,
+        CGROUPS: this.#cgroups.join(' '),
+        MORE: hasDockerDisk ? `--bind=${this.#dir}/docker:/var/lib/docker` : '',
+      },
       stdio: ['ignore', log, log],
     })
+  }
+
+  /** Shuts the machine down in order, and boots it again. */
+  async reboot(): Promise<void> {
+    await this.attempt('systemctl poweroff')
+    await this.#nspawn.exited
+    this.#init = ''
+    await this.#removeCgroups()
+    this.#nspawn = this.#powerOn()
+    await this.#booted()
+  }
+
+  async #removeCgroups(): Promise<void> {
+    await $`find ${this.#cgroups} -depth -type d -delete`.quiet().nothrow()
   }
 
   /** Returns `''` while systemd does not run. */
@@ -120,6 +163,9 @@ export class Machine implements AsyncDisposable {
       return /^(running|degraded)$/.test(text)
     }
     await until(isUp, 'the machine has booted', 90_000)
+    // With cgroup v1, nspawn mounts the machine's own groups read-only; a real machine can write.
+    await this.run(`awk '$3 == "cgroup" { print $2 }' /proc/mounts |
+        xargs -r -n 1 mount -o remount,bind,rw`)
   }
 
   /** Runs a bash script as root in /root, with an empty environment. It stops at a failure. */
@@ -163,7 +209,7 @@ export class Machine implements AsyncDisposable {
     if (init === '') this.#nspawn.kill('SIGKILL')
     else process.kill(Number(init), 'SIGKILL')
     await this.#nspawn.exited
-    await $`find ${this.#cgroups} -depth -type d -delete`.quiet().nothrow()
+    await this.#removeCgroups()
     rmSync(this.#dir, { recursive: true, force: true })
   }
 }
