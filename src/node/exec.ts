@@ -37,6 +37,7 @@ import { SyslogSender } from '../logs/syslog/sender.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { quotaMbOf } from '../model/memory-quota.ts'
 import { withoutRollout } from '../model/rollout.ts'
+import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import { movesWhenNodeIsAway } from '../model/stateful.ts'
 import { isStopped } from '../model/stopped.ts'
 import { layersOf } from '../model/stored-image.ts'
@@ -139,6 +140,10 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       },
       output,
       resumeLog,
+      stopTimeoutMsOf(fnId) {
+        const route = store.routes.fnById(fnId)
+        return route && stopTimeoutMsOf(fnSettings(route.fn.annotations))
+      },
       urlSettings: JSON.stringify([
         config.host,
         config.port,

@@ -12,7 +12,6 @@ import { runsInstances } from '../lb/keeper.ts'
 import { hasTcpPorts } from '../model/private-ports.ts'
 import { workerNamesOf } from '../model/process-types.ts'
 import { workersRouteOf } from '../model/rollout.ts'
-import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import { movesWhenNodeIsAway } from '../model/stateful.ts'
 import { isStopped } from '../model/stopped.ts'
 import type { Processes } from '../processes/open.ts'
@@ -34,14 +33,17 @@ export interface SurvivorsDeps {
 const roundMs = 100
 /** How long a container waits for a majority, its volume, its image and memory. */
 const waitMsMax = 60_000
+/** The memory of a container is first measured a moment after its adoption. */
+const measuredAfterMs = 5000
 
 export class SurvivorAdoption implements Disposable {
   readonly #deps: SurvivorsDeps
   /** How many instances have survived, by their version. */
-  #counts = new Map<string | undefined, number>()
-  #rounds: Disposable | undefined
+  readonly #counts = new Map<string, number>()
+  /** The timer and the admissions. */
+  readonly #resources = new DisposableStack()
+  #lastWaitingMs = 0
   #isCurrent = false
-  #isClosed = false
 
   constructor(deps: SurvivorsDeps) {
     this.#deps = deps
@@ -53,13 +55,17 @@ export class SurvivorAdoption implements Disposable {
     const { survivors } = exec.docker.driver
     contain({ operation: 'adopting containers' }, async () => {
       await survivors.found
-      if (this.#isClosed || survivors.list().length === 0) return
-      const instances = survivors.list().filter(({ label }) => label?.process === 'web')
-      const groups = Map.groupBy(instances, ({ label }) => label?.version)
-      this.#counts = new Map(Array.from(groups, ([version, { length }]) => [version, length]))
+      const labels = survivors.list().flatMap(({ label }) => label ?? [])
+      if (this.#resources.disposed || labels.length === 0) return
+      for (const [fnId, own] of Map.groupBy(labels, label => label.fnId)) {
+        const instances = own.filter(({ process }) => process === 'web')
+        for (const { version } of instances)
+          this.#counts.set(version, (this.#counts.get(version) ?? 0) + 1)
+        this.#resources.use(exec.runner.memory.admitSurvivors(fnId, instances.length))
+      }
       const foundMs = cluster.clock.monotonicMs()
       const round = () => this.#round(cluster.clock.monotonicMs() - foundMs)
-      this.#rounds = every(cluster.clock, 'adopting containers', roundMs, round)
+      this.#resources.use(every(cluster.clock, 'adopting containers', roundMs, round))
       // `Lifecycle` reports a failure to catch up.
       this.#isCurrent = await current.then(
         () => true,
@@ -82,14 +88,14 @@ export class SurvivorAdoption implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#isClosed = true
-    this.#rounds?.[Symbol.dispose]()
+    this.#resources.dispose()
   }
 
   #round(waitedMs: number): void {
     const { cluster, exec } = this.#deps
     const waiting = exec.docker.driver.survivors.list().filter(one => !one.isStopping)
-    if (waiting.length === 0) this.#rounds?.[Symbol.dispose]()
+    if (waiting.length > 0) this.#lastWaitingMs = waitedMs
+    else if (waitedMs - this.#lastWaitingMs > measuredAfterMs) this.#resources.dispose()
     for (const survivor of waiting) {
       const { label } = survivor
       if (label === undefined) continue
@@ -144,6 +150,6 @@ export class SurvivorAdoption implements Disposable {
     const about = { app: route?.app.name, fn: route?.fn.name, process: survivor.label?.process }
     if (!survivor.isStopping)
       log.info({ ...about, reason }, 'stopping a container of an earlier run')
-    return survivor.stop(route && stopTimeoutMsOf(fnSettings(route.fn.annotations)))
+    return survivor.stop()
   }
 }

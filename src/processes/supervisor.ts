@@ -179,9 +179,12 @@ export class Supervisor {
     const current = () => (one.isRemoved ? undefined : this.#formationOf(one.report))
     for (let formation = current(); formation !== undefined; ) {
       const { memoryMb } = formation.route.fn
-      const { runner, specs } = this.#deps.exec
+      const { runner, specs, docker } = this.#deps.exec
       const [type = ''] = one.report.name.split('.')
-      using reservation = runner.memory.reserve(specs.of(formation.route), type)
+      const spec = specs.of(formation.route)
+      // A container that has outlived fnd has its memory already.
+      const isAdmitted = docker.driver.survivors.hasProcess(spec, one.report.name)
+      using reservation = runner.memory.reserve(spec, type, { isAdmitted })
       if (reservation === undefined) return
       one.reservation = reservation
       // The memory stays reserved between runs, so that no instance takes it.
@@ -235,9 +238,10 @@ export class Supervisor {
     const { exec } = this.#deps
     try {
       const spec = exec.specs.of(route)
-      if (!(await this.#waitForServers(spec, interrupted))) return undefined
-      if (!exec.docker.driver.survivors.hasVersion(spec))
+      if (!exec.docker.driver.survivors.hasProcess(spec, report.name)) {
+        if (!(await this.#waitForServers(spec, interrupted))) return undefined
         this.#note(report, `starting ${report.name}`)
+      }
       const env = { FND_PROCESS: report.name }
       const process = await exec.startProcess(route, type, {
         env,

@@ -46,7 +46,7 @@ export class ServiceOrder implements InstanceOrder, Disposable {
   serverAwaitedBy(spec: FnSpec): string | undefined {
     const exec = this.#deps.exec()
     // A container that outlived fnd is running already.
-    if (!spec.isService || exec.docker.driver.survivors.hasVersion(spec)) return undefined
+    if (!spec.isService || exec.docker.driver.survivors.hasProcess(spec, 'web')) return undefined
     const servers = this.#serversOf(spec)
     const startMsOf = (route: FnRoute) =>
       webOptionsOf(exec.invocations.specOf(route)).startTimeoutMs

@@ -16,22 +16,19 @@ import {
   nodeLabel,
   type ServicePlan,
 } from './container-spec.ts'
-import { DockerError, type Engine } from './engine.ts'
+import { DockerError } from './engine.ts'
 import { type Network, Networks } from './networks.ts'
 import type { ContainerStdio } from './stdio/container-stdio.ts'
 import { type ServiceLabel, serviceLabelOf, withServiceLabel } from './survivors/label.ts'
-import { mountsVolume, type ResumeLog } from './survivors/survivor.ts'
+import { mountsVolume, type SurvivorDeps } from './survivors/survivor.ts'
 import { Survivors } from './survivors/survivors.ts'
 import { ContainerWeights, type Weight } from './weights.ts'
 
-export interface LauncherOptions {
+export interface LauncherOptions extends SurvivorDeps {
   /** Distinguishes this node's containers from those of other nodes on the same daemon. */
   readonly nodeId: string
   readonly config: DockerConfig
   readonly limits: ContainerLimits
-  readonly engine: Engine
-  readonly output: OutputSink
-  readonly resumeLog: ResumeLog
   /** The settings from which `FND_URL` follows. No container outlives a change of them. */
   readonly urlSettings: string
   readonly newId: () => string

@@ -136,7 +136,7 @@ class Stop {
 
   /** Leaves the instance at most `graceMs` from now. */
   hurry(graceMs: number, cause: Cause): void {
-    if (cause !== 'memory' && getsWholeTimeout(this.spec)) return
+    if (getsWholeTimeout(this.spec)) return
     const passedMs = this.#signalledMs === undefined ? 0 : performance.now() - this.#signalledMs
     const isShorter = passedMs + graceMs < this.#graceMs
     if (isShorter) this.#graceMs = passedMs + graceMs

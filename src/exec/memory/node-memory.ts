@@ -279,7 +279,7 @@ export class NodeMemory {
     meter.spawnedMs = this.#deps.nowMs()
     meter.startedMb = undefined
     // What a survivor holds is not growth.
-    if (meter.kind === 'instance' && this.#survivors.has(spec.fnId)) meter.admitAsItIs()
+    if (this.#survivors.has(spec.fnId)) meter.admitAsItIs()
     if (process.totalBytes === undefined) this.#outsideGauge.add(process)
     else this.#gauge = new MemoryGauge(process.totalBytes.bind(process))
     this.#readSoon()

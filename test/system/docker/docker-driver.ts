@@ -47,6 +47,7 @@ export async function openDockerDriver(options: {
     },
     output: options.output,
     resumeLog: async () => new DisposableStack(),
+    stopTimeoutMsOf: () => undefined,
     urlSettings: '',
     clock: systemClock,
     credentials: () => [],

@@ -177,6 +177,23 @@ test('a plain stop right after a crash stops everything in order', async () => {
   expect(await history()).toBe(`${earlier}stopped\n${started}`)
 })
 
+test('a container of an earlier release gets its stop signal and its timeout', async () => {
+  await work.ok('fns update shop/db --stop-timeout 30')
+  const { Config, HostConfig } = await (await database()).inspect()
+  const earlier = await history()
+  await fnd.stop()
+  const { 'fnd.io/service': _, ...Labels } = Config.Labels
+  const old = await daemon.docker.createContainer({
+    Image: 'server:1',
+    Cmd: ['sh', '-c', 'trap "sleep 11; echo slow >> /data/history; exit" TERM; sleep 1000 & wait'],
+    Labels,
+    HostConfig: { Mounts: HostConfig.Mounts },
+  })
+  await old.start()
+  await fnd.start()
+  expect(await history()).toBe(`${earlier}stopped\nslow\n${started}`)
+})
+
 test('in a cluster, a container is adopted unless its service has changed meanwhile', async () => {
   await using stack = new AsyncDisposableStack()
   const own = await startDaemon()

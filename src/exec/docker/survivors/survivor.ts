@@ -1,8 +1,10 @@
 /** A running container that an earlier process of this node has started. */
+
 import type { ContainerInspectInfo } from 'dockerode'
 import { stopTimeoutMsOf } from '../../../model/settings.ts'
 import type { OutputSink } from '../../driver.ts'
 import { Container } from '../container.ts'
+import { fnLabel } from '../container-spec.ts'
 import type { Engine } from '../engine.ts'
 import type { Network } from '../networks.ts'
 import { type KeptLine, linesBeforeLive, readKeptOutput } from './kept-output.ts'
@@ -22,6 +24,8 @@ export interface SurvivorDeps {
   readonly engine: Engine
   readonly output: OutputSink
   readonly resumeLog: ResumeLog
+  /** The present setting of a function; undefined if it has been deleted. */
+  readonly stopTimeoutMsOf: (fnId: string) => number | undefined
 }
 
 export interface Found {
@@ -32,12 +36,13 @@ export interface Found {
   readonly network: Network
 }
 
+type StopConfig = ContainerInspectInfo['Config'] & { StopSignal?: string; StopTimeout?: number }
+
 export class Survivor {
   readonly container: Container
   readonly label: ServiceLabel | undefined
   readonly network: Network
   readonly mountsVolume: boolean
-  readonly stopTimeoutMs: number
   readonly #deps: SurvivorDeps
   readonly #found: Found
   /** Live output waits for this, so that it follows the lines that were missed. */
@@ -48,13 +53,12 @@ export class Survivor {
 
   constructor(deps: SurvivorDeps, found: Found) {
     const { info, instanceId, label } = found
-    const { StopSignal, StopTimeout } = info.Config as { StopSignal?: string; StopTimeout?: number }
+    const { StopSignal } = info.Config as StopConfig
     this.#deps = deps
     this.#found = found
     this.label = label
     this.network = found.network
     this.mountsVolume = mountsVolume(info)
-    this.stopTimeoutMs = stopTimeoutMsOf(StopTimeout ? { stopTimeoutS: StopTimeout } : {})
     // The output of `fnd exec` may hold secrets.
     this.#output = label && deps.output
     const output: OutputSink = {
@@ -103,7 +107,11 @@ export class Survivor {
   }
 
   /** Gives it its stop signal and its timeout. Resolves when it is gone. */
-  stop(timeoutMs = this.stopTimeoutMs): Promise<void> {
+  stop(): Promise<void> {
+    const { Labels, StopTimeout: stopTimeoutS } = this.#found.info.Config as StopConfig
+    const timeoutMs =
+      this.#deps.stopTimeoutMsOf(Labels[fnLabel] ?? '') ??
+      stopTimeoutMsOf(stopTimeoutS ? { stopTimeoutS } : {})
     this.#stopping ??= this.container.stop(timeoutMs)
     return this.#stopping
   }

@@ -53,8 +53,12 @@ export class Survivors {
     return this.#all.has(containerId)
   }
 
-  hasVersion({ lastingKey }: FnSpec): boolean {
-    return this.list().some(one => !one.isStopping && one.label?.version === lastingKey)
+  /** Whether a start of `web` or of this worker is likely to adopt a container. */
+  hasProcess({ lastingKey }: FnSpec, process: string): boolean {
+    return this.list().some(
+      ({ label, isStopping }) =>
+        !isStopping && label?.process === process && label.version === lastingKey,
+    )
   }
 
   /** Lists them, unless that has been done. Rejects with `FndError` or `DockerError`. */
