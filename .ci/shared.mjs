@@ -55,6 +55,8 @@ const appsCheck = { name: 'zoo', title: 'apps', program: 'run.mjs', args: [binar
 const containmentCheck = faultsCheck('containment')
 /** Runs alone: its Docker daemon gets 2 s to stop, and a mount that is left fails the cleanup. */
 const containersCheck = faultsCheck('containers')
+/** Runs alone: it starts Docker daemons too, and one of its cases counts the free memory. */
+const databasesCheck = faultsCheck('databases')
 /**
  * It listens on ports below 40000 without checking that they are free, so it gets a network of its
  * own, in which outgoing connections use higher ports.
@@ -121,7 +123,14 @@ function install() {
 
 if (existsSync(shared)) install()
 if (!isInstall) {
-  const alone = [releasedCheck, containersCheck, containmentCheck, zooCheck, appsCheck]
+  const alone = [
+    releasedCheck,
+    containersCheck,
+    databasesCheck,
+    containmentCheck,
+    zooCheck,
+    appsCheck,
+  ]
   if (existsSync(shared)) {
     await Promise.all(lists.map(runInOrder))
     await runInOrder(alone)
