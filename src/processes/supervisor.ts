@@ -239,7 +239,8 @@ export class Supervisor {
     try {
       const spec = exec.specs.of(route)
       if (!exec.docker.driver.survivors.hasProcess(spec, report.name)) {
-        if (!(await this.#waitForServers(spec, interrupted))) return undefined
+        const mustWait = exec.order.serverAwaitedBy(spec) !== undefined
+        if (mustWait && !(await this.#waitForServers(spec, interrupted))) return undefined
         this.#note(report, `starting ${report.name}`)
       }
       const env = { FND_PROCESS: report.name }

@@ -105,6 +105,9 @@ export class SimWorkers {
         specs,
         volumes: node.volumes,
         logSourceOf: () => undefined,
+        docker: { driver: { survivors: { hasProcess: () => false } } },
+        order: { serverAwaitedBy: () => undefined },
+        staysRunning: () => false,
         runner: { memory: { reserve: () => ({ [Symbol.dispose]: () => undefined }) } },
         startProcess: async (route, _type, options) => {
           const spec = specs.of(route)

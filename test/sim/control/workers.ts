@@ -62,7 +62,9 @@ export class SimWorkers {
     let reserved: Copy | undefined
     return partOf<ProcessesDeps['exec']>({
       logSourceOf: () => undefined,
-      docker: { engine: {} },
+      docker: { engine: {}, driver: { survivors: { hasProcess: () => false } } },
+      order: { serverAwaitedBy: () => undefined },
+      staysRunning: () => false,
       invocations: { sizeOf: () => ({}) },
       specs: {
         isLocal: ({ fn }) => files.has(fn.image.slice('bundle:'.length)),
