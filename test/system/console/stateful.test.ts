@@ -10,7 +10,7 @@ import type { Fnd } from '../../e2e/fnd.ts'
 import { open } from '../../ports/tcp-client.ts'
 import { until } from '../../until.ts'
 import { startBrowser } from '../clients/browser.ts'
-import { binaryOf } from '../upgrade/releases.ts'
+import { binaryOf, releaseOf } from '../upgrade/releases.ts'
 import { databaseFiles } from './database.ts'
 import { loginLink, startCluster } from './setup.ts'
 import { Tab } from './tab.ts'
@@ -149,7 +149,7 @@ test("a token of another app learns nothing of a function's memory", async () =>
 })
 
 test('on an older node, a database has its memory, and no figure is made up', async () => {
-  const older = await binaryOf({ commit: '2d20a8e', commandVersion: 8 })
+  const older = await binaryOf(releaseOf('2d20a8e'))
   await home.stop()
   await home.start(older, ['--name', 'n2'])
   await until(async () => (await work.json('fns show shop/db')).instances[0]?.node === 2)

@@ -1,6 +1,7 @@
 /** Rolling upgrades from the last releases, with rows of all three state machines. */
 import { expect, test } from 'bun:test'
 import { RedisClient } from 'bun'
+import { ownCommandVersion } from '../../../src/store/state/codec.ts'
 import { cli, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import type { Fnd } from '../../e2e/fnd.ts'
@@ -68,9 +69,11 @@ test.each([...recentReleases])(
     }
     for (const call of calls) expect((await stateOf(first, call)).state).toBe('delayed')
 
-    // A downgrade is refused for its version, and the data is not called damaged.
+    // A downgrade is refused only for its version, and the data is not called damaged.
     await first.stop()
-    await expect(first.start(await binaryOf(release))).rejects.toThrow(/used by a newer fnd/)
+    const downgrade = first.start(await binaryOf(release))
+    if (release.commandVersion === ownCommandVersion) await downgrade
+    else await expect(downgrade).rejects.toThrow(/used by a newer fnd/)
   },
   600_000,
 )

@@ -44,6 +44,7 @@ export async function binaryOf({ commit }: Release): Promise<string> {
 export const recentReleases: readonly Release[] = [
   { commit: '8d0b644', commandVersion: 6 },
   { commit: 'd462eb3', commandVersion: 7 },
+  { commit: '2d20a8e', commandVersion: 8 },
 ]
 
 /** From the oldest to the latest. */
