@@ -28,6 +28,8 @@ afterAll(async () => {
 function installer(name: string, ending = ''): Record<string, string> {
   return {
     Procfile: 'web: node server.js\n',
+    // The command line's own files would make each retry a new version.
+    '.fndignore': '.home\n',
     'server.js': `const fs = require('fs')
       fs.mkdirSync('data', { recursive: true })
       fs.appendFileSync('data/starts', 'x')
