@@ -55,9 +55,12 @@ export function openScale(
   const { store } = cluster
   const history = new UsageHistory()
   const cores = new Cores()
-  const { memoryMbUsed, memoryMbAvailable } = runner.stats()
-  const own = { cores: availableCores(), memoryMb: memoryMbUsed + memoryMbAvailable }
-  const localUsage = () => ({ ...own, periods: history.periods })
+  const coreCount = availableCores()
+  const localUsage = () => {
+    const { memoryMbUsed, memoryMbAvailable } = runner.stats()
+    const memoryMb = memoryMbUsed + memoryMbAvailable
+    return { cores: coreCount, memoryMb, periods: history.periods }
+  }
   handlers.register({ calls: usageMethod.serve(localUsage) })
   const report = () => reportFrom(cluster, localUsage)
   const sampleTimer = every(systemClock, 'sampling the load', sampleEveryMs, () =>
@@ -77,7 +80,7 @@ export function openScale(
   return {
     report,
     stats: () => stats,
-    cpu: () => ({ cores: own.cores, busy: history.periods.at(-1)?.cores }),
+    cpu: () => ({ cores: coreCount, busy: history.periods.at(-1)?.cores }),
     [Symbol.dispose]: () => {
       sampleTimer[Symbol.dispose]()
       reportTimer[Symbol.dispose]()
