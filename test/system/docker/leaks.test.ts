@@ -14,6 +14,7 @@ const resources = new AsyncDisposableStack()
 const image = '--image sized:1 --pull never --mode service'
 const services = ['db', 'site', 'container']
 let fnd: Fnd
+let limitedBinary: string
 let work: Workspace
 
 beforeAll(async () => {
@@ -24,7 +25,12 @@ beforeAll(async () => {
     '/hold.js': files['small/hold.js'] ?? '',
   })
   fnd = resources.use(new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
-  await fnd.start(memoryLimit.wrap(binary))
+  limitedBinary = memoryLimit.wrap(binary)
+  await fnd.start(limitedBinary)
+  // A node that is killed leaves its containers running.
+  resources.defer(async () => {
+    if (fnd.isRunning) await fnd.stop()
+  })
   work = resources.use(new Workspace(fnd, { ...files, 'fn.js': respondsWith('instance') }))
   await work.ok('deploy db --app db --name web --volume data --memory 1024')
   await work.ok('deploy small --app site --name web --min-instances 2')
@@ -96,4 +102,16 @@ test('an exiting container is not measured as the whole machine', async () => {
   } finally {
     process.kill(shim, 'SIGCONT')
   }
+})
+
+test('a container that fills the host is adopted after a crash', async () => {
+  await work.ok('apps rm db --recursive --yes')
+  await work.ok(`deploy ${image} --app large --name web --memory 4096 --volume /data --timeout 300`)
+  const freeMb = async () => (await fnd.api('GET', '/fnd/v1/status')).memory_mb_available
+  await until(async () => (await freeMb()) > 900, 'the database has exited')
+  // This leaves only the margins of the other apps, which is too little for a new process.
+  const id = await visit('large', `?grow=${await freeMb()}`)
+  await fnd.stop('SIGKILL')
+  await fnd.start(limitedBinary)
+  await until(async () => (await visit('large')) === id, 'it is adopted', 60_000)
 })
