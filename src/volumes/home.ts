@@ -90,7 +90,9 @@ export class Home {
       onKill: reason => deps.users.onKill?.(first.name, reason),
     })
     this.#savedMs = this.#now()
-    this.#snapshotDueMs = this.#now() + (first.last ? snapshotEveryMs : snapshotSoonMs)
+    // The writes from before a restart of fnd may have been waiting for a snapshot already.
+    const ageMs = Math.max(0, deps.cluster.clock.nowMs() - (first.last?.atMs ?? -Infinity))
+    this.#snapshotDueMs = this.#now() + Math.max(snapshotSoonMs, snapshotEveryMs - ageMs)
   }
 
   /** Undefined once the epoch is over. */

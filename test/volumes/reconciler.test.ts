@@ -18,9 +18,9 @@ async function pass(seconds: number): Promise<void> {
   }
 }
 
-function aVolume(name: string, home: number): Volume {
+function aVolume(name: string, home: number, atMs = Date.now()): Volume {
   const sizes = { sizes: {}, copiedBytes: 0, pauseMs: 0 }
-  const last = { number: 1, atMs: 0, reason: 'manual', root: 'old', ...sizes } as const
+  const last = { number: 1, atMs, reason: 'manual', root: 'old', ...sizes } as const
   const state = { revision: 1, epoch: 1, savedEpochs: [], phase: 'open', lease: 'on' } as const
   return { id: name, name, home, last, ...state }
 }
@@ -87,6 +87,12 @@ test('slow volumes do not hold up the snapshot of another, and become overdue', 
   expect(overdue()).toEqual([])
   await pass(120)
   expect(overdue()).toEqual(names.slice(0, 4))
+})
+
+test('a start of fnd does not put off a snapshot that is due', async () => {
+  using node = openLeader([aVolume('old', 1, Date.now() - 100_000), aVolume('recent', 1)])
+  await pass(15)
+  expect(['old', 'recent'].map(name => node.view.get(name)?.last?.root)).toEqual(['new', 'old'])
 })
 
 test('after a long pause, a snapshot is overdue once a write has waited two minutes', async () => {
