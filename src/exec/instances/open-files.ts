@@ -20,17 +20,17 @@ const suspectMs = 1000
 export interface FileUse {
   /** Calls that it takes at a time. */
   readonly concurrency?: number | undefined
-  readonly holdsState?: boolean | undefined
+  readonly isDatabase?: boolean | undefined
 }
 
-export function openFilesMaxFor({ concurrency = 1, holdsState }: FileUse, nodeMax: number): number {
+export function openFilesMaxFor({ concurrency = 1, isDatabase }: FileUse, nodeMax: number): number {
   const forCalls = concurrency <= baseConcurrency ? 0 : Math.ceil(concurrency * filesPerCall)
-  return Math.max(nodeMax, forCalls, holdsState ? databaseFiles : 0)
+  return Math.max(nodeMax, forCalls, isDatabase ? databaseFiles : 0)
 }
 
 /** The `FileUse` of a service's processes, which may get calls beyond their `concurrency`. */
 export function fileUseOfService({ concurrency, mayOverbook, holdsState }: FnSpec): FileUse {
-  return { concurrency: concurrency + (mayOverbook ? extraCallsMax : 0), holdsState }
+  return { concurrency: concurrency + (mayOverbook ? extraCallsMax : 0), isDatabase: holdsState }
 }
 
 /** A call takes two of fnd's own files, and a third of them is left for everything else. */

@@ -2,7 +2,7 @@
 import { expect, test } from 'bun:test'
 import { assert } from '../../../src/base/errors.ts'
 import { readConfig } from '../../../src/config/config.ts'
-import type { ContainerPlan } from '../../../src/exec/docker/container-spec.ts'
+import { type ContainerPlan, createOptions } from '../../../src/exec/docker/container-spec.ts'
 import {
   readServiceLabel,
   serviceLabelOf,
@@ -62,7 +62,7 @@ const labelOf = (...args: Parameters<typeof planOf>) => serviceLabelOf(planOf(..
 test('the label stays the same from one release to the next', () => {
   expect(labelOf()).toMatchObject({
     version: 'eb7ef62eaba85abaf9afb0460baa01ec194c8e8fcf5679694bdabb120b5cf2ff',
-    options: '8595c50665f743dd91e457856303c87e8a296b0e51291fe1f9b3382c5da1214d',
+    options: '0fdbeb36d130ebc1a4fc8ea43e8378cd09c47cd2a7b71a1a449858cbed59793d',
   })
 })
 
@@ -84,6 +84,12 @@ test('a change or a restart of the service gives another version', () => {
     labelOf({}, { digest: 'sha256:2' }),
   ]
   expect(new Set(labels.map(label => label?.version)).size).toBe(labels.length)
+})
+
+test('only a service gets the open files of a database, which a daemon may refuse', () => {
+  const plan = { ...planOf(), service: undefined }
+  const { HostConfig } = createOptions({ ...plan, spec: { ...plan.spec, isService: false } })
+  expect(HostConfig?.Ulimits?.[0]).toMatchObject({ Name: 'nofile', Hard: config.exec.openFilesMax })
 })
 
 test("a label that an image has brought does not pass for another function's", () => {
