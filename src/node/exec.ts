@@ -9,6 +9,7 @@ import { LegacyCounts } from '../compat/counts.ts'
 import { Throughput } from '../compat/fnlb/throughput.ts'
 import { MetricLines } from '../compat/metric-lines.ts'
 import type { Config } from '../config/config.ts'
+import { containerSettingsOf } from '../config/upgrade.ts'
 import { openDocker } from '../exec/docker/open.ts'
 import type { ResumeLog } from '../exec/docker/survivors/survivor.ts'
 import type { FnSpec } from '../exec/driver.ts'
@@ -144,12 +145,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
         const route = store.routes.fnById(fnId)
         return route && stopTimeoutMsOf(fnSettings(route.fn.annotations))
       },
-      urlSettings: JSON.stringify([
-        config.host,
-        config.port,
-        config.publicUrl,
-        Boolean(config.tls),
-      ]),
+      serverSettings: containerSettingsOf(config),
       records: driver.records,
       checkSyslog: url => syslog.check(url),
       newId,

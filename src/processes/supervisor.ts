@@ -238,11 +238,11 @@ export class Supervisor {
     const { exec } = this.#deps
     try {
       const spec = exec.specs.of(route)
-      if (!exec.docker.driver.survivors.hasProcess(spec, report.name)) {
-        const mustWait = exec.order.serverAwaitedBy(spec) !== undefined
-        if (mustWait && !(await this.#waitForServers(spec, interrupted))) return undefined
+      const mustWait = exec.order.serverAwaitedBy(spec, report.name) !== undefined
+      if (mustWait && !(await this.#waitForServers(spec, report.name, interrupted)))
+        return undefined
+      if (!exec.docker.driver.survivors.hasProcess(spec, report.name))
         this.#note(report, `starting ${report.name}`)
-      }
       const env = { FND_PROCESS: report.name }
       const process = await exec.startProcess(route, type, {
         env,
@@ -274,10 +274,14 @@ export class Supervisor {
   }
 
   /** False if the wait was interrupted. */
-  async #waitForServers(spec: FnSpec, interrupted: Promise<undefined>): Promise<boolean> {
+  async #waitForServers(
+    spec: FnSpec,
+    name: string,
+    interrupted: Promise<undefined>,
+  ): Promise<boolean> {
     const waiting = new AbortController()
     void interrupted.then(() => waiting.abort())
-    const waited = this.#deps.exec.order.waitForServers(spec, waiting.signal)
+    const waited = this.#deps.exec.order.waitForServers(spec, waiting.signal, name)
     return (await waited.then(() => true, ignoreOperational)) === true
   }
 

@@ -43,10 +43,10 @@ export class ServiceOrder implements InstanceOrder, Disposable {
     this.#deps = deps
   }
 
-  serverAwaitedBy(spec: FnSpec): string | undefined {
+  serverAwaitedBy(spec: FnSpec, process = 'web'): string | undefined {
     const exec = this.#deps.exec()
     // A container that outlived fnd is running already.
-    if (!spec.isService || exec.docker.driver.survivors.hasProcess(spec, 'web')) return undefined
+    if (!spec.isService || exec.docker.driver.survivors.hasProcess(spec, process)) return undefined
     const servers = this.#serversOf(spec)
     const startMsOf = (route: FnRoute) =>
       webOptionsOf(exec.invocations.specOf(route)).startTimeoutMs
@@ -55,9 +55,9 @@ export class ServiceOrder implements InstanceOrder, Disposable {
     return servers.filter(route => this.#isExpected(route, waitMsMax))[0]?.fn.name
   }
 
-  async waitForServers(spec: FnSpec, signal: AbortSignal): Promise<void> {
+  async waitForServers(spec: FnSpec, signal: AbortSignal, process?: string): Promise<void> {
     const isCancelled = () => signal.aborted || this.#isClosed
-    const mayGoOn = () => isCancelled() || this.serverAwaitedBy(spec) === undefined
+    const mayGoOn = () => isCancelled() || this.serverAwaitedBy(spec, process) === undefined
     await pollUntil(this.#deps.cluster.clock, mayGoOn, { pollMs, timeoutMs: Infinity })
     if (isCancelled()) throw new FndError('init-failed', { detail: 'the start was cancelled' })
   }
@@ -74,7 +74,7 @@ export class ServiceOrder implements InstanceOrder, Disposable {
     this.#isClosed = true
   }
 
-  /** Whether the server is down, and likely to be up soon. */
+  /** Whether the server is down or about to restart, and likely to be up soon. */
   #isExpected(route: FnRoute, waitMsMax: number): boolean {
     const { cluster, balancer } = this.#deps
     const exec = this.#deps.exec()
@@ -84,7 +84,9 @@ export class ServiceOrder implements InstanceOrder, Disposable {
       balancer()
         .explain(route)
         .seen.some(one => !one.isLocal && one.free + one.running > 0)
-    if (isUp || isStopped || (!isService && exec.specs.isLocal(route))) {
+    // A change of the app's config replaces a server and its clients at the same time.
+    const isChanging = route.rollout !== undefined && route.rollout.failure === undefined
+    if ((isUp && !isChanging) || isStopped || (!isService && exec.specs.isLocal(route))) {
       this.#downSinceMs.delete(route.fn.id)
       return false
     }

@@ -92,6 +92,16 @@ test('in fnd stop and fnd start', () =>
     await work.ok('start shop')
   }))
 
+test("a change of the app's config starts the new clients after the new database", async () => {
+  const sinceMs = Date.now()
+  await work.ok('config set shop COLOUR=blue')
+  const events = await eventsUntil(sinceMs, ['web started', 'worker.1 started'])
+  expect(events.filter(one => one.endsWith('started')).slice(0, 2)).toEqual([
+    'db started',
+    'pool started',
+  ])
+})
+
 test('a database that cannot start does not hold up its clients', async () => {
   await work.ok('stop shop/db')
   await work.ok('fns update shop/db --config BROKEN=1 --start-timeout 600')

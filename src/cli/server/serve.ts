@@ -5,14 +5,14 @@ import { resumeJit } from '../../base/jit.ts'
 import type { Logger } from '../../base/log.ts'
 import { type Config, type ConfigFlags, readConfig } from '../../config/config.ts'
 import { readService, type ServiceConfig } from '../../config/service.ts'
-import { isUpgradeAnnounced } from '../../config/upgrade-marker.ts'
+import { containerSettingsOf, isUpgradeAnnounced } from '../../config/upgrade.ts'
 import type { Listen } from '../../node/listener.ts'
 import type { FndNode } from '../../node/node.ts'
 import type { Systemd } from '../../systemd/systemd.ts'
 import { unknownCommand } from '../machine.ts'
 import { joinValues } from '../options.ts'
 import type { CliCommand, Host } from '../session.ts'
-import { makeReload } from './reload.ts'
+import { makeReload, makeReread, type Reread } from './reload.ts'
 
 /** Each description names its environment variable, which `fnd service install` reads from it. */
 const serveOptions = [
@@ -103,7 +103,8 @@ async function serve(host: Host, flags: ConfigFlags): Promise<void> {
   const read = readConfig(flags, host.env)
   if (!read.ok) throw new CliError('usage', read.errors.join('\n'))
   const service = readService(host.env, process.pid)
-  const reload = makeReload(flags, host.env, service.reloadFile)
+  const reread = makeReread(flags, host.env, service.reloadFile)
+  const reload = makeReload(reread)
   const started = Promise.withResolvers<{ node: FndNode; logger: Logger }>()
   onHangUp(host, () => void started.promise.then(({ node, logger }) => reload(node, logger)))
   const systemd = await connectToSystemd(service, read.config)
@@ -114,7 +115,7 @@ async function serve(host: Host, flags: ConfigFlags): Promise<void> {
   const stop = async (): Promise<void> => {
     systemd?.prepareStop(node)
     await node.stop({
-      isUpgrade: isUpgradeAnnounced(process.pid),
+      isUpgrade: isUpgradeAnnounced(process.pid) && canNextAdopt(read.config, reread, logger),
       beforeClosingPorts: async () => systemd?.sockets.stopAccepting(),
     })
   }
@@ -123,6 +124,16 @@ async function serve(host: Host, flags: ConfigFlags): Promise<void> {
   })
   systemd?.watch(node, logger)
   await node.closed
+}
+
+/** Containers that the next process would replace are stopped now, while that has an order. */
+function canNextAdopt(config: Config, reread: Reread, log: Logger): boolean {
+  const next = reread()
+  // Invalid settings will be corrected before another process runs.
+  if (next instanceof Error || containerSettingsOf(next.config) === containerSettingsOf(config))
+    return true
+  log.warn({ settings: next.changed }, 'the new settings need a restart of all containers')
+  return false
 }
 
 /** SIGHUP requests a reload, unless it means that the server's terminal was closed. */

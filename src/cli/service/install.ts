@@ -9,7 +9,7 @@ import { commit, version } from '../../base/version.ts'
 import { readConfig } from '../../config/config.ts'
 import type { Env } from '../../config/reader.ts'
 import { parseSettings, type Settings, servicePaths, withSettings } from '../../config/service.ts'
-import { announceUpgrade } from '../../config/upgrade-marker.ts'
+import { announceUpgrade } from '../../config/upgrade.ts'
 import { readTextFile } from '../env-file.ts'
 import type { Session } from '../session.ts'
 import { confirmDiscards } from './discards.ts'
@@ -76,9 +76,7 @@ export async function installService(
   }
   await systemctl('daemon-reload')
   await systemctl('enable', 'fnd.service')
-  // A node with another data directory would never find the containers.
-  const isSameNode = realPathOf(dataDir) === realPathOf(dataDirBefore)
-  const result = await upgradeService(isSameNode, readyTimeoutMs, note)
+  const result = await upgradeService(readyTimeoutMs, note)
   if (result.kind === 'failed') {
     const hint = await rollBack(before, state, after !== before)
     const cause = result.reason.replace(/^/gm, '  ')
@@ -110,10 +108,10 @@ export async function installService(
   )
 }
 
-/** Restarts the service. With `keepsContainers`, the old process leaves them to the new one. */
-async function upgradeService(keepsContainers: boolean, readyTimeoutMs: number, note: Note) {
+/** Restarts the service, and asks the old process to leave its containers to the new one. */
+async function upgradeService(readyTimeoutMs: number, note: Note) {
   const pid = Number((await serviceState()).MainPID)
-  using _ = keepsContainers && pid > 0 ? announceUpgrade(pid) : undefined
+  using _ = pid > 0 ? announceUpgrade(pid) : undefined
   return await restartService(readyTimeoutMs, note)
 }
 

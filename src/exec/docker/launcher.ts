@@ -29,8 +29,8 @@ export interface LauncherOptions extends SurvivorDeps {
   readonly nodeId: string
   readonly config: DockerConfig
   readonly limits: ContainerLimits
-  /** The settings from which `FND_URL` follows. No container outlives a change of them. */
-  readonly urlSettings: string
+  /** No container outlives a change of these. */
+  readonly serverSettings: string
   readonly newId: () => string
   readonly onNotice: (detail: string) => void
 }
@@ -109,7 +109,7 @@ export class ContainerLauncher {
   async #launch(request: LaunchRequest): Promise<Container> {
     this.#throwIfClosed()
     const plan = await this.#planOf(request)
-    const label = serviceLabelOf(plan, this.#options.urlSettings)
+    const label = serviceLabelOf(plan, this.#options.serverSettings)
     const adopted = label && (await this.#adopt(request, plan, label))
     if (adopted) return adopted
     const launchOn = (network: Network) => this.#launchOn(request, { plan, label, network })

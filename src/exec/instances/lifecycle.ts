@@ -15,10 +15,10 @@ import { Stops } from './stops.ts'
 
 /** Keeps servers, which are services with a private port, running for as long as their clients. */
 export interface InstanceOrder {
-  /** The name of a server that has to start first; undefined if the spec can start now. */
-  serverAwaitedBy(spec: FnSpec): string | undefined
+  /** The name of a server that has to start first; undefined if there is none. */
+  serverAwaitedBy(spec: FnSpec, worker?: string): string | undefined
   /** Resolves when there is none. Rejects with `FndError` if `signal` is aborted first. */
-  waitForServers(spec: FnSpec, signal: AbortSignal): Promise<void>
+  waitForServers(spec: FnSpec, signal: AbortSignal, worker?: string): Promise<void>
   /** On a node that stops or drains: resolves when the clients that leave it have stopped. */
   waitForClients(spec: FnSpec): Promise<void>
 }

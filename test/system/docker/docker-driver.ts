@@ -48,7 +48,7 @@ export async function openDockerDriver(options: {
     output: options.output,
     resumeLog: async () => new DisposableStack(),
     stopTimeoutMsOf: () => undefined,
-    urlSettings: '',
+    serverSettings: '',
     clock: systemClock,
     credentials: () => [],
     checkSyslog: async () => undefined,

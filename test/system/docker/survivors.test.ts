@@ -1,7 +1,7 @@
 /** The containers of services outlive a crash or an upgrade of fnd, and are adopted or stopped. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { text } from 'node:stream/consumers'
-import { announceUpgrade } from '../../../src/config/upgrade-marker.ts'
+import { announceUpgrade } from '../../../src/config/upgrade.ts'
 import { openFilesHardMax } from '../../../src/exec/host/host.ts'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'

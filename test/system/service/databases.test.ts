@@ -166,6 +166,14 @@ test('an upgrade by the package restarts neither', async () => {
   expect(await machine.run('ls /run')).not.toContain('fnd-upgrade')
 })
 
+test('an upgrade with other settings for containers stops them in order', async () => {
+  const before = await farewells()
+  const install = 'echo FND_MAX_PIDS=60 >> /etc/fnd/fnd.env; /usr/bin/fnd service install'
+  await whileWriting(() => machine.run(install))
+  expect(await farewells()).toEqual(before.map(count => count + 1))
+  expect(await machine.run('journalctl -u fnd -o cat')).toContain('a restart of all containers')
+})
+
 test("a neighbour's leak harms only the neighbour", async () => {
   const before = await databases()
   await machine.run("fnd deploy leak --app blog --name web --start 'node leak.js' --memory 4096")

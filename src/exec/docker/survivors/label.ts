@@ -29,10 +29,13 @@ export type ServiceLabel = is.Infer<typeof isServiceLabel>
 const keptOutput = { Type: 'json-file', Config: { 'max-size': '1m', 'max-file': '2' } }
 
 /**
- * Undefined for a container that ends with fnd. `urlSettings` stands for `FND_URL`, whose address
- * depends on the interfaces that happen to be up when fnd starts.
+ * Undefined for a container that ends with fnd. `serverSettings` also stands for `FND_URL`, whose
+ * address depends on the interfaces that happen to be up when fnd starts.
  */
-export function serviceLabelOf(plan: ContainerPlan, urlSettings: string): ServiceLabel | undefined {
+export function serviceLabelOf(
+  plan: ContainerPlan,
+  serverSettings: string,
+): ServiceLabel | undefined {
   const { spec, service, config } = plan
   if (service?.process === undefined || spec.lastingKey === undefined) return undefined
   const { FND_URL, ...env } = plan.env
@@ -40,7 +43,7 @@ export function serviceLabelOf(plan: ContainerPlan, urlSettings: string): Servic
   const text = JSON.stringify([
     { ...common, Env: common.Env?.sort() },
     config.networks,
-    urlSettings,
+    serverSettings,
   ])
   return {
     fnId: spec.fnId,

@@ -92,6 +92,10 @@ export class Survivors {
     }
     // During a rollout, the old version still has to serve.
     const replaced = siblings.filter(one => !mayOverlap || one.label?.version === wanted.version)
+    if (replaced.some(one => !one.isStopping && one.label?.version === wanted.version))
+      this.#deps.onNotice(
+        `replacing a container of function ${wanted.fnId}: its options have changed`,
+      )
     const stopped = Promise.all(replaced.map(one => one.stop()))
     if (!mayOverlap) await stopped
     return undefined

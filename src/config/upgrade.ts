@@ -4,6 +4,7 @@
  * package's `postinst` writes the same file.
  */
 import { rmSync, statSync, writeFileSync } from 'node:fs'
+import type { Config } from './config.ts'
 
 /** The file of an installer that was killed must not affect a later stop. */
 const validMs = 60_000
@@ -21,4 +22,14 @@ export function announceUpgrade(pid: number): Disposable {
 export function isUpgradeAnnounced(pid: number): boolean {
   const stats = statSync(pathOf(pid), { throwIfNoEntry: false })
   return stats !== undefined && Date.now() - stats.mtimeMs < validMs
+}
+
+/** The settings that are built into a service's container, which cannot outlive their change. */
+export function containerSettingsOf({ docker, exec, tls, ...config }: Config): string {
+  return JSON.stringify([
+    [config.dataDir, config.host, config.port, config.publicUrl, tls !== undefined],
+    [docker.host, docker.networks, docker.isRootForbidden, docker.labelTag, docker.fsMbMax],
+    [docker.lockedMemoryBytesMax, docker.pendingSignalsMax, docker.messageQueueBytesMax],
+    [exec.pidsMax, exec.openFilesMax],
+  ])
 }
