@@ -148,7 +148,11 @@ test('status reports a frozen node, and doctor needs no quorum and leaves nothin
   expect(frozen.warnings.flatMap(one => one.nodes ?? [])).toEqual([3])
   n1.process.kill('SIGSTOP')
   await until(async () => (await n2.status()).code === 7, 'there is no quorum')
-  const files = () => readdirSync(n2.dataDir, { recursive: true }).sort()
+  // The node removes this file by itself, once it has run for a while.
+  const files = () =>
+    readdirSync(n2.dataDir, { recursive: true })
+      .filter(name => name !== 'unfinished-starts')
+      .sort()
   const before = files()
   expect(await n2.cli('doctor')).toMatchObject({
     code: 0,
