@@ -81,13 +81,15 @@ describe('above the limit', () => {
 
   test('images that are in use or exempt are kept', async () => {
     const exempt = await inRegistry()
-    await using node = nodeWithoutImageBudget({ FN_IMAGE_CLEAN_EXEMPT_TAGS: exempt.name })
+    // No image may become removable during the pulls, before it has been marked as in use.
+    const env = { FN_IMAGE_CLEAN_EXEMPT_TAGS: exempt.name }
+    await using node = nodeWithoutImageBudget(env, 100_000)
     const [running, contained, free] = [await inRegistry(), await inRegistry(), await inRegistry()]
     for (const { name } of [exempt, running, contained, free])
       await node.images.ensure(specOf(name))
     node.images.inUse = () => [running.id]
     const container = await daemon.docker.createContainer({ Image: contained.id })
-    node.advanceClock(5000)
+    node.advanceClock(150_000)
     await node.images.ensure(specOf((await inRegistry()).name))
     await until(async () => !(await exists(free.name)))
     await until(() => node.images.stats.removed === 1)
