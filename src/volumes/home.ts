@@ -72,6 +72,7 @@ export class Home {
   #restUntilMs = -Infinity
   /** The last time at which a snapshot was known to hold all writes. */
   #savedMs: number
+  #compactedMs: number
   #isCapturing = false
   /** When the last successful snapshot began. */
   #readMs = -Infinity
@@ -90,6 +91,7 @@ export class Home {
       onKill: reason => deps.users.onKill?.(first.name, reason),
     })
     this.#savedMs = this.#now()
+    this.#compactedMs = this.#now()
     // The writes from before a restart of fnd may have been waiting for a snapshot already.
     const ageMs = Math.max(0, deps.cluster.clock.nowMs() - (first.last?.atMs ?? -Infinity))
     this.#snapshotDueMs = this.#now() + Math.max(snapshotSoonMs, snapshotEveryMs - ageMs)
@@ -164,7 +166,9 @@ export class Home {
 
   /** Resolves when a majority has all that was written before the call. */
   snapshot(reason: SnapshotReason): Promise<VolumeSnapshot> {
-    return this.#turns.run(() => this.#snapshot(reason))
+    // Each one puts off the next periodic snapshot, so frequent ones must compact in its place.
+    const compacts = () => this.#now() - this.#compactedMs >= snapshotEveryMs
+    return this.#turns.run(() => this.#snapshot(reason, compacts()))
   }
 
   /** Runs a task that has the directory to itself, between two snapshots. Calls wait meanwhile. */
@@ -391,6 +395,7 @@ export class Home {
       const snapshot = await this.#record({ ...captured, ...timing, reason }, limitBytes)
       this.snapshotFailure = undefined
       this.#readMs = beganMs
+      if (compacts) this.#compactedMs = beganMs
       this.#savedMs = instantMs
       return snapshot
     } catch (error) {
