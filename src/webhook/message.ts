@@ -40,7 +40,14 @@ export function wireAlertOf({ code, subject, message, hint, nodes, sinceMs }: Al
   return { code, subject, message, hint, nodes, since: new Date(sinceMs).toISOString() }
 }
 
-/** Slack takes text in angle brackets for a link or a mention. */
+/**
+ * An app can choose a part of a warning, such as a file name. Slack takes text in angle brackets
+ * for a link or a mention. Mattermost needs no brackets, so a space of no width breaks its forms.
+ */
 function escapeMarkup(text: string): string {
-  return text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;')
+  return text
+    .replaceAll('&', '&amp;')
+    .replaceAll('<', '&lt;')
+    .replaceAll('>', '&gt;')
+    .replace(/\B@(?=\w)|\](?=\()/g, '$&\u200b')
 }

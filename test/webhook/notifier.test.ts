@@ -7,6 +7,7 @@ import { PeerHandlerRegistry } from '../../src/cluster/link/handlers.ts'
 import { webhookUrlOwner } from '../../src/model/webhook.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
 import { commandVersion } from '../../src/store/state/codec.ts'
+import { messageOf } from '../../src/webhook/message.ts'
 import { Notifier } from '../../src/webhook/notifier.ts'
 import { MemoryNet } from '../cluster/memory-peers.ts'
 import { type LoneStore, openAlone, temporaryDir } from '../store/sample.ts'
@@ -80,6 +81,13 @@ test('a new leader and a restart repeat nothing', async () => {
     'fnd on n1:\nWarning (down): bad\nHint: fix &lt;it&gt;',
     'fnd on n3:\nResolved (down): bad',
   ])
+})
+
+test('a file name in a warning is neither a mention nor a link', () => {
+  const message = 'a@b.c wrote @channel [x](y) <!here>'
+  const alert = { key: '', code: 'c', message, hint: '', nodes: [], sinceMs: 0, repeats: 0 }
+  const { text } = messageOf({ clusterId: '', name: '' }, { began: [alert], ended: [] })
+  expect(text).toContain('a@b.c wrote @\u200bchannel [x]\u200b(y) &lt;!here&gt;')
 })
 
 test('a lost quorum is reported once, and ends no other warning', async () => {
