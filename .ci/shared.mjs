@@ -42,6 +42,7 @@ const lists = [
   ['production', 'background'].map(faultsCheck),
   ['services', 'edge', 'data'].map(faultsCheck),
   ['uptime', 'http'].map(faultsCheck),
+  [faultsCheck('offsite')],
   [
     { name: 'redis', program: 'run.mjs', args: [binary], wrapper: '.ci/redis.mjs' },
     ...['daily', 'volumes'].map(faultsCheck),

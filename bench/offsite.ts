@@ -1,5 +1,6 @@
 /** Off-site backups beside restic, with one store. The argument is the volume's size in MB. */
 
+import { randomBytes } from 'node:crypto'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { $ } from 'bun'
@@ -23,8 +24,9 @@ const server = `
       for (let i = 0; i < 1000; i++) update.run(1 + Math.floor(Math.random() * ${rows}))
     }),
     async keys(count) {
-      for (let i = 0; i < count; i++) {
-        await Bun.redis.set(crypto.randomUUID(), require('crypto').randomBytes(50000))
+      const key = () => [crypto.randomUUID(), require('crypto').randomBytes(750).toString('base64')]
+      for (let left = count; left > 0; left -= 500) {
+        await Bun.redis.send('MSET', Array.from({ length: Math.min(left, 500) }, key).flat())
       }
     },
     last: () => db.query('SELECT max(rowid) FROM t').values(),
@@ -53,6 +55,20 @@ async function call(path: string): Promise<void> {
   const response = await fetch(`${node.url}/t/shop/${path}`)
   const text = await response.text()
   if (!response.ok) throw new Error(text)
+}
+
+async function queueCalls(count: number): Promise<void> {
+  const send = async () => {
+    const response = await fetch(`${node.url}/t/shop/hello`, {
+      method: 'POST',
+      headers: { prefer: 'respond-async', 'fnd-delay': '1h' },
+      body: randomBytes(750).toString('base64'),
+    })
+    const text = await response.text()
+    if (response.status !== 202) throw new Error(text)
+  }
+  for (let left = count; left > 0; left -= 50)
+    await Promise.all(Array.from({ length: Math.min(left, 50) }, send))
 }
 
 /** A client calls another function meanwhile. */
@@ -119,8 +135,12 @@ rmSync(target, { recursive: true })
 await call('web/change')
 const changedMb = await addedMb('fnd', save)
 const resticChangedMb = await addedMb('restic', () => restic('backup', database))
-await call('web/keys/4000')
-await save()
+await queueCalls(10_000)
+const queueMb = await addedMb('fnd', save)
+await queueCalls(10)
+const callsMb = await addedMb('fnd', save)
+await call('web/keys/100000')
+const redisMb = await addedMb('fnd', save)
 const idleMb = await addedMb('fnd', save)
 await user.ok('apps create other')
 const appMb = await addedMb('fnd', save)
@@ -147,7 +167,10 @@ printFigures([
   { name: 'after 1,000 rows, restic', value: resticChangedMb, unit: 'MB' },
   { name: 'with Redis, idle', value: idleMb, unit: 'MB', targetMax: 0.01 },
   { name: 'with Redis, after a new app', value: appMb, unit: 'MB' },
-  { name: 'with Redis, after 10 new keys', value: keysMb, unit: 'MB' },
+  { name: '100,000 keys of 1 kB', value: redisMb, unit: 'MB' },
+  { name: '10 more keys', value: (100 * keysMb) / redisMb, unit: '%', targetMax: 10 },
+  { name: '10,000 delayed calls of 1 kB', value: queueMb, unit: 'MB' },
+  { name: '10 more calls', value: (100 * callsMb) / queueMb, unit: '%', targetMax: 10 },
   { name: 'memory before the upload', value: calm.peakMb, unit: 'MiB' },
   { name: 'peak memory in the upload', value: upload.peakMb, unit: 'MiB' },
   { name: 'p99 before the upload', value: calm.p99, unit: 'ms' },

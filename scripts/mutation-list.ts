@@ -17,6 +17,7 @@ export type Suite =
   | 'install'
   | 'crash'
   | 'snapshots'
+  | 'offsite'
 
 export interface Edit {
   readonly file: string
@@ -967,5 +968,93 @@ export const mutations: readonly Mutation[] = [
     `${disk}/scan.ts`,
     '    this.#visitTop(files, selection)',
     '    this.#catalog.beginScan()\n    this.#visitTop(files, selection)',
+  ),
+  singleEdit(
+    '68a',
+    'old points are pruned although the newest is damaged',
+    ['offsite'],
+    'src/offsite/bucket/survey.ts',
+    ' || !isNewestIntact',
+    '',
+  ),
+  singleEdit(
+    '68b',
+    'objects are deleted although a point is unreadable',
+    ['offsite'],
+    'src/offsite/bucket/survey.ts',
+    'inventory.points.length === kept.length',
+    'true',
+  ),
+  singleEdit(
+    '68c',
+    'objects of the newest number are deleted',
+    ['offsite'],
+    'src/offsite/bucket/retention.ts',
+    'numberOf(name) < newestNumber',
+    'numberOf(name) <= newestNumber',
+  ),
+  singleEdit(
+    '68d',
+    "a period's first point is kept instead of its last",
+    ['offsite'],
+    'src/offsite/bucket/retention.ts',
+    'pointAt(group, Infinity)',
+    'group[0]',
+  ),
+  singleEdit(
+    '68e',
+    'the oldest boundary is not kept',
+    ['offsite'],
+    'src/offsite/bucket/retention.ts',
+    'count + 2',
+    'count + 1',
+  ),
+  singleEdit(
+    '68f',
+    'manual points share the allowance',
+    ['offsite'],
+    'src/offsite/bucket/retention.ts',
+    'all.filter(({ isManual }) => isManual).slice(-latestMax)',
+    'all.slice(-latestMax)',
+  ),
+  singleEdit(
+    '68g',
+    'protected points expire',
+    ['offsite'],
+    'src/offsite/bucket/retention.ts',
+    ' || point.isProtected',
+    '',
+  ),
+  singleEdit(
+    '68h',
+    'the last complete point expires',
+    ['offsite'],
+    'src/offsite/bucket/retention.ts',
+    ' || point === lastComplete',
+    '',
+  ),
+  singleEdit(
+    '68i',
+    'a time means the highest number before it',
+    ['offsite'],
+    'src/offsite/bucket/retention.ts',
+    'earlier.toSorted((a, b) => a.createdMs - b.createdMs)',
+    'earlier',
+  ),
+  singleEdit(
+    '68j',
+    'locked points lose their objects',
+    ['offsite'],
+    'src/offsite/bucket/prune.ts',
+    'if (firstLocked === undefined) return unused',
+    'return unused',
+  ),
+  singleEdit(
+    '68k',
+    'a takeover forgets the protected points',
+    ['offsite'],
+    'src/offsite/bucket/ownership.ts',
+    'former.protects ?? []',
+    '[]',
   ),
 ]

@@ -43,6 +43,7 @@ const commands: Readonly<Record<Suite, readonly string[]>> = {
   ),
   install: runTests('test/store/snapshot', 'test/system/store/snapshot-install'),
   snapshots: runTests('test/volumes/changes.test.ts'),
+  offsite: runTests('test/offsite/bucket.test.ts', 'test/offsite/retention.test.ts'),
   crash: runTests('store-crash', 'test/store/state/db', 'test/system/store/state-db'),
 }
 

@@ -21,11 +21,12 @@ import type { ReplicatedBundles } from '../cluster/files/bundles.ts'
 import type { ReadBarrier } from '../cluster/read-consistency.ts'
 import type { NodeKeys } from '../keys/keys.ts'
 import { tokenFile } from '../keys/token-file.ts'
+import type { StoredSnapshot } from '../model/volume.ts'
 import type { Store } from '../store/replica.ts'
 import { secretsKeyFile } from '../store/secrets.ts'
 import {
   type BackupContents,
-  type BackupFile,
+  type BackupHead,
   type BackupPart,
   bundleHashOf,
   describeBackup,
@@ -34,7 +35,7 @@ import {
   partOfBundle,
   partOfBytes,
 } from '../store/snapshot/backup.ts'
-import { saveVolumes, type VolumeSources } from './volumes.ts'
+import { type SavedSnapshot, saveVolumes, type VolumeSources } from './volumes.ts'
 
 export interface Backup {
   readonly body: AsyncIterable<Uint8Array>
@@ -54,7 +55,8 @@ export interface Backups {
   open(options: { readonly skipsUnreachable: boolean }): Promise<Backup>
 }
 
-interface BackupSources extends Omit<VolumeSources, 'tryFetch' | 'mayStopApps' | 'isSaved'> {
+interface BackupSources
+  extends Omit<VolumeSources, 'tryFetch' | 'mayStopApps' | 'isSaved' | 'savedSnapshotOf'> {
   readonly store: Store
   readonly keys: NodeKeys
   readonly replicator: ReplicatedBundles
@@ -73,19 +75,21 @@ type Collector = BackupSources & VolumeSources
 
 /** An earlier backup at the same destination. */
 interface EarlierBackup {
-  readonly files: readonly BackupFile[]
+  readonly head: BackupHead
+  /** Its snapshots, by the id of their volume. */
+  readonly volumes: Readonly<Record<string, StoredSnapshot>>
   /** The hashes of the files that are still there. Parts with these hashes must not be read. */
   readonly intact: ReadonlySet<string>
 }
 
 interface CollectOptions extends Pick<VolumeSources, 'mayStopApps'> {
   readonly skipsUnreachable: boolean
-  readonly earlier?: EarlierBackup
+  readonly earlier?: EarlierBackup | undefined
 }
 
 /** Its parts can be read until it is disposed of. */
 interface CollectedBackup extends BackupContents, AsyncDisposable {
-  readonly volumeRoots: ReadonlyMap<string, string>
+  readonly volumes: EarlierBackup['volumes']
   readonly lacks: Pick<Backup, 'missing' | 'damaged' | 'gaps'>
 }
 
@@ -124,6 +128,7 @@ async function collectBackup(
     ...given,
     mayStopApps,
     isSaved: sha256 => earlier?.intact.has(sha256) === true,
+    savedSnapshotOf: id => earlier && savedSnapshotOf(earlier, id, given.store.identity.clusterId),
     tryFetch: fetching => tryFetch(fetching, skipsUnreachable),
   }
   const { store, keys, log } = sources
@@ -162,16 +167,28 @@ async function collectBackup(
   const notes = {
     missing,
     gaps: [...gaps, ...damaged],
+    gapsByApp: volumes.gapsByApp,
     volumes: volumes.newer,
     largeVolumes: volumes.large,
   }
   const kept = held.move()
   return {
     ...describeBackup(snapshot, origin, parts, notes),
-    volumeRoots: volumes.roots,
+    volumes: volumes.all,
     lacks: { missing, damaged, gaps },
     [Symbol.asyncDispose]: () => kept.disposeAsync(),
   }
+}
+
+function savedSnapshotOf(
+  { head, volumes, intact }: EarlierBackup,
+  id: string,
+  clusterId: string,
+): SavedSnapshot | undefined {
+  const snapshot = volumes[id]
+  if (!snapshot || !Object.keys(snapshot.packs).every(hash => intact.has(hash))) return undefined
+  const isLarge = head.largeVolumes?.includes(id) === true
+  return { snapshot, isLarge, isOwn: head.clusterId === clusterId }
 }
 
 /** Returns a gap if that fails. Without a majority, this node's state is still worth saving. */
@@ -186,8 +203,8 @@ async function catchUp({ readBarrier }: Collector): Promise<string[]> {
 }
 
 /** Spares reading all code if none was deployed. Trees share files, so it takes all or none. */
-function reuseBundles({ files, intact }: EarlierBackup, hashes: readonly string[]) {
-  const saved = files.filter(bundleHashOf)
+function reuseBundles({ head, intact }: EarlierBackup, hashes: readonly string[]) {
+  const saved = head.files.filter(bundleHashOf)
   const isSame = new Set(saved.map(bundleHashOf)).symmetricDifference(new Set(hashes)).size === 0
   if (!isSame || !saved.every(({ sha256 }) => intact.has(sha256))) return undefined
   const chunks = (): never => {

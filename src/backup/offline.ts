@@ -21,7 +21,7 @@ import { DataLock } from '../store/disk/lock.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
 import { JournaledLog } from '../store/log/log.ts'
 import { SecretBox } from '../store/secrets.ts'
-import type { BackupSource } from '../store/snapshot/backup.ts'
+import { type BackupSource, bundleHashOf } from '../store/snapshot/backup.ts'
 import { recoverStore } from '../store/snapshot/recover.ts'
 import {
   checkNoUnfinishedRestore,
@@ -31,12 +31,13 @@ import {
 import { StateDb } from '../store/state/db.ts'
 import { findAdminToken } from '../store/state/kinds/admin-token.ts'
 import { revokeJoinTokens } from '../store/state/kinds/join-tokens.ts'
-import { offsite } from '../store/state/kinds/offsite.ts'
+import { offsite, recordRestore } from '../store/state/kinds/offsite.ts'
 import { setQueuePaused } from '../store/state/kinds/pause.ts'
 import { addRecovery, forgetRecoveries } from '../store/state/kinds/recoveries.ts'
 import { findSecretsKey } from '../store/state/kinds/secrets-key.ts'
 import { imagesSql, referencedBundles } from '../store/state/references.ts'
 import { map, type Tx, text } from '../store/state/rows.ts'
+import { findLosses, type Loss } from './losses.ts'
 import { claimVolumes, locateVolumes, type VolumeWhereabouts } from './recovered-volumes.ts'
 
 export { isFreeToRestore }
@@ -82,6 +83,8 @@ export interface RestoredBackup extends Restored {
   readonly schedules: number
   /** The original made off-site backups, which the copy does not continue by itself. */
   readonly hasOffsite: boolean
+  /** What cannot be used, whether the backup lacked it or its source has lost it. */
+  readonly losses: readonly Loss[]
 }
 
 /** Reads a data directory without changing its contents. */
@@ -133,6 +136,7 @@ export async function recoverData(dataDir: string): Promise<Recovered> {
       volumes = locateVolumes(tx, dataDir)
       recordRecovery(tx, dataDir, nodeId)
       saveRotatedKeys(tx, dataDir)
+      recordRestore(tx)
       revokeJoinTokens(tx)
     },
   })
@@ -164,7 +168,7 @@ export async function restoreBackup(
   const { unpackLargeVolume } = await import('./large-volumes.ts')
   let schedules = 0
   let hasOffsite = false
-  const { head, recovered } = await restore(source, dataDir, {
+  const { head, lost, recovered } = await restore(source, dataDir, {
     clusterId,
     uuid: randomUUID(),
     unpackLargeVolume,
@@ -173,23 +177,25 @@ export async function restoreBackup(
       // A copy must not contact the machines of the original.
       forgetRecoveries(tx)
       revokeJoinTokens(tx)
+      recordRestore(tx)
       hasOffsite = offsite.queries(tx).hasOffsite()
       const fns = tx.all('SELECT annotations FROM fns')
       schedules = fns.flatMap(row => schedulesOf(map(row, 'annotations'))).length
     },
   })
   const { identity, index, waitingCalls: calls } = recovered
-  const { missing, gaps = [] } = head
+  const { gaps = [] } = head
   return {
     clusterId,
     nodeId: identity.nodeId,
     index,
-    missing,
+    missing: [...head.missing, ...lost.flatMap(file => bundleHashOf(file) ?? [])],
     gaps,
     paused: isPaused,
     calls,
     schedules,
     hasOffsite,
+    losses: findLosses(dataDir, { head, lost }),
   }
 }
 

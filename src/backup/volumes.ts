@@ -22,21 +22,32 @@ export interface VolumeSources {
   readonly mayStopApps: boolean
   /** Whether the destination has the file with this hash, so that it will not be read. */
   readonly isSaved: (sha256: string) => boolean
+  /** The snapshot of a volume that the destination has with all its packs. */
+  readonly savedSnapshotOf: (id: string) => SavedSnapshot | undefined
   /** Resolves with the error if the backup can go on without the file. */
   readonly tryFetch: (fetching: Promise<void>) => Promise<FndError | undefined>
+}
+
+export interface SavedSnapshot {
+  readonly snapshot: StoredSnapshot
+  readonly isLarge: boolean
+  /** False if another cluster saved it, whose later writes this one may have given up. */
+  readonly isOwn: boolean
 }
 
 export interface SavedVolumes {
   readonly parts: readonly BackupPart[]
   /** The snapshots that the backup's state does not know yet, by the id of their volume. */
   readonly newer: Readonly<Record<string, StoredSnapshot>>
-  /** The root of each volume's snapshot, by the id of the volume. */
-  readonly roots: ReadonlyMap<string, string>
+  /** The snapshot of each volume, by its id. */
+  readonly all: Readonly<Record<string, StoredSnapshot>>
   /** The ids of those that are read from their directories, while their apps are stopped. */
   readonly large: readonly string[]
   readonly gaps: readonly string[]
   /** Describes the packs that are left out. */
   readonly damaged: readonly string[]
+  /** The `gaps` and the `damaged`, by the name of their app. */
+  readonly gapsByApp: Readonly<Record<string, readonly string[]>>
 }
 
 interface Choice {
@@ -47,6 +58,7 @@ interface Choice {
   /** Why no new snapshot could be taken. */
   readonly failure?: string
   readonly unwritten?: UnwrittenSnapshot
+  readonly isLarge?: boolean
 }
 
 /**
@@ -73,7 +85,8 @@ export async function saveVolumes(
 
   const parts = new Map<string, BackupPart>()
   const newer: Record<string, StoredSnapshot> = {}
-  const roots = new Map<string, string>()
+  const all: Record<string, StoredSnapshot> = {}
+  const gapsByApp = new Map<string, string[]>()
   const large: string[] = []
   const gaps: string[] = []
   const damaged: string[] = []
@@ -84,11 +97,18 @@ export async function saveVolumes(
       choice = await renew(choice)
       lost = await findLostPacks(sources, choice)
     }
-    gaps.push(...gapsOf(choice, lost), ...waitingGapsOf(choice, waiting))
-    damaged.push(...lost.map(hash => packs.replicator.kind.describe(hash)))
+    const saved = withSavedSnapshot(choice, lost, sources.savedSnapshotOf(choice.id))
+    if (saved !== undefined) [choice, lost] = [saved, []]
+    const ownGaps = [...gapsOf(choice, lost), ...waitingGapsOf(choice, waiting)]
+    const ownDamage = lost.map(hash => packs.replicator.kind.describe(hash))
+    gaps.push(...ownGaps)
+    damaged.push(...ownDamage)
+    const [app = ''] = choice.name.split('/')
+    if (ownGaps.length > 0)
+      gapsByApp.set(app, [...(gapsByApp.get(app) ?? []), ...ownGaps, ...ownDamage])
     if (choice.snapshot === undefined) continue
-    roots.set(choice.id, choice.snapshot.root)
-    if (choice.unwritten) large.push(choice.id)
+    all[choice.id] = choice.snapshot
+    if (choice.isLarge) large.push(choice.id)
     if (choice.isNewer) newer[choice.id] = choice.snapshot
     for (const [sha256, bytes] of Object.entries(choice.snapshot.packs)) {
       if (lost.includes(sha256)) continue
@@ -97,7 +117,35 @@ export async function saveVolumes(
       parts.set(sha256, { path: `packs/${sha256}`, bytes, sha256, chunks, ...local })
     }
   }
-  return { parts: [...parts.values()], newer, roots, large, gaps, damaged }
+  const notes = { newer, all, large, gaps, damaged, gapsByApp: Object.fromEntries(gapsByApp) }
+  return { parts: [...parts.values()], ...notes }
+}
+
+/**
+ * Falls back on the snapshot that the destination already has, if that is better than what the
+ * cluster can offer now. The newest backup there then never has less of a volume than an older one.
+ */
+function withSavedSnapshot(
+  choice: Choice,
+  lost: readonly string[],
+  saved: SavedSnapshot | undefined,
+): Choice | undefined {
+  if (saved === undefined) return undefined
+  const { snapshot: offered, failure } = choice
+  const { snapshot, isLarge, isOwn } = saved
+  const isUsable = offered !== undefined && lost.length === 0
+  // A snapshot that had no room on the disk is only in the backup.
+  const isAhead = isUsable && snapshot.number > offered.number && snapshot.atMs > offered.atMs
+  if (isUsable && !(isAhead && isOwn && failure !== undefined)) return undefined
+  // A restore takes the snapshot with the highest number.
+  const number = Math.max(snapshot.number, (offered?.number ?? 0) + 1)
+  return {
+    ...choice,
+    snapshot: { ...snapshot, number },
+    isNewer: true,
+    isLarge,
+    failure: failure ?? 'no reachable node has all parts of its last snapshot',
+  }
 }
 
 function readVolumes(statePath: string): Choice[] {
@@ -126,7 +174,7 @@ async function withNewSnapshot(sources: VolumeSources, old: Choice): Promise<Cho
 async function withUnwrittenSnapshot(sources: VolumeSources, old: Choice): Promise<Choice> {
   try {
     const unwritten = await sources.takeUnwrittenSnapshot(old.name)
-    return { ...old, snapshot: unwritten.snapshot, isNewer: true, unwritten }
+    return { ...old, snapshot: unwritten.snapshot, isNewer: true, isLarge: true, unwritten }
   } catch (cause) {
     if (!(cause instanceof FndError)) throw cause
     return { ...old, failure: cause.message }

@@ -11,7 +11,7 @@ export function bucketFrom(
   const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = env
   if (!accessKeyId || !secretAccessKey) {
     throw new CliError('usage', "the bucket's credentials are missing", {
-      hint: 'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; sudo passes them on only with -E',
+      hint: 'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; sudo passes them on with --preserve-env=AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY,AWS_REGION',
     })
   }
   // An unset variable in a script must not send the requests to Amazon instead.

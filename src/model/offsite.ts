@@ -26,6 +26,9 @@ export type OffsiteTarget = BucketAddress & OffsiteSecrets
 
 export const offsiteKeyPattern = /^[0-9a-f]{64}$/
 
+/** The command version from which every member can read points of format 2, and protect points. */
+export const packedPointsSince = 9
+
 export const everyMsMin = 5000
 export const everyMsMax = 7 * 86_400_000
 
@@ -47,11 +50,29 @@ const isPointSummary = is.object({
   /** The stored size of the objects that were uploaded for it. */
   addedBytes: is.count,
   isDamaged: is.boolean,
+  isManual: is.optional(is.boolean),
+  isProtected: is.optional(is.boolean),
+  /** Present if the point is incomplete. What it lacks may concern no single app. */
+  incompleteApps: is.optional(is.array(is.text)),
 })
 export type PointSummary = is.Infer<typeof isPointSummary>
 
+/** A cluster that was restored from this one has taken the bucket over. */
+const isReplacement = is.object({
+  /** It applies only to the settings with this time. */
+  setMs: is.integer,
+  clusterId: is.text,
+  atMs: is.integer,
+  /** The queue and the schedules wait for an operator. */
+  isHeld: is.boolean,
+})
+export type Replacement = is.Infer<typeof isReplacement>
+
+const isVerifiedShare = is.object({ atMs: is.integer, position: is.number })
+export type VerifiedShare = is.Infer<typeof isVerifiedShare>
+
 export const isOffsiteReport = is.object({
-  /** The newest point has every write from before this time. 0 if there is none. */
+  /** The newest complete point has every write from before this time. 0 if there is none. */
   savedMs: is.integer,
   /** Why the last run failed; empty if it did not. */
   failure: is.text,
@@ -62,6 +83,13 @@ export const isOffsiteReport = is.object({
   /** Oldest first. */
   points: is.array(isPointSummary),
   storedBytes: is.count,
+  /** Expired points that the bucket's lock does not let go yet. */
+  lockedPoints: is.optional(is.count),
+  /** Where the last share of the leader's own verification ended: see `offsite/shares.ts`. */
+  verified: is.optional(isVerifiedShare),
+  replaced: is.optional(isReplacement),
+  /** A restore or a recovery sets it to the last entry of the cluster that made those settings. */
+  restored: is.optional(is.object({ setMs: is.integer, index: is.count })),
 })
 export type OffsiteReport = is.Infer<typeof isOffsiteReport>
 
@@ -79,4 +107,9 @@ export interface Offsite {
   readonly sealed: string
   readonly settings: OffsiteSettings
   readonly report: OffsiteReport
+}
+
+/** `fnd offsite enable` ends it, because it makes new settings. */
+export function replacementOf({ settings, report }: Offsite): Replacement | undefined {
+  return report.replaced?.setMs === settings.setMs ? report.replaced : undefined
 }

@@ -32,6 +32,7 @@ import { FaultLog } from '../health/fault-log.ts'
 import { clientAddress } from '../http/server/request.ts'
 import { Metrics } from '../metrics/metrics.ts'
 import type { ReadyCheck } from '../model/health.ts'
+import { QueueHold } from '../offsite/hold.ts'
 import { openOffsite } from '../offsite/open.ts'
 import { LazyPorts } from '../ports/lazy-ports.ts'
 import { openOneOffs } from '../processes/one-off/open.ts'
@@ -196,6 +197,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const access = opening.use(
     openAccess({ config, log, cluster, handlers, catchUp, rollouts, exec }),
   )
+  const hold = new QueueHold(cluster, config.dataDir)
   const queue = opening.use(
     openQueue({
       config,
@@ -207,6 +209,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
       ids,
       metrics,
       monitoring,
+      hold,
       isStopping: () => lifecycle.isDraining,
     }),
   )
@@ -314,7 +317,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     usage: openUsage({ cluster, runner, disk: status.disk, scale }),
     processes,
     services,
-    loadOffsite: opening.use(openOffsite({ cluster, log, metrics, lifecycle })).load,
+    loadOffsite: opening.use(openOffsite({ cluster, hold, log, metrics, lifecycle })).load,
     webhook: opening.use(openWebhook({ config, log, cluster, status, lifecycle })),
     oneOffs,
     rollouts,

@@ -14,6 +14,7 @@ import type { Balancer } from '../lb/balancer.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { QueueMetrics } from '../metrics/queue-metrics.ts'
 import type { Warning } from '../model/health.ts'
+import type { QueueHold } from '../offsite/hold.ts'
 import { BulkChanges } from '../queue/bulk-changes.ts'
 import { QueuedCalls } from '../queue/calls.ts'
 import { QueueConsumer } from '../queue/consumer.ts'
@@ -47,6 +48,7 @@ export interface QueueNodeDeps {
   readonly ids: IdSource
   readonly metrics: Metrics
   readonly monitoring: Monitoring
+  readonly hold: Pick<QueueHold, 'isOn' | 'onChange'>
   readonly isStopping: () => boolean
 }
 
@@ -105,7 +107,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       placement: makePlacement(store, functions, balancer),
       propose: command => proposeIfAllowed(cluster, command),
       limits: config.queue,
-      isPaused: () => isPaused() || cluster.safeMode.isOn,
+      isPaused: () => isPaused() || cluster.safeMode.isOn || deps.hold.isOn,
       pressure,
       metrics: queueMetrics,
       onWork,
@@ -178,6 +180,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
   const ticker = opened.use(makeTicker(callers, consumer, leadership, scheduler))
   queue.onChange(onWork)
   cluster.safeMode.onEnd(onWork)
+  deps.hold.onChange = onWork
   // A bug may have interrupted the code that would have woken it.
   opened.use(onFault(() => systemClock.soon(onWork)))
   onWork()

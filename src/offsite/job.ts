@@ -18,4 +18,6 @@ export interface JobContext {
   readonly showProgress: (step: string, doneBytes?: number, totalBytes?: number) => void
   /** Rejects unless this node is still the leader, and the settings are the same. */
   readonly confirm: () => Promise<void>
+  /** Stores a report before the job has ended. */
+  readonly record: (report: OffsiteReport) => Promise<unknown>
 }

@@ -11,7 +11,7 @@ export type Progress = is.Infer<typeof isProgress>
 const isJobResult = is.partial({ report: isOffsiteReport, failure: is.text })
 export type JobResult = is.Infer<typeof isJobResult>
 
-const isJobRequest = is.object({ id: is.text, kind: is.literal('run', 'verify') })
+const isJobRequest = is.object({ id: is.text, kind: is.literal('run', 'verify', 'release') })
 export type JobRequest = is.Infer<typeof isJobRequest>
 
 const isJobState = is.partial({ progress: isProgress, result: isJobResult })

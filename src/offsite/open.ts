@@ -2,9 +2,10 @@
 
 import { contain, every } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
-import { withTimeout } from '../base/wait.ts'
+import { sleep, withTimeout } from '../base/wait.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { Offsite } from '../model/offsite.ts'
+import type { QueueHold } from './hold.ts'
 import type { OffsiteCluster } from './job.ts'
 import { jobMethod, progressMethod } from './methods.ts'
 import type { OffsiteService, Service } from './service.ts'
@@ -12,6 +13,7 @@ import { deadlineMsOf, offsiteWarnings } from './warnings.ts'
 
 export interface OffsiteDeps {
   readonly cluster: OffsiteCluster
+  readonly hold: QueueHold
   readonly log: Logger
   readonly metrics: Metrics
   readonly lifecycle: { readonly isStopping: boolean }
@@ -23,23 +25,34 @@ export interface LazyOffsite extends AsyncDisposable {
 
 const operation = 'scheduling off-site backups'
 const checkMs = 5000
+const startCheckMs = 100
 const stopMsMax = 5000
 
 export function openOffsite(deps: OffsiteDeps): LazyOffsite {
-  const { cluster, log, lifecycle } = deps
+  const { cluster, hold, log, lifecycle } = deps
   const { store, clock, handlers } = cluster
   let service: Service | undefined
   let timer: Disposable | undefined
   let isClosed = false
   const load = async (): Promise<Service> => {
     const { Service } = await import('./service.ts')
-    service ??= new Service(cluster, log, () => isClosed || lifecycle.isStopping)
+    service ??= new Service(cluster, hold, log, () => isClosed || lifecycle.isStopping)
     return service
+  }
+  const check = async (): Promise<void> => {
+    hold.advance()
+    const { runner } = await load()
+    runner.check()
   }
   const followRow = (): void => {
     if (!isClosed && store.state.hasOffsite()) {
-      timer ??= every(clock, operation, checkMs, async () => (await load()).runner.check())
+      hold.recordHeartbeat()
+      timer ??= every(clock, operation, checkMs, () => {
+        hold.recordHeartbeat()
+        return check()
+      })
     } else {
+      hold.endWait()
       timer?.[Symbol.dispose]()
       timer = undefined
     }
@@ -47,6 +60,9 @@ export function openOffsite(deps: OffsiteDeps): LazyOffsite {
   }
   store.onTable('offsite', followRow)
   followRow()
+  contain({ operation }, async () => {
+    for (; hold.isWaiting && !isClosed; await sleep(clock, startCheckMs)) await check()
+  })
   handlers.register({
     calls: {
       ...jobMethod.serve(async request => (await load()).poll(request)),
@@ -61,6 +77,7 @@ export function openOffsite(deps: OffsiteDeps): LazyOffsite {
     load,
     async [Symbol.asyncDispose]() {
       isClosed = true
+      if (timer !== undefined) hold.recordHeartbeat()
       timer?.[Symbol.dispose]()
       await withTimeout(clock, service?.runner.settle(), stopMsMax)
     },
@@ -86,7 +103,7 @@ function addMonitoring({ cluster, metrics }: OffsiteDeps): void {
   metrics.add({
     name: 'fnd_offsite_timestamp_seconds',
     type: 'gauge',
-    help: 'The time up to which the newest off-site point has all writes; 0 if there is none',
+    help: 'The time up to which the newest complete off-site point has all writes; 0 if there is none',
     samples: secondsOf(({ report }) => report.savedMs),
   })
   metrics.add({

@@ -2,8 +2,6 @@
 import { open } from 'node:fs/promises'
 
 export const pieceBytesMax = 4 * 2 ** 20
-/** The state changes in place, so smaller pieces save more than their requests cost. */
-export const statePieceBytes = 2 ** 19
 
 export interface FileRange {
   readonly path: string

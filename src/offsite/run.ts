@@ -1,52 +1,56 @@
 /** Brings the bucket up to date: makes a point if anything has changed, and prunes. */
+import { isDeepStrictEqual } from 'node:util'
 import { FndError, ignoreOperational } from '../base/errors.ts'
-import type { OffsiteReport } from '../model/offsite.ts'
-import { type BackupPart, statePath } from '../store/snapshot/backup.ts'
-import { sectionStarts } from '../store/snapshot/sections.ts'
-import type { Base } from './bucket/writer.ts'
+import { type OffsiteReport, packedPointsSince } from '../model/offsite.ts'
+import { type BackupFile, type BackupPart, gapsOf } from '../store/snapshot/backup.ts'
+import { filesOfSnapshot, statePath } from '../store/snapshot/sections.ts'
+import type { Base, SavedPoint } from './bucket/writer.ts'
 import type { JobContext, OffsiteCluster } from './job.ts'
-import { pieceBytesMax, piecesOfStream, statePieceBytes } from './pieces.ts'
-
-interface Saved {
-  readonly name: string
-  readonly gaps: readonly string[]
-}
+import { pieceBytesMax, piecesOfStream } from './pieces.ts'
 
 /** A file is handed to the thread in ranges of this size, so that its progress shows. */
 const rangeBytes = 4 * pieceBytesMax
 
-export async function runBackup(context: JobContext, mayStopApps: boolean): Promise<OffsiteReport> {
+/** A manual run may stop an app to save its volume, and its point is kept longer. */
+export async function runBackup(context: JobContext, isManual: boolean): Promise<OffsiteReport> {
   const { cluster, thread, report, showProgress } = context
-  const { clusterId } = cluster.store.identity
   showProgress('reading the bucket')
-  const base = await thread.call('begin', clusterId, report.damaged)
+  const base = await thread.call('begin', cluster.store.identity.clusterId, report.damaged)
   showProgress('taking snapshots')
   const startedMs = cluster.clock.nowMs()
   await context.confirm()
   const { name, gaps } =
-    base.whole && (await isUnchanged(cluster, base.whole.fingerprint))
-      ? { name: base.whole.name, gaps: [] }
-      : await writePoint(context, base, mayStopApps)
-  const savedMs = gaps.length === 0 ? startedMs : report.savedMs
-  const known = report.points.map(point => point.name)
-  if (name === known.at(-1) && report.failure === '' && report.damaged.length === 0) {
-    return { ...report, savedMs, gaps }
-  }
+    base.point?.gaps.length === 0 && (await isUnchanged(cluster, base.point.fingerprint))
+      ? base.point
+      : await writePoint(context, base, isManual)
+  const saved = { ...report, savedMs: gaps.length === 0 ? startedMs : report.savedMs, gaps }
+  const isNewlyManual = isManual && (await thread.call('markManual', name))
+  const hasWork = report.failure !== '' || report.damaged.length > 0 || isNewlyManual
+  if (name === report.points.at(-1)?.name && !hasWork) return saved
+  return { ...saved, ...(await surveyAndPrune(context, name)) }
+}
 
+/** Lets the protected points expire, and prunes. */
+export async function releaseProtected(context: JobContext): Promise<OffsiteReport> {
+  await context.thread.call('release', context.cluster.store.identity.clusterId)
+  const { failure, ...pruned } = await surveyAndPrune(context)
+  return { ...context.report, ...pruned, failure: context.report.failure || failure }
+}
+
+async function surveyAndPrune(context: JobContext, written?: string) {
+  const { cluster, thread, report, showProgress } = context
   showProgress('pruning')
-  const inventory = await thread.call('survey', {
-    points: [...known, name],
-    damaged: report.damaged,
-  })
-  const isLost = inventory.points.some(point => point.name === name && point.isDamaged)
-  if (isLost || inventory.damaged.includes(name)) {
-    throw new FndError('offsite-failed', { message: `the store has not kept ${name}` })
-  }
-  const failure = await thread.call('prune', clusterId).then(
-    () => '',
-    (cause: Error) => `old points were not pruned: ${cause.message}`,
+  const points = [...report.points.map(({ name }) => name), ...(written ? [written] : [])]
+  const inventory = await thread.call('survey', { points, damaged: report.damaged })
+  if (written && !inventory.points.some(({ name, isDamaged }) => name === written && !isDamaged))
+    throw new FndError('offsite-failed', { message: `the store has not kept ${written}` })
+  // After a kill, a point that the report still has would be taken for one that the store has lost.
+  if (report.points.some(({ name }) => !inventory.points.some(kept => kept.name === name)))
+    await context.record({ ...report, ...inventory })
+  return thread.call('prune', cluster.store.identity.clusterId).then(
+    lockedPoints => ({ ...inventory, lockedPoints, failure: '' }),
+    (cause: Error) => ({ ...inventory, failure: `old points were not pruned: ${cause.message}` }),
   )
-  return { ...inventory, savedMs, gaps, failure }
 }
 
 /** Only a snapshot shows that a volume has not changed. It pauses the app, so it comes last. */
@@ -71,57 +75,75 @@ function fingerprintOf(stateHash: string, roots: ReadonlyMap<string, string | un
   return Bun.SHA256.hash(JSON.stringify([stateHash, [...roots].sort()]), 'hex')
 }
 
-async function writePoint(context: JobContext, base: Base, mayStopApps: boolean): Promise<Saved> {
+async function writePoint(
+  context: JobContext,
+  base: Base,
+  mayStopApps: boolean,
+): Promise<SavedPoint> {
   const { cluster, thread, showProgress } = context
   const stateHash = hashOfState(cluster)
   await using backup = await cluster.backups.collect({
     skipsUnreachable: true,
     mayStopApps,
-    earlier: base,
+    earlier: base.head && { ...base, head: base.head },
   })
-  const { head, parts, volumeRoots } = backup
-  const fingerprint =
-    stateHash === hashOfState(cluster) ? fingerprintOf(stateHash, volumeRoots) : ''
+  const { parts, volumes } = backup
+  const roots = new Map(Object.entries(volumes).map(([id, { root }]) => [id, root]))
+  const fingerprint = stateHash === hashOfState(cluster) ? fingerprintOf(stateHash, roots) : ''
+  const gaps = gapsOf(backup.head)
+  // The attempts to complete a backup must not displace the last points by copies of one.
+  const isRepeated = base.point?.fingerprint === fingerprint && fingerprint !== ''
+  if (isRepeated && isDeepStrictEqual(base.point.gaps, gaps)) return base.point
 
-  const wanted = parts.filter(({ sha256 }) => !base.intact.has(sha256))
-  const totalBytes = wanted.reduce((sum, { bytes }) => sum + bytes, 0)
+  const isWanted = ({ sha256 }: BackupFile) => !base.intact.has(sha256)
+  const totalBytes = parts.filter(isWanted).reduce((sum, { bytes }) => sum + bytes, 0)
   let doneBytes = 0
-  showProgress('uploading', doneBytes, totalBytes)
-  for (const part of wanted) {
-    for await (const bytes of uploadPart(context, part)) {
-      doneBytes += bytes
-      showProgress('uploading', doneBytes, totalBytes)
-    }
-    await thread.call('endFile', { path: part.path, bytes: part.bytes, sha256: part.sha256 })
+  const advance = (bytes: number): void => {
+    doneBytes += bytes
+    showProgress('uploading', doneBytes, totalBytes)
   }
+  advance(0)
+  const files: BackupFile[] = []
+  for (const part of parts) {
+    const { path, bytes, sha256 } = part
+    files.push(
+      ...(isWanted(part) ? await uploadPart(context, part, advance) : [{ path, bytes, sha256 }]),
+    )
+  }
+  const head = { ...backup.head, files }
   await thread.call('flush', head)
   await context.confirm()
-  const name = await thread.call('commit', head, fingerprint)
-  return {
-    name,
-    gaps: [...(head.gaps ?? []), ...head.missing.map(hash => `the code bundle:${hash}`)],
-  }
+  return { name: await thread.call('commit', { head, fingerprint, volumes }), fingerprint, gaps }
 }
 
-/** Yields the size of each step. */
-async function* uploadPart({ thread }: JobContext, part: BackupPart): AsyncGenerator<number> {
-  const path = part.localPath
-  if (path === undefined) {
+/** Resolves with the files that the point lists for it. */
+async function uploadPart(
+  { cluster, thread }: JobContext,
+  part: BackupPart,
+  advance: (bytes: number) => void,
+): Promise<BackupFile[]> {
+  const { path, bytes, sha256, localPath } = part
+  // A member of release 0.5.0 may become the leader, and must be able to continue the series.
+  if (localPath && path === statePath && cluster.state.clusterVersion() >= packedPointsSince) {
+    const files: BackupFile[] = []
+    for (const file of filesOfSnapshot(localPath)) {
+      files.push(await thread.call('addStateFile', { ...file, snapshotPath: localPath }))
+      advance(file.end - file.start)
+    }
+    return files
+  }
+  if (localPath === undefined) {
     for await (const piece of piecesOfStream(part.chunks())) {
       await thread.call('addPiece', piece)
-      yield piece.length
+      advance(piece.length)
     }
-    return
-  }
-  const isState = part.path === statePath
-  const pieceBytes = isState ? statePieceBytes : pieceBytesMax
-  let start = 0
-  for (const cut of [...(isState ? sectionStarts(path) : []), part.bytes]) {
-    while (start < cut) {
-      const end = Math.min(start + rangeBytes, cut)
-      await thread.call('addRange', { path, start, end, pieceBytes })
-      yield end - start
-      start = end
+  } else {
+    for (let start = 0; start < bytes; start += rangeBytes) {
+      const end = Math.min(start + rangeBytes, bytes)
+      await thread.call('addRange', { path: localPath, start, end, pieceBytes: pieceBytesMax })
+      advance(end - start)
     }
   }
+  await thread.call('endFile', { path, bytes, sha256 })
+  return [{ path, bytes, sha256 }]
 }

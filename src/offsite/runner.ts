@@ -1,10 +1,10 @@
 /**
  * Runs the leader's jobs one at a time, starts those that are due, and records their results.
  *
- * A job either brings the bucket up to date (`run.ts`) or verifies it (`verify.ts`), and reaches
- * the bucket through a thread of its own. Its report is stored in the replicated state, from which
- * a new leader learns when the next run is due. A job is cancelled when its node stops leading or
- * the settings change. A run that fails or is incomplete is repeated with backoff.
+ * A job brings the bucket up to date (`run.ts`), verifies it (`verify.ts`), or looks whether the
+ * cluster has been replaced (`replacement.ts`). Its report is stored in the replicated state, from
+ * which a new leader learns what is due. A job is cancelled when its node stops leading or the
+ * settings change. A run that fails or is incomplete is repeated with backoff.
  */
 import { backoffMs } from '../base/backoff.ts'
 import { FndError, ignoreOperational } from '../base/errors.ts'
@@ -16,17 +16,25 @@ import {
   type OffsiteReport,
   type OffsiteTarget,
   offsiteSecretsOwner,
+  type Replacement,
+  replacementOf,
 } from '../model/offsite.ts'
+import type { QueueHold } from './hold.ts'
 import type { JobContext, OffsiteCluster } from './job.ts'
-import type { JobResult, Progress } from './methods.ts'
-import { runBackup } from './run.ts'
+import type { JobRequest, JobResult, Progress } from './methods.ts'
+import { findReplacement } from './replacement.ts'
+import { releaseProtected, runBackup } from './run.ts'
+import { dueShare } from './shares.ts'
 import { BucketThread } from './thread-client.ts'
 import { verifyBucket } from './verify.ts'
-import { suspendedWarning } from './warnings.ts'
+import { replacedWarning, suspendedWarning } from './warnings.ts'
 
-export type JobKind = 'scheduled' | 'run' | 'verify'
+type JobKind = JobRequest['kind'] | 'scheduled' | 'share' | 'owner'
 
 const retryMsMin = 30_000
+/** A long interval must not let the jobs of a replaced cluster run twice for days. */
+const ownerCheckMs = 300_000
+const shareRetryMs = 3_600_000
 /** These bound the row. */
 const damagedMax = 2000
 const gapsMax = 20
@@ -36,14 +44,19 @@ export class Runner {
   readonly #cluster: OffsiteCluster
   readonly #log: Logger
   readonly #isStopping: () => boolean
+  readonly #hold: QueueHold
   readonly #turns = new Serial()
   #jobCount = 0
   #running: { readonly setMs: number; readonly aborter: AbortController } | undefined
   /** The next run, by the monotonic clock. */
   #next: { readonly setMs: number; readonly dueMs: number } | undefined
   #failures = 0
+  #ownerDueMs: number
+  #shareAllowedMs = -Infinity
 
-  constructor(cluster: OffsiteCluster, log: Logger, isStopping: () => boolean) {
+  constructor(cluster: OffsiteCluster, hold: QueueHold, log: Logger, isStopping: () => boolean) {
+    this.#hold = hold
+    this.#ownerDueMs = hold.isWaiting ? -Infinity : cluster.clock.monotonicMs() + ownerCheckMs
     this.#cluster = cluster
     this.#log = log
     this.#isStopping = isStopping
@@ -53,12 +66,12 @@ export class Runner {
     return !this.#isStopping() && this.#cluster.store.member.lead === this.#cluster.nodeId
   }
 
-  /** Cancels a job that has lost its basis, and starts a run that is due. */
+  /** Cancels a job that has lost its basis, and starts one that is due. */
   check(): void {
     this.#cancelIfOutdated()
     const row = this.isLeader ? this.#cluster.state.offsite() : undefined
-    if (row && this.#jobCount === 0 && this.#isOwn(row) && this.#isDue(row))
-      void this.run('scheduled')
+    const kind = row && this.#jobCount === 0 ? this.#dueJob(row) : undefined
+    if (kind !== undefined) void this.run(kind)
   }
 
   /** Never rejects. */
@@ -87,6 +100,19 @@ export class Runner {
     return settings.clusterId === this.#cluster.store.identity.clusterId
   }
 
+  #dueJob(row: Offsite): JobKind | undefined {
+    const { clock } = this.#cluster
+    if (!this.#isOwn(row) || replacementOf(row)) {
+      this.#hold.endWait()
+      return undefined
+    }
+    if (clock.monotonicMs() >= this.#ownerDueMs) return 'owner'
+    const mayVerify = clock.monotonicMs() >= this.#shareAllowedMs
+    // With a short interval, a run may be due whenever the last one has ended.
+    if (mayVerify && dueShare(row, clock.nowMs())) return 'share'
+    return this.#isDue(row) ? 'scheduled' : undefined
+  }
+
   #isDue({ settings, report }: Offsite): boolean {
     const { clock } = this.#cluster
     if (this.#next?.setMs === settings.setMs) return clock.monotonicMs() >= this.#next.dueMs
@@ -101,30 +127,89 @@ export class Runner {
   }
 
   async #run(kind: JobKind): Promise<JobResult> {
-    const { clock, state, readBarrier } = this.#cluster
+    const { state, readBarrier } = this.#cluster
     await readBarrier.linearize()
     const row = state.offsite()
     if (row === undefined) throw new FndError('offsite-not-enabled')
-    if (kind !== 'verify' && !this.#isOwn(row)) {
-      const { message, hint } = suspendedWarning(row.settings)
-      return { failure: `${message}; ${hint}` }
-    }
+    const refusal = kind === 'verify' ? undefined : this.#refusalOf(row)
+    if (refusal !== undefined) return { failure: refusal }
     const aborter = new AbortController()
+    const { signal } = aborter
     this.#running = { setMs: row.settings.setMs, aborter }
-    const startedMs = clock.monotonicMs()
     try {
-      const report = await this.#record(row, await this.#work(kind, row, aborter.signal))
-      if (kind !== 'verify') this.#scheduleNext(row, startedMs, report.failure || report.gaps[0])
+      if (kind === 'owner') return await this.#checkOwner(row, signal)
+      if (kind === 'share') return await this.#verifyShare(row, signal)
+      if (kind === 'scheduled' || kind === 'run') return await this.#backUp(kind, row, signal)
+      const report = await this.#work(kind, row, signal)
+      // Recording it could undo a `fnd calls resume` that came meanwhile.
+      return { report: replacementOf(row) ? report : await this.#record(row, report) }
+    } catch (cause) {
+      this.#cancelIfOutdated()
+      return signal.aborted ? {} : { failure: messageOf(cause) }
+    }
+  }
+
+  #refusalOf(row: Offsite): string | undefined {
+    const warning = this.#isOwn(row) ? replacedWarning(row) : suspendedWarning(row.settings)
+    return warning && `${warning.message}; ${warning.hint}`
+  }
+
+  async #backUp(kind: JobKind, row: Offsite, signal: AbortSignal): Promise<JobResult> {
+    const startedMs = this.#cluster.clock.monotonicMs()
+    try {
+      const report = await this.#record(row, await this.#work(kind, row, signal))
+      this.#scheduleNext(row, startedMs, report.failure || report.gaps[0])
       return { report }
     } catch (cause) {
       this.#cancelIfOutdated()
-      if (aborter.signal.aborted) return {}
+      signal.throwIfAborted()
+      if (cause instanceof FndError && cause.code === 'offsite-refused') {
+        const checked = await this.#checkOwner(row, signal).catch(ignoreOperational)
+        if (checked?.failure) return checked
+      }
       const failure = messageOf(cause)
-      if (kind === 'verify') return { failure }
       this.#scheduleNext(row, startedMs, failure)
       // If this cannot be recorded either, the backup still becomes overdue.
-      await this.#record(row, { ...row.report, failure }).catch(ignoreOperational)
+      const { report } = this.#cluster.state.offsite() ?? row
+      await this.#record(row, { ...report, failure }).catch(ignoreOperational)
       return { failure }
+    }
+  }
+
+  /** The result has a failure if the cluster has been replaced. */
+  async #checkOwner(row: Offsite, signal: AbortSignal): Promise<JobResult> {
+    const { clock } = this.#cluster
+    // The next run reports a bucket that cannot be read.
+    this.#ownerDueMs = clock.monotonicMs() + 2 * retryMsMin
+    try {
+      const replaced = await findReplacement(row, this.#targetOf(row), this.#hold, signal)
+      if (replaced !== undefined) return await this.#recordReplacement(row, replaced)
+      this.#ownerDueMs = clock.monotonicMs() + ownerCheckMs
+      return {}
+    } finally {
+      this.#hold.endWait()
+    }
+  }
+
+  async #recordReplacement(row: Offsite, replaced: Replacement): Promise<JobResult> {
+    const failure = `another cluster (${replaced.clusterId}) has taken over ${row.settings.url}`
+    const report = await this.#record(row, { ...row.report, replaced, failure })
+    const refusal = this.#refusalOf({ ...row, report }) ?? failure
+    this.#log.error(refusal)
+    return { failure: refusal }
+  }
+
+  async #verifyShare(row: Offsite, signal: AbortSignal): Promise<JobResult> {
+    const { clock } = this.#cluster
+    this.#shareAllowedMs = clock.monotonicMs() + shareRetryMs
+    try {
+      const report = await this.#record(row, await this.#work('share', row, signal))
+      // A run uploads again what the cluster still has.
+      if (report.damaged.length > 0) this.#next = { setMs: row.settings.setMs, dueMs: -Infinity }
+      return { report }
+    } catch (cause) {
+      if (!signal.aborted) this.#log.warn({ problem: messageOf(cause) }, 'cannot verify the bucket')
+      throw cause
     }
   }
 
@@ -137,18 +222,23 @@ export class Runner {
       showProgress: (step, doneBytes = 0, totalBytes = 0) => {
         this.progress = { step, done_bytes: doneBytes, total_bytes: totalBytes }
       },
+      record: report => this.#record(row, report),
       confirm: async () => {
         await this.#cluster.readBarrier.linearize()
         this.#cancelIfOutdated()
         signal.throwIfAborted()
       },
     }
-    const report =
-      kind === 'verify'
-        ? await verifyBucket(context, this.#isOwn(row))
-        : await runBackup(context, kind === 'run')
+    const report = await this.#start(kind, row, context)
     await context.confirm()
     return report
+  }
+
+  #start(kind: JobKind, row: Offsite, context: JobContext): Promise<OffsiteReport> {
+    if (kind === 'verify') return verifyBucket(context, this.#isOwn(row) && !replacementOf(row))
+    if (kind === 'share')
+      return verifyBucket(context, true, dueShare(row, this.#cluster.clock.nowMs()))
+    return kind === 'release' ? releaseProtected(context) : runBackup(context, kind === 'run')
   }
 
   #targetOf({ sealed, settings }: Offsite): OffsiteTarget {

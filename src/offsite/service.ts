@@ -5,12 +5,18 @@ import { FndError, ignoreOperational } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
 import { sleep, withTimeout } from '../base/wait.ts'
 import type { BucketAddress, OffsiteSecrets } from '../model/offsite.ts'
-import { emptyReport, type OffsiteReport, offsiteSecretsOwner } from '../model/offsite.ts'
+import {
+  emptyReport,
+  type OffsiteReport,
+  offsiteSecretsOwner,
+  replacementOf,
+} from '../model/offsite.ts'
 import type { Command } from '../store/state/commands.ts'
 import type { WireOffsite, WireOffsiteProgress } from '../wire/offsite.ts'
-import { claimPrefix, findOwner } from './bucket/ownership.ts'
-import { Repository } from './bucket/repository.ts'
+import { type BucketTraits, claimPrefix, findOwner, probeBucket } from './bucket/ownership.ts'
+import { type Owner, Repository } from './bucket/repository.ts'
 import { S3Bucket } from './bucket/s3.ts'
+import type { QueueHold } from './hold.ts'
 import type { OffsiteCluster } from './job.ts'
 import {
   type JobRequest,
@@ -29,14 +35,18 @@ export interface OffsiteRequest {
   readonly takesOver: boolean
 }
 
+export interface Claim extends BucketTraits {
+  readonly command: Command
+}
+
 /** The methods reject with `FndError`. */
 export interface OffsiteService {
   describe(): Promise<WireOffsite>
   /** Tests the bucket, makes this cluster its owner, and returns the command that enables it. */
-  claim(request: OffsiteRequest): Promise<Command>
+  claim(request: OffsiteRequest): Promise<Claim>
   /** Runs a job on the leader, and again if the leader changes. */
   follow(
-    kind: 'run' | 'verify',
+    kind: JobRequest['kind'],
     onProgress: (progress: WireOffsiteProgress) => void,
   ): Promise<WireOffsite>
 }
@@ -51,34 +61,35 @@ export class Service implements OffsiteService {
   readonly #isStopping: () => boolean
   readonly #jobs = new Map<string, Promise<JobResult>>()
 
-  constructor(cluster: OffsiteCluster, log: Logger, isStopping: () => boolean) {
+  constructor(cluster: OffsiteCluster, hold: QueueHold, log: Logger, isStopping: () => boolean) {
     this.#cluster = cluster
     this.#isStopping = isStopping
-    this.runner = new Runner(cluster, log, isStopping)
+    this.runner = new Runner(cluster, hold, log, isStopping)
   }
 
-  async claim({ address, secrets, everyMs, takesOver }: OffsiteRequest): Promise<Command> {
+  async claim({ address, secrets, everyMs, takesOver }: OffsiteRequest): Promise<Claim> {
     const { store, state, clock } = this.#cluster
     const { clusterId } = store.identity
     // A cluster that cannot store the settings must not take the prefix from another.
     await state.checkUpgrade([{ type: 'offsite.disable' }])
     const repository = new Repository(new S3Bucket({ ...address, ...secrets }), secrets.key)
-    const owner = (await findOwner(repository)) ?? clusterId
-    const isSuccessor = owner === state.offsite()?.settings.clusterId && !state.isQueuePaused()
-    if (owner !== clusterId && !isSuccessor && !takesOver) {
-      throw new FndError('offsite-refused', {
-        message:
-          `${address.url} has the backups of another cluster (${owner}). Get them back with ` +
-          'fnd restore, or choose another prefix. With --take-over, that cluster stops writing ' +
-          'there, and its points are pruned as this one adds its own.',
-      })
-    }
-    await claimPrefix(repository, clusterId)
-    return {
+    const owner = await findOwner(repository)
+    const { settings, report } = state.offsite() ?? {}
+    const originId = settings?.clusterId ?? clusterId
+    const isSuccessor = owner?.clusterId === originId && !state.isQueuePaused()
+    if (owner !== undefined && owner.clusterId !== clusterId && !isSuccessor && !takesOver)
+      throw refusalOf(address.url, owner, clusterId)
+    const traits = await probeBucket(repository)
+    const { restored } = report ?? {}
+    const originIndex = restored && restored.setMs === settings?.setMs ? restored.index : -1
+    const nowMs = Math.floor(clock.nowMs())
+    await claimPrefix(repository, owner, { clusterId, originId, originIndex, nowMs })
+    const command: Command = {
       type: 'offsite.enable',
       sealed: this.#cluster.secrets.seal(JSON.stringify(secrets), offsiteSecretsOwner),
-      settings: { ...address, everyMs, clusterId, setMs: clock.nowMs() },
+      settings: { ...address, everyMs, clusterId, setMs: nowMs },
     }
+    return { ...traits, command }
   }
 
   async describe(): Promise<WireOffsite> {
@@ -132,7 +143,9 @@ export class Service implements OffsiteService {
 
   #wireOf(report: OffsiteReport, progress?: Progress): WireOffsite {
     const { state, store } = this.#cluster
-    const settings = state.offsite()?.settings
+    const row = state.offsite()
+    const settings = row?.settings
+    const replaced = row && replacementOf(row)
     return {
       is_enabled: settings !== undefined,
       is_suspended: settings !== undefined && settings.clusterId !== store.identity.clusterId,
@@ -144,6 +157,9 @@ export class Service implements OffsiteService {
       gaps: report.gaps,
       damaged: report.damaged,
       stored_bytes: report.storedBytes,
+      locked_points: report.lockedPoints ?? 0,
+      verified_at: report.verified ? new Date(report.verified.atMs).toISOString() : null,
+      replaced_at: replaced ? new Date(replaced.atMs).toISOString() : null,
       progress: progress ?? null,
       points: report.points.toReversed().map(point => ({
         name: point.name,
@@ -151,7 +167,21 @@ export class Service implements OffsiteService {
         bytes: point.bytes,
         added_bytes: point.addedBytes,
         is_damaged: point.isDamaged,
+        is_complete: point.incompleteApps === undefined,
+        incomplete_apps: point.incompleteApps ?? [],
+        is_manual: point.isManual === true,
+        is_protected: point.isProtected === true,
       })),
     }
   }
+}
+
+function refusalOf(url: string, owner: Owner, clusterId: string): FndError {
+  const message = owner.replaces?.includes(clusterId)
+    ? `this cluster was replaced by one that was restored from it (${owner.clusterId}), and ${url} ` +
+      'has the newer data of that one. Only if it was a drill, stop it, and pass --take-over.'
+    : `${url} has the backups of another cluster (${owner.clusterId}). Get them back with ` +
+      'fnd restore, or choose another prefix. With --take-over, that cluster stops writing there, ' +
+      'and the points of this one become the newest.'
+  return new FndError('offsite-refused', { message })
 }

@@ -1,17 +1,14 @@
 /** The steps of one job, which its thread runs one after the other. */
 import { assert } from '../base/errors.ts'
 import type { BackupFile, BackupHead } from '../store/snapshot/backup.ts'
-import { requireOwner } from './bucket/ownership.ts'
+import { manualFolder, nameManualMark, ownerName, parsePoints } from './bucket/names.ts'
+import { releasePoints, requireOwner } from './bucket/ownership.ts'
+import { prune } from './bucket/prune.ts'
 import { mapAhead, type Repository } from './bucket/repository.ts'
-import {
-  type Expectations,
-  type Inventory,
-  prune,
-  type Survey,
-  surveyBucket,
-} from './bucket/survey.ts'
+import { type Expectations, type Inventory, type Survey, surveyBucket } from './bucket/survey.ts'
 import { type Base, PointWriter } from './bucket/writer.ts'
 import { type FileRange, pieceBytesMax, piecesOfRange } from './pieces.ts'
+import { type StateFile, uploadStateFile } from './state/upload.ts'
 
 export class BucketTasks {
   readonly #repository: Repository
@@ -37,6 +34,12 @@ export class BucketTasks {
     if (range.end - range.start > pieceBytesMax) Bun.gc(true)
   }
 
+  async addStateFile(file: StateFile): Promise<BackupFile> {
+    const saved = await uploadStateFile(this.#repository, this.#writer, file)
+    if (saved.bytes > pieceBytesMax) Bun.gc(true)
+    return saved
+  }
+
   endFile(file: BackupFile): void {
     this.#writer.endFile(file)
   }
@@ -45,8 +48,20 @@ export class BucketTasks {
     return this.#writer.flush(head)
   }
 
-  commit(head: BackupHead, fingerprint: string): Promise<string> {
-    return this.#writer.commit(head, fingerprint)
+  commit(described: Parameters<PointWriter['commit']>[0]): Promise<string> {
+    return this.#writer.commit(described)
+  }
+
+  /** Resolves with false if the point was manual already. */
+  async markManual(pointName: string): Promise<boolean> {
+    const name = nameManualMark(parsePoints([pointName])[0]?.number ?? 0)
+    if ((await this.#repository.bucket.list(manualFolder)).has(name)) return false
+    await this.#repository.writeJson(name, {})
+    return true
+  }
+
+  release(clusterId: string): Promise<void> {
+    return releasePoints(this.#repository, clusterId)
   }
 
   async survey(expected: Expectations): Promise<Inventory> {
@@ -55,10 +70,10 @@ export class BucketTasks {
     return this.#survey.inventory
   }
 
-  async prune(clusterId: string): Promise<void> {
+  async prune(clusterId: string): Promise<number> {
     assert(this.#survey !== undefined, 'pruning follows a survey')
     await requireOwner(this.#repository, clusterId)
-    await prune(this.#repository, this.#survey)
+    return prune(this.#repository, this.#survey)
   }
 
   usedObjects(): [name: string, bytes: number][] {
@@ -70,6 +85,10 @@ export class BucketTasks {
       typeof (await this.#repository.read(name)) === 'string' ? [name] : [],
     )
     return (await Array.fromAsync(checks)).flat()
+  }
+
+  async findUnreadableOwner(): Promise<string[]> {
+    return typeof (await this.#repository.readOwner()) === 'string' ? [ownerName] : []
   }
 
   get #writer(): PointWriter {

@@ -1,7 +1,7 @@
 /** What `fnd status` says about off-site backups. */
 import { countOf } from '../base/format.ts'
-import type { Warning } from '../model/health.ts'
-import type { Offsite, OffsiteSettings } from '../model/offsite.ts'
+import { replacedCode, type Warning } from '../model/health.ts'
+import { type Offsite, type OffsiteSettings, replacementOf } from '../model/offsite.ts'
 import { ownerName } from './bucket/names.ts'
 
 interface Facts {
@@ -16,6 +16,21 @@ export function suspendedWarning({ url }: OffsiteSettings): Warning {
     code: 'offsite-suspended',
     message: `this cluster was restored or recovered, and makes no off-site backups to ${url}`,
     hint: 'if it replaces the original, run fnd offsite enable again; otherwise: fnd offsite disable',
+  }
+}
+
+export function replacedWarning(row: Offsite): Warning | undefined {
+  const replaced = replacementOf(row)
+  if (replaced === undefined) return undefined
+  const time = new Date(replaced.atMs).toISOString().replace(/\.\d+/, '')
+  const jobs = replaced.isHeld
+    ? 'Schedules and queued calls are held here, because they would run twice; workers do run on both'
+    : 'While both run, schedules, queued calls and workers run twice'
+  const resume = replaced.isHeld ? ', which also ends the hold' : ''
+  return {
+    code: replacedCode,
+    message: `this cluster was replaced at ${time} by one that was restored from it (${replaced.clusterId}) and has taken over ${row.settings.url}. ${jobs}`,
+    hint: `stop this cluster, after saving its last writes with fnd backup. If the other one is only a drill, stop that one, and run fnd offsite enable here with --take-over${resume}`,
   }
 }
 
@@ -35,7 +50,8 @@ export function offsiteWarnings(row: Offsite, { clusterId, isPaused, nowMs }: Fa
   if (settings.clusterId !== clusterId) {
     return [{ ...suspendedWarning(settings), ...(isPaused && { expected: true }) }]
   }
-  const warnings: Warning[] = []
+  const replaced = replacedWarning(row)
+  const warnings: Warning[] = replaced ? [replaced] : []
   if (nowMs > deadlineMsOf(row)) {
     const since = new Date(report.savedMs || settings.setMs).toISOString()
     warnings.push({
@@ -48,14 +64,16 @@ export function offsiteWarnings(row: Offsite, { clusterId, isPaused, nowMs }: Fa
     warnings.push({
       code: 'offsite-failing',
       message: `the last off-site backup failed: ${report.failure}`,
-      hint: 'fnd keeps trying; fnd offsite run tries now, and fnd offsite enable sets new credentials',
+      hint: replaced
+        ? 'see the warning cluster-replaced'
+        : 'fnd keeps trying; fnd offsite run tries now, and fnd offsite enable sets new credentials',
     })
   }
   if (report.gaps.length > 0) {
     warnings.push({
       code: 'offsite-incomplete',
       message: `the last off-site backup is incomplete: it lacks ${report.gaps[0]}`,
-      hint: 'remove the cause, and then run: fnd offsite run',
+      hint: 'everything else is still saved; remove the cause, and then run: fnd offsite run',
     })
   }
   if (report.damaged.length > 0) {
@@ -64,6 +82,17 @@ export function offsiteWarnings(row: Offsite, { clusterId, isPaused, nowMs }: Fa
       code: 'offsite-damaged',
       message: `the off-site backups have ${count}, such as ${report.damaged[0]}`,
       hint: damageHint(report.damaged),
+    })
+  }
+  const protectedPoints = report.points.filter(({ isProtected }) => isProtected)
+  const newest = protectedPoints.at(-1)
+  if (newest !== undefined) {
+    const time = new Date(newest.createdMs).toISOString()
+    warnings.push({
+      code: 'offsite-newer-data',
+      message: `the bucket has ${countOf(protectedPoints.length, 'point')} with data that this cluster did not start from, up to ${time}`,
+      hint: `fnd restore --app with --at ${time} gets an app from there; the points stay until: fnd offsite release`,
+      expected: true,
     })
   }
   return warnings

@@ -16,6 +16,10 @@ const pointSchema = () =>
     bytes: t.Number({ description: 'The size of its data.' }),
     added_bytes: t.Number({ description: 'What was uploaded for it.' }),
     is_damaged: t.Boolean(),
+    is_complete: t.Optional(t.Boolean()),
+    incomplete_apps: t.Optional(t.Array(t.String(), { description: 'Up to ten of them.' })),
+    is_manual: t.Optional(t.Boolean()),
+    is_protected: t.Optional(t.Boolean({ description: 'It stays until it is released.' })),
   })
 
 const offsiteSchema = () =>
@@ -26,11 +30,20 @@ const offsiteSchema = () =>
       url: textOrNull('`s3://bucket/prefix`'),
       endpoint: textOrNull('Null for Amazon S3.'),
       every_s: t.Number(),
-      saved_at: textOrNull('The newest point has every write from before this time.'),
+      saved_at: textOrNull('The newest complete point has every write from before this time.'),
       failure: textOrNull('Why the last run failed.'),
       gaps: t.Array(t.String(), { description: 'What the last backup lacked.' }),
       damaged: t.Array(t.String(), { description: 'The names of missing or changed objects.' }),
       stored_bytes: t.Number(),
+      locked_points: t.Optional(
+        t.Number({ description: "Expired points that wait for the bucket's lock." }),
+      ),
+      verified_at: t.Optional(textOrNull('When the cluster last verified a share of the bucket.')),
+      replaced_at: t.Optional(
+        textOrNull('When a restored copy of this cluster took the bucket over.'),
+      ),
+      keeps_versions: t.Optional(t.Boolean({ description: 'Only in the response to PUT.' })),
+      is_locked: t.Optional(t.Boolean({ description: 'Only in the response to PUT.' })),
       progress: t.Union([progressSchema(), t.Null()]),
       points: t.Array(pointSchema(), { description: 'Newest first.' }),
     },
@@ -86,5 +99,10 @@ export const offsiteRoutes = group({ tag: 'Cluster', isReplicated: true })({
     summary: 'Download and check all kept points',
     response: events,
     errors: [404],
+  },
+  'POST /fnd/v1/offsite/release': {
+    summary: 'Let the protected points expire',
+    response: events,
+    errors: [404, 409],
   },
 })

@@ -1,74 +1,13 @@
 /** The rules for points, on a bucket in memory. test/system/offsite has a real store. */
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { FndError, ignoreOperational } from '../../src/base/errors.ts'
-import { namePoint } from '../../src/offsite/bucket/names.ts'
-import { claimPrefix } from '../../src/offsite/bucket/ownership.ts'
-import { downloadPoint, requirePoint } from '../../src/offsite/bucket/reader.ts'
-import { Repository } from '../../src/offsite/bucket/repository.ts'
-import { pointsToKeep } from '../../src/offsite/bucket/retention.ts'
-import type { Bucket } from '../../src/offsite/bucket/s3.ts'
+import { ignoreOperational } from '../../src/base/errors.ts'
+import { findOwner, probeBucket, releasePoints } from '../../src/offsite/bucket/ownership.ts'
+import { objectsToDelete } from '../../src/offsite/bucket/retention.ts'
+import { surveyBucket } from '../../src/offsite/bucket/survey.ts'
 import { BucketTasks } from '../../src/offsite/tasks.ts'
-import { statePath, verifyBackup } from '../../src/store/snapshot/backup.ts'
 import { seeded } from '../seed.ts'
-
-class MemoryBucket implements Bucket {
-  readonly url = 's3://memory'
-  readonly objects = new Map<string, Uint8Array>()
-  /** The writes that succeed before the writer is cut off. */
-  writesLeft = Infinity
-  /** Deletions that have failed for their sender, and may still arrive. */
-  readonly late: string[] = []
-
-  async get(name: string) {
-    return this.objects.get(name)
-  }
-
-  async list(folder: string) {
-    const inside = [...this.objects].filter(([name]) => name.startsWith(folder))
-    return new Map(inside.map(([name, body]) => [name, body.length]))
-  }
-
-  async put(name: string, body: Uint8Array) {
-    if (this.writesLeft-- > 0) return void this.objects.set(name, body)
-    if (name.startsWith('objects/')) this.objects.set(name, body.subarray(0, 5))
-    throw new FndError('offsite-failed')
-  }
-
-  async delete(name: string) {
-    if (this.writesLeft-- > 0) return void this.objects.delete(name)
-    this.late.push(name)
-    throw new FndError('offsite-failed')
-  }
-}
-
-async function openBucket() {
-  const bucket = new MemoryBucket()
-  const repository = new Repository(bucket, 'ab'.repeat(32))
-  await claimPrefix(repository, 'cluster')
-  return { bucket, repository }
-}
-
-async function save(repository: Repository, pieces: string[], beforeFlush?: () => unknown) {
-  const tasks = new BucketTasks(repository)
-  const content = pieces.join('')
-  const file = { path: statePath, bytes: content.length, sha256: Bun.SHA256.hash(content, 'hex') }
-  const origin = { version: '', clusterId: 'cluster', nodeId: 1, createdMs: 0 }
-  const head = { ...origin, format: 1, index: 1, term: 1, missing: [], files: [file] }
-  await tasks.begin('cluster', [])
-  for (const piece of pieces) await tasks.addPiece(Buffer.from(piece))
-  tasks.endFile(file)
-  await beforeFlush?.()
-  await tasks.flush(head)
-  const name = await tasks.commit(head, '')
-  const inventory = await tasks.survey({ points: [name], damaged: [] })
-  await tasks.prune('cluster')
-  return { name, ...inventory }
-}
-
-async function restore(repository: Repository, name: string) {
-  return verifyBackup(downloadPoint(repository, await requirePoint(repository, name, ''), ''))
-}
+import { claim, objectNamesOf, openBucket, restore, save } from './memory-bucket.ts'
 
 test('interrupted runs and late deletions damage no point, and leave nothing behind', async () => {
   const run = fc.record({
@@ -115,31 +54,107 @@ test('a point that cannot be read keeps its objects, and foreign objects always 
 
 test('no point appears if the objects or the prefix are lost during the upload', async () => {
   const { bucket, repository } = await openBucket()
-  const takeOver = () => claimPrefix(repository, 'other')
-  await expect(save(repository, ['a'], () => bucket.objects.clear())).rejects.toThrow('not kept')
-  await claimPrefix(repository, 'cluster')
-  await expect(save(repository, ['a'], takeOver)).rejects.toThrow('has taken over')
+  const takeOver = () => claim(repository, 'other')
+  await expect(
+    save(repository, ['a'], { beforeFlush: () => bucket.objects.clear() }),
+  ).rejects.toThrow('not kept')
+  await claim(repository, 'cluster')
+  await expect(save(repository, ['a'], { beforeFlush: takeOver })).rejects.toThrow('has taken over')
   expect(await repository.listPoints()).toEqual([])
 })
 
-test('points are thinned by age, but not by a wrong clock or incomplete backups', () => {
-  const stepMs = 600_000
-  const count = 144 * 42
-  let kept = [namePoint(0, 0, true)]
-  for (let at = 1; at < count; at++)
-    kept = pointsToKeep([...kept, namePoint(at, at * stepMs, true)])
-  const hours = kept.map(({ number }) => (count - number) / 6)
-  expect(hours.filter(age => age > 24).map(age => age / 24)).toEqual([
-    35, 28, 21, 14, 7, 6, 5, 4, 3, 2,
-  ])
-  expect(hours.filter(age => age <= 24)).toHaveLength(12 + 22)
+test.each(['its object', 'the point itself'])(
+  'nothing is pruned while the newest point is damaged: %s',
+  async damage => {
+    const { bucket, repository } = await openBucket()
+    for (let at = 0; at < 12; at++) await save(repository, [`${at}`])
+    const { name } = await save(repository, ['newest'], { prunes: false })
+    const intact = await surveyBucket(repository, { points: [], damaged: [] })
+    expect([intact.expiredPoints.length, intact.unusedObjects.length]).toEqual([1, 1])
 
-  for (const wrongMs of [0, 4e12]) {
-    const newest = namePoint(count, wrongMs, true)
-    const after = pointsToKeep([...kept, newest])
-    expect(after.at(-1)).toBe(newest)
-    expect(after.length).toBeGreaterThanOrEqual(kept.length - 3)
+    const [object = ''] = await objectNamesOf(repository, name)
+    bucket.objects.set(damage === 'its object' ? object : name, new Uint8Array(3))
+    const survey = await surveyBucket(repository, { points: [], damaged: [] })
+    expect([survey.expiredPoints, survey.unusedObjects]).toEqual([[], []])
+  },
+)
+
+test('the objects of the newest number stay, because a delayed writer may list them', () => {
+  const names = [6, 7, 8].map(number => `objects/${'a'.repeat(32)}-${number}`)
+  expect(objectsToDelete(names, new Set(), 7)).toEqual(names.slice(0, 1))
+})
+
+test('a manual point outlasts the scheduled ones, and its mark goes with it', async () => {
+  const { bucket, repository } = await openBucket()
+  const { name } = await save(repository, ['before'], { isManual: true })
+  for (let at = 0; at < 30; at++) await save(repository, [`${at}`])
+  await restore(repository, name)
+  for (let at = 0; at < 12; at++) await save(repository, [`${at}`], { isManual: true })
+  expect(bucket.objects.has(name)).toBe(false)
+  expect((await bucket.list('manual/')).size).toBe(12)
+})
+
+test('under a lock, every point stays restorable, and pruning follows the lock', async () => {
+  const { bucket, repository } = await openBucket()
+  bucket.lockSteps = 20
+  expect(await probeBucket(repository)).toEqual({ isLocked: true, keepsVersions: false })
+  for (let at = 0; at < 60; at++) {
+    bucket.step = at
+    // Some objects outlive their lock while locked points still need them.
+    const pieces = [`slow ${Math.floor(at / 25)}`, `medium ${Math.floor(at / 7)}`, `fast ${at}`]
+    const { lockedPoints } = await save(repository, pieces)
+    expect(lockedPoints).toBe(Math.min(Math.max(at - 11, 0), 8))
+    for (const { name } of await repository.listPoints()) await restore(repository, name)
   }
-  const incomplete = Array.from({ length: 99 }, (_, at) => namePoint(count + at, 4e12, false))
-  expect(pointsToKeep([...kept, ...incomplete])).toEqual([...kept, ...incomplete.slice(-2)])
+  expect((await bucket.list('objects/')).size).toBe(20 + 4 + 2)
+})
+
+test('under a lock, the prefix changes hands, and a changed object gets a new name', async () => {
+  const { bucket, repository } = await openBucket()
+  bucket.lockSteps = 10
+  await save(repository, ['a'])
+  for (const clusterId of ['second', 'cluster', 'cluster', 'third', 'cluster']) {
+    await claim(repository, clusterId)
+    expect(await findOwner(repository)).toMatchObject({ clusterId })
+  }
+  const [name = ''] = (await bucket.list('objects/')).keys()
+  bucket.objects.set(name, new Uint8Array(3))
+  await restore(repository, (await save(repository, ['a'])).name)
+  bucket.step = 10
+  await claim(repository, 'fourth')
+  expect(await findOwner(repository)).toMatchObject({ clusterId: 'fourth' })
+})
+
+test('points after the restored one stay through further takeovers, until the release', async () => {
+  const { repository } = await openBucket()
+  const numbers = async () => (await repository.listPoints()).map(({ number }) => number)
+  const saveMany = async (clusterId: string, count: number) => {
+    for (let index = 1; index <= count; index++)
+      await save(repository, [`${clusterId} ${index}`], { clusterId, index })
+  }
+  await saveMany('cluster', 5)
+  await claim(repository, 'second', { originId: 'cluster', originIndex: 3 })
+  await saveMany('second', 20)
+  await claim(repository, 'third', { originId: 'second', originIndex: 20 })
+  expect(await findOwner(repository)).toMatchObject({ replaces: ['second', 'cluster'] })
+  await saveMany('third', 20)
+  expect((await numbers()).slice(0, 3)).toEqual([4, 5, 34])
+  for (const { name } of await repository.listPoints()) await restore(repository, name)
+
+  await releasePoints(repository, 'third')
+  const tasks = new BucketTasks(repository)
+  await tasks.survey({ points: [], damaged: [] })
+  await tasks.prune('third')
+  expect((await numbers())[0]).toBe(34)
+})
+
+test('a cluster that takes its prefix back protects only the points of the other', async () => {
+  const { repository } = await openBucket()
+  for (const index of [1, 2]) await save(repository, [`${index}`], { index })
+  await claim(repository, 'drill', { originId: 'cluster', originIndex: 1 })
+  await save(repository, ['drill'], { clusterId: 'drill' })
+  await claim(repository, 'cluster')
+  expect(await findOwner(repository)).toMatchObject({ protects: [3], replaces: ['drill'] })
+  await claim(repository, 'stranger')
+  expect(await findOwner(repository)).toMatchObject({ protects: [1, 2, 3], replaces: [] })
 })

@@ -215,6 +215,7 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'DELETE /fnd/v1/offsite': admin('offsite.disable'),
   'POST /fnd/v1/offsite/run': first(admin('offsite.run')),
   'POST /fnd/v1/offsite/verify': first(admin('offsite.verify')),
+  'POST /fnd/v1/offsite/release': first(admin('offsite.release')),
 
   // The webhook.
   'GET /fnd/v1/webhook': admin(),

@@ -9,7 +9,9 @@ import {
   everyMsMin,
   type OffsiteSecrets,
   offsiteKeyPattern,
+  packedPointsSince,
 } from '../../model/offsite.ts'
+import type { JobRequest } from '../../offsite/methods.ts'
 import type { OffsiteService } from '../../offsite/service.ts'
 import type { OffsiteEvent } from '../../wire/offsite.ts'
 import { type AdminDeps, deletedResponse } from '../admin.ts'
@@ -27,9 +29,11 @@ export function offsiteApi(
   deps: OffsiteApiDeps,
 ): RouteHandlers {
   const { guard, state, readBarrier } = deps
-  const respondWithJob = async (request: Request, kind: 'run' | 'verify'): Promise<Response> => {
+  const respondWithJob = async (request: Request, kind: JobRequest['kind']): Promise<Response> => {
     await readBarrier.linearize()
     if (!state.hasOffsite()) throw new FndError('offsite-not-enabled')
+    if (kind === 'release' && state.clusterVersion() < packedPointsSince)
+      throw new FndError('upgrade-pending')
     holdConnection(request)
     const service = await load()
     const events = writeJsonLines<OffsiteEvent>(async writer => {
@@ -64,7 +68,7 @@ export function offsiteApi(
       holdConnection(request)
       const service = await load()
       const address = { url, endpoint, region }
-      const command = await service.claim({
+      const { command, keepsVersions, isLocked } = await service.claim({
         address,
         secrets,
         everyMs,
@@ -72,12 +76,14 @@ export function offsiteApi(
       })
       const outcome = await guard.visitOf(request).propose(command)
       if (!outcome.ok) throw new FndError(outcome.code)
-      return jsonResponse(await service.describe())
+      const traits = { keeps_versions: keepsVersions, is_locked: isLocked }
+      return jsonResponse({ ...(await service.describe()), ...traits })
     },
     'DELETE /fnd/v1/offsite': async ({ request }) =>
       deletedResponse(await guard.visitOf(request).propose({ type: 'offsite.disable' })),
     'POST /fnd/v1/offsite/run': ({ request }) => respondWithJob(request, 'run'),
     'POST /fnd/v1/offsite/verify': ({ request }) => respondWithJob(request, 'verify'),
+    'POST /fnd/v1/offsite/release': ({ request }) => respondWithJob(request, 'release'),
   }
 }
 

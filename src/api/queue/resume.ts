@@ -1,4 +1,5 @@
-/** Resumes the queue of a cluster that was restored with `fnd restore --paused`. */
+/** Resumes the queue of a cluster that was restored with `--paused`, or is held as replaced. */
+import { replacementOf } from '../../model/offsite.ts'
 import type { Reads } from '../../store/state/state.ts'
 import type { AdminDeps } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -13,9 +14,16 @@ export function resumeApi({ guard, linearize }: ResumeApiDeps, state: Reads): Ro
   return {
     'POST /fnd/v1/queue/resume': async ({ request }) => {
       await linearize()
+      const visit = guard.visitOf(request)
       const wasPaused = state.isQueuePaused()
-      if (wasPaused) await guard.visitOf(request).propose({ type: 'queue.resume' })
-      return jsonResponse({ was_paused: wasPaused })
+      if (wasPaused) await visit.propose({ type: 'queue.resume' })
+      const row = state.offsite()
+      const replaced = row && replacementOf(row)
+      if (row && replaced?.isHeld) {
+        const report = { ...row.report, replaced: { ...replaced, isHeld: false } }
+        await visit.propose({ type: 'offsite.report', setMs: replaced.setMs, report })
+      }
+      return jsonResponse({ was_paused: wasPaused || replaced?.isHeld === true })
     },
   }
 }

@@ -34,6 +34,7 @@ export interface SavedLogin {
 }
 
 export interface SavedVolume {
+  readonly id: string
   readonly fnName: string
   readonly snapshot: StoredSnapshot | undefined
 }
@@ -102,6 +103,7 @@ function volumesOf(rows: Rows, appName: string): SavedVolume[] {
     .volumes()
     .filter(({ name }) => name.startsWith(prefix))
     .map(({ id, name }) => ({
+      id,
       fnName: name.slice(prefix.length),
       snapshot: queries.volumeSnapshots(id).at(-1),
     }))

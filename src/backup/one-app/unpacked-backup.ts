@@ -13,15 +13,18 @@ import { SecretBox } from '../../store/secrets.ts'
 import {
   type BackupFile,
   type BackupHead,
+  type ImportedBackup,
   type OpenedBackup,
   writeParts,
 } from '../../store/snapshot/backup.ts'
 import { restoreBackup } from '../../store/snapshot/restore.ts'
+import { pathOfSection } from '../../store/snapshot/sections.ts'
 import { StateDb } from '../../store/state/db.ts'
 import type { RedisApp } from '../../store/state/kinds/redis.ts'
 import { packEntries } from '../../volumes/archive.ts'
 import { indexExcerpt, readExcerpt, readExcerptPart } from '../../volumes/disk/excerpt.ts'
 import { type ExcerptReader, entriesOfExcerpt } from '../../volumes/reading.ts'
+import { findLosses, type Loss } from '../losses.ts'
 import { readSavedApp, type SavedApp } from './saved-app.ts'
 import { openSavedKeys, type SavedKeys } from './saved-keys.ts'
 
@@ -29,23 +32,25 @@ export class UnpackedBackup implements AsyncDisposable {
   readonly head: BackupHead
   readonly bundles: Bundles
   readonly #opened: OpenedBackup
+  readonly #imported: ImportedBackup
   readonly #dir: string
   #redis: LmdbRedis | undefined
 
-  private constructor(opened: OpenedBackup, dir: string, head: BackupHead) {
+  private constructor(opened: OpenedBackup, dir: string, imported: ImportedBackup) {
     this.#opened = opened
     this.#dir = dir
-    this.head = head
+    this.#imported = imported
+    this.head = imported.head
     this.bundles = new Bundles(join(dir, 'bundles'))
   }
 
   /** `dir` is empty and private, and the caller removes it. Rejects with `FndError`. */
   static async open(opened: OpenedBackup, dir: string): Promise<UnpackedBackup> {
     const identity = { clusterId: crypto.randomUUID(), uuid: crypto.randomUUID() }
-    const isNeeded = ({ path }: BackupFile) => !/^(?:packs|bodies)\//.test(path)
+    const isNeeded = ({ path }: BackupFile) =>
+      !/^(?:packs|bodies)\//.test(path) && path !== pathOfSection('queue')
     const source = opened.readFiles?.(isNeeded) ?? opened.read()
-    const { head } = await restoreBackup(source, dir, identity)
-    return new UnpackedBackup(opened, dir, head)
+    return new UnpackedBackup(opened, dir, await restoreBackup(source, dir, identity))
   }
 
   /** From a bucket, only these volumes are downloaded, so the others may be large or damaged. */
@@ -70,8 +75,9 @@ export class UnpackedBackup implements AsyncDisposable {
     return openSavedKeys(this.#redis, app)
   }
 
-  hasPacksOf({ packs }: StoredSnapshot): boolean {
-    return Object.keys(packs).every(hash => existsSync(join(this.#dir, packsDirName, hash)))
+  /** A volume that has not been fetched counts as lost. */
+  losses(): Loss[] {
+    return findLosses(this.#dir, this.#imported)
   }
 
   /** A tar of all paths of a volume. */

@@ -3,6 +3,7 @@ import { CliError } from '../../base/cli-error.ts'
 import { parseSeconds } from '../../base/duration.ts'
 import { countOf } from '../../base/format.ts'
 import { everyMsMax, everyMsMin } from '../../model/offsite.ts'
+import { remarksOf } from '../../offsite/remarks.ts'
 import { damageHint } from '../../offsite/warnings.ts'
 import { ageText, sizeText } from '../../volumes/texts.ts'
 import type { WireOffsite } from '../../wire/offsite.ts'
@@ -25,6 +26,10 @@ interface EnableFlags {
 }
 
 const damagedShownMax = 20
+const versionsNote =
+  'note: the bucket keeps versions, so pruning frees no space unless they expire. Give it a ' +
+  'lifecycle rule that deletes noncurrent versions after some days (NoncurrentVersionExpiration; ' +
+  'at Backblaze B2, "keep prior versions for"). Never let current versions expire.'
 
 export function addOffsite(program: CliCommand): void {
   const offsite = program
@@ -58,6 +63,11 @@ export function addOffsite(program: CliCommand): void {
     .example('fnd offsite verify', 'exits with 1 if an object is missing or changed')
     .run(verify)
   offsite
+    .command('release')
+    .description('let points expire whose data this cluster did not start from')
+    .example('fnd offsite release', 'after a restore with --at, once nothing newer is needed')
+    .run(release)
+  offsite
     .command('disable')
     .description('stop, and forget the credentials and the key')
     .example('fnd offsite disable', 'the points stay in the bucket')
@@ -73,17 +83,21 @@ function describe(offsite: WireOffsite): string {
   if (!offsite.is_enabled) return 'off-site backups are not enabled; see: fnd offsite enable --help'
   const { url, endpoint, saved_at: savedAt, progress, points } = offsite
   const ageOf = (time: string) => ageText(Date.now() - Date.parse(time))
-  const schedule = offsite.is_suspended
-    ? 'suspended since the restore or recovery; resume with: fnd offsite enable'
-    : `every ${ageText(offsite.every_s * 1000)}, if something has changed`
   const fields: [string, string][] = [
     ['bucket', endpoint === null ? `${url}` : `${url} at ${endpoint}`],
-    ['schedule', schedule],
+    ['schedule', scheduleText(offsite)],
     ['saved', savedAt === null ? 'nothing yet' : `everything up to ${ageOf(savedAt)} ago`],
     ['stored', `${sizeText(offsite.stored_bytes)} for ${countOf(points.length, 'point')}`],
   ]
   if (offsite.is_suspended)
     fields.push(['note', 'the bucket may have other points by now; fnd offsite verify reads them'])
+  if (offsite.verified_at)
+    fields.push(['verified', `a share of the bucket, ${ageOf(offsite.verified_at)} ago`])
+  if (offsite.locked_points)
+    fields.push([
+      'pruning',
+      `the lock still keeps ${countOf(offsite.locked_points, 'expired point')}`,
+    ])
   if (progress !== null) fields.push(['running', progressText(progress)])
   if (offsite.failure !== null) fields.push(['last error', offsite.failure])
   for (const gap of offsite.gaps) fields.push(['incomplete', `the last backup lacks ${gap}`])
@@ -94,9 +108,16 @@ function describe(offsite: WireOffsite): string {
     ageOf(point.created_at),
     sizeText(point.bytes),
     sizeText(point.added_bytes),
-    point.is_damaged ? 'damaged' : '',
+    remarksOf(point).join(', '),
   ])
   return `${formatFields(fields)}\n\n${formatTable(['POINT', 'AGE', 'SIZE', 'UPLOADED', ''], rows)}`
+}
+
+function scheduleText({ is_suspended, replaced_at, every_s }: WireOffsite): string {
+  if (is_suspended)
+    return 'suspended since the restore or recovery; resume with: fnd offsite enable'
+  if (replaced_at) return 'none, because this cluster was replaced; see: fnd status'
+  return `every ${ageText(every_s * 1000)}, if something has changed`
 }
 
 async function enable(session: Session, url: string, flags: EnableFlags): Promise<void> {
@@ -142,6 +163,9 @@ async function enable(session: Session, url: string, flags: EnableFlags): Promis
     `note: nothing can be restored without the key file ${keyFile}. ` +
       'Keep a copy away from the servers, such as in a password manager.',
   )
+  if (offsite.keeps_versions) session.terminal.note(versionsNote)
+  if (offsite.is_locked)
+    session.terminal.note('note: the bucket has a lock, so expired points stay until it ends')
   if (bucket.sessionToken)
     session.terminal.note('warning: the backups stop when AWS_SESSION_TOKEN expires')
 }
@@ -151,7 +175,7 @@ async function run(session: Session): Promise<void> {
   const { url, gaps, points, failure, damaged } = offsite
   if (gaps.length > 0) {
     throw new CliError('incomplete', `the backup is incomplete: it lacks ${gaps.join(', and ')}`, {
-      hint: 'it does not count as a point, but fnd restore --incomplete can restore the rest',
+      hint: 'its point is kept and has everything else; remove the cause, and run this again',
     })
   }
   await session.print(
@@ -184,6 +208,12 @@ async function verify(session: Session): Promise<void> {
   )
 }
 
+async function release(session: Session): Promise<void> {
+  const offsite = await followJob(session, 'release')
+  await session.print(offsite, () => 'no point is protected any more; all expire by the usual rule')
+  if (offsite.failure !== null) session.terminal.note(`warning: ${offsite.failure}`)
+}
+
 async function disable(session: Session): Promise<void> {
   await session.client.request('DELETE /fnd/v1/offsite')
   await session.print(
@@ -194,7 +224,7 @@ async function disable(session: Session): Promise<void> {
 
 async function followJob(
   { client, terminal }: Session,
-  kind: 'run' | 'verify',
+  kind: 'run' | 'verify' | 'release',
 ): Promise<WireOffsite> {
   const response = await client.open(`POST /fnd/v1/offsite/${kind}`)
   if (!response.ok) throw await client.failure(response)

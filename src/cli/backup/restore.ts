@@ -1,4 +1,5 @@
 import { resolve } from 'node:path'
+import type { Loss } from '../../backup/losses.ts'
 import type { RestoredBackup } from '../../backup/offline.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
@@ -7,7 +8,8 @@ import { yesOption } from '../confirm.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { endpointHelp } from './bucket.ts'
 import type { RestoreAppFlags } from './one-app/restore-app.ts'
-import { openBackupSource, type SourceFlags } from './source.ts'
+import type { OpenedPoint } from './point.ts'
+import { type OpenedSource, openBackupSource, type SourceFlags } from './source.ts'
 
 interface RestoreFlags extends Partial<RestoreAppFlags>, SourceFlags {
   readonly data?: string
@@ -28,7 +30,7 @@ export function addRestore(program: CliCommand): void {
     .option('--endpoint <url>', endpointHelp)
     .option('--key-file <file>', 'the key from fnd offsite enable')
     .option('--at <time>', "the bucket's last point up to this time, such as 2h")
-    .option('--incomplete', "accept the bucket's newest backup even if it lacks data")
+    .option('--incomplete', 'leave out what needs a damaged object of the bucket')
     .option(...yesOption)
     .expects('running')
     .example('fnd restore fnd.backup --app shop', 'replace one app, and leave the others')
@@ -39,38 +41,66 @@ export function addRestore(program: CliCommand): void {
     .example('fnd restore s3://acme/fnd --key-file backup.key --data d', 'from a bucket')
     .run(async (session, file: string, options: RestoreFlags) => {
       checkAppFlags(options)
-      const backup = await openBackupSource(session, file, options)
-      if (options.check) return checkBackup(session, backup.read())
-      if (options.app !== undefined) {
-        const { restoreApp } = await import('./one-app/restore-app.ts')
-        return restoreApp(session, backup, { ...options, app: options.app })
-      }
-      if (!options.data) {
-        throw new CliError('usage', 'a restore needs --data <dir>', {
-          hint: 'name a new or empty directory, restore one app with --app, or only verify the file with --check',
-        })
-      }
-      const dataDir = resolve(options.data)
-      const { isFreeToRestore, restoreBackup } = await import('../../backup/offline.ts')
-      if (!isFreeToRestore(dataDir)) {
-        throw new CliError('usage', `${dataDir} is not empty`, {
-          hint: 'a restore never overwrites data; choose a new or empty directory',
-        })
-      }
-      const done = await restoreBackup(backup.read(), dataDir, options.paused === true)
-      await session.print(
-        done,
-        () =>
-          `restored entry ${done.index} into ${dataDir}\n` +
-          `start it with: fnd --data ${options.data}\n` +
-          'It is a new cluster of one node. Other nodes can join with empty data directories.\n' +
-          queueText(done),
-      )
-      warnOfGaps(session, done)
-      if (done.hasOffsite) {
-        session.terminal.note('note: it makes no off-site backups until you run fnd offsite enable')
+      const source = await openBackupSource(session, file, options)
+      try {
+        await restore(session, source, options)
+      } catch (cause) {
+        throw (await source.point?.explain(cause)) ?? cause
       }
     })
+}
+
+async function restore(session: Session, source: OpenedSource, flags: RestoreFlags): Promise<void> {
+  const { backup, point } = source
+  if (flags.check) return checkBackup(session, backup.read())
+  if (flags.app !== undefined) {
+    const { restoreApp } = await import('./one-app/restore-app.ts')
+    return restoreApp(session, source, { ...flags, app: flags.app })
+  }
+  if (!flags.data) {
+    throw new CliError('usage', 'a restore needs --data <dir>', {
+      hint: 'name a new or empty directory, restore one app with --app, or only verify the file with --check',
+    })
+  }
+  const dataDir = resolve(flags.data)
+  const { isFreeToRestore, restoreBackup } = await import('../../backup/offline.ts')
+  if (!isFreeToRestore(dataDir)) {
+    throw new CliError('usage', `${dataDir} is not empty`, {
+      hint: 'a restore never overwrites data; choose a new or empty directory',
+    })
+  }
+  const { losses, ...restored } = await restoreBackup(backup.read(), dataDir, flags.paused === true)
+  const done = { ...restored, gaps: [...restored.gaps, ...(point?.gapsFromDamage(losses) ?? [])] }
+  await session.print(
+    done,
+    () =>
+      `restored entry ${done.index} into ${dataDir}\n` +
+      `start it with: fnd --data ${flags.data}\n` +
+      'It is a new cluster of one node. Other nodes can join with empty data directories.\n' +
+      queueText(done),
+  )
+  for (const problem of point?.lostObjects.values() ?? [])
+    session.terminal.note(`warning: ${problem}`)
+  warnOfGaps(session, done)
+  if (point !== undefined) await noteOtherPoints(session, point, losses)
+  if (done.hasOffsite)
+    session.terminal.note('note: it makes no off-site backups until you run fnd offsite enable')
+}
+
+async function noteOtherPoints(
+  { terminal }: Session,
+  point: OpenedPoint,
+  losses: readonly Loss[],
+): Promise<void> {
+  const { lastCompleteTime: time } = point
+  if (time !== undefined) {
+    terminal.note(
+      `note: everything else is as of ${point.time}. The last complete point is older: --at ${time}`,
+    )
+  }
+  // The restore has succeeded, whatever the search for advice runs into.
+  for (const loss of losses)
+    terminal.note(`note: ${await point.adviceFor(loss).catch(cause => cause.message)}`)
 }
 
 function checkAppFlags(flags: RestoreFlags): void {
@@ -110,10 +140,10 @@ async function checkBackup(session: Session, source: BackupSource): Promise<void
 function warnOfGaps(session: Session, { missing, gaps = [] }: BackupNotes): void {
   for (const gap of gaps)
     session.terminal.note(`warning: the backup is incomplete: it lacks ${gap}`)
-  warnOfMissing(session, missing, 'was on no node when the backup was made')
+  warnOfMissing(session, missing, 'is not in the backup')
 }
 
-function queueText({ paused, calls, schedules }: RestoredBackup): string {
+function queueText({ paused, calls, schedules }: Omit<RestoredBackup, 'losses'>): string {
   const work = `${countOf(calls, 'queued call')} and ${countOf(schedules, 'schedule')}`
   if (paused) return `It is paused: ${work} will not run until you run: fnd calls resume`
   if (calls + schedules === 0) return `It has ${work}.`

@@ -4,17 +4,25 @@ import { resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import type { OpenedBackup } from '../../store/snapshot/backup.ts'
 import type { Session } from '../session.ts'
-import type { PointFlags } from './point.ts'
+import type { OpenedPoint, PointFlags } from './point.ts'
 
 export type SourceFlags = PointFlags
+
+export interface OpenedSource {
+  readonly backup: OpenedBackup
+  /** The same, if it is in a bucket. */
+  readonly point?: OpenedPoint
+}
 
 export async function openBackupSource(
   session: Session,
   source: string,
   flags: SourceFlags,
-): Promise<OpenedBackup> {
-  if (source.startsWith('s3://'))
-    return (await import('./point.ts')).openPoint(session, source, flags)
+): Promise<OpenedSource> {
+  if (source.startsWith('s3://')) {
+    const point = await (await import('./point.ts')).openPoint(session, source, flags)
+    return { backup: point, point }
+  }
   if ((flags.endpoint ?? flags.keyFile ?? flags.at ?? flags.incomplete) !== undefined) {
     throw new CliError(
       'usage',
@@ -26,5 +34,5 @@ export async function openBackupSource(
   if (statSync(path).isDirectory()) {
     throw new CliError('failed', `${source} is a directory, not a file from fnd backup`)
   }
-  return { read: () => createReadStream(path) }
+  return { backup: { read: () => createReadStream(path) } }
 }

@@ -73,7 +73,7 @@ export function addQueueControls(calls: CliCommand): void {
     .run((session, path: string) => setPause(session, path, true))
   calls
     .command('resume')
-    .description("resume a function's queued calls, or the cluster's after `fnd restore --paused`")
+    .description("resume a function's queued calls, or those of a paused or held cluster")
     .argument('[app/fn]', 'function, as app/name or just its name')
     .example('fnd calls resume shop/mail', 'after fnd calls pause')
     .example('fnd calls resume', 'after a restore, on any node')

@@ -70,7 +70,7 @@ export function ironTasks({ store, readBarrier, leader }: IronTasksDeps): Tasks 
   return {
     async reserve() {
       await readBarrier.linearize()
-      if (store.state.isQueuePaused()) return null
+      if (store.state.isQueuePaused() || store.state.isHeldAsReplaced()) return null
       for (const { fnId } of queue.functions()) {
         const route = routes.fnById(fnId)
         const task = route && isOfferedAsTask(route.fn.annotations) && (await reserveFrom(route))

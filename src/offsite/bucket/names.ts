@@ -8,6 +8,7 @@ export interface PointName {
 }
 
 export const ownerName = 'owner'
+export const manualFolder = 'manual/'
 
 const pointPattern = /^points\/(\d{10})-([\d-]{10}T\d\d)(\d\d)(\d\d\.\d{3}Z)(\.incomplete)?$/
 
@@ -25,6 +26,15 @@ export function parsePoints(names: Iterable<string>): PointName[] {
     if (number === undefined || Number.isNaN(createdMs)) return []
     return { name, number: Number(number), createdMs, isComplete: suffix === undefined }
   })
+}
+
+/** Points are never changed, so an object of its own says that one is manual. */
+export function nameManualMark(number: number): string {
+  return `${manualFolder}${number}`
+}
+
+export function parseManualMarks(names: Iterable<string>): number[] {
+  return [...names].flatMap(name => /^manual\/(\d{1,9})$/.exec(name)?.[1] ?? []).map(Number)
 }
 
 export function nameObject(id: string, number: number): string {

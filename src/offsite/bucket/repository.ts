@@ -1,11 +1,13 @@
 /** The encrypted contents of a prefix: its owner, points and objects. */
 import { FndError } from '../../base/errors.ts'
+import type { StoredSnapshot } from '../../model/volume.ts'
 import type { BackupHead } from '../../store/snapshot/backup.ts'
 import { Cipher } from './cipher.ts'
 import { ownerName, type PointName, parsePoints } from './names.ts'
-import type { Bucket } from './s3.ts'
+import { type Bucket, unlessLocked } from './s3.ts'
 
-export const pointFormat = 1
+/** Format 2 has `packed` files. */
+const pointFormats = [1, 2]
 /** Requests at a time. */
 export const laneCount = 4
 
@@ -22,6 +24,21 @@ export interface Point {
   readonly fingerprint: string
   /** The pieces of each file, by its SHA-256. */
   readonly objects: Readonly<Record<string, readonly StoredObject[]>>
+  /** The paths of the files whose objects are an index and its packs: see `state/packing.ts`. */
+  readonly packed?: readonly string[]
+  /** The snapshot of each volume, by its id. Release 0.5.0 did not record it. */
+  readonly volumes?: Readonly<Record<string, StoredSnapshot>>
+}
+
+/** The cluster that may write and prune. Release 0.5.0 recorded only its id. */
+export interface Owner {
+  readonly clusterId: string
+  /** When it took the prefix from another cluster. */
+  readonly claimedMs?: number
+  /** The earlier owners that have the same apps, because one was restored from another. */
+  readonly replaces?: readonly string[]
+  /** The numbers of the points that stay until an operator releases them. */
+  readonly protects?: readonly number[]
 }
 
 export type Unreadable = 'missing' | 'damaged'
@@ -52,14 +69,39 @@ export class Repository {
   }
 
   async readPoint(name: string): Promise<Point | Unreadable> {
-    const point = await this.#readJson<Point>(name)
-    if (typeof point === 'string' || point.format === pointFormat) return point
+    const point = await this.readJson<Point>(name)
+    if (typeof point === 'string' || pointFormats.includes(point.format)) return point
     const message = `${name} in ${this.bucket.url} is from a newer fnd; upgrade this one`
     throw new FndError('offsite-refused', { message })
   }
 
-  readOwner(): Promise<{ readonly clusterId: string } | Unreadable> {
-    return this.#readJson(ownerName)
+  async readOwner(): Promise<Owner | Unreadable> {
+    const { name, stored } = await this.#findLastClaim()
+    if (stored === undefined) return 'missing'
+    const content = this.cipher.decrypt(name, stored)
+    return content === undefined ? this.readJson(name) : JSON.parse(String(content))
+  }
+
+  async writeOwner(owner: Owner): Promise<void> {
+    if (await unlessLocked(this.writeJson(ownerName, owner))) return
+    await this.writeJson((await this.#findLastClaim()).nextName, owner)
+  }
+
+  /**
+   * A lock does not let `owner` be overwritten, so each claim then gets a name from the one before
+   * it. A new `owner` begins a new chain.
+   */
+  async #findLastClaim() {
+    let name = ownerName
+    let stored = await this.bucket.get(name)
+    while (stored !== undefined) {
+      const nextName = `owners/${this.cipher.idOf(stored)}`
+      const next = await this.bucket.get(nextName)
+      if (next === undefined) return { name, stored, nextName }
+      name = nextName
+      stored = next
+    }
+    return { name, stored, nextName: name }
   }
 
   writeJson(name: string, value: object): Promise<void> {
@@ -85,7 +127,7 @@ export class Repository {
     })
   }
 
-  async #readJson<T extends object>(name: string): Promise<T | Unreadable> {
+  async readJson<T extends object>(name: string): Promise<T | Unreadable> {
     const content = await this.read(name)
     return typeof content === 'string' ? content : JSON.parse(String(content))
   }

@@ -15,6 +15,26 @@ export interface Bucket {
   delete(name: string): Promise<void>
   /** The sizes of the objects in a folder such as `points/`, by name. */
   list(folder: string): Promise<Map<string, number>>
+  /** False if the store does not say. It knows more after a deletion, and never rejects. */
+  keepsVersions(): Promise<boolean>
+}
+
+/** The bucket's lock or retention policy has refused to delete or overwrite an object. */
+export class LockedError extends FndError {
+  constructor(message: string) {
+    super('offsite-failed', { message })
+  }
+}
+
+/** Resolves with false if the bucket's lock has refused the change. */
+export async function unlessLocked(change: Promise<void>): Promise<boolean> {
+  try {
+    await change
+    return true
+  } catch (cause) {
+    if (cause instanceof LockedError) return false
+    throw cause
+  }
 }
 
 interface StoreResponse {
@@ -25,7 +45,7 @@ interface StoreResponse {
 
 interface Failure {
   readonly reason: string
-  readonly kind: 'lasting' | 'passing' | 'timeout'
+  readonly kind: 'lasting' | 'locked' | 'passing' | 'timeout'
 }
 
 const attemptsMax = 8
@@ -36,6 +56,8 @@ const silenceMsMax = 10_000
 const uploadBytesPerMs = 100
 const skewMsMax = 60_000
 const responseBytesMax = 256 * 2 ** 20
+const fullPattern = /quota|(\b|storage|bucket|disk)full\b|cap exceeded|no space|storage limit/i
+const lockedPattern = /object.{0,12}lock|bucket.?lock|retention|\bWORM\b|immutab|legal.?hold/i
 
 export class S3Bucket implements Bucket {
   readonly url: string
@@ -44,6 +66,7 @@ export class S3Bucket implements Bucket {
   readonly #signal: AbortSignal
   /** How far the store's clock is ahead. It refuses a signature with a wrong time. */
   #skewMs = 0
+  #hasLeftDeleteMarker = false
 
   constructor(target: BucketAddress & BucketCredentials, signal = new AbortController().signal) {
     this.url = target.url
@@ -63,7 +86,19 @@ export class S3Bucket implements Bucket {
   }
 
   async delete(name: string): Promise<void> {
-    await this.#send(`delete ${name}`, { method: 'DELETE', url: this.#urlOf(name) }, isDoneOrAbsent)
+    const request = { method: 'DELETE', url: this.#urlOf(name) }
+    const { headers } = await this.#send(`delete ${name}`, request, isDoneOrAbsent)
+    // The version `null` means that versioning is suspended.
+    this.#hasLeftDeleteMarker =
+      headers.get('x-amz-delete-marker') === 'true' && headers.get('x-amz-version-id') !== 'null'
+  }
+
+  async keepsVersions(): Promise<boolean> {
+    if (this.#hasLeftDeleteMarker) return true
+    // One attempt is enough, because many stores lack this request, and many credentials its right.
+    const url = new URL(`${this.#location.base}?versioning=`)
+    const result = await this.#attempt({ method: 'GET', url }, 1)
+    return 'status' in result && textIn(String(result.body), 'Status') === 'Enabled'
   }
 
   async list(folder: string): Promise<Map<string, number>> {
@@ -102,7 +137,8 @@ export class S3Bucket implements Bucket {
       const skewMs = this.#skewMs
       const result = await this.#attempt(request, 2 ** timeouts)
       if ('status' in result && accepts(result)) return result
-      const { kind, reason } = 'status' in result ? failureOf(result) : result
+      const { kind, reason } = 'status' in result ? failureOf(result, request) : result
+      if (kind === 'locked') throw new LockedError(this.#error(action, reason).message)
       if (kind === 'timeout') timeouts += 1
       const mayPass = kind !== 'lasting' || skewMs !== this.#skewMs
       if (!mayPass || attempt === attemptsMax || timeouts === timeoutsMax) {
@@ -174,7 +210,7 @@ function isList(response: StoreResponse): boolean {
   return isDone(response) && response.body.includes('</ListBucketResult>')
 }
 
-function failureOf(response: StoreResponse): Failure {
+function failureOf(response: StoreResponse, { method }: UnsignedRequest): Failure {
   const { status, headers, body } = response
   if (isDone(response)) {
     const isCutOff = body.length === 0 || body.includes('<ListBucketResult')
@@ -188,14 +224,19 @@ function failureOf(response: StoreResponse): Failure {
   const mayPass =
     isBusy || ['RequestTimeout', 'BadDigest', 'IncompleteBody', 'OperationAborted'].includes(code)
   const reason = `the store responded with ${status} ${code}`
+  // Several stores respond with a general code, and name the cause only in the message.
+  const words = `${code} ${textIn(String(body), 'Message')}`
+  if (method === 'PUT' && (status === 507 || (status !== 429 && fullPattern.test(words))))
+    return { kind: 'lasting', reason: `${reason}; the bucket is full, so raise its limit` }
   if (mayPass) return { kind: 'passing', reason }
+  if (method !== 'GET' && lockedPattern.test(words))
+    return { kind: 'locked', reason: `${reason}; the object is locked` }
   return { kind: 'lasting', reason: `${reason}; ${adviceFor(status, code, region)}` }
 }
 
 function adviceFor(status: number, code: string, region: string | undefined): string {
   if (code === 'NoSuchBucket') return 'create the bucket, or correct its name'
   if (code === 'RequestTimeTooSkewed') return "correct this machine's clock"
-  if (status === 507 || /quota|full/i.test(code)) return 'the bucket is full, so raise its limit'
   if (status === 401 || status === 403 || /Token|Signature|AccessKey/.test(code)) {
     return 'check the credentials and their permissions'
   }

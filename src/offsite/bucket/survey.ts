@@ -1,8 +1,14 @@
-/** Compares the kept points with the objects in the bucket, and deletes what they do not need. */
+/** Compares the kept points with the objects in the bucket, and finds what they do not need. */
 import type { OffsiteReport, PointSummary } from '../../model/offsite.ts'
-import { parseObject, parsePoints } from './names.ts'
-import { mapAhead, objectsOf, type Repository } from './repository.ts'
-import { objectsToDelete, pointsToKeep } from './retention.ts'
+import {
+  manualFolder,
+  type PointName,
+  parseManualMarks,
+  parseObject,
+  parsePoints,
+} from './names.ts'
+import { mapAhead, objectsOf, type Point, type Repository } from './repository.ts'
+import { type MarkedPoint, objectsToDelete, pointsToKeep } from './retention.ts'
 
 export type Inventory = Pick<OffsiteReport, 'points' | 'damaged' | 'storedBytes'>
 
@@ -10,7 +16,10 @@ export interface Survey {
   readonly inventory: Inventory
   /** The sizes of the objects that kept points use, by name. */
   readonly used: ReadonlyMap<string, number>
-  readonly expiredPoints: readonly string[]
+  /** Oldest first. */
+  readonly expiredPoints: readonly PointName[]
+  /** The numbers of the manual marks whose points are expired or gone. */
+  readonly expiredMarks: readonly number[]
   readonly unusedObjects: readonly string[]
 }
 
@@ -21,55 +30,83 @@ export interface Expectations {
   readonly damaged: readonly string[]
 }
 
+const nothingToPrune = { expiredPoints: [], expiredMarks: [], unusedObjects: [] }
+/** This bounds the report. */
+const appsNamedMax = 10
+
 export async function surveyBucket(
   repository: Repository,
   expected: Expectations,
 ): Promise<Survey> {
-  const listed = (await repository.listPoints()).map(({ name }) => name)
+  const listed = await repository.listPoints()
   const stored = await repository.bucket.list('objects/')
-  const kept = pointsToKeep(parsePoints([...listed, ...expected.points]))
-  for (const name of expected.damaged) if (stored.has(name)) stored.set(name, 0)
-  const used = new Map<string, number>()
-  const damaged = new Set<string>()
-  const points: PointSummary[] = []
-  const reads = mapAhead(kept, async one => ({
+  const marks = parseManualMarks((await repository.bucket.list(manualFolder)).keys())
+  const owner = await repository.readOwner()
+  const protectedNumbers = typeof owner === 'string' ? [] : (owner.protects ?? [])
+  const all = parsePoints([...listed.map(({ name }) => name), ...expected.points]).map(one => ({
     ...one,
-    point: await repository.readPoint(one.name),
+    isManual: marks.includes(one.number),
+    isProtected: protectedNumbers.includes(one.number),
   }))
-  for await (const { name, number, createdMs, isComplete, point } of reads) {
-    if (typeof point === 'string') {
-      damaged.add(name)
-      continue
-    }
-    const objects = objectsOf(point)
-    const lost = objects.filter(one => stored.get(one.name) !== one.bytes)
-    for (const one of lost) damaged.add(one.name)
-    let addedBytes = 0
-    for (const one of objects) {
-      if (!used.has(one.name) && parseObject(one.name)?.number === number) addedBytes += one.bytes
-      used.set(one.name, one.bytes)
-    }
-    const bytes = point.head.files.reduce((sum, file) => sum + file.bytes, 0)
-    if (isComplete) points.push({ name, createdMs, bytes, addedBytes, isDamaged: lost.length > 0 })
-  }
-  const storedBytes = used.values().reduce((sum, bytes) => sum + bytes, 0)
-  const inventory = { points, damaged: [...damaged], storedBytes }
-  const isNewestDamaged = points.at(-1)?.isDamaged || damaged.has(kept.at(-1)?.name ?? '')
-  if (isNewestDamaged) return { inventory, used, expiredPoints: [], unusedObjects: [] }
+  const kept = pointsToKeep(all)
+  for (const name of expected.damaged) if (stored.has(name)) stored.set(name, 0)
+  const { inventory, used } = await takeInventory(repository, kept, stored)
+
+  const newest = kept.at(-1)
+  const isNewestIntact = inventory.points.some(one => one.name === newest?.name && !one.isDamaged)
+  if (newest === undefined || !isNewestIntact) return { inventory, used, ...nothingToPrune }
+  const isKept = (point: PointName) => kept.some(({ name }) => name === point.name)
   // Nobody knows what an unreadable point needs, and it may become readable again.
-  const isUseKnown = !kept.some(({ name }) => damaged.has(name))
-  const newestNumber = kept.at(-1)?.number ?? 0
+  const isUseKnown = inventory.points.length === kept.length
   return {
     inventory,
     used,
-    expiredPoints: listed.filter(name => !kept.some(one => one.name === name)),
-    unusedObjects: isUseKnown ? objectsToDelete(stored.keys(), used, newestNumber) : [],
+    expiredPoints: listed.filter(point => !isKept(point)),
+    expiredMarks: marks.filter(
+      mark => mark < newest.number && !kept.some(({ number }) => number === mark),
+    ),
+    unusedObjects: isUseKnown ? objectsToDelete(stored.keys(), used, newest.number) : [],
   }
 }
 
-/** The points go first, so that an interruption leaves none without its objects. */
-export async function prune({ bucket }: Repository, survey: Survey): Promise<void> {
-  for (const names of [survey.expiredPoints, survey.unusedObjects]) {
-    await Array.fromAsync(mapAhead(names, name => bucket.delete(name)))
+async function takeInventory(
+  repository: Repository,
+  kept: readonly MarkedPoint[],
+  stored: ReadonlyMap<string, number>,
+): Promise<Pick<Survey, 'inventory' | 'used'>> {
+  const used = new Map<string, number>()
+  const damaged = new Set<string>()
+  const points: PointSummary[] = []
+  const reads = mapAhead(kept, async one => [one, await repository.readPoint(one.name)] as const)
+  for await (const [marked, point] of reads) {
+    if (typeof point === 'string') {
+      damaged.add(marked.name)
+      continue
+    }
+    let addedBytes = 0
+    let isDamaged = false
+    for (const { name, bytes } of objectsOf(point)) {
+      if (!used.has(name) && parseObject(name)?.number === marked.number) addedBytes += bytes
+      used.set(name, bytes)
+      if (stored.get(name) === bytes) continue
+      damaged.add(name)
+      isDamaged = true
+    }
+    points.push({ ...summaryOf(marked, point), addedBytes, isDamaged })
+  }
+  const storedBytes = used.values().reduce((sum, bytes) => sum + bytes, 0)
+  return { inventory: { points, damaged: [...damaged], storedBytes }, used }
+}
+
+function summaryOf(marked: MarkedPoint, { head }: Point) {
+  const { name, createdMs, isComplete, isManual, isProtected } = marked
+  const incompleteApps = Object.keys(head.gapsByApp ?? {}).slice(0, appsNamedMax)
+  return {
+    name,
+    createdMs,
+    bytes: head.files.reduce((sum, file) => sum + file.bytes, 0),
+    ...(isManual && { isManual }),
+    ...(isProtected && { isProtected }),
+    ...(!isComplete && { incompleteApps }),
   }
 }

@@ -1,25 +1,32 @@
 /** Writes one point: the objects that the bucket lacks, and then their list. */
 import { assert, FndError } from '../../base/errors.ts'
-import type { BackupFile, BackupHead } from '../../store/snapshot/backup.ts'
+import type { StoredSnapshot } from '../../model/volume.ts'
+import { type BackupFile, type BackupHead, gapsOf } from '../../store/snapshot/backup.ts'
 import { nameObject, namePoint, type PointName, parseObject } from './names.ts'
 import { requireOwner } from './ownership.ts'
 import {
   laneCount,
   objectsOf,
   type Point,
-  pointFormat,
   type Repository,
   type StoredObject,
 } from './repository.ts'
+import { unlessLocked } from './s3.ts'
 
 /** What the bucket already has. */
 export interface Base {
-  /** The newest point, if it is complete and has all its objects. */
-  readonly whole: { readonly name: string; readonly fingerprint: string } | undefined
-  /** The files of the newest point, in their order. */
-  readonly files: readonly BackupFile[]
-  /** The hashes of those that need not be read. */
+  /** The newest point, if it has all its objects. */
+  readonly point: SavedPoint | undefined
+  readonly head: BackupHead | undefined
+  readonly volumes: Readonly<Record<string, StoredSnapshot>>
+  /** The hashes of the newest point's files that need not be read. */
   readonly intact: ReadonlySet<string>
+}
+
+export interface SavedPoint {
+  readonly name: string
+  readonly fingerprint: string
+  readonly gaps: readonly string[]
 }
 
 export class PointWriter {
@@ -28,11 +35,13 @@ export class PointWriter {
   readonly uploaded = new Set<string>()
   readonly #repository: Repository
   readonly #number: number
+  readonly #newest: Point | undefined
   /** The sizes of the objects that are in the bucket or on their way, without the damaged ones. */
   readonly #stored: Map<string, number>
   /** The names of the base's objects, by id. */
   readonly #inherited = new Map<string | undefined, string>()
   readonly #files = new Map<string, readonly StoredObject[]>()
+  readonly #packed: string[] = []
   /** One that has failed stays, so that `flush` rejects. */
   readonly #uploads = new Set<Promise<void>>()
   #pieces: StoredObject[] = []
@@ -67,6 +76,7 @@ export class PointWriter {
     this.#repository = repository
     this.#number = number
     this.#stored = stored
+    this.#newest = newest
     for (const { name, bytes } of newest ? objectsOf(newest) : []) {
       this.#inherited.set(parseObject(name)?.id, name)
       if (stored.get(name) !== bytes) stored.delete(name)
@@ -74,30 +84,51 @@ export class PointWriter {
     for (const [sha256, objects] of Object.entries(newest?.objects ?? {})) {
       if (objects.every(({ name }) => stored.has(name))) this.#files.set(sha256, objects)
     }
-    const files = newest?.head.files ?? []
     const intact = new Set(this.#files.keys())
-    const isWhole = newest?.isComplete && files.every(({ sha256 }) => intact.has(sha256))
-    const whole = isWhole ? { name: newest.name, fingerprint: newest.fingerprint } : undefined
-    this.base = { whole, files, intact }
+    const point = newest?.head.files.every(({ sha256 }) => intact.has(sha256))
+      ? { name: newest.name, fingerprint: newest.fingerprint, gaps: gapsOf(newest.head) }
+      : undefined
+    // A packed file's objects are no pieces, and must not stand in for those of a plain file.
+    for (const { path, sha256 } of newest?.head.files ?? [])
+      if (newest?.packed?.includes(path)) intact.delete(sha256)
+    this.base = { point, head: newest?.head, volumes: newest?.volumes ?? {}, intact }
+  }
+
+  /** Whether an object of the newest point is intact. */
+  has({ name }: StoredObject): boolean {
+    return this.#stored.has(name)
+  }
+
+  /** The objects of that file in the newest point; none unless it is packed. */
+  packedObjectsOf(path: string): readonly StoredObject[] {
+    const { head, objects, packed } = this.#newest ?? {}
+    const file = packed?.includes(path) ? head?.files.find(one => one.path === path) : undefined
+    return (file && objects?.[file.sha256]) ?? []
+  }
+
+  addPackedFile({ path, sha256 }: BackupFile, objects: readonly StoredObject[]): void {
+    this.#packed.push(path)
+    this.#files.set(sha256, objects)
   }
 
   /** Adds the next piece of a file. Resolves when there is room for another. */
   async addPiece(content: Uint8Array): Promise<void> {
-    const { bucket, cipher } = this.#repository
     this.#hasher.update(content)
+    this.#pieces.push(await this.addObject(content))
+  }
+
+  /** Starts the upload unless the bucket has it. Resolves when there is room for another. */
+  async addObject(content: Uint8Array): Promise<StoredObject> {
+    const { bucket, cipher } = this.#repository
     const id = cipher.idOf(content)
-    // A lost object gets its old name again, which also repairs the older points.
-    const name = this.#inherited.get(id) ?? nameObject(id, this.#number)
-    const bytes = this.#stored.get(name)
-    if (bytes !== undefined && this.#inherited.has(id)) {
-      this.#pieces.push({ name, bytes })
-      return
-    }
+    const inherited = await this.#inherit(id, content)
+    if (inherited !== undefined) return inherited
+    const name = nameObject(id, this.#number)
     const encrypted = cipher.encrypt(name, content)
-    this.#pieces.push({ name, bytes: encrypted.length })
+    const object = { name, bytes: encrypted.length }
     // Some stores keep the beginning of an interrupted upload, so the name alone is not enough.
-    if (bytes === encrypted.length) return
-    this.#stored.set(name, encrypted.length)
+    if (this.#stored.get(name) === object.bytes) return object
+    this.#stored.set(name, object.bytes)
     const upload: Promise<void> = bucket.put(name, encrypted).then(() => {
       this.uploaded.add(name)
       this.#uploads.delete(upload)
@@ -105,6 +136,21 @@ export class PointWriter {
     upload.catch(() => undefined)
     this.#uploads.add(upload)
     while (this.#uploads.size >= laneCount) await Promise.race(this.#uploads)
+    return object
+  }
+
+  /** A lost object gets its old name again if the bucket allows it, which repairs older points. */
+  async #inherit(id: string, content: Uint8Array): Promise<StoredObject | undefined> {
+    const { bucket, cipher } = this.#repository
+    const name = this.#inherited.get(id)
+    if (name === undefined) return undefined
+    const bytes = this.#stored.get(name)
+    if (bytes !== undefined) return { name, bytes }
+    const encrypted = cipher.encrypt(name, content)
+    if (!(await unlessLocked(bucket.put(name, encrypted)))) return undefined
+    this.#stored.set(name, encrypted.length)
+    this.uploaded.add(name)
+    return { name, bytes: encrypted.length }
   }
 
   /** Throws `FndError` unless the pieces since the last file are this one. */
@@ -131,12 +177,13 @@ export class PointWriter {
   }
 
   /** Makes the point visible, and returns its name. */
-  async commit(head: BackupHead, fingerprint: string): Promise<string> {
+  async commit(described: Pick<Point, 'head' | 'fingerprint' | 'volumes'>): Promise<string> {
     assert(this.#uploads.size === 0, 'a point follows its objects')
-    const isComplete = head.missing.length === 0 && !head.gaps?.length
-    const { name } = namePoint(this.#number, head.createdMs, isComplete)
+    const { head } = described
+    const { name } = namePoint(this.#number, head.createdMs, gapsOf(head).length === 0)
     const objects = Object.fromEntries(head.files.map(file => [file.sha256, this.#objectsOf(file)]))
-    const point: Point = { format: pointFormat, head, fingerprint, objects }
+    const packed = this.#packed
+    const point: Point = { ...described, format: packed.length > 0 ? 2 : 1, objects, packed }
     await requireOwner(this.#repository, head.clusterId)
     await this.#repository.writeJson(name, point)
     return name

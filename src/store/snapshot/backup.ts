@@ -13,6 +13,7 @@ import { FndError } from '../../base/errors.ts'
 import { fsyncDir, writeAll } from '../../base/fsync.ts'
 import type { StoredSnapshot } from '../../model/volume.ts'
 import { describeSnapshot } from './file.ts'
+import { pathOfSection, sections, statePath } from './sections.ts'
 import type { TakenSnapshot } from './snapshots.ts'
 
 /**
@@ -22,7 +23,6 @@ import type { TakenSnapshot } from './snapshots.ts'
 const formatVersion = 3
 const headName = 'backup.json'
 const checksumName = 'backup.json.sha256'
-export const statePath = 'store/state.db'
 const bundlePattern = /^bundles\/(sha256-[0-9a-f]{64})\.(?:tar|tree)$/
 const partPathPattern = /^(?:\w+\/)?\w[\w.-]*$/
 /** Generous: the tar comes from the operator, so the limits only guard against mistakes. */
@@ -53,6 +53,8 @@ export interface BackupNotes {
   readonly missing: readonly string[]
   /** What else is left out. Each completes "the backup lacks". Older releases did not record it. */
   readonly gaps?: readonly string[]
+  /** Those of the `gaps` that concern only one app, by its name. */
+  readonly gapsByApp?: Readonly<Record<string, readonly string[]>>
   /** Snapshots that were taken after the state, by the id of their volume. */
   readonly volumes?: Readonly<Record<string, StoredSnapshot>>
   /** The ids of those `volumes` whose disk had no room for both the files and the snapshot. */
@@ -72,6 +74,21 @@ export interface BackupContents {
   readonly head: BackupHead
   /** In the order of the head's `files`. */
   readonly parts: readonly BackupPart[]
+  /** A part that throws `LostPartError` is left out, unless no cluster can start without it. */
+  readonly mayLoseParts?: boolean
+}
+
+/** The source of a part has lost some of its content. */
+export class LostPartError extends FndError {
+  constructor(message: string) {
+    super('offsite-failed', { message })
+  }
+}
+
+/** What was written. The head still lists the lost files. */
+export interface ImportedBackup {
+  readonly head: BackupHead
+  readonly lost: readonly BackupFile[]
 }
 
 /** A tar, or parts that need not be packed only to be unpacked again. */
@@ -82,6 +99,11 @@ export interface OpenedBackup {
   readonly read: () => BackupSource
   /** Only a point in a bucket has this. The head of its result lists only the wanted files. */
   readonly readFiles?: (isWanted: (file: BackupFile) => boolean) => BackupContents
+}
+
+/** Everything that the backup lacks. Each completes "the backup lacks". */
+export function gapsOf({ gaps = [], missing }: BackupNotes): string[] {
+  return [...gaps, ...missing.map(hash => `the code bundle:${hash}`)]
 }
 
 /** A small file, such as a key. */
@@ -200,32 +222,47 @@ async function* verifyChunks({
  * Unpacks a backup into `dir`, which must be empty, and checks every file in it. Rejects with
  * `FndError` `backup-invalid`, including for a backup from a newer fnd.
  */
-export async function importBackup(source: BackupSource, dir: string): Promise<BackupHead> {
-  const head = 'head' in source ? await writeParts(source, dir) : await unpackTar(source, dir)
+export async function importBackup(source: BackupSource, dir: string): Promise<ImportedBackup> {
+  const { head, lost } =
+    'head' in source
+      ? await writeParts(source, dir)
+      : { head: await unpackTar(source, dir), lost: [] }
   const { index, term } = describeSnapshot(join(dir, statePath))
   if (index !== head.index || term !== head.term) {
     throw invalid(`the state's log index does not match ${headName}`)
   }
-  return head
+  return { head, lost }
 }
 
 /** Verifies the parts while it writes them. `dir` must not have them yet. */
 export async function writeParts(
-  { head, parts }: BackupContents,
+  { head, parts, mayLoseParts }: BackupContents,
   dir: string,
-): Promise<BackupHead> {
+): Promise<ImportedBackup> {
   checkHead(head)
   const odd = parts.find(({ path }) => !partPathPattern.test(path))
   if (odd !== undefined) throw invalid(`${odd.path} is not a valid file name`)
   const dirs = new Set(parts.map(({ path }) => dirname(join(dir, path))))
   for (const one of dirs) await mkdir(one, { recursive: true, mode: 0o700 })
+  const lost: BackupFile[] = []
   for (const part of parts) {
-    await using file = await open(join(dir, part.path), 'wx', 0o600)
-    for await (const chunk of verifyChunks(part)) await writeAll(file, chunk)
-    await file.sync()
+    const path = join(dir, part.path)
+    try {
+      await using file = await open(path, 'wx', 0o600)
+      for await (const chunk of verifyChunks(part)) await writeAll(file, chunk)
+      await file.sync()
+    } catch (cause) {
+      if (!(cause instanceof LostPartError && mayLoseParts && isDispensable(part))) throw cause
+      await rm(path)
+      lost.push(part)
+    }
   }
   for (const one of dirs.add(dir)) await fsyncDir(one)
-  return head
+  return { head, lost }
+}
+
+export function isDispensable({ path }: BackupFile): boolean {
+  return /^(?:packs|bundles|bodies)\//.test(path) || sections.map(pathOfSection).includes(path)
 }
 
 async function unpackTar(stream: AsyncIterable<Uint8Array>, dir: string): Promise<BackupHead> {

@@ -13,9 +13,10 @@ import { DataLock, lockFiles } from '../disk/lock.ts'
 import { adoptVolumes } from '../state/kinds/volumes.ts'
 import type { Tx } from '../state/rows.ts'
 import {
-  type BackupHead,
+  type BackupFile,
   type BackupSource,
   bundleHashOf,
+  type ImportedBackup,
   importBackup,
   isTreePart,
 } from './backup.ts'
@@ -41,8 +42,7 @@ export interface RestoreOptions extends Omit<RecoverOptions, 'storeDir'> {
   readonly unpackLargeVolume?: (tx: Tx, dataDir: string, id: string) => void
 }
 
-export interface RestoredStore {
-  readonly head: BackupHead
+export interface RestoredStore extends ImportedBackup {
   readonly recovered: RecoverResult
 }
 
@@ -94,14 +94,18 @@ async function restoreInto(
   const draft = join(dataDir, draftName)
   mkdirSync(draft, { mode: 0o700 })
   await fsyncDir(dataDir)
-  const head = await importBackup(source, draft)
-  await unpackBundles(draft, head)
+  const imported = await importBackup(source, draft)
+  const { head } = imported
+  const lost = [...imported.lost, ...(await unpackBundles(draft, imported))]
+  const hasAllPacks = (id: string) =>
+    !lost.some(({ sha256 }) => head.volumes?.[id]?.packs[sha256] !== undefined)
   const recovered = await recoverStore({
     storeDir: join(draft, 'store'),
     ...options,
     amend: (tx, nodeId) => {
       adoptVolumes(tx, nodeId, head.volumes ?? {})
-      for (const id of head.largeVolumes ?? []) options.unpackLargeVolume?.(tx, draft, id)
+      for (const id of head.largeVolumes ?? [])
+        if (hasAllPacks(id)) options.unpackLargeVolume?.(tx, draft, id)
       options.amend?.(tx, nodeId)
     },
   })
@@ -113,28 +117,38 @@ async function restoreInto(
   await rmdir(draft)
   await fsyncDir(dataDir)
   await fsyncDir(dirname(dataDir))
-  return { head, recovered }
+  return { head, lost, recovered }
 }
 
-/** Stores the bundles as if each had been deployed. A tree needs the objects of those before it. */
-async function unpackBundles(dataDir: string, head: BackupHead): Promise<void> {
-  if (!head.files.some(bundleHashOf)) return
+/**
+ * Stores the bundles as if each had been deployed. A tree needs the objects of those before it, so
+ * this returns the trees that shared files with a lost one.
+ */
+async function unpackBundles(
+  dataDir: string,
+  { head, lost }: ImportedBackup,
+): Promise<BackupFile[]> {
+  if (!head.files.some(bundleHashOf)) return []
+  const incomplete: BackupFile[] = []
   const dir = join(dataDir, 'bundles')
   const packed = join(dataDir, 'bundles.packed')
   await rename(dir, packed)
   await using bundles = new Bundles(dir)
   for (const file of head.files) {
     const hash = bundleHashOf(file)
-    if (hash === undefined) continue
+    if (hash === undefined || lost.some(({ path }) => path === file.path)) continue
     const path = join(packed, basename(file.path))
     if (!isTreePart(file)) await bundles.put(hash, createReadStream(path), bundleLimits)
     else if ((await bundles.putTree(hash, createReadStream(path), bundleLimits)).ids.length > 0) {
-      throw new FndError('backup-invalid', { detail: `${file.path} is incomplete` })
+      if (!lost.some(isTreePart))
+        throw new FndError('backup-invalid', { detail: `${file.path} is incomplete` })
+      incomplete.push(file)
     }
     // Removed at once, so that only one bundle at a time takes double space.
     await rm(path)
   }
   await rmdir(packed)
+  return incomplete
 }
 
 /** Removes what a restore created. The draft goes last, since it marks the rest as incomplete. */

@@ -63,9 +63,31 @@ export function extractSection(snapshot: string, section: Section, path: string)
   })
 }
 
-/** The offsets at which the LMDB files begin. */
-export function sectionStarts(snapshot: string): number[] {
-  return withFile(snapshot, 'r', source => Array.from(locateSections(source), ({ at }) => at))
+/** A range of a snapshot, which a data directory has as a file of its own. */
+export interface SnapshotFile {
+  /** Relative to the data directory. */
+  readonly path: string
+  readonly start: number
+  readonly end: number
+  readonly isLmdb: boolean
+}
+
+export const statePath = 'store/state.db'
+
+export function pathOfSection(section: Section): string {
+  return `store/${section}.mdb`
+}
+
+export function filesOfSnapshot(snapshot: string): SnapshotFile[] {
+  return withFile(snapshot, 'r', source => [
+    { path: statePath, start: 0, end: databaseBytesOf(source), isLmdb: false },
+    ...locateSections(source).map(({ section, at, bytes }) => ({
+      path: pathOfSection(section),
+      start: at,
+      end: at + bytes,
+      isLmdb: true,
+    })),
+  ])
 }
 
 function* locateSections(

@@ -186,6 +186,7 @@ export const samples: readonly Sample[] = [
   ['GET /fnd/v1/offsite', 'read all'],
   ['POST /fnd/v1/offsite/run', 'admin all'],
   ['POST /fnd/v1/offsite/verify', 'admin all'],
+  ['POST /fnd/v1/offsite/release', 'admin all'],
   ['DELETE /fnd/v1/offsite', 'admin all'],
 
   ['PUT /fnd/v1/webhook', 'admin all', { url: 'http://{host}/SECRET-HOOK' }],

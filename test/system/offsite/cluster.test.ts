@@ -5,7 +5,7 @@ import { until } from '../../until.ts'
 import { Site, serverEnv, untilWarns, withLogin } from './site.ts'
 import { S3Store } from './store.ts'
 
-test('a run outlives its leader, and a backup without a volume is no point', async () => {
+test('a run outlives its leader, and a volume whose home is down stays in the points', async () => {
   await using store = await S3Store.start()
   await using cluster = await LocalCluster.start(3, serverEnv)
   const [first, server, home] = [cluster.node(0), cluster.node(1), cluster.node(2)]
@@ -36,8 +36,11 @@ test('a run outlives its leader, and a backup without a volume is no point', asy
   const isIncomplete = async () => /^8 .*volume shop\/web/s.test(await site.fails('offsite run'))
   await until(isIncomplete, 'a leader makes an incomplete backup', 120_000)
   await untilWarns(server, 'offsite-incomplete')
-  expect((await site.json('offsite verify')).points).toEqual(points)
+  const [newest, ...earlier] = (await site.json('offsite verify')).points
+  expect(newest.incomplete_apps).toEqual(['shop'])
+  expect(earlier.slice(-points.length)).toEqual(points)
   expect(await site.fails(`restore ${site.bucket} --check --incomplete`, withLogin)).toMatch(/^8 /)
   await using copy = await site.restore()
   expect(await site.summaryOn(copy)).toBe(saved)
+  await site.ok('apps show later', { server: copy })
 }, 400_000)

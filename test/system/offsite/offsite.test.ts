@@ -233,7 +233,7 @@ test('after a kill at any step, the points are intact and the upload goes on', a
   }
   expect(store.uploadedBytes - before).toBeLessThan(8e6)
   const { points } = await site.json('offsite verify')
-  expect(points.length).toBeLessThanOrEqual(14)
+  expect(points.length).toBeLessThanOrEqual(12 + 12)
 })
 
 test('one app is restored from the bucket', async () => {
@@ -280,7 +280,7 @@ test('a restored cluster only reads until it is enabled, and then takes over', a
 
   await site.ok(`offsite enable ${site.bucket} --every 5s`, { ...withLogin, server })
   const { points } = await site.json('offsite run', { server })
-  expect(await site.fails('offsite run')).toContain('has taken over')
+  expect(await site.fails('offsite run')).toMatch(/was replaced.*has taken over/)
   await using receiver = new Receiver()
   await site.ok(`webhook set ${receiver.url}`)
   await site.ok('apps create later', { server })

@@ -6,9 +6,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { $ } from 'bun'
 import { version } from '../../../package.json' with { type: 'json' }
+import { Fnd } from '../../e2e/fnd.ts'
 import { server } from '../../exec/service/setup.ts'
 import { until } from '../../until.ts'
 import { condaProgram } from '../conda.ts'
+import { Site, serverEnv } from '../offsite/site.ts'
+import { S3Store } from '../offsite/store.ts'
+import { liveThroughWeek } from '../offsite/week.ts'
 import { ShellBlocks } from '../shell-blocks.ts'
 import { firstBootMs, Machine } from './machine.ts'
 import { checkVolume } from './volume-checks.ts'
@@ -78,23 +82,41 @@ test(
   'Off-site backups: an empty machine continues from the bucket',
   async () => {
     const endpoint = 'http://127.0.0.1:9000'
-    const runWithStore = async (machine: Machine): Promise<void> => {
+    const [enable, restore] = [blocks.take('Off-site backups'), blocks.take('Off-site backups')]
+    const runWithStore = async (machine: Machine, script: string): Promise<void> => {
       await machine.put(await condaProgram('rclone'))
       await machine.run(`mkdir -p s3/bucket
       systemd-run -u s3 ./rclone serve s3 /root/s3 --addr 127.0.0.1:9000 --auth-key made-up,secret`)
       const listens = async () => (await machine.attempt(`curl ${endpoint}`)).code === 0
       await until(listens, 'the store listens', 60_000)
       await machine.run(`export AWS_ACCESS_KEY_ID=made-up AWS_SECRET_ACCESS_KEY=secret
-      BUCKET=s3://bucket/fnd ENDPOINT=${endpoint}
-      ${blocks.take('Off-site backups')}`)
+      BUCKET=s3://bucket/prefix ENDPOINT=${endpoint}
+      ${script}`)
       await machine.run('fnd offsite run; fnd offsite disable; systemctl stop s3; rm rclone')
     }
-    await runWithStore(first)
+    await runWithStore(first, enable)
     const saved = await first.run('tar -c s3 backup.key | base64')
     await second.run('base64 -d | tar -x', new Blob([saved]))
-    await runWithStore(second)
+    await runWithStore(second, restore)
     expect(await second.run(hello)).toBe('Hello')
-    await second.run('fnd service uninstall; rm -r /var/lib/fnd /etc/fnd s3 backup.key')
+    const reset = 'fnd service uninstall; rm -r /var/lib/fnd /etc/fnd s3 backup.key'
+    await second.run(reset)
+
+    // The same after a week in which one volume could not be saved.
+    await using store = await S3Store.start()
+    await using node = await Fnd.start(serverEnv)
+    using site = new Site(node, store)
+    await site.deploy()
+    const summaries = await liveThroughWeek(site)
+    await second.put(join(site.dir, 'backup.key'))
+    await second.run('mkdir s3; tar -x -C s3', await $`tar -c -C ${store.dir} bucket`.blob())
+    await runWithStore(second, restore)
+    const get = (path: string) => second.run(`curl -fsS http://127.0.0.1:8080/t/${path}`)
+    expect([await get('shop/web/'), await get('tool/tool')]).toEqual([
+      summaries.at(-1) ?? '',
+      'saved',
+    ])
+    await second.run(reset)
   },
   firstBootMs,
 )

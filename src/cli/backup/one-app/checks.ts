@@ -1,5 +1,6 @@
 /** Finds the reasons for which a restore would stop halfway, while the app still serves. */
 
+import { describeLoss, type Loss } from '../../../backup/losses.ts'
 import type { SavedApp } from '../../../backup/one-app/saved-app.ts'
 import type { UnpackedBackup } from '../../../backup/one-app/unpacked-backup.ts'
 import { CliError } from '../../../base/cli-error.ts'
@@ -10,6 +11,7 @@ import { storedHashOf } from '../../../model/stored-image.ts'
 import type { FndClient } from '../../client.ts'
 import { listApps, listTriggers } from '../../objects.ts'
 import { tooOldError } from '../../provenance.ts'
+import type { OpenedPoint } from '../point.ts'
 import { findTakenHost, mountedVolumes } from './plan.ts'
 
 export async function checkServer(client: FndClient): Promise<void> {
@@ -22,22 +24,39 @@ export async function checkServer(client: FndClient): Promise<void> {
   throw new CliError('failed', `a restore needs the role admin, and this token has ${role}`)
 }
 
-export function checkIsWhole(backup: UnpackedBackup, saved: SavedApp, alternative: string): void {
-  const { name, annotations } = saved.app
-  const refuse = (why: string): never => {
-    throw new CliError('failed', `${why}; nothing was changed`, {
-      hint: `${alternative}, or get the rest of this one with: fnd restore --data <dir>`,
-    })
-  }
-  if (restoringSetting in annotations) refuse(`the backup was made during a restore of ${name}`)
-  for (const { fn } of saved.fns) {
-    if (backup.head.missing.some(hash => hash === storedHashOf(fn)))
-      refuse(`the backup lacks the code of ${name}/${fn.name}`)
-  }
-  for (const { fnName, snapshot } of mountedVolumes(saved)) {
-    if (snapshot === undefined || !backup.hasPacksOf(snapshot))
-      refuse(`the backup lacks files of the volume ${name}/${fnName}`)
-  }
+/** What the app needs and the backup lacks, once its volumes have been fetched. */
+export function findLoss(backup: UnpackedBackup, saved: SavedApp): Loss | undefined {
+  const nameOf = (fnName: string) => `${saved.app.name}/${fnName}`
+  const mounted = mountedVolumes(saved)
+  const unsaved = mounted.find(({ snapshot }) => snapshot === undefined)
+  if (unsaved) return { kind: 'volume', name: nameOf(unsaved.fnName), id: unsaved.id }
+  return backup.losses().find(loss => {
+    if (loss.kind === 'volume') return mounted.some(({ id }) => id === loss.id)
+    if (loss.kind !== 'code') return loss.kind === 'redis' && saved.redis !== undefined
+    return saved.fns.some(
+      ({ fn }) => nameOf(fn.name) === loss.name && storedHashOf(fn) === loss.hash,
+    )
+  })
+}
+
+export async function lossError(loss: Loss, point: OpenedPoint | undefined): Promise<CliError> {
+  const causes = [...(point?.lostObjects.values() ?? [])].map(problem => `\n  ${problem}`)
+  const time = await point?.findTimeWith(loss)
+  const other = time ? `--at ${time} is the newest point with that` : 'no other point has that'
+  const rest = `get the rest of this one with: fnd restore --data <dir>${point ? ' --incomplete' : ''}`
+  return new CliError(
+    'failed',
+    `the backup lacks ${describeLoss(loss)}; nothing was changed${causes.join('')}`,
+    { hint: point ? `${other}; ${rest}` : `use another backup, or ${rest}` },
+  )
+}
+
+export function checkIsNotRestoring({ app }: SavedApp, alternative: string): void {
+  if (!(restoringSetting in app.annotations)) return
+  const message = `the backup was made during a restore of ${app.name}; nothing was changed`
+  throw new CliError('failed', message, {
+    hint: `${alternative}, or get the rest of this one with: fnd restore --data <dir>`,
+  })
 }
 
 export async function checkHostsAreFree(client: FndClient, saved: SavedApp): Promise<void> {

@@ -9,6 +9,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { describeLoss, type Loss } from '../../../backup/losses.ts'
 import type { SavedApp } from '../../../backup/one-app/saved-app.ts'
 import { UnpackedBackup } from '../../../backup/one-app/unpacked-backup.ts'
 import { CliError } from '../../../base/cli-error.ts'
@@ -16,14 +17,21 @@ import { FndError } from '../../../base/errors.ts'
 import { countOf } from '../../../base/format.ts'
 import { restoringSetting } from '../../../model/settings.ts'
 import { isStopped } from '../../../model/stopped.ts'
-import type { OpenedBackup } from '../../../store/snapshot/backup.ts'
 import type { WireApp } from '../../../wire/objects.ts'
 import { describeKeys } from '../../apps/losses.ts'
 import type { FndClient } from '../../client.ts'
 import { confirmLoss } from '../../confirm.ts'
 import { findApp, listFns, listTriggers } from '../../objects.ts'
 import type { Session } from '../../session.ts'
-import { checkHostsAreFree, checkIsWhole, checkServer } from './checks.ts'
+import type { OpenedPoint } from '../point.ts'
+import type { OpenedSource } from '../source.ts'
+import {
+  checkHostsAreFree,
+  checkIsNotRestoring,
+  checkServer,
+  findLoss,
+  lossError,
+} from './checks.ts'
 import { sendCode, sendKeys, sendVolumes } from './contents.ts'
 import { type RestoredFns, writeObjects } from './objects.ts'
 import {
@@ -43,7 +51,7 @@ export interface RestoreAppFlags {
 
 export async function restoreApp(
   session: Session,
-  opened: OpenedBackup,
+  { backup: opened, point }: OpenedSource,
   flags: RestoreAppFlags,
 ): Promise<void> {
   const { client, terminal } = session
@@ -56,11 +64,16 @@ export async function restoreApp(
   await using backup = await UnpackedBackup.open(opened, join(scratch, 'data')).catch(
     explainFullDisk,
   )
-  const isPoint = opened.readFiles !== undefined
+  const isPoint = point !== undefined
   const alternative = isPoint ? 'choose an earlier point with --at' : 'use another backup'
   const original = readApp(backup, flags.app, alternative)
   await backup.fetchVolumes(mountedVolumes(original)).catch(explainFullDisk)
-  checkIsWhole(backup, original, alternative)
+  checkIsNotRestoring(original, alternative)
+  const loss = findLoss(backup, original)
+  if (loss !== undefined) {
+    const earlier = await fallBack(session, loss, point)
+    return await restoreApp(session, { backup: earlier, point: earlier }, flags)
+  }
   const present = await findPresent(client, name)
   const saved = isCopy ? copyOf(original, name, present) : original
   await checkHostsAreFree(client, saved)
@@ -112,6 +125,20 @@ export async function restoreApp(
     throw cause
   })
   await session.print(result, () => lines.join('\n'))
+}
+
+/** Throws `CliError` unless an earlier point can stand in. */
+async function fallBack(
+  { terminal }: Session,
+  loss: Loss,
+  point: OpenedPoint | undefined,
+): Promise<OpenedPoint> {
+  if (point?.fallback === undefined) throw await lossError(loss, point)
+  terminal.note(
+    `warning: that point lacks ${describeLoss(loss)}, so the last complete one is restored. ` +
+      `The app's other, newer data is restored by: fnd restore --data <dir> --at ${point.time}`,
+  )
+  return point.fallback()
 }
 
 function readApp(backup: UnpackedBackup, name: string, alternative: string): SavedApp {
@@ -185,8 +212,13 @@ async function findPresent(client: FndClient, name: string): Promise<PresentApp>
 function warningsOf({ head }: UnpackedBackup, saved: SavedApp): string[] {
   const { name } = saved.app
   const mounted = mountedVolumes(saved)
+  const ofOtherApps = Object.entries(head.gapsByApp ?? {}).flatMap(([app, gaps]) =>
+    app === name ? [] : gaps,
+  )
   return [
-    ...(head.gaps ?? []).map(gap => `the backup is incomplete: it lacks ${gap}`),
+    ...(head.gaps ?? [])
+      .filter(gap => !ofOtherApps.includes(gap))
+      .map(gap => `the backup is incomplete: it lacks ${gap}`),
     ...saved.fns
       .filter(one => one.wasRollingOut)
       .map(

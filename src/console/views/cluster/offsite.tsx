@@ -1,3 +1,4 @@
+import { remarksOf } from '../../../offsite/remarks.ts'
 import type { WireOffsite } from '../../../wire/offsite.ts'
 import { bytes } from '../../lib/format.ts'
 import { api } from '../../state/api.ts'
@@ -8,7 +9,7 @@ import { type Column, Table } from '../../ui/table.tsx'
 
 const columns: Column<WireOffsite['points'][number]>[] = [
   { title: 'Point', cell: point => <Time at={point.created_at} /> },
-  { title: 'State', cell: point => (point.is_damaged ? 'Damaged' : 'Complete') },
+  { title: 'State', cell: point => remarksOf(point).join(', ') || 'complete' },
   { title: 'Size', kind: 'number', cell: point => bytes(point.bytes) },
   { title: 'Uploaded', kind: 'number', cell: point => bytes(point.added_bytes) },
 ]

@@ -6,10 +6,11 @@ import {
   isOffsiteReport,
   isOffsiteSettings,
   type Offsite,
+  replacementOf,
 } from '../../../model/offsite.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { done, rule } from '../kind.ts'
-import { type Rows, text } from '../rows.ts'
+import { type Rows, type Tx, text } from '../rows.ts'
 import { lastBackup, setLastBackup } from './last-backup.ts'
 
 const since = 8
@@ -59,6 +60,10 @@ const sumsSql = `SELECT tbl, sum(sum) AS sum FROM row_sums WHERE tbl NOT IN (
 const queries = (rows: Rows) => ({
   offsite: () => findOffsite(rows),
   hasOffsite: () => rows.get('SELECT 1 FROM offsite') !== undefined,
+  isHeldAsReplaced: () => {
+    const row = findOffsite(rows)
+    return row !== undefined && replacementOf(row)?.isHeld === true
+  },
   /** Changes whenever a row does that calls for a new point. */
   fingerprintOfRows: () => JSON.stringify(rows.all(sumsSql)),
 })
@@ -66,6 +71,18 @@ const queries = (rows: Rows) => ({
 const damage: DamagePolicies<typeof tables> = { offsite: { row: 'absent' } }
 
 export const offsite = { tables, damage, rules, queries }
+
+/** For the rows with which a restored or recovered cluster begins. */
+export function recordRestore(tx: Tx): void {
+  const row = findOffsite(tx)
+  if (row === undefined) return
+  const { setMs } = row.settings
+  const { replaced: _, restored, ...report } = row.report
+  const index = Number(tx.get('SELECT applied_index FROM meta')?.applied_index)
+  // The original may itself be a copy, whose own entries are not those of the settings' cluster.
+  const origin = restored?.setMs === setMs ? restored : { setMs, index }
+  tx.run('UPDATE offsite SET report = ?', JSON.stringify({ ...report, restored: origin }))
+}
 
 function findOffsite(rows: Rows): Offsite | undefined {
   const row = rows.get('SELECT * FROM offsite')

@@ -1,0 +1,97 @@
+/** The old server and the one that was restored from it. The tests build on each other. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { Fnd } from '../../e2e/fnd.ts'
+import { until } from '../../until.ts'
+import { Receiver } from '../../webhook/receiver.ts'
+import { Site, serverEnv, untilWarns, withLogin } from './site.ts'
+import { S3Store } from './store.ts'
+
+setDefaultTimeout(240_000)
+
+const node = new Fnd(serverEnv)
+let store: S3Store
+let site: Site
+let runs = 0
+const counter = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => Response.json(++runs) })
+
+beforeAll(async () => {
+  store = await S3Store.start()
+  await node.start()
+  site = new Site(node, store)
+  site.write({ 'bill.js': `export default () => fetch('${counter.url}')` })
+  const { fn_id: id } = await site.json('deploy bill.js --app shop')
+  const annotations = { 'fnd.io/schedule.often': { cron: '* * * * * *' } }
+  await node.api('PUT', `/v2/fns/${id}`, { annotations })
+  await site.ok(`offsite enable ${site.bucket}`, withLogin)
+  await site.save()
+})
+
+afterAll(async () => {
+  site[Symbol.dispose]()
+  await node[Symbol.asyncDispose]()
+  await store[Symbol.asyncDispose]()
+  await counter.stop(true)
+})
+
+/** The copy is gone afterwards, so only the old server can run the schedule. */
+async function replace(): Promise<void> {
+  await using server = await site.restore()
+  await site.ok(`offsite enable ${site.bucket}`, { ...withLogin, server })
+}
+
+async function untilScheduleRuns(): Promise<void> {
+  const before = runs
+  await until(() => runs >= before + 2, 'the schedule runs', 60_000)
+}
+
+async function untilStatusBegins(pattern: RegExp): Promise<void> {
+  const matches = async () => pattern.test((await site.run('status')).stdout.split('\n')[0] ?? '')
+  await until(matches, `the status begins with ${pattern}`, 60_000)
+}
+
+test('a mistaken drill stops no running server, even if that crashes before it notices', async () => {
+  await replace()
+  // The server records every five seconds that it is running.
+  await Bun.sleep(6000)
+  await node.stop('SIGKILL')
+  await node.start()
+  await untilStatusBegins(/was replaced.*run twice/)
+  await untilScheduleRuns()
+  const refusal = await site.fails(`offsite enable ${site.bucket}`, withLogin)
+  expect(refusal).toContain('Only if it was a drill')
+  await site.ok(`offsite enable ${site.bucket} --take-over`, withLogin)
+  await site.save()
+  expect(await site.ok('status')).not.toContain('replaced')
+  await site.ok('offsite release')
+  await untilWarns(node)
+})
+
+test('a store that is down at the start only delays the schedule', async () => {
+  await node.stop()
+  store.inject = () => 'hang'
+  await node.start()
+  await untilScheduleRuns()
+  await node.stop()
+  store.inject = undefined
+})
+
+test('a server that was down runs no job until an operator decides, and says so', async () => {
+  await using receiver = new Receiver()
+  await node.start()
+  await site.ok(`webhook set ${receiver.url}`)
+  await node.stop('SIGKILL')
+  await replace()
+  const before = runs
+  await node.start()
+  await untilStatusBegins(/was replaced.*are held/)
+  await site.ok('call shop/bill --async')
+  await node.stop()
+  await node.start()
+  await until(() => receiver.events.includes('+cluster-replaced'), 'the webhook is told', 120_000)
+  expect(receiver.events[0]).toBe('+cluster-replaced')
+  expect(runs).toBe(before)
+
+  expect(await site.json('calls resume')).toEqual({ was_paused: true })
+  await untilScheduleRuns()
+  await untilStatusBegins(/was replaced.*While both run/)
+})
