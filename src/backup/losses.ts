@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { countOf } from '../base/format.ts'
 import { packsDirName } from '../cluster/files/packs.ts'
-import { bundleHashOf, type ImportedBackup } from '../store/snapshot/backup.ts'
+import { type BackupNotes, bundleHashOf, type ImportedBackup } from '../store/snapshot/backup.ts'
 import { pathOfSection, statePath } from '../store/snapshot/sections.ts'
 import { StateDb } from '../store/state/db.ts'
 import { volumes } from '../store/state/kinds/volumes.ts'
@@ -31,6 +31,14 @@ export function describeLoss(loss: Loss): string {
     case 'bodies':
       return `${countOf(loss.count, 'file')} with the body of a queued call`
   }
+}
+
+/**
+ * Whether an earlier backup may have what this one was saved without. Release 0.5.0, which did not
+ * record `gapsByApp`, took over no volume from the backup before.
+ */
+export function mayLackSavedData({ missing, gaps = [], gapsByApp }: BackupNotes): boolean {
+  return missing.length > 0 || (gaps.length > 0 && gapsByApp === undefined)
 }
 
 export function findLosses(dataDir: string, { head, lost }: ImportedBackup): Loss[] {

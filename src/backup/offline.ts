@@ -37,7 +37,7 @@ import { addRecovery, forgetRecoveries } from '../store/state/kinds/recoveries.t
 import { findSecretsKey } from '../store/state/kinds/secrets-key.ts'
 import { imagesSql, referencedBundles } from '../store/state/references.ts'
 import { map, type Tx, text } from '../store/state/rows.ts'
-import { findLosses, type Loss } from './losses.ts'
+import { findLosses, type Loss, mayLackSavedData } from './losses.ts'
 import { claimVolumes, locateVolumes, type VolumeWhereabouts } from './recovered-volumes.ts'
 
 export { isFreeToRestore }
@@ -172,12 +172,12 @@ export async function restoreBackup(
     clusterId,
     uuid: randomUUID(),
     unpackLargeVolume,
-    amend: tx => {
+    amend: (tx, imported) => {
       setQueuePaused(tx, isPaused)
       // A copy must not contact the machines of the original.
       forgetRecoveries(tx)
       revokeJoinTokens(tx)
-      recordRestore(tx)
+      recordRestore(tx, imported.lost.length > 0 || mayLackSavedData(imported.head))
       hasOffsite = offsite.queries(tx).hasOffsite()
       const fns = tx.all('SELECT annotations FROM fns')
       schedules = fns.flatMap(row => schedulesOf(map(row, 'annotations'))).length

@@ -1,38 +1,52 @@
 /**
- * Holds the queue and the schedules of a cluster that was replaced while it was down. After a
- * start, they first wait until the leader has looked at the bucket.
+ * Holds the queue and the schedules of a cluster that was replaced while it was down, which includes
+ * the time without a majority. Afterwards they first wait until the leader has looked at the bucket.
  *
  * A cluster that was running is never held, so that a mistaken drill cannot stop production.
  */
-import { statSync, utimesSync, writeFileSync } from 'node:fs'
+import { readFileSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { tryParseJson } from '../base/json-text.ts'
+import * as is from '../base/shape.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import { isSystemError } from '../linux/errors.ts'
 
-/** Its time of modification is the last time at which the node ran with off-site backups. */
+/**
+ * Its time of modification is the last time at which the node knew a leader. It lists the downtimes
+ * since the last look at the bucket, because the node may restart again before it gets one.
+ */
 const fileName = 'offsite-heartbeat'
+const isDowntimes = is.array(is.tuple(is.number, is.number))
+const downtimesMax = 100
+/** A shorter time without a leader is an election. */
+const leaderlessMsMax = 15_000
 /** A store that is down must not keep jobs from running. */
-const checkMsMax = 10_000
+const waitMsMax = 10_000
 
 export class QueueHold {
   /** Called when `isOn` may have changed. */
   onChange: (() => void) | undefined
-  readonly #cluster: ClusterParts
+  readonly #cluster: Pick<ClusterParts, 'store' | 'clock' | 'nodeId'>
   readonly #path: string
-  /** Undefined if it is unknown, or if another member has kept the cluster up. */
-  #downtime: { readonly fromMs: number; readonly toMs: number } | undefined
+  #downtimes: is.Infer<typeof isDowntimes> = []
+  /** Undefined until the node has run with off-site backups. */
+  #aliveMs: number | undefined
+  #isDown = true
+  #isSaved = false
   #isWaiting: boolean
+  #waitEndMs = Infinity
   #isHeld: boolean
-  #leadingSinceMs: number | undefined
 
-  constructor(cluster: ClusterParts, dataDir: string) {
-    const { store, clock } = cluster
+  constructor(cluster: Pick<ClusterParts, 'store' | 'clock' | 'nodeId'>, dataDir: string) {
+    const { store } = cluster
     this.#cluster = cluster
     this.#path = join(dataDir, fileName)
-    const fromMs = statSync(this.#path, { throwIfNoEntry: false })?.mtimeMs
-    this.#downtime = fromMs === undefined ? undefined : { fromMs, toMs: clock.nowMs() }
-    const isOwner = store.state.offsite()?.settings.clusterId === store.identity.clusterId
-    this.#isWaiting = isOwner && this.#downtime !== undefined
+    ignoringDiskErrors(() => {
+      this.#aliveMs = statSync(this.#path).mtimeMs
+      const stored = tryParseJson(readFileSync(this.#path, 'utf8'))
+      if (isDowntimes(stored)) this.#downtimes = stored
+    })
+    this.#isWaiting = this.#aliveMs !== undefined && this.#isOwner
     this.#isHeld = store.state.isHeldAsReplaced()
     store.onTable('offsite', () => {
       this.#isHeld = store.state.isHeldAsReplaced()
@@ -44,23 +58,41 @@ export class QueueHold {
     return this.#isWaiting || this.#isHeld
   }
 
-  /** While it waits for the first look at the bucket, `advance` must be called often. */
+  /** While it waits for a look at the bucket, `advance` must be called often. */
   get isWaiting(): boolean {
     return this.#isWaiting
   }
 
   wasDownAt(atMs: number): boolean {
-    const downtime = this.#downtime
-    return downtime !== undefined && atMs > downtime.fromMs && atMs < downtime.toMs
+    return this.#downtimes.some(([fromMs, toMs]) => atMs > fromMs && atMs < toMs)
   }
 
+  /** Call it every few seconds while off-site backups are enabled. */
   advance(): void {
     const { store, clock, nodeId } = this.#cluster
     const { lead } = store.member
-    if (lead === 0) return
-    if (lead !== nodeId) this.#downtime = undefined
-    this.#leadingSinceMs ??= clock.monotonicMs()
-    if (lead !== nodeId || clock.monotonicMs() - this.#leadingSinceMs > checkMsMax) this.endWait()
+    const nowMs = clock.nowMs()
+    if (lead === 0) {
+      if (this.#isDown || nowMs - (this.#aliveMs ?? nowMs) <= leaderlessMsMax) return
+      this.#isDown = true
+      this.#isWaiting = this.#isOwner
+      return
+    }
+    if (this.#isDown) {
+      const downtime = [this.#aliveMs ?? nowMs, nowMs] as const
+      this.#setDowntimes([...this.#downtimes.slice(0, downtimesMax), downtime])
+      this.#isDown = false
+      this.#waitEndMs = clock.monotonicMs() + waitMsMax
+    }
+    // The others may have kept the cluster up, and their leader judges by its own downtimes.
+    if (lead !== nodeId) this.forgetDowntimes()
+    if (lead !== nodeId || clock.monotonicMs() > this.#waitEndMs) this.endWait()
+    this.recordHeartbeat()
+  }
+
+  /** The bucket has shown that no cluster took it over in them. */
+  forgetDowntimes(): void {
+    if (this.#downtimes.length > 0) this.#setDowntimes([])
   }
 
   endWait(): void {
@@ -70,13 +102,33 @@ export class QueueHold {
   }
 
   recordHeartbeat(): void {
+    if (this.#isDown) return
     const now = new Date(this.#cluster.clock.nowMs())
-    try {
-      writeFileSync(this.#path, '', { flag: 'a' })
+    this.#aliveMs = now.getTime()
+    ignoringDiskErrors(() => {
+      if (!this.#isSaved) writeFileSync(this.#path, JSON.stringify(this.#downtimes))
+      this.#isSaved = false
       utimesSync(this.#path, now, now)
-    } catch (cause) {
-      // A failing disk has a warning of its own.
-      if (!isSystemError(cause)) throw cause
-    }
+      this.#isSaved = true
+    })
+  }
+
+  get #isOwner(): boolean {
+    const { state, identity } = this.#cluster.store
+    return state.offsite()?.settings.clusterId === identity.clusterId
+  }
+
+  #setDowntimes(downtimes: is.Infer<typeof isDowntimes>): void {
+    this.#downtimes = downtimes
+    this.#isSaved = false
+  }
+}
+
+/** The file may be missing, and a failing disk has a warning of its own. */
+function ignoringDiskErrors(work: () => void): void {
+  try {
+    work()
+  } catch (cause) {
+    if (!isSystemError(cause)) throw cause
   }
 }

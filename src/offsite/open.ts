@@ -2,6 +2,7 @@
 
 import { contain, every } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
+import { SingleFlight } from '../base/serial.ts'
 import { sleep, withTimeout } from '../base/wait.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { Offsite } from '../model/offsite.ts'
@@ -25,7 +26,7 @@ export interface LazyOffsite extends AsyncDisposable {
 
 const operation = 'scheduling off-site backups'
 const checkMs = 5000
-const startCheckMs = 100
+const waitingCheckMs = 100
 const stopMsMax = 5000
 
 export function openOffsite(deps: OffsiteDeps): LazyOffsite {
@@ -39,18 +40,19 @@ export function openOffsite(deps: OffsiteDeps): LazyOffsite {
     service ??= new Service(cluster, hold, log, () => isClosed || lifecycle.isStopping)
     return service
   }
-  const check = async (): Promise<void> => {
-    hold.advance()
-    const { runner } = await load()
-    runner.check()
-  }
+  const checks = new SingleFlight(async () => {
+    do {
+      if (isClosed) return
+      hold.advance()
+      const { runner } = await load()
+      runner.check()
+      if (hold.isWaiting) await sleep(clock, waitingCheckMs)
+    } while (hold.isWaiting)
+  })
   const followRow = (): void => {
     if (!isClosed && store.state.hasOffsite()) {
-      hold.recordHeartbeat()
-      timer ??= every(clock, operation, checkMs, () => {
-        hold.recordHeartbeat()
-        return check()
-      })
+      hold.advance()
+      timer ??= every(clock, operation, checkMs, () => checks.run())
     } else {
       hold.endWait()
       timer?.[Symbol.dispose]()
@@ -60,9 +62,7 @@ export function openOffsite(deps: OffsiteDeps): LazyOffsite {
   }
   store.onTable('offsite', followRow)
   followRow()
-  contain({ operation }, async () => {
-    for (; hold.isWaiting && !isClosed; await sleep(clock, startCheckMs)) await check()
-  })
+  if (hold.isWaiting) contain({ operation }, () => checks.run())
   handlers.register({
     calls: {
       ...jobMethod.serve(async request => (await load()).poll(request)),

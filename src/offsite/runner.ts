@@ -56,7 +56,7 @@ export class Runner {
 
   constructor(cluster: OffsiteCluster, hold: QueueHold, log: Logger, isStopping: () => boolean) {
     this.#hold = hold
-    this.#ownerDueMs = hold.isWaiting ? -Infinity : cluster.clock.monotonicMs() + ownerCheckMs
+    this.#ownerDueMs = cluster.clock.monotonicMs() + ownerCheckMs
     this.#cluster = cluster
     this.#log = log
     this.#isStopping = isStopping
@@ -106,7 +106,7 @@ export class Runner {
       this.#hold.endWait()
       return undefined
     }
-    if (clock.monotonicMs() >= this.#ownerDueMs) return 'owner'
+    if (this.#hold.isWaiting || clock.monotonicMs() >= this.#ownerDueMs) return 'owner'
     const mayVerify = clock.monotonicMs() >= this.#shareAllowedMs
     // With a short interval, a run may be due whenever the last one has ended.
     if (mayVerify && dueShare(row, clock.nowMs())) return 'share'
@@ -179,11 +179,14 @@ export class Runner {
   /** The result has a failure if the cluster has been replaced. */
   async #checkOwner(row: Offsite, signal: AbortSignal): Promise<JobResult> {
     const { clock } = this.#cluster
+    // This ends a downtime, if the node has only just become the leader.
+    this.#hold.advance()
     // The next run reports a bucket that cannot be read.
     this.#ownerDueMs = clock.monotonicMs() + 2 * retryMsMin
     try {
       const replaced = await findReplacement(row, this.#targetOf(row), this.#hold, signal)
       if (replaced !== undefined) return await this.#recordReplacement(row, replaced)
+      this.#hold.forgetDowntimes()
       this.#ownerDueMs = clock.monotonicMs() + ownerCheckMs
       return {}
     } finally {

@@ -1,9 +1,11 @@
 /** The rules for points, on a bucket in memory. test/system/offsite has a real store. */
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
+import type { Loss } from '../../src/backup/losses.ts'
 import { ignoreOperational } from '../../src/base/errors.ts'
 import { findOwner, probeBucket, releasePoints } from '../../src/offsite/bucket/ownership.ts'
 import { objectsToDelete } from '../../src/offsite/bucket/retention.ts'
+import { findPointBeforeLoss } from '../../src/offsite/bucket/search.ts'
 import { surveyBucket } from '../../src/offsite/bucket/survey.ts'
 import { BucketTasks } from '../../src/offsite/tasks.ts'
 import { seeded } from '../seed.ts'
@@ -157,4 +159,29 @@ test('a cluster that takes its prefix back protects only the points of the other
   expect(await findOwner(repository)).toMatchObject({ protects: [3], replaces: ['drill'] })
   await claim(repository, 'stranger')
   expect(await findOwner(repository)).toMatchObject({ protects: [1, 2, 3], replaces: [] })
+})
+
+test('protected points outlast an owner that is lost and written again', async () => {
+  const { bucket, repository } = await openBucket()
+  for (const index of [1, 2]) await save(repository, [`${index}`], { index })
+  await claim(repository, 'second', { originId: 'cluster', originIndex: 1 })
+  for (let at = 0; at < 13; at++) await save(repository, [`${at}`], { clusterId: 'second' })
+  bucket.objects.delete('owner')
+  const survey = await surveyBucket(repository, { points: [], damaged: [] })
+  expect([survey.expiredPoints, survey.unusedObjects]).toEqual([[], []])
+  await claim(repository, 'second')
+  const { points } = await save(repository, ['next'], { clusterId: 'second' })
+  expect(points[0]).toMatchObject({ name: expect.stringContaining('02-'), isProtected: true })
+})
+
+test('an app falls back on the last point that has its code, whatever another app lacks', async () => {
+  const { repository } = await openBucket()
+  const broken = { gaps: ['a volume'], gapsByApp: { other: ['a volume'] } }
+  await save(repository, ['complete'])
+  const { name } = await save(repository, ['wanted'], broken)
+  await save(repository, ['without'], { ...broken, missing: ['hash'] })
+  const points = await repository.listPoints()
+  const find = async (loss: Loss) => (await findPointBeforeLoss(repository, points, loss))?.name
+  expect(await find({ kind: 'code', name: 'shop/web', hash: 'hash' })).toBe(name)
+  expect(await find({ kind: 'volume', name: 'other/db', id: 'id' })).toBe(points[0]?.name)
 })

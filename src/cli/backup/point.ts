@@ -1,5 +1,5 @@
 /** Chooses the off-site point that a restore reads, and says what the other points have. */
-import { describeLoss, type Loss } from '../../backup/losses.ts'
+import { describeLoss, type Loss, mayLackSavedData } from '../../backup/losses.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import { parseTimeBound, timeBoundExamples } from '../../base/time-bound.ts'
@@ -8,7 +8,7 @@ import { downloadPoint, requirePoint } from '../../offsite/bucket/reader.ts'
 import { type Point, Repository } from '../../offsite/bucket/repository.ts'
 import { pointAt } from '../../offsite/bucket/retention.ts'
 import { S3Bucket } from '../../offsite/bucket/s3.ts'
-import { findPointWith } from '../../offsite/bucket/search.ts'
+import { findPointBeforeLoss, findPointWith } from '../../offsite/bucket/search.ts'
 import {
   type BackupContents,
   type BackupFile,
@@ -124,26 +124,27 @@ export class OpenedPoint implements OpenedBackup {
     return this.lostObjects.size === 0 ? [] : losses.map(describeLoss)
   }
 
-  get lastCompleteTime(): string | undefined {
-    return this.#lastComplete && timeOf(this.#lastComplete)
-  }
-
-  /** The last complete point before an incomplete one. */
-  get #lastComplete(): PointName | undefined {
+  /** For an incomplete point, this names the last complete one. */
+  get incompleteNote(): string | undefined {
     const { number, isComplete } = this.#chosen
-    return isComplete
-      ? undefined
-      : this.#series.all.findLast(one => one.isComplete && one.number < number)
+    const complete = this.#series.all.findLast(one => one.isComplete && one.number < number)
+    if (isComplete || complete === undefined) return undefined
+    const remark = mayLackSavedData(this.#point.head)
+      ? 'may have more of what this one lacks'
+      : 'has no newer files of any volume'
+    return `everything else is as of ${this.time}. The last complete point ${remark}; --at ${timeOf(complete)} restores it`
   }
 
   /**
-   * Opens the point for an app that this one was saved without. Undefined if the user has asked for
-   * this one, or if it is damaged.
+   * Finds the point for an app that this one was saved without. There is none if the user has asked
+   * for this one, or if it is damaged.
    */
-  get fallback(): (() => Promise<OpenedPoint>) | undefined {
-    const chosen = this.#lastComplete
-    if (this.#series.acceptsLosses || this.lostObjects.size > 0) return undefined
-    return chosen && (() => OpenedPoint.open(this.#series, chosen))
+  async findFallback(loss: Loss): Promise<(() => Promise<OpenedPoint>) | undefined> {
+    const { repository, all, acceptsLosses } = this.#series
+    if (acceptsLosses || this.lostObjects.size > 0) return undefined
+    const earlier = all.slice(0, all.indexOf(this.#chosen))
+    const found = await findPointBeforeLoss(repository, earlier, loss)
+    return found && (() => OpenedPoint.open(this.#series, found))
   }
 
   /** The time of the newest other point that has it. */

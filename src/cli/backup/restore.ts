@@ -92,12 +92,7 @@ async function noteOtherPoints(
   point: OpenedPoint,
   losses: readonly Loss[],
 ): Promise<void> {
-  const { lastCompleteTime: time } = point
-  if (time !== undefined) {
-    terminal.note(
-      `note: everything else is as of ${point.time}. The last complete point is older: --at ${time}`,
-    )
-  }
+  if (point.incompleteNote !== undefined) terminal.note(`note: ${point.incompleteNote}`)
   // The restore has succeeded, whatever the search for advice runs into.
   for (const loss of losses)
     terminal.note(`note: ${await point.adviceFor(loss).catch(cause => cause.message)}`)

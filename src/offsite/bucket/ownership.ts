@@ -8,7 +8,7 @@ export interface Claimant {
   readonly clusterId: string
   /** The cluster that made its settings: itself, or one that it was restored or recovered from. */
   readonly originId: string
-  /** The last entry of that cluster which it has. */
+  /** The entry of that cluster up to which it has all data; -1 if there is none. */
   readonly originIndex: number
   readonly nowMs: number
 }
@@ -28,7 +28,12 @@ export async function findOwner(repository: Repository): Promise<Owner | undefin
   const owner = await repository.readOwner()
   if (typeof owner !== 'string') return owner
   const newest = await repository.readNewest(points)
-  return newest && { clusterId: newest.head.clusterId }
+  if (newest === undefined) return undefined
+  // Any point of another cluster may have been protected.
+  const { clusterId } = newest.head
+  const all = points.map(({ number }) => number)
+  const claimant = { clusterId, originId: clusterId, originIndex: -1 }
+  return { clusterId, protects: await findUnknownPoints(repository, all, claimant) }
 }
 
 /** Tests every kind of request, so that a cluster that cannot write displaces no other. */
@@ -71,7 +76,7 @@ export async function claimPrefix(
 async function findUnknownPoints(
   repository: Repository,
   alreadyProtected: readonly number[],
-  { clusterId, originId, originIndex }: Claimant,
+  { clusterId, originId, originIndex }: Omit<Claimant, 'nowMs'>,
 ): Promise<number[]> {
   const unknown: number[] = []
   let isAfterStart = true

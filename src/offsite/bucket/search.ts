@@ -31,6 +31,27 @@ export async function findPointWith(
   return undefined
 }
 
+/** The newest of the points that was not saved without it. It may be from before it existed. */
+export async function findPointBeforeLoss(
+  repository: Repository,
+  points: readonly PointName[],
+  loss: Loss,
+): Promise<PointName | undefined> {
+  for (const one of points.toReversed()) {
+    const point = await repository.readPoint(one.name)
+    if (typeof point !== 'string' && (one.isComplete || !mayLack(point, loss))) return one
+  }
+  return undefined
+}
+
+function mayLack(point: Point, loss: Loss): boolean {
+  const { missing, gapsByApp } = point.head
+  if (loss.kind === 'code') return missing.includes(loss.hash)
+  if (loss.kind !== 'volume') return false
+  if (filesWith(point, loss)?.every(({ sha256 }) => sha256 in point.objects)) return false
+  return gapsByApp === undefined || Object.hasOwn(gapsByApp, loss.name.split('/')[0] ?? '')
+}
+
 /** Undefined if the point never had it. */
 function filesWith(point: Point, loss: Loss): Pick<BackupFile, 'sha256'>[] | undefined {
   const { files } = point.head

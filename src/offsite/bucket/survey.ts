@@ -41,12 +41,13 @@ export async function surveyBucket(
   const listed = await repository.listPoints()
   const stored = await repository.bucket.list('objects/')
   const marks = parseManualMarks((await repository.bucket.list(manualFolder)).keys())
-  const owner = await repository.readOwner()
-  const protectedNumbers = typeof owner === 'string' ? [] : (owner.protects ?? [])
+  const claim = await repository.readOwner()
+  // Without the owner, nobody knows which points are protected.
+  const owner = typeof claim === 'string' ? { protects: listed.map(({ number }) => number) } : claim
   const all = parsePoints([...listed.map(({ name }) => name), ...expected.points]).map(one => ({
     ...one,
     isManual: marks.includes(one.number),
-    isProtected: protectedNumbers.includes(one.number),
+    isProtected: owner.protects?.includes(one.number) === true,
   }))
   const kept = pointsToKeep(all)
   for (const name of expected.damaged) if (stored.has(name)) stored.set(name, 0)

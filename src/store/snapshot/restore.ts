@@ -37,7 +37,9 @@ const restoredNames = [
 /** Generous: these bundles passed a server's limits when they were deployed. */
 const bundleLimits = { bytesMax: 1024 ** 4, filesMax: 1_000_000 }
 
-export interface RestoreOptions extends Omit<RecoverOptions, 'storeDir'> {
+export interface RestoreOptions extends Omit<RecoverOptions, 'storeDir' | 'amend'> {
+  /** Changes the rows with which the new cluster begins. */
+  readonly amend?: (tx: Tx, imported: ImportedBackup) => void
   /** Without it, the node unpacks such a volume when it starts, like any other. */
   readonly unpackLargeVolume?: (tx: Tx, dataDir: string, id: string) => void
 }
@@ -106,7 +108,7 @@ async function restoreInto(
       adoptVolumes(tx, nodeId, head.volumes ?? {})
       for (const id of head.largeVolumes ?? [])
         if (hasAllPacks(id)) options.unpackLargeVolume?.(tx, draft, id)
-      options.amend?.(tx, nodeId)
+      options.amend?.(tx, { head, lost })
     },
   })
   for (const name of restoredNames) {

@@ -87,17 +87,6 @@ test('a volume: the advice, word for word, gets it from the point before', async
   expect(await site.summaryOn(server)).toBe(older.summary)
 })
 
-test('Redis: the volumes and the queue are restored, and no app loses its present keys', async () => {
-  await using restored = await restoreRest(lose(/redis/))
-  const { server, stderr } = restored
-  expect(stderr).toContain(`the Redis keys of all apps is of ${older.time}`)
-  expect(await site.summaryOn(server)).toBe(newest.summary.replace('newest', ''))
-  expect((await site.json('calls', { server })).length).toBe(2)
-  const refusal = await site.fails(`restore ${site.bucket} --app shop --yes`, withLogin)
-  expect(refusal).toMatch(new RegExp(`Redis keys.*nothing was changed.*--at ${older.time}`, 's'))
-  await site.ok(`restore ${site.bucket} --app other --as second`, withLogin)
-})
-
 test('the queue: everything else is restored, and new calls are queued', async () => {
   await using restored = await restoreRest(lose(/queue/))
   const { server, stderr } = restored
@@ -150,4 +139,28 @@ test("a volume whose last snapshot the cluster has lost keeps the bucket's in ne
   await using server = await site.restore()
   expect(await site.summaryOn(server)).toBe(summary)
   expect(await site.get(`${server.url}/t/tool/tool`)).toBe('saved')
+})
+
+// It takes the bucket over, and so comes last.
+test('Redis: the volumes and the queue are restored, and no app loses its present keys', async () => {
+  await site.ok('apps rm tool --recursive --yes')
+  await site.ok('volumes rm tool/tool --yes')
+  older = await savePoint('older')
+  newest = await savePoint('newest')
+  await using restored = await restoreRest(lose(/redis/))
+  const { server, stderr } = restored
+  expect(stderr).toContain(`the Redis keys of all apps is of ${older.time}`)
+  expect(await site.summaryOn(server)).toBe(newest.summary.replace('newest', ''))
+  expect((await site.json('calls', { server })).length).toBe(4)
+  const refusal = await site.fails(`restore ${site.bucket} --app shop --yes`, withLogin)
+  expect(refusal).toMatch(new RegExp(`Redis keys.*nothing was changed.*--at ${older.time}`, 's'))
+  await site.ok(`restore ${site.bucket} --app other --as second`, withLogin)
+
+  // The older point has the only copy of the keys, so the successor must not prune it.
+  store.inject = undefined
+  await site.ok(`offsite enable ${site.bucket}`, { ...withLogin, server })
+  const { points } = await site.json('offsite verify', { server })
+  expect(points).toContainEqual(
+    expect.objectContaining({ created_at: older.time, is_protected: true }),
+  )
 })

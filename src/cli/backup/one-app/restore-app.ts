@@ -133,12 +133,13 @@ async function fallBack(
   loss: Loss,
   point: OpenedPoint | undefined,
 ): Promise<OpenedPoint> {
-  if (point?.fallback === undefined) throw await lossError(loss, point)
+  const open = await point?.findFallback(loss)
+  if (point === undefined || open === undefined) throw await lossError(loss, point)
   terminal.note(
-    `warning: that point lacks ${describeLoss(loss)}, so the last complete one is restored. ` +
+    `warning: that point lacks ${describeLoss(loss)}, so the last one before that loss is restored. ` +
       `The app's other, newer data is restored by: fnd restore --data <dir> --at ${point.time}`,
   )
-  return point.fallback()
+  return open()
 }
 
 function readApp(backup: UnpackedBackup, name: string, alternative: string): SavedApp {

@@ -73,14 +73,15 @@ const damage: DamagePolicies<typeof tables> = { offsite: { row: 'absent' } }
 export const offsite = { tables, damage, rules, queries }
 
 /** For the rows with which a restored or recovered cluster begins. */
-export function recordRestore(tx: Tx): void {
+export function recordRestore(tx: Tx, earlierPointsMayHaveMore = false): void {
   const row = findOffsite(tx)
   if (row === undefined) return
   const { setMs } = row.settings
   const { replaced: _, restored, ...report } = row.report
   const index = Number(tx.get('SELECT applied_index FROM meta')?.applied_index)
   // The original may itself be a copy, whose own entries are not those of the settings' cluster.
-  const origin = restored?.setMs === setMs ? restored : { setMs, index }
+  const last = restored?.setMs === setMs ? restored : { setMs, index }
+  const origin = earlierPointsMayHaveMore ? undefined : last
   tx.run('UPDATE offsite SET report = ?', JSON.stringify({ ...report, restored: origin }))
 }
 

@@ -1,0 +1,69 @@
+/** Which times count as downtime. test/system/offsite/replaced.test.ts has real servers. */
+import { afterEach, beforeEach, expect, test } from 'bun:test'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { QueueHold } from '../../src/offsite/hold.ts'
+
+let dir = ''
+let nowMs = 0
+const member = { lead: 1 }
+
+function start(): QueueHold {
+  const state = {
+    offsite: () => ({ settings: { clusterId: 'own' } }),
+    isHeldAsReplaced: () => false,
+  }
+  const store = { member, state, identity: { clusterId: 'own' }, onTable: () => undefined }
+  const clock = { nowMs: () => nowMs, monotonicMs: () => nowMs }
+  return new QueueHold({ store, clock, nodeId: 1 } as never, dir)
+}
+
+/** Returns a time in the middle. Without a hold, the node is down. */
+function passMinute(hold?: QueueHold): number {
+  for (let tick = 0; tick < 12; tick++) {
+    hold?.advance()
+    nowMs += 5000
+  }
+  return nowMs - 30_000
+}
+
+beforeEach(() => {
+  dir = mkdtempSync(join(tmpdir(), 'fnd-hold-'))
+  nowMs = Date.parse('2026-01-01')
+  member.lead = 1
+})
+
+afterEach(() => rmSync(dir, { recursive: true }))
+
+test('a downtime is remembered through restarts until the bucket has been read', () => {
+  const times = [passMinute(start()), passMinute(), passMinute(start())]
+  const hold = start()
+  expect(hold.isOn).toBe(true)
+  passMinute(hold)
+  expect([hold.isOn, ...times.map(ms => hold.wasDownAt(ms))]).toEqual([false, false, true, false])
+  hold.forgetDowntimes()
+  passMinute(hold)
+  expect(start().wasDownAt(times[1] ?? 0)).toBe(false)
+})
+
+test('the time without a majority is downtime, after which the queue waits', () => {
+  const hold = start()
+  passMinute(hold)
+  member.lead = 0
+  const leaderlessMs = passMinute(hold)
+  member.lead = 1
+  hold.advance()
+  expect([hold.isOn, hold.wasDownAt(leaderlessMs)]).toEqual([true, true])
+})
+
+test('a node that returns to a running cluster knows of no downtime', () => {
+  passMinute(start())
+  const downMs = passMinute()
+  member.lead = 2
+  const hold = start()
+  hold.advance()
+  member.lead = 1
+  hold.advance()
+  expect([hold.isOn, hold.wasDownAt(downMs)]).toEqual([false, false])
+})
