@@ -112,6 +112,7 @@ const consoleHelpers = [
   'src/cli/terminal-text.ts',
   'src/model/rollout-text.ts',
   'src/model/version-changes.ts',
+  'src/offsite/remarks.ts',
   'src/model/service-state.ts',
   'src/wire/client.ts',
 ]

@@ -1,4 +1,4 @@
-/** Finds what cannot be used in a restored directory, because the backup lacked files or lost them. */
+/** Finds what cannot be used in a restored directory, because files are lacking. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { countOf } from '../base/format.ts'

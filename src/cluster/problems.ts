@@ -2,7 +2,7 @@
 import { FndError } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
 import type { Problems } from '../health/problems.ts'
-import { replacedCode, type Warning } from '../model/health.ts'
+import type { Warning } from '../model/health.ts'
 import type { NodeId } from '../raft/core/types.ts'
 import { inBody, inHead } from './link/formats.ts'
 import { PeerMethod } from './link/peer-method.ts'
@@ -92,7 +92,8 @@ export async function withProblems(
       return { node, problems: response.problems }
     }),
   )
-  const rankOf = ({ code }: Warning) => (code === replacedCode ? 0 : 1)
+  // Nothing else is worth fixing on a cluster that has been replaced.
+  const rankOf = ({ code }: Warning) => (code === 'cluster-replaced' ? 0 : 1)
   const warnings = [...status.warnings, ...mergeProblems(reports)]
   return withWarnings(
     status,

@@ -14,9 +14,6 @@ export interface Warning {
   readonly expected?: true
 }
 
-/** This warning comes first, because nothing else is worth fixing on such a cluster. */
-export const replacedCode = 'cluster-replaced'
-
 /** One condition for readiness. */
 export interface ReadyCheck {
   readonly name: string

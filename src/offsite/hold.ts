@@ -1,6 +1,6 @@
 /**
- * Holds the queue and the schedules of a cluster that was replaced while it was down, which includes
- * the time without a majority. Afterwards they first wait until the leader has looked at the bucket.
+ * Holds the queue and the schedules of a cluster that was replaced while it was down or had no
+ * majority. After such a time, they first wait until the leader has looked at the bucket.
  *
  * A cluster that was running is never held, so that a mistaken drill cannot stop production.
  */

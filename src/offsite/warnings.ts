@@ -1,6 +1,6 @@
 /** What `fnd status` says about off-site backups. */
 import { countOf } from '../base/format.ts'
-import { replacedCode, type Warning } from '../model/health.ts'
+import type { Warning } from '../model/health.ts'
 import { type Offsite, type OffsiteSettings, replacementOf } from '../model/offsite.ts'
 import { ownerName } from './bucket/names.ts'
 
@@ -28,7 +28,7 @@ export function replacedWarning(row: Offsite): Warning | undefined {
     : 'While both run, schedules, queued calls and workers run twice'
   const resume = replaced.isHeld ? ', which also ends the hold' : ''
   return {
-    code: replacedCode,
+    code: 'cluster-replaced',
     message: `this cluster was replaced at ${time} by one that was restored from it (${replaced.clusterId}) and has taken over ${row.settings.url}. ${jobs}`,
     hint: `stop this cluster, after saving its last writes with fnd backup. If the other one is only a drill, stop that one, and run fnd offsite enable here with --take-over${resume}`,
   }

@@ -127,7 +127,7 @@ test('under a lock, the prefix changes hands, and a changed object gets a new na
   expect(await findOwner(repository)).toMatchObject({ clusterId: 'fourth' })
 })
 
-test('points after the restored one stay through further takeovers, until the release', async () => {
+test('points after the restored one stay through takeovers, until the release', async () => {
   const { repository } = await openBucket()
   const numbers = async () => (await repository.listPoints()).map(({ number }) => number)
   const saveMany = async (clusterId: string, count: number) => {
@@ -174,7 +174,7 @@ test('protected points outlast an owner that is lost and written again', async (
   expect(points[0]).toMatchObject({ name: expect.stringContaining('02-'), isProtected: true })
 })
 
-test('an app falls back on the last point that has its code, whatever another app lacks', async () => {
+test('an app falls back on the last point that has it, whatever others lack', async () => {
   const { repository } = await openBucket()
   const broken = { gaps: ['a volume'], gapsByApp: { other: ['a volume'] } }
   await save(repository, ['complete'])

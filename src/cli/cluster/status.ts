@@ -1,6 +1,5 @@
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
-import { replacedCode } from '../../model/health.ts'
 import { ageText } from '../../volumes/texts.ts'
 import type { WireRedisStatus, WireScale, WireStatus, WireVirtualIp } from '../../wire/status.ts'
 import { mebibytes } from '../apps/redis.ts'
@@ -130,7 +129,7 @@ function statusText(status: WireStatus, scale: WireScale | undefined, url: strin
     `  ${printable(message)} [${printable(code)}]`,
     `        → ${printable(hint)}`,
   ])
-  const replaced = cluster.warnings.find(({ code }) => code === replacedCode)
+  const replaced = cluster.warnings.find(({ code }) => code === 'cluster-replaced')
   return [
     ...(replaced ? [`${printable(replaced.message)}.`, ''] : []),
     ...troubleLines(services),

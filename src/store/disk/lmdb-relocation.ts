@@ -19,7 +19,7 @@ export class PageRelocator {
   /** The pages of a large value have no header after the first. */
   #nextHeader = 0
 
-  /** Compaction leaves whatever its buffer held in the middle of a page. Call it before `toggle`. */
+  /** Compaction leaves old bytes of its buffer in the middle of a page. Call it before `toggle`. */
   clearUnused(page: Buffer): void {
     if (this.#number !== this.#nextHeader || !hasNodes(page)) return
     page.fill(0, headerBytes + page.readUInt16LE(20), headerBytes + page.readUInt16LE(22))

@@ -335,7 +335,7 @@ describe('the state machine', () => {
 
   test('a batch that throws leaves nothing behind', () => {
     using db = new StateDb(':memory:')
-    const bad = { ...entryOf(2, { type: 'app.delete', id: 'A' }), bytes: new Uint8Array([9]) }
+    const bad = { ...entryOf(2, { type: 'app.delete', id: 'A' }), bytes: new Uint8Array([99]) }
     expect(() => db.apply([entryOf(1, { type: 'app.create', app: anApp('A') }), bad])).toThrow()
     expect(db.appliedIndex).toBe(0)
     expect(queriesOf(db.rows).app('A')).toBeUndefined()

@@ -125,7 +125,7 @@ test('the leader finds a changed object on its own, and repairs it', async () =>
   expect(await site.ok('offsite')).toMatch(/verified +a share/)
 })
 
-test("a volume whose last snapshot the cluster has lost keeps the bucket's in new points", async () => {
+test("a new point keeps the bucket's snapshot if the cluster has lost its own", async () => {
   await site.deployTool()
   await site.save()
   const dir = join(node.dataDir, 'packs')
@@ -142,7 +142,7 @@ test("a volume whose last snapshot the cluster has lost keeps the bucket's in ne
 })
 
 // It takes the bucket over, and so comes last.
-test('Redis: the volumes and the queue are restored, and no app loses its present keys', async () => {
+test('Redis: all else is restored, and the point with the keys is protected', async () => {
   await site.ok('apps rm tool --recursive --yes')
   await site.ok('volumes rm tool/tool --yes')
   older = await savePoint('older')

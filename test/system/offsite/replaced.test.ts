@@ -49,7 +49,7 @@ async function untilStatusBegins(pattern: RegExp): Promise<void> {
   await until(matches, `the status begins with ${pattern}`, 60_000)
 }
 
-test('a mistaken drill stops no running server, even if that crashes before it notices', async () => {
+test('a mistaken drill stops no running server, even if that then crashes', async () => {
   await replace()
   // The server records every five seconds that it is running.
   await Bun.sleep(6000)

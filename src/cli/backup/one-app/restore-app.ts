@@ -136,7 +136,7 @@ async function fallBack(
   const open = await point?.findFallback(loss)
   if (point === undefined || open === undefined) throw await lossError(loss, point)
   terminal.note(
-    `warning: that point lacks ${describeLoss(loss)}, so the last one before that loss is restored. ` +
+    `warning: that point lacks ${describeLoss(loss)}, so an earlier one is restored. ` +
       `The app's other, newer data is restored by: fnd restore --data <dir> --at ${point.time}`,
   )
   return open()
