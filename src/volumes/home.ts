@@ -254,9 +254,12 @@ export class Home {
     } catch (error) {
       const { name, last } = volume
       const { message } = error as Error
+      const remedy =
+        this.#deps.cluster.state.volumeSnapshots(volume.id).length > 1
+          ? `choose an older one with: fnd volumes restore ${name} <snapshot>`
+          : `give it up with fnd fns rm ${name} and fnd volumes rm ${name}, and restore its app`
       this.problem = last
-        ? `snapshot ${last.number} cannot be unpacked (${message}); fnd keeps trying, ` +
-          `or choose an older one with: fnd volumes restore ${name} <snapshot>`
+        ? `snapshot ${last.number} cannot be unpacked (${message}); fnd keeps trying, or ${remedy}`
         : message
       throw error
     }

@@ -172,16 +172,23 @@ export class NodeVolumes implements AsyncDisposable {
   /** Waits for a move that is about to end, and for a home that restarts. */
   async settled(name: string): Promise<Volume> {
     await this.require(name)
+    // A backup would otherwise wait for a volume that cannot be unpacked, and hold up all others.
+    const whyUnusable = (volume: Volume) => this.whyLost(volume) ?? this.#whyNotArriving(volume)
     const isSettled = () => {
       const volume = this.view.get(name)
-      if (volume === undefined || this.whyLost(volume)) return true
+      if (volume === undefined || whyUnusable(volume)) return true
       return mayWrite(volume, 0) && this.view.isConnected(volume.home)
     }
     await pollUntil(this.deps.cluster.clock, isSettled, waitOptions)
     const volume = await this.require(name)
-    const detail = this.whyLost(volume)
+    const detail = whyUnusable(volume)
     if (detail !== undefined) throw new FndError('volume-unavailable', { detail })
     return volume
+  }
+
+  #whyNotArriving({ name, phase, epoch }: Volume): string | undefined {
+    const home = this.reconciler.homes.get(name)
+    return phase === 'arriving' && home?.first.epoch === epoch ? home.problem : undefined
   }
 
   /** Rejects with `FndError` unless this node is the home. */
