@@ -177,7 +177,10 @@ export async function restoreBackup(
       // A copy must not contact the machines of the original.
       forgetRecoveries(tx)
       revokeJoinTokens(tx)
-      recordRestore(tx, imported.lost.length > 0 || mayLackSavedData(imported.head))
+      recordRestore(tx, {
+        damaged: imported.lost.flatMap(({ lostObject }) => lostObject ?? []),
+        earlierPointsMayHaveMore: imported.lost.length > 0 || mayLackSavedData(imported.head),
+      })
       hasOffsite = offsite.queries(tx).hasOffsite()
       const fns = tx.all('SELECT annotations FROM fns')
       schedules = fns.flatMap(row => schedulesOf(map(row, 'annotations'))).length

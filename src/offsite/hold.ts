@@ -12,8 +12,8 @@ import type { ClusterParts } from '../cluster/parts.ts'
 import { isSystemError } from '../linux/errors.ts'
 
 /**
- * Its time of modification is the last time at which the node knew a leader. It lists the downtimes
- * since the last look at the bucket, because the node may restart again before it gets one.
+ * Its time of modification is the last time at which the node knew a leader. It lists the last
+ * downtimes, because the node may restart again before the bucket can be read.
  */
 const fileName = 'offsite-heartbeat'
 const isDowntimes = is.array(is.tuple(is.number, is.number))
@@ -26,7 +26,7 @@ const waitMsMax = 10_000
 export class QueueHold {
   /** Called when `isOn` may have changed. */
   onChange: (() => void) | undefined
-  readonly #cluster: Pick<ClusterParts, 'store' | 'clock' | 'nodeId'>
+  readonly #cluster: Pick<ClusterParts, 'store' | 'clock'>
   readonly #path: string
   #downtimes: is.Infer<typeof isDowntimes> = []
   /** Undefined until the node has run with off-site backups. */
@@ -37,7 +37,7 @@ export class QueueHold {
   #waitEndMs = Infinity
   #isHeld: boolean
 
-  constructor(cluster: Pick<ClusterParts, 'store' | 'clock' | 'nodeId'>, dataDir: string) {
+  constructor(cluster: Pick<ClusterParts, 'store' | 'clock'>, dataDir: string) {
     const { store } = cluster
     this.#cluster = cluster
     this.#path = join(dataDir, fileName)
@@ -63,16 +63,17 @@ export class QueueHold {
     return this.#isWaiting
   }
 
+  /** Other members may have kept the cluster up. */
   wasDownAt(atMs: number): boolean {
+    if (this.#isDown && atMs > (this.#aliveMs ?? Infinity)) return true
     return this.#downtimes.some(([fromMs, toMs]) => atMs > fromMs && atMs < toMs)
   }
 
   /** Call it every few seconds while off-site backups are enabled. */
   advance(): void {
-    const { store, clock, nodeId } = this.#cluster
-    const { lead } = store.member
+    const { store, clock } = this.#cluster
     const nowMs = clock.nowMs()
-    if (lead === 0) {
+    if (store.member.lead === 0) {
       if (this.#isDown || nowMs - (this.#aliveMs ?? nowMs) <= leaderlessMsMax) return
       this.#isDown = true
       this.#isWaiting = this.#isOwner
@@ -80,19 +81,14 @@ export class QueueHold {
     }
     if (this.#isDown) {
       const downtime = [this.#aliveMs ?? nowMs, nowMs] as const
-      this.#setDowntimes([...this.#downtimes.slice(0, downtimesMax), downtime])
+      this.#downtimes = [...this.#downtimes, downtime].slice(-downtimesMax)
+      this.#isSaved = false
       this.#isDown = false
       this.#waitEndMs = clock.monotonicMs() + waitMsMax
     }
-    // The others may have kept the cluster up, and their leader judges by its own downtimes.
-    if (lead !== nodeId) this.forgetDowntimes()
-    if (lead !== nodeId || clock.monotonicMs() > this.#waitEndMs) this.endWait()
+    // A follower waits too, because it may become the leader before the first one has looked.
+    if (clock.monotonicMs() > this.#waitEndMs) this.endWait()
     this.recordHeartbeat()
-  }
-
-  /** The bucket has shown that no cluster took it over in them. */
-  forgetDowntimes(): void {
-    if (this.#downtimes.length > 0) this.#setDowntimes([])
   }
 
   endWait(): void {
@@ -116,11 +112,6 @@ export class QueueHold {
   get #isOwner(): boolean {
     const { state, identity } = this.#cluster.store
     return state.offsite()?.settings.clusterId === identity.clusterId
-  }
-
-  #setDowntimes(downtimes: is.Infer<typeof isDowntimes>): void {
-    this.#downtimes = downtimes
-    this.#isSaved = false
   }
 }
 

@@ -24,6 +24,12 @@ export const jobMethod = new PeerMethod('offsite.job', {
   timeoutMs: 5000,
 })
 
+/** Whether the node was down, or without a leader, at that time. */
+export const wasDownMethod = new PeerMethod('offsite.was-down', {
+  request: inHead(is.object({ atMs: is.number })),
+  response: inHead(is.object({ wasDown: is.boolean })),
+})
+
 export const progressMethod = new PeerMethod('offsite.progress', {
   request: nothing({}),
   response: inBody(isJobState),

@@ -8,7 +8,7 @@ import type { Metrics } from '../metrics/metrics.ts'
 import type { Offsite } from '../model/offsite.ts'
 import type { QueueHold } from './hold.ts'
 import type { OffsiteCluster } from './job.ts'
-import { jobMethod, progressMethod } from './methods.ts'
+import { jobMethod, progressMethod, wasDownMethod } from './methods.ts'
 import type { OffsiteService, Service } from './service.ts'
 import { deadlineMsOf, offsiteWarnings } from './warnings.ts'
 
@@ -66,6 +66,7 @@ export function openOffsite(deps: OffsiteDeps): LazyOffsite {
   handlers.register({
     calls: {
       ...jobMethod.serve(async request => (await load()).poll(request)),
+      ...wasDownMethod.serve(({ atMs }) => ({ wasDown: hold.wasDownAt(atMs) })),
       ...progressMethod.serve(() => {
         const progress = service?.runner.progress
         return progress ? { progress } : {}

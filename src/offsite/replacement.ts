@@ -2,17 +2,16 @@
 import type { Offsite, OffsiteTarget, Replacement } from '../model/offsite.ts'
 import { Repository } from './bucket/repository.ts'
 import { S3Bucket } from './bucket/s3.ts'
-import type { QueueHold } from './hold.ts'
 
 /** Rejects with `FndError` if the bucket cannot be read. */
 export async function findReplacement(
   { settings: { clusterId, setMs } }: Offsite,
   target: OffsiteTarget,
-  hold: Pick<QueueHold, 'wasDownAt'>,
+  wasDownAt: (atMs: number) => Promise<boolean>,
   signal: AbortSignal,
 ): Promise<Replacement | undefined> {
   const owner = await new Repository(new S3Bucket(target, signal), target.key).readOwner()
   if (typeof owner === 'string' || !owner.replaces?.includes(clusterId)) return undefined
   const { claimedMs: atMs = 0 } = owner
-  return { setMs, clusterId: owner.clusterId, atMs, isHeld: hold.wasDownAt(atMs) }
+  return { setMs, clusterId: owner.clusterId, atMs, isHeld: await wasDownAt(atMs) }
 }

@@ -21,7 +21,7 @@ import {
 } from '../model/offsite.ts'
 import type { QueueHold } from './hold.ts'
 import type { JobContext, OffsiteCluster } from './job.ts'
-import type { JobRequest, JobResult, Progress } from './methods.ts'
+import { type JobRequest, type JobResult, type Progress, wasDownMethod } from './methods.ts'
 import { findReplacement } from './replacement.ts'
 import { releaseProtected, runBackup } from './run.ts'
 import { dueShare } from './shares.ts'
@@ -34,6 +34,8 @@ type JobKind = JobRequest['kind'] | 'scheduled' | 'share' | 'owner'
 const retryMsMin = 30_000
 /** A long interval must not let the jobs of a replaced cluster run twice for days. */
 const ownerCheckMs = 300_000
+/** Without it, a run would just miss the check at which it is due, and wait for the next. */
+const earlyMs = 1000
 const shareRetryMs = 3_600_000
 /** These bound the row. */
 const damagedMax = 2000
@@ -179,22 +181,27 @@ export class Runner {
   /** The result has a failure if the cluster has been replaced. */
   async #checkOwner(row: Offsite, signal: AbortSignal): Promise<JobResult> {
     const { clock } = this.#cluster
-    // This ends a downtime, if the node has only just become the leader.
-    this.#hold.advance()
     // The next run reports a bucket that cannot be read.
     this.#ownerDueMs = clock.monotonicMs() + 2 * retryMsMin
     try {
-      const replaced = await findReplacement(row, this.#targetOf(row), this.#hold, signal)
+      const wasDownAt = (atMs: number) => this.#wasClusterDownAt(atMs)
+      const replaced = await findReplacement(row, this.#targetOf(row), wasDownAt, signal)
       if (replaced !== undefined) return await this.#recordReplacement(row, replaced)
-      this.#hold.forgetDowntimes()
       this.#ownerDueMs = clock.monotonicMs() + ownerCheckMs
       return {}
     } finally {
-      this.#hold.endWait()
+      if (this.isLeader) this.#hold.endWait()
     }
   }
 
+  async #wasClusterDownAt(atMs: number): Promise<boolean> {
+    const { responses } = await wasDownMethod.gather(this.#cluster.peers, { atMs })
+    return this.#hold.wasDownAt(atMs) && responses.every(({ value }) => value.wasDown)
+  }
+
   async #recordReplacement(row: Offsite, replaced: Replacement): Promise<JobResult> {
+    // A former leader's result would be forwarded, and could overwrite that of its successor.
+    if (!this.isLeader) return {}
     const failure = `another cluster (${replaced.clusterId}) has taken over ${row.settings.url}`
     const report = await this.#record(row, { ...row.report, replaced, failure })
     const refusal = this.#refusalOf({ ...row, report }) ?? failure
@@ -256,7 +263,7 @@ export class Runner {
     const { setMs, everyMs } = settings
     if (problem === undefined) {
       this.#failures = 0
-      this.#next = { setMs, dueMs: startedMs + everyMs }
+      this.#next = { setMs, dueMs: startedMs + everyMs - earlyMs }
       return
     }
     this.#log.warn({ problem }, 'the off-site backup failed or is incomplete; retrying')

@@ -178,7 +178,7 @@ export class Service implements OffsiteService {
 
 function refusalOf(url: string, owner: Owner, clusterId: string): FndError {
   const message = owner.replaces?.includes(clusterId)
-    ? `this cluster was replaced by one that was restored from it (${owner.clusterId}), and ` +
+    ? `this cluster was replaced by a copy with the same apps (${owner.clusterId}), and ` +
       `${url} has its newer data. Only if it was a drill, stop it, and pass --take-over.`
     : `${url} has the backups of another cluster (${owner.clusterId}). Get them back with ` +
       'fnd restore, or choose another prefix. With --take-over, that cluster stops writing ' +

@@ -26,17 +26,17 @@ export function replacedWarning(row: Offsite): Warning | undefined {
   const jobs = replaced.isHeld
     ? 'Schedules and queued calls are held here, because they would run twice; workers do run on both'
     : 'While both run, schedules, queued calls and workers run twice'
-  const resume = replaced.isHeld ? ', which also ends the hold' : ''
+  const resume = replaced.isHeld ? '. That ends the hold, and so does fnd calls resume' : ''
   return {
     code: 'cluster-replaced',
-    message: `this cluster was replaced at ${time} by one that was restored from it (${replaced.clusterId}) and has taken over ${row.settings.url}. ${jobs}`,
+    message: `this cluster was replaced at ${time} by a copy with the same apps (${replaced.clusterId}), which has taken over ${row.settings.url}. ${jobs}`,
     hint: `stop this cluster, after saving its last writes with fnd backup. If the other one is only a drill, stop that one, and run fnd offsite enable here with --take-over${resume}`,
   }
 }
 
 export function damageHint(damaged: readonly string[]): string {
   const remedy = damaged.includes(ownerName) ? 'fnd offsite enable' : 'fnd offsite run'
-  return `${remedy} makes an intact point, and fnd offsite shows the damaged ones`
+  return `${remedy} makes an intact point, and repairs what it can. Points that fnd offsite still shows as damaged stay until they expire`
 }
 
 /** When the backup becomes overdue. A run may take a while, and one may fail. */

@@ -16,7 +16,7 @@ function start(): QueueHold {
   }
   const store = { member, state, identity: { clusterId: 'own' }, onTable: () => undefined }
   const clock = { nowMs: () => nowMs, monotonicMs: () => nowMs }
-  return new QueueHold({ store, clock, nodeId: 1 } as never, dir)
+  return new QueueHold({ store, clock } as never, dir)
 }
 
 /** Returns a time in the middle. Without a hold, the node is down. */
@@ -36,15 +36,12 @@ beforeEach(() => {
 
 afterEach(() => rmSync(dir, { recursive: true }))
 
-test('a downtime is remembered through restarts until the bucket has been read', () => {
+test('a downtime is remembered through further restarts', () => {
   const times = [passMinute(start()), passMinute(), passMinute(start())]
   const hold = start()
   expect(hold.isOn).toBe(true)
   passMinute(hold)
   expect([hold.isOn, ...times.map(ms => hold.wasDownAt(ms))]).toEqual([false, false, true, false])
-  hold.forgetDowntimes()
-  passMinute(hold)
-  expect(start().wasDownAt(times[1] ?? 0)).toBe(false)
 })
 
 test('the time without a majority is downtime, after which the queue waits', () => {
@@ -57,13 +54,14 @@ test('the time without a majority is downtime, after which the queue waits', () 
   expect([hold.isOn, hold.wasDownAt(leaderlessMs)]).toEqual([true, true])
 })
 
-test('a node that returns to a running cluster knows of no downtime', () => {
+test('a node that has just followed another still waits when it becomes the leader', () => {
   passMinute(start())
   const downMs = passMinute()
   member.lead = 2
   const hold = start()
+  expect(hold.wasDownAt(downMs)).toBe(true)
   hold.advance()
   member.lead = 1
   hold.advance()
-  expect([hold.isOn, hold.wasDownAt(downMs)]).toEqual([false, false])
+  expect([hold.isOn, hold.wasDownAt(downMs)]).toEqual([true, true])
 })

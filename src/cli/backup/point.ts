@@ -110,8 +110,8 @@ export class OpenedPoint implements OpenedBackup {
       {
         onProgress: doneBytes =>
           show({ step: 'downloading', done_bytes: doneBytes, total_bytes: totalBytes }),
-        onLost: (name, file, { message }) => {
-          this.lostObjects.set(name, message)
+        onLost: (file, { objectName, message }) => {
+          this.lostObjects.set(objectName, message)
           this.#hasLostEssentials ||= !isDispensable(file)
         },
       },
@@ -132,7 +132,7 @@ export class OpenedPoint implements OpenedBackup {
     const remark = mayLackSavedData(this.#point.head)
       ? 'may have more of what this one lacks'
       : 'has no newer files of any volume'
-    return `everything else is as of ${this.time}. The last complete point ${remark}; --at ${timeOf(complete)} restores it`
+    return `this point is incomplete, and has everything else as of ${this.time}. The last complete point ${remark}; --at ${timeOf(complete)} restores it`
   }
 
   /**
@@ -175,7 +175,9 @@ export class OpenedPoint implements OpenedBackup {
     if (!(cause instanceof LostPartError)) return cause
     const time = await this.findTimeWith()
     const hints = [
-      ...(this.#hasLostEssentials ? [] : ['--incomplete restores all that does not need it']),
+      this.#hasLostEssentials
+        ? "it has a part of the cluster's configuration or keys, without which nothing is restored"
+        : '--incomplete restores all that does not need it',
       time === undefined
         ? 'no other point is intact'
         : `the newest point that does without it is restored by --at ${time}`,

@@ -52,7 +52,10 @@ export function addRestore(program: CliCommand): void {
 
 async function restore(session: Session, source: OpenedSource, flags: RestoreFlags): Promise<void> {
   const { backup, point } = source
-  if (flags.check) return checkBackup(session, backup.read())
+  if (flags.check) {
+    if (point?.incompleteNote) session.terminal.note(`note: ${point.incompleteNote}`)
+    return checkBackup(session, backup.read())
+  }
   if (flags.app !== undefined) {
     const { restoreApp } = await import('./one-app/restore-app.ts')
     return restoreApp(session, source, { ...flags, app: flags.app })

@@ -6,7 +6,7 @@ import { mapAhead, type Point, type Repository, type Unreadable } from './reposi
 
 export interface DownloadOptions {
   /** Told of each object that is missing or damaged. */
-  readonly onLost?: (name: string, file: BackupFile, error: LostPartError) => void
+  readonly onLost?: (file: BackupFile, error: LostPartError) => void
   readonly onProgress?: (doneBytes: number) => void
 }
 
@@ -30,8 +30,8 @@ export function downloadPoint(
 ): BackupContents {
   const requireContent = (file: BackupFile, name: string, content: Buffer | Unreadable): Buffer => {
     if (typeof content !== 'string') return content
-    const error = new LostPartError(`${name} in ${repository.bucket.url} is ${content}`)
-    onLost?.(name, file, error)
+    const error = new LostPartError(name, `${name} in ${repository.bucket.url} is ${content}`)
+    onLost?.(file, error)
     throw error
   }
   const objectsOf = ({ sha256 }: BackupFile) => objects[sha256] ?? []

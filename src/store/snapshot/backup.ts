@@ -80,15 +80,24 @@ export interface BackupContents {
 
 /** The source of a part has lost some of its content. */
 export class LostPartError extends FndError {
-  constructor(message: string) {
+  /** The source's name for what it has lost. */
+  readonly objectName: string
+
+  constructor(objectName: string, message: string) {
     super('offsite-failed', { message })
+    this.objectName = objectName
   }
 }
 
 /** What was written. The head still lists the lost files. */
 export interface ImportedBackup {
   readonly head: BackupHead
-  readonly lost: readonly BackupFile[]
+  readonly lost: readonly LostFile[]
+}
+
+export interface LostFile extends BackupFile {
+  /** Absent for a file that only needs another lost one. */
+  readonly lostObject?: string
 }
 
 /** A tar, or parts that need not be packed only to be unpacked again. */
@@ -244,7 +253,7 @@ export async function writeParts(
   if (odd !== undefined) throw invalid(`${odd.path} is not a valid file name`)
   const dirs = new Set(parts.map(({ path }) => dirname(join(dir, path))))
   for (const one of dirs) await mkdir(one, { recursive: true, mode: 0o700 })
-  const lost: BackupFile[] = []
+  const lost: LostFile[] = []
   for (const part of parts) {
     const path = join(dir, part.path)
     try {
@@ -254,7 +263,7 @@ export async function writeParts(
     } catch (cause) {
       if (!(cause instanceof LostPartError && mayLoseParts && isDispensable(part))) throw cause
       await rm(path)
-      lost.push(part)
+      lost.push({ ...part, lostObject: cause.objectName })
     }
   }
   for (const one of dirs.add(dir)) await fsyncDir(one)

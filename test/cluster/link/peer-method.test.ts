@@ -31,8 +31,8 @@ const methodsSince: Readonly<Record<number, string>> = {
       node.daemon release.running webhook.report rollouts.root-errors services.report
       offsite.job offsite.progress
       service.trial-databases service.unkept-files volume.make-room volume.contact
-      volume.collect-files volume.replace volume.rescued-files service.start-result
-      service.written`,
+      volume.collect-files volume.replace volume.rescued-files`,
+  9: 'offsite.was-down service.start-result service.written',
 }
 
 /** Methods for files are defined once, with the name of the kind as their prefix. */

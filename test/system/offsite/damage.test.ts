@@ -77,6 +77,9 @@ test('a volume: the advice, word for word, gets it from the point before', async
   const hasProblem = async () =>
     (await server.api('GET', '/fnd/v1/volumes')).items[0].state === 'unavailable'
   await until(hasProblem, 'the volume is not replaced by an empty one', 60_000)
+  expect(await site.fails('volumes snapshot shop/web', { server })).toContain(
+    'fnd volumes rm shop/web',
+  )
   const steps = stderr.match(/(?<=^ {2}fnd ).*/gm) ?? []
   expect(steps).not.toEqual([])
   for (const step of steps) {
@@ -159,7 +162,7 @@ test('Redis: all else is restored, and the point with the keys is protected', as
   // The older point has the only copy of the keys, so the successor must not prune it.
   store.inject = undefined
   await site.ok(`offsite enable ${site.bucket}`, { ...withLogin, server })
-  const { points } = await site.json('offsite verify', { server })
+  const { points } = await site.json('offsite run', { server })
   expect(points).toContainEqual(
     expect.objectContaining({ created_at: older.time, is_protected: true }),
   )

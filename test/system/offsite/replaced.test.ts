@@ -1,5 +1,6 @@
 /** The old server and the one that was restored from it. The tests build on each other. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { Receiver } from '../../webhook/receiver.ts'
@@ -94,4 +95,33 @@ test('a server that was down runs no job until an operator decides, and says so'
   expect(await site.json('calls resume')).toEqual({ was_paused: true })
   await untilScheduleRuns()
   await untilStatusBegins(/was replaced.*While both run/)
+})
+
+test('a cluster is held if all nodes were down, and not if only its leader was', async () => {
+  await node.stop()
+  await using ownStore = await S3Store.start()
+  await using cluster = await LocalCluster.start(3, serverEnv)
+  using user = new Site(cluster.node(0), ownStore)
+  const statusMatches = (pattern: RegExp) =>
+    until(async () => pattern.test((await user.run('status')).stdout), `${pattern}`, 60_000)
+  const takeOver = async (): Promise<void> => {
+    await using server = await user.restore()
+    await user.ok(`offsite enable ${user.bucket}`, { ...withLogin, server })
+  }
+  await user.ok(`offsite enable ${user.bucket}`, withLogin)
+  await user.save()
+
+  await cluster.node(2).stop()
+  await takeOver()
+  await cluster.node(2).start()
+  await until(async () => (await user.run('nodes transfer 3')).code === 0, 'node 3 leads', 60_000)
+  await user.fails('offsite run')
+  await statusMatches(/was replaced.*While both run/)
+
+  await user.ok(`offsite enable ${user.bucket} --take-over`, withLogin)
+  await user.save()
+  await Promise.all(cluster.nodes.map(one => one.stop()))
+  await takeOver()
+  await Promise.all(cluster.nodes.map(one => one.start()))
+  await statusMatches(/was replaced.*are held/)
 })

@@ -13,6 +13,7 @@ test('leaders of both releases continue one series, and every point is restored'
   await site.deploy()
   await site.change('bulk', 5e6)
   await site.ok(`offsite enable ${site.bucket}`, withLogin)
+  await site.save()
   const saved: { time: string; summary: string }[] = []
   const saveOn = async (at: number): Promise<void> => {
     const leader = cluster.node(at)

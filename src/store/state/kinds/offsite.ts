@@ -72,8 +72,14 @@ const damage: DamagePolicies<typeof tables> = { offsite: { row: 'absent' } }
 
 export const offsite = { tables, damage, rules, queries }
 
+export interface RestoreFindings {
+  /** The objects that the restore could not read, which new points must not rely on. */
+  readonly damaged?: readonly string[]
+  readonly earlierPointsMayHaveMore?: boolean
+}
+
 /** For the rows with which a restored or recovered cluster begins. */
-export function recordRestore(tx: Tx, earlierPointsMayHaveMore = false): void {
+export function recordRestore(tx: Tx, findings: RestoreFindings = {}): void {
   const row = findOffsite(tx)
   if (row === undefined) return
   const { setMs } = row.settings
@@ -81,8 +87,9 @@ export function recordRestore(tx: Tx, earlierPointsMayHaveMore = false): void {
   const index = Number(tx.get('SELECT applied_index FROM meta')?.applied_index)
   // The original may itself be a copy, whose own entries are not those of the settings' cluster.
   const last = restored?.setMs === setMs ? restored : { setMs, index }
-  const origin = earlierPointsMayHaveMore ? undefined : last
-  tx.run('UPDATE offsite SET report = ?', JSON.stringify({ ...report, restored: origin }))
+  const origin = findings.earlierPointsMayHaveMore ? undefined : last
+  const damaged = [...new Set([...report.damaged, ...(findings.damaged ?? [])])]
+  tx.run('UPDATE offsite SET report = ?', JSON.stringify({ ...report, damaged, restored: origin }))
 }
 
 function findOffsite(rows: Rows): Offsite | undefined {
