@@ -12,7 +12,7 @@ import type { RouteChange } from '../store/state/routes.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { FirstStarts } from './first-starts.ts'
 import { InstanceHistory } from './instance-history.ts'
-import type { ServiceReport } from './report.ts'
+import { type ServiceReport, safeModeObstacle } from './report.ts'
 
 export interface LocalDeps {
   readonly cluster: ClusterParts & { readonly safeMode: { readonly isOn: boolean } }
@@ -82,7 +82,7 @@ export class LocalServices {
 
   #obstacleOf(route: FnRoute, spec: FnSpec): string | undefined {
     const { cluster, exec } = this.#deps
-    if (cluster.safeMode.isOn) return 'its node is in safe mode'
+    if (cluster.safeMode.isOn) return safeModeObstacle
     if (!exec.specs.isLocal(route)) return undefined
     if (exec.runner.holdingOf(spec.key).roomMb >= spec.memoryMb) return undefined
     const quota = Number.isFinite(quotaMbOf(route.app)) ? " within the app's memory quota" : ''

@@ -4,6 +4,8 @@ import { inBody } from '../cluster/link/formats.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
 import { isProcessReport, isUnplacedProcess } from '../processes/reports.ts'
 
+export const safeModeObstacle = 'its node is in safe mode'
+
 /** Consecutive failures of one kind, with the reason of the last. */
 export type Failures = is.Infer<typeof isFailures>
 const isFailures = is.object({

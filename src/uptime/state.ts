@@ -6,7 +6,12 @@
 import { countOf } from '../base/format.ts'
 import { isTrouble, type ServiceState } from '../model/service-state.ts'
 import type { ProcessReport, UnplacedProcess } from '../processes/reports.ts'
-import type { Failures, InstanceReport, ServiceReport } from './report.ts'
+import {
+  type Failures,
+  type InstanceReport,
+  type ServiceReport,
+  safeModeObstacle,
+} from './report.ts'
 
 export interface Goal {
   /** `app/name` */
@@ -121,7 +126,10 @@ function webState({ path, count }: Goal, { nodes, isIncomplete }: Facts): Verdic
   const startingMs = least(all.map(one => one.startingMs))
   const [obstacle] = nodes.every(one => one.obstacle) ? nodes.map(one => one.obstacle) : []
   if (startingMs === undefined && obstacle !== undefined) {
-    const hint = 'lower --memory, stop another service, or add a node; see: fnd nodes usage'
+    const hint =
+      obstacle === safeModeObstacle
+        ? 'see the warning safe-mode in: fnd status'
+        : 'lower --memory, stop another service, or add a node; see: fnd nodes usage'
     return { state: 'down', reason: obstacle, hint, ageMs: endedAgeMs }
   }
   if (startingMs === undefined && count === 0) {

@@ -3,6 +3,7 @@ import { FndError } from '../../src/base/errors.ts'
 import type { InstanceEvent } from '../../src/exec/observers.ts'
 import type { ProcessReport } from '../../src/processes/reports.ts'
 import { InstanceHistory } from '../../src/uptime/instance-history.ts'
+import { safeModeObstacle } from '../../src/uptime/report.ts'
 import { type Facts, type Goal, stateOf } from '../../src/uptime/state.ts'
 
 const web: Goal = { path: 'shop/web', type: 'web', count: 1 }
@@ -52,6 +53,11 @@ test('the reports of all nodes decide together', () => {
   expect(state(node(run(0, 1), 9), node(run(2, 3), 9))).toBe('crashing')
   expect([state(full, slept), state(full, full)]).toEqual(['sleeping', 'down'])
   expect(stateOf(web, { ...nothing, nodes: [failed], isIncomplete: true }).state).toBe('unknown')
+})
+
+test('a service that safe mode keeps down gets no advice about memory', () => {
+  const nodes = [{ ...node(`${up(2)} stopping@5 gone@5`, 9), obstacle: safeModeObstacle }]
+  expect(stateOf(web, { ...nothing, nodes }).hint).toContain('safe-mode')
 })
 
 test('a service stays down while the next version is tried', () => {
