@@ -37,6 +37,8 @@ export interface HomeDeps extends VolumeDeps {
 type Job = 'arrive' | 'open' | 'move' | 'switch' | 'lease' | 'snapshot'
 
 const snapshotEveryMs = 60_000
+/** Somebody waits for a manual snapshot, so it seldom takes on the work of compacting. */
+const manualCompactionEveryMs = 3_600_000
 /** The wait for a new volume's first snapshot, and after one has failed. */
 const snapshotSoonMs = 10_000
 /** Keeps the pauses under 1 % of the time. */
@@ -167,7 +169,8 @@ export class Home {
   /** Resolves when a majority has all that was written before the call. */
   snapshot(reason: SnapshotReason): Promise<VolumeSnapshot> {
     // Each one puts off the next periodic snapshot, so frequent ones must compact in its place.
-    const compacts = () => this.#now() - this.#compactedMs >= snapshotEveryMs
+    const everyMs = reason === routine ? snapshotEveryMs : manualCompactionEveryMs
+    const compacts = () => this.#now() - this.#compactedMs >= everyMs
     return this.#turns.run(() => this.#snapshot(reason, compacts()))
   }
 
