@@ -61,7 +61,7 @@ async function queueCalls(count: number): Promise<void> {
   const send = async () => {
     const response = await fetch(`${node.url}/t/shop/hello`, {
       method: 'POST',
-      headers: { prefer: 'respond-async', 'fnd-delay': '1h' },
+      headers: { 'fn-invoke-type': 'detached', 'fnd-delay': '1h' },
       body: randomBytes(750).toString('base64'),
     })
     const text = await response.text()
