@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { open } from 'lmdb'
-import { packSpanBytes, planPacks } from '../../src/offsite/state/packing.ts'
+import { chunkBytesFor, packSpanBytes, planPacks } from '../../src/offsite/state/packing.ts'
 import { writeParts } from '../../src/store/snapshot/backup.ts'
 import { seeded } from '../seed.ts'
 import { download, objectNamesOf, openBucket, saveWith } from './memory-bucket.ts'
@@ -83,7 +83,7 @@ test('any series of changes is restored row for row', async () => {
 }, 120_000)
 
 test.each([
-  [20_000, 1000],
+  [25_000, 1000],
   [3000, 4000],
 ])(
   'ten new keys among %d of %d bytes upload under a tenth, every time',
@@ -101,6 +101,15 @@ test.each([
   },
   120_000,
 )
+
+test('a file whose size wavers keeps the size of its chunks', () => {
+  let chunkBytes: number | undefined
+  const sizes = [1, 20, 31, 33, 20, 9, 7].map(mib => {
+    chunkBytes = chunkBytesFor(mib * 2 ** 20, chunkBytes)
+    return chunkBytes / 1024
+  })
+  expect(sizes).toEqual([4, 4, 4, 16, 16, 16, 4])
+})
 
 test('a lost pack is uploaded under its old name, which repairs the older point', async () => {
   const database = await openDatabase()

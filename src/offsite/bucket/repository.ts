@@ -69,7 +69,7 @@ export class Repository {
   }
 
   async readPoint(name: string): Promise<Point | Unreadable> {
-    const point = await this.readJson<Point>(name)
+    const point = await this.#readJson<Point>(name)
     if (typeof point === 'string' || pointFormats.includes(point.format)) return point
     const message = `${name} in ${this.bucket.url} is from a newer fnd; upgrade this one`
     throw new FndError('offsite-refused', { message })
@@ -79,7 +79,7 @@ export class Repository {
     const { name, stored } = await this.#findLastClaim()
     if (stored === undefined) return 'missing'
     const content = this.cipher.decrypt(name, stored)
-    return content === undefined ? this.readJson(name) : JSON.parse(String(content))
+    return content === undefined ? this.#readJson(name) : JSON.parse(String(content))
   }
 
   async writeOwner(owner: Owner): Promise<void> {
@@ -127,7 +127,7 @@ export class Repository {
     })
   }
 
-  async readJson<T extends object>(name: string): Promise<T | Unreadable> {
+  async #readJson<T extends object>(name: string): Promise<T | Unreadable> {
     const content = await this.read(name)
     return typeof content === 'string' ? content : JSON.parse(String(content))
   }

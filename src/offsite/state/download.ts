@@ -2,7 +2,8 @@
 import { assert } from '../../base/errors.ts'
 import { PageRelocator } from '../../store/disk/lmdb-relocation.ts'
 import { mapAhead, type StoredObject } from '../bucket/repository.ts'
-import { type PackIndex, type PlacedChunk, packSpanBytes } from './packing.ts'
+import { decodeIndex } from './index-format.ts'
+import { type PlacedChunk, packSpanBytes } from './packing.ts'
 
 interface Download {
   readonly pack: number
@@ -16,7 +17,7 @@ export async function* downloadStateFile(
   read: (name: string) => Promise<Buffer>,
 ): AsyncGenerator<Uint8Array> {
   assert(indexObject !== undefined, 'a packed file has an index')
-  const { lmdbPageBytes, chunks }: PackIndex = JSON.parse(String(await read(indexObject.name)))
+  const { lmdbPageBytes, chunks } = decodeIndex(await read(indexObject.name))
   const downloads = planDownloads(chunks)
   const contents = mapAhead(new Set(downloads), ({ pack }) => read(packs[pack]?.name ?? ''))
   const relocator = new PageRelocator()

@@ -14,25 +14,41 @@ export type PlacedChunk = readonly [id: string, bytes: number, pack: number, off
 export interface PackIndex {
   /** The page size of an LMDB file, whose page numbers are relative. 0 for other files. */
   readonly lmdbPageBytes: number
+  /** The mean size at which it was cut. */
+  readonly chunkBytes: number
   readonly packBytes: readonly number[]
   /** In the order of the file. */
   readonly chunks: readonly PlacedChunk[]
 }
 
-export interface PackPlan extends Omit<PackIndex, 'lmdbPageBytes'> {
+type Packs = Pick<PackIndex, 'packBytes' | 'chunks'>
+
+export interface PackPlan extends Packs {
   /** For each pack, its number in the earlier index; undefined if it must be uploaded. */
   readonly reused: readonly (number | undefined)[]
 }
 
+const smallFileBytes = 16 * 2 ** 20
+const smallChunkBytes = 2 ** 12
+const largeChunkBytes = 2 ** 14
 const packBytesMax = 2 ** 20
 const packBytesMin = 2 ** 16
 /** A pack has chunks from only this much of the file, which bounds the memory of a restore. */
 export const packSpanBytes = 32 * 2 ** 20
 
+/**
+ * Small chunks upload less around a change, but make a larger index. Another size cuts the whole
+ * file anew, so a file near the limit keeps the one that it has.
+ */
+export function chunkBytesFor(fileBytes: number, earlier: number | undefined): number {
+  if (fileBytes > 2 * smallFileBytes) return largeChunkBytes
+  return fileBytes < smallFileBytes / 2 ? smallChunkBytes : (earlier ?? smallChunkBytes)
+}
+
 /** `lost` has the numbers of the earlier packs that are missing or damaged. */
 export function planPacks(
   chunks: readonly Chunk[],
-  earlier: Omit<PackIndex, 'lmdbPageBytes'>,
+  earlier: Packs,
   lost: ReadonlySet<number>,
 ): PackPlan {
   const before = new Map(earlier.chunks.map(placed => [placed[0], placed]))

@@ -6,13 +6,13 @@ import type { SnapshotFile } from '../../store/snapshot/sections.ts'
 import type { Repository, StoredObject } from '../bucket/repository.ts'
 import type { PointWriter } from '../bucket/writer.ts'
 import { piecesOfRange } from '../pieces.ts'
-import { type Chunk, type PackIndex, type PackPlan, planPacks } from './packing.ts'
+import { chunkIdBytes, decodeIndex, encodeIndex } from './index-format.ts'
+import { type Chunk, chunkBytesFor, type PackIndex, type PackPlan, planPacks } from './packing.ts'
 
 export interface StateFile extends SnapshotFile {
   readonly snapshotPath: string
 }
 
-const chunkBytesMean = 2 ** 14
 const chunkBytesMax = 2 ** 16
 const readBytes = 2 ** 20
 const sqlitePageBytes = 4096
@@ -24,24 +24,30 @@ export async function uploadStateFile(
   writer: PointWriter,
   file: StateFile,
 ): Promise<BackupFile> {
-  const lmdbPageBytes = file.isLmdb ? await readPageBytes(file) : 0
+  const [oldIndex, ...oldPacks] = writer.packedObjectsOf(file.path)
+  const stored = oldIndex && (await repository.read(oldIndex.name))
+  const earlier = stored instanceof Buffer ? decodeIndex(stored) : undefined
+  const sizes = {
+    lmdbPageBytes: file.isLmdb ? await readPageBytes(file) : 0,
+    chunkBytes: chunkBytesFor(file.end - file.start, earlier?.chunkBytes),
+  }
   const hasher = new Bun.CryptoHasher('sha256')
   const chunks: Chunk[] = []
-  for await (const content of chunksOf(file, lmdbPageBytes, hasher))
-    chunks.push({ id: repository.cipher.idOf(content), bytes: content.length })
+  for await (const content of chunksOf(file, sizes, hasher)) {
+    const id = repository.cipher.idOf(content).slice(0, 2 * chunkIdBytes)
+    chunks.push({ id, bytes: content.length })
+  }
 
-  const [oldIndex, ...oldPacks] = writer.packedObjectsOf(file.path)
-  const stored = oldIndex ? await repository.readJson<PackIndex>(oldIndex.name) : 'missing'
   const lost = new Set(oldPacks.flatMap((object, pack) => (writer.has(object) ? [] : pack)))
-  const plan = planPacks(chunks, typeof stored === 'string' ? noPacks : stored, lost)
+  const plan = planPacks(chunks, earlier ?? noPacks, lost)
   const packs = plan.reused.map(old => (old === undefined ? undefined : oldPacks[old]))
   if (packs.includes(undefined)) {
-    for await (const [pack, content] of newPacksOf(plan, chunksOf(file, lmdbPageBytes)))
+    for await (const [pack, content] of newPacksOf(plan, chunksOf(file, sizes)))
       packs[pack] = await writer.addObject(content)
   }
 
-  const index: PackIndex = { lmdbPageBytes, packBytes: plan.packBytes, chunks: plan.chunks }
-  const objects = [await writer.addObject(Buffer.from(JSON.stringify(index))), ...packs]
+  const index: PackIndex = { ...sizes, packBytes: plan.packBytes, chunks: plan.chunks }
+  const objects = [await writer.addObject(encodeIndex(index)), ...packs]
   assert(
     objects.every((one): one is StoredObject => one !== undefined),
     'every pack is stored',
@@ -62,7 +68,7 @@ async function readPageBytes({ snapshotPath, start }: StateFile): Promise<number
  */
 async function* chunksOf(
   { snapshotPath: path, start, end }: StateFile,
-  lmdbPageBytes: number,
+  { lmdbPageBytes, chunkBytes }: Pick<PackIndex, 'lmdbPageBytes' | 'chunkBytes'>,
   hasher?: Bun.CryptoHasher,
 ): AsyncGenerator<Buffer> {
   const pageBytes = lmdbPageBytes || sqlitePageBytes
@@ -78,7 +84,7 @@ async function* chunksOf(
       hasher?.update(page)
       relocator?.toggle(page)
       held += page.length
-      if (held < chunkBytesMax && Bun.hash.crc32(page) % chunkBytesMean >= pageBytes) continue
+      if (held < chunkBytesMax && Bun.hash.crc32(page) % chunkBytes >= pageBytes) continue
       yield chunk.subarray(0, held)
       held = 0
     }
