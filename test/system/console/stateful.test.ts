@@ -4,7 +4,7 @@ import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from 
 import { once } from 'node:events'
 import type { Socket } from 'node:net'
 import type { Browser } from 'playwright-core'
-import type { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import type { Fnd } from '../../e2e/fnd.ts'
 import { open } from '../../ports/tcp-client.ts'
@@ -29,7 +29,6 @@ const files = {
 let cluster: LocalCluster
 let browser: Browser
 let node: Fnd
-let home: Fnd
 let work: Workspace
 let tab: Tab
 let address: string
@@ -38,7 +37,6 @@ beforeAll(async () => {
   browser = await startBrowser()
   cluster = await startCluster(['n1', 'n2', 'n3'])
   node = cluster.node(0)
-  home = cluster.node(1)
   work = new Workspace(node, files)
   await work.ok('deploy db --app shop --name db --tcp 5432 --volume data --memory 256')
   await work.ok('volumes move shop/db n2')
@@ -150,12 +148,19 @@ test("a token of another app learns nothing of a function's memory", async () =>
 
 test('on an older node, a database has its memory, and no figure is made up', async () => {
   const older = await binaryOf(releaseOf('2d20a8e'))
-  await home.stop()
-  await home.start(older, ['--name', 'n2'])
-  await until(async () => (await work.json('fns show shop/db')).instances[0]?.node === 2)
+  await using mixed = await LocalCluster.start(3, { FND_ELECTION_TIMEOUT: '2s' }, older)
+  await mixed.restart(0)
+  using user = new Workspace(mixed.node(0), files)
+  await user.ok('deploy db --app shop --name db --tcp 5432 --volume data --memory 256')
+  await user.ok('volumes move shop/db 2')
+  const runsThere = async () => (await user.json('fns show shop/db')).instances[0]?.node === 2
+  await until(runsThere, 'the database runs on the older node', 60_000)
+  tab = await Tab.open(browser, await loginLink(mixed.node(0)))
   await visit('/functions/shop/db')
   await tab.sees('once all nodes are upgraded', tab.card('Service'))
   await tab.sees(/^([5-9]\d|1\d\d) of 256 MiB$/, figureOf('Memory'))
   for (const name of ['Connections', 'Restarts']) await tab.sees('–', figureOf(name))
   expect(await tab.card('Calls').count()).toBe(0)
+  // The page would report that its cluster is gone.
+  await tab.page.close()
 }, 1_200_000)

@@ -86,7 +86,8 @@ test(
     const runWithStore = async (machine: Machine, script: string): Promise<void> => {
       await machine.put(await condaProgram('rclone'))
       await machine.run(`mkdir -p s3/bucket
-      systemd-run -u s3 ./rclone serve s3 /root/s3 --addr 127.0.0.1:9000 --auth-key made-up,secret`)
+      systemd-run --collect -u s3 \
+        ./rclone serve s3 /root/s3 --addr 127.0.0.1:9000 --auth-key made-up,secret`)
       const listens = async () => (await machine.attempt(`curl ${endpoint}`)).code === 0
       await until(listens, 'the store listens', 60_000)
       await machine.run(`export AWS_ACCESS_KEY_ID=made-up AWS_SECRET_ACCESS_KEY=secret
