@@ -6,8 +6,8 @@ import { pageLinesMax } from './local/search.ts'
 
 type StoredLine = Pick<KeptLine, 'timeMs' | 'text'>
 
-/** The daemon and fnd each note the time at which they read a line, so the two times differ. */
-const skewMs = 250
+/** The daemon and fnd each note when they read a line. On a busy machine, one is much later. */
+const skewMs = 2000
 const everything = { after: 0, before: Number.MAX_SAFE_INTEGER }
 
 /** Those of `kept` that came after the `stored` lines. Both lists begin with the oldest. */
@@ -16,14 +16,17 @@ export function missedLinesOf(
   stored: readonly StoredLine[],
 ): KeptLine[] {
   const lastMs = stored.at(-1)?.timeMs ?? 0
-  const unmatched = stored.filter(one => one.timeMs >= lastMs - skewMs)
   // Earlier lines may be missing from `stored` only because it is the end of a longer log.
-  const fromMs = stored.length < pageLinesMax ? lastMs - skewMs : (unmatched[0]?.timeMs ?? 0) + 1
+  const fromMs = stored.length < pageLinesMax ? 0 : (stored[0]?.timeMs ?? 0) + 1
+  const unmatched = Map.groupBy(stored, ({ text }) => text)
+  // All lines are paired, and not only the last, so that no pair is split by the cut.
   return kept.filter(({ timeMs, text }) => {
     if (timeMs < fromMs) return false
-    const at = timeMs > lastMs + skewMs ? -1 : unmatched.findIndex(one => one.text === text)
-    if (at >= 0) unmatched.splice(at, 1)
-    return at < 0
+    const equals = unmatched.get(text) ?? []
+    while ((equals[0]?.timeMs ?? Infinity) < timeMs - skewMs) equals.shift()
+    if ((equals[0]?.timeMs ?? Infinity) > timeMs + skewMs) return timeMs >= lastMs - skewMs
+    equals.shift()
+    return false
   })
 }
 

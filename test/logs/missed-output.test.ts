@@ -12,6 +12,11 @@ test('the last stored line is not repeated, whoever read it first', () => {
     expect(missed(kept, [line(1001, 'old'), line(storedMs, 'ready')])).toEqual(['new', 'ready'])
 })
 
+test('nor is one that a busy daemon has read much later, or long before the last', () => {
+  const stored = [line(3000, 'a'), line(5010, 'b')]
+  expect(missed([line(3020, 'a'), line(5900, 'b'), line(6000, 'c')], stored)).toEqual(['c'])
+})
+
 test('equal lines are counted', () => {
   const kept = [line(5000, 'tick'), line(5010, 'tick'), line(5020, 'tick')]
   expect(missed(kept, [line(5001, 'tick')])).toEqual(['tick', 'tick'])
