@@ -39,10 +39,9 @@ const lists = [
     faultsCheck('input'),
     { name: 'cases', program: 'run.mjs', args: [binary] },
   ],
-  ['production', 'background'].map(faultsCheck),
+  ['production', 'background', 'offsite'].map(faultsCheck),
   ['services', 'edge', 'data'].map(faultsCheck),
   ['uptime', 'http'].map(faultsCheck),
-  [faultsCheck('offsite')],
   [
     { name: 'redis', program: 'run.mjs', args: [binary], wrapper: '.ci/redis.mjs' },
     ...['daily', 'volumes'].map(faultsCheck),
