@@ -99,14 +99,22 @@ test('another program that fills the host costs one app, and cached files cost n
   await Bun.$`${limit.wrap('dd')} if=/dev/zero of=${work.dir}/cached bs=1M count=1100`.quiet()
   expect(await visitBoth()).toEqual([db, web])
   await until(async () => (await freeMb()) > 200, 'the cache counts as available')
+  // The next step needs the final figure, which a slow disk would reach only later.
+  await Bun.$`sync ${work.dir}/cached`
+  const isSteady = async () => {
+    const beforeMb = await freeMb()
+    await Bun.sleep(3000)
+    return Math.abs((await freeMb()) - beforeMb) < 10
+  }
+  await until(isSteady, 'the available memory is steady')
 
   // What is free, the margins of the two apps, and two thirds of the reserve.
   const takenMb = (await freeMb()) + 45 + 95
   const source = `globalThis.held = Buffer.alloc(${takenMb} * 2 ** 20, 1); setInterval(() => {}, 1000)`
   {
     await using _other = Bun.spawn([limit.wrap(process.execPath), '-e', source])
-    await until(async () => (await work.run('status')).stdout.includes('which ended web/web'))
-    await until(async () => (await work.run('status')).stdout.includes('no node has memory'))
+    for (const text of ['which ended web/web', 'no node has memory'])
+      await until(async () => (await work.run('status')).stdout.includes(text), text)
   }
   await until(async () => (await work.get('/t/web/web/')).startsWith('instance'))
   expect(await work.get('/t/db/db/')).toBe(db)
