@@ -32,6 +32,17 @@ export class SortedKeys {
     return chunk[positionOf(chunk, key)] ?? this.#chunks[at + 1]?.[0]
   }
 
+  /** Up to `count` keys, from the first at or after `key`. */
+  slice(key: string, count: number): string[] {
+    const keys: string[] = []
+    for (let at = this.#chunkFor(key); at < this.#chunks.length && keys.length < count; at++) {
+      const chunk = this.#chunks[at] as string[]
+      const start = positionOf(chunk, key)
+      keys.push(...chunk.slice(start, start + count - keys.length))
+    }
+    return keys
+  }
+
   /** The last key before `key`. */
   previous(key: string): string | undefined {
     const at = this.#chunkFor(key)

@@ -183,7 +183,7 @@ export class LogCompactor {
       // The log removes entries later and by whole segments; the next flush must not depend on
       // when.
       this.#window.dropBelow(this.#droppableIndex + 1)
-    })
+    }, this.#compactableIndex())
   }
 
   #compactableIndex(): number {

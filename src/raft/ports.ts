@@ -100,9 +100,10 @@ export interface StateMachine {
   /**
    * Settles and fsyncs, so that the log may be truncated. Calls `done` in a later turn with the
    * durable index, which on a full disk is that of an earlier `settle`. Entries may be applied
-   * meanwhile. After an error the process must exit.
+   * meanwhile. After an error the process must exit. With `neededIndex`, a machine that is durable
+   * that far may keep its later changes in memory.
    */
-  flush(done: (error: Error | undefined, durableIndex: number) => void): void
+  flush(done: (error: Error | undefined, durableIndex: number) => void, neededIndex?: number): void
   /**
    * Replaces the current state with the received snapshot of this name. Calls `done` in a later
    * turn; nothing is applied until then. Idempotent, because startup repeats an install that may

@@ -9,6 +9,7 @@ import { StartError } from '../base/errors.ts'
 import { contain, notifyAll } from '../base/faults.ts'
 import type { ConfState } from '../raft/core/types.ts'
 import type { CommittedEntry, LogStore, StateMachine } from '../raft/ports.ts'
+import type { FlushCallback } from './disk/write-back.ts'
 import { rejected } from './rejection.ts'
 import type { Outcome } from './state/applied.ts'
 
@@ -112,11 +113,14 @@ export class Machines implements StateMachine {
     this.#state.settle()
   }
 
-  flush(done: (error: Error | undefined, durableIndex: number) => void): void {
+  flush(done: FlushCallback, neededIndex?: number): void {
     const next = (at: number, error: Error | undefined, durableIndex: number): void => {
       const other = this.#others[at]
       if (error !== undefined || other === undefined) return done(error, durableIndex)
-      other.db.flush((cause, index) => next(at + 1, cause, Math.min(durableIndex, index)))
+      other.db.flush(
+        (cause, index) => next(at + 1, cause, Math.min(durableIndex, index)),
+        neededIndex,
+      )
     }
     this.#state.flush((error, index) => next(0, error, index))
   }

@@ -2,7 +2,7 @@
 import { SortedKeys } from '../../src/base/sorted-keys.ts'
 import type { StoredRows } from '../../src/redis/replication/ranges.ts'
 import type { Bytes } from '../../src/store/redis/codec.ts'
-import type { RowChanges } from '../../src/store/redis/db.ts'
+import type { RowChanges } from '../../src/store/redis/records.ts'
 import type { Prng } from './prng.ts'
 
 /** Undefined if Redis was never used. */

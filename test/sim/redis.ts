@@ -9,13 +9,20 @@ import { ScriptEngines } from '../../src/redis/lua/engines.ts'
 import type { ExecutorThread, ThreadEvents } from '../../src/redis/replication/epoch.ts'
 import { Executor, type ExecutorPorts } from '../../src/redis/replication/executor.ts'
 import { runLong } from '../../src/redis/replication/long/run.ts'
-import { type Channel, overlapVersion, pauseVersion } from '../../src/redis/replication/messages.ts'
+import {
+  type Channel,
+  continueVersion,
+  overlapVersion,
+  pauseVersion,
+} from '../../src/redis/replication/messages.ts'
 import { RedisReplica } from '../../src/redis/replication/replica.ts'
 import type { EpochStart } from '../../src/redis/replication/turns.ts'
 import { catchUp, type Secondary } from '../../src/store/machine.ts'
-import type { Bytes } from '../../src/store/redis/codec.ts'
-import { RedisDb, type RedisRecords, type RowChanges } from '../../src/store/redis/db.ts'
+import { type Bytes, positionKey } from '../../src/store/redis/codec.ts'
+import { RedisDb } from '../../src/store/redis/db.ts'
 import { noBatch } from '../../src/store/redis/entry.ts'
+import { decodePosition } from '../../src/store/redis/position.ts'
+import type { RedisRecords, RowChanges } from '../../src/store/redis/records.ts'
 import type { Process } from './clock.ts'
 import type { SimLog } from './log.ts'
 import type { SimNet } from './net.ts'
@@ -65,6 +72,7 @@ export class SimRedis implements RedisRecords {
         return this
       },
       scheduler: process,
+      rowsPerSlice: prng.pick([1, 3, 1000]),
       limits: {
         rowsMax: prng.pick([1, 10, 100]),
         entriesMax: prng.pick([1, 10, 100]),
@@ -102,13 +110,17 @@ export class SimRedis implements RedisRecords {
       this.#restore(staged, index)
     }
     if (this.db.appliedIndex < stateIndex) world.count('redis: behind the state at a start')
-    catchUp(log, this.db, stateIndex, 'Redis store')
+    const { partialUntil } = this.db
+    if (partialUntil > 0) world.count('redis: half written at a start')
+    if (partialUntil > log.lastIndex) world.fail('the log cannot complete the Redis rows')
+    catchUp(log, this.db, Math.max(stateIndex, partialUntil), 'Redis store')
     return { db: this.db, install: (name, done) => this.#install(name, done) }
   }
 
   start(member: Member, log: SimLog): void {
     const { process, prng, world } = this.#context
     this.#member = member
+    const olderVersion = world.seed % 2 === 0 ? pauseVersion : overlapVersion
     this.replica = new RedisReplica({
       nodeId: this.#nodeId,
       member,
@@ -121,7 +133,7 @@ export class SimRedis implements RedisRecords {
       apps: () => apps,
       // Some clusters are upgraded while their clients run.
       clusterVersion: () =>
-        world.seed % 7 === 0 && world.nowMs < upgradeMs ? pauseVersion : overlapVersion,
+        world.seed % 7 === 0 && world.nowMs < upgradeMs ? olderVersion : continueVersion,
       wallMs: this.#wallMs,
       runTask: (_appId, task) => {
         world.count(`redis: local read ${this.#standing}`)
@@ -162,7 +174,17 @@ export class SimRedis implements RedisRecords {
   /** Copies the rows as of now, or slightly later. */
   copy(done: (image: RedisImage) => void): void {
     if (!this.db.isUsed) return done(undefined)
-    this.db.whenDurable(() => done(new Map(this.#context.disk.redis.rows)))
+    const { disk, process, prng, world } = this.#context
+    const read = (onBegun: () => void) => {
+      const image = new Map(disk.redis.rows)
+      if (decodePosition(image.get(positionKey)).partialUntil > 0)
+        world.fail('a copy of the Redis rows is half written')
+      onBegun()
+      done(image)
+    }
+    this.db.whenDurable(() =>
+      this.db.whenWhole(onBegun => process.after(prng.exponential(1), () => read(onBegun))),
+    )
   }
 
   #install(name: string, done: (error: Error | undefined) => void): void {

@@ -44,6 +44,16 @@ export class AppQueue {
     this.#batches.push({ stream, batch, hasLeft: false })
   }
 
+  /** Queues the rest of a cut batch: behind other sessions, and before its own later batches. */
+  addRest(stream: number, rest: Batch): void {
+    const isOwn = (one: Queued) => one.batch.session === rest.session && one.stream === stream
+    this.#batches = [
+      ...this.#batches.filter(one => !isOwn(one)),
+      { stream, batch: rest, hasLeft: false },
+      ...this.#batches.filter(isOwn),
+    ]
+  }
+
   /** Returns the first batch whose node has room for replies. */
   take(): Queued | undefined {
     for (let next = this.#batches.shift(); next !== undefined; next = this.#batches.shift()) {

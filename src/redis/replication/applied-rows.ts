@@ -5,7 +5,8 @@
  */
 import { isDamageError } from '../../store/damage/damage.ts'
 import { type Bytes, copyOf } from '../../store/redis/codec.ts'
-import type { RedisDb, RedisPosition } from '../../store/redis/db.ts'
+import type { RedisDb } from '../../store/redis/db.ts'
+import type { RedisPosition } from '../../store/redis/position.ts'
 import { fitsArity, nameOf } from '../command-table.ts'
 import { definitionOf, runCommand, withoutBlocking } from '../commands/dispatch.ts'
 import { hashed } from '../data/encoding.ts'
@@ -24,6 +25,7 @@ import type {
 } from '../types.ts'
 import { stagedRow } from './long/staged.ts'
 import { keyIn, spaceKey } from './spaces.ts'
+import { unservedRow } from './unserved-waiters.ts'
 
 /** A listing reads a range of rows, unless its collection is small enough to lie in one row. */
 export type ReadKind = 'lookup' | 'listing'
@@ -96,7 +98,8 @@ export class AppliedRows implements Rows, ExecutionContext {
   #prefix: Bytes | undefined
   #headsPrefix: Bytes | undefined
   #totals: Bytes | undefined
-  #isStaging = false
+  /** The rows show only a part of a long request's changes, or what is owed to waiters. */
+  #isUnsettled = false
 
   constructor(db: RedisDb, appId: string, generation: string, limits: ExecutionLimits) {
     this.#db = db
@@ -114,8 +117,7 @@ export class AppliedRows implements Rows, ExecutionContext {
     const replies: Bytes[] = []
     try {
       if (this.#position !== this.#db.position) this.#load()
-      // The rows may show only a part of a long request's changes.
-      if (this.#isStaging) return replies
+      if (this.#isUnsettled) return replies
       this.nowMs = Math.max(leaderMs, this.#db.position.nowMs)
       let keys: Keyspace | undefined
       let bytes = 0
@@ -167,7 +169,7 @@ export class AppliedRows implements Rows, ExecutionContext {
     this.#prefix = space === undefined ? undefined : keyIn(space, '')
     this.#totals = this.#read(totalsRow)
     this.#headsPrefix = this.#prefix && copyOf(this.#prefix + headsPrefixOf(this.#totals))
-    this.#isStaging = this.#read(stagedRow) !== undefined
+    this.#isUnsettled = (this.#read(stagedRow) ?? this.#read(unservedRow)) !== undefined
     this.#position = this.#db.position
   }
 }

@@ -25,9 +25,10 @@ export class Call {
   isRead = false
   /** Unless the leader answers it, it waits for earlier calls, and then for a read index. */
   route: 'leader' | 'waiting' | 'reading' = 'leader'
-  /** The batch under way or 0, and the number of its requests. */
+  /** The batch under way or 0, the number of its requests, and how many of them are answered. */
   id = 0
   count = 0
+  offset = 0
   /** When the first unanswered request was first sent. */
   sentMs: number | undefined
   /** The number of streams that ended without an answer to that request. */
@@ -35,8 +36,8 @@ export class Call {
   replyBytes = 0
   /** The parts of an answer so far. */
   parts: Bytes = ''
-  /** An answer that has arrived before that of an earlier call. */
-  answer: Answer | undefined
+  /** The answers to the batch so far. One may arrive before an earlier one, or an earlier call's. */
+  readonly answers: Answer[] = []
 
   constructor(
     session: SessionState,
@@ -58,7 +59,12 @@ export class Call {
 
   /** Whether the batch under way has all its remaining requests, so that another may follow. */
   get isAllSent(): boolean {
-    return this.id !== 0 && this.replies.length + this.count === this.requests.length
+    return this.id !== 0 && this.replies.length + this.count - this.offset === this.requests.length
+  }
+
+  get nextAnswer(): Answer | undefined {
+    // The next one is usually the newest.
+    return this.answers.findLast(({ offset = 0 }) => offset === this.offset)
   }
 
   addReplies(replies: readonly Bytes[]): void {

@@ -5,6 +5,8 @@
  *
  * An answer without effects is not logged, so it can be lost, and its batch then runs again. That
  * must not happen after a later batch has had effects, which therefore logs the earlier answers.
+ *
+ * The rest of a batch that a turn has cut is a link like any other, and follows the batch's start.
  */
 import { type Bytes, copyOf } from '../../store/redis/codec.ts'
 import type { Batch } from './messages.ts'
@@ -15,8 +17,9 @@ interface Unlogged {
 }
 
 interface Chain {
-  /** The last batch that has run to its end. */
+  /** The last batch that has run, and how many of its requests if it was cut; otherwise 0. */
   lastId: number
+  cutAt: number
   unlogged: readonly Unlogged[]
   bytes: number
 }
@@ -28,14 +31,33 @@ const bytesMax = 4 * 2 ** 20
 const chainBytes = 128
 const none: readonly Unlogged[] = []
 
+/** A batch with this much goes back to its node, which waits until the client has read it. */
+const continuedBytesMax = 512 * 1024
+
+/** What is left of a batch after these replies. Undefined if its node must send that again. */
+export function restOf(batch: Batch, replies: readonly Bytes[]): Batch | undefined {
+  const { id, link, earlier } = batch
+  let replyBytes = earlier?.replyBytes ?? 0
+  for (const reply of replies) replyBytes += reply.length
+  if (link === undefined || replyBytes >= continuedBytesMax) return undefined
+  return {
+    ...batch,
+    link: { previous: id, oldest: link.oldest },
+    wasWatching: false,
+    requests: batch.requests.slice(replies.length),
+    earlier: { requests: (earlier?.requests ?? 0) + replies.length, replyBytes },
+  }
+}
+
 export class Chains {
   /** By stream and session. Nodes do not report idle sessions that end, so all go at the limit. */
   readonly #streams = new Map<number, Map<number, Chain>>()
   #bytes = 0
 
-  mayRun(stream: number, { session, link }: Batch): boolean {
+  mayRun(stream: number, { session, link, earlier }: Batch): boolean {
     if (link === undefined || link.previous === 0) return true
-    return this.#streams.get(stream)?.get(session)?.lastId === link.previous
+    const chain = this.#streams.get(stream)?.get(session)
+    return chain?.lastId === link.previous && chain.cutAt === (earlier?.requests ?? 0)
   }
 
   /** The answers before this batch that are not in the log, and that its node may still lack. */
@@ -45,8 +67,8 @@ export class Chains {
     return answers
   }
 
-  /** Records that the batch has run to its end. */
-  complete(stream: number, batch: Batch, answer: Bytes, isLogged: boolean): void {
+  /** Records that the batch has run to its end, or up to `rest`. */
+  complete(stream: number, batch: Batch, answer: Bytes, isLogged: boolean, rest?: Batch): void {
     if (batch.link === undefined || (!isLogged && answer.length > sessionBytesMax)) return
     const unlogged = isLogged
       ? none
@@ -57,6 +79,7 @@ export class Chains {
     const chain = this.#open(stream, batch.session)
     this.#bytes += bytes - chain.bytes
     chain.lastId = batch.id
+    chain.cutAt = rest?.earlier?.requests ?? 0
     chain.unlogged = unlogged
     chain.bytes = bytes
     if (this.#bytes <= bytesMax) return
@@ -73,7 +96,7 @@ export class Chains {
   #open(stream: number, session: number): Chain {
     const known = this.#streams.get(stream)?.get(session)
     if (known !== undefined) return known
-    const chain: Chain = { lastId: 0, unlogged: none, bytes: 0 }
+    const chain: Chain = { lastId: 0, cutAt: 0, unlogged: none, bytes: 0 }
     this.#streams.set(stream, (this.#streams.get(stream) ?? new Map()).set(session, chain))
     this.#bytes += chainBytes
     return chain

@@ -13,7 +13,13 @@ import type { WorkLimits } from '../data/work.ts'
 import type { ExecutionLimits, OnFault } from '../types.ts'
 import { EpochClock } from './clock.ts'
 import type { LongInput, LongResult } from './long/run.ts'
-import { type Channel, encodeOperation, pauseVersion, type StreamHello } from './messages.ts'
+import {
+  type Channel,
+  continueVersion,
+  encodeOperation,
+  pauseVersion,
+  type StreamHello,
+} from './messages.ts'
 import type { Apps } from './spaces.ts'
 import type { EpochStart, TurnInput, TurnOutput } from './turns.ts'
 
@@ -205,6 +211,7 @@ export class Epoch {
       isPartial: this.#isDue,
       mayPageStrings: clusterVersion() >= pagesVersion,
       isUpgraded: clusterVersion() >= pauseVersion,
+      mayContinue: clusterVersion() >= continueVersion,
       apps: this.#hasNewApps ? apps() : undefined,
       durableSequence: durable.epoch === this.number ? durable.sequence : -1,
       spareBytes: spareBytes(),

@@ -12,7 +12,7 @@ import { ScriptEngines } from '../lua/engines.ts'
 import type { Args, ExecutionLimits, OnFault, Request } from '../types.ts'
 import { Answers } from './answers.ts'
 import { type AppQueue, AppQueues } from './app-queues.ts'
-import { Chains } from './chains.ts'
+import { Chains, restOf } from './chains.ts'
 import { EpochClock } from './clock.ts'
 import { type ContextPorts, RequestContext } from './context.ts'
 import { Interests, isSameWait, type Waiter } from './interests.ts'
@@ -39,6 +39,7 @@ import {
 import { type Apps, Spaces } from './spaces.ts'
 import { Sweeper } from './sweeper.ts'
 import type { EpochStart, TurnInput, TurnOutput } from './turns.ts'
+import { UnservedWaiters } from './unserved-waiters.ts'
 import { applyWatches } from './watches.ts'
 
 export interface ExecutorPorts extends ContextPorts {
@@ -71,6 +72,7 @@ interface Progress {
   readonly replies: Bytes[]
   readonly publications: Publication[]
   hasEffects: boolean
+  isContinued: boolean
 }
 
 export class Executor {
@@ -89,10 +91,12 @@ export class Executor {
   })
   readonly #engines = new ScriptEngines()
   readonly #chains = new Chains()
+  readonly #unserved: UnservedWaiters
   readonly #clock: EpochClock
   #limits: ExecutionLimits
   #work = entryWork
   #mayPageStrings = false
+  #mayContinue = false
   /** When the running work must yield, on the monotonic clock. */
   #deadlineMs = 0
   #isTimeLogged = false
@@ -102,6 +106,7 @@ export class Executor {
     this.#ports = ports
     this.#overlay = new Overlay(ports.stored, effects)
     this.#spaces = new Spaces(this.#overlay, start.epoch)
+    this.#unserved = new UnservedWaiters(this.#overlay)
     this.#long = new LongRequests({
       overlay: this.#overlay,
       spaces: this.#spaces,
@@ -124,6 +129,7 @@ export class Executor {
     const ports = this.#ports
     this.#accept(input)
     this.#mayPageStrings = input.mayPageStrings
+    this.#mayContinue = input.mayContinue
     const startedMs = ports.monotonicMs()
     this.#deadlineMs = startedMs + turnMsMax
     if (startedMs >= this.#sweeper.dueMs) this.#sweeper.run(startedMs, this.#mustYield)
@@ -160,7 +166,9 @@ export class Executor {
       this.#long.abandon(appId)
     }
     for (const [appId, space] of this.#spaces.byApp) {
-      if (before.get(appId) !== space) this.#long.recover(appId, space)
+      if (before.get(appId) === space) continue
+      this.#long.recover(appId, space)
+      if (this.#long.refusalOf(appId) === undefined) this.#unserved.adopt(appId, space)
     }
   }
 
@@ -189,7 +197,7 @@ export class Executor {
 
   #serveApps(): void {
     const startedMs = this.#ports.monotonicMs()
-    // A batch that has begun gets more time, because its node must send the rest again.
+    // A batch that has begun gets more time, because each cut costs a further answer.
     this.#deadlineMs = startedMs + 2 * turnMsMax
     let nowMs = startedMs
     for (let count = 0; !this.#isFull && nowMs - startedMs <= turnMsMax; count++) {
@@ -219,7 +227,7 @@ export class Executor {
     if (queued === undefined) return
     const { stream, batch, hasLeft } = queued
     // A client that has left must not take an element.
-    if (!hasLeft || !mayBlock(batch.requests[0])) this.#runBatch(stream, batch)
+    if (!hasLeft || !mayBlock(batch.requests[0])) this.#runBatch(stream, batch, hasLeft)
     if (hasLeft) this.#interests.leave(stream, batch.session)
   }
 
@@ -232,6 +240,7 @@ export class Executor {
   #finishTurn(isDeletion: boolean, nowMs: number): TurnOutput {
     const overlay = this.#overlay
     this.#spaces.save()
+    this.#unserved.update(this.#interests, this.#spaces.byApp)
     const logged = this.#answers.takeLogged()
     let entry = ''
     if (overlay.mark > 0 || logged.length > 0 || this.#isTimeLogged) {
@@ -257,8 +266,11 @@ export class Executor {
     return { entry, sequence, nowMs: this.#clock.nowMs, parcels, wakeInMs, longInputs }
   }
 
-  /** Runs requests until one blocks or the turn is over. The client's node sends the rest again. */
-  #runBatch(stream: number, batch: Batch): void {
+  /**
+   * Runs requests until the turn is over, and queues the rest. A request that blocks or is long
+   * must begin a batch, so the client's node sends the requests from there on again.
+   */
+  #runBatch(stream: number, batch: Batch, hasLeft: boolean): void {
     const interests = this.#interests
     if (!this.#chains.mayRun(stream, batch))
       return void this.#answer(stream, batch, newProgress([]))
@@ -267,9 +279,12 @@ export class Executor {
       interests.watch(stream, batch).isTripped = true
     }
     const progress = newProgress([])
+    let mayContinue = this.#mayContinue && !hasLeft
     for (const request of batch.requests) {
       const outcome = this.#runRequest(stream, batch, request, progress)
-      if (outcome !== undefined && !('reply' in outcome) && progress.replies.length === 0) {
+      if (outcome !== undefined && !('reply' in outcome)) {
+        mayContinue = false
+        if (progress.replies.length > 0 || batch.earlier !== undefined) break
         // The request may have effects later.
         this.#logEarlierAnswers(stream, batch)
         const sinceMs = this.#ports.monotonicMs() - batch.waitedMs
@@ -278,13 +293,21 @@ export class Executor {
         return this.#serveWaiters(batch.appId)
       }
       this.#serveWaiters(batch.appId)
-      if (outcome === undefined || !('reply' in outcome) || this.#long.holds(batch.appId)) break
+      if (outcome === undefined || this.#long.holds(batch.appId)) break
       if (interests.hasReady(batch.appId) || this.#mustYield()) break
     }
+    this.#endBatch(stream, batch, progress, mayContinue)
+  }
+
+  #endBatch(stream: number, batch: Batch, progress: Progress, mayContinue: boolean): void {
+    const isCut = progress.replies.length < batch.requests.length
+    const rest = isCut && mayContinue ? restOf(batch, progress.replies) : undefined
+    progress.isContinued = rest !== undefined
     if (progress.hasEffects) this.#logEarlierAnswers(stream, batch)
     const answer = this.#answer(stream, batch, progress)
-    if (progress.replies.length < batch.requests.length) return
-    this.#chains.complete(stream, batch, answer, progress.hasEffects)
+    if (isCut && rest === undefined) return
+    this.#chains.complete(stream, batch, answer, progress.hasEffects, rest)
+    if (rest !== undefined) this.#queues.activate(batch.appId).addRest(stream, rest)
   }
 
   #logEarlierAnswers(stream: number, batch: Batch): void {
@@ -406,10 +429,19 @@ export class Executor {
   }
 
   #answer(stream: number, batch: Batch | undefined, progress: Progress, retry: Args = []): Bytes {
-    const { replies, publications, hasEffects } = progress
+    const { replies, publications, hasEffects, isContinued } = progress
     const isWatching = batch !== undefined && this.#isWatching(stream, batch)
     const id = batch?.id ?? fenceId
-    const answer = encodeAnswer({ id, isWatching, replies, publications, retry })
+    const offset = batch?.earlier?.requests
+    const answer = encodeAnswer({
+      id,
+      isWatching,
+      offset,
+      isContinued,
+      replies,
+      publications,
+      retry,
+    })
     this.#answers.add(stream, answer, hasEffects, batch?.appId)
     return answer
   }
@@ -430,5 +462,5 @@ export class Executor {
 }
 
 function newProgress(replies: Bytes[], hasEffects = false): Progress {
-  return { replies, publications: [], hasEffects }
+  return { replies, publications: [], hasEffects, isContinued: false }
 }

@@ -28,6 +28,10 @@ class Table<Outer, Inner, Value> {
     return this.#groups.size === 0
   }
 
+  keys(): Iterable<Outer> {
+    return this.#groups.keys()
+  }
+
   has(outer: Outer): boolean {
     return this.#groups.has(outer)
   }
@@ -73,6 +77,10 @@ export class Interests {
   }
 
   readonly hasReady = (appId: string): boolean => this.#ready.has(appId)
+
+  readyApps(): Iterable<string> {
+    return this.#ready.keys()
+  }
 
   watchOf(stream: number, session: number): Watch | undefined {
     return this.#watches.get(stream, session)

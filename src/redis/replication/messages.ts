@@ -35,6 +35,8 @@ export interface Batch {
   readonly requests: readonly Request[]
   /** Given if the session may have several batches under way. */
   readonly link?: Link | undefined
+  /** Never sent. The executor sets it for the rest of a batch that a turn has cut. */
+  readonly earlier?: { readonly requests: number; readonly replyBytes: number }
 }
 
 export interface Link {
@@ -57,6 +59,9 @@ export interface Counts {
 /** From this command version on, leaders know `Link` and `Counts`, and give reads their time. */
 export const overlapVersion = 8
 
+/** From this command version on, nodes know `Answer.offset` and `Answer.isContinued`. */
+export const continueVersion = 9
+
 export type Operation =
   | Batch
   | Counts
@@ -76,9 +81,13 @@ export interface Answer {
   /** The batch's id, `fenceId`, `pauseId` or `partId`. */
   readonly id: number
   readonly isWatching: boolean
+  /** The number of the batch's requests that earlier answers were for. */
+  readonly offset?: number | undefined
+  /** The executor goes on with the rest of the batch. Otherwise the node sends that again. */
+  readonly isContinued?: boolean
   /**
-   * Replies to the first requests; the node sends the rest again. Empty if the batch blocks, or,
-   * without `retry`, if it was skipped because of its link.
+   * Replies to the next requests. Empty if the batch blocks, or, without `retry`, if it was skipped
+   * because of its link.
    */
   readonly replies: readonly Bytes[]
   readonly publications: readonly Publication[]
@@ -191,15 +200,21 @@ function readField(reader: Reader): Bytes {
   return reader.field()
 }
 
-export function encodeAnswer({ id, isWatching, replies, publications, retry }: Answer): Bytes {
-  const head = uint(id) + flag(isWatching)
+export function encodeAnswer(answer: Answer): Bytes {
+  const { id, isWatching, isContinued, offset = 0, replies, publications, retry } = answer
+  // Older nodes know only the lowest bit.
+  const head = uint(id) + uint((isWatching ? 1 : 0) + (isContinued ? 2 : 0) + 4 * offset)
   return head + encodeArgs(replies) + list(publications, encodePublication) + encodeArgs(retry)
 }
 
 export function readAnswer(reader: Reader): Answer {
+  const id = reader.uint()
+  const bits = reader.uint()
   return {
-    id: reader.uint(),
-    isWatching: reader.uint() === 1,
+    id,
+    isWatching: (bits & 1) !== 0,
+    isContinued: (bits & 2) !== 0,
+    offset: bits >> 2,
     replies: readArgs(reader),
     publications: reader.list(readPublication),
     retry: readArgs(reader),

@@ -20,6 +20,8 @@ interface Cell {
 const effectOverheadBytes = 8
 const recentMax = 256
 const recentBytesMax = 4096
+/** What one turn forgets of a large write. A turn adds at most one entry, so this keeps pace. */
+const dropped = { entriesMin: 4, keys: 4096 }
 
 export class Overlay implements Rows {
   readonly #stored: StoredRows
@@ -120,9 +122,14 @@ export class Overlay implements Rows {
     return effects
   }
 
-  /** Forgets the changes of the entries up to `sequence`, which are on disk. */
+  /** Forgets some of the changes of the entries up to `sequence`, which are on disk. */
   dropDurable(sequence: number): void {
-    const count = this.#entries.findLastIndex(entry => entry.sequence <= sequence) + 1
+    let count = 0
+    for (let keys = 0; count < dropped.entriesMin || keys < dropped.keys; count++) {
+      const entry = this.#entries[count]
+      if (entry === undefined || entry.sequence > sequence) break
+      keys += entry.keys.length
+    }
     if (count === 0) return
     this.#stored.refresh()
     this.#recent.clear()

@@ -362,23 +362,29 @@ export class Sessions {
       call.requests = call.requests.with(call.replies.length, { command: answer.retry })
       return
     }
-    call.answer = answer
+    call.answers.push(answer)
     const { session } = call
     const { calls } = session
     try {
-      while (calls[0]?.answer !== undefined) this.#handleAnswer(calls[0], calls[0].answer)
+      for (let next = calls[0]?.nextAnswer; next !== undefined; next = calls[0]?.nextAnswer) {
+        this.#handleAnswer(calls[0] as Call, next)
+      }
       this.#advance(session)
     } catch (cause) {
       this.#fail(session, cause)
     }
   }
 
-  #handleAnswer(call: Call, { isWatching, replies, publications }: Answer): void {
+  #handleAnswer(call: Call, { isWatching, isContinued, replies, publications }: Answer): void {
     const { session } = call
     if (replies.length > 0) session.isWatching = isWatching
     for (const publication of publications) this.#deps.publish(session.appId, publication)
     call.addReplies(replies)
     if (call.isAnswered) return this.#finish(call, call.replies)
+    call.offset += replies.length
+    call.losses = 0
+    if (isContinued) return
+    const taken = call.offset
     // The leader skips the batches behind one that has not run to its end.
     for (const each of session.calls) {
       this.#withdraw(each)
@@ -386,8 +392,7 @@ export class Sessions {
     }
     // The next batch is not much longer than what the leader took, or long pipelines of blocking
     // commands would be sent over and over.
-    call.count = replies.length
-    call.losses = 0
+    call.count = taken
     if (call.replyBytes < replyBytesMax) return
     this.#finish(call, call.replies)
     this.#finishAll(session, [])
@@ -397,7 +402,8 @@ export class Sessions {
   #withdraw(call: Call): void {
     if (call.id !== 0) this.#sent.delete(call.id)
     call.id = 0
-    call.answer = undefined
+    call.offset = 0
+    call.answers.length = 0
   }
 
   /** Ends the first call of a session. */

@@ -27,6 +27,8 @@ export interface TurnInput {
   readonly mayPageStrings: boolean
   /** Whether all nodes understand `pauseId`, `partId` and staged changes. */
   readonly isUpgraded: boolean
+  /** Whether all nodes have `continueVersion`. */
+  readonly mayContinue: boolean
   /** Given in the first turn, and after a change. */
   readonly apps: Apps | undefined
   /** The last entry of this epoch that is on disk; -1 if not even its start is. */

@@ -5,6 +5,7 @@
 import { FndError } from '../../base/errors.ts'
 import type { ConfState } from '../../raft/core/types.ts'
 import type { CommittedEntry, StateMachine } from '../../raft/ports.ts'
+import type { FlushCallback } from '../disk/write-back.ts'
 import type { Machines } from '../machine.ts'
 import { snapshotNameFrom } from '../snapshot/file.ts'
 import { checkCommand } from '../state/kinds/comparison.ts'
@@ -69,8 +70,8 @@ export class CheckedMachine implements StateMachine {
     this.#machines.settle()
   }
 
-  flush(done: (error: Error | undefined, durableIndex: number) => void): void {
-    this.#machines.flush(done)
+  flush(done: FlushCallback, neededIndex?: number): void {
+    this.#machines.flush(done, neededIndex)
   }
 
   install(data: string, done: Done): void {

@@ -4,12 +4,14 @@ import { dirname } from 'node:path'
 import type { RootDatabase } from 'lmdb'
 import { StartError } from '../../base/errors.ts'
 import { fsyncDirSync } from '../../base/fsync.ts'
+import { checksumBytes } from '../disk/checksums.ts'
 import { openEnvironment } from '../disk/lmdb-file.ts'
 import { checkStructure } from '../disk/lmdb-structure.ts'
 import { freeBytesOf } from '../log/free-space.ts'
 import { positionKey as queuePosition } from '../queue/db.ts'
-import { Reader, positionKey as redisPosition, uint } from '../redis/codec.ts'
+import { fromBuffer, Reader, positionKey as redisPosition, uint } from '../redis/codec.ts'
 import { keyEncoder } from '../redis/lmdb.ts'
+import { decodePosition } from '../redis/position.ts'
 import { type Damage, fileDamage, machineFiles } from './damage.ts'
 import { isPrimaryRow, rebuildQueue } from './salvage-queue.ts'
 import { continueScan, newScan, prefixOfApp, type Scan } from './scan.ts'
@@ -24,6 +26,8 @@ export interface Salvage {
   readonly losses: readonly Damage[]
   /** Selects among the intact rows. Undefined if no file is to be left. */
   readonly keeps: RowFilter | undefined
+  /** See `PositionRow`. */
+  readonly partialUntil?: number
 }
 
 const partBytes = 16 * 1024 * 1024
@@ -33,18 +37,25 @@ export function lossOfAll(machine: Machine): Damage {
   return loss(machine, `${content} (${machineFiles[machine]})`)
 }
 
+export function lossOfHalfWrite(): Damage {
+  return loss('redis', 'some of the last changes of Redis keys, which were only half written')
+}
+
 function loss(machine: Machine, name: string, appId?: string): Damage {
   return { ...fileDamage(machine, 'it cannot be read'), name, appId }
 }
 
 /** `isLogWhole`: the log has all entries since the first, from which a file can be rebuilt. */
 export function planSalvage(machine: Machine, path: string, isLogWhole: boolean): Salvage {
-  const intact: Salvage = { machine, path, losses: [], keeps: () => true }
+  let intact: Salvage = { machine, path, losses: [], keeps: () => true }
   if (!statSync(path, { throwIfNoEntry: false })?.size) return intact
   const shortKeys = new Set<string>()
   const namingAll = { ...newScan(machine, path, new Set()), namedMax: Infinity }
-  const scan = continueScan(namingAll, Infinity, key => {
+  const scan = continueScan(namingAll, Infinity, (key, record) => {
     if (key.length <= 4) shortKeys.add(key)
+    if (machine !== 'redis' || key !== redisPosition) return
+    const { partialUntil } = decodePosition(fromBuffer(record, checksumBytes))
+    intact = { ...intact, partialUntil }
   })
   const file = machineFiles[machine]
   const rows = scan.damage.filter(({ name }) => name !== file)

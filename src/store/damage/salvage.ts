@@ -10,12 +10,12 @@ import type { JournaledLog } from '../log/log.ts'
 import { queueVersion } from '../queue/entry.ts'
 import { hasRedisId } from '../state/entries.ts'
 import { type Damage, machineFiles } from './damage.ts'
-import { lossOfAll, planSalvage, salvageRows } from './salvage-rows.ts'
+import { lossOfAll, lossOfHalfWrite, planSalvage, salvageRows } from './salvage-rows.ts'
 import { findDependents, salvageState } from './salvage-state.ts'
 import { newScan } from './scan.ts'
 import { checkState } from './state-check.ts'
 
-type LogRange = Pick<JournaledLog, 'firstIndex' | 'installing'>
+type LogRange = Pick<JournaledLog, 'firstIndex' | 'lastIndex' | 'installing'>
 
 /** What a recovery would drop. Throws `StartError` if some of the damage cannot be dropped. */
 export function findDamage(storeDir: string, log: LogRange): Damage[] {
@@ -25,6 +25,7 @@ export function findDamage(storeDir: string, log: LogRange): Damage[] {
     ...state,
     ...dependents,
     ...files.flatMap(({ losses }) => losses),
+    ...files.filter(({ partialUntil = 0 }) => partialUntil > log.lastIndex).map(lossOfHalfWrite),
     ...lostFiles(storeDir, log),
   ]
 }

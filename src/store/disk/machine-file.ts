@@ -104,8 +104,12 @@ export abstract class MachineFile implements AsyncDisposable {
   async copyTo(path: string): Promise<boolean> {
     if (this.db.hash === '') return false
     await this.waitUntilDurable()
-    await this.records?.copyTo(path)
+    await this.copyRecords(path)
     return true
+  }
+
+  protected async copyRecords(path: string): Promise<void> {
+    await this.records?.copyTo(path)
   }
 
   /** Like `StateMachine.install`, for this machine's section of a snapshot. */

@@ -27,7 +27,8 @@ const writeBackLimits: WriteBackLimits = {
 
 export interface WriteBackOptions<Position> {
   readonly scheduler: Scheduler
-  readonly limits: Partial<WriteBackLimits> | undefined
+  /** A function is asked again at each write. */
+  readonly limits: Partial<WriteBackLimits> | (() => Partial<WriteBackLimits>) | undefined
   readonly initial: Position
   /** The changes since the last write began. */
   readonly changes: () => { readonly count: number; readonly bytes: number }
@@ -48,11 +49,15 @@ interface FlushWaiter {
   readonly done: FlushCallback
 }
 
+function limitsFrom(given: WriteBackOptions<never>['limits']): WriteBackLimits {
+  return { ...writeBackLimits, ...(typeof given === 'function' ? given() : given) }
+}
+
 export class WriteBack<Position extends { readonly index: number }> {
   /** The position of the last applied entry. */
   at: Position
   readonly #options: WriteBackOptions<Position>
-  readonly #limits: WriteBackLimits
+  #limits: WriteBackLimits
   #durableIndex: number
   /** The position of the current transaction, or of the one that found the disk full. */
   #writePosition: Position
@@ -64,7 +69,7 @@ export class WriteBack<Position extends { readonly index: number }> {
 
   constructor(options: WriteBackOptions<Position>) {
     this.#options = options
-    this.#limits = { ...writeBackLimits, ...options.limits }
+    this.#limits = limitsFrom(options.limits)
     this.at = options.initial
     this.#writePosition = options.initial
     this.#durableIndex = options.initial.index
@@ -106,10 +111,11 @@ export class WriteBack<Position extends { readonly index: number }> {
   }
 
   /** Calls `done` in a later turn with the index up to which the changes are durable. */
-  flush(done: FlushCallback): void {
+  flush(done: FlushCallback, neededIndex = Number.POSITIVE_INFINITY): void {
     const { index } = this.at
-    if (this.#state === 'failed' || index === this.#durableIndex) {
-      return this.#options.scheduler.soon(() => done(this.#fatalError, index))
+    const durableIndex = this.#durableIndex
+    if (this.#state === 'failed' || index === durableIndex || durableIndex >= neededIndex) {
+      return this.#options.scheduler.soon(() => done(this.#fatalError, durableIndex))
     }
     this.#waiting.push({ index, done })
     if (this.#state !== 'writing') this.#write()
@@ -144,6 +150,7 @@ export class WriteBack<Position extends { readonly index: number }> {
     const at = isRetry ? this.#writePosition : this.at
     this.#writePosition = at
     this.#state = 'writing'
+    this.#limits = limitsFrom(this.#options.limits)
     this.#options.write(at, isRetry, error => this.#handleWriteDone(at, error))
   }
 

@@ -3,14 +3,14 @@
  * executor has computed. Until the first Redis entry it has no records, and only follows the index.
  */
 
-import { assert, type FndError, StartError } from '../../base/errors.ts'
+import { assert, type FndError } from '../../base/errors.ts'
 import { notifyAll } from '../../base/faults.ts'
 import type { CommittedEntry, LogStore, Scheduler } from '../../raft/ports.ts'
 import { splitAt } from '../../raft/split.ts'
-import { type FlushCallback, WriteBack, type WriteBackLimits } from '../disk/write-back.ts'
+import { type FlushCallback, WriteBack, type WriteBackOptions } from '../disk/write-back.ts'
 import { type rejected, retryOrReject } from '../rejection.ts'
 import type { Bytes } from './codec.ts'
-import { field, positionKey, Reader, toBuffer, uint } from './codec.ts'
+import { positionKey, toBuffer } from './codec.ts'
 import {
   decodeRedisEntry,
   encodeEffect,
@@ -18,20 +18,10 @@ import {
   isRedisEntry,
   type RedisEntry,
 } from './entry.ts'
+import { decodePosition, encodePosition, initialPosition, type RedisPosition } from './position.ts'
+import type { RedisRecords } from './records.ts'
 import { RowCache } from './row-cache.ts'
-
-/** Changed rows; an undefined value is a deletion. */
-export type RowChanges = ReadonlyMap<Bytes, Bytes | undefined>
-
-/** The rows on disk: LMDB (lmdb.ts), or the simulation's. */
-export interface RedisRecords {
-  /** Throws `FndError` `data-damaged`. */
-  get(key: Bytes): Bytes | undefined
-  /** Whether the file has so few pages that the rows of one write share them. */
-  readonly isSmall?: boolean
-  /** Like `QueueRecords.write`. */
-  write(changes: RowChanges, done: (error: FndError | undefined) => void): void
-}
+import { SlicedWrite } from './sliced-write.ts'
 
 export interface RedisDbOptions {
   /** Undefined if Redis was never used. */
@@ -39,33 +29,24 @@ export interface RedisDbOptions {
   /** Durably creates empty records. Throws `FndError` `disk-full`. */
   readonly create: () => RedisRecords
   readonly scheduler: Scheduler
-  readonly limits?: Partial<WriteBackLimits>
-}
-
-export interface RedisPosition {
-  readonly index: number
-  /** The index of the last `begin` entry, and its leader; 0 before the first. */
-  readonly epoch: number
-  readonly leader: number
-  /** The number and time of the epoch's last turn. */
-  readonly sequence: number
-  readonly nowMs: number
-  /** Running hash over every Redis entry that was not void. */
-  readonly hash: bigint
+  readonly limits?: WriteBackOptions<RedisPosition>['limits']
+  /** A write of more rows takes several transactions. */
+  readonly rowsPerSlice?: number
 }
 
 /** Receives each entry that takes effect, in that turn, and `reset` after a snapshot install. */
 export type RedisListener = (event: RedisEntry | { readonly type: 'reset' }) => void
 
-const formatVersion = 1
-/** In a small file, this many changed rows count as one towards the limit of a write. */
-const rowsPerPage = 5
-const initial: RedisPosition = { index: 0, epoch: 0, leader: 0, sequence: 0, nowMs: 0, hash: 0n }
+const rowsPerSliceDefault = 1024
+/** Changes of this size are written after this time, so that a quiet node frees their memory. */
+const lateWrite = { bytesMin: 2 ** 20, delayMs: 30_000 }
 
 export class RedisDb {
   /** See `Machines.afterApply`. Until it is replaced, listeners are called at once. */
   afterApply = (run: () => void): void => run()
   readonly #create: () => RedisRecords
+  readonly #scheduler: Scheduler
+  readonly #rowsPerSlice: number
   readonly #writeBack: WriteBack<RedisPosition>
   #records: RedisRecords | undefined
   #active = new Map<Bytes, Bytes | undefined>()
@@ -75,23 +56,31 @@ export class RedisDb {
   #frozen = new Map<Bytes, Bytes | undefined>()
   /** It has none of the rows that are changed above. */
   readonly #cache = new RowCache()
-  #durable = initial
+  #durable = initialPosition
+  #sliced: SlicedWrite | undefined
+  /** See `PositionRow`. It is also set for as long as a write runs. */
+  #partialUntil = 0
+  #cancelLateWrite: (() => void) | undefined
+  /** Copies that wait for a write to end, those that hold back the next one, and that write. */
+  readonly #waitingCopies: ((onBegun: () => void) => void)[] = []
+  #copyCount = 0
+  #heldWrite: (() => void) | undefined
   readonly #listeners = new Set<RedisListener>()
 
   /** Throws `StartError` if the records are corrupt or from a newer version. */
-  constructor({ records, create, scheduler, limits }: RedisDbOptions) {
+  constructor({ records, create, scheduler, limits, rowsPerSlice }: RedisDbOptions) {
     this.#create = create
+    this.#scheduler = scheduler
+    this.#rowsPerSlice = rowsPerSlice ?? rowsPerSliceDefault
     this.#writeBack = new WriteBack({
       scheduler,
       limits,
-      initial,
-      changes: () => ({
-        count: this.#active.size / (this.#records?.isSmall === true ? rowsPerPage : 1),
-        bytes: this.#activeBytes,
-      }),
+      initial: initialPosition,
+      changes: () => ({ count: this.#active.size, bytes: this.#activeBytes }),
       write: (at, isRetry, done) => this.#write(at, isRetry, done),
       onDurable: at => {
         this.#frozen = new Map()
+        this.#sliced = undefined
         this.#durable = at
       },
     })
@@ -109,6 +98,11 @@ export class RedisDb {
 
   get appliedIndex(): number {
     return this.position.index
+  }
+
+  /** At a start: the index up to which the log must be replayed to complete the file, or 0. */
+  get partialUntil(): number {
+    return this.#partialUntil
   }
 
   get isWriteBehind(): boolean {
@@ -182,21 +176,39 @@ export class RedisDb {
     }
     if (this.isUsed) this.#writeBack.writeIfDue()
     else this.#writeBack.reset(this.position)
+    if (this.#activeBytes >= lateWrite.bytesMin)
+      this.#cancelLateWrite ??= this.#scheduler.after(lateWrite.delayMs, () => this.flush(ignore))
     return results
   }
 
-  flush(done: FlushCallback): void {
-    this.#writeBack.flush(done)
+  flush(done: FlushCallback, neededIndex?: number): void {
+    this.#writeBack.flush(done, neededIndex)
   }
 
   whenDurable(done: (error: Error | undefined) => void): void {
     this.#writeBack.whenDurable(done)
   }
 
+  /**
+   * Calls `begin` once the file is not half written. No write starts until the copy has its view of
+   * the file, and calls `onBegun`.
+   */
+  whenWhole(begin: (onBegun: () => void) => void): void {
+    this.#waitingCopies.push(begin)
+    this.#serveCopies()
+    // This also repeats a write that has found the disk full.
+    if (this.#waitingCopies.length > 0) this.whenDurable(ignore)
+  }
+
+  /** For a recovery: takes a half-written file as it is, since the log cannot complete it. */
+  acceptPartial(): void {
+    this.#partialUntil = 0
+  }
+
   /** Sets the applied index: while unused, or when the log is replaced. */
   rebase(index: number): void {
     if (this.isUsed) this.#writeBack.rebase(index)
-    else this.#writeBack.reset({ ...initial, index })
+    else this.#writeBack.reset({ ...initialPosition, index })
   }
 
   /**
@@ -217,11 +229,13 @@ export class RedisDb {
   attach(records: RedisRecords | undefined): void {
     this.#records = records
     this.#cache.clear()
-    this.#active = new Map()
-    this.#activeBytes = 0
+    this.#clearActive()
     this.#frozen = new Map()
-    this.#durable = decodePosition(records?.get(positionKey))
-    this.#writeBack.reset(this.#durable)
+    const { position, partialUntil } = decodePosition(records?.get(positionKey))
+    this.#durable = position
+    this.#partialUntil = partialUntil
+    this.#writeBack.reset(position)
+    this.#serveCopies()
     this.#notify({ type: 'reset' })
   }
 
@@ -252,14 +266,60 @@ export class RedisDb {
   }
 
   #write(at: RedisPosition, isRetry: boolean, done: (error: FndError | undefined) => void): void {
-    assert(this.#records !== undefined, 'the records exist once Redis is used')
-    if (!isRetry) {
-      this.#frozen = this.#active.set(positionKey, encodePosition(at))
-      this.#active = new Map()
-      this.#activeBytes = 0
+    if (!isRetry) this.#freeze(at)
+    const run = () => {
+      // A file that a crash has left half written stays so until the replay is past that write.
+      const partialUntil = this.#partialUntil > at.index ? this.#partialUntil : 0
+      this.#partialUntil = Math.max(this.#partialUntil, at.index)
+      this.#sliced?.run(error => {
+        if (error === undefined) this.#partialUntil = partialUntil
+        this.#serveCopies()
+        done(error)
+      })
     }
-    this.#records.write(this.#frozen, done)
+    if (this.#copyCount === 0) run()
+    else this.#heldWrite = run
   }
+
+  #freeze(at: RedisPosition): void {
+    assert(this.#records !== undefined, 'the records exist once Redis is used')
+    this.#frozen = this.#active
+    this.#clearActive()
+    const until = Math.max(this.#partialUntil, at.index)
+    this.#sliced = new SlicedWrite({
+      records: this.#records,
+      scheduler: this.#scheduler,
+      changes: this.#frozen,
+      rowsPerSlice: this.#rowsPerSlice,
+      during: encodePosition({ position: this.#durable, partialUntil: until }),
+      after: encodePosition({ position: at, partialUntil: until > at.index ? until : 0 }),
+    })
+  }
+
+  #clearActive(): void {
+    this.#active = new Map()
+    this.#activeBytes = 0
+    this.#cancelLateWrite?.()
+    this.#cancelLateWrite = undefined
+  }
+
+  #serveCopies(): void {
+    if (this.#partialUntil > 0) return
+    for (const begin of this.#waitingCopies.splice(0)) {
+      this.#copyCount += 1
+      begin(() => {
+        if (--this.#copyCount > 0) return
+        const run = this.#heldWrite
+        this.#heldWrite = undefined
+        run?.()
+      })
+    }
+  }
+}
+
+/** A write that fails stops the node at the next entry. */
+function ignore(): void {
+  return
 }
 
 const listening = { operation: 'reacting to a change of Redis keys' }
@@ -286,30 +346,4 @@ function decodeOrReject(index: number, bytes: Uint8Array): DecodedEntry | typeof
 
 function isOwn({ kind, bytes }: CommittedEntry): boolean {
   return kind === 'normal' && isRedisEntry(bytes)
-}
-
-function encodePosition({ index, epoch, leader, sequence, nowMs, hash }: RedisPosition): Bytes {
-  return (
-    [formatVersion, index, epoch, leader, sequence, nowMs].map(uint).join('') + field(`${hash}`)
-  )
-}
-
-function decodePosition(bytes: Bytes | undefined): RedisPosition {
-  if (bytes === undefined) return initial
-  const reader = new Reader(bytes)
-  const version = reader.uint()
-  if (version > formatVersion) {
-    throw new StartError(
-      `The Redis keys have format ${version}, this fnd knows ${formatVersion}. The data ` +
-        'directory was used by a newer fnd: start that version or a later one.',
-    )
-  }
-  return {
-    index: reader.uint(),
-    epoch: reader.uint(),
-    leader: reader.uint(),
-    sequence: reader.uint(),
-    nowMs: reader.uint(),
-    hash: BigInt(reader.field()),
-  }
 }

@@ -1,14 +1,37 @@
 /** The file of the Redis rows, `<data>/store/redis.mdb`. It is created at the first Redis entry. */
+import { statSync } from 'node:fs'
+import { totalmem } from 'node:os'
 import { dirname } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import { fsyncDirSync, fsyncFile } from '../../base/fsync.ts'
+import { memoryLimits, readOrEmpty } from '../../linux/own-cgroups.ts'
 import { criticalScheduler } from '../../raft/scheduler.ts'
 import { MachineFile, type MachineFileOptions } from '../disk/machine-file.ts'
+import type { WriteBackLimits } from '../disk/write-back.ts'
 import { freeBytesOf } from '../log/free-space.ts'
 import { RedisDb } from './db.ts'
 import { LmdbRedis } from './lmdb.ts'
 
-const newFileBytes = 1024 * 1024
+const mib = 2 ** 20
+const newFileBytes = mib
+/** About what a changed row takes in memory beside its bytes. */
+const rowOverheadBytes = 256
+
+/**
+ * The log has every change, so rows are written late: a key that changes often then costs one page
+ * for many changes. What is held must fit into memory several times, and into the free disk space.
+ * `random` keeps a majority of the nodes from writing at the same moment.
+ */
+export function lateWriteLimits(
+  memoryBytes: number,
+  freeDiskBytes: number,
+  random: number,
+): Partial<WriteBackLimits> {
+  const budgetBytes = Math.max(2 * mib, Math.min(16 * mib, memoryBytes / 128, freeDiskBytes / 32))
+  const bytesMax = budgetBytes * (1 - random / 8)
+  // Fewer entries than the log keeps anyway, so that its compaction forces no write.
+  return { bytesMax, rowsMax: bytesMax / rowOverheadBytes, entriesMax: 9000, heldFactor: 2 }
+}
 
 export class RedisFile extends MachineFile {
   readonly db: RedisDb
@@ -16,13 +39,12 @@ export class RedisFile extends MachineFile {
   /** Opens the file if it exists. Throws `StartError`. */
   constructor(options: MachineFileOptions) {
     super('redis', options)
+    const memoryBytes = Math.min(totalmem(), ...memoryLimits(readOrEmpty).map(({ bytes }) => bytes))
     this.db = new RedisDb({
       records: this.#openIfExists(),
       create: () => this.#create(),
       scheduler: criticalScheduler,
-      // Small, since LMDB keeps the memory of its largest transaction, about a page for each key.
-      // Staggered across nodes, so that a majority never stalls at once.
-      limits: { rowsMax: 1024 + Math.floor(Math.random() * 768), entriesMax: 4000 },
+      limits: () => lateWriteLimits(memoryBytes, freeBytesOf(options.dir), Math.random()),
     })
   }
 
@@ -32,6 +54,21 @@ export class RedisFile extends MachineFile {
 
   protected reopen(): void {
     this.db.attach(this.#openIfExists())
+  }
+
+  /** LMDB begins its read transaction in another thread, and only then writes the first bytes. */
+  protected override async copyRecords(path: string): Promise<void> {
+    const onBegun = await new Promise<() => void>(resolve => this.db.whenWhole(resolve))
+    const copied = super.copyRecords(path)
+    const hasEnded = Promise.allSettled([copied]).then(() => true)
+    try {
+      while (!statSync(path, { throwIfNoEntry: false })?.size) {
+        if (await Promise.race([hasEnded, Bun.sleep(2)])) break
+      }
+    } finally {
+      onBegun()
+    }
+    await copied
   }
 
   #openIfExists(): LmdbRedis | undefined {

@@ -1,9 +1,8 @@
 /** Redis rows in an LMDB environment of their own. Each value follows its checksum. */
 
-import { statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import type { RootDatabase, Transaction } from 'lmdb'
-import { FndError } from '../../base/errors.ts'
+import type { FndError } from '../../base/errors.ts'
 import { checksumBytes, hashOfKey } from '../disk/checksums.ts'
 import { beginFreeList, openEnvironment } from '../disk/lmdb-file.ts'
 import { LmdbRecords } from '../disk/lmdb-records.ts'
@@ -11,12 +10,10 @@ import { FileTrust, type RowChecks, VerifiedReads } from '../disk/verified-reads
 import { freeBytesOf } from '../log/free-space.ts'
 import type { Bytes } from './codec.ts'
 import { fromBuffer, positionKey } from './codec.ts'
-import type { RedisRecords, RowChanges } from './db.ts'
+import type { RedisRecords, RowChanges } from './records.ts'
 
 /** In the worst case each row dirties its own page. */
 const pageBytes = 4096
-const smallFileBytes = 16 * 2 ** 20
-const rowsPerStep = 8192
 
 /** An internal method of `Buffer` that works on any `Uint8Array`. */
 const { latin1Write } = Buffer.prototype as unknown as {
@@ -40,7 +37,6 @@ interface FastReads {
 export class LmdbRedis implements RedisRecords {
   readonly #root: RootDatabase<Uint8Array, Bytes>
   readonly #records: LmdbRecords<Bytes>
-  readonly #path: string
   readonly #checks: RowChecks
   readonly #reads: VerifiedReads
   readonly #isReadOnly: boolean
@@ -49,12 +45,9 @@ export class LmdbRedis implements RedisRecords {
    * one every millisecond, and the timer for that makes each wait of the event loop dearer.
    */
   #view: { readonly transaction: Transaction } | undefined
-  /** As of the start of the last write. */
-  isSmall = false
 
   /** Opens the file; one thread may write, and create it. Throws `StartError`. */
   constructor(path: string, readOnly = false, checks: RowChecks = { trust: new FileTrust() }) {
-    this.#path = path
     this.#isReadOnly = readOnly
     this.#root = openEnvironment(path, freeBytesOf(dirname(path)), { keyEncoder, readOnly })
     this.#records = new LmdbRecords({ root: this.#root, path, slackOf: () => pageBytes })
@@ -106,14 +99,6 @@ export class LmdbRedis implements RedisRecords {
   }
 
   write(changes: RowChanges, done: (error: FndError | undefined) => void): void {
-    const steps = this.#write(changes, done)
-    if (!steps.next().done) void finishSteps(steps, done)
-  }
-
-  /** Yields after every few thousand rows, which one large command can exceed many times. */
-  *#write(changes: RowChanges, done: (error: FndError | undefined) => void): Generator<void> {
-    const size = statSync(this.#path, { throwIfNoEntry: false })?.size
-    this.isSmall = size !== undefined && size < smallFileBytes
     let bytes = 0
     for (const value of changes.values()) bytes += checksumBytes + (value?.length ?? 0)
     const buffer = Buffer.allocUnsafeSlow(bytes)
@@ -133,7 +118,6 @@ export class LmdbRedis implements RedisRecords {
       buffer.writeInt32LE(crc ^ (coversKeys && key !== positionKey ? hashOfKey(key) : 0), at)
       put.push([key, viewOf(buffer, at, end)])
       at = end
-      if (put.length % rowsPerStep === 0) yield
     }
     this.#records.write({ removed, put }, error => {
       this.#endView()
@@ -149,15 +133,6 @@ export class LmdbRedis implements RedisRecords {
   close(): Promise<void> {
     this.#endView()
     return this.#records.close()
-  }
-}
-
-async function finishSteps(steps: Generator<void>, fail: (error: FndError) => void): Promise<void> {
-  try {
-    do await new Promise(resolve => setImmediate(resolve))
-    while (!steps.next().done)
-  } catch (cause) {
-    fail(new FndError('store-failed', { cause }))
   }
 }
 

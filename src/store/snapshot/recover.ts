@@ -134,7 +134,14 @@ export async function resumeMachines(
     await queue.beginAt(db.appliedIndex)
   }
   catchUp(log, queue.db, db.appliedIndex)
-  catchUp(log, redis.db, db.appliedIndex, 'Redis store')
+  const { partialUntil } = redis.db
+  if (partialUntil > log.lastIndex) {
+    const problem = `${redis.path} is half written, and the log lacks entries up to ${partialUntil}`
+    if (!acceptsLostFiles) throw new StartError(`${problem}. ${recoveryHint}`)
+    redis.db.acceptPartial()
+  }
+  // The entries of a half-written file were applied before, and so are committed.
+  catchUp(log, redis.db, Math.max(db.appliedIndex, redis.db.partialUntil), 'Redis store')
   if (!db.hasRedis || redis.isUsed) return
   if (!acceptsLostFiles) {
     throw new StartError(`${redis.path} is missing or empty, but held Redis keys. ${recoveryHint}`)

@@ -95,7 +95,13 @@ export function openExecutor(options: ExecutorOptions = {}) {
         const { batchId, isFirst, isLast, text } = partOf(answer)
         parts.set(batchId, isFirst ? text : parts.get(batchId) + text)
         if (isLast) receive(stream, parts.get(batchId) ?? '')
-      } else if (answer.replies.length > 0) replies.set(answer.id, answer.replies)
+      } else if (answer.replies.length > 0) {
+        const earlier = replies.get(answer.id) ?? []
+        replies.set(
+          answer.id,
+          earlier.toSpliced(answer.offset ?? 0, answer.replies.length, ...answer.replies),
+        )
+      }
     }
   }
   /** Returns whether more work is waiting. */
@@ -110,6 +116,7 @@ export function openExecutor(options: ExecutorOptions = {}) {
       longResults,
       durableSequence: -1,
       mayPageStrings: isUpgraded,
+      mayContinue: isUpgraded,
       ...flags,
       ...given,
     })

@@ -1,0 +1,43 @@
+/**
+ * Blocked clients get what was pushed before any other command sees it. A turn may end before all
+ * of them are served, and its entry then marks the app, so that nodes leave its reads to the leader.
+ */
+import type { Bytes } from '../../store/redis/codec.ts'
+import type { Rows } from '../types.ts'
+import type { Interests } from './interests.ts'
+import type { Space } from './spaces.ts'
+
+/** This row of a space is the mark. It does not count towards the app's size. */
+export const unservedRow = 'b'
+
+export class UnservedWaiters {
+  readonly #rows: Rows
+  /** The app of each mark. */
+  readonly #marks = new Map<Bytes, string>()
+
+  constructor(rows: Rows) {
+    this.#rows = rows
+  }
+
+  /** Takes over a mark that an earlier epoch may have left. */
+  adopt(appId: string, { prefix }: Space): void {
+    const key = prefix + unservedRow
+    if (this.#rows.get(key) !== undefined) this.#marks.set(key, appId)
+  }
+
+  /** Called at the end of a turn, after the spaces were saved. */
+  update(interests: Interests, spaces: ReadonlyMap<string, Space>): void {
+    for (const [key, appId] of this.#marks) {
+      if (interests.hasReady(appId)) continue
+      this.#rows.delete(key)
+      this.#marks.delete(key)
+    }
+    for (const appId of interests.readyApps()) {
+      const space = spaces.get(appId)
+      // A space that was never saved has nothing to read.
+      if (space?.savedBytes === undefined || this.#marks.has(space.prefix + unservedRow)) continue
+      this.#rows.put(space.prefix + unservedRow, '')
+      this.#marks.set(space.prefix + unservedRow, appId)
+    }
+  }
+}
