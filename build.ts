@@ -1,7 +1,7 @@
 /**
  * Makes dist/fnd: one executable that holds Bun, the program, the LMDB addon and all assets.
- * `bun build.ts [--target NAME] [--outfile PATH] [--release DIR] [--command-version N]`; the last
- * for tests of upgrades.
+ * `bun build.ts [--target NAME] [--outfile PATH] [--release DIR] [--command-version N]
+ * [--scale-speed N]`; the last two are for tests.
  * See docs/reference/building.md for what each target needs.
  */
 
@@ -296,10 +296,12 @@ export interface BuildOptions {
   readonly target: Target
   /** Makes a build that stands for a later version of fnd, to try upgrades with. */
   readonly commandVersion?: number
+  /** Makes a build whose scale hint runs on a faster clock. */
+  readonly scaleSpeed?: number
 }
 
 export async function build(options: BuildOptions): Promise<void> {
-  const { entry, outfile, target, commandVersion } = options
+  const { entry, outfile, target, commandVersion, scaleSpeed = 1 } = options
   const runtime = runtimeOf(target)
   const suffix = commandVersion === undefined ? '' : `+commands.${commandVersion}`
   const programs = await programsPlugin(target)
@@ -324,6 +326,7 @@ export async function build(options: BuildOptions): Promise<void> {
         FND_VERSION: JSON.stringify(`${manifest.version}${suffix}`),
         FND_COMMIT: JSON.stringify(commitOf()),
         ...(commandVersion === undefined ? {} : { FND_COMMAND_VERSION: String(commandVersion) }),
+        FND_SCALE_SPEED: String(scaleSpeed),
         'process.env.NODE_ENV': JSON.stringify('production'),
       },
       plugins: isClient ? [programs] : [nativePlugin(target), programs, await consolePlugin()],
@@ -407,6 +410,7 @@ if (import.meta.main) {
       outfile: { type: 'string' },
       release: { type: 'string' },
       'command-version': { type: 'string' },
+      'scale-speed': { type: 'string' },
     },
   })
   const host = hostTarget()
@@ -418,11 +422,18 @@ if (import.meta.main) {
   if (!Number.isSafeInteger(commandVersion) || commandVersion < 0 || commandVersion > 255) {
     usage('--command-version is a whole number up to 255')
   }
+  const scaleSpeed = Number(values['scale-speed'] ?? 1)
+  if (!(scaleSpeed >= 1)) usage('--scale-speed is a number from 1')
   if (values.release === undefined) {
     const suffix = target.name === host.name ? '' : `-${target.name}${extensionOf(target)}`
     const outfile = resolve(values.outfile ?? join(root, 'dist', `fnd${suffix}`))
-    await buildFnd({ outfile, target, ...(commandVersion === 0 ? {} : { commandVersion }) })
-  } else if (values.outfile !== undefined || commandVersion > 0) {
-    usage('--release takes neither --outfile nor --command-version')
+    await buildFnd({
+      outfile,
+      target,
+      scaleSpeed,
+      ...(commandVersion === 0 ? {} : { commandVersion }),
+    })
+  } else if (values.outfile !== undefined || commandVersion > 0 || scaleSpeed > 1) {
+    usage('--release takes none of --outfile, --command-version and --scale-speed')
   } else await release(resolve(values.release), values.target === undefined ? released : [target])
 }

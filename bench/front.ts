@@ -27,10 +27,18 @@ export interface Nginx extends AsyncDisposable {
 }
 
 /**
- * Starts nginx as a proxy to `server`: `unix:` and the function's socket, or a node's host and
- * port. Its files are in `dir`.
+ * Starts nginx as a proxy to `servers`: `unix:` and the function's socket, or a node's host and
+ * port. Several share the requests by `least_conn`. Its files are in `dir`.
  */
-export async function startNginx(dir: string, server: string, path = '/call'): Promise<Nginx> {
+export async function startNginx(
+  dir: string,
+  servers: string | readonly string[],
+  path = '/call',
+): Promise<Nginx> {
+  const upstream =
+    typeof servers === 'string'
+      ? `server ${servers};`
+      : `least_conn; ${servers.map(one => `server ${one};`).join(' ')}`
   const nginxPort = await freePort()
   const nginxConf = join(dir, 'nginx.conf')
   writeFileSync(
@@ -41,7 +49,7 @@ export async function startNginx(dir: string, server: string, path = '/call'): P
   http {
     access_log off; keepalive_requests 1000000000;
     client_body_temp_path ${dir}/nginx-body; proxy_temp_path ${dir}/nginx-proxy;
-    upstream hello { server ${server}; keepalive 1024; keepalive_requests 1000000000; }
+    upstream hello { ${upstream} keepalive 1024; keepalive_requests 1000000000; }
     server {
       listen 127.0.0.1:${nginxPort} backlog=4096;
       location / {

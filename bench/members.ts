@@ -18,13 +18,18 @@ export interface MemberStatus {
 export class BenchMember extends BenchServer {
   readonly peerPort: number
 
-  constructor(port: number, peerPort: number, env: Readonly<Record<string, string>>) {
+  constructor(
+    port: number,
+    peerPort: number,
+    env: Readonly<Record<string, string>>,
+    program?: string,
+  ) {
     const own = {
       FND_PEER_LISTEN: `127.0.0.1:${peerPort}`,
       FND_LOG_LEVEL: 'error',
       FND_SPARE_WORKERS: '0',
     }
-    super(port, { ...own, ...env })
+    super(port, { ...own, ...env }, program)
     this.peerPort = peerPort
   }
 

@@ -47,8 +47,8 @@ export class LegacyCounts implements CallObserver {
     this.stats.Running -= 1
     this.stats.Complete += 1
     const { queueMs, startMs, runMs } = call.phases(0)
-    const waitMs = queueMs + startMs
-    this.throughput.count(call.spec.fnId, waitMs, call.arrivedMs + waitMs + runMs)
+    const endedMs = call.arrivedMs + queueMs + startMs + runMs
+    this.throughput.count(call.spec.fnId, call.waitMs(0), endedMs)
     this.#lines?.logFinished(call, end === 200)
     this.#next.released(call, end)
   }

@@ -13,12 +13,13 @@ export class MetricLines {
   }
 
   logFinished(call: ActiveCall, isSuccess: boolean): void {
-    const { queueMs, startMs, runMs } = call.phases(0)
+    const { startMs, runMs } = call.phases(0)
+    const waitMs = call.waitMs(0)
     const app = `run.${call.spec.appName}`
     this.#emit(call, [`${app}.requests`, `${app}.${isSuccess ? 'succeeded' : 'error'}`], {
-      [`${app}.wait_time`]: queueMs,
-      [`${app}.waittime`]: queueMs,
-      'run.wait_time': queueMs,
+      [`${app}.wait_time`]: waitMs,
+      [`${app}.waittime`]: waitMs,
+      'run.wait_time': waitMs,
       [`${app}.time`]: startMs + runMs,
       'run.exec_time': startMs + runMs,
     })

@@ -245,12 +245,14 @@ export class CallCounter implements CallObserver {
   }
 
   refused(call: ActiveCall, code: ErrorCode): void {
-    const waitMs = call.phases(call.respondedMs).queueMs
-    this.#byFn.get(call.spec.fnId)?.leave(Math.max(0, waitMs), waitOutcomes[code] ?? 'error')
+    // Such a call goes on waiting, and its whole wait is counted where it runs.
+    const isWaiting = code === 'call-moved' || call.request.attempt !== undefined
+    const waitMs = isWaiting ? undefined : call.waitMs(call.respondedMs)
+    this.#byFn.get(call.spec.fnId)?.leave(waitMs, waitOutcomes[code] ?? 'error')
   }
 
   released(call: ActiveCall, outcome: CallOutcome): void {
-    const { queueMs, startMs, runMs } = call.phases(0)
+    const { startMs, runMs } = call.phases(0)
     const code = codeOf(outcome)
     const how =
       code === undefined
@@ -260,7 +262,7 @@ export class CallCounter implements CallObserver {
           : outcome === 'client-gone'
             ? 'canceled'
             : 'error'
-    this.#byFn.get(call.spec.fnId)?.done(queueMs, startMs, runMs, how)
+    this.#byFn.get(call.spec.fnId)?.done(call.waitMs(0), startMs, runMs, how)
   }
 
   #metricsFor(spec: FnSpec): FnMetrics {

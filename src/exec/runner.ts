@@ -269,7 +269,7 @@ export class Runner {
     // The function may have changed while this call was on its way in.
     const isStale = !this.#pool.has(spec.key)
     if (isStale) this.define(spec)
-    const placement = this.#pool.acquire(spec.key, call, nowMs, call.request.needsSlot)
+    const placement = this.#pool.acquire(spec.key, call, nowMs, call.request)
     if (isStale) this.retire(spec.key)
     if (placement === 'busy') return this.#refuse(call, new FndError('busy'))
     if (placement === 'too-large') return this.#refuse(call, new FndError('node-too-small'))

@@ -63,7 +63,7 @@ export class Recorder implements CallObserver {
     const { spec, request, respondedMs, arrivedMs } = call
     if ((request.attempt ? transientRefusals : countedByReceiver).has(code)) return
     const tally = this.#deps.history.tallyOf(spec.fnId, spec.appId)
-    tally.countCall(respondedMs - arrivedMs, respondedMs - arrivedMs)
+    tally.countCall(respondedMs - arrivedMs, call.waitMs(respondedMs))
     if (code !== 'client-gone') this.#countError(tally, spec.fnId, code, call)
   }
 
@@ -73,7 +73,7 @@ export class Recorder implements CallObserver {
     const tally = this.#deps.history.tallyOf(spec.fnId, spec.appId)
     // The length of a stream or a WebSocket is no latency.
     const latencyMs = respondedMs > 0 ? respondedMs - arrivedMs : queueMs + startMs + runMs
-    tally.countCall(latencyMs, Math.max(0, queueMs))
+    tally.countCall(latencyMs, call.waitMs(0))
     if (startMs > 0) tally.coldStarts += 1
     const error = errorOf(call.status, outcome)
     if (error !== undefined) this.#countError(tally, spec.fnId, error, call)

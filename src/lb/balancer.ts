@@ -17,7 +17,7 @@ import { quotaMbOf } from '../model/memory-quota.ts'
 import { routeId } from '../model/objects.ts'
 import { hasTcpPorts } from '../model/private-ports.ts'
 import type { FnRoute } from '../store/state/state.ts'
-import { parseCallHead, ResponseHeadReader, stampOf } from './call-wire.ts'
+import { earlierWaitVersion, parseCallHead, ResponseHeadReader, stampOf } from './call-wire.ts'
 import type { ClusterLoad, Decision, Explanation, FnFootprint } from './cluster-load.ts'
 import { needMbOf } from './cluster-load.ts'
 import type { HandOffDeps } from './hand-off.ts'
@@ -60,6 +60,7 @@ export interface BalancerDeps {
   readonly prewarm: HandOffDeps['prewarm']
   /** Whether a peer is connected for calls. */
   readonly takesCalls?: (node: number) => boolean
+  readonly clusterVersion: () => number
   readonly waitMs: number
   readonly newCallId: () => string
   readonly nowMs: () => number
@@ -90,7 +91,7 @@ export class Balancer implements Placer {
   #outgoing = 0
   #incoming = 0
   #onIdle: (() => void) | undefined
-  /** This node's cores are busy and another's are not, so a warm slot here may not be best. */
+  /** This node's cores are so busy that a warm slot here may not be best. */
   isCrowded = false
   isDraining = false
   /** Counts synchronous calls, so that the queue can give way to them. */
@@ -140,22 +141,13 @@ export class Balancer implements Placer {
   }
 
   /** The node for a queued call; undefined when only the nodes in `avoid` are left. */
-  placeQueued(route: FnRoute, avoid: readonly number[]): number | undefined {
+  placeQueued(route: FnRoute, avoid: readonly number[], waitedMs = 0): number | undefined {
     const home = this.#homeOf(route)
     if (home !== undefined) return this.#decideHome(home, avoid)?.to
     if (this.isAlone) return this.#decideLocal(avoid)?.to
     if (hasTcpPorts(route.fn)) return this.#decideSole(route, avoid)?.to
-    const request = this.#placementRequest(route, avoid)
-    if (request.own !== undefined) {
-      // Many are placed at once, before the pool has seen the first of them.
-      const { free, running, waiting } = request.own
-      const unseen = Math.max(0, (this.#queuedLocally.get(route.fn.id) ?? 0) - running - waiting)
-      request.own = {
-        ...request.own,
-        free: Math.max(0, free - unseen),
-        running: running + Math.min(free, unseen),
-      }
-    }
+    const unfinished = this.#queuedLocally.get(route.fn.id) ?? 0
+    const request = { ...this.#placementRequest(route, avoid), unfinished, waitedMs }
     const decision = this.#deps.loads.place(this.#sizeOf(route), request)
     // No caller waits for a queued call, so it can take the cold start itself.
     return decision?.prewarm ?? decision?.to
@@ -313,6 +305,10 @@ export class Balancer implements Placer {
 
   nowMs(): number {
     return this.#deps.nowMs()
+  }
+
+  sendsEarlierWaits(): boolean {
+    return this.#deps.clusterVersion() >= earlierWaitVersion
   }
 
   decide(call: PlacedCall): Decision | FndError | undefined {

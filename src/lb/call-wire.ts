@@ -16,7 +16,11 @@ export interface CallHead {
   readonly headers: string
   /** Sent only when every node has command version 6. */
   readonly pin?: Pin | undefined
+  /** Whole milliseconds. Sent only when every node has `earlierWaitVersion`. */
+  readonly earlierWaitMs?: number | undefined
 }
+
+export const earlierWaitVersion = 9
 
 /**
  * Grows with each change of the function or its app. All nodes see the same changes in one order,
@@ -28,9 +32,11 @@ export function stampOf({ app, fn, rollout }: FnRoute): number {
 }
 
 export function encodeCallHead(head: CallHead): string {
-  const { hasOtherRoom, callId, fnId, stamp, length, headers, pin } = head
+  const { hasOtherRoom, callId, fnId, stamp, length, headers, pin, earlierWaitMs } = head
   const pinned = pin === undefined ? '' : ` ${pin.kind} ${pin.instance}`
-  return `${hasOtherRoom ? 1 : 0}${callId}${pinned}\n${fnId}\n${stamp}\n${length ?? ''}\n${headers}`
+  const waited = earlierWaitMs === undefined ? '' : ` ${earlierWaitMs}`
+  const start = `${hasOtherRoom ? 1 : 0}${callId}${pinned}\n${fnId}`
+  return `${start}\n${stamp}${waited}\n${length ?? ''}\n${headers}`
 }
 
 /** Undefined if malformed. */
@@ -40,9 +46,12 @@ export function parseCallHead(text: string): CallHead | undefined {
   const third = text.indexOf('\n', second + 1)
   const fourth = text.indexOf('\n', third + 1)
   if (first < 2 || fourth === -1) return undefined
-  const stamp = Number(text.slice(second + 1, third))
+  const times = text.slice(second + 1, third)
+  const gap = times.indexOf(' ')
+  const stamp = Number(gap < 0 ? times : times.slice(0, gap))
+  const earlierWaitMs = gap < 0 ? undefined : Number(times.slice(gap + 1))
   const length = third + 1 === fourth ? undefined : Number(text.slice(third + 1, fourth))
-  if (!(stamp >= 0) || (length !== undefined && !(length >= 0))) return undefined
+  if (!(stamp >= 0 && (length ?? 0) >= 0 && (earlierWaitMs ?? 0) >= 0)) return undefined
   const id = text.slice(1, first)
   const space = id.indexOf(' ')
   return {
@@ -51,6 +60,7 @@ export function parseCallHead(text: string): CallHead | undefined {
     pin: space < 0 ? undefined : parsePin(id.slice(space + 1)),
     fnId: text.slice(first + 1, second),
     stamp,
+    earlierWaitMs,
     length,
     headers: text.slice(fourth + 1),
   }

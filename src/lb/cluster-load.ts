@@ -6,17 +6,15 @@
  * its capacity.
  */
 import type { FnLoad } from '../exec/pool/fleet.ts'
-import { isQuick, type LoadReport, type NodeLoad } from './load-report.ts'
-import { type CallRefusal, type FnView, NodeView } from './node-view.ts'
+import { crowdedShare, hasSpareCores, saturatedShare } from './busy-cores.ts'
+import type { ExclusionReason, NodeCandidate } from './candidate.ts'
+import { emptyLoad, isQuick, type LoadReport, type NodeLoad } from './load-report.ts'
+import { type CallRefusal, type Calls, type FnView, NodeView } from './node-view.ts'
 import {
   type Choice,
   chooseBetterNode,
   chooseNode,
-  crowdedShare,
-  type ExclusionReason,
-  type NodeCandidate,
   type PlacementReason,
-  quietShare,
   type Standing,
   standingOf,
 } from './placement.ts'
@@ -45,6 +43,10 @@ export function needMbOf(fn: FnFootprint): number {
 export interface PlacementRequest {
   /** The function's current load on this node; undefined if it has no instances or calls. */
   readonly own: FnLoad | undefined
+  /** For a queued call: those that were granted to this node and have not finished. */
+  readonly unfinished?: number
+  /** For a queued call: how long it has waited. */
+  readonly waitedMs?: number
   /** Nodes that have already refused this call. */
   readonly tried: readonly number[]
   /** Uniform in [0, 1). */
@@ -168,14 +170,13 @@ export class ClusterLoad {
     return this.#nodes.values().some(({ id, fns }) => id !== this.#selfId && fns.has(fnId))
   }
 
-  /** Whether the local cores are busy while another node that accepts calls is quiet. */
+  /** Whether the local cores are full, or clearly busier than those of a node that takes calls. */
   isLocalCrowded(nowMs: number): boolean {
-    const isFull = (this.#nodes.get(this.#selfId)?.load?.busy ?? 0) >= crowdedShare
-    if (!isFull) return false
+    const busy = this.#nodes.get(this.#selfId)?.load?.busy ?? 0
+    if (busy >= saturatedShare) return true
     for (const node of this.#nodes.values()) {
-      const { load } = node
-      const isQuiet = load !== undefined && load.busy < quietShare
-      if (isQuiet && node.id !== this.#selfId && node.outage(nowMs) === undefined) return true
+      const isSpare = node.load !== undefined && hasSpareCores(node.load.busy, busy)
+      if (isSpare && node.outage(nowMs) === undefined) return true
     }
     return false
   }
@@ -183,11 +184,8 @@ export class ClusterLoad {
   /** Undefined when no node is left to try. */
   place(fn: FnFootprint, request: PlacementRequest): Decision | undefined {
     const order = this.#orderOf(fn)
-    const choice = chooseNode(
-      this.#candidatesFor(fn, request),
-      request.random,
-      order.forwarded >= oftenCalls,
-    )
+    const history = { isOften: order.forwarded >= oftenCalls, waitedMs: request.waitedMs }
+    const choice = chooseNode(this.#candidatesFor(fn, request), request.random, history)
     if (choice?.why === 'often' || request.nowMs - order.sinceMs > oftenMs) {
       order.forwarded = 0
       order.sinceMs = request.nowMs
@@ -223,10 +221,9 @@ export class ClusterLoad {
 
   explain(fn: FnFootprint, request: PlacementRequest): Explanation {
     const candidates = this.#candidatesFor(fn, request)
+    const isOften = this.#orderOf(fn).forwarded >= oftenCalls
     return {
-      decision: decisionOf(
-        chooseNode(candidates, request.random, this.#orderOf(fn).forwarded >= oftenCalls),
-      ),
+      decision: decisionOf(chooseNode(candidates, request.random, { isOften })),
       seen: candidates.map(each => ({ ...each, standing: standingOf(each) })),
     }
   }
@@ -260,18 +257,19 @@ export class ClusterLoad {
     into.node = node.id
     into.isLocal = isLocal
     into.exclusion = outageOf(node, view, request, isLocal)
-    into.free = isLocal ? (load?.free ?? 0) : (view?.free(nowMs) ?? 0)
-    if (isLocal)
-      into.startingSlots = load === undefined ? 0 : load.starting * fn.concurrency - load.waiting
-    else into.startingSlots = view?.startingSlots(fn.concurrency) ?? 0
-    into.running = (load?.running ?? 0) + (isLocal ? 0 : (view?.unseen ?? 0))
+    const calls = isLocal ? ownCalls(request) : view?.calls(nowMs)
+    const { free, running, waiting } = calls ?? emptyLoad
+    // The first call that reaches a node starts an instance there.
+    const starting = load?.starting ?? Math.min(1, waiting)
+    into.free = free
+    into.startingSlots = starting * fn.concurrency - waiting
+    into.running = running
     into.paused = load?.paused ?? 0
     into.hasInstances = load !== undefined && load.free + load.running + load.starting > 0
-    into.waitMs = load?.waitMs ?? 0
+    into.waitMs = load === undefined ? 0 : waitMsBehind(waiting, load)
     into.isQuick = load !== undefined && isQuick(load)
     into.busy = node.load?.busy ?? 0
     const mayStart = fitsQuota(node.load, fn)
-    into.isAtQuota = !mayStart
     const needMb = needMbOn(node.load, fn)
     into.hasMemory = mayStart && (node.load?.memoryMbFree ?? 0) - node.claimedMb >= needMb
     const isTight = mayStart && !into.hasMemory && canMakeRoom(node, needMb)
@@ -301,6 +299,21 @@ export class ClusterLoad {
     this.#orders.set(fn.id, order)
     return order
   }
+}
+
+/** The calls of a function on this node. Many queued ones are placed before the pool sees them. */
+function ownCalls({ own = emptyLoad, unfinished = 0 }: PlacementRequest): Calls {
+  const unseen = Math.max(0, unfinished - own.running - own.waiting)
+  const started = Math.min(own.free, unseen)
+  const waiting = own.waiting + unseen - started
+  return { free: own.free - started, running: own.running + started, waiting }
+}
+
+/** A node's own estimate lacks the calls that were sent since, and those that its queue holds. */
+function waitMsBehind(waiting: number, load: FnLoad): number {
+  const slots = load.free + load.running
+  if (waiting <= load.waiting || slots === 0) return load.waitMs
+  return Math.max(load.waitMs, ((waiting + 1) / slots) * load.runMs)
 }
 
 function outageOf(
@@ -349,7 +362,6 @@ function emptyCandidate(node: NodeView): Mutable<NodeCandidate> {
     isQuick: false,
     busy: 0,
     hasMemory: false,
-    isAtQuota: false,
     idleMs: undefined,
   }
 }

@@ -1,5 +1,5 @@
 /** Chooses the node for a function's one instance. Pure. */
-import type { NodeCandidate } from './placement.ts'
+import type { NodeCandidate } from './candidate.ts'
 
 export function runsInstances({ hasInstances, paused }: NodeCandidate): boolean {
   return hasInstances || paused > 0

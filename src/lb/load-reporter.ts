@@ -60,6 +60,7 @@ export class LoadReporter {
 function isSignificant(reported: FnLoad, now: FnLoad): boolean {
   return (
     differs(reported.free, now.free) ||
+    differs(Math.max(1, reported.running), Math.max(1, now.running)) ||
     differs(reported.waiting, now.waiting) ||
     differs(reported.starting, now.starting) ||
     differs(reported.paused, now.paused) ||

@@ -2,8 +2,8 @@
 
 import { backoffMs } from '../base/backoff.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
+import type { ExclusionReason } from './candidate.ts'
 import { isEmptyLoad, type LoadReport, type NodeLoad } from './load-report.ts'
-import type { ExclusionReason } from './placement.ts'
 
 export type CallRefusal = 'busy' | 'draining' | 'unknown-version'
 
@@ -22,6 +22,8 @@ const steadyMs = 120_000
 const fnsMax = 10_000
 const sweepMs = 10_000
 
+export type Calls = Pick<FnLoad, 'free' | 'running' | 'waiting'>
+
 /** One function on that node. */
 export class FnView {
   lastReport: FnLoad | undefined
@@ -30,6 +32,8 @@ export class FnView {
   /** This node's calls in flight to that node: now, and at its last report or response. */
   inFlight = 0
   inFlightAtReport = 0
+  /** The calls from other nodes that were running at the last report. */
+  #othersRunning = 0
   refusals = 0
   refusedUntilMs = 0
   /** The node's report count when a call from this node last claimed memory there; -1 for never. */
@@ -43,6 +47,7 @@ export class FnView {
   /** A report supersedes the last response, which may have come from a process that has exited. */
   onReport(load: FnLoad | undefined): void {
     this.lastReport = load
+    this.#othersRunning = Math.max(0, (load?.running ?? 0) - this.inFlight)
     this.respondedMs = Number.NEGATIVE_INFINITY
   }
 
@@ -54,10 +59,17 @@ export class FnView {
     )
   }
 
-  /** Unclaimed slots of the instances that are starting. */
-  startingSlots(concurrency: number): number {
-    if (this.lastReport === undefined) return this.unseen > 0 ? concurrency - this.unseen : 0
-    return this.lastReport.starting * concurrency - this.lastReport.waiting - this.unseen
+  /** The last report, corrected by what this node has sent and finished since. */
+  calls(nowMs: number): Calls {
+    const { lastReport: report, inFlight, unseen } = this
+    const free = this.free(nowMs)
+    if (report === undefined) return { free, running: inFlight - unseen, waiting: unseen }
+    const slots = report.free + report.running
+    return {
+      free,
+      running: Math.min(slots, this.#othersRunning + inFlight),
+      waiting: Math.max(report.waiting + Math.max(0, unseen - report.free), inFlight - slots),
+    }
   }
 
   isExpired(nowMs: number): boolean {

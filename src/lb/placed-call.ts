@@ -27,6 +27,8 @@ export interface Placer {
   /** How long a call may wait for a slot, on all nodes together. */
   readonly waitMs: number
   nowMs(): number
+  /** Whether all nodes understand `CallHead.earlierWaitMs`. */
+  sendsEarlierWaits(): boolean
   /** An error ends the call. */
   decide(call: PlacedCall): Decision | FndError | undefined
   runLocally(call: PlacedCall): void
@@ -164,11 +166,15 @@ export class PlacedCall implements CallRequest, FinishedCall {
     return this.request.pin
   }
 
+  get earlierWaitMs(): number {
+    return this.#placedMs - this.arrivedMs
+  }
+
   phases(nowMs: number): Phases {
     const totalMs = nowMs - this.arrivedMs
     if (this.#phases === undefined) return { queueMs: totalMs, startMs: 0, runMs: 0 }
     const { startMs, runMs } = this.#phases
-    const queueMs = this.#phases.queueMs + this.#placedMs - this.arrivedMs
+    const queueMs = this.#phases.queueMs + this.earlierWaitMs
     if (this.at === this.#placer.selfId) return { queueMs, startMs, runMs }
     return { queueMs, startMs, runMs, wayMs: Math.max(0, totalMs - queueMs - startMs - runMs) }
   }
@@ -342,7 +348,10 @@ export class PlacedCall implements CallRequest, FinishedCall {
     const fnId = routeId(route)
     // A session stays on its instance, so its node need not know the newest version.
     const stamp = pin?.kind === 'session' ? 0 : stampOf(route)
-    return encodeCallHead({ callId, fnId, stamp, hasOtherRoom, length, headers, pin })
+    const hasWaited = this.earlierWaitMs >= 1 && this.#placer.sendsEarlierWaits()
+    const earlierWaitMs = hasWaited ? Math.round(this.earlierWaitMs) : undefined
+    const head = { callId, fnId, stamp, hasOtherRoom, length, headers, pin, earlierWaitMs }
+    return encodeCallHead(head)
   }
 
   get requestBody(): Uint8Array | BodyChunks | null {

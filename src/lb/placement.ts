@@ -3,42 +3,13 @@
  * rendezvous order, and of one random number.
  *
  * A free local warm slot comes first, because it needs no hop; then a remote one. Without any, the
- * call goes to the first node in the order that has room. So the set of home nodes needs no state:
- * it grows when they are full and shrinks when they are quiet. A home with room keeps its calls,
- * since its pool knows best when another instance is worth starting.
+ * call goes to the node with the shortest expected wait (`expected-wait.ts`), and among equals to
+ * the first in the order. So the set of home nodes needs no state: it grows when they are full and
+ * shrinks when they are quiet.
  */
-
-/** One node's load, as far as it matters for placing one function. */
-export interface NodeCandidate {
-  readonly node: number
-  readonly isLocal: boolean
-  /** Why the node is excluded, if it is. */
-  readonly exclusion: ExclusionReason | undefined
-  /** Calls that would run at once. */
-  readonly free: number
-  /** Slots of the instances that are starting or resuming. */
-  readonly startingSlots: number
-  readonly running: number
-  readonly paused: number
-  readonly hasInstances: boolean
-  readonly waitMs: number
-  /** Running the function's calls costs less than forwarding them. */
-  readonly isQuick: boolean
-  /** Share of its cores that is busy. */
-  readonly busy: number
-  /** One more instance fits without an eviction. */
-  readonly hasMemory: boolean
-  /** The app's memory quota has no room for one more instance there. */
-  readonly isAtQuota?: boolean
-  /** Idle time of the instance that would be evicted; undefined if eviction cannot make room. */
-  readonly idleMs: number | undefined
-}
-
-/**
- * `lost`: disconnected. `silent`: sends no reports. `asked`: already refused this call. `unfit`:
- * lacks the function's runtime.
- */
-export type ExclusionReason = 'lost' | 'silent' | 'draining' | 'refused' | 'asked' | 'unfit'
+import { crowdedShare, hasSpareCores, quietShare, saturatedShare } from './busy-cores.ts'
+import type { ExclusionReason, NodeCandidate } from './candidate.ts'
+import { coldMs, mayStartAtOnce, soonestOf } from './expected-wait.ts'
 
 /** How suitable a node is for the next call, best first. */
 export type Standing =
@@ -105,15 +76,6 @@ export interface Choice {
   readonly prewarm?: NodeCandidate
 }
 
-/** Above this share of busy cores one more call slows the others down. */
-export const crowdedShare = 0.5
-/** Below this share a node can take load from others. */
-export const quietShare = 0.3
-/** A shorter wait is not worth a cold start elsewhere, of a process or a container. */
-const coldMs = 100
-/** That limit for a node with memory but busy cores: long enough to sit out a burst. */
-const crowdedWaitMs = 2000
-
 export function standingOf(candidate: NodeCandidate): Standing {
   if (candidate.exclusion !== undefined) return candidate.exclusion
   if (candidate.free > 0) return candidate.busy < crowdedShare ? 'warm' : 'crowded'
@@ -122,11 +84,18 @@ export function standingOf(candidate: NodeCandidate): Standing {
   return candidate.hasMemory && candidate.busy < crowdedShare ? 'room' : 'full'
 }
 
-/** `isOften`: this node forwards many calls of the function. Undefined if no node is eligible. */
+export interface CallHistory {
+  /** This node forwards many calls of the function. */
+  readonly isOften?: boolean
+  /** How long the call has waited in the durable queue. */
+  readonly waitedMs?: number | undefined
+}
+
+/** Undefined if no node is eligible. */
 export function chooseNode(
   candidates: readonly NodeCandidate[],
   random: number,
-  isOften = false,
+  { isOften = false, waitedMs = 0 }: CallHistory = {},
 ): Choice | undefined {
   const local = candidates.find(isLocal)
   const standing = local === undefined ? 'full' : standingOf(local)
@@ -142,10 +111,12 @@ export function chooseNode(
   const warm = pickWarm(candidates, random)
   if (local !== undefined && standing === 'crowded') {
     if (warm !== undefined && shouldOffload(local, warm, random)) return { to: warm, why: 'warm' }
-    return placeCrowded(candidates, random, local)
+    const here = placeCrowded(candidates, random, local)
+    const other = here?.why === 'warm-here' ? lessLoadedThan(local, candidates) : undefined
+    return other === undefined ? here : { to: other, why: 'warm' }
   }
   if (warm !== undefined) return { to: warm, why: 'warm' }
-  return placeCrowded(candidates, random) ?? placeCold(candidates)
+  return placeCrowded(candidates, random) ?? placeCold(candidates, waitedMs)
 }
 
 function isLocal(each: NodeCandidate): boolean {
@@ -192,6 +163,22 @@ function shouldOffload(from: NodeCandidate, to: NodeCandidate, random: number): 
   return chance * (from.running + to.running) < from.running - to.running
 }
 
+/**
+ * When all cores are full, the node with the fewest calls finishes the next one first. The margin
+ * keeps nodes with equal traffic from forwarding calls to each other.
+ */
+function lessLoadedThan(
+  local: NodeCandidate,
+  candidates: readonly NodeCandidate[],
+): NodeCandidate | undefined {
+  if (local.busy < saturatedShare) return undefined
+  let least = local
+  for (const each of candidates) {
+    if (each.running < least.running && standingOf(each) === 'crowded') least = each
+  }
+  return least.running + 1 < 0.75 * local.running ? least : undefined
+}
+
 function nth(
   candidates: readonly NodeCandidate[],
   standing: Standing,
@@ -206,7 +193,7 @@ function nth(
   return undefined
 }
 
-/** Places a call whose warm nodes all have busy cores, and prewarms it on a quiet node. */
+/** Places a call whose warm nodes all have busy cores, and prewarms it where cores are spare. */
 function placeCrowded(
   candidates: readonly NodeCandidate[],
   random: number,
@@ -214,89 +201,52 @@ function placeCrowded(
 ): Choice | undefined {
   let count = 0
   let running = 0
-  let quiet: NodeCandidate | undefined
+  let busy = 1
   let isGrowing = false
   for (const each of candidates) {
     const standing = standingOf(each)
-    if (standing === 'crowded') {
-      count += 1
-      running = Math.max(running, each.running)
-    } else if (standing === 'starting' || standing === 'warm') isGrowing = true
-    else if (standing !== 'room' && standing !== 'paused') continue
-    else if (each.busy < quietShare) quiet ??= each
+    if (standing === 'starting' || standing === 'warm') isGrowing = true
+    if (standing !== 'crowded') continue
+    count += 1
+    running = Math.max(running, each.running)
+    busy = Math.min(busy, each.busy)
   }
   if (count === 0) return undefined
   const to = local ?? pickOfTwo(candidates, 'crowded', count, random)
   if (to === undefined) return undefined
   // A function that runs one call now and then is not what fills the cores, and stays.
-  const isCause = running >= 2
-  if (isCause && quiet !== undefined && !isGrowing) {
-    return quiet.paused > 0 ? { to: quiet, why: 'paused' } : { to, why: 'spread', prewarm: quiet }
-  }
-  return { to, why: to === local ? 'warm-here' : 'warm' }
+  const spare = running < 2 || isGrowing ? undefined : candidates.find(one => canRelieve(one, busy))
+  if (spare === undefined) return { to, why: to === local ? 'warm-here' : 'warm' }
+  return spare.paused > 0 ? { to: spare, why: 'paused' } : { to, why: 'spread', prewarm: spare }
+}
+
+function canRelieve(each: NodeCandidate, busy: number): boolean {
+  if (each.exclusion !== undefined || each.free > 0) return false
+  return (each.hasMemory || each.paused > 0) && hasSpareCores(each.busy, busy)
 }
 
 /** Places a call for which no instance has a free slot. */
-function placeCold(candidates: readonly NodeCandidate[]): Choice | undefined {
-  const paused = nth(candidates, 'paused', 0)
-  if (paused !== undefined) return { to: paused, why: 'paused' }
-  // A short wait behind a running call is better than the rest of a start.
-  const serving = soonestOf(candidates.filter(each => each.running > 0))
-  if (serving !== undefined && serving.waitMs < coldMs) return { to: serving, why: 'soonest' }
-  const starting = nth(candidates, 'starting', 0)
-  if (starting !== undefined) return { to: starting, why: 'starting' }
-  const soonest = soonestOf(candidates)
-  const worthMs = soonest?.hasMemory === true ? crowdedWaitMs : coldMs
-  if (soonest !== undefined && soonest.waitMs <= worthMs) return { to: soonest, why: 'soonest' }
-  let first: NodeCandidate | undefined
-  let room: NodeCandidate | undefined
-  let idlest: NodeCandidate | undefined
-  for (const each of candidates) {
-    if (each.exclusion !== undefined) continue
-    first ??= each
-    if (each.busy >= crowdedShare) continue
-    // Where there are instances already, the pool may find that waiting is cheaper than one more.
-    if (each.hasMemory && (room === undefined || (each.hasInstances && !room.hasInstances))) {
-      room = each
-    }
-    if ((each.idleMs ?? -1) > (idlest?.idleMs ?? -1)) idlest = each
-  }
-  if (room !== undefined) return { to: room, why: room === first ? 'home' : 'next-home' }
-  // The instance that has been idle for longest is missed the least.
-  if (idlest !== undefined) return { to: idlest, why: 'make-room' }
-  // Busy cores are better than a wait that may end in an error.
-  const isStuck = soonest?.isAtQuota === true && candidates.some(hasMemory)
-  if (soonest !== undefined && !isStuck) return { to: soonest, why: 'soonest' }
-  const last = candidates.find(hasMemory) ?? first ?? candidates.find(isUnresponsive)
-  return last === undefined ? undefined : { to: last, why: last === first ? 'home' : 'next-home' }
+function placeCold(candidates: readonly NodeCandidate[], waitedMs: number): Choice | undefined {
+  const first = candidates.find(each => each.exclusion === undefined)
+  // An unresponsive node is the last resort: its reports may only be late.
+  const to =
+    soonestOf(candidates, waitedMs)?.node ??
+    first ??
+    candidates.find(each => each.exclusion === 'silent')
+  return to && { to, why: coldReasonOf(to, first) }
 }
 
-/** The node with the shortest wait. This node's counts half, since others' figures are stale. */
-function soonestOf(candidates: readonly NodeCandidate[]): NodeCandidate | undefined {
-  let soonest: NodeCandidate | undefined
-  for (const each of candidates) {
-    if (!each.hasInstances || each.exclusion !== undefined) continue
-    if (soonest === undefined || costOf(each) < costOf(soonest)) soonest = each
-  }
-  return soonest
-}
-
-function costOf({ isLocal, waitMs }: NodeCandidate): number {
-  return isLocal ? waitMs / 2 : waitMs
-}
-
-function hasMemory(each: NodeCandidate): boolean {
-  return each.exclusion === undefined && each.hasMemory
-}
-
-/** An unresponsive node is the last resort: its reports may only be late. */
-function isUnresponsive(each: NodeCandidate): boolean {
-  return each.exclusion === 'silent'
+function coldReasonOf(to: NodeCandidate, first: NodeCandidate | undefined): PlacementReason {
+  if (to.paused > 0) return 'paused'
+  if (to.startingSlots > 0) return 'starting'
+  if (to.hasInstances) return 'soonest'
+  if (to.idleMs !== undefined) return 'make-room'
+  return to === first ? 'home' : 'next-home'
 }
 
 /**
- * A better node for a call that waits at `at`: one with a free slot or, if `at` is full, a much
- * shorter wait. All waiting calls see the same figures, so only a random share of them moves.
+ * A better node for a call that waits at `at`: one with a free slot or a much shorter wait. All
+ * waiting calls see the same figures, so only a random share of them moves.
  *
  * A call that `hasMoved` joins no further queue. A node that is stuck in a long call expects a
  * short wait while nothing waits there, so the call would swing between two such nodes.
@@ -313,24 +263,11 @@ export function chooseBetterNode(
   const awaitsStart = at.free + at.paused === 0 && (at.startingSlots > 0 || at.running === 0)
   const crowded = awaitsStart ? nth(candidates, 'crowded', 0) : undefined
   if (crowded !== undefined) return { to: crowded, why: 'warm' }
-  const isStuck = at.exclusion !== undefined || standingOf(at) === 'full'
-  if (!isStuck || at.waitMs <= (at.hasMemory ? crowdedWaitMs : coldMs)) return undefined
-  let to: NodeCandidate | undefined
-  for (const each of candidates) {
-    if (each === at || each.exclusion !== undefined) continue
-    const hasRoom = canStart(each) || (at.isAtQuota === true && each.hasMemory)
-    if (!hasRoom && !(each.hasInstances && !hasMoved)) continue
-    if (to === undefined || waitOf(each) < waitOf(to)) to = each
-  }
-  if (to === undefined || 2 * waitOf(to) + coldMs > at.waitMs) return undefined
-  const isMoved = 2 * random * (at.waitMs + waitOf(to)) < at.waitMs - waitOf(to)
+  const isStuck = at.exclusion !== undefined || (at.free + at.paused === 0 && at.startingSlots < 0)
+  if (!isStuck) return undefined
+  const best = soonestOf(candidates, 0, each => each !== at && (!hasMoved || mayStartAtOnce(each)))
+  if (best === undefined || 2 * best.waitMs + coldMs > at.waitMs) return undefined
+  const isMoved = 2 * random * (at.waitMs + best.waitMs) < at.waitMs - best.waitMs
+  const to = best.node
   return isMoved ? { to, why: to.hasInstances ? 'soonest' : 'next-home' } : undefined
-}
-
-function waitOf(each: NodeCandidate): number {
-  return each.hasInstances ? each.waitMs : coldMs
-}
-
-function canStart({ busy, hasMemory, idleMs }: NodeCandidate): boolean {
-  return busy < crowdedShare && (hasMemory || idleMs !== undefined)
 }

@@ -39,6 +39,7 @@ export class ServedCall implements CallRequest, Caller {
   readonly headers: string
   readonly length: number | undefined
   readonly pin: CallRequest['pin']
+  readonly earlierWaitMs: number | undefined
   #stream: { readonly headers: readonly string[]; readonly chunks: BodyChunks } | undefined
   #hasBegun = false
   #isCallerGone = false
@@ -51,6 +52,7 @@ export class ServedCall implements CallRequest, Caller {
     this.headers = head.headers
     this.length = head.length
     this.pin = head.pin
+    this.earlierWaitMs = head.earlierWaitMs
     request.onCancelled = () => {
       this.#isCallerGone = true
       this.#abort?.abort()

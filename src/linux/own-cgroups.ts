@@ -27,7 +27,7 @@ interface Mount {
 }
 
 /** Undefined where the hierarchy of this controller is not mounted. */
-export function ownGroup(controller: Controller, read: ReadText): OwnGroup | undefined {
+export function ownGroup(controller: Controller | 'cpuacct', read: ReadText): OwnGroup | undefined {
   const mounts = mountsFrom(read('/proc/self/mountinfo'))
   const lines = read('/proc/self/cgroup').trimEnd().split('\n')
   const line = lines.find(text => text.split(':')[1]?.split(',').includes(controller))
@@ -112,6 +112,17 @@ export function cpuLimit(read: ReadText): CpuLimit {
   return withParents(group)
     .map(dir => ({ cores: coresOf(dir, group.version, read), dir }))
     .reduce((least, one) => (one.cores < least.cores ? one : least), none)
+}
+
+/**
+ * The file in which version 1 counts the CPU time of the group in `dir`. It belongs to another
+ * controller, which may have a hierarchy of its own. Undefined if that has no such group.
+ */
+export function cpuAccountOf(dir: string, read: ReadText): string | undefined {
+  const [cpu, account] = [ownGroup('cpu', read), ownGroup('cpuacct', read)]
+  if (cpu?.version !== 1 || account?.version !== 1) return undefined
+  const twin = join(account.top, relative(cpu.top, dir))
+  return withParents(account).includes(twin) ? join(twin, 'cpuacct.usage') : undefined
 }
 
 function coresOf(dir: string, version: 1 | 2, read: ReadText): number {

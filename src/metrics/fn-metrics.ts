@@ -95,10 +95,10 @@ export class FnMetrics {
     this.running -= 1
   }
 
-  /** The call never got a slot. */
-  leave(waitMs: number, outcome: WaitOutcome): void {
+  /** The call got no slot on this node. `waitMs` is undefined if its wait has not ended. */
+  leave(waitMs: number | undefined, outcome: WaitOutcome): void {
     this.waiting -= 1
-    this.waitMs.observe(waitMs)
+    if (waitMs !== undefined) this.waitMs.observe(waitMs)
     if (outcome === 'busy') this.busy += 1
     else if (outcome === 'moved') this.moved += 1
     else if (outcome === 'canceled') this.canceled += 1

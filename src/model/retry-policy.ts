@@ -13,6 +13,8 @@ import type { Annotations } from './objects.ts'
 const { queue } = functionSettings
 
 export type Policy = Omit<SettingsWithDefaults<typeof queue>, 'isAsync'> & {
+  /** Whether `runningMax` was set, instead of being the default. */
+  readonly hasOwnRunningMax: boolean
   /** Statuses from 400 to 499 that are retried even without `Retry-After`. */
   readonly retriedStatuses?: readonly number[]
 }
@@ -29,7 +31,8 @@ export function policyOf(annotations: Annotations): Policy {
   if (known !== undefined) return known
   const given = readSettings(queue, annotations)
   const retryDelayMsMax = Math.max(given.retryDelayMs ?? 0, defaults.retryDelayMsMax)
-  const policy: Policy = { ...defaults, retryDelayMsMax, ...given }
+  const hasOwnRunningMax = given.runningMax !== undefined
+  const policy: Policy = { ...defaults, retryDelayMsMax, hasOwnRunningMax, ...given }
   parsed.set(annotations, policy)
   return policy
 }

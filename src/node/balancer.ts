@@ -96,6 +96,7 @@ export function openBalancer(
     prewarm: prewarmOn,
     volumes: deps.volumes,
     takesCalls: node => peerCalls.ready.has(node),
+    clusterVersion: () => store.state.clusterVersion(),
     random: Math.random,
     newCallId: () => ids.next(),
     routeOf: id => store.versions.byId(id),

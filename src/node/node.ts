@@ -168,7 +168,6 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     }),
   )
   ports.start({ config, cluster, exec, balancer: balancing.balancer, metrics })
-  const scale = opening.use(openScale(cluster, handlers, runner))
   const catchUp = new NodeCatchUp(cluster, balancing)
   const { drainMs } = config.limits
   const lifecycle = new Lifecycle({
@@ -213,6 +212,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
       isStopping: () => lifecycle.isDraining,
     }),
   )
+  const scale = opening.use(openScale(cluster, handlers, runner, queue.strain))
 
   const figuresOf = (fnId: string): FnFigures => ({
     ...services.local.restartsOf(fnId),

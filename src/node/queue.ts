@@ -10,6 +10,7 @@ import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
 import type { Config } from '../config/config.ts'
 import { variableOf } from '../exec/specs/secrets.ts'
 import { DiskSpace } from '../health/disk.ts'
+import type { QueueStrain } from '../lb/autoscale/usage.ts'
 import type { Balancer } from '../lb/balancer.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { QueueMetrics } from '../metrics/queue-metrics.ts'
@@ -62,6 +63,7 @@ export interface QueueNode extends AsyncDisposable {
   readonly contents: Contents
   readonly nodeName: (id: number) => string
   readonly warnings: () => readonly Warning[]
+  readonly strain: () => QueueStrain
 }
 
 const paused: Warning = {
@@ -193,6 +195,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     bulk: new BulkChanges({ queue, calls, functions, linearize }),
     functions,
     starts,
+    strain: () => consumer.strain(),
     warnings: () => [...upkeep.warnings(), ...(store.state.isQueuePaused() ? [paused] : [])],
     [Symbol.asyncDispose]: () => opened.disposeAsync(),
   }
@@ -297,11 +300,11 @@ function routeToLeader({ store, peers, members }: ClusterNode, own: LeaderPort):
 function makePlacement(store: Store, functions: QueueFunctions, balancer: Balancer): Placement {
   return {
     limitsOf: lane => functions.limitsOf(lane),
-    place(lane, avoid) {
+    place(lane, avoid, waitedMs) {
       const route = store.routes.fnById(lane)
       if (route === undefined) return avoid.includes(balancer.selfId) ? undefined : balancer.selfId
       try {
-        return balancer.placeQueued(route, avoid)
+        return balancer.placeQueued(route, avoid, waitedMs)
       } catch (cause) {
         return void reportFault(cause, unitOfRoute('queued call', route))
       }

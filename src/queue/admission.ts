@@ -10,6 +10,7 @@ import { reportFault, unitOfRoute } from '../base/faults.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
 import { instancesMaxDefault } from '../exec/specs/spec.ts'
+import type { QueueStrain } from '../lb/autoscale/usage.ts'
 import type { LocalExecutor } from '../lb/balancer.ts'
 import { quotaMbOf } from '../model/memory-quota.ts'
 import { routeId } from '../model/objects.ts'
@@ -47,6 +48,8 @@ interface Lane {
 
 /** The rest of the memory stays free for synchronous calls. */
 const queueShare = 0.75
+/** Past its first instance, a function takes at most this share of what other lanes leave. */
+const laneShare = 2 / 3
 const turnMs = 2000
 /** A pool that has started no instance for a waiting call by then is not going to. */
 const stuckMs = 1500
@@ -122,6 +125,32 @@ export class Admission {
     for (const lane of this.#lanes.values()) this.#guard(lane, () => this.#tickLane(lane))
   }
 
+  /** The pool does not see the attempts that are held here. */
+  strain(): QueueStrain {
+    let admittedMb = 0
+    let memoryWaitMs = 0
+    for (const lane of this.#lanes.values()) {
+      admittedMb += this.#memoryMbOf(lane, lane.admitted.size)
+      const [first] = lane.backlog
+      // While attempts wait in the pool, the pool knows the reason.
+      if (first === undefined || lane.pending.size > 0 || this.#isAtOwnLimit(lane)) continue
+      memoryWaitMs = Math.max(memoryWaitMs, performance.now() - first.readyMs)
+    }
+    return { memoryWaitMs, neededMb: admittedMb / (queueShare * laneShare) }
+  }
+
+  #isAtOwnLimit(lane: Lane): boolean {
+    const { instancesMax, concurrency } = this.#deps.specOf(lane.route)
+    const slotsMax = instancesMax * (lane.isIsolated ? 1 : concurrency)
+    return lane.admitted.size >= slotsMax || isTakingTurns(lane) || this.#exceedsQuota(lane)
+  }
+
+  /** Whether the app's quota has no room for one more attempt. */
+  #exceedsQuota(lane: Lane): boolean {
+    const ownMb = this.#memoryMbOf(lane, lane.admitted.size + 1, 'quota')
+    return this.#memoryBeside(lane).ofAppMb + ownMb > quotaMbOf(lane.route.app)
+  }
+
   /** A lane that meets a bug hands its attempts back, and the others go on. */
   #guard(lane: Lane, step: () => void): void {
     try {
@@ -172,6 +201,7 @@ export class Admission {
       attempt.needsSlot = lane.admitted.size > concurrency
       lane.isExclusive = needsTurn(attempt)
       lane.pending.add(attempt)
+      attempt.earlierWaitMs = performance.now() - attempt.readyMs
       try {
         attempt.open(() => local.call(lane.route, attempt))
       } catch (cause) {
@@ -196,13 +226,11 @@ export class Admission {
     if (size > 0 && next !== undefined && nowMs - lane.turnFromMs > turnMs) return false
     const neededMb = this.#memoryMbOf(lane, size + 1)
     if (neededMb === this.#memoryMbOf(lane, size)) return true
-    const { othersMb, ofAppMb } = this.#memoryBeside(lane)
+    const { othersMb } = this.#memoryBeside(lane)
     // Attempts that the quota has no room for would only use up the share of other apps.
-    if (size > 0 && ofAppMb + this.#memoryMbOf(lane, size + 1, 'quota') > quotaMbOf(lane.route.app))
-      return false
+    if (size > 0 && this.#exceedsQuota(lane)) return false
     const fits = (mb: number) => othersMb === 0 || othersMb + mb <= shareMb
-    // Past its first instance a function takes at most two thirds of what other lanes leave.
-    if (size > 0) return neededMb <= ((shareMb - othersMb) * 2) / 3
+    if (size > 0) return neededMb <= (shareMb - othersMb) * laneShare
     lane.turnFromMs = nowMs
     const { id } = lane
     if (next !== undefined && next.id !== id) return fits(neededMb) && !fits(next.neededMb)

@@ -77,6 +77,10 @@ export class Attempt implements CallRequest {
   readonly attempt: NonNullable<CallRequest['attempt']>
   isolation: Isolation
   needsSlot = false
+  /** When its wait began, by `performance.now()`. */
+  readyMs = 0
+  /** Set when it is admitted to the pool. */
+  earlierWaitMs = 0
   body: Uint8Array | ReadableStream<Uint8Array> = noBytes
   bearerToken = ''
   /** 0 until it has a slot. */

@@ -11,6 +11,7 @@ import type { Logger } from '../base/log.ts'
 import { SingleFlight } from '../base/serial.ts'
 import { lostAfterMs } from '../cluster/lost-nodes.ts'
 import type { ReadConsistency } from '../cluster/read-consistency.ts'
+import type { QueueStrain } from '../lb/autoscale/usage.ts'
 import type { Policy } from '../model/retry-policy.ts'
 import type { AttemptEnd } from '../store/queue/commands.ts'
 import type { Queue } from '../store/queue/queue.ts'
@@ -125,6 +126,10 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
     return Object.fromEntries(starts.filter(([, startedMs]) => startedMs > 0))
   }
 
+  strain(): QueueStrain {
+    return this.#admission.strain()
+  }
+
   get needsTicks(): boolean {
     return this.#held.size > 0 || !this.#admission.isEmpty
   }
@@ -163,12 +168,13 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
 
   async #start(index: number, grants: readonly Grant[]): Promise<void> {
     const { consistency } = this.#deps
+    const receivedMs = performance.now()
     let started = 0
     try {
       if (consistency.appliedIndex < index) await consistency.atLeast(index)
       while (this.#confirmedAgoMs > confirmedMsMax) await this.#confirming.run()
       for (const grant of grants) {
-        if (this.#holds(grant)) this.#guard(grant, () => this.#startOne(grant))
+        if (this.#holds(grant)) this.#guard(grant, () => this.#startOne(grant, receivedMs))
         started += 1
       }
     } catch (error) {
@@ -198,7 +204,7 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
     return unitOfRoute('queued call', attempt && this.#deps.routeOf(attempt.row.fnId))
   }
 
-  #startOne(grant: Grant): void {
+  #startOne(grant: Grant, receivedMs: number): void {
     const { queue, routeOf, policyOf, isStopping } = this.#deps
     const row = queue.call(grant.id)
     const request = queue.request(grant.id)
@@ -207,6 +213,7 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
       return this.#reports.add({ grant, end: undefined })
     }
     const attempt = new Attempt(this.#attemptDeps, grant, row, request, policyOf(row.fnId))
+    attempt.readyMs = receivedMs - (grant.waitedMs ?? 0)
     this.#held.set(grant.id, { grant, attempt })
     const { url, bearer } = attempt.envelope
     const routeId = versionOf(attempt.envelope, row.fnId)

@@ -8,6 +8,7 @@
 import * as is from '../base/shape.ts'
 import type { QueueReads } from '../store/queue/reads.ts'
 import type { CallRow } from '../store/queue/rows.ts'
+import { ReadyTimes } from './ready-times.ts'
 import { StartRate } from './start-rate.ts'
 
 /** All that is sent to a node, which has the call itself in its own replica. */
@@ -16,6 +17,8 @@ export const isGrant = is.object({
   id: is.where(is.text, id => id.length === 26),
   attempt: is.integer,
   token: is.where(is.number, Number.isInteger),
+  /** How long the call had waited when it was granted. Leaders up to 0.5.0 leave it out. */
+  waitedMs: is.optional(is.number),
   /** Set in a survey, for an attempt that has begun. Its call may have been deleted since. */
   running: is.optional(is.object({ fnId: is.text, orderKey: is.text })),
 })
@@ -25,6 +28,7 @@ type Owner = Pick<CallRow, 'fnId' | 'orderKey'>
 export interface Lease extends Grant, Owner {
   readonly node: number
   readonly grantedMs: number
+  readonly waitedMs: number
   /** The token is void. The lease stays until the log records that, to prevent a second grant. */
   isLost: boolean
   /** Its result is not wanted. It keeps its slot and its key until the attempt has ended. */
@@ -33,6 +37,8 @@ export interface Lease extends Grant, Owner {
 
 export interface LaneLimits {
   readonly runningMax: number
+  /** The owner has chosen `runningMax`, and so has asked for the waits that it causes. */
+  readonly hasOwnRunningMax?: boolean
   readonly startIntervalMs?: number | undefined
   readonly isPaused?: boolean
   /** Its calls can only fail, so they do not wait for their time. */
@@ -45,7 +51,7 @@ export interface Placement {
   /** After a change, the lane must be woken. */
   limitsOf(fnId: string): LaneLimits
   /** Returns undefined if only the nodes in `avoid` could run it. */
-  place(fnId: string, avoid: readonly number[]): number | undefined
+  place(fnId: string, avoid: readonly number[], waitedMs: number): number | undefined
   leased(lease: Lease): void
   released(lease: Lease): void
 }
@@ -87,11 +93,13 @@ export class Dispatch {
   /** Lanes whose next call is delayed, and until when. */
   readonly #sleeping = new Map<string, number>()
   readonly #rate = new StartRate()
+  readonly #readyTimes: ReadyTimes
   #count = 0
   #rewinds = 0
 
-  constructor(term: number, queue: QueueReads, placement: Placement) {
+  constructor(term: number, queue: QueueReads, placement: Placement, nowMs = 0) {
     this.#term = term
+    this.#readyTimes = new ReadyTimes(nowMs)
     this.#queue = queue
     this.#placement = placement
     for (const { fnId, waiting } of queue.functions()) if (waiting > 0) this.wake(fnId)
@@ -154,11 +162,12 @@ export class Dispatch {
     const unfinished = queue.function(fnId).waiting + lane.aborted.size
     const wanted = isPaused ? 0 : Math.min(leasesMaxOf(limits, lane), unfinished)
     if (startIntervalMs === undefined) this.#rate.forget(fnId)
+    this.#readyTimes.endHold(fnId, nowMs)
     let isRewound = lane.cursor === ''
     while (lane.leases < wanted) {
       if (granted.length >= until) return this.wake(fnId)
       const allowed = this.#startsAllowed(fnId, startIntervalMs, nowMs)
-      if (allowed === 0) return
+      if (allowed === 0) return this.#readyTimes.hold(fnId)
       const end = Math.min(until, granted.length + allowed)
       const count = Math.min(wanted - lane.leases, end - granted.length)
       const max = count + (isRewound ? lane.leases : 0)
@@ -167,11 +176,13 @@ export class Dispatch {
         if (lane.leases >= wanted || granted.length >= end) break
         const row = this.#grantable(id, lane)
         if (row !== undefined) {
-          const node = this.#placement.place(fnId, lane.avoid)
+          const waitedMs = Math.max(0, nowMs - this.#readyTimes.of(fnId, id, row.dueMs))
+          const node = this.#placement.place(fnId, lane.avoid, waitedMs)
           lane.isBlocked = node === undefined
           if (node === undefined) return
           if (startIntervalMs !== undefined) this.#rate.tryStart(fnId, startIntervalMs, nowMs)
-          const grant = { id, attempt: row.attempt, token: this.#nextToken() }
+          this.#readyTimes.forgetCall(id)
+          const grant = { id, attempt: row.attempt, token: this.#nextToken(), waitedMs }
           granted.push(this.#lease(grant, row, node, nowMs))
         }
         lane.cursor = position
@@ -184,7 +195,15 @@ export class Dispatch {
       lane.cursor = ''
       isRewound = true
     }
+    if (unfinished === 0) this.#readyTimes.forgetFunction(fnId)
+    else this.#noteHold(fnId, lane, limits)
     if (lane.leases === 0) this.#lanes.delete(fnId)
+  }
+
+  #noteHold(fnId: string, lane: Lane, limits: LaneLimits): void {
+    if (limits.isPaused) this.#readyTimes.pause(fnId)
+    else if (limits.hasOwnRunningMax && lane.leases >= leasesMaxOf(limits, lane))
+      this.#readyTimes.hold(fnId)
   }
 
   #grantable(id: string, { aborted }: Lane): CallRow | undefined {
@@ -225,7 +244,7 @@ export class Dispatch {
   /** The call finished, by its attempt or because it was cancelled. */
   ended(id: string): void {
     const lease = this.#leases.get(id)
-    if (lease === undefined) return
+    if (lease === undefined) return this.#readyTimes.forgetCall(id)
     const state = this.#queue.call(id)?.state
     if (state === 'done' || state === 'failed') this.release(lease, 'recorded')
     else this.#abort(lease)
@@ -255,11 +274,13 @@ export class Dispatch {
       lane.cursor = ''
       lane.avoid.push(lease.node)
       this.#rate.refund(lease.fnId)
+      this.#readyTimes.giveBack(lease.fnId, lease.id, lease.grantedMs - lease.waitedMs)
     }
     this.wake(lease.fnId)
   }
 
-  #lease({ id, attempt, token }: Grant, owner: Owner, node: number, grantedMs: number): Lease {
+  #lease(grant: Grant, owner: Owner, node: number, grantedMs: number): Lease {
+    const { id, attempt, token, waitedMs = 0 } = grant
     const { fnId, orderKey } = owner
     const lease = {
       id,
@@ -269,6 +290,7 @@ export class Dispatch {
       orderKey,
       node,
       grantedMs,
+      waitedMs,
       isLost: false,
       isAborted: false,
     }

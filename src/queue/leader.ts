@@ -53,7 +53,7 @@ export class QueueLeader implements Disposable {
   constructor(deps: QueueLeaderDeps) {
     const { term, queue, placement, nodes } = deps
     this.#deps = deps
-    this.#dispatch = new Dispatch(term, queue, placement)
+    this.#dispatch = new Dispatch(term, queue, placement, Date.now())
     this.#stopListening = queue.onChange(({ offered, endedIds, isReset }) =>
       deps.guard(() => {
         // A repair has brought back the calls that were left out as damaged.
@@ -145,7 +145,12 @@ export class QueueLeader implements Disposable {
 
   async #send(node: number, leases: readonly Lease[]): Promise<void> {
     const { term, consumer, appliedIndex } = this.#deps
-    const grants = leases.map(({ id, attempt, token }) => ({ id, attempt, token }))
+    const grants = leases.map(({ id, attempt, token, waitedMs }) => ({
+      id,
+      attempt,
+      token,
+      waitedMs,
+    }))
     try {
       const { pressure } = await consumer(node).run({ term, index: appliedIndex(), grants })
       if (pressure !== undefined) this.#peerOf(node).pressure = pressure

@@ -5,6 +5,7 @@
 
 import { systemClock } from '../base/clock.ts'
 import { every } from '../base/faults.ts'
+import { scaleSpeed } from '../base/version.ts'
 import { inHead, nothing } from '../cluster/link/formats.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
@@ -19,7 +20,9 @@ import {
   isUsageReport,
   type NodeUsage,
   periodS,
+  type QueueStrain,
   UsageHistory,
+  withQueue,
 } from '../lb/autoscale/usage.ts'
 import type { ScaleStats } from '../metrics/sources.ts'
 import type { Node } from '../model/objects.ts'
@@ -43,7 +46,7 @@ const usageMethod = new PeerMethod('node.usage', {
   request: nothing({}),
   response: inHead(isUsageReport),
 })
-const sampleEveryMs = 1000
+const sampleEveryMs = 1000 / scaleSpeed
 
 type ScaleCluster = Pick<ClusterParts, 'store' | 'peers'>
 
@@ -51,6 +54,7 @@ export function openScale(
   cluster: ScaleCluster,
   handlers: PeerHandlerRegistry,
   runner: Pick<Runner, 'strain' | 'stats'>,
+  queueStrain: () => QueueStrain,
 ): Scale {
   const { store } = cluster
   const history = new UsageHistory()
@@ -64,7 +68,7 @@ export function openScale(
   handlers.register({ calls: usageMethod.serve(localUsage) })
   const report = () => reportFrom(cluster, localUsage)
   const sampleTimer = every(systemClock, 'sampling the load', sampleEveryMs, () =>
-    history.sample(runner.strain(), () => cores.shares()),
+    history.sample(withQueue(runner.strain(), queueStrain()), () => cores.shares()),
   )
   let known = idsOf(store)
   store.onNodes(() => {
@@ -73,10 +77,15 @@ export function openScale(
     known = now
   })
   let stats: ScaleStats | undefined
-  const reportTimer = every(systemClock, 'reporting the load', periodS * 1000, async () => {
-    const found = store.member.lead === store.identity.nodeId ? await report() : undefined
-    stats = found && { ...found, reason: found.reasons[0]?.code ?? '' }
-  })
+  const reportTimer = every(
+    systemClock,
+    'reporting the load',
+    periodS * sampleEveryMs,
+    async () => {
+      const found = store.member.lead === store.identity.nodeId ? await report() : undefined
+      stats = found && { ...found, reason: found.reasons[0]?.code ?? '' }
+    },
+  )
   return {
     report,
     stats: () => stats,

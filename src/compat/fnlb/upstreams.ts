@@ -1,6 +1,7 @@
 /** The servers behind `fnd lb`: their health, their load, and which one gets a request. */
 import { FndError } from '../../base/errors.ts'
-import { chooseNode, type NodeCandidate } from '../../lb/placement.ts'
+import type { NodeCandidate } from '../../lb/candidate.ts'
+import { chooseNode } from '../../lb/placement.ts'
 import { distanceOf, hashOf } from '../../lb/rendezvous.ts'
 import { type Sample, Throughput } from './throughput.ts'
 

@@ -79,7 +79,7 @@ class RouteCall implements CallRoute<FnRoute, GatewayDeps> {
     const response = toWebResponse(respondToTrigger(call, fnResponse, method))
     const { queueMs, startMs } = call.phases(call.respondedMs)
     this.#waitMs = queueMs + startMs
-    response.headers.set('Xxx-Fxlb-Wait', goDuration(this.#waitMs))
+    response.headers.set('Xxx-Fxlb-Wait', goDuration(queueMs))
     return response
   }
 

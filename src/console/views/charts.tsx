@@ -96,6 +96,7 @@ export function Traffic({ history, isOneFn = false }: { history: WireHistory; is
           of('p50', 'chart-good', 'p50_ms'),
           of('p95', 'chart', 'p95_ms'),
           of('p99', 'chart-faint', 'p99_ms'),
+          of('Mean wait', 'chart-warn', 'wait_mean_ms'),
         ]}
       />
     </div>

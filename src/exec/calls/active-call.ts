@@ -33,6 +33,8 @@ export interface CallRequest {
   readonly callId?: string
   /** Set for an attempt of a queued call. `dueMs` is on the wall clock. */
   readonly attempt?: { readonly number: number; readonly dueMs: number }
+  /** See `CallTimeline.earlierWaitMs`. */
+  readonly earlierWaitMs?: number | undefined
   /** Replaces the function's own time limit. */
   readonly timeoutMs?: number | undefined
   /** Header lines for the function, each with its `\r\n`; no framing or hop-by-hop headers. */
@@ -166,7 +168,7 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   readonly #owner: CallOwner
 
   constructor(owner: CallOwner, id: string, spec: FnSpec, request: CallRequest, arrivedMs: number) {
-    super(arrivedMs)
+    super(arrivedMs, request.earlierWaitMs)
     this.#owner = owner
     this.id = id
     this.spec = spec

@@ -39,14 +39,17 @@ export interface Phases {
 
 export class CallTimeline {
   readonly arrivedMs: number
+  /** How long it had waited when it arrived: in the durable queue, or on other nodes. */
+  readonly earlierWaitMs: number
   /** The part of the queueing time in which the call's instance was starting. */
   #coldMs = 0
   /** Both times are negative until the call reaches that state. */
   #placedMs = -1
   #doneMs = -1
 
-  constructor(arrivedMs: number) {
+  constructor(arrivedMs: number, earlierWaitMs = 0) {
     this.arrivedMs = arrivedMs
+    this.earlierWaitMs = earlierWaitMs
   }
 
   get state(): CallState {
@@ -70,6 +73,16 @@ export class CallTimeline {
     assert(this.#placedMs >= 0, 'only a running call finishes')
     assert(this.#doneMs < 0, 'a call finishes once')
     this.#doneMs = nowMs
+  }
+
+  /**
+   * The wait that every figure reports: from when the call could have run until it got a slot,
+   * wherever it waited. It shows a lack of machines, so it leaves out the instance's cold start and
+   * the waits that the owner asked for (`queue/ready-times.ts`). `nowMs` counts only without a slot.
+   */
+  waitMs(nowMs: number): number {
+    const untilMs = this.#placedMs < 0 ? nowMs : this.#placedMs - this.#coldMs
+    return this.earlierWaitMs + Math.max(0, untilMs - this.arrivedMs)
   }
 
   /** The phases add up to the call's total time, until now or until it finished. */

@@ -1,7 +1,7 @@
 /** Measures the cores and limits that the host offers to functions. */
-import { availableParallelism } from 'node:os'
+import { availableParallelism, cpus } from 'node:os'
 import { join } from 'node:path'
-import { type CpuLimit, cpuLimit, readOrEmpty } from '../../linux/own-cgroups.ts'
+import { type CpuLimit, cpuAccountOf, cpuLimit, readOrEmpty } from '../../linux/own-cgroups.ts'
 
 /** fnd's own hard limit of open files, which is also the most that its children can get. */
 export function openFilesHardMax(): number {
@@ -33,6 +33,9 @@ const ownShareMax = 0.85
 /** The age at which a sample has lost half of its weight in `busy`. */
 const busyHalfLifeMs = 200
 
+/** The kernel enforces a quota in periods of 100 ms, so a shorter sample shows only bursts. */
+const groupSampleMsMin = 250
+
 export interface CpuShares {
   /** Busy share, 0 to 1, of the cores that fnd and its functions may use. */
   readonly cores: number
@@ -48,9 +51,28 @@ interface GroupShares {
   readonly isThrottled: boolean
 }
 
+/**
+ * The busy share of what fnd may use. Under a quota, the host's other programs matter only once
+ * they leave less than the quota.
+ */
+export function busyShareOf(
+  host: { readonly share: number; readonly cores: number },
+  quotaCores: number,
+  group: GroupShares | undefined,
+): number {
+  if (group === undefined) return host.share
+  if (group.isThrottled) return 1
+  const idleCores = (1 - host.share) * host.cores
+  return Math.max(group.used ?? 0, 1 - idleCores / Math.min(quotaCores, host.cores))
+}
+
 /** CPU usage between two readings (proc(5), `/proc/stat`; cgroups(7), `cpu.stat`). */
 export class Cores {
   readonly #limit: CpuLimit = cpuLimit(readOrEmpty)
+  readonly #accountPath = cpuAccountOf(this.#limit.dir, readOrEmpty)
+  readonly #hostCores = cpus().length
+  #group: GroupShares | undefined
+  #groupSampledAtMs = Number.NEGATIVE_INFINITY
   #busyTicks = 0
   #allTicks = 0
   #groupUs = 0
@@ -72,7 +94,8 @@ export class Cores {
   areFull(): boolean {
     const weight = 1 - 0.5 ** ((performance.now() - this.#sampledAtMs) / busyHalfLifeMs)
     const { host, own, group } = this.#sample()
-    const busy = group?.isThrottled ? 1 : Math.min(1, Math.max(host, own))
+    const share = busyShareOf({ share: host, cores: this.#hostCores }, this.#limit.cores, group)
+    const busy = Math.min(1, Math.max(share, own))
     this.busy += weight * (busy - this.busy)
     return host > coresShareMax || own > ownShareMax || group?.isThrottled === true
   }
@@ -89,22 +112,29 @@ export class Cores {
     const { user, system } = process.cpuUsage(this.#own)
     this.#own = process.cpuUsage()
     const own = (user + system) / elapsedUs
-    return { host: this.#hostShare(), own, group: this.#groupShares(elapsedUs) }
+    return { host: this.#hostShare(), own, group: this.#groupShares(nowMs) }
   }
 
-  #groupShares(elapsedUs: number): GroupShares | undefined {
+  #groupShares(nowMs: number): GroupShares | undefined {
     const { cores, dir } = this.#limit
     if (cores === Number.POSITIVE_INFINITY) return undefined
+    const elapsedMs = nowMs - this.#groupSampledAtMs
+    if (elapsedMs < groupSampleMsMin) return this.#group
+    this.#groupSampledAtMs = nowMs
     const text = readOrEmpty(join(dir, 'cpu.stat'))
-    const usedUs = Number(/^usage_usec (\d+)$/m.exec(text)?.[1])
+    const usedUs =
+      this.#accountPath === undefined
+        ? Number(/^usage_usec (\d+)$/m.exec(text)?.[1])
+        : Number.parseInt(readOrEmpty(this.#accountPath), 10) / 1000
     const throttled = Number(/^nr_throttled (\d+)$/m.exec(text)?.[1] ?? 0)
     const periods = Number(/^nr_periods (\d+)$/m.exec(text)?.[1] ?? 0)
-    const used = (usedUs - this.#groupUs) / (elapsedUs * cores)
+    const used = (usedUs - this.#groupUs) / (1000 * elapsedMs * cores)
     const isThrottled = 2 * (throttled - this.#throttled) > periods - this.#periods
     this.#groupUs = usedUs
     this.#throttled = throttled
     this.#periods = periods
-    return { used: Number.isNaN(used) ? undefined : Math.min(1, used), isThrottled }
+    this.#group = { used: Number.isNaN(used) ? undefined : Math.min(1, used), isThrottled }
+    return this.#group
   }
 
   #hostShare(): number {

@@ -71,18 +71,26 @@ export interface FnLoad {
   readonly runMs: number
 }
 
+/** The fields of a `CallRequest` that matter when it finds no free slot. */
+export interface WaitTerms {
+  readonly needsSlot?: boolean
+  readonly earlierWaitMs?: number | undefined
+}
+
 /** A call in the queue of its function. */
 export class Waiter<C extends object> {
   readonly call: C
   readonly fleet: Fleet<C>
   readonly sinceMs: number
+  readonly earlierWaitMs: number
   readonly needsSlot: boolean
   next: Waiter<C> | undefined
   previous: Waiter<C> | undefined
 
-  constructor(call: C, fleet: Fleet<C>, nowMs: number, needsSlot: boolean) {
+  constructor(call: C, fleet: Fleet<C>, nowMs: number, terms: WaitTerms) {
     this.call = call
-    this.needsSlot = needsSlot
+    this.needsSlot = terms.needsSlot === true
+    this.earlierWaitMs = terms.earlierWaitMs ?? 0
     this.fleet = fleet
     this.sinceMs = nowMs
   }

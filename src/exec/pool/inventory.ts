@@ -192,7 +192,7 @@ export class Inventory<C extends object> {
         instances.size >= demand.instancesMax || (waiting > 0 && !this.quotas.mayGrow(fleet))
       calls += isAtLimit ? Math.min(running, instances.size) : running + waiting
       if (firstWaiter === undefined || isAtLimit || !this.#lacksCapacity(fleet, nowMs)) continue
-      const waitedMs = nowMs - firstWaiter.sinceMs
+      const waitedMs = firstWaiter.earlierWaitMs + nowMs - firstWaiter.sinceMs
       waitMs = Math.max(waitMs, waitedMs)
       if (!this.canMakeRoom(fleet)) memoryWaitMs = Math.max(memoryWaitMs, waitedMs)
     }

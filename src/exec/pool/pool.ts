@@ -14,7 +14,14 @@
 import { assert, type ErrorCode } from '../../base/errors.ts'
 import type { ThreadReading } from './blocking.ts'
 import { Fairness } from './fairness.ts'
-import { type Demand, Fleet, type FnLoad, type PoolInstance, Waiter } from './fleet.ts'
+import {
+  type Demand,
+  Fleet,
+  type FnLoad,
+  type PoolInstance,
+  Waiter,
+  type WaitTerms,
+} from './fleet.ts'
 import { type Holding, holdingOf, type Keep } from './holding.ts'
 import type { InstanceId } from './instance.ts'
 import {
@@ -52,6 +59,7 @@ export type SlotResult = InstanceId | 'waiting' | 'busy' | 'too-large'
 export const sweepMs = 50
 
 const noEffects: readonly never[] = Object.freeze([])
+const plainTerms: WaitTerms = {}
 
 function partsOn<C extends object>(inventory: Inventory<C>, limits: PoolLimits) {
   const fairness = new Fairness(inventory, limits.waitMs)
@@ -170,13 +178,13 @@ export class Pool<C extends object> {
   }
 
   /** Hot path: no allocation and no search when an instance has a free slot. */
-  acquire(key: string, call: C, nowMs: number, needsSlot = false): SlotResult {
+  acquire(key: string, call: C, nowMs: number, terms: WaitTerms = plainTerms): SlotResult {
     const fleet = this.#inventory.fleets.get(key)
     assert(fleet !== undefined, 'a function is defined before it is called')
     if (this.#inventory.isDraining) return 'busy'
     const instance =
-      fleet.pick() ?? (needsSlot ? undefined : this.#inventory.overbooking.pick(fleet))
-    if (instance === undefined) return this.#queue(fleet, call, nowMs, needsSlot)
+      fleet.pick() ?? (terms.needsSlot ? undefined : this.#inventory.overbooking.pick(fleet))
+    if (instance === undefined) return this.#queue(fleet, call, nowMs, terms)
     fleet.take(instance, nowMs, fleet.demand.mayOverbook)
     this.#inventory.updateEvictable(fleet)
     return instance.id
@@ -260,7 +268,7 @@ export class Pool<C extends object> {
     }
   }
 
-  #queue(fleet: Fleet<C>, call: C, nowMs: number, needsSlot: boolean): SlotResult {
+  #queue(fleet: Fleet<C>, call: C, nowMs: number, terms: WaitTerms): SlotResult {
     const { demand, failure } = fleet
     // A function reserves its limit, and a service only what it uses.
     if (!demand.isService && demand.memoryMb > this.#limits.memoryMbMax) return 'too-large'
@@ -271,7 +279,7 @@ export class Pool<C extends object> {
       return 'waiting'
     }
     if (this.#canGetInstance(fleet, nowMs) && this.#waiting.makeRoom(fleet)) {
-      this.#waiting.add(new Waiter(call, fleet, nowMs, needsSlot))
+      this.#waiting.add(new Waiter(call, fleet, nowMs, terms))
       return 'waiting'
     }
     const shortage = this.#inventory.quotas.shortageOf(fleet)

@@ -189,7 +189,9 @@ function capacityOf({ memoryMb, cores }: NodeUsage, of: ScarceResource): number 
 function usedOf({ periods, cores }: NodeUsage, at: number, of: ScarceResource): number {
   const usage = periods[at]
   if (usage === undefined) return 0
-  return of === 'memory' ? usage.memoryMb : of === 'cores' ? usage.cores * cores : usage.own
+  // Fewer nodes must have room for the queue too, or the hint would soon be `out` again.
+  if (of === 'memory') return Math.max(usage.memoryMb, usage.queueMb ?? 0)
+  return of === 'cores' ? usage.cores * cores : usage.own
 }
 
 /** Shorter waits are not mentioned. */

@@ -11,6 +11,8 @@ export interface Usage {
   readonly calls: number
   /** Peak memory of instances, including idle ones. */
   readonly memoryMb: number
+  /** Peak of `QueueStrain.neededMb`. Nodes up to 0.5.0 leave it out. */
+  readonly queueMb?: number | undefined
   /** The longest wait for a slot, unless caused by the function's own limits. */
   readonly waitMs: number
   /** The longest wait that was caused by a lack of memory. */
@@ -29,6 +31,26 @@ export interface NodeUsage {
   readonly periods: readonly Usage[]
 }
 
+export interface QueueStrain {
+  /** The longest wait of a queued call that this node holds back for lack of memory. */
+  readonly memoryWaitMs: number
+  /** The memory that a node must have to run its queued calls, which may use only a share. */
+  readonly neededMb: number
+}
+
+interface Sample extends Strain {
+  readonly queueMb?: number
+}
+
+export function withQueue(pool: Strain, queue: QueueStrain): Sample {
+  return {
+    ...pool,
+    waitMs: Math.max(pool.waitMs, queue.memoryWaitMs),
+    memoryWaitMs: Math.max(pool.memoryWaitMs, queue.memoryWaitMs),
+    queueMb: queue.neededMb,
+  }
+}
+
 export const periodS = 10
 /** Ten minutes. */
 export const periodsMax = 60
@@ -36,7 +58,7 @@ export const periodsMax = 60
 const samplesPerPeriod = 10
 
 export class UsageHistory {
-  #samples: Strain[] = []
+  #samples: Sample[] = []
   #refusedBefore = 0
   #periods: readonly Usage[] = []
 
@@ -46,10 +68,10 @@ export class UsageHistory {
   }
 
   /** Must be called once a second. `shares` returns the CPU use since its previous call. */
-  sample(strain: Strain, shares: () => Pick<Usage, 'cores' | 'own'>): void {
+  sample(strain: Sample, shares: () => Pick<Usage, 'cores' | 'own'>): void {
     this.#samples.push(strain)
     if (this.#samples.length < samplesPerPeriod) return
-    const peak = (figure: (sample: Strain) => number) => Math.max(...this.#samples.map(figure))
+    const peak = (figure: (sample: Sample) => number) => Math.max(...this.#samples.map(figure))
     const { cores, own } = shares()
     const calls = this.#samples.reduce((sum, sample) => sum + sample.calls, 0) / samplesPerPeriod
     const usage = {
@@ -57,6 +79,7 @@ export class UsageHistory {
       own: roundShare(own),
       calls,
       memoryMb: peak(sample => sample.memoryMb),
+      queueMb: Math.round(peak(sample => sample.queueMb ?? 0)),
       waitMs: Math.round(peak(sample => sample.waitMs)),
       memoryWaitMs: Math.round(peak(sample => sample.memoryWaitMs)),
       refused: strain.refusedTotal - this.#refusedBefore,
@@ -113,6 +136,7 @@ const isUsage = is.objectOf<Usage>({
   own: isAmount,
   calls: isAmount,
   memoryMb: isAmount,
+  queueMb: is.optional(isAmount),
   waitMs: isAmount,
   memoryWaitMs: isAmount,
   refused: isAmount,

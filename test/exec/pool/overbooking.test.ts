@@ -53,7 +53,7 @@ test('the calls that wait for a cold start all go to one instance', () => {
 
 test('a call that needs a slot waits for one, and holds up no other', () => {
   const pool = overbooked()
-  expect(pool.acquire('site', call('job'), 20, true)).toBe('waiting')
+  expect(pool.acquire('site', call('job'), 20, { needsSlot: true })).toBe('waiting')
   expect(acquire(pool, 1)).toEqual(new Set([1]))
   expect(pool.acquireOn(1, call('visitor'), 0, 20)).toBe('assigned')
   pool.release(1, 1, 'keep', 30)

@@ -1,0 +1,73 @@
+/**
+ * How long a call would wait on each node: in line behind the calls there, or for an instance to
+ * start. Busy cores and an eviction make a start dearer, but rule no node out, so a wait that is
+ * long enough always reaches a node with memory. Pure.
+ */
+import { crowdedShare, hasSpareCores } from './busy-cores.ts'
+import type { NodeCandidate } from './candidate.ts'
+
+/** The assumed time of a start, of a process or a container. */
+export const coldMs = 100
+/** What is left of a start that is under way. */
+const restOfStartMs = 0.8 * coldMs
+/**
+ * A function that starts on a further node has more cold starts later. While one of its nodes can
+ * still grow, that costs as much as this wait, which is long enough to sit out a burst.
+ */
+const furtherNodeMs = 2000
+const never = Number.POSITIVE_INFINITY
+
+export interface Soonest {
+  readonly node: NodeCandidate
+  readonly waitMs: number
+}
+
+/**
+ * The first of the nodes with the shortest expected wait; undefined if none can run the call.
+ * `waitedMs` is how long the call has waited already.
+ */
+export function soonestOf(
+  candidates: readonly NodeCandidate[],
+  waitedMs: number,
+  isWanted: (each: NodeCandidate) => boolean = () => true,
+): Soonest | undefined {
+  let soonest: Soonest | undefined
+  for (const node of candidates) {
+    if (node.exclusion !== undefined || !isWanted(node)) continue
+    const isFurther = !isInUse(node) && candidates.some(other => canGrowInstead(other, node))
+    const waitMs = expectedWaitMs(node) + (isFurther ? Math.max(1, furtherNodeMs - waitedMs) : 0)
+    if (waitMs < (soonest?.waitMs ?? never)) soonest = { node, waitMs }
+  }
+  return soonest
+}
+
+/** Whether a call would get a free slot or a start of its own, instead of joining a line. */
+export function mayStartAtOnce(node: NodeCandidate): boolean {
+  return node.free + node.paused > 0 || (node.startingSlots >= 0 && startMsOn(node) < never)
+}
+
+function expectedWaitMs(node: NodeCandidate): number {
+  if (node.free + node.paused > 0) return 0
+  if (!node.hasInstances) return startMsOn(node)
+  // This node's wait counts half, since the figures of the others are stale.
+  const inLineMs = node.isLocal ? node.waitMs / 2 : node.waitMs
+  // Calls that wait without a start show that the pool there starts no further instance.
+  return node.startingSlots < 0 ? inLineMs : Math.min(inLineMs, startMsOn(node))
+}
+
+function startMsOn({ startingSlots, busy, hasMemory, idleMs }: NodeCandidate): number {
+  if (startingSlots > 0) return restOfStartMs
+  const startMs = busy < crowdedShare ? coldMs : 2 * coldMs
+  if (hasMemory) return startMs
+  // The instance that has been idle for longest is missed the least.
+  return idleMs === undefined ? never : startMs + coldMs / (2 + idleMs / 1000)
+}
+
+function isInUse({ hasInstances, paused, startingSlots }: NodeCandidate): boolean {
+  return hasInstances || paused > 0 || startingSlots > 0
+}
+
+function canGrowInstead(used: NodeCandidate, further: NodeCandidate): boolean {
+  if (used.exclusion !== undefined || !used.hasInstances || !used.hasMemory) return false
+  return !hasSpareCores(further.busy, used.busy)
+}
