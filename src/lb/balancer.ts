@@ -270,10 +270,11 @@ export class Balancer implements Placer {
     if (hasTcpPorts(call.route.fn)) return
     const { loads } = this.#deps
     const fn = this.#sizeOf(call.route)
+    const request = this.#placementRequest(call.route, call.ruledOut, nowMs)
     const better = loads.findBetterNode(
       fn,
       call.at,
-      this.#placementRequest(call.route, call.ruledOut, nowMs),
+      { ...request, waitedMs: nowMs - call.arrivedMs },
       call.hasMoved,
     )
     if (better === undefined || better.to === call.at) return

@@ -21,6 +21,8 @@ export interface NodeCandidate {
   readonly busy: number
   /** One more instance fits without an eviction, also within the app's quota. */
   readonly hasMemory: boolean
+  /** The function has its `--max-instances` there. */
+  readonly isAtLimit?: boolean
   /** Idle time of the instance that would be evicted; undefined if eviction cannot make room. */
   readonly idleMs: number | undefined
 }

@@ -45,7 +45,7 @@ export interface PlacementRequest {
   readonly own: FnLoad | undefined
   /** For a queued call: those that were granted to this node and have not finished. */
   readonly unfinished?: number
-  /** For a queued call: how long it has waited. */
+  /** How long the call has waited. */
   readonly waitedMs?: number
   /** Nodes that have already refused this call. */
   readonly tried: readonly number[]
@@ -203,7 +203,8 @@ export class ClusterLoad {
     const candidates = this.#candidatesFor(fn, request)
     const current = candidates.find(each => each.node === at)
     if (current === undefined) return this.place(fn, request)
-    return decisionOf(chooseBetterNode(candidates, current, request.random, hasMoved))
+    const { random, waitedMs } = request
+    return decisionOf(chooseBetterNode(candidates, current, random, { hasMoved, waitedMs }))
   }
 
   /**
@@ -264,6 +265,7 @@ export class ClusterLoad {
     into.free = free
     into.startingSlots = starting * fn.concurrency - waiting
     into.running = running
+    into.isAtLimit = load?.isAtLimit === true
     into.paused = load?.paused ?? 0
     into.hasInstances = load !== undefined && load.free + load.running + load.starting > 0
     into.waitMs = load === undefined ? 0 : waitMsBehind(waiting, load)
@@ -362,6 +364,7 @@ function emptyCandidate(node: NodeView): Mutable<NodeCandidate> {
     isQuick: false,
     busy: 0,
     hasMemory: false,
+    isAtLimit: false,
     idleMs: undefined,
   }
 }

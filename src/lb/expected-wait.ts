@@ -41,9 +41,9 @@ export function soonestOf(
   return soonest
 }
 
-/** Whether a call would get a free slot or a start of its own, instead of joining a line. */
-export function mayStartAtOnce(node: NodeCandidate): boolean {
-  return node.free + node.paused > 0 || (node.startingSlots >= 0 && startMsOn(node) < never)
+/** Whether a call would join a line. Only the pool there knows if it would start an instance. */
+export function hasLine({ hasInstances, free, paused, startingSlots }: NodeCandidate): boolean {
+  return hasInstances && free + paused === 0 && startingSlots <= 0
 }
 
 function expectedWaitMs(node: NodeCandidate): number {
@@ -55,8 +55,9 @@ function expectedWaitMs(node: NodeCandidate): number {
   return node.startingSlots < 0 ? inLineMs : Math.min(inLineMs, startMsOn(node))
 }
 
-function startMsOn({ startingSlots, busy, hasMemory, idleMs }: NodeCandidate): number {
+function startMsOn({ startingSlots, busy, hasMemory, idleMs, isAtLimit }: NodeCandidate): number {
   if (startingSlots > 0) return restOfStartMs
+  if (isAtLimit) return never
   const startMs = busy < crowdedShare ? coldMs : 2 * coldMs
   if (hasMemory) return startMs
   // The instance that has been idle for longest is missed the least.

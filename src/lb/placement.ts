@@ -9,7 +9,7 @@
  */
 import { crowdedShare, hasSpareCores, quietShare, saturatedShare } from './busy-cores.ts'
 import type { ExclusionReason, NodeCandidate } from './candidate.ts'
-import { coldMs, mayStartAtOnce, soonestOf } from './expected-wait.ts'
+import { coldMs, hasLine, soonestOf } from './expected-wait.ts'
 
 /** How suitable a node is for the next call, best first. */
 export type Standing =
@@ -87,8 +87,9 @@ export function standingOf(candidate: NodeCandidate): Standing {
 export interface CallHistory {
   /** This node forwards many calls of the function. */
   readonly isOften?: boolean
-  /** How long the call has waited in the durable queue. */
+  /** How long the call has waited, on a node or in the durable queue. */
   readonly waitedMs?: number | undefined
+  readonly hasMoved?: boolean
 }
 
 /** Undefined if no node is eligible. */
@@ -255,7 +256,7 @@ export function chooseBetterNode(
   candidates: readonly NodeCandidate[],
   at: NodeCandidate,
   random: number,
-  hasMoved = false,
+  { hasMoved = false, waitedMs = 0 }: CallHistory,
 ): Choice | undefined {
   const warm = pickWarm(candidates, random)
   if (warm !== undefined) return warm === at ? undefined : { to: warm, why: 'warm' }
@@ -265,7 +266,7 @@ export function chooseBetterNode(
   if (crowded !== undefined) return { to: crowded, why: 'warm' }
   const isStuck = at.exclusion !== undefined || (at.free + at.paused === 0 && at.startingSlots < 0)
   if (!isStuck) return undefined
-  const best = soonestOf(candidates, 0, each => each !== at && (!hasMoved || mayStartAtOnce(each)))
+  const best = soonestOf(candidates, waitedMs, each => each !== at && !(hasMoved && hasLine(each)))
   if (best === undefined || 2 * best.waitMs + coldMs > at.waitMs) return undefined
   const isMoved = 2 * random * (at.waitMs + best.waitMs) < at.waitMs - best.waitMs
   const to = best.node

@@ -130,7 +130,7 @@ export class Admission {
     let admittedMb = 0
     let memoryWaitMs = 0
     for (const lane of this.#lanes.values()) {
-      admittedMb += this.#memoryMbOf(lane, lane.admitted.size)
+      admittedMb += this.#memoryMbOf(lane, Math.min(lane.admitted.size, this.#slotsMaxOf(lane)))
       const [first] = lane.backlog
       // While attempts wait in the pool, the pool knows the reason.
       if (first === undefined || lane.pending.size > 0 || this.#isAtOwnLimit(lane)) continue
@@ -139,10 +139,14 @@ export class Admission {
     return { memoryWaitMs, neededMb: admittedMb / (queueShare * laneShare) }
   }
 
+  #slotsMaxOf({ route, isIsolated }: Lane): number {
+    const { instancesMax, concurrency } = this.#deps.specOf(route)
+    return instancesMax * (isIsolated ? 1 : concurrency)
+  }
+
   #isAtOwnLimit(lane: Lane): boolean {
-    const { instancesMax, concurrency } = this.#deps.specOf(lane.route)
-    const slotsMax = instancesMax * (lane.isIsolated ? 1 : concurrency)
-    return lane.admitted.size >= slotsMax || isTakingTurns(lane) || this.#exceedsQuota(lane)
+    const isFull = lane.admitted.size >= this.#slotsMaxOf(lane)
+    return isFull || isTakingTurns(lane) || this.#exceedsQuota(lane)
   }
 
   /** Whether the app's quota has no room for one more attempt. */

@@ -167,7 +167,7 @@ export class Dispatch {
     while (lane.leases < wanted) {
       if (granted.length >= until) return this.wake(fnId)
       const allowed = this.#startsAllowed(fnId, startIntervalMs, nowMs)
-      if (allowed === 0) return this.#readyTimes.hold(fnId)
+      if (allowed === 0) return this.#readyTimes.holdAll(fnId)
       const end = Math.min(until, granted.length + allowed)
       const count = Math.min(wanted - lane.leases, end - granted.length)
       const max = count + (isRewound ? lane.leases : 0)
@@ -201,7 +201,7 @@ export class Dispatch {
   }
 
   #noteHold(fnId: string, lane: Lane, limits: LaneLimits): void {
-    if (limits.isPaused) this.#readyTimes.pause(fnId)
+    if (limits.isPaused) this.#readyTimes.holdAll(fnId)
     else if (limits.hasOwnRunningMax && lane.leases >= leasesMaxOf(limits, lane))
       this.#readyTimes.hold(fnId)
   }

@@ -15,7 +15,7 @@ export class ReadyTimes {
   readonly #leadingSinceMs: number
   /** By function: when its last hold ended. Infinite during a hold. */
   readonly #heldUntilMs = new Map<string, number>()
-  /** By call id. The limit has let these through, so only a pause holds them again. */
+  /** By call id. `--max-running` has let these through already. */
   readonly #returned = new Map<string, Returned>()
 
   constructor(leadingSinceMs: number) {
@@ -26,7 +26,8 @@ export class ReadyTimes {
     this.#heldUntilMs.set(fnId, Number.POSITIVE_INFINITY)
   }
 
-  pause(fnId: string): void {
+  /** A pause and a rate also hold the calls that were given back. */
+  holdAll(fnId: string): void {
     this.hold(fnId)
     for (const [id, call] of this.#returned) if (call.fnId === fnId) this.#returned.delete(id)
   }

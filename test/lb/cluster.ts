@@ -309,7 +309,7 @@ export class SimNode {
       const better = this.loads.findBetterNode(
         call.fn,
         call.at,
-        this.#placementRequest(call),
+        { ...this.#placementRequest(call), waitedMs: this.#nowMs - call.arrivedMs },
         call.hasMoved,
       )
       const at = this.#cluster.nodes[call.at]

@@ -97,7 +97,7 @@ export class Cores {
     const share = busyShareOf({ share: host, cores: this.#hostCores }, this.#limit.cores, group)
     const busy = Math.min(1, Math.max(share, own))
     this.busy += weight * (busy - this.busy)
-    return host > coresShareMax || own > ownShareMax || group?.isThrottled === true
+    return share > coresShareMax || own > ownShareMax
   }
 
   shares(): CpuShares {

@@ -69,6 +69,8 @@ export interface FnLoad {
   readonly waitMs: number
   /** Recent run time of calls; 0 until a few have finished. */
   readonly runMs: number
+  /** It has `instancesMax` instances. Nodes up to 0.5.0 leave it out. */
+  readonly isAtLimit?: true
 }
 
 /** The fields of a `CallRequest` that matter when it finds no free slot. */
@@ -476,7 +478,11 @@ export class Fleet<C extends object> {
     const free = this.freeSlots + extraRoom
     const starting = this.starting + this.resuming
     const runMs = this.runTime.ms ?? 0
-    return { free, running, waiting, starting, paused, waitMs: this.#waitMs(nowMs), runMs }
+    const waitMs = this.#waitMs(nowMs)
+    const load = { free, running, waiting, starting, paused, waitMs, runMs }
+    // The limit matters only to a call that finds no slot.
+    const isAtLimit = free === 0 && this.instances.size >= this.demand.instancesMax
+    return isAtLimit ? { ...load, isAtLimit } : load
   }
 
   #waitMs(nowMs: number): number {

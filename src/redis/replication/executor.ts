@@ -168,7 +168,7 @@ export class Executor {
     for (const [appId, space] of this.#spaces.byApp) {
       if (before.get(appId) === space) continue
       this.#long.recover(appId, space)
-      if (this.#long.refusalOf(appId) === undefined) this.#unserved.adopt(appId, space)
+      this.#unserved.adopt(appId, space)
     }
   }
 

@@ -3,7 +3,7 @@
  * over the rows on disk. A change stays until it is durable, so the view is right whichever of the
  * later transactions a read of the disk sees.
  */
-import type { Bytes } from '../../store/redis/codec.ts'
+import { type Bytes, detached } from '../../store/redis/codec.ts'
 import { encodeEffect, forEachEffect } from '../../store/redis/entry.ts'
 import type { Rows } from '../types.ts'
 import { LiveKeys } from './live-keys.ts'
@@ -11,7 +11,7 @@ import { MergedRanges, type StoredRows } from './ranges.ts'
 
 interface Cell {
   /** Undefined marks a deleted row. */
-  readonly value: Bytes | undefined
+  value: Bytes | undefined
   /** The entry that carries the change. */
   readonly sequence: number
 }
@@ -20,16 +20,19 @@ interface Cell {
 const effectOverheadBytes = 8
 const recentMax = 256
 const recentBytesMax = 4096
-/** What one turn forgets of a large write. A turn adds at most one entry, so this keeps pace. */
-const dropped = { entriesMin: 4, keys: 4096 }
+/** After a write, a turn visits this many cells more than the last one has added. */
+const visitsPerTurn = 4096
 
 export class Overlay implements Rows {
   readonly #stored: StoredRows
   readonly #cells = new Map<Bytes, Cell>()
   /** The keys of the cells that have a value. */
   readonly #liveKeys = new LiveKeys()
-  /** The keys that each entry changed, oldest first. */
-  readonly #entries: { readonly sequence: number; readonly keys: readonly Bytes[] }[] = []
+  /** The last entry on disk, and the cells that have not been compared with it yet. */
+  #durableSequence = -1
+  #unvisited: Iterator<[Bytes, Cell]> | undefined
+  /** The rows of the last entry. */
+  #lastRowCount = 0
   /** The changes since the last entry, each with the cell that it replaced. */
   #journal: (readonly [Bytes, Cell | undefined])[] = []
   readonly #ranges: MergedRanges
@@ -109,35 +112,37 @@ export class Overlay implements Rows {
   /** Ends the current entry, and returns the last change of each of its rows. */
   takeEffects(): Bytes {
     const sequence = this.#sequence++
-    const keys: Bytes[] = []
     let effects = ''
     for (const [key, before] of this.#journal) {
       if (before?.sequence === sequence) continue
-      keys.push(key)
-      effects += encodeEffect(key, this.#cells.get(key)?.value)
+      const cell = this.#cells.get(key) as Cell
+      cell.value &&= detached(cell.value)
+      effects += encodeEffect(key, cell.value)
     }
-    this.#entries.push({ sequence, keys })
+    this.#lastRowCount = this.#journal.length
     this.#journal = []
     this.#effectBytes = 0
     return effects
   }
 
-  /** Forgets some of the changes of the entries up to `sequence`, which are on disk. */
+  /** Forgets the changes of the entries up to `sequence`, which are on disk, over a few calls. */
   dropDurable(sequence: number): void {
-    let count = 0
-    for (let keys = 0; count < dropped.entriesMin || keys < dropped.keys; count++) {
-      const entry = this.#entries[count]
-      if (entry === undefined || entry.sequence > sequence) break
-      keys += entry.keys.length
+    if (sequence > this.#durableSequence) {
+      this.#durableSequence = sequence
+      this.#unvisited = this.#cells.entries()
+      this.#stored.refresh()
     }
-    if (count === 0) return
-    this.#stored.refresh()
+    if (this.#unvisited === undefined) return
     this.#recent.clear()
     this.#ranges.reset()
-    for (const entry of this.#entries.splice(0, count)) {
-      for (const key of entry.keys) {
-        if (this.#cells.get(key)?.sequence === entry.sequence) this.#replace(key, undefined)
+    for (let left = visitsPerTurn + this.#lastRowCount; left > 0; left--) {
+      const next = this.#unvisited.next()
+      if (next.done) {
+        this.#unvisited = undefined
+        return
       }
+      const [key, cell] = next.value
+      if (cell.sequence <= sequence) this.#replace(key, undefined)
     }
   }
 

@@ -2,6 +2,7 @@
  * Blocked clients get what was pushed before any other command sees it. A turn may end before all
  * of them are served, and its entry then marks the app, so that nodes leave its reads to the leader.
  */
+import { isDamageError } from '../../store/damage/damage.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { Rows } from '../types.ts'
 import type { Interests } from './interests.ts'
@@ -22,7 +23,12 @@ export class UnservedWaiters {
   /** Takes over a mark that an earlier epoch may have left. */
   adopt(appId: string, { prefix }: Space): void {
     const key = prefix + unservedRow
-    if (this.#rows.get(key) !== undefined) this.#marks.set(key, appId)
+    try {
+      if (this.#rows.get(key) !== undefined) this.#marks.set(key, appId)
+    } catch (cause) {
+      // The read has reported the damage, which must not stop the other apps.
+      if (!isDamageError(cause)) throw cause
+    }
   }
 
   /** Called at the end of a turn, after the spaces were saved. */

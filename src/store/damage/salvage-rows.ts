@@ -69,7 +69,7 @@ export function planSalvage(machine: Machine, path: string, isLogWhole: boolean)
   if (!hasPosition) return { ...intact, losses: [lossOfAll(machine)], keeps: undefined }
   const losses = [...(isBroken ? lossesOfPages(scan) : []), ...rows]
   if (machine === 'queue') return { ...intact, losses, keeps: isPrimaryRow }
-  const apps = usableApps(scan, shortKeys)
+  const apps = usableApps(scan, shortKeys, (intact.partialUntil ?? 0) > 0)
   return { ...intact, losses: [...losses, ...apps.losses], keeps: apps.keeps }
 }
 
@@ -95,8 +95,17 @@ function lossesOfPages({ machine, tree, rowCount, lost, appIds }: Scan): Damage[
 }
 
 /** An app's Redis rows need the row of the app, and its row `n` (redis-storage.md). */
-function usableApps({ appIds }: Scan, shortKeys: ReadonlySet<string>) {
-  const lost = new Map([...appIds].filter(([prefix]) => !shortKeys.has(`${prefix}n`)))
+function usableApps(
+  { appIds, damage, lost: pages }: Scan,
+  shortKeys: ReadonlySet<string>,
+  isPartial: boolean,
+) {
+  // In a half-written file, the replay may still bring a row that is missing but not damaged.
+  const isPending = (appId: string) =>
+    isPartial && damage.every(one => one.appId !== appId) && pages.length === 0
+  const lost = new Map(
+    [...appIds].filter(([prefix, appId]) => !shortKeys.has(`${prefix}n`) && !isPending(appId)),
+  )
   const losses = [...lost.values()].map(appId => loss('redis', 'all of its keys', appId))
   const prefixOf = (key: string) => uint(new Reader(key).uint())
   const owned = [...shortKeys].filter(key => !key.startsWith('\0')).map(prefixOf)

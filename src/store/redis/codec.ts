@@ -47,6 +47,15 @@ export function copyOf(bytes: Bytes): Bytes {
   return fromBuffer(toBuffer(bytes))
 }
 
+/** For a row that is kept a while: a small one would keep the whole message that it came in. */
+export function detached(bytes: Bytes): Bytes {
+  return bytes.length > scratch.length
+    ? bytes
+    : fromBuffer(scratch, 0, scratch.write(bytes, 'latin1'))
+}
+
+const scratch = Buffer.allocUnsafeSlow(16 * 1024)
+
 /** Throws `RangeError` when the bytes end before a field does. */
 export class Reader {
   readonly #bytes: Bytes

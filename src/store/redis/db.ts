@@ -10,7 +10,7 @@ import { splitAt } from '../../raft/split.ts'
 import { type FlushCallback, WriteBack, type WriteBackOptions } from '../disk/write-back.ts'
 import { type rejected, retryOrReject } from '../rejection.ts'
 import type { Bytes } from './codec.ts'
-import { positionKey, toBuffer } from './codec.ts'
+import { detached, positionKey, toBuffer } from './codec.ts'
 import {
   decodeRedisEntry,
   encodeEffect,
@@ -38,7 +38,11 @@ export interface RedisDbOptions {
 export type RedisListener = (event: RedisEntry | { readonly type: 'reset' }) => void
 
 const rowsPerSliceDefault = 1024
-/** Changes of this size are written after this time, so that a quiet node frees their memory. */
+/** About what a changed row takes in memory beside its bytes. */
+const rowOverheadBytes = 256
+/** A few keys that change often take little memory. This multiple of `bytesMax` bounds a replay. */
+const replayFactor = 2
+/** Changes of this size are written after this time, so that a quiet node frees its memory. */
 const lateWrite = { bytesMin: 2 ** 20, delayMs: 30_000 }
 
 export class RedisDb {
@@ -50,8 +54,9 @@ export class RedisDb {
   readonly #writeBack: WriteBack<RedisPosition>
   #records: RedisRecords | undefined
   #active = new Map<Bytes, Bytes | undefined>()
-  /** The size of the entries behind `#active`, which its strings keep in memory. */
+  /** The memory that `#active` takes, and the size of the entries that a start would replay. */
   #activeBytes = 0
+  #entryBytes = 0
   /** The changes that are being written. */
   #frozen = new Map<Bytes, Bytes | undefined>()
   /** It has none of the rows that are changed above. */
@@ -76,7 +81,10 @@ export class RedisDb {
       scheduler,
       limits,
       initial: initialPosition,
-      changes: () => ({ count: this.#active.size, bytes: this.#activeBytes }),
+      changes: () => ({
+        count: this.#active.size,
+        bytes: Math.max(this.#activeBytes, this.#entryBytes / replayFactor),
+      }),
       write: (at, isRetry, done) => this.#write(at, isRetry, done),
       onDurable: at => {
         this.#frozen = new Map()
@@ -176,7 +184,7 @@ export class RedisDb {
     }
     if (this.isUsed) this.#writeBack.writeIfDue()
     else this.#writeBack.reset(this.position)
-    if (this.#activeBytes >= lateWrite.bytesMin)
+    if (this.#entryBytes >= lateWrite.bytesMin)
       this.#cancelLateWrite ??= this.#scheduler.after(lateWrite.delayMs, () => this.flush(ignore))
     return results
   }
@@ -254,15 +262,22 @@ export class RedisDb {
     } else {
       // It was computed from rows that another epoch or a missing turn has made obsolete.
       if (entry.epoch !== at.epoch || entry.sequence !== at.sequence + 1) return false
-      for (const [key, value] of changes) {
-        this.#active.set(key, value)
-        this.#cache.delete(key)
-      }
-      this.#activeBytes += bytes.length
+      for (const [key, value] of changes) this.#change(key, value)
+      this.#entryBytes += bytes.length
       this.#writeBack.at = { ...at, sequence: entry.sequence, nowMs: entry.nowMs, hash }
     }
     this.#notify(entry)
     return true
+  }
+
+  #change(key: Bytes, value: Bytes | undefined): void {
+    const before = this.#active.get(key)
+    const isNew = before === undefined && !this.#active.has(key)
+    this.#active.set(isNew ? detached(key) : key, value && detached(value))
+    this.#activeBytes += (value?.length ?? 0) - (before?.length ?? 0)
+    if (!isNew) return
+    this.#activeBytes += key.length + rowOverheadBytes
+    this.#cache.delete(key)
   }
 
   #write(at: RedisPosition, isRetry: boolean, done: (error: FndError | undefined) => void): void {
@@ -299,6 +314,7 @@ export class RedisDb {
   #clearActive(): void {
     this.#active = new Map()
     this.#activeBytes = 0
+    this.#entryBytes = 0
     this.#cancelLateWrite?.()
     this.#cancelLateWrite = undefined
   }

@@ -14,8 +14,6 @@ import { LmdbRedis } from './lmdb.ts'
 
 const mib = 2 ** 20
 const newFileBytes = mib
-/** About what a changed row takes in memory beside its bytes. */
-const rowOverheadBytes = 256
 
 /**
  * The log has every change, so rows are written late: a key that changes often then costs one page
@@ -30,7 +28,7 @@ export function lateWriteLimits(
   const budgetBytes = Math.max(2 * mib, Math.min(16 * mib, memoryBytes / 128, freeDiskBytes / 32))
   const bytesMax = budgetBytes * (1 - random / 8)
   // Fewer entries than the log keeps anyway, so that its compaction forces no write.
-  return { bytesMax, rowsMax: bytesMax / rowOverheadBytes, entriesMax: 9000, heldFactor: 2 }
+  return { bytesMax, rowsMax: Number.POSITIVE_INFINITY, entriesMax: 9000, heldFactor: 2 }
 }
 
 export class RedisFile extends MachineFile {
