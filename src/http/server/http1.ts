@@ -52,6 +52,7 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
   /** A whole response that waits for the end of the turn. */
   #pending: RawResponse | undefined
   #upgraded: Receiver | undefined
+  #isUsed = false
   #isHttp10 = false
   #isKeepAlive = false
   #hasClientEnded = false
@@ -72,6 +73,10 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
 
   get isBusy(): boolean {
     return this.#request !== undefined
+  }
+
+  get isNew(): boolean {
+    return !this.#isUsed && this.#inactiveMs < 2 * sweepMs
   }
 
   get peerPort(): number | undefined {
@@ -177,6 +182,7 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
     const body = head.framing === 0 ? undefined : new RequestBody(head.framing, this.#transport)
     const request = new ServerRequest(head, this.#address, body, this)
     this.#request = request
+    this.#isUsed = true
     this.#phase = 'awaited'
     this.#input = end === input.length ? nothing : input.subarray(end)
     if (body !== undefined) {

@@ -42,6 +42,8 @@ export interface HttpServer {
 }
 
 const stopPollMs = 50
+const quickTurnMs = 1
+const closingTurnsMax = 50
 
 /** A server that accepts calls from clients. */
 export interface StoppableListener {
@@ -79,6 +81,7 @@ export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
     port: options.port || listener.port,
     fd: listener.fd,
     async stop(isForced = false) {
+      if (!server.isStopping && !isForced) await acceptWaitingConnections()
       if (!server.isStopping) listener.stop()
       server.isStopping = true
       for (const connection of connections) {
@@ -87,8 +90,22 @@ export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
       }
       if (isForced || connections.size === 0) return
       do await Bun.sleep(stopPollMs)
-      while (connections.values().some(connection => connection.isBusy))
+      while (connections.values().some(({ isBusy, isNew }) => isBusy || isNew))
     },
+  }
+}
+
+/**
+ * Closing a port resets the connections that the kernel has completed and fnd has not accepted.
+ * They pile up during a slow turn of the event loop, so the port closes right after a quick one.
+ */
+async function acceptWaitingConnections(): Promise<void> {
+  const nextTurn = () => new Promise(resolve => setImmediate(resolve))
+  await nextTurn()
+  for (let turns = 0; turns < closingTurnsMax; turns += 1) {
+    const fromMs = performance.now()
+    await nextTurn()
+    if (performance.now() - fromMs < quickTurnMs) return
   }
 }
 

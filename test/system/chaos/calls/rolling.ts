@@ -61,6 +61,8 @@ export async function rollingRestart(
     const longestMs = Math.max(...calls.map(({ startMs }) => startMs))
     console.log(`${calls.length} calls waited up to ${longestMs} ms for a start of ${what}`)
   }
+  const slowestMs = Math.max(...traffic.calls.map(({ sentMs, endedMs }) => endedMs - sentMs))
+  console.log(`the slowest call took ${Math.round(slowestMs)} ms`)
   const scaleOuts = cold.filter(call => isScaleOut(call, traffic.calls)).length
   return { ...judge(traffic, recorder.starts, [], 0), scaleOuts }
 }
