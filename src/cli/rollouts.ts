@@ -3,6 +3,7 @@ import { CliError } from '../base/cli-error.ts'
 import type { RolloutList, RolloutStatus } from '../wire/versions.ts'
 import type { FndClient, StartedRollouts } from './client.ts'
 import { reportOf, rootWarning } from './deploy/start-failure.ts'
+import { RolloutFailure } from './rollout-failure.ts'
 import type { Terminal } from './terminal.ts'
 
 export interface RolloutFlags {
@@ -141,7 +142,6 @@ function throwIfFailed(
   const healthHint = isUnhealthy
     ? `; if the health check is wrong: fnd fns update ${path} --health-path <path>`
     : ''
-  throw new CliError('failed', lines.join('\n'), {
-    hint: `the change is stored: correct or undo it, or try it again with: fnd restart ${path}${healthHint}`,
-  })
+  const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${path}${healthHint}`
+  throw new RolloutFailure(lines.join('\n'), hint, failed)
 }

@@ -20,6 +20,8 @@ export interface Trials {
   readonly tryStart: TryStart
   /** Adds to the result or the failure of a web service's start what is known of its runtimes. */
   withRuntimes<T extends Trial | undefined>(fn: Fn, start: Promise<T>): Promise<T>
+  /** For a service on the embedded runtime: a fitting version of Node, if a node has one. */
+  nodeToTry(fn: Fn): Promise<string | undefined>
   /**
    * The connected nodes that have the function's Node or daemon, this one first; undefined if it
    * needs neither. Rejects if no node has its Node.
@@ -147,7 +149,11 @@ export function openTrials(
     // A node of an older release would start it.
     return postponeTrial(spec) ?? withRuntimes(fn, tryAt(node, app, fn, hosts).then(trialOf))
   }
-  return { tryStart, withRuntimes, nodesFor }
+  const nodeToTry = async (fn: Fn) => {
+    const runtimes = await runtimesOf(fn, true)
+    return 'node' in runtimes ? runtimes.node : undefined
+  }
+  return { tryStart, withRuntimes, nodeToTry, nodesFor }
 }
 
 function trialOf(outcome: Outcome): Trial {

@@ -191,6 +191,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
       catchUp,
       lifecycle,
       workersOf: route => processes.workersOf(route),
+      nodeToTry: fn => queries.nodeToTry(fn),
     }),
   )
   const access = opening.use(

@@ -5,6 +5,7 @@ import { contain, every } from '../base/faults.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
+import type { Trials } from '../cluster/trials.ts'
 import type { Config } from '../config/config.ts'
 import { fitsNode } from '../exec/host/host-node.ts'
 import type { NodeCatchUp } from '../gateway/node-catch-up.ts'
@@ -38,6 +39,7 @@ export interface RolloutsDeps {
   readonly catchUp: NodeCatchUp
   /** Not called before `start`. */
   readonly workersOf: StandbyDeps['workersOf']
+  readonly nodeToTry: Trials['nodeToTry']
   readonly lifecycle: Pick<Lifecycle, 'isStopping' | 'isServing'>
 }
 

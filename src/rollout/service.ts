@@ -1,10 +1,12 @@
 /** Rollouts as the API sees them: which changes get one, and how far they are. */
 
+import { ignoreOperational } from '../base/errors.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import type { Fn } from '../model/objects.ts'
 import type { Rollout } from '../model/rollout.ts'
+import { holdsState } from '../model/stateful.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { Command } from '../store/state/commands.ts'
 import { rolloutsSince, workerRolloutsSince } from '../store/state/kinds/rollouts.ts'
@@ -36,6 +38,8 @@ export function rolloutService(deps: {
   readonly ids: IdSource
   readonly gather: GatherReports
   readonly rootErrors: RootErrors
+  /** The version of Node on which a service of the embedded runtime could be tried. */
+  readonly nodeToTry: (fn: FnRoute['fn']) => Promise<string | undefined>
 }): RolloutService {
   const { cluster, exec, balancing, ids, gather } = deps
   const { store, readBarrier } = cluster
@@ -78,9 +82,29 @@ export function rolloutService(deps: {
     async list(appId) {
       const routes = store.routes.fnsOfApp(appId)
       const gathered = await gather(appId)
-      return routes.flatMap(route => statusOf(route, gathered) ?? [])
+      const statuses = routes.map(async route => {
+        const status = statusOf(route, gathered)
+        if (status?.failure === undefined || !mayNeedNode(route, gathered)) return status ?? []
+        const version = await deps.nodeToTry(route.fn).catch(ignoreOperational)
+        return {
+          ...status,
+          failure: { ...status.failure, ...(version && { node_version: version }) },
+        }
+      })
+      return (await Promise.all(statuses)).flat()
     },
   }
+}
+
+/** Any other service has had a trial start, which would have shown that. */
+function mayNeedNode(
+  { fn, rollout }: FnRoute,
+  { reports }: Awaited<ReturnType<GatherReports>>,
+): boolean {
+  return (
+    holdsState(fn) &&
+    reports.some(one => one.fnId === fn.id && one.id === rollout?.id && one.hasExited)
+  )
 }
 
 function createdBy(command: Command): FnRoute['fn'][] {

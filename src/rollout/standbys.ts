@@ -35,6 +35,8 @@ export interface StandbyReport extends NodeReport {
   readonly id: string
   /** What the instance that failed has printed. */
   readonly output?: string
+  /** That instance has exited by itself, instead of being ended. */
+  readonly hasExited?: boolean
 }
 
 type RolloutRoute = FnRoute & { readonly rollout: Rollout }
@@ -221,5 +223,10 @@ export class Standbys {
 
 function failureOf({ failure, detail = '', message }: FndError): Partial<StandbyReport> {
   const reason = failure?.reason ?? message.slice(0, message.length - detail.length)
-  return { state: 'failed', reason: reason.replace(/: $/, ''), output: failure?.output ?? detail }
+  return {
+    state: 'failed',
+    reason: reason.replace(/: $/, ''),
+    output: failure?.output ?? detail,
+    hasExited: failure?.cause === 'exit',
+  }
 }

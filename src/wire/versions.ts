@@ -78,6 +78,12 @@ const rolloutSchema = () =>
         t.Object({
           reason: t.String(),
           output: t.String({ description: 'Empty once the node that failed has restarted.' }),
+          node_version: t.Optional(
+            t.String({
+              description:
+                'Set if a service without a trial start has exited on the embedded runtime: the version of Node that it could be tried on.',
+            }),
+          ),
         }),
       ),
     },

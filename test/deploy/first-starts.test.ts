@@ -113,6 +113,21 @@ test('a service that needs Node gets it after its first start', async () => {
   expect(await user.ok('fns show both/web --json')).not.toContain('fnd.io/runtime')
 }, 180_000)
 
+test('a later version that needs Node gets it, and a broken one keeps its runtime', async () => {
+  using user = new Workspace(fnd, installer('later'))
+  const deploy = () => user.run('deploy . --app later --name web --volume data')
+  expect((await deploy()).code).toBe(0)
+
+  user.write(installer('later', fail))
+  expect(await deploy()).toMatchObject({ code: 1, stderr: expect.stringContaining('half done') })
+  expect(await user.ok('fns show later/web --json')).not.toContain('fnd.io/runtime')
+  expect(await user.get('/t/later/web/')).toStartWith('x')
+
+  user.write(installer('later', `if (process.versions.bun) { ${fail} }`))
+  expect(await deploy()).toMatchObject({ code: 0, stderr: expect.stringContaining('runs on Node') })
+  expect(await user.ok('fns show later/web --json')).toContain('fnd.io/runtime')
+}, 180_000)
+
 test('a client that asks for a trial start gets its failure from the deploy', async () => {
   using user = new Workspace(fnd, installer('client', fail))
   const { fn_id } = await user.json('deploy . --app source --name web --no-always-on --no-check')

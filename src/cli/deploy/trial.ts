@@ -8,6 +8,7 @@ import type { BundleContent } from '../../bundler/bundle.ts'
 import { functionSettings } from '../../model/function-settings.ts'
 import { isStartFailure } from '../../model/start-failure.ts'
 import { fnFieldsFrom } from '../function-options.ts'
+import { RolloutFailure } from '../rollout-failure.ts'
 import type { Session } from '../session.ts'
 import { annotationsOf, digestKey } from './conflicts.ts'
 import {
@@ -41,7 +42,7 @@ export async function sendTrial<Sent extends Response>(
 ): Promise<Sent> {
   const onEmbedded = new Map<string, StartFailure>()
   for (;;) {
-    const response = await request.send()
+    const response = await sendAndSwitch(terminal, request)
     if (response.status < 500) {
       for (const [subject, { node }] of response.ok ? onEmbedded : []) {
         terminal.note(switchNote(subject, node))
@@ -67,10 +68,49 @@ export async function sendTrial<Sent extends Response>(
         serviceFailure(subject, { ...attempts, isStored, omitted: content?.omitted ?? [] }),
       )
     }
-    terminal.note(`${subject} does not start on the embedded runtime; trying Node ${failure.node}`)
+    terminal.note(tryingNote(subject, failure.node))
     onEmbedded.set(subject, failure)
     annotations[runtimeKey] = 'node'
   }
+}
+
+/**
+ * A later version of a service that holds state first starts in its rollout, which then stands for
+ * the trial. If Node does not help, the setting is removed again, at the price of a third start.
+ */
+async function sendAndSwitch<Sent extends Response>(
+  terminal: Session['terminal'],
+  { send, blame }: TrialRequest<Sent>,
+): Promise<Sent> {
+  const first = await send().catch(asRolloutFailure)
+  if (!(first instanceof RolloutFailure)) return first
+  const switched = first.failed.flatMap(({ fn, failure }) => {
+    const [blamed, node] = [blame(`function ${fn}: `), failure?.node_version]
+    return blamed && node && mayUseNode(blamed) ? [{ ...blamed, node }] : []
+  })
+  if (switched.length < first.failed.length) throw first
+  for (const { subject, node, annotations } of switched) {
+    terminal.note(tryingNote(subject, node))
+    annotations[runtimeKey] = 'node'
+  }
+  const onNode = await send().catch(asRolloutFailure)
+  if (!(onNode instanceof RolloutFailure)) {
+    for (const { subject, node } of onNode.ok ? switched : [])
+      terminal.note(switchNote(subject, node))
+    return onNode
+  }
+  terminal.note('Node does not help; going back to the embedded runtime')
+  for (const { annotations } of switched) annotations[runtimeKey] = ''
+  return send()
+}
+
+function asRolloutFailure(error: unknown): RolloutFailure {
+  if (error instanceof RolloutFailure) return error
+  throw error
+}
+
+function tryingNote(subject: string, node: string): string {
+  return `${subject} does not start on the embedded runtime; trying Node ${node}`
 }
 
 /**

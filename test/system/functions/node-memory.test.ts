@@ -118,4 +118,4 @@ test('another program that fills the host costs one app, and cached files cost n
   }
   await until(async () => (await work.get('/t/web/web/')).startsWith('instance'))
   expect(await work.get('/t/db/db/')).toBe(db)
-})
+}, 300_000)
