@@ -41,7 +41,7 @@ const lists = [
   ],
   ['production', 'background', 'offsite'].map(faultsCheck),
   ['services', 'edge', 'data'].map(faultsCheck),
-  ['uptime', 'http'].map(faultsCheck),
+  ['uptime', 'http', 'scaling'].map(faultsCheck),
   [
     { name: 'redis', program: 'run.mjs', args: [binary], wrapper: '.ci/redis.mjs' },
     ...['daily', 'volumes'].map(faultsCheck),

@@ -6,7 +6,7 @@ const exclusive = /^test\/system\/chaos\//
 const computing = /^test\/system\/(store\/|long\/(sim|store-crash|forms|platforms|\w+-model)\.)/
 /** These tests mostly wait for a long timer, so they start first and take no slot. */
 const sleeping =
-  /^test\/(system\/long\/scale-hint|cluster\/members\/members|logs\/syslog\/sender)\./
+  /^test\/(system\/long\/(scale-hint|autoscaler)|cluster\/members\/members|logs\/syslog\/sender)\./
 /** Folders with long files start first, so that no file is left running alone at the end. */
 const slow =
   /^test\/(cluster-e2e|deploy|docs|e2e|sim|system\/(cluster|console|services?|tls|upgrade))\b/

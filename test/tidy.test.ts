@@ -63,7 +63,10 @@ const coreHelpers = [
   'src/store/state/references.ts',
   'src/model/offsite.ts',
   'src/store/state/rows.ts',
+  'src/lb/busy-cores.ts',
+  'src/lb/expected-wait.ts',
   'src/lb/load-report.ts',
+  'src/queue/ready-times.ts',
   'src/lb/node-view.ts',
   'src/lb/rendezvous.ts',
 

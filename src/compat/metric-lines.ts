@@ -14,12 +14,9 @@ export class MetricLines {
 
   logFinished(call: ActiveCall, isSuccess: boolean): void {
     const { startMs, runMs } = call.phases(0)
-    const waitMs = call.waitMs(0)
     const app = `run.${call.spec.appName}`
     this.#emit(call, [`${app}.requests`, `${app}.${isSuccess ? 'succeeded' : 'error'}`], {
-      [`${app}.wait_time`]: waitMs,
-      [`${app}.waittime`]: waitMs,
-      'run.wait_time': waitMs,
+      ...waitTimes(app, call.waitMs(0)),
       [`${app}.time`]: startMs + runMs,
       'run.exec_time': startMs + runMs,
     })
@@ -30,7 +27,9 @@ export class MetricLines {
     if (code === 'call-moved') return
     const app = `run.${call.spec.appName}`
     const outcome = code === 'busy' ? [`${app}.timeout`, 'queue.full'] : [`${app}.error`]
-    this.#emit(call, [`${app}.requests`, ...outcome], {})
+    // The longest waits end in a timeout. A queued call goes on waiting.
+    const waitMs = code === 'busy' && !call.request.attempt ? call.waitMs(call.respondedMs) : 0
+    this.#emit(call, [`${app}.requests`, ...outcome], waitMs < 1 ? {} : waitTimes(app, waitMs))
   }
 
   #emit({ id, spec }: ActiveCall, counts: string[], timesMs: Record<string, number>): void {
@@ -44,6 +43,10 @@ export class MetricLines {
     ].map(metric => (isJson ? JSON.stringify : logfmt)({ ...head, ...metric }))
     this.#write(`${lines.join('\n')}\n`)
   }
+}
+
+function waitTimes(app: string, waitMs: number): Record<string, number> {
+  return { [`${app}.wait_time`]: waitMs, [`${app}.waittime`]: waitMs, 'run.wait_time': waitMs }
 }
 
 function logfmt(fields: object): string {

@@ -63,7 +63,7 @@ export const reasons: Readonly<Record<PlacementReason, string>> = {
   'next-home': 'it is not warm anywhere, and the nodes preferred for it have no room',
   often: 'so many calls are forwarded that an instance is starting on the receiving node',
   spread: 'it is warm there, but the cores are busy, so another node starts an instance too',
-  soonest: 'no slot is free, and that node has the shortest wait',
+  soonest: 'no slot is free, and waiting there costs less than using another node',
   'make-room': 'no node has room, and that node has the longest-idle instance to evict',
   affinity: "the caller's session is there",
   volume: 'its volume is there',

@@ -129,6 +129,11 @@ export class Attempt implements CallRequest {
     return this.#call?.interruption
   }
 
+  /** Its whole wait, once it has started. */
+  get waitMs(): number {
+    return Math.round(this.#call?.waitMs(0) ?? 0)
+  }
+
   get length(): number | undefined {
     return this.request.file?.bytes
   }

@@ -237,7 +237,7 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
     this.#admission.onFinished(attempt)
     if (!this.#holds(grant)) return
     const end = result && !attempt.isAborted ? this.#recordOf(attempt, result) : undefined
-    this.#reports.add({ grant, end })
+    this.#reports.add({ grant: { ...grant, waitedMs: attempt.waitMs }, end })
   }
 
   #recordOf(attempt: Attempt, result: AttemptResult): AttemptEnd {

@@ -8,7 +8,7 @@
 import * as is from '../base/shape.ts'
 import type { QueueReads } from '../store/queue/reads.ts'
 import type { CallRow } from '../store/queue/rows.ts'
-import { ReadyTimes } from './ready-times.ts'
+import { type Readiness, ReadyTimes } from './ready-times.ts'
 import { StartRate } from './start-rate.ts'
 
 /** All that is sent to a node, which has the call itself in its own replica. */
@@ -17,7 +17,7 @@ export const isGrant = is.object({
   id: is.where(is.text, id => id.length === 26),
   attempt: is.integer,
   token: is.where(is.number, Number.isInteger),
-  /** How long the call had waited when it was granted. Leaders up to 0.5.0 leave it out. */
+  /** The call's wait so far, and in a report its whole wait. Nodes up to 0.5.0 do not set it. */
   waitedMs: is.optional(is.number),
   /** Set in a survey, for an attempt that has begun. Its call may have been deleted since. */
   running: is.optional(is.object({ fnId: is.text, orderKey: is.text })),
@@ -29,6 +29,8 @@ export interface Lease extends Grant, Owner {
   readonly node: number
   readonly grantedMs: number
   readonly waitedMs: number
+  /** Undefined for a grant of an earlier leader. */
+  readonly readiness: Readiness | undefined
   /** The token is void. The lease stays until the log records that, to prevent a second grant. */
   isLost: boolean
   /** Its result is not wanted. It keeps its slot and its key until the attempt has ended. */
@@ -167,7 +169,7 @@ export class Dispatch {
     while (lane.leases < wanted) {
       if (granted.length >= until) return this.wake(fnId)
       const allowed = this.#startsAllowed(fnId, startIntervalMs, nowMs)
-      if (allowed === 0) return this.#readyTimes.holdAll(fnId)
+      if (allowed === 0) return this.#readyTimes.hold(fnId, 'rate')
       const end = Math.min(until, granted.length + allowed)
       const count = Math.min(wanted - lane.leases, end - granted.length)
       const max = count + (isRewound ? lane.leases : 0)
@@ -176,14 +178,15 @@ export class Dispatch {
         if (lane.leases >= wanted || granted.length >= end) break
         const row = this.#grantable(id, lane)
         if (row !== undefined) {
-          const waitedMs = Math.max(0, nowMs - this.#readyTimes.of(fnId, id, row.dueMs))
+          const readiness = this.#readyTimes.of(fnId, id, row.dueMs, nowMs)
+          const waitedMs = Math.max(0, nowMs - readiness.readyMs)
           const node = this.#placement.place(fnId, lane.avoid, waitedMs)
           lane.isBlocked = node === undefined
           if (node === undefined) return
           if (startIntervalMs !== undefined) this.#rate.tryStart(fnId, startIntervalMs, nowMs)
           this.#readyTimes.forgetCall(id)
           const grant = { id, attempt: row.attempt, token: this.#nextToken(), waitedMs }
-          granted.push(this.#lease(grant, row, node, nowMs))
+          granted.push(this.#lease(grant, row, node, nowMs, readiness))
         }
         lane.cursor = position
       }
@@ -201,9 +204,9 @@ export class Dispatch {
   }
 
   #noteHold(fnId: string, lane: Lane, limits: LaneLimits): void {
-    if (limits.isPaused) this.#readyTimes.holdAll(fnId)
+    if (limits.isPaused) this.#readyTimes.hold(fnId, 'pause')
     else if (limits.hasOwnRunningMax && lane.leases >= leasesMaxOf(limits, lane))
-      this.#readyTimes.hold(fnId)
+      this.#readyTimes.hold(fnId, 'running')
   }
 
   #grantable(id: string, { aborted }: Lane): CallRow | undefined {
@@ -236,7 +239,8 @@ export class Dispatch {
   }
 
   /** The attempt has ended, so another may start while its result is being committed. */
-  markRecording(lease: Lease): void {
+  markRecording(lease: Lease, waitMs = 0): void {
+    if (lease.readiness) this.#readyTimes.ran(lease.fnId, lease.readiness, waitMs)
     this.#laneOf(lease.fnId).recording.add(lease)
     this.wake(lease.fnId)
   }
@@ -274,12 +278,18 @@ export class Dispatch {
       lane.cursor = ''
       lane.avoid.push(lease.node)
       this.#rate.refund(lease.fnId)
-      this.#readyTimes.giveBack(lease.fnId, lease.id, lease.grantedMs - lease.waitedMs)
+      if (lease.readiness) this.#readyTimes.giveBack(lease.fnId, lease.id, lease.readiness)
     }
     this.wake(lease.fnId)
   }
 
-  #lease(grant: Grant, owner: Owner, node: number, grantedMs: number): Lease {
+  #lease(
+    grant: Grant,
+    owner: Owner,
+    node: number,
+    grantedMs: number,
+    readiness?: Readiness,
+  ): Lease {
     const { id, attempt, token, waitedMs = 0 } = grant
     const { fnId, orderKey } = owner
     const lease = {
@@ -291,6 +301,7 @@ export class Dispatch {
       node,
       grantedMs,
       waitedMs,
+      readiness,
       isLost: false,
       isAborted: false,
     }

@@ -111,9 +111,11 @@ export class QueueLeader implements Disposable {
       const lease = this.#dispatch.claim(node, grant, nowMs)
       if (lease === undefined) continue
       if (end === undefined || lease.isAborted) this.#dispatch.release(lease, 'returned')
-      else ended.set(lease, end)
+      else {
+        ended.set(lease, end)
+        this.#dispatch.markRecording(lease, grant.waitedMs)
+      }
     }
-    for (const lease of ended.keys()) this.#dispatch.markRecording(lease)
     this.#grantSoon()
     await this.#record(ended)
   }

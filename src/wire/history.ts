@@ -14,7 +14,9 @@ const figuresSchema = () =>
     p95_ms: latency(),
     p99_ms: latency(),
     cold_starts: t.Number({ description: 'Calls that waited for an instance to start.' }),
-    wait_mean_ms: t.Number({ description: 'Time spent waiting for a slot.' }),
+    wait_mean_ms: t.Number({
+      description: 'Time from when a call could have run until it got a slot.',
+    }),
     wait_max_ms: t.Number(),
     queue_depth: t.Number({
       description: 'Unfinished queued calls: the peak, or in a ranking now.',

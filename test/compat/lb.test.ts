@@ -1,7 +1,7 @@
 /** `fnd lb` as the compiled binary, in front of plain HTTP servers. */
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { existsSync } from 'node:fs'
+import { existsSync, symlinkSync } from 'node:fs'
 import { binary, Fnd, header, raw } from '../e2e/fnd.ts'
 import { freePort } from '../launcher.ts'
 import { until } from '../until.ts'
@@ -232,4 +232,12 @@ test.each([
   [['--no-auth', '--mgmt-listen', ':0'], 'loopback only'],
 ])('%j is refused', async (flags, message) => {
   await expect(start([], ...flags)).rejects.toThrow(message)
+})
+
+test('a link with the name fnlb takes the arguments of the old program', async () => {
+  await using linked = new Fnd()
+  const link = `${linked.dir}/fnlb`
+  symlinkSync(binary, link)
+  await linked.start(link, ['--listen', '127.0.0.1:0', '--nodes', a.node])
+  await until(async () => (await (await fetch(`${linked.url}/r/app/fn`)).text()) === a.node)
 })

@@ -1,4 +1,6 @@
 import { expect, test } from 'bun:test'
+import { CallTimeline } from '../../src/exec/calls/call.ts'
+import { encodeCallHead, parseCallHead } from '../../src/lb/call-wire.ts'
 import type { FnRoute } from '../../src/store/state/state.ts'
 import { until } from '../until.ts'
 import { type Handler, TestCluster, type TestNode } from './test-node.ts'
@@ -293,4 +295,14 @@ test('a node that learns of its peers late still learns what is warm on them', a
   cluster.setStates({})
   expect(knowsWarm(other)).toBe(false)
   await until(() => knowsWarm(other), 'a full load report arrives')
+})
+
+test('a call that moves reports its whole wait on the node that runs it', () => {
+  const head = { callId: 'c', fnId: 'f', stamp: 1.5, hasOtherRoom: false, length: 0, headers: '' }
+  const { earlierWaitMs, stamp } =
+    parseCallHead(encodeCallHead({ ...head, earlierWaitMs: 700 })) ?? {}
+  const call = new CallTimeline(1000, earlierWaitMs)
+  // It waits 50 ms more for a slot, and then 30 ms for its instance to start.
+  call.run(1080, 1050, 1080)
+  expect([stamp, call.waitMs(0)]).toEqual([1.5, 750])
 })

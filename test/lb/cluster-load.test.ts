@@ -116,6 +116,34 @@ describe('full cores', () => {
     expect(nodes.place({ own: { ...own, runMs: 2 } })?.to).toBe(last)
   })
 
+  test('the function also starts on a node that is only clearly less busy', () => {
+    const { nodes, home, next } = withRemoteHome(3)
+    for (const id of [1, 2, 3]) nodes.report(id, { busy: 0.6 })
+    nodes.report(home, crowded, { f: { free: 60, running: 40 } })
+    expect(nodes.place()).toEqual({ to: home, why: 'spread', prewarm: next })
+  })
+
+  test('calls that enter at one node are shared, and equal nodes forward nothing', () => {
+    const nodes = new Nodes(2)
+    const own = { free: 80, running: 20, runMs: 200 }
+    nodes.report(1, crowded)
+    nodes.report(2, crowded, { f: { free: 82, running: 18 } })
+    expect(nodes.place({ own })?.to).toBe(1)
+    nodes.report(2, crowded, { f: { free: 100 } })
+    let sent = 0
+    for (; sent < 100 && nodes.place({ own })?.to === 2; sent += 1) nodes.loads.onSent(2, 'f')
+    expect(sent).toBe(14)
+  })
+
+  test('a long wait for memory outweighs busy cores', () => {
+    const nodes = new Nodes(2)
+    nodes.report(1, { busy: 1, memoryMbFree: 0 })
+    nodes.report(2, { busy: 1 })
+    const own = (waitMs: number) => ({ own: { running: 4, waiting: 8, waitMs }, random: 0.1 })
+    expect([nodes.place(own(100))?.to, nodes.place(own(8000))?.to]).toEqual([1, 2])
+    expect(nodes.loads.findBetterNode(fn, 1, nodes.request(own(8000)))?.to).toBe(2)
+  })
+
   test('nothing moves when all nodes are busy', () => {
     const nodes = new Nodes(4)
     for (const id of [1, 2, 3, 4]) nodes.report(id, crowded)
@@ -202,6 +230,16 @@ describe('a waiting call', () => {
     expect(nodes.loads.findBetterNode(fn, home, request, true)?.why).toBe('next-home')
   })
 
+  test('does not swing between nodes that have memory but start no instance', () => {
+    const { nodes, home, next, last } = withRemoteHome(3)
+    nodes.report(home, {}, { f: { running: 100, waiting: 1, waitMs: 10_000, isAtLimit: true } })
+    nodes.report(next, {}, { f: { running: 100, waitMs: 10_000, isAtLimit: true } })
+    expect(nodes.loads.findBetterNode(fn, home, nodes.request({ random: 0.1 }))?.to).toBe(last)
+    nodes.report(next, {}, { f: { running: 100, waitMs: 10_000 } })
+    const request = nodes.request({ random: 0.1, tried: [last] })
+    expect(nodes.loads.findBetterNode(fn, home, request, true)).toBeUndefined()
+  })
+
   test('moves to a free slot, and otherwise only away from a full node', () => {
     const { nodes, home, next } = withRemoteHome()
     const waits = { running: 100, waiting: 9, waitMs: 400 }
@@ -236,4 +274,12 @@ test('a service fits by its use, unless the node knows better or is older', () =
   const service = { ...fn, memoryMb: 512, needMb: () => 64 }
   const { seen } = loads.explain(service, { own: undefined, tried: [], random: 0, nowMs: 0 })
   expect(seen.filter(one => one.hasMemory).map(one => one.node)).toEqual([3])
+})
+
+test('a burst of queued calls stays on its node, and a lasting backlog spreads', () => {
+  const nodes = new Nodes(2)
+  const backlog = { own: { running: 2, runMs: 30 }, unfinished: 100 }
+  expect([nodes.place(backlog)?.to, nodes.place({ ...backlog, waitedMs: 2000 })?.to]).toEqual([
+    1, 2,
+  ])
 })

@@ -169,3 +169,17 @@ describe('scale in', () => {
     expect(hintFor([large, ...small]).hint).toBe('steady')
   })
 })
+
+test('no node is removed if the share of the queue on the others would be too small', () => {
+  const nodes = (queueMb: number) =>
+    nodesOf(4, repeatUsage(60, { ...quiet, memoryMb: 350, queueMb }))
+  expect([hintFor(nodes(0)).hint, hintFor(nodes(700)).hint]).toEqual(['in', 'steady'])
+})
+
+test('waits on one node are enough if the others are full', () => {
+  const beside = (full: number) => [
+    nodeOf(1, repeatUsage(12, withoutMemory)),
+    nodeOf(2, repeatUsage(12, { ...quiet, full })),
+  ]
+  expect([hintFor(beside(0.3)).hint, hintFor(beside(1)).hint]).toEqual(['steady', 'out'])
+})

@@ -21,7 +21,7 @@ test('ten samples form a period with their maxima, refusals and mean calls', () 
   expect(history.periods).toEqual([])
   history.sample({ ...sample, refusedTotal: 5 }, shares)
   const waits = { waitMs: 900, memoryWaitMs: 800 }
-  const first = { ...shares(), calls: 3, memoryMb: 300, queueMb: 0, refused: 5, ...waits }
+  const first = { ...shares(), calls: 3, memoryMb: 300, queueMb: 0, full: 0, refused: 5, ...waits }
   expect(history.periods).toEqual([first])
   addSamples(history, 10, ...Array.from({ length: 10 }, () => ({ refusedTotal: 6 })))
   expect(history.periods.map(({ refused }) => refused)).toEqual([5, 1])

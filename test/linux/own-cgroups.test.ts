@@ -1,6 +1,8 @@
 /** Tests reading cgroup limits from the files of hosts and containers. */
+
 import { describe, expect, test } from 'bun:test'
 import { execFileSync } from 'node:child_process'
+import { busyShareOf } from '../../src/exec/host/host.ts'
 import { pageSize } from '../../src/exec/process/proc.ts'
 import { cpuLimit, memoryLimits, ownGroup, type ReadText } from '../../src/linux/own-cgroups.ts'
 
@@ -100,4 +102,12 @@ test('a host without control groups has no limits', () => {
 
 test('the page size is that of the system', () => {
   expect(pageSize()).toBe(Number(execFileSync('getconf', ['PAGESIZE'], { encoding: 'utf8' })))
+})
+
+test('under a CPU quota, other programs count only once they leave less than the quota', () => {
+  const idle = { used: 0.1, isThrottled: false }
+  expect(busyShareOf({ share: 0.7, cores: 2 }, 0.25, idle)).toBe(0.1)
+  expect(busyShareOf({ share: 0.75, cores: 2 }, 1, idle)).toBe(0.5)
+  expect(busyShareOf({ share: 0.1, cores: 2 }, 0.25, { ...idle, isThrottled: true })).toBe(1)
+  expect(busyShareOf({ share: 0.7, cores: 2 }, Number.POSITIVE_INFINITY, undefined)).toBe(0.7)
 })

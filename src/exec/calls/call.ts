@@ -78,7 +78,7 @@ export class CallTimeline {
   /**
    * The wait that every figure reports: from when the call could have run until it got a slot,
    * wherever it waited. It shows a lack of machines, so it leaves out the instance's cold start and
-   * the waits that the owner asked for (`queue/ready-times.ts`). `nowMs` counts only without a slot.
+   * the waits that the owner asked for (`queue/ready-times.ts`). `nowMs` is used without a slot.
    */
   waitMs(nowMs: number): number {
     const untilMs = this.#placedMs < 0 ? nowMs : this.#placedMs - this.#coldMs

@@ -509,6 +509,7 @@ export class Fleet<C extends object> {
       oldestMs,
       startMs: this.startTime.ms ?? startMsDefault,
       oldestWaitMs: this.firstWaiter === undefined ? 0 : nowMs - this.firstWaiter.sinceMs,
+      earlierWaitMs: this.firstWaiter?.earlierWaitMs,
       isSaturated,
       waitingMs: this.waiting === 0 ? 0 : nowMs - this.waitingSinceMs,
       pressedMs: 0,

@@ -94,6 +94,8 @@ export interface Strain {
   readonly waitMs: number
   /** Like `waitMs`, for functions that lack the memory for another instance. */
   readonly memoryWaitMs: number
+  /** A function has all its slots in use, and no memory for another instance. */
+  readonly isFull?: boolean
   /** Calls that had no instance and no memory for one, since the start. */
   readonly refusedTotal: number
 }
@@ -185,19 +187,21 @@ export class Inventory<C extends object> {
     let calls = 0
     let waitMs = 0
     let memoryWaitMs = 0
+    let isFull = false
     for (const fleet of this.fleets.values()) {
       const { running, waiting, instances, firstWaiter, demand } = fleet
       // More nodes must not be the way around a quota.
       const isAtLimit =
         instances.size >= demand.instancesMax || (waiting > 0 && !this.quotas.mayGrow(fleet))
       calls += isAtLimit ? Math.min(running, instances.size) : running + waiting
+      isFull ||= running > 0 && fleet.freeSlots === 0 && !isAtLimit && !this.canMakeRoom(fleet)
       if (firstWaiter === undefined || isAtLimit || !this.#lacksCapacity(fleet, nowMs)) continue
       const waitedMs = firstWaiter.earlierWaitMs + nowMs - firstWaiter.sinceMs
       waitMs = Math.max(waitMs, waitedMs)
       if (!this.canMakeRoom(fleet)) memoryWaitMs = Math.max(memoryWaitMs, waitedMs)
     }
     const { memoryMb } = this
-    return { calls, memoryMb, waitMs, memoryWaitMs, refusedTotal: this.#refusedTotal }
+    return { calls, memoryMb, waitMs, memoryWaitMs, isFull, refusedTotal: this.#refusedTotal }
   }
 
   /** A call was refused because its function has no instance and no memory for one. */

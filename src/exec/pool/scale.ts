@@ -73,6 +73,8 @@ export interface Pressure {
   readonly width: number
   /** How long the call at the front of the queue has waited. */
   readonly oldestWaitMs: number
+  /** How long that call had waited before. The durable queue lets only a few calls in at a time. */
+  readonly earlierWaitMs?: number | undefined
   /** The host's cores are busy, with any process. */
   readonly isSaturated: boolean
   /** Smoothed run time; undefined until `runSamplesMin` calls have finished. */
@@ -93,7 +95,7 @@ export interface Pressure {
 export function expectedWaitMs(p: Pressure): number | undefined {
   const runMs = p.oldestMs >= stalledMs ? Math.max(p.runMs ?? 0, p.oldestMs) : p.runMs
   if (runMs === undefined || p.instances === 0) return undefined
-  return (p.waiting * runMs) / (p.instances * p.concurrency)
+  return Math.max(p.earlierWaitMs ?? 0, (p.waiting * runMs) / (p.instances * p.concurrency))
 }
 
 export function wantsStart(p: Pressure): boolean {

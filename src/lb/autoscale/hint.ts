@@ -66,6 +66,8 @@ const recoveredMin = 18
 const waitMsMax = 200
 /** From this share on cores are full, and so is fnd's own thread. */
 const fullShare = 0.9
+/** A node that has no slot and no memory for this share of the time cannot relieve another. */
+const fullTimeShare = 0.8
 /** Saturated nodes do not show how much is missing: add a quarter, then measure again. */
 const growth = 0.25
 /** Highest acceptable use on the remaining nodes after scaling in. */
@@ -127,11 +129,18 @@ function isMost(some: readonly unknown[], all: readonly unknown[]): boolean {
   return some.length > all.length / 2
 }
 
+/** Calls mostly wait on the node that they enter at, so the others may be full without a wait. */
+function isShortAt(nodes: readonly NodeUsage[], at: number): boolean {
+  const usages = nodes.map(({ periods }) => periods[at])
+  const withoutRoom = usages.filter(
+    usage => shortageOf(usage) || (usage?.full ?? 0) >= fullTimeShare,
+  )
+  return usages.some(shortageOf) && isMost(withoutRoom, usages)
+}
+
 /** The period in which a shortage began that still lasts. */
 function shortSince(nodes: readonly NodeUsage[], length: number): number | undefined {
-  const shortNodesAt = (at: number) =>
-    nodes.filter(({ periods }) => shortageOf(periods[at]) !== undefined)
-  const isShort = Array.from({ length }, (_, at) => isMost(shortNodesAt(at), nodes))
+  const isShort = Array.from({ length }, (_, at) => isShortAt(nodes, at))
   let since: number | undefined
   for (let end = 1; end <= length; end += 1) {
     const from = Math.max(0, end - shortWithin)

@@ -13,6 +13,8 @@ export interface Usage {
   readonly memoryMb: number
   /** Peak of `QueueStrain.neededMb`. Nodes up to 0.5.0 leave it out. */
   readonly queueMb?: number | undefined
+  /** The share of the time in which the node could have taken no further call of a function. */
+  readonly full?: number | undefined
   /** The longest wait for a slot, unless caused by the function's own limits. */
   readonly waitMs: number
   /** The longest wait that was caused by a lack of memory. */
@@ -79,6 +81,7 @@ export class UsageHistory {
       own: roundShare(own),
       calls,
       memoryMb: peak(sample => sample.memoryMb),
+      full: this.#samples.filter(sample => sample.isFull).length / samplesPerPeriod,
       queueMb: Math.round(peak(sample => sample.queueMb ?? 0)),
       waitMs: Math.round(peak(sample => sample.waitMs)),
       memoryWaitMs: Math.round(peak(sample => sample.memoryWaitMs)),
@@ -137,6 +140,7 @@ const isUsage = is.objectOf<Usage>({
   calls: isAmount,
   memoryMb: isAmount,
   queueMb: is.optional(isAmount),
+  full: is.optional(isAmount),
   waitMs: isAmount,
   memoryWaitMs: isAmount,
   refused: isAmount,

@@ -33,6 +33,7 @@ describe('wantsStart', () => {
   const rows: [string, Partial<Pressure>, boolean][] = [
     ['10 waiting × 50 ms / 2 is longer than a start', {}, true],
     ['4 waiting × 50 ms / 2 is just a start', { waiting: 4 }, false],
+    ['the same, but the queue holds a backlog', { waiting: 4, earlierWaitMs: 5000 }, true],
     ['slots count, not instances', { concurrency: 5 }, false],
     ['starting slots take them all', { waiting: 2, starting: 2, runMs: 999 }, false],
     ['nothing there yet', { instances: 0, waiting: 1 }, true],

@@ -3,7 +3,7 @@ import { expect, test } from 'bun:test'
 import type { Demand, Pool } from '../../../src/exec/pool/pool.ts'
 import { type Call, call, hello, poolOf } from './harness.ts'
 
-const quiet = { calls: 0, memoryMb: 0, waitMs: 0, memoryWaitMs: 0, refusedTotal: 0 }
+const quiet = { calls: 0, memoryMb: 0, waitMs: 0, memoryWaitMs: 0, isFull: false, refusedTotal: 0 }
 
 /** Submits `count` calls at time 0; instances are ready at once. */
 function submitCalls(pool: Pool<Call>, { key }: Demand, count: number): void {
@@ -21,7 +21,7 @@ test('an idle pool reports no shortage', () => {
 test('calls that wait for memory are reported, with their wait', () => {
   const pool = poolOf([hello], { memoryMbMax: 256 })
   submitCalls(pool, hello, 5)
-  const waits = { waitMs: 1000, memoryWaitMs: 1000 }
+  const waits = { waitMs: 1000, memoryWaitMs: 1000, isFull: true }
   expect(pool.strain(1000)).toEqual({ ...quiet, calls: 5, memoryMb: 256, ...waits })
 })
 
@@ -31,7 +31,13 @@ test('calls with no instance and no memory for one are counted as refused', () =
   submitCalls(pool, hello, 1)
   expect(pool.acquire('other', call('a'), 2)).toBe('busy')
   expect(pool.acquire('other', call('b'), 3)).toBe('busy')
-  expect(pool.strain(1000)).toEqual({ ...quiet, calls: 1, memoryMb: 128, refusedTotal: 2 })
+  expect(pool.strain(1000)).toEqual({
+    ...quiet,
+    calls: 1,
+    memoryMb: 128,
+    isFull: true,
+    refusedTotal: 2,
+  })
 })
 
 test('a function at its own limit is no shortage; only its running calls count', () => {
