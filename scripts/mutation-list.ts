@@ -766,7 +766,7 @@ export const mutations: readonly Mutation[] = [
     'a node reads a part of a long request',
     ['redis'],
     `${redis}/applied-rows.ts`,
-    'if (this.#isStaging) return replies',
+    'if (this.#isUnsettled) return replies',
     '',
   ),
   singleEdit(
@@ -854,7 +854,7 @@ export const mutations: readonly Mutation[] = [
     'answers are taken in the order of their arrival',
     ['redis'],
     `${redis}/sessions.ts`,
-    'while (calls[0]?.answer !== undefined) this.#handleAnswer(calls[0], calls[0].answer)',
+    'call.answers.push(answer)',
     'this.#handleAnswer(call, answer)',
   ),
   singleEdit(
@@ -1056,5 +1056,21 @@ export const mutations: readonly Mutation[] = [
     'src/offsite/bucket/ownership.ts',
     'former.protects ?? []',
     '[]',
+  ),
+  singleEdit(
+    '69',
+    'the parts of an answer are taken in any order',
+    ['sessions'],
+    `${redis}/calls.ts`,
+    'offset === this.offset',
+    'offset >= this.offset',
+  ),
+  singleEdit(
+    '69b',
+    'a batch follows one that was cut',
+    ['sessions'],
+    `${redis}/chains.ts`,
+    ' && chain.cutAt === (earlier?.requests ?? 0)',
+    '',
   ),
 ]

@@ -14,13 +14,14 @@ import {
   continueVersion,
   overlapVersion,
   pauseVersion,
+  readAnswer,
 } from '../../src/redis/replication/messages.ts'
 import { RedisReplica } from '../../src/redis/replication/replica.ts'
-import type { EpochStart } from '../../src/redis/replication/turns.ts'
+import type { EpochStart, TurnOutput } from '../../src/redis/replication/turns.ts'
 import { catchUp, type Secondary } from '../../src/store/machine.ts'
-import { type Bytes, positionKey } from '../../src/store/redis/codec.ts'
+import { type Bytes, positionKey, Reader, toBuffer } from '../../src/store/redis/codec.ts'
 import { RedisDb } from '../../src/store/redis/db.ts'
-import { noBatch } from '../../src/store/redis/entry.ts'
+import { decodeRedisEntry, noBatch } from '../../src/store/redis/entry.ts'
 import { decodePosition } from '../../src/store/redis/position.ts'
 import type { RedisRecords, RowChanges } from '../../src/store/redis/records.ts'
 import type { Process } from './clock.ts'
@@ -35,6 +36,15 @@ const limits = { appBytes: 1e9, valueBytes: 1e6, scriptSteps: 1e6, scriptMemoryB
 const writeMeanMs = 3
 const installMeanMs = 20
 const upgradeMs = 3000
+
+function hasContinued({ entry, parcels }: TurnOutput): boolean {
+  const decoded = entry === '' ? undefined : decodeRedisEntry(toBuffer(entry))
+  const all = [...parcels, ...(decoded?.type === 'turn' ? decoded.parcels : [])]
+  for (const reader = new Reader(all.map(([, answers]) => answers).join('')); reader.hasMore; ) {
+    if (readAnswer(reader).isContinued) return true
+  }
+  return false
+}
 
 export interface RedisContext extends QueueContext {
   readonly net: SimNet
@@ -244,6 +254,7 @@ export class SimRedis implements RedisRecords {
           if (isStopped) return
           running = noBatch
           const output = executor.turn(input)
+          if (hasContinued(output)) world.count('redis: batch continued')
           if (this.#isFaulty() && prng.chance(0.3)) events.died('a fault')
           else process.after(prng.exponential(0.2), () => events.output(output))
         })

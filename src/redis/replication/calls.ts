@@ -36,7 +36,7 @@ export class Call {
   replyBytes = 0
   /** The parts of an answer so far. */
   parts: Bytes = ''
-  /** The answers to the batch so far. One may arrive before an earlier one, or an earlier call's. */
+  /** The answers to the batch so far. They may pass each other, and those of earlier calls. */
   readonly answers: Answer[] = []
 
   constructor(

@@ -1,6 +1,6 @@
 /**
  * Blocked clients get what was pushed before any other command sees it. A turn may end before all
- * of them are served, and its entry then marks the app, so that nodes leave its reads to the leader.
+ * of them are served, and its entry then marks the app, so that its reads go to the leader.
  */
 import { isDamageError } from '../../store/damage/damage.ts'
 import type { Bytes } from '../../store/redis/codec.ts'

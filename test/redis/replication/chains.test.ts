@@ -59,3 +59,38 @@ test('no batch runs behind one whose long request a flush has started again', ()
   finish()
   expect(run('a', 'EXISTS k')).toEqual([':0\r\n'])
 })
+
+/** Takes a second of the test's clock, and so ends the turn. */
+const slow = 'PUBLISH slow m'
+
+test('a cut batch goes on without being sent again, and so do those behind it', () => {
+  const { follow, send, turn, finish, replies } = openChain()
+  const cut = follow(['INCR k', slow, 'INCR k', slow, 'INCR k'])
+  const next = follow(['INCR k'])
+  turn()
+  expect(replies.get(cut)).toHaveLength(2)
+  const other = send('a', ['GET k'])
+  finish()
+  expect(replies.get(cut)).toEqual([1, 0, 2, 0, 3].map(count => `:${count}\r\n`))
+  expect(replies.get(next)).toEqual([':4\r\n'])
+  // Another connection of the app does not wait for all of it.
+  expect(replies.get(other)).toEqual(['$1\r\n2\r\n'])
+})
+
+test('the rest of a batch logs the answer to its start', () => {
+  const { follow, finish, logged } = openChain()
+  const id = follow(['GET k', slow, 'INCR k'])
+  finish()
+  expect(logged).toEqual([id, id])
+})
+
+test.each([
+  ['an older node may have sent it', { isUpgraded: false }, ['INCR k']],
+  ['it begins with a command that blocks', {}, ['BLPOP list 0', 'INCR k']],
+  ['it begins with a long request', allWritesLong, ['INCR k']],
+])('the rest of a batch goes back to its node if %s', (_, options, rest) => {
+  const { follow, run } = openChain(options)
+  follow([slow, ...rest])
+  follow(['INCR k'])
+  expect([run('a', 'EXISTS k'), run('a', 'EXISTS k')]).toEqual([[':0\r\n'], [':0\r\n']])
+})

@@ -1,9 +1,11 @@
 /** Which reads a node answers from its own rows, and which it leaves to the leader. */
+
 import { expect, test } from 'bun:test'
 import { FndError } from '../../../src/base/errors.ts'
 import { criticalScheduler } from '../../../src/raft/scheduler.ts'
+import { AppliedRows } from '../../../src/redis/replication/applied-rows.ts'
 import { RedisDb } from '../../../src/store/redis/db.ts'
-import { openExecutor } from './executor.ts'
+import { limits, openExecutor } from './executor.ts'
 import { openSessions } from './sessions.ts'
 
 const value = '$1\r\nv\r\n'
@@ -116,4 +118,19 @@ test('a node that is behind sends its reads to the leader until it has caught up
   reads[0]?.(true, 1)
   connect().call('GET k')
   expect(reads).toHaveLength(2)
+})
+
+test('no local read passes the waiters that a turn has left unserved', () => {
+  const { stored, send, turn, finish } = openExecutor({ turnBytes: 1000 })
+  const position = { nowMs: 0 }
+  const db = { position, get: (key: string) => stored.get(key) } as unknown as RedisDb
+  const lengthNow = () =>
+    new AppliedRows(db, 'a', '1', limits).run([{ command: ['LLEN', 'jobs'] }], 2, 0)
+  for (let count = 0; count < 3; count++) send('a', ['BLPOP jobs 0'])
+  finish()
+  send('a', [`RPUSH jobs${` ${'x'.repeat(1000)}`.repeat(3)}`])
+  turn()
+  expect(lengthNow()).toEqual([])
+  finish()
+  expect(lengthNow()).toEqual([':0\r\n'])
 })

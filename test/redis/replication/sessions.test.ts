@@ -68,3 +68,19 @@ test('beside older nodes, reads go to the leader too, in one batch at a time', (
   turn()
   expect(batches().map(({ link }) => link)).toEqual([undefined])
 })
+
+test('answers to a continued batch may come in any order and twice, and nothing is resent', () => {
+  const { connect, turn, batches, answerPart } = openSessions()
+  const { call, replies } = connect()
+  call('INCR a', 'INCR b', 'INCR c')
+  turn()
+  const { id = 0 } = batches()[0] ?? {}
+  answerPart(id, 2, false, 'c')
+  answerPart(id, 0, true, 'a')
+  answerPart(id, 0, true, 'a')
+  turn()
+  expect(replies).toEqual([])
+  answerPart(id, 1, true, 'b')
+  turn()
+  expect([replies, batches().length]).toEqual([[['a', 'b', 'c']], 1])
+})

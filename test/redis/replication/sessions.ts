@@ -105,6 +105,10 @@ export function openSessions(...lines: string[]) {
     batches: () => operations().filter(operation => operation.type === 'batch'),
     answer: (id: number, ...replies: string[]) =>
       back?.send(encodeAnswer({ id, replies, isWatching: false, publications: [], retry: [] })),
+    answerPart: (id: number, offset: number, isContinued: boolean, reply: string) => {
+      const plain = { isWatching: false, publications: [], retry: [] }
+      back?.send(encodeAnswer({ id, offset, isContinued, replies: [reply], ...plain }))
+    },
     changeLeader: () => listener({ type: 'begin', leader: 2, failed: noBatch }),
   }
 }

@@ -129,6 +129,8 @@ const requiredEvents: Readonly<Record<string, number>> = {
   'redis: EXEC ran': 100,
   'redis: behind the state at a start': 10,
   'redis: epoch': 50,
+  'redis: half written at a start': 3,
+  'redis: batch continued': 50,
   'redis: history linearizable': 10,
   'redis: installed': 10,
   'redis: long request': 20,
