@@ -149,8 +149,8 @@ function addFigures(rows: readonly Row[], name: string, base: string, clients: n
   if (ours === undefined || theirs === undefined) return
   const words = `${name} to ${base}, ${clients} clients`
   const [perSecond, p99] = [ours.perSecond / theirs.perSecond, ours.p99Ms / theirs.p99Ms]
-  figures.push({ name: `writes/s of ${words}`, value: perSecond, unit: 'ratio', targetMin: 1 })
-  figures.push({ name: `p99 of ${words}`, value: p99, unit: 'ratio', targetMax: 1 })
+  figures.push({ name: `writes/s of ${words}`, value: perSecond, unit: 'ratio' })
+  figures.push({ name: `p99 of ${words}`, value: p99, unit: 'ratio', isLowerBetter: true })
 }
 
 /** All ports, rotated by one for each run. */

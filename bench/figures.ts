@@ -11,6 +11,8 @@ export interface Figure {
   readonly unit: string
   readonly targetMax?: number
   readonly targetMin?: number
+  /** For a figure without a target. The release check otherwise takes a higher value as better. */
+  readonly isLowerBetter?: boolean
 }
 
 /** Also saves them as JSON if `FND_BENCH_FIGURES` names a file, as the release check does. */

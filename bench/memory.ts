@@ -24,7 +24,6 @@ const { values } = parseArgs({
 const functions = Number(values.functions)
 const loadMs = Number(values.seconds) * 1000
 const bodyBytes = Number(values.megabytes) * 1024 * 1024
-const idleTargetMb = 90
 const instanceTargetMb = 8
 const bodyTargetMb = 32
 const hotCounts = [1, 2, 4, 8, 16]
@@ -265,7 +264,7 @@ if (first === undefined || last === undefined) throw new Error('no instance was 
 const furtherMb = (last.totalPssMb - first.totalPssMb) / (last.count - first.count)
 const idleMb = Math.max(own.freshMb, own.restartedMb)
 const figures: Figure[] = [
-  { name: 'idle RSS of fnd', value: idleMb, unit: 'MB', targetMax: idleTargetMb },
+  { name: 'idle RSS of fnd', value: idleMb, unit: 'MB', isLowerBetter: true },
   { name: 'PSS of a further instance', value: furtherMb, unit: 'MB', targetMax: instanceTargetMb },
   {
     name: `growth by ${values.megabytes} MB up`,

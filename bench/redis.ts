@@ -12,6 +12,7 @@ import { BenchCluster, type BenchMember } from './members.ts'
 import { measureAtDistance } from './redis/distance.ts'
 import { printLargeCommands } from './redis/large.ts'
 import { type Side, startPeer } from './redis/peer.ts'
+import { compareWithWaiting } from './redis/waiting.ts'
 
 const { values } = parseArgs({
   options: {
@@ -19,7 +20,7 @@ const { values } = parseArgs({
     requests: { type: 'string', default: '100000' },
     seconds: { type: 'string', default: '4' },
     sessions: { type: 'string', default: '1000000' },
-    parts: { type: 'string', default: 'memory,set,get,messages,pages,jobs,distance,large' },
+    parts: { type: 'string', default: 'memory,set,waiting,get,messages,pages,jobs,distance,large' },
   },
 })
 const requests = Number(values.requests)
@@ -164,6 +165,7 @@ const get = keyed('GET', sessionKey)
 
 const parts: Record<string, () => Promise<Figure | Figure[]>> = {
   set: () => compare('SET/s', 0.3, keyed('SET', sessionKey, payload)),
+  waiting: () => compareWithWaiting(fnd.url, { requests, rounds: Number(values.rounds), payload }),
   get: async () => [
     await compare('GET/s on the leader', 0.45, get),
     await compare('GET/s on a follower', 0.5, side =>

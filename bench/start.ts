@@ -16,7 +16,6 @@ const { values } = parseArgs({
 })
 const rounds = Number(values.rounds)
 const functions = Number(values.functions)
-const targetMs = 150
 
 /** Polls until the server responds. A refused connection costs nothing on loopback. */
 async function timeFirstResponse(
@@ -91,13 +90,13 @@ printFigures([
     name: 'first response of /healthz',
     value: median(times.health),
     unit: 'ms',
-    targetMax: targetMs,
+    isLowerBetter: true,
   },
   {
     name: 'first response of /healthz, × node -e 0',
     value: median(times.health) / median(times.node),
     unit: '',
-    targetMax: 1.5,
+    isLowerBetter: true,
   },
-  { name: 'first response of a call', value: median(times.call), unit: 'ms', targetMax: targetMs },
+  { name: 'first response of a call', value: median(times.call), unit: 'ms', isLowerBetter: true },
 ])

@@ -12,7 +12,7 @@ export interface Side {
   readonly otherUrl: string
 }
 
-export async function startPeer(): Promise<Side & AsyncDisposable> {
+export async function startPeer(program = 'redis-server'): Promise<Side & AsyncDisposable> {
   await using opening = new AsyncDisposableStack()
   const ports = [await freePort(), await freePort(), await freePort()]
   for (const port of ports) {
@@ -21,7 +21,7 @@ export async function startPeer(): Promise<Side & AsyncDisposable> {
     const role =
       port === ports[0] ? '--repl-diskless-sync-delay 0' : `--replicaof 127.0.0.1 ${ports[0]}`
     const args = [...`${settings} ${role}`.split(' '), '--save', '']
-    const server = Bun.spawn(['redis-server', ...args], { cwd: dir, stdout: 'ignore' })
+    const server = Bun.spawn([program, ...args], { cwd: dir, stdout: 'ignore' })
     opening.defer(async () => {
       server.kill('SIGKILL')
       await server.exited

@@ -39,7 +39,8 @@ export default () => ${compute}.toString('hex')`,
     files: {
       'package.json': '{ "scripts": { "start": "node server.js" } }',
       'server.js': `const { pbkdf2Sync } = require('node:crypto')
-require('node:http').createServer((_, response) => response.end(${compute})).listen(process.env.PORT)`,
+const respond = (_, response) => response.end(${compute})
+require('node:http').createServer(respond).listen(process.env.PORT)`,
     },
     deploy: '.',
     clientsPerNode: 8,

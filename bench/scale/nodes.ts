@@ -8,6 +8,11 @@ const cores = 0.25
 /** Four instances of 128 MiB, of which queued calls may use two. */
 const memoryBytes = 600 * 2 ** 20
 
+interface Stats {
+  readonly Complete: number
+  readonly Running: number
+}
+
 export class SmallNodes implements AsyncDisposable {
   readonly #resources = new AsyncDisposableStack()
   readonly #cluster = new BenchCluster()
@@ -48,8 +53,10 @@ export class SmallNodes implements AsyncDisposable {
     while (await hasCalls())
   }
 
-  #stats(): Promise<{ Complete: number; Running: number }[]> {
-    return Promise.all(this.members.map(async one => (await one.api('GET', '/stats')).json()))
+  #stats(): Promise<Stats[]> {
+    const statsOf = async (one: BenchMember) =>
+      (await one.api('GET', '/stats')).json() as Promise<Stats>
+    return Promise.all(this.members.map(statsOf))
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -27,7 +27,7 @@ export function compare(current: readonly Figure[], previous: readonly Figure[])
   const before = previous.map(({ value }) => value)
   if (![...now, ...before].every(Number.isFinite)) throw new Error(`${figure.name} has no value`)
   const growth = median(now) - median(before)
-  const loss = figure.targetMax === undefined ? -growth : growth
+  const loss = figure.isLowerBetter || figure.targetMax !== undefined ? growth : -growth
   const name = `${figure.name} ${figure.unit}`.trim()
   return {
     isSlower: loss > Math.max(spread(now), spread(before)),
