@@ -11,8 +11,8 @@ export const coldMs = 100
 /** What is left of a start that is under way. */
 const restOfStartMs = 0.8 * coldMs
 /**
- * A function that starts on a further node has more cold starts later. While one of its nodes can
- * still grow, that costs as much as this wait, which is long enough to sit out a burst.
+ * A function that starts on a further node has more cold starts later. While one of its nodes has
+ * memory left, a call must have waited this long first, which is enough to sit out a burst.
  */
 const furtherNodeMs = 2000
 const never = Number.POSITIVE_INFINITY
@@ -34,8 +34,10 @@ export function soonestOf(
   let soonest: Soonest | undefined
   for (const node of candidates) {
     if (node.exclusion !== undefined || !isWanted(node)) continue
-    const isFurther = !isInUse(node) && candidates.some(other => canGrowInstead(other, node))
-    const waitMs = expectedWaitMs(node) + (isFurther ? Math.max(1, furtherNodeMs - waitedMs) : 0)
+    const isFurther = !isInUse(node) && candidates.some(used => canGrowInstead(used, node))
+    if (isFurther && waitedMs < furtherNodeMs) continue
+    // Among equal waits, a node that is in use comes first.
+    const waitMs = expectedWaitMs(node) + (isFurther ? 1 : 0)
     if (waitMs < (soonest?.waitMs ?? never)) soonest = { node, waitMs }
   }
   return soonest
@@ -44,6 +46,14 @@ export function soonestOf(
 /** Whether a call would join a line. Only the pool there knows if it would start an instance. */
 export function hasLine({ hasInstances, free, paused, startingSlots }: NodeCandidate): boolean {
   return hasInstances && free + paused === 0 && startingSlots <= 0
+}
+
+/**
+ * Whether a call that waits at a node should leave it to the pool there to add instances. The wait
+ * that such a node expects is far too long, since it assumes the present number of them.
+ */
+export function shouldAwaitGrowth(at: NodeCandidate, waitedMs: number): boolean {
+  return canGrow(at) && (at.busy < crowdedShare || waitedMs < furtherNodeMs)
 }
 
 function expectedWaitMs(node: NodeCandidate): number {
@@ -68,7 +78,10 @@ function isInUse({ hasInstances, paused, startingSlots }: NodeCandidate): boolea
   return hasInstances || paused > 0 || startingSlots > 0
 }
 
+function canGrow({ exclusion, hasInstances, hasMemory, isAtLimit }: NodeCandidate): boolean {
+  return exclusion === undefined && hasInstances && hasMemory && isAtLimit !== true
+}
+
 function canGrowInstead(used: NodeCandidate, further: NodeCandidate): boolean {
-  if (used.exclusion !== undefined || !used.hasInstances || !used.hasMemory) return false
-  return !hasSpareCores(further.busy, used.busy)
+  return canGrow(used) && !hasSpareCores(further.busy, used.busy)
 }

@@ -9,7 +9,7 @@
  */
 import { crowdedShare, hasSpareCores, quietShare, saturatedShare } from './busy-cores.ts'
 import type { ExclusionReason, NodeCandidate } from './candidate.ts'
-import { coldMs, hasLine, soonestOf } from './expected-wait.ts'
+import { coldMs, hasLine, shouldAwaitGrowth, soonestOf } from './expected-wait.ts'
 
 /** How suitable a node is for the next call, best first. */
 export type Standing =
@@ -265,7 +265,7 @@ export function chooseBetterNode(
   const crowded = awaitsStart ? nth(candidates, 'crowded', 0) : undefined
   if (crowded !== undefined) return { to: crowded, why: 'warm' }
   const isStuck = at.exclusion !== undefined || (at.free + at.paused === 0 && at.startingSlots < 0)
-  if (!isStuck) return undefined
+  if (!isStuck || shouldAwaitGrowth(at, waitedMs)) return undefined
   const best = soonestOf(candidates, waitedMs, each => each !== at && !(hasMoved && hasLine(each)))
   if (best === undefined || 2 * best.waitMs + coldMs > at.waitMs) return undefined
   const isMoved = 2 * random * (at.waitMs + best.waitMs) < at.waitMs - best.waitMs

@@ -28,6 +28,9 @@ describe('a burst of first calls', () => {
     computes: fc.boolean(),
   })
 
+  /** The first instances of these calls expect a wait of seconds, which soon shrinks. */
+  const quickCalls = { nodes: 2, concurrency: 1, runMs: 10, withinMs: 27, computes: false } as const
+
   function startsOf(nodes: number, given: Omit<SimFn, 'id'> & { runMs: number; withinMs: number }) {
     const cluster = new Cluster({ nodes, memoryMb })
     const fn = { ...js, ...given }
@@ -54,7 +57,7 @@ describe('a burst of first calls', () => {
         // A pool's decisions depend on timing, which forwarding shifts a little.
         expect(together).toBeLessThanOrEqual(isLong ? 1.5 * nodes * alone : 1.1 * alone + 1)
       }),
-      seeded(10),
+      { ...seeded(12), examples: [[quickCalls], [{ ...quickCalls, runMs: 2, computes: true }]] },
     )
   })
 })
