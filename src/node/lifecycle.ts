@@ -9,7 +9,7 @@ import { endForwardedStreams, isWorthFinishing } from '../exec/calls/streams.ts'
 import type { Runner } from '../exec/runner.ts'
 import type { NodeCatchUp } from '../gateway/node-catch-up.ts'
 import { OpenResponses } from '../http/server/open-responses.ts'
-import type { StoppableListener } from '../http/server/server.ts'
+import { acceptWaitingConnections, type StoppableListener } from '../http/server/server.ts'
 import type { ReadyCheck } from '../model/health.ts'
 import type { BalancerNode } from './balancer.ts'
 import { ClosingTime } from './closing-time.ts'
@@ -148,6 +148,7 @@ export class Lifecycle {
     await balancing.drain()
     const announced = withTimeout(systemClock, this.responses.announceStop(), roundTripMsMax)
     await options.beforeClosingPorts?.()
+    await acceptWaitingConnections()
     // New connections are refused from here on; open ones finish their current request.
     const connectionsClosed = Promise.all(this.#listeners.map(listener => listener.stop()))
     await announced

@@ -3,6 +3,7 @@ import { expect, test } from 'bun:test'
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
+import { acceptWaitingConnections } from '../../src/http/server/server.ts'
 import { serve } from './serve.ts'
 
 const request = 'GET / HTTP/1.1\r\nHost: x\r\n\r\n'
@@ -16,6 +17,7 @@ test('connections that wait to be accepted are served', async () => {
   for (const socket of sockets) socket.write(request)
   await new Promise(resolve => process.nextTick(resolve))
   Bun.sleepSync(50)
+  await acceptWaitingConnections()
   await server.stop()
   await server.stop(true)
   expect(new Set(await statuses)).toEqual(new Set(['HTTP/1.1 200']))

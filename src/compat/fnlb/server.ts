@@ -12,7 +12,7 @@ import type { Logger } from '../../base/log.ts'
 import { withTimeout } from '../../base/wait.ts'
 import { keepAliveMsDefault, requestHeaderBytesDefault } from '../../config/config.ts'
 import type { Handler } from '../../http/server/response.ts'
-import { listenHttp } from '../../http/server/server.ts'
+import { acceptWaitingConnections, listenHttp } from '../../http/server/server.ts'
 import { pathOf, queryOf } from '../../http/url.ts'
 import { type BalancedNodes, fnlbApi } from './api.ts'
 import { HealthChecks, type HealthOptions } from './health.ts'
@@ -69,6 +69,7 @@ export async function startLb(
   )
   const closed = Promise.withResolvers<void>()
   const stop = async () => {
+    await acceptWaitingConnections()
     void managementServer?.server.stop()
     const drained = publicServer.server.stop()
     await (options.drainMs > 0 ? withTimeout(systemClock, drained, options.drainMs) : drained)

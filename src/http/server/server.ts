@@ -81,7 +81,6 @@ export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
     port: options.port || listener.port,
     fd: listener.fd,
     async stop(isForced = false) {
-      if (!server.isStopping && !isForced) await acceptWaitingConnections()
       if (!server.isStopping) listener.stop()
       server.isStopping = true
       for (const connection of connections) {
@@ -97,9 +96,10 @@ export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
 
 /**
  * Closing a port resets the connections that the kernel has completed and fnd has not accepted.
- * They pile up during a slow turn of the event loop, so the port closes right after a quick one.
+ * They pile up during a slow turn of the event loop, so this resolves right after a quick one.
+ * A socket that systemd holds needs no such care: its connections wait for the next process.
  */
-async function acceptWaitingConnections(): Promise<void> {
+export async function acceptWaitingConnections(): Promise<void> {
   const nextTurn = () => new Promise(resolve => setImmediate(resolve))
   await nextTurn()
   for (let turns = 0; turns < closingTurnsMax; turns += 1) {
