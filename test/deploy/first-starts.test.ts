@@ -57,7 +57,9 @@ test('the first start and a redeploy each run once, on the real volume', async (
   expect(startsOf('once')).toEqual(['once x', 'once xx'])
 
   user.write(installer('once', fail))
-  expect(await user.fails('deploy . --app once --name web')).toMatch(/exit code 3.*half done/s)
+  // Without a chosen runtime, a version that exits is also tried on Node.
+  const error = await user.fails('deploy . --app once --name web --runtime embedded')
+  expect(error).toMatch(/exit code 3.*half done/s)
   expect(await user.get('/t/once/web/')).toBe('xxxx')
 }, 120_000)
 
