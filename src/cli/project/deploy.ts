@@ -131,6 +131,8 @@ async function releaseAndSend(session: Session, request: Prepared): Promise<Resu
   const result = await (needsRelease
     ? afterRelease(session, { app: body.name, route, body }, deploy)
     : deploy())
+  // A deploy that is repeated after a failure changes nothing, and must fail as well.
+  session.includeInCheck(result.functions.map(one => one.fn_id))
   await session.checkServices()
   return result
 }
@@ -238,7 +240,8 @@ async function prepareRequest(
       const { reason, message, hint, files } = error
       throw new CliError(reason, `function ${fn.name}: ${message}`, {
         files,
-        ...(hint && { hint }),
+        hint,
+        cause: error,
       })
     })
     const adoption = {
