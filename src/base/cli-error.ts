@@ -24,20 +24,27 @@ export const exitCodesHelp = `Exit codes:
   7  fnd status: the cluster has no quorum and accepts no changes
   8  fnd backup, fnd offsite run, fnd restore --check: the backup lacks some data`
 
+interface CliErrorOptions {
+  readonly hint?: string | undefined
+  readonly code?: string | undefined
+  readonly files?: readonly string[]
+  readonly cause?: unknown
+}
+
 /** The error with which a command fails. `message` says what failed, `hint` what to do. */
 export class CliError extends Error {
   override readonly name = 'CliError'
   readonly reason: ExitReason
   readonly hint: string | undefined
+  /** The server's error code, from this error or its cause. A newer server may have further ones. */
+  readonly code: string | undefined
   /** Absolute paths of the source files that caused the error. */
   readonly files: readonly string[]
 
-  constructor(
-    reason: ExitReason,
-    message: string,
-    options: { hint?: string; files?: readonly string[]; cause?: unknown } = {},
-  ) {
-    super(message, { cause: options.cause })
+  constructor(reason: ExitReason, message: string, options: CliErrorOptions = {}) {
+    const { cause } = options
+    super(message, { cause })
+    this.code = options.code ?? (cause instanceof CliError ? cause.code : undefined)
     this.reason = reason
     this.hint = options.hint
     this.files = options.files ?? []
@@ -45,8 +52,8 @@ export class CliError extends Error {
 
   /** Formats the error as one line of JSON, or as lines of text. */
   lines(isJson: boolean): readonly string[] {
-    const { message, reason, hint } = this
-    if (isJson) return [JSON.stringify({ error: { message, reason, hint } })]
+    const { message, reason, code, hint } = this
+    if (isJson) return [JSON.stringify({ error: { message, reason, code, hint } })]
     return [`error: ${message}`, ...(hint === undefined ? [] : [`hint: ${hint}`])]
   }
 }

@@ -1,5 +1,4 @@
-import { CliError, type ExitReason } from '../base/cli-error.ts'
-import { withTrueBounds } from '../base/errors.ts'
+import { CliError } from '../base/cli-error.ts'
 import { readJsonLines } from '../base/json-lines.ts'
 import { parseExact, tryParseJson } from '../base/json-text.ts'
 import type { ClientConfig } from '../config/config.ts'
@@ -15,6 +14,7 @@ import {
 import type { LineOf, ResultOf, RouteKey } from '../wire/routes.ts'
 import type { LocalServers } from './machine.ts'
 import { lacksMark, notFndError, probePath, versionOfProbe, versionShownBy } from './provenance.ts'
+import { serverError } from './server-errors.ts'
 import { tlsFailure, tlsOptions } from './trust.ts'
 
 export interface Request {
@@ -320,45 +320,8 @@ export class FndClient {
 
   /** Converts an error response to an error for the user. */
   async failure(response: Response): Promise<CliError> {
-    const text = await response.text()
-    const message =
-      withTrueBounds(messageOf(text)) || `the server responded with status ${response.status}`
-    const reasons: Record<number, ExitReason> = {
-      401: 'unauthorized',
-      403: 'unauthorized',
-      404: 'not-found',
-    }
-    const reason = reasons[response.status] ?? 'failed'
-    if (reason === 'unauthorized' && this.accessToken !== undefined) {
-      const hint = message.includes('is for the app')
-        ? "name the token's app, for a deploy with --app"
-        : 'an admin can list and create tokens with: fnd tokens'
-      return new CliError('unauthorized', message, { hint })
-    }
-    if (reason === 'unauthorized') {
-      // The server's advice is for those who write their own requests.
-      const short = this.#token === undefined ? 'a token is required' : 'the token is not valid'
-      const isGeneral = message.startsWith('A valid bearer token is required')
-      return new CliError('unauthorized', isGeneral ? short : message, { hint: this.#tokenHint() })
-    }
-    if (/\btimeout value is out of range.* 300$/.test(message)) {
-      return new CliError(reason, message, {
-        hint: 'a queued call may run longer: --async-timeout',
-      })
-    }
-    if (response.status === 413 && !response.headers.get('content-type')?.includes('json')) {
-      return new CliError(
-        reason,
-        'a proxy in front of fnd refused the request as too large (413)',
-        {
-          hint: "raise the proxy's limit; in nginx, set client_max_body_size 0",
-        },
-      )
-    }
-    const retryAfter = response.headers.get('retry-after')
-    const rule = nameRules.find(([ending]) => message.endsWith(ending))?.[1]
-    const hint = retryAfter === null ? rule : `try again in ${retryAfter} s`
-    return new CliError(reason, message, hint === undefined ? {} : { hint })
+    const kind = this.accessToken ? 'access' : this.#token === undefined ? 'none' : 'admin'
+    return serverError(response, await response.text(), { kind, hint: () => this.#tokenHint() })
   }
 
   #tokenHint(): string {
@@ -407,25 +370,4 @@ const rolloutPaths = [
 
 function mayRollOut(path: string, request: Request): boolean {
   return isChange(request) && rolloutPaths.some(pattern => pattern.test(path))
-}
-
-/** Fn's messages about invalid names do not state the rules. A project puts the function first. */
-const nameRules = [
-  ['Invalid app name', 'an app name may contain letters, digits, - and _'],
-  ['Invalid name for Trigger', 'a trigger name may contain letters, digits, - and _'],
-  [
-    'name must be a valid string',
-    'a function name may contain ASCII letters, digits and -_.~$&+:=@',
-  ],
-] as const
-
-/** Extracts the message from an error of API v1 or v2, or else returns the truncated text. */
-export function messageOf(text: string): string {
-  const body = tryParseJson(text)
-  if (typeof body === 'object' && body !== null) {
-    if ('message' in body && typeof body.message === 'string') return body.message
-    if ('error' in body) return messageOf(JSON.stringify(body.error))
-  }
-  // An HTML page from a proxy or another server is useless in a terminal.
-  return text.trimStart().startsWith('<') ? '' : text.trim().slice(0, 500)
 }

@@ -1,5 +1,6 @@
 /** Looks up apps, functions and triggers by name, in the JSON form of the API. */
 import { CliError } from '../base/cli-error.ts'
+import type { ErrorCode } from '../base/errors.ts'
 import { nearNames } from '../base/near.ts'
 import type { RunningFn } from '../wire/functions.ts'
 import type { WireApp, WireFn, WireTrigger } from '../wire/objects.ts'
@@ -78,7 +79,13 @@ export async function requireApp(client: FndClient, name: string): Promise<WireA
   const app = await findApp(client, name)
   if (app !== undefined) return app
   const names = (await listApps(client)).map(one => one.name)
-  throw notFoundError('app', name, names, 'create it with: fnd apps create '.concat(name))
+  throw notFoundError(
+    'app-not-found',
+    'app',
+    name,
+    names,
+    'create it with: fnd apps create '.concat(name),
+  )
 }
 
 /** For commands that take an app or `app/function`, where a bare name means an app. */
@@ -88,6 +95,7 @@ export async function requireOwnerApp(client: FndClient, name: string): Promise<
   const paths = (await fnsNamed(client, name)).slice(0, 10).map(one => `${one.app.name}/${name}`)
   if (paths.length === 0) return requireApp(client, name)
   throw new CliError('not-found', `there is no app named ${name}`, {
+    code: 'app-not-found',
     hint: `for the function, write ${paths.join(' or ')}`,
   })
 }
@@ -123,6 +131,7 @@ export async function requireFn(
   if (fn !== undefined) return { app, fn }
   const names = (await listFns(client, app.id)).map(one => one.name)
   throw notFoundError(
+    'fn-not-found',
     `function in app ${app.name}`,
     fnName,
     names,
@@ -142,6 +151,7 @@ export async function requireTrigger(
   if (trigger !== undefined) return { app, fn, trigger }
   const names = triggers.map(one => one.name)
   throw notFoundError(
+    'trigger-not-found',
     `trigger of ${app.name}/${fn.name}`,
     name,
     names,
@@ -161,6 +171,7 @@ export function fnPathFrom(path: string): { appName: string; fnName: string } {
 }
 
 function notFoundError(
+  code: ErrorCode,
   kind: string,
   name: string,
   names: readonly string[],
@@ -174,7 +185,7 @@ function notFoundError(
       : names.length > 0
         ? `there are: ${known}`
         : `there are none yet; ${make}`
-  return new CliError('not-found', `there is no ${kind} named ${name}`, { hint })
+  return new CliError('not-found', `there is no ${kind} named ${name}`, { code, hint })
 }
 
 /** Returns a derived annotation, which the server adds to its responses. */

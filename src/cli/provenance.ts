@@ -1,6 +1,7 @@
 /** Tells fnd's responses from those of a function, a proxy or another program at the same URL. */
 import { CliError } from '../base/cli-error.ts'
 import { clusterVersionHeader } from '../model/access.ts'
+import { hasCode } from './server-errors.ts'
 
 /** No release has this route, and all report that with the same code. */
 export const probePath = '/fnd/v1/probe'
@@ -47,7 +48,7 @@ export function notFndError(url: string, response: Response): CliError {
 
 /** Whether the server lacks the route, as one of an older release does. */
 export function isUnknownRoute(error: unknown): boolean {
-  return error instanceof CliError && error.message.startsWith('Path not found')
+  return hasCode(error, 'path-not-found')
 }
 
 /** `purpose` follows "is too old", as in "for projects". */

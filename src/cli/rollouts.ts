@@ -89,7 +89,10 @@ async function poll(client: FndClient, path: string): Promise<RolloutList> {
     const mayPass = response instanceof CliError || response.status >= 500
     if (mayPass && performance.now() < untilMs) continue
     const message = `the change is stored, but its rollout cannot be followed: ${error.message}`
-    throw new CliError(error.reason, message, { hint: 'fnd status warns if it fails' })
+    throw new CliError(error.reason, message, {
+      cause: error,
+      hint: 'fnd status warns if it fails',
+    })
   }
 }
 

@@ -123,7 +123,10 @@ async function poll(client: FndClient, fnIds: readonly string[]): Promise<readon
       if (!(error instanceof CliError)) throw error
       if (performance.now() < untilMs) continue
       const message = `the change is stored, but its result is unknown: ${error.message}`
-      throw new CliError(error.reason, message, { hint: 'fnd status names what does not run' })
+      throw new CliError(error.reason, message, {
+        cause: error,
+        hint: 'fnd status names what does not run',
+      })
     }
   }
 }

@@ -241,6 +241,7 @@ describe('exit codes', () => {
       error: {
         message: 'there is no app named shpo',
         reason: 'not-found',
+        code: 'app-not-found',
         hint: 'did you mean shop?',
       },
     })

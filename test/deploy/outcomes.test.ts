@@ -148,3 +148,36 @@ test('a schedule waits for its version, and goes if that never serves', async ()
   await work.ok('deploy --no-check')
   await until(async () => (await runsOf('late')) > 0, 'the new schedule runs', 60_000)
 })
+
+test.each(['directory', 'project'])(
+  'the deploy of a %s fails again if it is repeated',
+  async app => {
+    using work = new Workspace(fnd, service('one'))
+    work.write({ 'web/Procfile': 'web: node a.js\nworker: exit 3\n' })
+    if (app === 'project')
+      work.write({ 'app.yaml': 'name: retried\nfunctions: { web: { code: web } }' })
+    const deploy = app === 'project' ? 'deploy' : 'deploy web --app repeated'
+    expect(await work.fails(deploy)).toMatch(/worker.*(crashing|exit)/s)
+    expect(await work.fails(deploy)).toMatch(/worker.*(crashing|exit)/s)
+    expect((await work.run(`${deploy} --no-check`)).code).toBe(0)
+  },
+)
+
+test("with --json, an error has the server's code", async () => {
+  using work = new Workspace(fnd, {
+    'a.ts': 'export default () => 1',
+    'b.ts': 'throw new Error("broken")\nexport default () => 1',
+    'web/Procfile': 'web: exit 3',
+  })
+  const codeOf = async (line: string) => {
+    const { stderr } = await work.run(`${line} --json`)
+    return JSON.parse(stderr.trim().split('\n').at(-1) ?? '').error.code
+  }
+  await work.ok('deploy a.ts --app coded')
+  expect(await codeOf('apps create coded')).toBe('app-exists')
+  expect(await codeOf('deploy a.ts --app coded --name c --path /a')).toBe('trigger-source-exists')
+  expect(await codeOf('deploy b.ts --app coded')).toBe('init-failed')
+  expect(await codeOf('deploy web --app coded')).toBe('init-failed')
+  expect(await codeOf('logs coded/none')).toBe('fn-not-found')
+  expect(await codeOf('deploy a.ts --stage x')).toBeUndefined()
+})

@@ -140,7 +140,9 @@ test.each(['logs', 'audit', 'history'])('%s reads times like the others', async 
 })
 
 test('it is refused elsewhere, is revoked, and the audit log shows it all', async () => {
-  expect(await work.fails('deploy echo.ts --app bank', ci())).toContain('limited to the app shop')
+  expect(await work.fails('deploy echo.ts --app bank', ci())).toMatch(
+    /limited to the app shop.*name the token's app/s,
+  )
   expect(await work.ok('tokens list')).toMatch(/^ci +deploy +shop +\d{4}-/m)
   const following = work.fails('logs -f shop/echo', ci())
   await work.ok('apps list', ci())

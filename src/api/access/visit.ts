@@ -92,8 +92,8 @@ export class Visit {
   }
 
   /** Records a refusal, and returns its error. `reason` must not reveal anything of other apps. */
-  refuseOutside(reason: string, target?: Description): FndError {
-    return this.#refuse(`is limited to the app ${this.app}, and ${reason}`, target)
+  refuseOutside(reason: string, target?: Description, field?: 'app'): FndError {
+    return this.#refuse(`is limited to the app ${this.app}, and ${reason}`, target, field)
   }
 
   /** Throws `FndError` unless the object belongs to the caller's app. */
@@ -102,8 +102,11 @@ export class Visit {
     // It is not left to the handler, which may find the object a moment later.
     if (target === undefined) throw new FndError(notFoundCodes[reference.kind])
     if (this.sees(target.app)) return
-    const other = reference.kind === 'name' ? `the app ${target.app.slice(0, 255)}` : 'another app'
-    throw this.refuseOutside(`this request is for ${other}`, { ...target, summary: '' })
+    const described = { ...target, summary: '' }
+    if (reference.kind !== 'name')
+      throw this.refuseOutside('this request is for another app', described)
+    const reason = `this request is for the app ${target.app.slice(0, 255)}`
+    throw this.refuseOutside(reason, described, 'app')
   }
 
   mayUseBundle(hash: string): boolean {
@@ -232,11 +235,12 @@ export class Visit {
     return undefined
   }
 
-  #refuse(reason: string, target = this.#target()): FndError {
+  #refuse(reason: string, target = this.#target(), field?: 'app'): FndError {
     const { request } = this.parts
     const summary = `${request.method} ${this.#route}: the token ${reason}`
     this.#deps.auditor.recordRefusal(request, this.identity, { ...target, summary })
-    return new FndError('forbidden', { message: `The token ${this.identity.name} ${reason}` })
+    const message = `The token ${this.identity.name} ${reason}`
+    return new FndError('forbidden', { message, ...(field && { field }) })
   }
 
   /** What the request names. Only fields that are known to hold no secret are read. */

@@ -1,11 +1,11 @@
 import { InvalidArgumentError, Option } from 'commander'
-import { CliError, type ExitReason } from '../../base/cli-error.ts'
+import { CliError } from '../../base/cli-error.ts'
 import { explainCallError } from '../../base/format.ts'
 import { strictTextOf } from '../../base/text.ts'
 import { bodyFrom, detectContentType } from '../body.ts'
-import { messageOf } from '../client.ts'
 import { queueHeaderWarnings } from '../input-warnings.ts'
 import { addReaderToken, findCallee, withCallToken } from '../limits/callee.ts'
+import { exitReasonOf, messageOf } from '../server-errors.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { showErrorOutput } from './failure.ts'
 import { type RequestOptions, sendTestRequest } from './test-request.ts'
@@ -190,15 +190,10 @@ function hintFor({ status, headers }: Response, callId: string | null): string {
 }
 
 function callFailure(response: Response, callId: string | null, text: string): CliError {
-  const reasons: Record<number, ExitReason> = {
-    401: 'unauthorized',
-    403: 'unauthorized',
-    404: 'not-found',
-  }
   const message = explainCallError(messageOf(text) || response.statusText)
   const id = callId === null ? '' : ` (call ${callId})`
   const hint = hintFor(response, callId)
-  return new CliError(reasons[response.status] ?? 'failed', `${response.status} ${message}${id}`, {
+  return new CliError(exitReasonOf(response.status), `${response.status} ${message}${id}`, {
     hint,
   })
 }

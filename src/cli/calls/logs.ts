@@ -3,6 +3,7 @@ import { CliError } from '../../base/cli-error.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import { findApp, findBareFn, requireApp, requireFn } from '../objects.ts'
 import { addTimeOptions } from '../options.ts'
+import { hasCode } from '../server-errors.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { plainText } from '../terminal-text.ts'
 
@@ -81,10 +82,14 @@ async function showLogs(session: Session, target: string | undefined, options: L
 }
 
 /** Output outlives its function and its app, but their names do not. */
-function withDeletedHint({ reason, message, hint }: CliError, target = ''): CliError {
-  const app = message.includes('function in app') ? ` ${target.split('/')[0]}` : ''
+function withDeletedHint(cause: CliError, target = ''): CliError {
+  const { reason, message, hint } = cause
+  const app = hasCode(cause, 'fn-not-found') ? ` ${target.split('/')[0]}` : ''
   const kept = `if it was deleted, its output is still in: fnd logs${app}`
-  return new CliError(reason, message, { hint: hint === undefined ? kept : `${kept}; ${hint}` })
+  return new CliError(reason, message, {
+    cause,
+    hint: hint === undefined ? kept : `${kept}; ${hint}`,
+  })
 }
 
 /** The server cuts the stream of a token that is revoked or has expired. */

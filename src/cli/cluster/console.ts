@@ -1,6 +1,7 @@
 import { spawn } from 'node:child_process'
 import { describeListen, isLoopback, parseListen } from '../../base/address.ts'
 import { CliError } from '../../base/cli-error.ts'
+import { isUnknownRoute } from '../provenance.ts'
 import type { CliCommand, Host, Session } from '../session.ts'
 import { printable } from '../terminal-text.ts'
 
@@ -17,8 +18,7 @@ export function addConsole(program: CliCommand): void {
 async function openConsole(session: Session, options: { readonly open: boolean }): Promise<void> {
   const { client, terminal, host } = session
   const link = await client.request('POST /fnd/v1/sessions/links').catch(error => {
-    const isOld = error instanceof CliError && error.message.includes('/sessions/links')
-    if (!isOld) throw error
+    if (!isUnknownRoute(error)) throw error
     throw new CliError('failed', `${client.url} has no console`, { hint: 'upgrade the server' })
   })
   // The opener would also run a file or another program that a server names.

@@ -2,7 +2,6 @@
  * Deploys with one request per object, for older servers that cannot change a function and its
  * trigger atomically.
  */
-import { CliError } from '../../base/cli-error.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
 import { fnFieldsFrom } from '../function-options.ts'
@@ -14,6 +13,7 @@ import {
   invokeEndpoint,
   listTriggers,
 } from '../objects.ts'
+import { hasCode } from '../server-errors.ts'
 import { annotationsOf, digestKey, pathConflictError, sourceKey } from './conflicts.ts'
 import type { Code, Deployed, ReleaseOptions } from './types.ts'
 
@@ -53,9 +53,8 @@ async function createOrFind<T>(create: Promise<T>, find: () => Promise<T | undef
   try {
     return await create
   } catch (error) {
-    if (!(error instanceof CliError) || !/already exists|exists on this app/.test(error.message)) {
+    if (!hasCode(error, 'app-exists', 'fn-exists', 'trigger-exists', 'trigger-source-exists'))
       throw error
-    }
     const found = await find()
     if (found === undefined) throw error
     return found
@@ -125,7 +124,7 @@ async function putTrigger(
     })
     return await client.request('GET /v2/triggers/:trigger_id', { trigger_id: named.id })
   } catch (error) {
-    if (!(error instanceof CliError) || !error.message.includes('same type and source')) throw error
+    if (!hasCode(error, 'trigger-source-exists')) throw error
     throw pathConflictError(app.name, error)
   }
 }

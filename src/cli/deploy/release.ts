@@ -9,6 +9,7 @@ import type { FndClient, RouteResponse } from '../client.ts'
 import { fnFieldsFrom } from '../function-options.ts'
 import { endpointOf, findApp, httpEndpoint, invokeEndpoint } from '../objects.ts'
 import { isHandler, withStdioAdapter } from '../project/stdio-adapter.ts'
+import { hasCode } from '../server-errors.ts'
 import type { Session } from '../session.ts'
 import {
   annotationsOf,
@@ -134,7 +135,7 @@ async function readDeploy(
 ): Promise<WireDeploy> {
   if (response.ok) return response.json()
   const failure = await client.failure(response)
-  throw failure.message.includes('same type and source') ? pathConflictError(app, failure) : failure
+  throw hasCode(failure, 'trigger-source-exists') ? pathConflictError(app, failure) : failure
 }
 
 async function confirmed(client: FndClient, response: Response, released: WireDeploy) {

@@ -7,7 +7,7 @@ import { missingVolumeIn } from '../../logs/exceptions/refused-write.ts'
 import { containerRuntime } from '../../model/image-service.ts'
 import { plainText } from '../terminal-text.ts'
 
-export function functionFailure(subject: string, { message }: CliError): CliError {
+export function functionFailure(subject: string, { message, code }: CliError): CliError {
   const reason = /(?:check the logs|exit code \d+): ([\s\S]*)$/.exec(message)?.[1] ?? message
   // Stack traces are shown without the bundle's directory on the server.
   const trace = reason.replaceAll(/\/fn\/|\/\S*\/sha256-[0-9a-f]{64}\//g, '')
@@ -17,6 +17,7 @@ export function functionFailure(subject: string, { message }: CliError): CliErro
     'failed',
     `${subject} does not start, and nothing was changed\n${trace.trim()}`,
     {
+      code,
       hint: functionHints.find(([cause]) => cause.test(message))?.[1] ?? volumeHint ?? functionHint,
     },
   )
@@ -24,7 +25,7 @@ export function functionFailure(subject: string, { message }: CliError): CliErro
 
 /** Puts native code for another platform first, if the output points to it. */
 export function withMisfits(error: CliError, misfits: readonly Misfit[]): CliError {
-  const { message } = error
+  const { message, code } = error
   const isNative = /\.node\b|\bELF\b|dlopen|\bnative\b|\bbindings?\b|\blinux(?:musl)?-/i.test(
     message,
   )
@@ -33,7 +34,7 @@ export function withMisfits(error: CliError, misfits: readonly Misfit[]): CliErr
   const [first] = blamed
   if (!isNative || first === undefined) return error
   const lines = [...blamed.map(one => one.problem), message]
-  return new CliError('failed', lines.join('\n'), { hint: first.hint })
+  return new CliError('failed', lines.join('\n'), { code, hint: first.hint })
 }
 
 const functionHint =
@@ -108,6 +109,8 @@ export interface FailedStart {
   readonly omitted: readonly string[]
   /** It was the real start of a service that holds state. */
   readonly isStored?: boolean
+  /** Of the server's error. */
+  readonly code?: string | undefined
 }
 
 const unchanged = ', and nothing was changed'
@@ -115,12 +118,15 @@ export const storedText =
   'the deploy is stored, and the next start finds what this one has written; see also fnd logs'
 
 export function serviceFailure(subject: string, failed: FailedStart): CliError {
-  const { failure, onNode, isStored } = failed
+  const { failure, onNode, isStored, code } = failed
   const lines = [`${subject} does not start${isStored ? '' : unchanged}: ${reportOf(failure)}`]
   if (onNode !== undefined) lines.push(`it does not start on Node either: ${reportOf(onNode)}`)
   if (isStored) lines.push(onNode ? `${storedText}; it is now set to run on Node` : storedText)
   // Projects are written for Node, so its failure is the one to fix.
-  return new CliError('failed', lines.join('\n'), { hint: hintFor(onNode ?? failure, failed) })
+  return new CliError('failed', lines.join('\n'), {
+    code,
+    hint: hintFor(onNode ?? failure, failed),
+  })
 }
 
 export function reportOf({ reason, output }: Pick<StartFailure, 'reason' | 'output'>): string {

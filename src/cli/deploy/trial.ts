@@ -59,14 +59,13 @@ export async function sendTrial<Sent extends Response>(
     const isStored = response.headers.has('fnd-changed-fns')
     if (failure === undefined)
       throw isStored
-        ? new CliError('failed', `${error.message}\n${storedText}`)
+        ? new CliError('failed', `${error.message}\n${storedText}`, { cause: error })
         : explained(functionFailure(subject, error))
     const first = onEmbedded.get(subject)
     if (failure.node === undefined || !mayUseNode(blamed)) {
       const attempts = first === undefined ? { failure } : { failure: first, onNode: failure }
-      throw explained(
-        serviceFailure(subject, { ...attempts, isStored, omitted: content?.omitted ?? [] }),
-      )
+      const omitted = content?.omitted ?? []
+      throw explained(serviceFailure(subject, { ...attempts, isStored, omitted, code: error.code }))
     }
     terminal.note(tryingNote(subject, failure.node))
     onEmbedded.set(subject, failure)
@@ -177,9 +176,10 @@ export async function detectMode(
     return { isService, isPostponed: is_postponed }
   }
   const text = await response.text()
+  const error = await client.failure(new Response(text, response))
   const failure = failureIn(text)
-  if (failure !== undefined) throw serviceFailure('the service', { failure, omitted: [] })
-  throw await client.failure(new Response(text, response))
+  if (failure === undefined) throw error
+  throw serviceFailure('the service', { failure, omitted: [], code: error.code })
 }
 
 /** `send` uses the `annotations` as they are at that time. */

@@ -3,6 +3,7 @@ import { CliError } from '../../../base/cli-error.ts'
 import type { Bytes } from '../../../store/redis/codec.ts'
 import type { FndClient } from '../../client.ts'
 import { requireApp } from '../../objects.ts'
+import { isUnknownRoute } from '../../provenance.ts'
 import { ErrorReply, encodeCommand, failProtocol, ReplyReader, type Send } from './resp.ts'
 
 /** Below the default body limit of nginx, and small enough to hold up no other app. */
@@ -21,8 +22,7 @@ function nextBody(commands: readonly Bytes[], start: number): Buffer {
 
 async function failureOf(client: FndClient, response: Response): Promise<CliError> {
   const failure = await client.failure(response)
-  const lacksRoute = response.status === 404 && failure.message.startsWith('Path not found')
-  if (!lacksRoute) return failure
+  if (!isUnknownRoute(failure)) return failure
   return new CliError('failed', 'this server is too old to import or export Redis keys', {
     hint: 'upgrade fnd on all nodes',
   })

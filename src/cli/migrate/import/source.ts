@@ -3,7 +3,7 @@
 import { CliError } from '../../../base/cli-error.ts'
 import { parseExact } from '../../../base/json-text.ts'
 import * as is from '../../../base/shape.ts'
-import { messageOf } from '../../client.ts'
+import { messageOf } from '../../server-errors.ts'
 
 export interface Source {
   readonly url: string
