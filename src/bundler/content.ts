@@ -1,7 +1,8 @@
 /** Turns a file or directory into bundle content. The tracer is loaded only when it is needed. */
-import { realpathSync, statSync } from 'node:fs'
-import { resolve } from 'node:path'
+import { existsSync, realpathSync, statSync } from 'node:fs'
+import { join, resolve } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
+import { isWholeApp } from '../model/manifest.ts'
 import type { BundleContent } from './bundle.ts'
 import type { NativeOptions } from './native/misfits.ts'
 import { type Overrides, withOverrides } from './overrides.ts'
@@ -15,8 +16,9 @@ import {
   type ModeOptions,
   type ProjectFacts,
 } from './service/mode.ts'
+import type { RuleSupport } from './static/rule-warnings.ts'
 
-export interface CodeOptions extends ModeOptions, Overrides, NativeOptions {
+export interface CodeOptions extends ModeOptions, Overrides, NativeOptions, RuleSupport {
   /** The files given with `--env-file`, which are left out of the bundle, and their variables. */
   readonly envFile?: {
     readonly paths: readonly string[]
@@ -29,8 +31,6 @@ export interface CodeOptions extends ModeOptions, Overrides, NativeOptions {
   /** Whether the server runs web services; asked only if the code could be a function too. */
   readonly hasServices?: () => Promise<boolean>
   readonly hasSites?: () => Promise<boolean>
-  /** Whether every node applies `_headers` and `_redirects`. */
-  readonly hasSiteRules?: () => Promise<boolean>
 }
 
 /** The config that the flags of a deploy set. */
@@ -57,7 +57,8 @@ export async function buildBundleContent(
     const guessed = options.mode === undefined &&
       mode.dir === '.' && { modeReason: 'no start command' }
     const notes = [describeMode(mode), ...(site.notes ?? [])]
-    return withOverrides({ ...site, ...guessed, notes }, options)
+    const content = withOverrides({ ...site, ...guessed, notes }, options)
+    return withDockerIgnore(join(path, mode.dir), content)
   }
   let content: BundleContent
   if (mode.kind === 'service' && facts !== undefined) {
@@ -76,7 +77,27 @@ export async function buildBundleContent(
   ]
   const detected = isDetected && { modeReason: mode.reason }
   const { withNativeCheck } = await import('./native/misfits.ts')
-  return withNativeCheck(withOverrides({ ...content, ...detected, notes }, options), options)
+  const chosen = withOverrides({ ...content, ...detected, notes }, options)
+  return withNativeCheck(await withDockerIgnore(path, chosen), options)
+}
+
+async function withDockerIgnore(path: string, content: BundleContent): Promise<BundleContent> {
+  if (!existsSync(join(path, '.dockerignore'))) return content
+  const { dockerIgnoreWarnings, ignoredDeploymentFiles } = await import('./deployment-files.ts')
+  const dir = realpathSync(path)
+  // The listing of a service or site has left them out already, unless they were asked for.
+  const lean = isWholeApp(content.manifest)
+    ? content
+    : withoutFiles(content, ignoredDeploymentFiles(dir))
+  const removed = [...new Set(content.files).difference(new Set(lean.files))].map(
+    ({ path }) => path,
+  )
+  const notes = [
+    ...(content.notes ?? []),
+    ...(removed.length === 0 ? [] : [`left out (deployment file): ${removed.join(', ')}`]),
+    ...dockerIgnoreWarnings(dir, lean),
+  ]
+  return { ...lean, notes }
 }
 
 /** With an older node in the cluster, code is deployed as that node's release would deploy it. */

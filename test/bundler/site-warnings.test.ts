@@ -39,3 +39,12 @@ test('a build that is older than its source gets a warning', async () => {
     expect.stringContaining('src/pages/cart.js is newer than dist'),
   ])
 })
+
+test('ignored rules are summed up by their reason', async () => {
+  const lines = Array.from({ length: 5000 }, (_, at) => `/old/${at} /new`)
+  expect(await warningsOf({ 'dist/_redirects': lines.join('\n') }, '.')).toEqual([
+    expect.stringContaining('lines 2001, 2002, 2003, 2004, 2005 and 2995 more are ignored'),
+  ])
+  const distinct = lines.map((line, at) => `${line}/:p${at}`).join('\n')
+  expect(await warningsOf({ 'dist/_redirects': distinct }, '.')).toHaveLength(11)
+})

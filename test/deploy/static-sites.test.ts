@@ -156,6 +156,37 @@ test('only what Vite named is immutable, and the rules of the site apply', async
   expect((await visit('/secret.png')).status).toBe(410)
 })
 
+test('what a rule protects is closed, until the site is private', async () => {
+  work.write({
+    'guarded/index.html': 'home',
+    'guarded/staff/index.html': 'pay',
+    'guarded/staff/pay.js': 'pay',
+    'guarded/admin/index.html': 'admin',
+    'guarded/_headers': '/staff/*\n Basic-Auth: ada:sample',
+    'guarded/_redirects': '/admin/* 200! Role=admin\n/admin/* /login 302!\n/raw/* /:splat 200',
+  })
+  const { stderr } = await work.run('deploy guarded --app guarded')
+  expect(stderr).toMatch(/warning: .* closes \/staff\/\*, \/admin\/\*; .* --private/)
+  expect(stderr).not.toMatch(/ignored|sample/)
+  const visit = at('guarded.guarded.localhost')
+  const statusesOf = (...paths: string[]) =>
+    Promise.all(paths.map(async path => (await visit(path)).status))
+  expect(await statusesOf('/', '/staff', '//%73taff/pay.js', '/raw/staff/', '/admin/')).toEqual([
+    200, 403, 403, 404, 302,
+  ])
+
+  // The earlier version still keeps its script closed, and a file of any size closes its paths.
+  rmSync(join(work.dir, 'guarded/staff'), { recursive: true })
+  rmSync(join(work.dir, 'guarded/_redirects'))
+  work.write({ 'guarded/_headers': `/admin/*\n Basic-Auth: a:b\n#${'-'.repeat(300_000)}` })
+  await work.ok('deploy guarded --app guarded')
+  expect(await statusesOf('/', '/staff/pay.js', '/admin/')).toEqual([200, 404, 403])
+
+  await work.ok('deploy guarded --app guarded --private')
+  expect(await statusesOf('/admin/')).toEqual([401])
+  expect((await visit('/admin/', { authorization: `Bearer ${node.token}` })).text).toBe('admin')
+}, 60_000)
+
 test('only a browser is asked for a password, which the function does not see', async () => {
   work.write({
     'who.js': "export default { fetch: r => Response.json(r.headers.get('authorization')) }",

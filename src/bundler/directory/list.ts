@@ -15,6 +15,7 @@ import { CliError } from '../../base/cli-error.ts'
 import { lenientTextOf } from '../../base/text.ts'
 import { treeFilesMax } from '../../model/objects.ts'
 import type { BundleFile, BundleLink } from '../bundle.ts'
+import { ignoredDeploymentFiles } from '../deployment-files.ts'
 import { isDataDir, isInDataDir } from '../files.ts'
 import { commonRoot, isBelow, isWithin, relativePath, slashed } from '../platform.ts'
 import { isExecutableAt } from '../script.ts'
@@ -73,7 +74,7 @@ export function explainUnreadable(cause: unknown): unknown {
 /** One line for each reason, for the deploy to print. */
 export function describeLeftOut(leftOut: readonly LeftOut[]): string[] {
   return [...Map.groupBy(leftOut, one => one.reason)].map(([reason, all]) => {
-    const isSecret = reason === 'environment file' || reason === 'private key'
+    const isSecret = ['environment file', 'private key', 'deployment file'].includes(reason)
     const shown = (isSecret ? all : all.slice(0, 5)).map(one => one.path).join(', ')
     const more = isSecret || all.length <= 5 ? '' : ` and ${all.length - 5} more`
     return `left out (${reason}): ${shown}${more}`
@@ -94,6 +95,7 @@ interface Scope {
 class Listing {
   readonly #project: string
   readonly #ignore: Ignore | undefined
+  readonly #isDeploymentFile: (file: string) => boolean
   readonly #envFiles: ReadonlySet<string>
   readonly #files = new Map<string, Omit<BundleFile, 'path'>>()
   readonly #dirs = new Set<string>()
@@ -110,6 +112,7 @@ class Listing {
   constructor(project: string, { include = [], envFiles = [], packages = [] }: DirectoryOptions) {
     this.#project = project
     this.#envFiles = new Set(envFiles.flatMap(path => realPathOf(path) ?? []))
+    this.#isDeploymentFile = ignoredDeploymentFiles(project)
     const ignoreFile = join(project, '.fndignore')
     if (existsSync(ignoreFile)) {
       this.#ignore = ignoreRules(decodeText(ignoreFile, readFileSync(ignoreFile)))
@@ -190,6 +193,9 @@ class Listing {
       if (unignored) return undefined
     }
     if (this.#envFiles.has(path)) return 'environment file'
+    if (scope.usesIgnoreFile && !kind.isDirectory() && this.#isDeploymentFile(path)) {
+      return 'deployment file'
+    }
     return defaultReason(path, path.slice(scope.start), kind.isFile())
   }
 

@@ -17,6 +17,7 @@ export type LeftOutReason =
   | 'socket, pipe or device'
   | 'dotfile'
   | 'project file'
+  | 'deployment file'
   | 'circular link'
   | 'dangling link'
   | 'link to outside the project'
@@ -43,6 +44,11 @@ const keyStores = /^id_(?:rsa|dsa|ecdsa|ed25519)$|^\.ssh$|\.(?:p12|pfx|ppk)$/
 /** Certificates and public keys have these names too, so the content decides. */
 const maybeKeys = /\.(?:pem|key)$/
 
+/** Whether a path, which begins with `/`, lies in an installed package. */
+export function isInstalled(path: string): boolean {
+  return installed.test(path)
+}
+
 /** `below` is the end of `path`, from the name of the deployed directory on. */
 export function defaultReason(
   file: string,
@@ -58,7 +64,7 @@ export function defaultReason(
   if (versionControl.has(name)) return 'version control'
   const isCacheDir = !isFile && (nestedCaches.test(path) || path.endsWith(ownCache))
   if (caches.has(name) || isCacheDir) return 'build cache'
-  if (installed.test(slashed(below, platform))) return undefined
+  if (isInstalled(slashed(below, platform))) return undefined
   if (name.startsWith('.env') && !existsSync(join(path, 'pyvenv.cfg'))) return 'environment file'
   if (keyStores.test(name)) return 'private key'
   const isKey = isFile && maybeKeys.test(name) && readFileSync(path).includes('PRIVATE KEY-----')

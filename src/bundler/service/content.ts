@@ -4,6 +4,7 @@ import { join, relative, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { npmVariables, type ServiceManifest } from '../../model/service-manifest.ts'
 import type { BundleContent } from '../bundle.ts'
+import { railsKeyWarnings } from '../deployment-files.ts'
 import { type DirectoryOptions, describeLeftOut, listDirectory } from '../directory/list.ts'
 import { slashed } from '../platform.ts'
 import { statOf } from '../references.ts'
@@ -44,6 +45,7 @@ export function bundleService(
   }
   const notes = [
     ...describeLeftOut(leftOut),
+    ...railsKeyWarnings(leftOut.flatMap(one => (one.reason === 'deployment file' ? one.path : []))),
     ...(preset?.warning === undefined ? [] : [`warning: ${preset.warning}`]),
     ...unreadWarnings(dir, commands),
     ...ignoredDatabaseWarnings(

@@ -14,7 +14,7 @@ import { type DirectoryOptions, describeLeftOut, explainUnreadable } from '../di
 import { hashedFiles } from './hashed.ts'
 import { listSite } from './list.ts'
 import { foreignRuleWarnings, staleBuildWarnings } from './project-warnings.ts'
-import { ruleWarnings } from './rule-warnings.ts'
+import { type RuleSupport, ruleWarnings, standInFor } from './rule-warnings.ts'
 
 const compressedBytesMax = 64 * 2 ** 20
 /** Every deploy compresses all text, and the highest levels take twenty times as long. */
@@ -24,7 +24,7 @@ const brotliQuality = 6
 export async function bundleSite(
   project: string,
   served: string,
-  options: DirectoryOptions & { readonly hasSiteRules?: () => Promise<boolean> },
+  options: DirectoryOptions & RuleSupport,
 ): Promise<BundleContent> {
   const dir = join(project, served)
   if (options.include?.length) {
@@ -41,7 +41,7 @@ export async function bundleSite(
         hint: 'deploy the directory that its build writes, or name package.json in .fndignore',
       })
     }
-    const warnings = await ruleWarnings(project, files, options.hasSiteRules)
+    const warnings = await ruleWarnings(project, files, options)
     warnings.push(...foreignRuleWarnings(project, listing))
     if (served !== '.') warnings.push(...staleBuildWarnings(project, served, listing))
     if (!files.has('index.html') && !files.has('index.htm')) {
@@ -49,7 +49,11 @@ export async function bundleSite(
     }
     const marks = hashedFiles(dir, [...files.keys()]).map(immutableMark)
     const lanes = new Lanes(availableParallelism())
-    const stored = [...files].map(([path, file]) => lanes.run(() => withCopies(path, file)))
+    const stored = [...files].map(([path, file]) => {
+      const standIn = standInFor(path, files)
+      if (standIn === undefined) return lanes.run(() => withCopies(path, file))
+      return [{ path: `${siteDir}/${path}`, content: Buffer.from(standIn), isExecutable: false }]
+    })
     const sources = served === '.' ? [] : readdirSync(project).filter(name => name !== served)
     return {
       manifest: { version: 1, kind: 'static' },

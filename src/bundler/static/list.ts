@@ -3,6 +3,7 @@ import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'n
 import { join } from 'node:path'
 import { isHiddenPath } from '../../model/site-manifest.ts'
 import type { FileOnDisk } from '../bundle.ts'
+import { holdsCredentials, isDeploymentFile, isDockerfile } from '../deployment-files.ts'
 import type { LeftOut } from '../directory/list.ts'
 import { defaultReason, ignoreRules, type LeftOutReason } from '../directory/rules.ts'
 import { isDataDir } from '../files.ts'
@@ -16,8 +17,6 @@ export interface SiteListing {
 }
 
 const projectFiles = /^(?:node_modules|app\.ya?ml)$|(?:^|\/)func\.(?:ya?ml|json)$/
-const dockerfiles = /(?:^|[/.])(?:docker|container)file(\.[^/.]+)?$/i
-const webExtension = /^\.(?:html?|md|txt|[cm]?js|json|css|svg|png|jpe?g|gif|webp|avif|pdf)$/i
 
 export function listSite(dir: string, envFiles: readonly string[]): SiteListing {
   const root = realpathSync(dir)
@@ -27,6 +26,10 @@ export function listSite(dir: string, envFiles: readonly string[]): SiteListing 
   )
   const files = new Map<string, FileOnDisk>()
   const leftOut: LeftOut[] = []
+  const usesDocker = readdirSync(root).some(name => name === '.dockerignore' || isDockerfile(name))
+  // Deeper in a site that is not built with Docker, a Compose file is an example for its readers.
+  const isPrivate = (path: string): boolean =>
+    usesDocker || !path.includes('/') ? isDeploymentFile(path) : holdsCredentials(path)
 
   const whyLeftOut = (path: string): LeftOutReason | undefined => {
     const file = join(root, path)
@@ -37,6 +40,7 @@ export function listSite(dir: string, envFiles: readonly string[]): SiteListing 
     const { ignored, unignored } = rules.test(stat.isFile() ? path : `${path}/`)
     if (ignored || unignored) return ignored ? '.fndignore' : undefined
     if (projectFiles.test(path)) return 'project file'
+    if (stat.isFile() && isPrivate(path)) return 'deployment file'
     if (envFiles.includes(file)) return 'environment file'
     return defaultReason(file, '', stat.isFile())
   }
@@ -63,12 +67,6 @@ export function listSite(dir: string, envFiles: readonly string[]): SiteListing 
   visitDir('', root, [])
   composeMixedPaths(files)
   return { files, leftOut }
-}
-
-/** A site may have a page about Dockerfiles, or an editor's `dockerfile.js`. */
-function isDockerfile(path: string): boolean {
-  const found = dockerfiles.exec(path)
-  return found !== null && !webExtension.test(found[1] ?? '')
 }
 
 /** A node looks for a path with all accents composed or all decomposed, but not for mixtures. */

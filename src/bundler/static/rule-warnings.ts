@@ -1,27 +1,75 @@
-/** Names the lines of `_headers` and `_redirects` that will have no effect. */
+/** Names the lines of `_headers` and `_redirects` that will not do what they say. */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseHeaders } from '../../http/site/headers.ts'
 import { candidatesOf, spellingsOf } from '../../http/site/names.ts'
+import {
+  ClosedPaths,
+  protectionsInHeaders,
+  protectionsInRedirects,
+} from '../../http/site/protection.ts'
 import { parseRedirects, type RedirectRule, targetPathOf } from '../../http/site/redirects.ts'
-import { type Problem, ruleFileBytesMax } from '../../http/site/table.ts'
+import { type Problem, type Rule, ruleFileBytesMax } from '../../http/site/table.ts'
 import { headersFile, redirectsFile } from '../../model/site-manifest.ts'
 import type { SiteListing } from './list.ts'
 
 type Files = SiteListing['files']
 
+export interface RuleSupport {
+  /** Whether every node applies `_headers` and `_redirects`. */
+  readonly hasSiteRules?: () => Promise<boolean>
+  /** Whether every node closes the paths that those protect. */
+  readonly closesSitePaths?: () => Promise<boolean>
+}
+
+const ruleFiles = [headersFile, redirectsFile]
+const itemsShownMax = 5
+const reasonsShownMax = 10
+
 export async function ruleWarnings(
   project: string,
   files: Files,
-  hasSiteRules?: () => Promise<boolean>,
+  support: RuleSupport,
 ): Promise<string[]> {
-  const names = [headersFile, redirectsFile]
-  const warnings = names.flatMap(name => warningsOf(name, project, files))
-  const used = names.filter(name => files.has(name))
-  if (used.length > 0 && (await hasSiteRules?.()) === false) {
+  const warnings = ruleFiles.flatMap(name => warningsOf(name, project, files))
+  const used = ruleFiles.filter(name => files.has(name))
+  if (used.length > 0 && (await support.hasSiteRules?.()) === false) {
     warnings.push(`older nodes ignore and publish ${used.join(' and ')}; upgrade fnd on every node`)
   }
+  warnings.push(...(await protectionWarnings(files, support)))
   return warnings.map(text => `warning: ${text}`)
+}
+
+/** A node does not read a rule file that is too large. This one closes the same paths instead. */
+export function standInFor(name: string, files: Files): string | undefined {
+  if (!ruleFiles.includes(name) || (files.get(name)?.bytes ?? 0) <= ruleFileBytesMax)
+    return undefined
+  const paths = new Set(protectionsIn(name, files).map(({ source }) => source.path || '/'))
+  const ending = name === headersFile ? '\n  Basic-Auth:\n' : ' 401!\n'
+  const text = Array.from(
+    paths,
+    path => path.replace(/[\s%?#]/g, encodeURIComponent) + ending,
+  ).join('')
+  return Buffer.byteLength(text) > ruleFileBytesMax ? `/*${ending}` : text
+}
+
+function protectionsIn(name: string, files: Files): Rule[] {
+  const found = files.get(name)
+  const text = found === undefined ? '' : readFileSync(found.file, 'utf8')
+  return name === headersFile ? protectionsInHeaders(text) : protectionsInRedirects(text)
+}
+
+async function protectionWarnings(files: Files, support: RuleSupport): Promise<string[]> {
+  const rules = ruleFiles.flatMap(name => protectionsIn(name, files))
+  if (rules.length === 0) return []
+  const paths = new ClosedPaths(rules).isOverLimit
+    ? 'the whole site, which has too many such rules'
+    : summaryOf([...new Set(rules.map(({ source }) => source.path || '/'))])
+  const effect =
+    (await support.closesSitePaths?.()) === false
+      ? `older nodes publish ${paths}; upgrade fnd on every node, or deploy with --private`
+      : `it closes ${paths}; to serve the site to those who have a token, deploy with --private`
+  return [`fnd does not check the Basic-Auth or Role= of a rule, so ${effect}`]
 }
 
 function warningsOf(name: string, project: string, files: Files): string[] {
@@ -36,7 +84,30 @@ function warningsOf(name: string, project: string, files: Files): string[] {
   const text = readFileSync(found.file, 'utf8')
   const problems =
     name === headersFile ? parseHeaders(text).problems : redirectProblems(text, files)
-  return problems.map(({ line, reason }) => `${name} line ${line} is ignored: ${reason}`)
+  const closing = new Set(protectionsIn(name, files).map(({ line }) => line))
+  return describeProblems(
+    name,
+    problems.filter(({ line }) => !closing.has(line)),
+  )
+}
+
+/** One line for each reason. */
+function describeProblems(name: string, problems: readonly Problem[]): string[] {
+  const groups = [...Map.groupBy(problems, ({ reason }) => reason)]
+  const describe = (reason: string, some: readonly Problem[]): string => {
+    const lines = summaryOf(some.map(({ line }) => String(line)))
+    return `${name} ${some.length === 1 ? `line ${lines} is` : `lines ${lines} are`} ignored: ${reason}`
+  }
+  const others = groups.slice(reasonsShownMax).flatMap(([, some]) => some)
+  return [
+    ...groups.slice(0, reasonsShownMax).map(([reason, some]) => describe(reason, some)),
+    ...(others.length === 0 ? [] : [describe('correct the lines above to see why', others)]),
+  ]
+}
+
+function summaryOf(items: readonly string[]): string {
+  const more = items.length > itemsShownMax ? ` and ${items.length - itemsShownMax} more` : ''
+  return items.slice(0, itemsShownMax).join(', ') + more
 }
 
 function redirectProblems(text: string, files: Files): Problem[] {

@@ -29,6 +29,7 @@ import { prefixNotes } from './prefixes.ts'
 import { hintAtRedis } from './redis-hint.ts'
 import { release } from './release.ts'
 import {
+  closesSitePaths,
   hasCommandVersion,
   hasServices,
   hasSiteRules,
@@ -211,6 +212,7 @@ function withServerCheck({ client }: Session, options: DeployOptions): DeployOpt
     hasServices: () => hasServices(client),
     hasSites: () => hasSites(client),
     hasSiteRules: () => hasSiteRules(client),
+    closesSitePaths: () => closesSitePaths(client),
     platforms: () => platformsOf(client),
   }
 }

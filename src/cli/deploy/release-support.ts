@@ -16,6 +16,8 @@ import type { ReleaseOptions } from './types.ts'
 const firstReleaseVersion = 3
 /** The command version of the first servers that apply `_headers` and `_redirects`. */
 const siteRulesVersion = 8
+/** The command version of the first servers that close the paths which those protect. */
+const closedPathsVersion = 9
 
 export function checkFirstReleaseRuns(
   url: string,
@@ -59,6 +61,10 @@ export function hasServices(client: FndClient): Promise<boolean> {
 
 export function hasSiteRules(client: FndClient): Promise<boolean> {
   return hasCommandVersion(client, siteRulesVersion)
+}
+
+export function closesSitePaths(client: FndClient): Promise<boolean> {
+  return hasCommandVersion(client, closedPathsVersion)
 }
 
 export function hasSites(client: FndClient): Promise<boolean> {

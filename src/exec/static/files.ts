@@ -2,6 +2,11 @@
 import { type Coding, codings, contentTypeOf } from '../../http/content.ts'
 import { type HeaderRule, parseHeaders } from '../../http/site/headers.ts'
 import { candidatesOf, hasExtension, isInHashedDir, spellingsOf } from '../../http/site/names.ts'
+import {
+  ClosedPaths,
+  protectionsInHeaders,
+  protectionsInRedirects,
+} from '../../http/site/protection.ts'
 import { parseRedirects, type RedirectRule } from '../../http/site/redirects.ts'
 import { type RuleTable, ruleFileBytesMax } from '../../http/site/table.ts'
 import { pathBytesMax } from '../../model/manifest.ts'
@@ -21,6 +26,8 @@ import type { SiteSpec } from './spec.ts'
 export interface SiteRules {
   readonly headers: RuleTable<HeaderRule>
   readonly redirects: RuleTable<RedirectRule>
+  /** What only a private site serves. */
+  readonly closed: ClosedPaths
   /** The size of both files. */
   readonly bytes: number
 }
@@ -64,6 +71,10 @@ export class SiteFiles {
       return {
         headers: parseHeaders(headers).table,
         redirects: parseRedirects(redirects).table,
+        closed: new ClosedPaths([
+          ...protectionsInHeaders(headers),
+          ...protectionsInRedirects(redirects),
+        ]),
         bytes: headers.length + redirects.length,
       }
     })
@@ -75,7 +86,10 @@ export class SiteFiles {
     return String(await this.#readStart(file, file.bytes))
   }
 
-  async #load({ hash, isPrivate }: SiteSpec, requested: string): Promise<SiteFile | null> {
+  async #load(site: SiteSpec, requested: string): Promise<SiteFile | null> {
+    const { hash, isPrivate } = site
+    // Checked here, so that neither a rewrite nor a later version reaches a closed file.
+    if (!isPrivate && (await this.rulesOf(site)).closed.hasFile(requested)) return null
     for (const path of spellingsOf(requested)) {
       const plain = await this.#objects.find(hash, siteDir + path)
       if (plain === undefined) continue

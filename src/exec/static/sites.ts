@@ -103,12 +103,20 @@ export class Sites {
       return textReply(405, 'Method not allowed', { allow: 'GET, HEAD' })
     }
     if (path === '' && pathOf(url) === prefix) return slashReply(prefix, queryOf(url))
+    if (!site.isPrivate && rules.closed.has(path)) return this.#refuse(visit)
     const file = await this.#files.at(site, path)
     if (file === null && !isServable(path)) return this.#notFound(visit)
     const own = file === null ? await this.#correctSlash(visit) : fileReply(file, request)
     const rule = findRedirect(rules.redirects, path, own !== undefined)
     if (own === undefined) return this.#substitute(visit, rule)
     return (rule && (await this.#follow(visit, rule))) ?? own
+  }
+
+  /** A forced redirect still applies, because it may lead to the site's login page. */
+  async #refuse(visit: Visit): Promise<Reply> {
+    const rule = findRedirect(visit.rules.redirects, visit.path, true)
+    const redirect = rule && isRedirect(rule) ? await this.#follow(visit, rule) : undefined
+    return redirect ?? textReply(403, 'Forbidden')
   }
 
   /** Redirects instead of serving the page, because its relative links depend on the slash. */

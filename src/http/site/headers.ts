@@ -67,12 +67,15 @@ export function parseHeaders(file: string): ParsedRules<HeaderRule> {
   }
 
   for (const { line, text } of linesOf(file)) {
-    // A mistyped path such as `*.js` also ends a rule, or its headers would join the one above.
-    const isPath = /^(?:https?:\/\/|[^\s:]*[/*.]|\w+$)/.test(text)
-    const reason = isPath ? startRule(line, text) : addField(text)
+    const reason = isPathLine(text) ? startRule(line, text) : addField(text)
     if (reason !== undefined) problems.push({ line, reason })
   }
   return { table, problems }
+}
+
+/** A mistyped path such as `*.js` also ends a rule, or its headers would join the one above. */
+export function isPathLine(text: string): boolean {
+  return /^(?:https?:\/\/|[^\s:]*[/*.]|\w+$)/.test(text)
 }
 
 function parseField(text: string, names: readonly string[]): Field | string {
@@ -80,7 +83,7 @@ function parseField(text: string, names: readonly string[]): Field | string {
   const [, given, value = ''] = /^([\w-]+)\s*:(.*)$/s.exec(text) ?? []
   if (given === undefined) return 'expected a path, or a header as "Name: value"'
   const name = given.toLowerCase()
-  if (name === 'basic-auth') return 'Basic-Auth protects nothing here; deploy with --private'
+  if (name === 'basic-auth') return 'Basic-Auth is not a header of a response'
   if (setByFnd.test(name) || isHopByHop(name)) return `a rule cannot set ${given}`
   if (/[^\t -~]/.test(value)) return 'a value must be printable ASCII'
   if (value.matchAll(placeholders).some(([, used = '']) => names.includes(used))) {

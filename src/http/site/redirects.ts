@@ -9,6 +9,7 @@ import {
   placeholders,
   type Rule,
   RuleTable,
+  valuesOf,
 } from './table.ts'
 
 export interface RedirectRule extends Rule {
@@ -33,8 +34,13 @@ export function parseRedirects(file: string): ParsedRules<RedirectRule> {
   return { table, problems }
 }
 
+/** The words of a line, without its comment. */
+export function wordsOf(text: string): string[] {
+  return text.replace(/\s#.*/s, '').trim().split(/\s+/)
+}
+
 function parseRule(line: number, text: string): RedirectRule | string {
-  const [from = '', ...rest] = text.replace(/\s#.*/s, '').trim().split(/\s+/)
+  const [from = '', ...rest] = wordsOf(text)
   const source = parseSource(from)
   if (typeof source === 'string') return source
   if (rest.some(word => /^[\w-]+=/.test(word))) {
@@ -91,7 +97,7 @@ export function findRedirect(
 }
 
 function fillTarget({ source, target }: RedirectRule, path: string): string {
-  const values = source.pattern?.exec(path.normalize())?.slice(1) ?? []
+  const values = valuesOf(source, path)
   const queryAt = target.indexOf('?')
   return target.replace(placeholders, (text: string, name: string, offset: number) => {
     const at = source.names.indexOf(name)

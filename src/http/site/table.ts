@@ -18,8 +18,8 @@ export interface Problem {
 export interface Source {
   /** Decoded, and without a trailing slash. */
   readonly path: string
-  /** Undefined for an exact path. It has a group for each of `names`. */
-  readonly pattern: RegExp | undefined
+  /** The segments of a path with `*` or placeholders; undefined for an exact path. */
+  readonly pattern: readonly string[] | undefined
   readonly names: readonly string[]
 }
 
@@ -43,10 +43,7 @@ export function linesOf(file: string): { line: number; text: string }[] {
     .filter(({ text }) => text !== '' && !text.startsWith('#'))
 }
 
-/**
- * Returns the reason if the path is not supported. One splat, and placeholders that are whole
- * segments, leave the expression little to backtrack over.
- */
+/** Returns the reason if the path is not supported. */
 export function parseSource(text: string): Source | string {
   if (!text.startsWith('/')) return 'the path must start with /, without a scheme or host name'
   if (text.length > sourceLengthMax) return `the path has more than ${sourceLengthMax} characters`
@@ -54,25 +51,64 @@ export function parseSource(text: string): Source | string {
   const path = keyOf(mergeSlashes(decodePath(text) || text))
   if (path.split('*').length > 2) return 'the path can have only one *'
   const names: string[] = []
-  const parts: string[] = []
-  for (const segment of path.split('/')) {
+  const segments = path.split('/')
+  for (const segment of segments) {
     if (segment.startsWith(':')) {
       if (!/^:[A-Za-z]\w*$/.test(segment)) return 'a placeholder must be a whole segment'
       names.push(segment.slice(1))
-      parts.push('([^/]+)')
-    } else {
-      if (segment.includes('*')) names.push('splat')
-      parts.push(segment.split('*').map(escapePattern).join('(.*)'))
-    }
+    } else if (segment.includes('*')) names.push('splat')
   }
-  if (names.length === 0) return { path, names, pattern: undefined }
-  // `/docs/*` also matches `/docs`.
-  const body = path.endsWith('/*') ? `${parts.slice(0, -1).join('/')}(?:/(.*))?` : parts.join('/')
-  return { path, names, pattern: new RegExp(`^${body}/?$`, 's') }
+  return { path, names, pattern: names.length === 0 ? undefined : segments }
 }
 
-function escapePattern(text: string): string {
-  return text.replace(/[\\^$.+?()[\]{}|]/g, '\\$&')
+/** What fills each of the source's `names` in a decoded path that matches it. */
+export function valuesOf({ pattern }: Source, path: string): readonly string[] {
+  return (pattern && matchPattern(pattern, segmentsOf(path))) ?? []
+}
+
+interface Segments {
+  readonly all: readonly string[]
+  readonly hasTrailingSlash: boolean
+}
+
+function segmentsOf(path: string): Segments {
+  return { all: keyOf(path).split('/'), hasTrailingSlash: path.endsWith('/') }
+}
+
+/**
+ * Returns the values of the placeholders and the splat. There is at most one splat, which takes the
+ * segments that the others leave, so one pass decides. A regular expression would backtrack.
+ */
+function matchPattern(pattern: readonly string[], path: Segments): string[] | undefined {
+  const values: string[] = []
+  let next = 0
+  for (const [at, wanted] of pattern.entries()) {
+    const given = path.all[next]
+    if (wanted.includes('*')) {
+      const end = path.all.length - (pattern.length - at - 1)
+      const splat = matchSplat(wanted, path, next, end)
+      if (splat === undefined) return undefined
+      values.push(splat)
+      next = end
+    } else {
+      if (wanted.startsWith(':') && given) values.push(given)
+      else if (wanted !== given) return undefined
+      next += 1
+    }
+  }
+  return next === path.all.length ? values : undefined
+}
+
+function matchSplat(wanted: string, path: Segments, from: number, end: number): string | undefined {
+  const isLast = end === path.all.length
+  // `/docs/*` also matches `/docs`.
+  if (end <= from) return isLast && wanted === '*' ? '' : undefined
+  const [prefix = '', suffix = ''] = wanted.split('*')
+  const slash = isLast && suffix === '' && path.hasTrailingSlash ? '/' : ''
+  const text = path.all.slice(from, end).join('/') + slash
+  const rest = text.slice(prefix.length)
+  if (!text.startsWith(prefix) || !rest.endsWith(suffix)) return undefined
+  return rest.slice(0, rest.length - suffix.length)
 }
 
 function keyOf(path: string): string {
@@ -103,9 +139,9 @@ export class RuleTable<R extends Rule> {
   /** In the order of the file. `path` is decoded. */
   matching(path: string): readonly R[] {
     if (this.all.length === 0) return this.all
-    const composed = path.normalize()
+    const segments = segmentsOf(path)
     return this.#patterns
-      .filter(rule => rule.source.pattern?.test(composed))
+      .filter(({ source }) => matchPattern(source.pattern ?? [], segments) !== undefined)
       .concat(this.#exact.get(keyOf(path)) ?? [])
       .sort((a, b) => a.line - b.line)
   }

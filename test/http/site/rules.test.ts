@@ -1,6 +1,13 @@
 import { expect, test } from 'bun:test'
+import fc from 'fast-check'
 import { applyHeaders, parseHeaders } from '../../../src/http/site/headers.ts'
+import {
+  ClosedPaths,
+  protectionsInHeaders,
+  protectionsInRedirects,
+} from '../../../src/http/site/protection.ts'
 import { findRedirect, locationOf, parseRedirects } from '../../../src/http/site/redirects.ts'
+import { valuesOf } from '../../../src/http/site/table.ts'
 
 test.each([
   ['\ufeff# moved\r\n/a /b # why\r\n', '/a/', '/b?q'],
@@ -63,4 +70,50 @@ test.each([
 ])('unsupported header line %# is reported and ignored', text => {
   expect(parseHeaders(`/*\n${text}`).problems[0]?.line).toBe(2)
   expect(headersOf(`/*\n${text}`)).toEqual([])
+})
+
+test('a pattern matches what the equivalent regular expression matches', () => {
+  const pathOf = (...segments: string[]) =>
+    fc.array(fc.constantFrom(...segments), { maxLength: 4 }).map(some => `/${some.join('/')}`)
+  const sources = pathOf('a', 'b', ':x', '*', 'a*', '*a', 'a*a').filter(
+    one => one.split('*').length < 3 && /[*:]/.test(one),
+  )
+  const property = fc.property(
+    sources,
+    pathOf('a', 'b', 'aa', 'aba'),
+    fc.boolean(),
+    (source, start, hasSlash) => {
+      const path = hasSlash ? start.replace(/\/?$/, '/') : start
+      const body = source
+        .replace(/\/\*$|\*/, splat => (splat === '*' ? '(.*)' : '(?:/(.*))?'))
+        .replaceAll(':x', '([^/]+)')
+      const expected = new RegExp(`^${body}/?$`)
+        .exec(path)
+        ?.slice(1)
+        .map(one => one ?? '')
+      const [rule] = parseRedirects(`${source} /to`).table.matching(path)
+      expect(rule && valuesOf(rule.source, path)).toEqual(expected)
+    },
+  )
+  fc.assert(property, { numRuns: 5000 })
+})
+
+test.each([
+  ['/staff/*\n  basic-auth : a:b', '/Staff/pay.html', '/staffing'],
+  ['/staff\n  A: b\n  Basic-Auth: a:b', '/staff/index.html', '/staff/other.html'],
+  ['/pay\n  Basic-Auth: a:b', '/pay.html', '/pay.css'],
+  ['https://a.test/staff/*\n  Basic-Auth: a:b', '/staff/a', '/a'],
+  ['/staff/*/pay/*\n  Basic-Auth: a:b', '/staff/a/pay/b', '/a'],
+  ['/staff/* 200! Role=admin,editor', '/staff/a', '/a'],
+  ['/staff/* /staff/:splat 200 Country=nz Role=admin', '/staff/a', '/a'],
+  ['/staff/* /login 401!\n/a /staff/ 302 Role=admin\n/a /b # Role=admin', '/staff/a', '/a'],
+])('%j closes the file %j, and not %j', (file, closed, open) => {
+  const paths = new ClosedPaths([...protectionsInHeaders(file), ...protectionsInRedirects(file)])
+  expect([paths.hasFile(closed), paths.hasFile(open)]).toEqual([true, false])
+})
+
+test('a protection beyond the limits, or without a usable path, closes the whole site', () => {
+  const many = Array.from({ length: 101 }, (_, at) => `/${at}/* 200! Role=a`).join('\n')
+  expect(new ClosedPaths(protectionsInRedirects(many)).has('/100/a')).toBe(true)
+  expect(new ClosedPaths(protectionsInHeaders('*.pdf\n Basic-Auth: a:b')).has('/a.pdf')).toBe(true)
 })
