@@ -32,7 +32,7 @@ test('a site can still offer a Compose file to its readers', async () => {
   expect((await bundle(names, { '.fndignore': '!compose.yml' })).files).toContain('compose.yml')
 })
 
-test('a service keeps what a build makes, and loses the keys that .dockerignore names', async () => {
+test('a service keeps what a build makes, and loses the ignored keys', async () => {
   const kept = ['dist/a.js', 'node_modules/a/compose.yml', 'storage/dev.db', 'nginx.conf']
   const keys = ['config/master.key', 'config/credentials/production.key']
   const ignored = '/config/master.key\n**/credentials/*.key\ndist\nnode_modules\n/storage/*'

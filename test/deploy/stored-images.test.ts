@@ -140,7 +140,10 @@ test.each<[Files, DockerfileOptions, string]>([
 ])('a Dockerfile beside %j with %j: %s', async (files, options, expected) => {
   using work = new Workspace(fnd, { Dockerfile: '', ...files })
   const notes: string[] = []
-  const file = await chooseDockerfile(work.dir, options, async () => void notes.push('mentioned'))
+  const file = await chooseDockerfile(work.dir, options, {
+    findLast: async () => undefined,
+    onUnused: () => void notes.push('mentioned'),
+  })
   expect(file ?? notes.join()).toBe(expected)
 })
 
@@ -151,8 +154,11 @@ test('a built image is replaced with its sources only on request', async () => {
     'app.yaml': 'name: built\nfunctions: { web: { code: web } }',
   })
   await fnd.create('web', 'fnd.invalid/built/web:latest', { app: 'built' })
-  expect(await work.fails('deploy web --app built')).toContain('pass --dockerfile')
-  expect(await work.fails('deploy .')).toContain('was built from a Dockerfile')
+  for (const line of ['deploy web --app built', 'deploy .']) {
+    expect(await work.fails(line, { env: { PATH: '/none' } })).toContain(
+      'requires docker or podman',
+    )
+  }
   await work.ok('deploy web --app built --mode function')
   await work.ok('deploy web --app built')
 }, 60_000)

@@ -44,6 +44,10 @@ const keyStores = /^id_(?:rsa|dsa|ecdsa|ed25519)$|^\.ssh$|\.(?:p12|pfx|ppk)$/
 /** Certificates and public keys have these names too, so the content decides. */
 const maybeKeys = /\.(?:pem|key)$/
 
+export function isVersionControl(name: string): boolean {
+  return versionControl.has(name)
+}
+
 /** Whether a path, which begins with `/`, lies in an installed package. */
 export function isInstalled(path: string): boolean {
   return installed.test(path)
@@ -61,7 +65,7 @@ export function defaultReason(
   if (isFileManagerData(given)) return 'file manager data'
   if (path.endsWith('/fnd/contexts.json')) return 'tokens of fnd login'
   const name = ignoresCase(platform) ? given.toLowerCase() : given
-  if (versionControl.has(name)) return 'version control'
+  if (isVersionControl(name)) return 'version control'
   const isCacheDir = !isFile && (nestedCaches.test(path) || path.endsWith(ownCache))
   if (caches.has(name) || isCacheDir) return 'build cache'
   if (isInstalled(slashed(below, platform))) return undefined

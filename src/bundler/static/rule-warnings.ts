@@ -96,7 +96,8 @@ function describeProblems(name: string, problems: readonly Problem[]): string[] 
   const groups = [...Map.groupBy(problems, ({ reason }) => reason)]
   const describe = (reason: string, some: readonly Problem[]): string => {
     const lines = summaryOf(some.map(({ line }) => String(line)))
-    return `${name} ${some.length === 1 ? `line ${lines} is` : `lines ${lines} are`} ignored: ${reason}`
+    const subject = some.length === 1 ? `line ${lines} is` : `lines ${lines} are`
+    return `${name} ${subject} ignored: ${reason}`
   }
   const others = groups.slice(reasonsShownMax).flatMap(([, some]) => some)
   return [

@@ -19,12 +19,11 @@ import type { CliCommand, Session } from '../session.ts'
 import { warnOfSettings } from '../setting-warnings.ts'
 import { checkPathFlag } from './address-check.ts'
 import { warnOfCertificates } from './certificates.ts'
-import { addCodeOptions } from './code-options.ts'
-import { annotationsOf, checkStaysImage, sourceOf } from './conflicts.ts'
+import { addBuildOptions, addCodeOptions, refuseBuildFlags } from './code-options.ts'
+import { annotationsOf, sourceOf } from './conflicts.ts'
 import { addHostOptions, hostNotes } from './hosts.ts'
 import { deployImage } from './image.ts'
 import type { ImageChoices } from './image-mode.ts'
-import { buildForServer } from './local-docker.ts'
 import { prefixNotes } from './prefixes.ts'
 import { hintAtRedis } from './redis-hint.ts'
 import { release } from './release.ts'
@@ -127,7 +126,7 @@ export function addDiff(program: CliCommand): void {
 }
 
 function addProjectOptions(command: CliCommand): CliCommand {
-  return command
+  return addBuildOptions(command)
     .option('--stage <name>', 'use this stage of the project')
     .option('--prune', 'remove everything that the project does not mention')
     .option('--registry <prefix>', 'prefix for the names of built images (env: FN_REGISTRY)')
@@ -181,6 +180,7 @@ export async function planDeploy(
     for (const text of unreadProtectionWarnings(source)) session.terminal.note(text)
   }
   const dockerfile = dirs.length === 0 ? await dockerfileOf(session, source, options) : undefined
+  if (dirs.length === 0 && dockerfile === undefined) refuseBuildFlags(options)
   // The output of a build would make the directory dirty, so the first deploy looks before it.
   const commits = [await gitCommitOf(source, session.host.env)]
   if (options.build && dirs.length === 0) {
@@ -261,11 +261,11 @@ async function dockerfileOf(
   options: DeployOptions,
 ): Promise<string | undefined> {
   if (path === undefined) return undefined
-  const { chooseDockerfile } = await import('./dockerfile.ts')
-  const file = await chooseDockerfile(path, options, async () => {
-    const hint = 'to build it, pass --dockerfile; to run the files themselves, pass --mode'
-    if (options.mode === undefined) await checkStaysImage(client, namesOf(path, options), hint)
-    terminal.note('the Dockerfile is not used; to build and deploy it, pass --dockerfile')
+  const { chooseDockerfile, findStoredBuild } = await import('./dockerfile.ts')
+  const file = await chooseDockerfile(path, options, {
+    findLast: async () => (await findStoredBuild(client, namesOf(path, options))).last,
+    onUnused: () =>
+      terminal.note('the Dockerfile is not used; to build and deploy it, pass --dockerfile'),
   })
   const flags = ['exec', 'entry', 'include', 'exclude', 'override', 'pull'] as const
   const flag =
@@ -287,15 +287,14 @@ async function deployDockerfile(
   if (!(await hasCommandVersion(client, storedImages.since))) {
     throw tooOldError(client.url, 'for a Dockerfile', 'upgrade fnd on every node and retry')
   }
-  const { builtImageName, procfileCommandsOf } = await import('./dockerfile.ts')
+  const { buildDirectory, procfileCommandsOf } = await import('./dockerfile.ts')
   const names = namesOf(dir, options, text => terminal.note(text))
-  const image = builtImageName(names.app, names.name)
   terminal.note(`mode: image (${file})`)
-  await buildForServer(session, { image, dir, file })
+  const { image, annotation } = await buildDirectory(session, { ...names, dir, file }, options)
   await deployOfImage(
     session,
     image,
-    { ...options, ...names, commands: procfileCommandsOf(dir), isBuilt: true },
+    { ...options, ...names, annotation, commands: procfileCommandsOf(dir), isBuilt: true },
     startedMs,
   )
   return { inputs: [resolve(dir, file)], files: [], inputDir: resolve(dir) }

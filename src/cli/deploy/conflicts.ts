@@ -5,7 +5,6 @@ import { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { relativePath } from '../../bundler/platform.ts'
 import { methodsSetting } from '../../model/methods.ts'
-import { ownImageDomain } from '../../model/stored-image.ts'
 import type { FndClient } from '../client.ts'
 import { findApp, findFn, listTriggers } from '../objects.ts'
 
@@ -93,19 +92,6 @@ export async function checkStaysService(
   throw new CliError('failed', message, {
     hint: `correct the start command or pass --build; to deploy a ${kind}, pass --mode ${mode}`,
   })
-}
-
-/** A forgotten flag, or a new Procfile, must not replace a built image with its sources. */
-export async function checkStaysImage(
-  client: FndClient,
-  { app, name }: Pick<DeployTarget, 'app' | 'name'>,
-  hint: string,
-): Promise<void> {
-  const appId = (await findApp(client, app))?.id
-  const fn = appId === undefined ? undefined : await findFn(client, appId, name)
-  if (!fn?.image.startsWith(`${ownImageDomain}/`)) return
-  const message = `${app}/${name} was built from a Dockerfile, and would now run without it`
-  throw new CliError('failed', message, { hint })
 }
 
 /** `/api` and `/api/*` count as the same address. */

@@ -22,7 +22,7 @@ import { listFns } from '../objects.ts'
 import type { Session } from '../session.ts'
 import { digestKey } from './conflicts.ts'
 import type { ImagePlan } from './image-mode.ts'
-import { findLocalImage, type LocalImage, saveLocalImage } from './local-docker.ts'
+import { findLocalImage, keepBuild, type LocalImage, saveLocalImage } from './local-docker.ts'
 import { hasCommandVersion, platformsOf } from './release-support.ts'
 
 type Target = Pick<Session, 'client' | 'terminal' | 'host'>
@@ -45,6 +45,13 @@ export interface ImagePin {
 }
 
 export async function provideImage(target: Target, request: ImageRequest): Promise<ImagePin> {
+  const pin = await pullOrStore(target, request)
+  // The daemon's copy is then the only one, and a restart or a rollback needs it.
+  if (request.isBuilt && pin.layers === undefined) await keepBuild(request.image, pin.digest)
+  return pin
+}
+
+async function pullOrStore(target: Target, request: ImageRequest): Promise<ImagePin> {
   const { image, pull, isBuilt } = request
   // To fnd, `none` means that there is no daemon. Docker would take it for a host name.
   const hasDaemon = target.host.env.DOCKER_HOST !== 'none'
@@ -144,8 +151,8 @@ async function send(target: Target, { image }: ImageRequest, local: LocalImage):
   })
   try {
     terminal.progress(`reading ${image}`)
-    const saved = await saveLocalImage(local, dir)
     const nodes = (await platformsOf(client)).map(({ cpu = '' }) => architectureOf(cpu))
+    const saved = await saveLocalImage(local, dir, nodes)
     if (!nodes.includes(saved.architecture)) {
       const advice = `build it with --platform linux/${nodes[0]}`
       terminal.note(`warning: ${image} is for ${saved.architecture}, which no node is; ${advice}`)

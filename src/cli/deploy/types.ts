@@ -2,6 +2,7 @@
 import type { BundleContent } from '../../bundler/bundle.ts'
 import type { CodeOptions } from '../../bundler/content.ts'
 import type { FnOptions } from '../options.ts'
+import type { BuildFlags } from './code-options.ts'
 
 export interface HostOptions {
   /** Additional host names at which to serve the function; false removes them. */
@@ -11,7 +12,11 @@ export interface HostOptions {
 }
 
 /** The parsed flags of `fnd deploy`. */
-export interface DeployOptions extends FnOptions, HostOptions, Omit<CodeOptions, keyof FnOptions> {
+export interface DeployOptions
+  extends FnOptions,
+    HostOptions,
+    BuildFlags,
+    Omit<CodeOptions, keyof FnOptions> {
   readonly build?: boolean
   readonly app?: string
   readonly name?: string

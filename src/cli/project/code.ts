@@ -11,8 +11,15 @@ import { manifestOf } from '../../bundler/trace.ts'
 import { isWholeApp } from '../../model/manifest.ts'
 import { layersSetting } from '../../model/stored-image.ts'
 import { buildProject, packageOf } from '../deploy/build.ts'
-import { checkStaysImage, checkStaysService, digestKey } from '../deploy/conflicts.ts'
-import { builtImageName, chooseDockerfile, procfileCommandsOf } from '../deploy/dockerfile.ts'
+import { buildFlagIn } from '../deploy/code-options.ts'
+import { checkStaysService, digestKey } from '../deploy/conflicts.ts'
+import {
+  builtImageName,
+  chooseDockerfile,
+  findStoredBuild,
+  lastBuildAnnotation,
+  procfileCommandsOf,
+} from '../deploy/dockerfile.ts'
 import { type ImagePlan, planImage } from '../deploy/image-mode.ts'
 import { provideImage } from '../deploy/image-source.ts'
 import { findLocalImage } from '../deploy/local-docker.ts'
@@ -22,7 +29,7 @@ import { uploadBundle } from '../deploy/upload.ts'
 import { watchedFiles } from '../deploy/watch.ts'
 import type { Session } from '../session.ts'
 import { funcFilesIn, isBundleDir, isProjectFile } from './find.ts'
-import { buildImage, imageNameOf, sourceHashOf } from './image.ts'
+import { buildImage, imageNameOf, projectBuildInputs, sourceHashOf } from './image.ts'
 import type { ProjectFn } from './load.ts'
 import { runInShell, runTool } from './run-tool.ts'
 import { isHandler, withStdioAdapter } from './stdio-adapter.ts'
@@ -72,16 +79,28 @@ export async function prepareCode(job: CodeJob): Promise<FnCode> {
     options.onBuild?.()
     await runInShell(line, fn.dir)
   }
-  if (image !== undefined)
+  if (image !== undefined) {
+    warnOfUnbuilt(job)
     return withImageMode(job, { image, annotations: await pinImage(job, image), inputs: [] })
+  }
   const built = needsImage(fn, options) ? fn : await withDockerfile(job)
   if (built !== undefined) {
     const builtJob = { ...job, fn: built }
-    return withImageMode(builtJob, await buildAndPin(builtJob))
+    return withImageMode(builtJob, await buildAndPin(builtJob, fn.fields.dockerfile))
   }
   if (fn.fields.commands !== undefined)
     job.session.terminal.note(`warning: ${fn.name}: commands is only for images; use a Procfile`)
+  warnOfUnbuilt(job, buildFlagIn(options))
   return bundleAndUpload(job)
+}
+
+function warnOfUnbuilt({ session, fn }: CodeJob, flag?: string): void {
+  const fields = ['build_args', 'target', 'build_secrets'] as const
+  const unused = fields.find(name => fn.fields[name] !== undefined) ?? flag
+  if (unused === undefined) return
+  session.terminal.note(
+    `warning: ${fn.name}: ${unused} has no effect, because no Dockerfile is built`,
+  )
 }
 
 function withImageMode(job: CodeJob, code: FnCode): FnCode {
@@ -96,12 +115,10 @@ async function withDockerfile(job: CodeJob): Promise<ProjectFn | undefined> {
   const dir = resolve(fn.dir, code)
   if (exec !== undefined || isBundleDir(dir)) return undefined
   const choices = { start, mode, dockerfile: named, ...options }
-  const dockerfile = await chooseDockerfile(dir, choices, async () => {
-    const toBuild = 'to build it, set "dockerfile: Dockerfile"'
-    const hint = `${toBuild}; to run the files themselves, set "mode"`
-    if (choices.mode === undefined)
-      await checkStaysImage(session.client, { app, name: fn.name }, hint)
-    session.terminal.note(`${fn.name}: its Dockerfile is not used; ${toBuild}`)
+  const toBuild = 'to build it, set "dockerfile: Dockerfile"'
+  const dockerfile = await chooseDockerfile(dir, choices, {
+    findLast: async () => (await findStoredBuild(session.client, { app, name: fn.name })).last,
+    onUnused: () => session.terminal.note(`${fn.name}: its Dockerfile is not used; ${toBuild}`),
   })
   return dockerfile === undefined ? undefined : { ...fn, dir, fields: { ...fn.fields, dockerfile } }
 }
@@ -125,14 +142,27 @@ function needsImage({ dir, fields }: ProjectFn, options: ProjectOptions): boolea
   return !isScript || isHotOverStdio || existsSync(join(dir, 'Dockerfile'))
 }
 
-async function buildAndPin(job: CodeJob): Promise<FnCode> {
+/** `named` is the Dockerfile that the project file names, which needs no record on the server. */
+async function buildAndPin(job: CodeJob, named: string | undefined): Promise<FnCode> {
   const { fn, options, session } = job
   const hasFnName = fn.fields.dockerfile === undefined || options.push
   const image = hasFnName
     ? imageNameOf(fn, options.registry ?? session.host.env.FN_REGISTRY)
     : builtImageName(job.appName, fn.name)
-  const source = { [buildKey]: await sourceHashOf(fn) }
-  if (!options.isDry) await buildImage(session, fn, image, options.push === true)
+  const inputs = projectBuildInputs(fn, options, session.host.env)
+  const file = fn.fields.dockerfile === named ? undefined : fn.fields.dockerfile
+  const source = {
+    [buildKey]: await sourceHashOf(fn, inputs),
+    ...lastBuildAnnotation({ file, target: options.target }),
+  }
+  if (!options.isDry) {
+    const { last, config } = await findStoredBuild(session.client, {
+      app: job.appName,
+      name: fn.name,
+    })
+    const build = { ...inputs, image, isPushed: options.push === true }
+    await buildImage(session, fn, build, { last, config: { ...config, ...job.config } })
+  }
   // Never pull an image that was not pushed: a registry may have another one of the same name.
   const pin = await pinImage(job, image, options.push ? 'always' : 'never')
   return { image, annotations: { ...source, ...pin }, inputs: [] }

@@ -83,7 +83,7 @@ export function verbatim(yaml: YamlValue): string {
 export function text(yaml: YamlValue): string {
   const written = verbatim(yaml)
   if (written.includes('${') && hasVariable(written)) {
-    const places = "config, annotations, jwt_key and a schedule's headers"
+    const places = "config, annotations, build_args, jwt_key and a schedule's headers"
     warn(yaml, `is used as written; variables are replaced only in the values of ${places}`)
   }
   return written
@@ -237,6 +237,7 @@ const synonyms = new Map([
   ['tz', 'zone'],
   ['env', 'config'],
   ['environment', 'config'],
+  ['args', 'build_args'],
 ])
 
 type Readers = Readonly<Record<string, Reader<unknown>>>

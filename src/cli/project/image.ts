@@ -1,17 +1,25 @@
 /** Builds the images of a project's functions. */
 
-import { createReadStream, existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { filesIn } from '../../bundler/files.ts'
-import { relativePath } from '../../bundler/platform.ts'
+import { dirname, join, resolve } from 'node:path'
+import { hashBuildContext } from '../../bundler/build-context.ts'
+import {
+  type BuildInputs,
+  buildInputsOf,
+  parseBuildSecret,
+  type StoredBuild,
+} from '../deploy/build-inputs.ts'
 import { buildForServer, requireTool } from '../deploy/local-docker.ts'
+import type { DeployOptions } from '../deploy/types.ts'
 import type { Session } from '../session.ts'
 import { dockerfileOf } from './dockerfile.ts'
 import { isProjectFile } from './find.ts'
 import type { ProjectFn } from './load.ts'
+import { mapTexts } from './request.ts'
 import { runTool } from './run-tool.ts'
+import { expandVariables, type Variables } from './variables.ts'
 
 export function imageNameOf({ name, fields }: ProjectFn, registry: string | undefined): string {
   const own = (fields.name || name).toLowerCase()
@@ -24,20 +32,41 @@ function recipeOf(fn: ProjectFn): string | undefined {
   return fn.fields.dockerfile !== undefined || has('Dockerfile') ? undefined : dockerfileOf(fn, has)
 }
 
-export async function sourceHashOf(fn: ProjectFn): Promise<string> {
-  const hasher = new Bun.CryptoHasher('sha256').update(recipeOf(fn) ?? '')
-  for (const file of filesIn(fn.dir).filter(one => !isProjectFile(one))) {
-    hasher.update(`\0${relativePath(fn.dir, file)}\0`)
-    for await (const chunk of createReadStream(file)) hasher.update(chunk)
+/** Flags take precedence over fields. */
+export function projectBuildInputs(
+  { file, fields }: ProjectFn,
+  options: DeployOptions,
+  env: Variables,
+): BuildInputs {
+  const variables = { ...env, ...options.envFile?.values }
+  const args = mapTexts(fields.build_args, text => expandVariables(file, text, variables))
+  const flags = buildInputsOf(options, env)
+  const secrets = (fields.build_secrets ?? [])
+    .map(text => parseBuildSecret(text, dirname(file)))
+    .filter(({ id }) => !flags.secrets.some(one => one.id === id))
+  return {
+    args: { ...args, ...flags.args },
+    target: (flags.target ?? fields.target) || undefined,
+    secrets: [...flags.secrets, ...secrets],
   }
-  return hasher.digest('hex')
+}
+
+/** As in Docker's cache, a secret does not count. Project files are compared by their effect. */
+export async function sourceHashOf(fn: ProjectFn, { args, target }: BuildInputs): Promise<string> {
+  const file = fn.fields.dockerfile ?? 'Dockerfile'
+  const recipe = recipeOf(fn) ?? readFileSync(resolve(fn.dir, file), 'utf8')
+  const context = await hashBuildContext(fn.dir, file, isProjectFile)
+  const pairs = Object.entries(args)
+    .map(pair => pair.join('='))
+    .sort()
+  return Bun.SHA256.hash(JSON.stringify([recipe, context, pairs, target]), 'hex')
 }
 
 export async function buildImage(
   session: Session,
   fn: ProjectFn,
-  image: string,
-  isPushed: boolean,
+  { isPushed, ...build }: BuildInputs & { readonly image: string; readonly isPushed: boolean },
+  stored: StoredBuild,
 ): Promise<void> {
   const tool = requireTool()
   const recipe = recipeOf(fn)
@@ -46,9 +75,9 @@ export async function buildImage(
     const file =
       recipe === undefined ? (fn.fields.dockerfile ?? 'Dockerfile') : join(scratch, 'Dockerfile')
     if (recipe !== undefined) await writeFile(file, recipe)
-    await buildForServer(session, { image, dir: fn.dir, file })
+    await buildForServer(session, { ...build, dir: fn.dir, file }, stored)
   } finally {
     await rm(scratch, { recursive: true })
   }
-  if (isPushed) await runTool([tool, 'push', image], fn.dir)
+  if (isPushed) await runTool([tool, 'push', build.image], fn.dir)
 }

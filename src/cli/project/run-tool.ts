@@ -4,16 +4,17 @@ import { type Launch, programLaunch, shellLaunch } from '../../bundler/platform.
 
 type Variables = Record<string, string | undefined>
 
-/** `env` replaces the environment of this process. */
+/** `env` replaces the environment of this process. An error names the command as `shown`. */
 export async function runTool(
   command: readonly [string, ...string[]],
   dir: string,
   env?: Variables,
+  shown: string = command.join(' '),
 ): Promise<void> {
   const [name, ...args] = command
   const file = Bun.which(name)
   if (file === null) throw new CliError('failed', `${name} is required but not installed`)
-  await run(programLaunch(file, args), command.join(' '), dir, env)
+  await run(programLaunch(file, args), shown, dir, env)
 }
 
 export function runInShell(line: string, dir: string): Promise<void> {

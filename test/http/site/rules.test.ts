@@ -8,6 +8,7 @@ import {
 } from '../../../src/http/site/protection.ts'
 import { findRedirect, locationOf, parseRedirects } from '../../../src/http/site/redirects.ts'
 import { valuesOf } from '../../../src/http/site/table.ts'
+import { seeded } from '../../seed.ts'
 
 test.each([
   ['\ufeff# moved\r\n/a /b # why\r\n', '/a/', '/b?q'],
@@ -95,7 +96,7 @@ test('a pattern matches what the equivalent regular expression matches', () => {
       expect(rule && valuesOf(rule.source, path)).toEqual(expected)
     },
   )
-  fc.assert(property, { numRuns: 5000 })
+  fc.assert(property, seeded(5000))
 })
 
 test.each([
