@@ -14,7 +14,7 @@ import { platformsOf } from './release-support.ts'
 
 export interface LocalImage extends DeclaredVolumes {
   readonly id: string
-  /** Of an image for several platforms, that of this machine. */
+  /** An image for several platforms reports that of this machine. */
   readonly architecture: string
   /** podman and containerd's store give a registry's kind of digest to built images too. */
   readonly origin: 'built' | 'registry' | 'unknown'
@@ -119,7 +119,7 @@ export async function saveLocalImage(
   dir: string,
   architectures: readonly string[],
 ): Promise<SavedImage> {
-  // Of an image for several platforms, `docker save` otherwise gives that of this machine.
+  // If the image has several platforms, `docker save` otherwise gives that of this machine.
   for (const wanted of architectures.includes(architecture) ? [] : new Set(architectures)) {
     try {
       return await save(['--platform', `linux/${wanted}`, id], dir, 'ignore')
