@@ -82,19 +82,20 @@ function segmentsOf(path: string): Segments {
 function matchPattern(pattern: readonly string[], path: Segments): string[] | undefined {
   const values: string[] = []
   let next = 0
-  for (const [at, wanted] of pattern.entries()) {
+  for (let at = 0; at < pattern.length; at++) {
+    const wanted = pattern[at] ?? ''
     const given = path.all[next]
-    if (wanted.includes('*')) {
+    if (wanted[0] === ':' && given) {
+      values.push(given)
+      next += 1
+    } else if (wanted.includes('*')) {
       const end = path.all.length - (pattern.length - at - 1)
       const splat = matchSplat(wanted, path, next, end)
       if (splat === undefined) return undefined
       values.push(splat)
       next = end
-    } else {
-      if (wanted.startsWith(':') && given) values.push(given)
-      else if (wanted !== given) return undefined
-      next += 1
-    }
+    } else if (wanted === given) next += 1
+    else return undefined
   }
   return next === path.all.length ? values : undefined
 }
