@@ -21,10 +21,10 @@ export class RequestRollouts {
   }
 
   async propose(given: Command, state: Pick<State, 'propose'>): Promise<Outcome> {
-    const { command, fns } = this.#service.plan(given)
+    const { command, fns, resultIds } = this.#service.plan(given)
     const outcome = await state.propose(command)
     if (!outcome.ok) return outcome
-    for (const id of this.#service.servicesOf(command)) this.#changed.add(id)
+    for (const id of resultIds) if (this.#service.hasState(id)) this.#changed.add(id)
     if (fns.length === 0) return outcome
     this.#id = command.rollout?.id ?? this.#id
     for (const fn of fns) this.#fns.set(fn.id, fn)

@@ -11,8 +11,9 @@ import { hasVolume } from '../model/volume-settings.ts'
 import type { Command } from '../store/state/commands.ts'
 import { rolloutsSince, workerRolloutsSince } from '../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import { transitionsOf } from '../store/state/transition.ts'
 import type { RolloutStatus } from '../wire/versions.ts'
-import { addressedBy, affectedBy } from './affected.ts'
+import { awaitsState, replacesInstances } from './affected.ts'
 import type { NodeReport } from './decide.ts'
 import { hasServiceState, isKeptWarm } from './kept.ts'
 import type { GatherReports } from './reports.ts'
@@ -21,10 +22,13 @@ import type { RootErrors } from './root-errors.ts'
 const pollMs = 20
 
 export interface RolloutService {
-  /** Adds the rollouts to a change. `fns` are the functions that start instances because of it. */
-  plan(command: Command): { readonly command: Command; readonly fns: readonly Fn[] }
-  /** The ids of the services whose states show the result of a planned and applied command. */
-  servicesOf(command: Command): string[]
+  /**
+   * Adds the rollouts to a change. `fns` are the functions that start instances because of it, and
+   * `resultIds` those whose states show its result.
+   */
+  plan(command: Command): { command: Command; fns: readonly Fn[]; resultIds: readonly string[] }
+  /** Whether the function is a service that reports a state. */
+  hasState(fnId: string): boolean
   /** Rejects with `FndError` if the cluster loses its leader. */
   waitFor(fnIds: readonly string[], signal: AbortSignal): Promise<'done' | 'failed'>
   list(appId: string): Promise<RolloutStatus[]>
@@ -54,20 +58,26 @@ export function rolloutService(deps: {
     fnIds.flatMap(id => store.routes.fnById(id)?.rollout ?? [])
   return {
     plan(command) {
-      if (store.state.clusterVersion() < rolloutsSince) return { command, fns: [] }
-      const fns = affectedBy(command, store.routes)
-        .filter(needsRollout)
-        .map(({ fn }) => fn)
-      const warming = createdBy(command).filter(isKeptWarm)
-      if (fns.length === 0) return { command, fns: warming }
+      const changes = transitionsOf(store, command).flatMap(({ fns }) => fns)
+      const resultIds = changes.filter(awaitsState).flatMap(({ after }) => after?.fn.id ?? [])
+      if (store.state.clusterVersion() < rolloutsSince) return { command, fns: [], resultIds }
+      const replaced = changes.filter(replacesInstances).flatMap(({ before }) => before ?? [])
+      const fns = replaced.filter(needsRollout).map(({ fn }) => fn)
+      const warming = changes
+        .flatMap(one => (!one.before && one.after?.fn) || [])
+        .filter(isKeptWarm)
+      if (fns.length === 0) return { command, fns: warming, resultIds }
       const rollout = { id: ids.next(), atMs: Date.now(), fnIds: fns.map(({ id }) => id) }
-      return { command: { ...command, rollout }, fns: [...fns, ...warming] }
+      return {
+        command: { ...command, rollout },
+        fns: [...fns, ...warming],
+        resultIds: [...rollout.fnIds, ...resultIds],
+      }
     },
-    servicesOf: command =>
-      [...(command.rollout?.fnIds ?? []), ...addressedBy(command, store.routes)].filter(id => {
-        const route = store.routes.fnById(id)
-        return route !== undefined && hasServiceState(route, exec.specs)
-      }),
+    hasState(fnId) {
+      const route = store.routes.fnById(fnId)
+      return route !== undefined && hasServiceState(route, exec.specs)
+    },
     async waitFor(fnIds, signal) {
       const isRunning = () => rolloutsOf(fnIds).some(({ failure }) => failure === undefined)
       while (isRunning() && !signal.aborted) {
@@ -105,11 +115,6 @@ function mayNeedNode(
     holdsState(fn) &&
     reports.some(one => one.fnId === fn.id && one.id === rollout?.id && one.hasExited)
   )
-}
-
-function createdBy(command: Command): FnRoute['fn'][] {
-  if (command.type === 'batch') return command.commands.flatMap(createdBy)
-  return command.type === 'fn.create' ? [command.fn] : []
 }
 
 function statusOf(

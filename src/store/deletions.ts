@@ -2,18 +2,12 @@
 import { decodeEntry, isQueueEntry } from './queue/entry.ts'
 import { isRedisDeletion, isRedisEntry } from './redis/entry.ts'
 import { decodeCommand } from './state/codec.ts'
-import type { Command } from './state/commands.ts'
+import { stepsIn } from './state/commands.ts'
 
 /** Also true for the empty entry of a new leader, without which it could commit no deletion. */
 export function isDeletion(bytes: Uint8Array): boolean {
   if (bytes.length === 0) return true
   if (isRedisEntry(bytes)) return isRedisDeletion(bytes)
   if (isQueueEntry(bytes)) return ['cancel', 'drop', 'sweep'].includes(decodeEntry(bytes).type)
-  return deletes(decodeCommand(bytes))
-}
-
-function deletes(command: Command): boolean {
-  return command.type === 'batch'
-    ? command.commands.every(deletes)
-    : command.type.endsWith('.delete')
+  return stepsIn(decodeCommand(bytes)).every(({ type }) => type.endsWith('.delete'))
 }

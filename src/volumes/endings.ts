@@ -4,14 +4,10 @@ import type { Fn } from '../model/objects.ts'
 import { givenCountsOf } from '../model/process-types.ts'
 import { fnSettings } from '../model/settings.ts'
 import { isStopped } from '../model/stopped.ts'
-import { affectedBy } from '../rollout/affected.ts'
+import { replacesInstances } from '../rollout/affected.ts'
 import { isKeptWarm } from '../rollout/kept.ts'
-import type { Command } from '../store/state/commands.ts'
-import { patchedFn } from '../store/state/kinds/fns.ts'
-import type { RouteTable } from '../store/state/routes.ts'
 import type { FnRoute } from '../store/state/state.ts'
-
-type Routes = Pick<RouteTable, 'fnById' | 'fnsOfApp'>
+import type { FnChange } from '../store/state/transition.ts'
 
 export interface Ending {
   readonly route: FnRoute
@@ -21,33 +17,18 @@ export interface Ending {
   readonly types?: readonly string[]
 }
 
-/** There is one for each function. */
-export function endingsOf(routes: Routes, steps: readonly Command[]): Ending[] {
-  const changes = steps.map(step => changedBy(routes, step))
-  const afterOf = ({ fn }: FnRoute) => changes.findLast(one => one.fn?.id === fn.id)?.fn
-  const replaced = new Set(steps.flatMap(step => replacedBy(routes, step)))
-  const changed = changes.flatMap(({ old }) => (old && routes.fnById(old.id)) ?? [])
-  return [...new Set([...replaced, ...changed])].flatMap((route): Ending | [] => {
-    const after = afterOf(route)
-    if (replaced.has(route) || isStopped(after)) return { route, after }
-    const types = reducedTypes(route.fn, after ?? route.fn)
+export function endingsOf(changes: readonly FnChange[]): Ending[] {
+  return changes.flatMap((change): Ending | [] => {
+    const { before: route, after: state, steps } = change
+    if (route === undefined) return []
+    if (state === undefined || steps.some(({ type }) => type === 'fn.restart')) return { route }
+    // A canary starts beside the instances that run.
+    const isReplaced = replacesInstances(change) && state.wanted === state.fn
+    const after = state.fn === route.fn ? undefined : state.fn
+    if (isReplaced || isStopped(after)) return { route, after }
+    const types = reducedTypes(route.fn, state.fn)
     return types.length === 0 ? [] : { route, after, types }
   })
-}
-
-/** The function that a step creates or changes, before and after it. */
-export function changedBy(routes: Routes, step: Command): { old?: Fn; fn?: Fn } {
-  if (step.type === 'fn.create') return { fn: step.fn }
-  if (step.type !== 'fn.update' && step.type !== 'fn.deploy') return {}
-  const old = routes.fnById(step.id)?.fn
-  return old === undefined ? {} : { old, fn: patchedFn(old, step.patch) }
-}
-
-function replacedBy(routes: Routes, step: Command): FnRoute[] {
-  if (step.type === 'app.delete') return routes.fnsOfApp(step.id)
-  if (step.type === 'fn.delete' || step.type === 'fn.restart')
-    return [routes.fnById(step.id) ?? []].flat()
-  return step.type === 'fn.deploy' && (step.percent ?? 100) < 100 ? [] : affectedBy(step, routes)
 }
 
 function reducedTypes(before: Fn, after: Fn): string[] {

@@ -30,6 +30,7 @@ import { secretsApi } from '../../src/api/functions/secrets.ts'
 import { versionsApi } from '../../src/api/functions/versions.ts'
 import type { RouteHandlers } from '../../src/api/handlers.ts'
 import { projectsApi } from '../../src/api/projects/routes.ts'
+import { rulesWith } from '../../src/api/rules/list.ts'
 import { makeApi } from '../../src/api/server.ts'
 import { appsApi } from '../../src/api/v2/apps.ts'
 import { fnsApi } from '../../src/api/v2/fns.ts'
@@ -54,9 +55,9 @@ import { checkResponse } from './responses.ts'
 
 /** Without instances, no change needs a rollout. */
 const noRollouts = {
-  plan: <C>(command: C) => ({ command, fns: [] }),
+  plan: <C>(command: C) => ({ command, fns: [], resultIds: [] }),
   waitFor: async () => 'done' as const,
-  servicesOf: () => [],
+  hasState: () => false,
   list: async () => [],
   rootErrors: async () => [],
 }
@@ -230,6 +231,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     isAlone: () => true,
     waitForPeers: async () => true,
   })
+  const secrets = new SecretBox(dataDir)
   const guard = new Guard({
     ...common,
     config: read.config,
@@ -244,7 +246,8 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     }),
     catchUp: linearize,
     fnOfCall: () => undefined,
-    manifestOf: () => undefined,
+    routes: store.routes,
+    rules: rulesWith({ ...common, bundles: store.bundles, secrets, isSandboxed: () => false }),
     rollouts: noRollouts,
     table: { ...accessTable, ...options.rules },
   })
@@ -258,7 +261,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     ids: new IdSource(systemClock, { machine: 1n, counter: 0 }),
     bundles: store.bundles,
     images: options.images ?? noImages,
-    secrets: new SecretBox(dataDir),
+    secrets,
     redis: { report: noRedis, urls: noRedis, waitForPeers: noRedis },
     reports,
     tryStart: options.tryStart ?? (() => Promise.resolve({ isApp: false })),

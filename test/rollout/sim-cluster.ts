@@ -7,6 +7,7 @@ import type { Gathered } from '../../src/rollout/coordinator.ts'
 import type { StandbyReport } from '../../src/rollout/standbys.ts'
 import type { Command } from '../../src/store/state/commands.ts'
 import { StateDb } from '../../src/store/state/db.ts'
+import { queriesOf } from '../../src/store/state/kinds.ts'
 import { RouteTable } from '../../src/store/state/routes.ts'
 import type { World } from '../sim/world.ts'
 import { entryOf } from '../store/sample.ts'
@@ -19,6 +20,7 @@ export class SimCluster implements Disposable {
   /** The state at the end of the log. */
   readonly #db = new StateDb(':memory:')
   readonly routes = new RouteTable(this.#db.rows)
+  readonly state = queriesOf(this.#db.rows)
   readonly specs = specsOf(this.#db)
   readonly #world: World
   readonly #log: Entry[] = []

@@ -2,10 +2,11 @@
 import { onFault } from '../../src/base/faults.ts'
 import { withoutRollout } from '../../src/model/rollout.ts'
 import { volumesSetting } from '../../src/model/volume-settings.ts'
-import { affectedBy } from '../../src/rollout/affected.ts'
+import { replacesInstances } from '../../src/rollout/affected.ts'
 import { commandVersion } from '../../src/store/state/codec.ts'
 import type { Command } from '../../src/store/state/commands.ts'
 import type { FnRoute } from '../../src/store/state/state.ts'
+import { transitionsOf } from '../../src/store/state/transition.ts'
 import { World } from '../sim/world.ts'
 import { aFn, anApp } from '../store/sample.ts'
 import { SimCluster } from './sim-cluster.ts'
@@ -132,7 +133,8 @@ class Simulation implements Disposable {
       { type: 'fn.traffic', id, atMs, shares: [{ version: prng.between(1, 2), percent: 100 }] },
       { type: 'fn.restart', id, atMs, stopsFirst: false },
     ])
-    const fnIds = affectedBy(command, this.#cluster.routes).map(({ fn }) => fn.id)
+    const changes = transitionsOf(this.#cluster, command).flatMap(({ fns }) => fns)
+    const fnIds = changes.filter(replacesInstances).flatMap(({ before }) => before?.fn.id ?? [])
     this.#cluster.commit({ ...command, rollout: { id: `r${count}`, atMs, fnIds } })
   }
 

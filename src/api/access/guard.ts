@@ -11,22 +11,18 @@ import { adminBodyBytesMax, readObject } from '../body.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { Auditor, type AuditorDeps } from './auditor.ts'
 import { redact } from './redact.ts'
-import { type Owners, type RequestParts, referencesOf } from './scope.ts'
+import { type RequestParts, referencesOf } from './scope.ts'
 import { type Validity, whileValid } from './stream.ts'
 import { type AccessTable, accessTable, isOpen, type Rule, ruleOf } from './table.ts'
 import type { Tokens } from './tokens.ts'
 import { Visit, type VisitDeps } from './visit.ts'
 
-export interface GuardDeps extends AuditorDeps, Pick<Owners, 'fnOfCall'> {
+export interface GuardDeps extends AuditorDeps, Omit<VisitDeps, keyof AuditorDeps | 'auditor'> {
   readonly config: Config
   readonly authorizer: Authorizer
   readonly tokens: Tokens
   /** Resolves when this node knows every acknowledged change. Rejects with `FndError`. */
   readonly catchUp: () => Promise<void>
-  readonly manifestOf: VisitDeps['manifestOf']
-  readonly rollouts: VisitDeps['rollouts']
-  readonly review?: VisitDeps['review']
-  readonly discards?: VisitDeps['discards']
   readonly table?: AccessTable
 }
 

@@ -1,28 +1,34 @@
 /** Finds what a change would reach beyond the rights of a token that is not an admin's. */
 import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
+import { memoryQuotaSetting, quotaMbOf } from '../../model/memory-quota.ts'
 import type { Annotations } from '../../model/objects.ts'
 import { isHttpUrl } from '../../model/setting-types.ts'
-import type { Command } from '../../store/state/commands.ts'
+import { type Command, stepsIn } from '../../store/state/commands.ts'
 import { newImagesOf } from '../../store/state/features.ts'
 import type { Reads } from '../../store/state/state.ts'
-import { whyQuotaChange } from '../limits/quota-check.ts'
-import { stepsIn, stepsOf } from './summary.ts'
+import type { Transition } from '../../store/state/transition.ts'
+import { stepsOf } from './summary.ts'
 
 const { onSuccess, onFailure } = functionSettings.queue
 const bundlePrefix = 'bundle:'
 
 /** Why only an admin may make the change; undefined if others may. */
-export function whyAdminOnly(state: Reads, command: Command): string | undefined {
-  for (const step of stepsIn(command)) {
-    const old = step.type === 'app.update' ? state.app(step.id)?.syslogUrl : ''
-    const created = step.type === 'app.create' ? step.app.syslogUrl : ''
-    const url = step.type === 'app.update' ? (step.patch.syslogUrl ?? '') : created
-    // fnd would write the app's output to any socket of the host, with its own privileges.
-    if (url !== old && /^unix/i.test(url)) return 'a unix socket as syslog_url'
-    const reason = whyQuotaChange(state, step)
-    if (reason !== undefined) return reason
-  }
-  return undefined
+export function whyAdminOnly({ before, after }: Transition): string | undefined {
+  const url = after?.app.syslogUrl ?? ''
+  // fnd would write the app's output to any socket of the host, with its own privileges.
+  if (url !== before?.app.syslogUrl && /^unix/i.test(url)) return 'a unix socket as syslog_url'
+  if (quotaMbOf(before?.app) === quotaMbOf(after?.app)) return undefined
+  if (before === undefined) return 'setting a memory quota'
+  // A deleted app could be created again without it.
+  return after === undefined ? 'deleting an app that has a memory quota' : 'changing a memory quota'
+}
+
+/** Clients send back the quota that they read, which must not undo an admin's concurrent change. */
+export function withoutQuota<C extends Command>(command: C): C {
+  if (command.type === 'batch') return { ...command, commands: command.commands.map(withoutQuota) }
+  if (command.type !== 'app.update' || command.patch.annotations === undefined) return command
+  const { [memoryQuotaSetting]: _, ...annotations } = command.patch.annotations
+  return { ...command, patch: { ...command.patch, annotations } }
 }
 
 /** Why a token for the app may not make the change; undefined if it may. */

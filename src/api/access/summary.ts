@@ -1,5 +1,5 @@
 /** Describes a command for the audit log: names of objects and keys, and never a value. */
-import type { Command } from '../../store/state/commands.ts'
+import { type Command, stepsIn } from '../../store/state/commands.ts'
 import { patchedApp } from '../../store/state/kinds/apps.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
@@ -37,10 +37,6 @@ export function stepsOf(state: Reads, command: Command): Description[] {
     if (step.type === 'fn.create') created.set(step.fn.id, step.fn.name)
     return describeObject(state, names, step) ?? describeOther(state, names, step)
   })
-}
-
-export function stepsIn(command: Command): readonly Command[] {
-  return command.type === 'batch' ? command.commands : [command]
 }
 
 type Names = Readonly<Record<'app' | 'fn', (id: string | undefined) => string>>

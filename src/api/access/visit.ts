@@ -7,18 +7,18 @@ import type { Fn } from '../../model/objects.ts'
 import { storedHashOf } from '../../model/stored-image.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import type { Outcome } from '../../store/state/applied.ts'
-import type { Command } from '../../store/state/commands.ts'
+import { type Command, type ObjectCommand, stepsIn } from '../../store/state/commands.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'
 import type { State } from '../../store/state/state.ts'
+import { type Stored, type Transition, transitionsOf } from '../../store/state/transition.ts'
 import type { DiscardReview, EndedProcesses } from '../../volumes/discard-review.ts'
 import type { WireDiscard } from '../../wire/services.ts'
 import type { Identity } from '../auth.ts'
 import { overlapWarnings } from '../deploy/overlaps.ts'
-import { checkFitsQuota, type QuotaDeps, withoutQuota } from '../limits/quota-check.ts'
 import { RequestRollouts } from '../request-rollouts.ts'
 import type { Auditor } from './auditor.ts'
 import { withWholeHosts } from './host-reach.ts'
-import { whyAdminOnly, whyForeignCode, whyOutside } from './reach.ts'
+import { whyAdminOnly, whyForeignCode, whyOutside, withoutQuota } from './reach.ts'
 import {
   notFoundCodes,
   type Owners,
@@ -30,16 +30,20 @@ import {
 import { type Description, describeCommand, noDescription } from './summary.ts'
 import type { Rule } from './table.ts'
 
-export interface VisitDeps extends Owners, QuotaDeps {
+export interface VisitDeps extends Owners, Stored {
   readonly state: State
   readonly auditor: Auditor
   readonly log: Logger
   readonly rollouts: RolloutService
-  /** Returns what a change does to files that its author should know. Rejects to refuse it. */
-  readonly review?:
-    | ((command: Command, asksFirst: boolean) => Promise<readonly string[]>)
-    | undefined
+  readonly rules: Rules
   readonly discards?: Pick<DiscardReview, 'review' | 'databases'> | undefined
+}
+
+/** Both throw `FndError` to refuse a change. */
+export interface Rules {
+  checkLimits(all: readonly Transition[]): void
+  /** Returns the notices for the change's author, and the steps that must be added to it. */
+  review(all: readonly Transition[], asksFirst: boolean): Promise<[string[], ObjectCommand[]]>
 }
 
 /** Proxies limit the size of headers. */
@@ -123,14 +127,12 @@ export class Visit {
 
   /** Throws `FndError` unless the caller may make this change, and its app has the memory. */
   check(command: Command): void {
-    if (!this.has('admin')) this.#checkReach(command)
-    checkFitsQuota(this.#deps, command)
+    this.#deps.rules.checkLimits(this.#permitted(command))
   }
 
   /** Rejects with `FndError` if `propose` would refuse the change. */
   async review(command: Command): Promise<void> {
-    this.check(command)
-    await this.#deps.review?.(command, this.asksFirst)
+    await this.#deps.rules.review(this.#permitted(command), this.asksFirst)
   }
 
   /** The client asks its user before a database is discarded, and then repeats the request. */
@@ -149,30 +151,39 @@ export class Visit {
     return all.filter(one => this.sees(one.function.split('/')[0] ?? ''))
   }
 
-  #checkReach(command: Command): void {
+  /** Returns what the command does. Throws `FndError` unless the caller may do that. */
+  #permitted(command: Command): Transition[] {
     const { state } = this.#deps
-    const what = whyAdminOnly(state, command)
+    const all = transitionsOf(this.#deps, command)
+    if (this.has('admin')) return all
+    const what = all.map(whyAdminOnly).find(one => one !== undefined)
     if (what !== undefined) this.requireRole('admin', what)
     const reason = this.app && whyOutside(state, this.app, command)
     if (reason) throw this.refuseOutside(reason, describeCommand(state, command))
+    return all
   }
 
   /** Checks the change, and proposes it with its audit record. */
   async propose(given: Command): Promise<Outcome> {
-    const { state } = this.#deps
+    const { state, rules } = this.#deps
     const ageMs = this.#deployAgeMs()
-    this.check(given)
-    const limited = this.has('admin') ? given : withoutQuota(given)
+    const [notices, added] = await rules.review(this.#permitted(given), this.asksFirst)
+    const commands = [...stepsIn(given), ...added] as ObjectCommand[]
+    const whole: Command = added.length === 0 ? given : { type: 'batch', commands }
+    const limited = this.has('admin') ? whole : withoutQuota(whole)
     const command = this.app === undefined ? limited : withWholeHosts(state, limited)
     const audit = this.audit(describeCommand(state, command))
-    const notices = (await this.#deps.review?.(command, this.asksFirst)) ?? []
     const outcome = await this.rollouts.propose(
       audit === undefined ? command : { ...command, audit },
       state,
     )
     if (!outcome.ok && outcome.code === 'token-invalid') throw new FndError(outcome.code)
-    if (outcome.ok) this.#notices.push(...notices, ...overlapWarnings(state, command, ageMs))
-    return outcome
+    if (!outcome.ok) return outcome
+    const overlaps = stepsIn(command).flatMap(step => overlapWarnings(state, step, ageMs))
+    this.#notices.push(...notices, ...overlaps)
+    // The outcome of a batch has no object, but the caller expects the function that it updated.
+    if (added.length === 0 || !('id' in given)) return outcome
+    return { ok: true, object: state.fn(String(given.id)) ?? null }
   }
 
   /** It includes the client's build and upload, and the trial starts within this request. */

@@ -35,12 +35,7 @@ import {
   serviceOf,
   takesRequests,
 } from '../objects/deployed-hosts.ts'
-import {
-  checkFnStarts,
-  defaultsFor,
-  type EnvironmentDeps,
-  fetchBundles,
-} from '../objects/environment.ts'
+import { defaultsFor, type EnvironmentDeps, fetchBundles } from '../objects/environment.ts'
 import { appToWire, fnToWire, jsonResponse, triggerToWire } from '../objects/json.ts'
 import {
   checkAddress,
@@ -214,7 +209,6 @@ export function planOf(deps: WithVisit<DeployDeps>, input: DeployInput): Plan {
   const [old] = known ? state.fns({ appId: app.id, name: input.name ?? '' }, one) : []
   const update = old && deployCommand(deps, old, input, input.percent)
   const wanted = old && update ? patchedFn(old, update.patch) : newDeployedFn(deps, app, input)
-  checkFnStarts(deps, app, wanted)
   const commands: ObjectCommand[] = known ? [] : [{ type: 'app.create', app }]
   commands.push(update ?? { type: 'fn.create', fn: wanted })
   const hasTrigger = input.has_trigger === true && needsTrigger(deps, wanted, input)

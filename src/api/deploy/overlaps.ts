@@ -5,11 +5,8 @@
 import type { Command } from '../../store/state/commands.ts'
 import type { Reads } from '../../store/state/state.ts'
 
-/** Call it once the command is applied. `ageMs` is how long the deploy took up to the command. */
+/** Call it for each applied step. `ageMs` is how long the deploy took up to the command. */
 export function overlapWarnings(state: Reads, command: Command, ageMs: number): string[] {
-  if (command.type === 'batch') {
-    return command.commands.flatMap(step => overlapWarnings(state, step, ageMs))
-  }
   if (command.type !== 'fn.deploy' || (command.percent ?? 100) < 100) return []
   const fn = state.fn(command.id)
   if (fn === undefined) return []

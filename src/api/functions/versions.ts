@@ -5,6 +5,7 @@ import type { ReadBarrier } from '../../cluster/read-consistency.ts'
 import { type Signer, versionSuffix } from '../../gateway/version-url.ts'
 import type { Fn } from '../../model/objects.ts'
 import { digestSetting, settingPrefix } from '../../model/settings.ts'
+import { holdsState } from '../../model/stateful.ts'
 import { layersSetting } from '../../model/stored-image.ts'
 import { startSettingsOf } from '../../store/state/kinds/start-settings.ts'
 import { currentOf, type Traffic, type Version } from '../../store/state/kinds/versions.ts'
@@ -75,7 +76,8 @@ export function versionToWire(
   return {
     version: version.number,
     current: version.isCurrent,
-    percent: version.percent,
+    // An older release may have left a share to a version that cannot run.
+    percent: holdsState(fn) ? 100 * Number(version.isCurrent) : version.percent,
     previous: version.previous || null,
     image,
     memory: memoryMb,

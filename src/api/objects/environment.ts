@@ -21,7 +21,7 @@ const pointerBytes = 8
 const bundlePrefix = 'bundle:'
 
 export interface EnvironmentDeps {
-  readonly state: Pick<Reads, 'fns' | 'clusterVersion'>
+  readonly state: Pick<Reads, 'clusterVersion'>
   readonly bundles: Pick<Bundles, 'get' | 'fetch'>
 }
 
@@ -58,37 +58,19 @@ export function defaultsFor(
   return 'web' in processes ? { ...limits, annotations: { 'fnd.io/always-on': true } } : limits
 }
 
-/** Throws `FndError` if the function asks for more memory than its kind of code may have. */
-export function checkFnMemory({ bundles }: Pick<EnvironmentDeps, 'bundles'>, fn: Fn): void {
-  if (fn.memoryMb <= functionMemoryMbMax) return
-  if (imageServiceOf(fn) !== undefined || kindOf(fn.image, bundles) === 'service') return
-  throw new FndError('fn-memory-range', { field: 'memory' })
-}
-
 /** Throws `FndError` if the memory or the config would prevent every instance from starting. */
 export function checkFnStarts(
   { bundles }: Pick<EnvironmentDeps, 'bundles'>,
   app: Pick<App, 'config'>,
   fn: Fn,
 ): void {
-  checkFnMemory({ bundles }, fn)
+  const kind = kindOf(fn.image, bundles)
+  if (fn.memoryMb > functionMemoryMbMax && kind !== 'service' && imageServiceOf(fn) === undefined)
+    throw new FndError('fn-memory-range', { field: 'memory' })
   // Modules receive config at run time, without a limit.
-  if (kindOf(fn.image, bundles) === 'module') return
+  if (kind === 'module') return
   const message = environmentError({ ...app.config, ...fn.config })
   if (message !== undefined) throw new FndError('invalid-field', { field: 'config', message })
-}
-
-/** Checks every function of an app. Skipped while the app's config is small. */
-export function checkAppStarts(deps: EnvironmentDeps, app: Pick<App, 'id' | 'config'>): void {
-  if (JSON.stringify(app.config).length < variableBytesMax / 4) return
-  const limit = 100
-  for (let after = ''; ; ) {
-    const fns = deps.state.fns({ appId: app.id }, { after, limit })
-    for (const fn of fns) checkFnStarts(deps, app, fn)
-    const last = fns.at(-1)
-    if (last === undefined || fns.length < limit) return
-    after = last.name
-  }
 }
 
 /** A bundle that is not on this node counts as a module. */

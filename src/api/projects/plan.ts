@@ -21,12 +21,7 @@ import {
   needsTrigger,
   withOwnDefaultHost,
 } from '../objects/deployed-hosts.ts'
-import {
-  checkAppStarts,
-  checkFnStarts,
-  defaultsFor,
-  type EnvironmentDeps,
-} from '../objects/environment.ts'
+import { checkFnStarts, defaultsFor, type EnvironmentDeps } from '../objects/environment.ts'
 import { checkHostClaim, hostClashMessage } from '../objects/host-claim.ts'
 import { appPatch, newApp, newTrigger, triggerPatch, withDefaults } from '../objects/validate.ts'
 import { differences, withRemovals } from './compare.ts'
@@ -120,7 +115,6 @@ export class Plan {
     const app = patchedApp(old, patch)
     const details = differences(old, app)
     if (details.length === 0) return old
-    checkAppStarts(this.#deps, app)
     this.#writes.push({ type: 'app.update', id: old.id, atMs: this.#deps.clock.nowMs(), patch })
     this.#recordChange('update', [], details)
     return app

@@ -1,12 +1,11 @@
 import { idFrom } from '../../http/url.ts'
 import { type AdminDeps, appOf, deletedResponse, requireApp, stampFrom } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
-import { checkAppStarts, type EnvironmentDeps } from '../objects/environment.ts'
 import { appToWire, jsonResponse } from '../objects/json.ts'
 import { listBody, listQuery, pageFrom } from '../objects/page.ts'
 import { appPatch, checkSameId, newApp } from '../objects/validate.ts'
 
-export function appsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
+export function appsApi(deps: AdminDeps): RouteHandlers {
   const { state } = deps
 
   return {
@@ -30,9 +29,6 @@ export function appsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       checkSameId(body, id, 'app')
       const old = requireApp(state, id)
       const patch = appPatch(body, old)
-      if (patch.config !== undefined) {
-        checkAppStarts(deps, { id, config: { ...old.config, ...patch.config } })
-      }
       const atMs = deps.clock.nowMs()
       const outcome = await deps.guard
         .visitOf(request)

@@ -11,13 +11,7 @@ import {
   stampFrom,
 } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
-import {
-  checkFnMemory,
-  checkFnStarts,
-  defaultsFor,
-  type EnvironmentDeps,
-  fetchBundles,
-} from '../objects/environment.ts'
+import { defaultsFor, type EnvironmentDeps, fetchBundles } from '../objects/environment.ts'
 import { fnToWire, jsonResponse } from '../objects/json.ts'
 import { listBody, listQuery, pageFrom } from '../objects/page.ts'
 import { checkSameId, fnPatch, newFn } from '../objects/validate.ts'
@@ -44,7 +38,6 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       const fn = newFn(body, stamp, defaultsFor(deps, body))
       const app = state.app(fn.appId)
       if (app === undefined) throw new FndError('app-not-found', { field: 'app_id' })
-      checkFnStarts(deps, app, fn)
       const outcome = await visit.propose({ type: 'fn.create', fn: { ...fn, shape: app.shape } })
       return jsonResponse(fnToWire(fnOf(outcome), publicBase(config, request)))
     },
@@ -59,9 +52,6 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       const patch = fnPatch(body, old)
       const wanted = patchedFn(old, patch)
       if (wanted.memoryMb > functionMemoryMbMax) await fetchBundles(deps, [wanted])
-      // A config that is too long already does not stand in the way of other changes.
-      if (patch.config === undefined && patch.image === undefined) checkFnMemory(deps, wanted)
-      else checkFnStarts(deps, state.app(old.appId) ?? { config: {} }, wanted)
       const atMs = deps.clock.nowMs()
       const outcome = await deps.guard
         .visitOf(request)

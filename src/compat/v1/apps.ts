@@ -1,7 +1,6 @@
 /** /v1/apps: the apps of API v2, by name. */
 import { appOf, stampFrom } from '../../api/admin.ts'
 import type { RouteHandlers } from '../../api/handlers.ts'
-import { checkAppStarts } from '../../api/objects/environment.ts'
 import { jsonResponse } from '../../api/objects/json.ts'
 import { appPatch } from '../../api/objects/validate.ts'
 import { FndError } from '../../base/errors.ts'
@@ -66,7 +65,6 @@ async function update(deps: V1Deps, request: Request, name: string) {
   const isRenamed = !!body.name && body.name !== name
   refuseIf(isRenamed && dialect === 'iron', 'Could not update app - name is immutable')
   const patch = appPatch(appFieldsOf(body), old)
-  checkAppStarts(deps, { id: old.id, config: { ...old.config, ...patch.config } })
   const atMs = deps.clock.nowMs()
   const app = appOf(
     await deps.guard.visitOf(request).propose({ type: 'app.update', id: old.id, atMs, patch }),

@@ -1,7 +1,7 @@
 /** Routes as a view of the store: lookups, and the commands that create, update and delete one. */
 
 import { stampFrom, type WithVisit } from '../../api/admin.ts'
-import { checkFnStarts, defaultsFor } from '../../api/objects/environment.ts'
+import { defaultsFor } from '../../api/objects/environment.ts'
 import { checkHostClaim } from '../../api/objects/host-claim.ts'
 import {
   checkAddress,
@@ -23,7 +23,6 @@ import {
   sourceOf,
 } from '../../model/v1-route.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
-import { patchedFn } from '../../store/state/kinds/fns.ts'
 import type { Reads } from '../../store/state/state.ts'
 import { firstOnly, unpaged, type V1Deps } from './admin.ts'
 import { pathOfRoute, type Route } from './json.ts'
@@ -63,7 +62,6 @@ export function planCreate(
   const names = { app_id: app.id, name: nameOf(path, isTaken) }
   const fields = { ...fnFieldsOf({ ...input, path }, dialect), ...names }
   const fn = newFn(fields, stampFrom(deps), defaultsFor(deps, fields))
-  checkFnStarts(deps, app, fn)
   const { annotations = {} } = input
   const trigger = newTrigger(
     { ...names, fn_id: fn.id, type: 'http', source: sourceOf(path), annotations },
@@ -83,7 +81,7 @@ export function planUpdate(
   input: RouteInput,
   dialect: Dialect,
 ): ObjectCommand[] {
-  const { app, fn, trigger } = route
+  const { fn, trigger } = route
   const { path = trigger.source, headers = {} } = routeSettings(fn.annotations)
   const merged = input.headers && { headers: mergeHeaders(headers, input.headers, dialect) }
   // Old clients omit the format `default`. Restore it when an image replaces a bundle.
@@ -91,7 +89,6 @@ export function planUpdate(
     fn.image.startsWith('bundle:') && !(input.image || fn.image).startsWith('bundle:')
   const format = isImageAgain && !input.format && { format: 'default' }
   const patch = fnPatch(fnChangesOf({ ...input, ...format, ...merged, path }), fn)
-  checkFnStarts(deps, app, patchedFn(fn, patch))
   const ofTrigger = triggerPatch({ annotations: input.annotations ?? {} }, trigger)
   const annotations = mergedTexts(trigger.annotations, ofTrigger.annotations)
   checkAddress(deps, { ...trigger, annotations })

@@ -4,8 +4,8 @@ import { Guard } from '../../api/access/guard.ts'
 import { Tokens } from '../../api/access/tokens.ts'
 import { Authorizer } from '../../api/auth.ts'
 import { Links } from '../../api/console/links.ts'
-import { redisUrlNotices } from '../../api/functions/redis-notices.ts'
-import { manifestOf } from '../../api/objects/deployed-hosts.ts'
+import { openFileReview } from '../../api/rules/files.ts'
+import { rulesWith } from '../../api/rules/list.ts'
 import { systemClock as clock } from '../../base/clock.ts'
 import { idForm } from '../../base/ids.ts'
 import type { Logger } from '../../base/log.ts'
@@ -15,11 +15,11 @@ import { PeerMethod, silentMembers } from '../../cluster/link/peer-method.ts'
 import type { Config } from '../../config/config.ts'
 import type { NodeCatchUp } from '../../gateway/node-catch-up.ts'
 import { Rotation } from '../../keys/rotation.ts'
-import { reviewPorts } from '../../ports/review.ts'
 import { fnIdOf } from '../../queue/envelope.ts'
 import type { RolloutService } from '../../rollout/service.ts'
+import { databaseWarnings } from '../../volumes/databases.ts'
 import { DiscardReview } from '../../volumes/discard-review.ts'
-import { openReview } from '../../volumes/review.ts'
+import { serveUnkept } from '../../volumes/unkept.ts'
 import type { ExecNode } from '../exec.ts'
 import type { ClusterNode } from './cluster.ts'
 
@@ -42,7 +42,7 @@ export function openAccess(deps: {
   readonly rollouts: RolloutService
   readonly exec: ExecNode
 }): AccessNode {
-  const { config, log, cluster, handlers, catchUp } = deps
+  const { config, log, cluster, handlers, catchUp, exec } = deps
   const { store, state, peers, readBarrier, keys } = cluster
   const { nodeId } = store.identity
   const tokens = new Tokens({
@@ -66,8 +66,11 @@ export function openAccess(deps: {
     publicUrl: config.publicUrl,
     corsOrigins: config.cors.origins,
   })
-  const discards = new DiscardReview(cluster, deps.exec)
-  const reviewFiles = openReview(cluster, deps.exec, discards)
+  const discards = new DiscardReview(cluster, exec)
+  serveUnkept({ cluster, exec })
+  cluster.problems.add(() => databaseWarnings(exec.driver))
+  const isSandboxed = () => exec.driver.isolation().level === 'namespaces'
+  const facts = { state, bundles: store.bundles, secrets: cluster.secrets, isSandboxed }
   const guard = new Guard({
     config,
     state,
@@ -79,12 +82,8 @@ export function openAccess(deps: {
     catchUp: () => catchUp.confirm(),
     rollouts: deps.rollouts,
     discards,
-    review: async (command, asksFirst) => [
-      ...(await reviewFiles(command, asksFirst)),
-      ...reviewPorts(store.routes, fn => manifestOf(store, fn), command),
-      ...redisUrlNotices(store, command),
-    ],
-    manifestOf: fn => manifestOf(store, fn),
+    routes: store.routes,
+    rules: rulesWith(facts, openFileReview(cluster, exec, discards)),
     fnOfCall(id) {
       const row = idForm.test(id) ? store.queue.call(id) : undefined
       return row && fnIdOf(row.fnId)

@@ -22,3 +22,7 @@ export type Command = (
 
 /** Changes of Fn's objects. */
 export type ObjectCommand = AppCommand | FnCommand | TriggerCommand | VersionCommand
+
+export function stepsIn(command: Command): readonly Command[] {
+  return command.type === 'batch' ? command.commands : [command]
+}

@@ -181,7 +181,7 @@ export function updateRollout(tx: Tx, command: Update<FnPatch>): Applied {
  * Only what differs, because Fn's tools send back all that they read. The format, the dialect and
  * the digest describe one version's code, so they are left out.
  */
-function changesBetween(old: Fn, fn: Fn): FnPatch {
+export function changesBetween(old: Fn, fn: Fn): FnPatch {
   const key = 'fnd.io/concurrency'
   const [before, after] = [new Map(Object.entries(old.config)), new Map(Object.entries(fn.config))]
   const names = [...before.keys(), ...after.keys()].filter(

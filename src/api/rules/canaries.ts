@@ -1,0 +1,41 @@
+/** A function with a volume or a private port runs only one version. */
+import { FndError } from '../../base/errors.ts'
+import { hasTcpPorts } from '../../model/private-ports.ts'
+import { holdsState } from '../../model/stateful.ts'
+import { hasVolume } from '../../model/volume-settings.ts'
+import type { Command, ObjectCommand } from '../../store/state/commands.ts'
+import { forWrittenFns, type Rule, type WrittenFn } from './rule.ts'
+
+export const oneVersion: Rule = ({ fns }) => {
+  for (const { after, steps } of fns) {
+    if (after === undefined || !steps.some(splitsTraffic)) continue
+    if (hasVolume(after)) throw new FndError('volume-one-version')
+    if (hasTcpPorts(after.fn)) throw new FndError('private-port-one-version')
+  }
+  return []
+}
+
+function splitsTraffic(step: Command): boolean {
+  if (step.type === 'fn.deploy') return (step.percent ?? 100) < 100
+  return step.type === 'fn.traffic' && step.shares.some(({ percent }) => percent % 100 !== 0)
+}
+
+/** Released versions accept a volume or a port during a canary, so that is no refusal. */
+export const endedCanary: Rule = forWrittenFns(change => {
+  if (!starvesCanary(change)) return []
+  return [
+    `warning: the canary of ${change.after.fn.name} has ended, because a function with a volume ` +
+      'or a private port runs only its current version',
+  ]
+})
+
+/** The steps that end those canaries. The leader sets their time. */
+export function endingSteps(written: readonly WrittenFn[]): ObjectCommand[] {
+  const ids = written.filter(starvesCanary).map(({ after }) => after.fn.id)
+  return ids.map(id => ({ type: 'fn.traffic', id, atMs: 0, shares: [] }))
+}
+
+/** A share that an older release has left must not come back when the volume is removed. */
+function starvesCanary({ before, after }: WrittenFn): boolean {
+  return [before, after].some(one => one && holdsState(one.fn)) && after.canaries().length > 0
+}

@@ -1,0 +1,65 @@
+/** The rules that must first fetch code, or ask the nodes what their processes have written. */
+
+import { ignoreOperational } from '../../base/errors.ts'
+import type { ClusterParts } from '../../cluster/parts.ts'
+import type { ExecParts } from '../../exec/parts.ts'
+import { pathsOutside, volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
+import type { FnChange } from '../../store/state/transition.ts'
+import { databaseNotice, trialDatabasesMethod } from '../../volumes/databases.ts'
+import type { DiscardReview } from '../../volumes/discard-review.ts'
+import { endingsOf } from '../../volumes/endings.ts'
+import { serviceOf } from '../objects/deployed-hosts.ts'
+import { enforce, isRollback, isWritten, type WrittenFn } from './rule.ts'
+
+/** Returns notices for the author of the change, and rejects with `FndError` to refuse it. */
+export type FileReview = (changes: readonly FnChange[], asksFirst: boolean) => Promise<string[]>
+
+export function openFileReview(
+  cluster: ClusterParts,
+  { driver }: ExecParts,
+  discards: DiscardReview,
+): FileReview {
+  const gather = trialDatabasesMethod.share(cluster, deployed =>
+    Object.fromEntries(
+      deployed.map(({ name, image }) => [name, driver.records.trialDatabaseOf(name, image) ?? '']),
+    ),
+  )
+  /** Reports the databases that services wrote outside their volumes in the trial start. */
+  const trialDatabases = async (written: readonly WrittenFn[]): Promise<string[]> => {
+    const deployed = written.flatMap(({ before, after, steps }) => {
+      const { image, annotations } = after.wanted
+      const isDeploy = before?.fn.image !== image || steps.some(({ type }) => type === 'fn.deploy')
+      if (!isDeploy || serviceOf(cluster.store, after.wanted) === undefined) return []
+      return { name: volumeNameOf(after), image, paths: volumeSettings(annotations).paths }
+    })
+    if (deployed.length === 0) return []
+    const { responses } = await gather(deployed)
+    return deployed.flatMap(({ name, paths }) => {
+      const found = responses.flatMap(({ value }) => value[name] || [])
+      const [path] = pathsOutside(found, paths)
+      return path === undefined ? [] : databaseNotice(name, path)
+    })
+  }
+  return async (changes, asksFirst) => {
+    const written = changes.filter(isWritten)
+    const ofPaths = await Promise.all(written.map(one => mountablePaths(cluster, one)))
+    const ofFiles = [trialDatabases(written), discards.review(endingsOf(changes), asksFirst)]
+    return [...ofPaths, ...(await Promise.all(ofFiles))].flat()
+  }
+}
+
+async function mountablePaths({ replicator }: ClusterParts, change: WrittenFn): Promise<string[]> {
+  const { before, after } = change
+  const { image, annotations } = after.fn
+  const { paths } = volumeSettings(annotations)
+  if (paths.length === 0 || !image.startsWith('bundle:')) return []
+  const old = before?.fn
+  if (old?.image === image && Bun.deepEquals(volumeSettings(old.annotations).paths, paths))
+    return []
+  const { isShipped } = await import('../../volumes/paths.ts')
+  const fetching = replicator.ensure(image.slice('bundle:'.length))
+  // The rollout reports code that is missing, and a rollback must not be refused for it here.
+  const bundle = await (isRollback(change) ? fetching.catch(ignoreOperational) : fetching)
+  if (bundle === undefined) return []
+  return paths.flatMap(path => enforce(after, isRollback(change), () => isShipped(bundle, path)))
+}

@@ -1,0 +1,37 @@
+/** The rules that every change passes, whichever route or command it comes from. */
+import type { Rules } from '../access/visit.ts'
+import { endedCanary, endingSteps, oneVersion } from './canaries.ts'
+import type { FileReview } from './files.ts'
+import { fitsQuota } from './quota.ts'
+import { type Facts, isWritten, type Rule } from './rule.ts'
+import { fitsProcess, hasStartCommand } from './starts.ts'
+import { hiddenRedis, portReferences } from './variables.ts'
+import { addedPaths, diskInMemory, keptVolume, removedPaths } from './volumes.ts'
+
+/** These hold before a trial start too, when it is not yet known whether an image is a service. */
+const limits: readonly Rule[] = [fitsProcess, fitsQuota]
+
+const rules: readonly Rule[] = [
+  ...limits,
+  oneVersion,
+  hasStartCommand,
+  endedCanary,
+  removedPaths,
+  keptVolume,
+  addedPaths,
+  diskInMemory,
+  portReferences,
+  hiddenRedis,
+]
+
+export function rulesWith(facts: Facts, reviewFiles?: FileReview): Rules {
+  return {
+    checkLimits: all => void limits.flatMap(rule => all.flatMap(one => rule(one, facts))),
+    async review(all, asksFirst) {
+      const notices = rules.flatMap(rule => all.flatMap(one => rule(one, facts)))
+      const fns = all.flatMap(one => one.fns)
+      notices.push(...((await reviewFiles?.(fns, asksFirst)) ?? []))
+      return [notices, endingSteps(fns.filter(isWritten))]
+    },
+  }
+}

@@ -1,0 +1,40 @@
+/** Refuses settings with which no instance could work. A rollback is never refused for them. */
+import { FndError } from '../../base/errors.ts'
+import { hasTcpPorts } from '../../model/private-ports.ts'
+import type { FnState } from '../../store/state/transition.ts'
+import { manifestOf } from '../objects/deployed-hosts.ts'
+import { checkFnStarts } from '../objects/environment.ts'
+import { enforce, forWrittenFns, isRollback, isWritten, type Rule } from './rule.ts'
+
+/** Released versions accept an app's config below this length without a look at its functions. */
+const uncheckedConfigLength = 32 * 1024
+
+export const fitsProcess: Rule = ({ fns }, facts) =>
+  fns.flatMap(change => {
+    const { before, after } = change
+    if (after === undefined) return []
+    const inputsOf = ({ app, wanted }: FnState) => [
+      ...[app.config, wanted.config, wanted.image, wanted.memoryMb],
+      manifestOf(facts, wanted)?.kind,
+    ]
+    // A config that is too long already does not stand in the way of other changes.
+    if (before && Bun.deepEquals(inputsOf(before), inputsOf(after))) return []
+    const onlyWarns = isWritten(change)
+      ? isRollback(change)
+      : JSON.stringify(after.app.config).length < uncheckedConfigLength
+    return enforce(after, onlyWarns, () => checkFnStarts(facts, after.app, after.wanted))
+  })
+
+/** The address of a private port would otherwise be printed, and nothing would accept there. */
+export const hasStartCommand: Rule = forWrittenFns((change, facts) =>
+  enforce(change.after, isRollback(change), () => {
+    const { fn } = change.after
+    const manifest = manifestOf(facts, fn)
+    if (!hasTcpPorts(fn) || (manifest === undefined && fn.image.startsWith('bundle:'))) return
+    if (manifest?.kind === 'service' && manifest.processes.web !== undefined) return
+    const message =
+      `${fn.name} has no start command, so it cannot have private ports; give it one with ` +
+      "--start or with web: in a Procfile, or remove the ports with --tcp ''"
+    throw new FndError('invalid-field', { field: 'annotations', message })
+  }),
+)

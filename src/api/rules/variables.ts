@@ -1,0 +1,101 @@
+/** Warns of variables that cannot do what their author means, in any config or secret. */
+import { StartError } from '../../base/errors.ts'
+import {
+  referencesIn,
+  referenceTo,
+  tcpPortsOf,
+  withoutReferences,
+} from '../../model/private-ports.ts'
+import { restoringSetting } from '../../model/settings.ts'
+import { ownerOfSecret } from '../../store/state/kinds/secrets.ts'
+import type { AppState, Transition } from '../../store/state/transition.ts'
+import type { Facts, Rule } from './rule.ts'
+
+interface Variable {
+  /** `''` for a variable of the app. */
+  readonly fnId: string
+  readonly kind: 'config' | 'secrets'
+  readonly name: string
+  /** It is encrypted in a secret. */
+  readonly value: string
+}
+
+export const portReferences: Rule = (transition, facts) => {
+  const { before, after } = withoutRestore(transition)
+  if (after === undefined) return []
+  const ports = portsOf(after)
+  const isSame = before === undefined || Bun.deepEquals(portsOf(before), ports)
+  // A port that goes away affects functions that the command does not reach.
+  return variablesOf(after, isSame ? reachedIn(transition) : after.fns.keys()).flatMap(one => {
+    const value = plaintextOf(after, one, facts)
+    const owner = after.fns.get(one.fnId)?.fn.name ?? `the app ${after.app.name}`
+    const subject = `warning: ${one.kind === 'secrets' ? 'the secret ' : ''}${one.name} of ${owner}`
+    // A deploy may create the app one step ahead of its services.
+    const notices = (after.fns.size === 0 ? [] : referencesIn({ value }))
+      .filter(port => !ports.has(referenceTo(port)))
+      .map(
+        port =>
+          `${subject} has ${referenceTo(port)}, but the app has no service ${port.fnName} ` +
+          `with --tcp ${port.port}`,
+      )
+    if (/\$\{tcp(?:-host|-port)?:/.test(withoutReferences(value)))
+      notices.push(`${subject} has a reference that is not \${tcp:SERVICE:PORT}`)
+    return notices
+  })
+}
+
+/** Such a `REDIS_URL` often comes from a developer's env file. One that stays is meant. */
+export const hiddenRedis: Rule = transition => {
+  const { before, after } = withoutRestore(transition)
+  const urlsOf = (state: AppState) =>
+    variablesOf(state, reachedIn(transition)).filter(({ name }) => name === 'REDIS_URL')
+  const urls = after === undefined ? [] : urlsOf(after)
+  if (urls.length === 0 || !after?.hasRedis()) return []
+  const known = before?.hasRedis() ? urlsOf(before) : []
+  const hiding = urls.find(one => !known.some(old => Bun.deepEquals(old, one)))
+  if (hiding === undefined) return []
+  return [
+    "warning: this REDIS_URL replaces that of the app's Redis in fnd; to use fnd's, remove it " +
+      `with fnd ${hiding.kind} unset`,
+  ]
+}
+
+/** A restore writes an app piece by piece, so the app counts as created by its last step. */
+function withoutRestore({ before, after }: Transition): Pick<Transition, 'before' | 'after'> {
+  const ifWhole = (state: AppState | undefined) =>
+    state?.app.annotations[restoringSetting] === 'true' ? undefined : state
+  return { before: ifWhole(before), after: ifWhole(after) }
+}
+
+function reachedIn({ fns }: Transition): string[] {
+  return fns.flatMap(({ after }) => after?.fn.id ?? [])
+}
+
+/** Those of the app, and of these functions. */
+function variablesOf(state: AppState, fnIds: Iterable<string>): Variable[] {
+  return ['', ...fnIds].flatMap(fnId => {
+    const { config = {} } = fnId === '' ? state.app : (state.fns.get(fnId)?.wanted ?? {})
+    const all = { config: Object.entries(config), secrets: [...state.secretsOf(fnId)] }
+    return (['config', 'secrets'] as const).flatMap(kind =>
+      all[kind].map(([name, value]) => ({ fnId, kind, name, value })),
+    )
+  })
+}
+
+function portsOf({ fns }: AppState): Set<string> {
+  const ports = [...fns.values()].flatMap(({ fn }) =>
+    tcpPortsOf(fn).map(port => referenceTo({ fnName: fn.name, port })),
+  )
+  return new Set(ports)
+}
+
+function plaintextOf({ app }: AppState, one: Variable, { secrets }: Facts): string {
+  if (one.kind === 'config') return one.value
+  try {
+    return secrets.open(one.value, ownerOfSecret({ appId: app.id, fnId: one.fnId }, one.name)) ?? ''
+  } catch (cause) {
+    // The start of an instance reports a secret that cannot be decrypted.
+    if (!(cause instanceof StartError)) throw cause
+    return ''
+  }
+}

@@ -1,0 +1,52 @@
+/** Says what a change does to the files that functions keep. */
+import { annotationKeyOf, functionSettings, readSettings } from '../../model/function-settings.ts'
+import type { Fn } from '../../model/objects.ts'
+import { volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
+import type { FnState } from '../../store/state/transition.ts'
+import { fileNotices, removalNotice } from '../../volumes/path-notices.ts'
+import { sizeText } from '../../volumes/texts.ts'
+import { forWrittenFns, type Rule } from './rule.ts'
+
+function pathsOf(state: FnState | undefined): readonly string[] {
+  return volumeSettings(state?.fn.annotations).paths
+}
+
+export const removedPaths: Rule = ({ fns }) =>
+  fns.flatMap(({ before, after }) => {
+    if (before === undefined) return []
+    const removed = pathsOf(before).filter(path => !pathsOf(after).includes(path))
+    return removed.map(path => removalNotice(volumeNameOf(before), path, pathsOf(after)))
+  })
+
+export const addedPaths: Rule = forWrittenFns(({ before, after }) => {
+  const added = pathsOf(after).filter(path => !pathsOf(before).includes(path))
+  if (added.length === 0) return []
+  const { name, annotations } = after.fn
+  const limit = sizeText(volumeSettings(annotations).sizeMb * 2 ** 20)
+  return [
+    `note: ${name} keeps ${added.join(' and ')} in a volume of up to ${limit}; see fnd volumes`,
+    ...fileNotices(added),
+  ]
+})
+
+/** A new function either gets the data that is kept under its name, or starts empty beside it. */
+export const keptVolume: Rule = forWrittenFns(({ before, after }, { state }) => {
+  const name = volumeNameOf(after)
+  const volume = before === undefined && state.volumes().find(one => one.name === name)
+  if (!volume) return []
+  if (pathsOf(after).length > 0)
+    return [`note: ${name} gets the volume that a deleted function of this name has left`]
+  const paths = Object.keys(volume.last?.sizes ?? {}).join(' --volume ') || '<path>'
+  return [`warning: ${name} does not mount its kept volume; deploy with --volume ${paths}`]
+})
+
+export const diskInMemory: Rule = forWrittenFns(({ before, after: { wanted: fn } }, facts) => {
+  if (fn.annotations[annotationKeyOf(functionSettings.service.diskMb)] === undefined) return []
+  const diskMbOf = (one: Fn) => readSettings(functionSettings.service, one.annotations).diskMb ?? 0
+  const isUnchanged = before?.fn.memoryMb === fn.memoryMb && diskMbOf(before.fn) === diskMbOf(fn)
+  if (isUnchanged || diskMbOf(fn) <= fn.memoryMb || !facts.isSandboxed()) return []
+  return [
+    `warning: ${fn.name} has --disk ${diskMbOf(fn)} and --memory ${fn.memoryMb}, but files ` +
+      'outside a volume count as memory; raise --memory, or use --volume',
+  ]
+})
