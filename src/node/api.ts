@@ -77,7 +77,7 @@ import { memoryUseOf } from '../status/memory-use.ts'
 import { reportQuotaUse } from '../status/quotas.ts'
 import type { Scale } from '../status/scale.ts'
 import { versionRouteId } from '../store/state/version-routes.ts'
-import type { Services } from '../uptime/services.ts'
+import type { ServiceStates } from '../uptime/services.ts'
 import type { StartQuery } from '../uptime/start-results.ts'
 import type { WebhookService } from '../webhook/open.ts'
 import type { BalancerNode } from './balancer.ts'
@@ -112,7 +112,7 @@ export interface HandlerDeps {
   readonly scale: Scale
   readonly usage: UsageApiDeps['usage']
   readonly processes: Processes
-  readonly services: Services
+  readonly services: ServiceStates
   readonly webhook: WebhookService
   readonly loadOffsite: () => Promise<OffsiteService>
   readonly oneOffs: OneOffs

@@ -41,7 +41,7 @@ import { diskCheck, dockerCheck, membershipCheck } from '../status/ready-checks.
 import { openScale } from '../status/scale.ts'
 import { openUsage } from '../status/usage.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
-import { Services } from '../uptime/services.ts'
+import { ServiceStates } from '../uptime/services.ts'
 import { LazyVolumes } from '../volumes/lazy-volumes.ts'
 import { openWebhook } from '../webhook/open.ts'
 import { makeHandlers } from './api.ts'
@@ -261,7 +261,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   )
   // The queue and the processes may be starting instances, and wait for those when they close.
   opening.defer(() => listening.resolve(undefined))
-  const services = new Services({
+  const services = new ServiceStates({
     cluster,
     exec,
     volumes,

@@ -4,7 +4,7 @@ import { SingleFlight } from '../base/serial.ts'
 import { withTimeout } from '../base/wait.ts'
 import { isTrouble } from '../model/service-state.ts'
 import type { WireService } from '../wire/services.ts'
-import type { Services } from './services.ts'
+import type { ServiceStates } from './services.ts'
 
 const peerWaitMs = 250
 
@@ -20,7 +20,7 @@ export class ServiceMetrics {
     samples: async () => (await this.states()).map(sampleOf),
   } as const
 
-  constructor(services: Pick<Services, 'list'>) {
+  constructor(services: Pick<ServiceStates, 'list'>) {
     this.#refresh = new SingleFlight(async () => {
       this.#states = await services.list()
     })

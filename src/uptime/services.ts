@@ -17,22 +17,22 @@ import { type NodeReport, reportMethod } from './report.ts'
 import { StartResults } from './start-results.ts'
 import { type Facts, type Goal, runningOf, stateOf, type VolumeOutage } from './state.ts'
 
-export interface ServicesDeps extends LocalDeps {
+export interface ServiceStatesDeps extends LocalDeps {
   readonly processes: Pick<Processes, 'countsOf' | 'report'>
   readonly volumes: Pick<LazyVolumes, 'homeOf' | 'failureOf' | 'homeSilentMs'>
 }
 
 type Reports = GatherResult<NodeReport>
 
-export class Services {
+export class ServiceStates {
   readonly local: LocalServices
   readonly starts: StartResults
-  readonly #deps: ServicesDeps
+  readonly #deps: ServiceStatesDeps
   readonly #gather: (request: { index: number; fnIds: readonly string[] }) => Promise<Reports>
   /** The last result for each function. It dates a state whose start no node has recorded. */
   readonly #last = new Map<string, readonly WireService[]>()
 
-  constructor(deps: ServicesDeps) {
+  constructor(deps: ServiceStatesDeps) {
     const { cluster, processes } = deps
     this.#deps = deps
     this.local = new LocalServices(deps)

@@ -7,7 +7,7 @@ import { operationalError } from '../cluster/files/kind.ts'
 import { inHead } from '../cluster/link/formats.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { Volume } from '../model/volume.ts'
-import type { VolumeDeps } from './ports.ts'
+import type { VolumeDeps } from './deps.ts'
 import type { VolumeView } from './view.ts'
 
 const waitMs = 1000

@@ -20,10 +20,10 @@ import type { Packs } from '../cluster/files/packs.ts'
 import type { StoredSnapshot, Volume } from '../model/volume.ts'
 import { ballastBytesOf, spaceForVolumes } from '../store/disk/volume-space.ts'
 import { whyExhausted } from './ballast.ts'
+import type { CaptureOptions } from './deps.ts'
 import type { Captured } from './disk/capture.ts'
 import type { CheckoutRequest } from './disk/checkout.ts'
 import { VolumeThread } from './disk/thread-client.ts'
-import type { CaptureOptions } from './ports.ts'
 
 /** The directory that a move is building here. */
 interface Staged {

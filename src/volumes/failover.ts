@@ -6,7 +6,7 @@ import { inHead } from '../cluster/link/formats.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { Volume } from '../model/volume.ts'
 import { type Contact, contacts, isLostToMajority } from './decide.ts'
-import type { VolumeDeps } from './ports.ts'
+import type { VolumeDeps } from './deps.ts'
 import { lastSnapshotText } from './texts.ts'
 import type { VolumeView } from './view.ts'
 

@@ -20,8 +20,8 @@ import {
 } from '../model/volume.ts'
 import type { Arrivals } from './arrivals.ts'
 import { isFenced, isIdle, mayWrite, nextLease } from './decide.ts'
+import type { VolumeDeps } from './deps.ts'
 import { closeReasons, VolumeGate } from './gate.ts'
-import type { VolumeDeps } from './ports.ts'
 import { snapshotsToDrop } from './retention.ts'
 import type { VolumeView } from './view.ts'
 

@@ -11,9 +11,9 @@ import { joinOrRun, Lanes, SingleFlight } from '../base/serial.ts'
 import type { Volume } from '../model/volume.ts'
 import { Arrivals } from './arrivals.ts'
 import { leaderStep, leaseMs } from './decide.ts'
+import type { VolumeDeps } from './deps.ts'
 import { Failover } from './failover.ts'
 import { Home, type HomeDeps } from './home.ts'
-import type { VolumeDeps } from './ports.ts'
 import { VolumeView } from './view.ts'
 
 const pace = { busyMs: 250, restMs: 1000 }

@@ -25,10 +25,10 @@ import {
   wantedBallastBytes,
   whyExhausted,
 } from './ballast.ts'
+import type { VolumeUsers } from './deps.ts'
 import type { Directories } from './directories.ts'
 import { closeReasons, type VolumeGate } from './gate.ts'
 import type { Home } from './home.ts'
-import type { VolumeUsers } from './ports.ts'
 import { isOutgrowingSnapshots } from './room/pressure.ts'
 import type { Reclaimer } from './room/reclaimer.ts'
 import { sizeText, totalBytes } from './texts.ts'

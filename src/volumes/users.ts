@@ -9,8 +9,8 @@ import { volumeMbMax } from '../model/function-settings.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
 import { volumeSettings } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import type { VolumeUsers } from './deps.ts'
 import type { VolumeGate } from './gate.ts'
-import type { VolumeUsers } from './ports.ts'
 
 export interface UsersDeps {
   readonly cluster: ClusterParts

@@ -5,7 +5,7 @@ import { systemClock } from '../../src/base/clock.ts'
 import { sleep } from '../../src/base/wait.ts'
 import { changedVolume, type Volume, type VolumeChange } from '../../src/model/volume.ts'
 import type { Contact } from '../../src/volumes/decide.ts'
-import type { CaptureOptions } from '../../src/volumes/ports.ts'
+import type { CaptureOptions } from '../../src/volumes/deps.ts'
 import { VolumeReconciler } from '../../src/volumes/reconciler.ts'
 
 beforeEach(() => void jest.useFakeTimers())

@@ -20,7 +20,7 @@ import type { Metrics } from '../../metrics/metrics.ts'
 import type { Warning } from '../../model/health.ts'
 import { watchHost } from '../../status/host-problems.ts'
 import { ServiceMetrics } from '../../uptime/metrics.ts'
-import type { Services } from '../../uptime/services.ts'
+import type { ServiceStates } from '../../uptime/services.ts'
 import { serviceWarnings } from '../../uptime/warnings.ts'
 import type { ClusterNode } from '../cluster/cluster.ts'
 import { openDiskFailover } from '../cluster/disk-failover.ts'
@@ -34,7 +34,7 @@ export interface NodeStatusDeps {
   readonly exec: ExecNode
   /** Every node derives these warnings from the replicated state, so peers are not queried. */
   readonly queue: { warnings(): readonly Warning[] }
-  readonly services: Services
+  readonly services: ServiceStates
   readonly metrics: Metrics
 }
 
