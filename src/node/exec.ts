@@ -12,7 +12,7 @@ import type { Config } from '../config/config.ts'
 import { containerSettingsOf } from '../config/upgrade.ts'
 import { openDocker } from '../exec/docker/open.ts'
 import type { ResumeLog } from '../exec/docker/survivors/survivor.ts'
-import type { FnSpec } from '../exec/driver.ts'
+import type { Driver, FnSpec } from '../exec/driver.ts'
 import { availableCores, Cores, openFilesHardMax } from '../exec/host/host.ts'
 import { openHostMemory } from '../exec/host/host-memory.ts'
 import { extraCallsMaxFor } from '../exec/instances/open-files.ts'
@@ -23,7 +23,7 @@ import type { ExecParts } from '../exec/parts.ts'
 import { ProcessDriver } from '../exec/process/driver.ts'
 import { FunctionProbe } from '../exec/process/probe.ts'
 import { Runner } from '../exec/runner.ts'
-import { addSecrets, credentialsOf, withSecrets } from '../exec/specs/secrets.ts'
+import { addSecrets, credentialsOf } from '../exec/specs/secrets.ts'
 import { siteOf } from '../exec/specs/site.ts'
 import { bundleHashOf, Specs } from '../exec/specs/specs.ts'
 import { SiteCalls } from '../exec/static/calls.ts'
@@ -155,18 +155,26 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       log,
     }),
   )
-  const reveal = async (given: FnSpec, isOneOff = false) => {
-    const needsMount = given.volume !== undefined && given.mount === undefined
-    const spec = needsMount ? { ...given, mount: await volumes.mount(given, isOneOff) } : given
-    store.quarantine.throwIfDamaged(spec.appId, spec.fnId)
-    cluster.safeMode.throwIfOn()
+  const mountVolume = async (spec: FnSpec, isOneOff: boolean): Promise<FnSpec> =>
+    spec.volume === undefined || spec.mount !== undefined
+      ? spec
+      : { ...spec, mount: await volumes.mount(spec, isOneOff) }
+  const addOwnUrls = async (spec: FnSpec): Promise<FnSpec> => {
     const url = (await deps.ownUrls)?.[driver.takes(spec.image) ? 'process' : 'container']
     const env = url === undefined ? spec.env : { FND_URL: url, ...spec.env }
-    const site = () => siteOf(spec, store, config)
-    const revealed = addSecrets({ site, ...spec, env }, secrets)
-    return deps.ports.connect(await deps.redis.connect(revealed))
+    return { site: () => siteOf(spec, store, config), ...spec, env }
   }
-  const drivers = [withSecrets(driver, reveal), withSecrets(docker.driver, reveal)]
+  /** The steps before every start of an instance, a worker or a command. */
+  const completeSpec = async (given: FnSpec, isOneOff = false): Promise<FnSpec> => {
+    let spec = await mountVolume(given, isOneOff)
+    store.quarantine.throwIfDamaged(spec.appId, spec.fnId)
+    cluster.safeMode.throwIfOn()
+    spec = await addOwnUrls(spec)
+    spec = addSecrets(spec, secrets)
+    spec = await deps.redis.connect(spec)
+    return deps.ports.connect(spec)
+  }
+  const drivers = [driver, docker.driver].map(one => withStartSteps(one, completeSpec))
 
   const staysRunning = (spec: FnSpec, isWorker = false): boolean => {
     if (!deps.lifecycle().isUpgrading || !spec.isService || driver.takes(spec.image)) return false
@@ -294,7 +302,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     },
     async startProcess(route, type, { id = newId(), mount, reservation, ...options } = {}) {
       const plain = specs.of(route)
-      const spec = await reveal(
+      const spec = await completeSpec(
         { ...(reservation?.measure(plain) ?? plain), ...(mount && { mount }) },
         'oneOff' in options,
       )
@@ -312,6 +320,19 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     [Symbol.asyncDispose]: () => resources.disposeAsync(),
   }
   return exec
+}
+
+/** Completes the spec of each start, so that only the driver sees decrypted secrets. */
+function withStartSteps(driver: Driver, completeSpec: (spec: FnSpec) => Promise<FnSpec>): Driver {
+  return {
+    name: driver.name,
+    takes: image => driver.takes(image),
+    prepare: spec => driver.prepare(spec),
+    describeFetch: spec => driver.describeFetch?.(spec),
+    start: async (spec, id, signal) => driver.start(await completeSpec(spec), id, signal),
+    isolation: spec => driver.isolation(spec),
+    [Symbol.asyncDispose]: () => driver[Symbol.asyncDispose](),
+  }
 }
 
 function siteDepsOf({ store, replicator }: ClusterNode): SiteDeps {

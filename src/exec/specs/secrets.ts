@@ -6,20 +6,7 @@ import type { SecretBox } from '../../store/secrets.ts'
 import { ownerOfSecret, type Secret } from '../../store/state/kinds/secrets.ts'
 import type { FnRoute, Reads } from '../../store/state/state.ts'
 import type { AppCredentials } from '../docker/images/credentials.ts'
-import type { Driver, FnSpec } from '../driver.ts'
-
-/** Wraps a driver so that `reveal` completes each start's spec. No other part sees plaintext. */
-export function withSecrets(driver: Driver, reveal: (spec: FnSpec) => Promise<FnSpec>): Driver {
-  return {
-    name: driver.name,
-    takes: image => driver.takes(image),
-    prepare: spec => driver.prepare(spec),
-    describeFetch: spec => driver.describeFetch?.(spec),
-    start: async (spec, id, signal) => driver.start(await reveal(spec), id, signal),
-    isolation: spec => driver.isolation(spec),
-    [Symbol.asyncDispose]: () => driver[Symbol.asyncDispose](),
-  }
-}
+import type { FnSpec } from '../driver.ts'
 
 export function addSecrets(spec: FnSpec, box: SecretBox): FnSpec {
   if (spec.secrets === undefined) return spec
