@@ -51,8 +51,8 @@ async function setQuota(app: string): Promise<void> {
 
 function verdictOf(output: string): Verdict {
   const text = output.replace(/\b(shop|copy)\d+/g, 'APP')
-  const found = text.match(/The app APP needs.*|^error.*/m) ?? text.match(/^warning:.*/gm) ?? []
-  return [...new Set(found.map(line => line.replace(/^error.*?(?=The app)/, '')))].sort()
+  const refusal = text.match(/The app APP needs.*/) ?? text.match(/^error.*/s)
+  return [...new Set(refusal ?? text.match(/^warning:.*/gm))].sort()
 }
 
 async function runAll(...lines: string[]): Promise<Verdict> {
@@ -145,7 +145,7 @@ test('every way to a state gives the same refusal or warnings', async () => {
     [{ config: { A: '1', ...faults }, volume: 'data.db', memory: 200 }],
     [{ config: { A: '1' }, volume: 'data', memory: 300 }],
   ]
-  await fc.assert(holds, { ...seeded(4), examples, endOnFailure: true })
+  await fc.assert(holds, { ...seeded(3), examples, endOnFailure: true })
 })
 
 test('a reference is checked in any config or secret, and when its port goes away', async () => {

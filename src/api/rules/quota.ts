@@ -13,7 +13,7 @@ import type { AppState } from '../../store/state/transition.ts'
 import { manifestOf } from '../objects/deployed-hosts.ts'
 import type { Facts, Rule } from './rule.ts'
 
-/** An app that is short already, as after the loss of a node, may make changes that are no worse. */
+/** An app that is short already, as after a node's loss, may make changes that are no worse. */
 export const fitsQuota: Rule = ({ before, after }, facts) => {
   const quotaMb = quotaMbOf(after?.app)
   if (after === undefined || !Number.isFinite(quotaMb)) return []
