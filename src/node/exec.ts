@@ -297,7 +297,8 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       const postponed = postponeTrial(spec)
       if (postponed !== undefined) return postponed
       const site = () => siteOf(spec, store, config, hosts)
-      const start = (more = {}) => tryStart({ ...spec, site, ...more }, { drivers, newId, memory })
+      const trialDeps = { drivers, newId, memory, output }
+      const start = (more = {}) => tryStart({ ...spec, site, ...more }, trialDeps)
       return spec.volume ? volumes.tryOnCopy(spec, mount => start({ mount })) : start()
     },
     async startProcess(route, type, { id = newId(), mount, reservation, ...options } = {}) {

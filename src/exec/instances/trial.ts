@@ -9,6 +9,9 @@ export interface TrialDeps {
   readonly memory: Pick<NodeMemory, 'reserve'>
   readonly drivers: readonly Driver[]
   readonly newId: () => string
+  readonly output: {
+    keepIfFailed<T>(instanceId: string, spec: FnSpec, run: () => Promise<T>): Promise<T>
+  }
 }
 
 /** What a trial start reveals about the code. */
@@ -52,18 +55,21 @@ export async function tryStart(spec: FnSpec, deps: TrialDeps): Promise<Trial> {
 
 async function startOnce(
   spec: FnSpec,
-  { drivers, newId }: TrialDeps,
+  { drivers, newId, output }: TrialDeps,
   onReady?: () => void,
 ): Promise<Trial> {
   const driver = drivers.find(one => one.takes(spec.image))
   if (driver === undefined) throw new FndError('image-driver-missing', { detail: spec.image })
   await driver.prepare(spec)
-  const instance = await driver.start(
-    { ...spec, isTrial: true },
-    newId(),
-    new AbortController().signal,
-  )
-  onReady?.()
-  await instance.stop(0)
-  return { isApp: instance.isApp === true, status: instance.status }
+  const id = newId()
+  const run = async (): Promise<Trial> => {
+    const { signal } = new AbortController()
+    const instance = await driver.start({ ...spec, isTrial: true }, id, signal)
+    onReady?.()
+    await instance.stop(0)
+    return { isApp: instance.isApp === true, status: instance.status }
+  }
+  // An image is tried as a function only to find its mode, and every web service fails that.
+  const isGuess = !spec.isService && !spec.image.startsWith('bundle:')
+  return isGuess ? run() : output.keepIfFailed(id, spec, run)
 }

@@ -6,6 +6,7 @@ import type { Exit } from '../driver.ts'
 import type { DirectoryWatches } from '../files/directory-watches.ts'
 import { TreeWatch, watchedDirsMax } from '../files/tree-watch.ts'
 import type { OutputReceiver } from '../process/child.ts'
+import { OutputExcerpt } from './excerpt.ts'
 import { withoutPreloadFrames } from './frames.ts'
 import { HeldFiles } from './held-files.ts'
 import type { CommandFiles, RunningCommand } from './running.ts'
@@ -26,7 +27,6 @@ export interface ServiceProcessOptions {
   readonly onData: ((path: string) => boolean) | undefined
 }
 
-const tailBytesMax = 4096
 const scanMsMin = 1000
 /** The first event is usually the creation of a file that is still empty. */
 const writeSettleMs = 100
@@ -48,7 +48,7 @@ export class ServiceProcess<
   readonly #tree: TreeWatch
   /** While no scan is planned: the earliest time for the next one. */
   #restsUntilMs: number | undefined
-  #tail = Buffer.alloc(0)
+  readonly #excerpt = new OutputExcerpt()
   #isOverDisk = false
   /** Writes through a memory map cause no event, and can fill the holes of its files. */
   #mayOutgrowUnseen = false
@@ -106,9 +106,10 @@ export class ServiceProcess<
     return files
   }
 
-  /** The last of what it wrote to both streams. */
+  /** The beginning and the end of what it wrote to both streams. */
   output(): string {
-    return Bun.stripANSI(new TextDecoder().decode(withoutPreloadFrames(this.#tail))).trim()
+    const bytes = withoutPreloadFrames(this.#excerpt.bytes())
+    return Bun.stripANSI(new TextDecoder().decode(bytes)).trim()
   }
 
   /** Adds a line of fnd's own to its output. */
@@ -139,7 +140,7 @@ export class ServiceProcess<
   }
 
   #receive(...[stream, chunk]: Parameters<OutputReceiver>): void | Promise<void> {
-    this.#tail = Buffer.concat([this.#tail, chunk.subarray(-tailBytesMax)]).subarray(-tailBytesMax)
+    this.#excerpt.add(chunk)
     return this.#options.onOutput(stream, chunk)
   }
 

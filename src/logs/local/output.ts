@@ -62,6 +62,8 @@ const recentCallsMax = 64
 const closedInstancesMax = 256
 const earlyLinesMax = 20
 const earlyLineBytesMax = 1024
+/** How much output of a trial start waits in memory for its result. */
+const trialBytesMax = 2 ** 20
 /** What a line counts towards the limit of its call, besides its text. */
 const lineCostBytes = 12
 
@@ -106,6 +108,8 @@ class InstanceOutput {
   hasOverlap = false
   /** The last lines from while the function was unknown. */
   readonly earlyLines: NewLine[] = []
+  #earlyBytes = 0
+  isTrial = false
   /** The output of running and recent calls so far. */
   readonly #callBytes = new Map<string, number>()
   /** Reading is throttled until this time, on the monotonic clock. */
@@ -152,6 +156,23 @@ class InstanceOutput {
     running.shift()
     this.#recent[this.#recentNext] = callId
     this.#recentNext = (this.#recentNext + 1) % recentCallsMax
+  }
+
+  holdBack(line: NewLine): void {
+    const { earlyLines, isTrial } = this
+    const bytes = Uint8Array.from(line.bytes.subarray(0, isTrial ? undefined : earlyLineBytesMax))
+    earlyLines.push({ ...line, bytes })
+    if (!isTrial) {
+      if (earlyLines.length > earlyLinesMax) earlyLines.shift()
+      return
+    }
+    this.#earlyBytes += lineCostBytes + bytes.length
+    if (this.#earlyBytes <= trialBytesMax) return
+    // The cause of a failure is near the beginning or the end.
+    const third = Math.floor(earlyLines.length / 3)
+    const notice = encoder.encode(noticeText('a part of this long output is discarded'))
+    earlyLines.splice(third, third + 1, { ...line, bytes: notice })
+    this.#earlyBytes = earlyLines.reduce((sum, one) => sum + lineCostBytes + one.bytes.length, 0)
   }
 
   get currentCallId(): string {
@@ -232,6 +253,21 @@ export class CallOutput implements OutputSink {
     const instance = this.#getOrCreate(instanceId, sourceOf(source))
     instance.copy = copy
     if (source.image?.startsWith('bundle:')) instance.mounted = source.volume?.paths ?? []
+  }
+
+  /** Runs a trial start, whose output is stored only if it fails. */
+  async keepIfFailed<T>(instanceId: string, source: LogSource, run: () => Promise<T>): Promise<T> {
+    const instance = this.#getOrCreate(instanceId, sourceOf({}))
+    instance.isTrial = true
+    try {
+      return await run()
+    } catch (error) {
+      this.open(instanceId, source)
+      throw error
+    } finally {
+      this.close(instanceId)
+      instance.earlyLines.length = 0
+    }
   }
 
   /** A call begins on the instance. On the invoke path: two lookups, nothing allocated. */
@@ -386,10 +422,7 @@ export class CallOutput implements OutputSink {
     this.#linesTotal += 1
     if (instance.source.fnId === '') {
       this.#discardedBytesTotal += bytes.length
-      const start = Uint8Array.from(bytes.subarray(0, earlyLineBytesMax))
-      instance.earlyLines.push({ callId, stream, timeMs, bytes: start })
-      if (instance.earlyLines.length > earlyLinesMax) instance.earlyLines.shift()
-      return
+      return instance.holdBack({ callId, stream, timeMs, bytes })
     }
     const cost = lineCostBytes + bytes.length
     // Output outside any call, such as that of a worker process, has no end to be cut at.
