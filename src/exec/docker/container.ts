@@ -18,6 +18,7 @@ import type { ServicePlan } from './container-spec.ts'
 import { DockerError, type Engine } from './engine.ts'
 import { Frames } from './frames.ts'
 import { holdContainerFiles } from './held-files.ts'
+import { findBehindShell, isRunning, signalNumberOf } from './service/shell.ts'
 import type { ContainerStdio } from './stdio/container-stdio.ts'
 import { isInContainer } from './usage.ts'
 
@@ -55,6 +56,7 @@ const downPollMs = 200
 const pauseTimeoutMs = 5000
 const exitStatusWaitMs = 500
 const killTimeoutMs = 5000
+const shellPollMs = 25
 const oomSettleMs = 50
 const oomSettlePolls = 10
 const decoder = new TextDecoder()
@@ -192,8 +194,10 @@ export class Container {
         // Podman, and Docker for some images, would leave it frozen for all of its grace period.
         if (this.#isPaused) await this.resume()
         const signal = this.#options.service?.stopSignal ?? 'SIGTERM'
-        await this.#request(handle => handle.kill({ signal }), killTimeoutMs)
-        await withTimeout(systemClock, this.exited, graceMs)
+        const leftMs = graceMs - (await this.#stopBehindShell(signal, graceMs))
+        if (this.#exit === undefined)
+          await this.#request(handle => handle.kill({ signal }), killTimeoutMs)
+        await withTimeout(systemClock, this.exited, Math.max(0, leftMs))
       } catch (cause) {
         // The container exited meanwhile, or the daemon is down: either way it is removed next.
         if (!isOperational(cause)) throw cause
@@ -204,6 +208,33 @@ export class Container {
       }
     }
     await this.remove()
+  }
+
+  /** Signals the programs that a service's shell runs. Returns how long it has waited for them. */
+  async #stopBehindShell(signal: string, graceMs: number): Promise<number> {
+    if (this.#options.service === undefined) return 0
+    if (this.pid === undefined && this.isAdopted) await this.fetchPid()
+    const programs = this.pid === undefined ? [] : findBehindShell(this.pid, signal)
+    if (programs.length === 0) return 0
+    const startMs = performance.now()
+    // Unless fnd is root, it may signal them only from inside.
+    const pids = programs.map(({ innerPid }) => innerPid).join(' ')
+    const Cmd = ['/bin/sh', '-c', `kill -${signalNumberOf(signal)} ${pids}`]
+    try {
+      await this.#request(
+        async handle => (await handle.exec({ Cmd })).start({ Detach: true }),
+        killTimeoutMs,
+      )
+    } catch (cause) {
+      if (!(cause instanceof DockerError)) throw cause
+      if (this.#exit !== undefined || !programs.some(isRunning)) return 0
+      const note = `fnd: cannot pass ${signal} on to the programs of the shell: ${cause.message}\n`
+      void this.#deliver('stderr', Buffer.from(note))
+      return 0
+    }
+    const isWaiting = () => this.#removing === undefined && programs.some(isRunning)
+    while (performance.now() - startMs < graceMs && isWaiting()) await Bun.sleep(shellPollMs)
+    return performance.now() - startMs
   }
 
   /**
