@@ -3,6 +3,7 @@ import { constants } from 'node:fs'
 import { lstat, open, readdir } from 'node:fs/promises'
 import { sqliteHeader } from '../../base/sqlite-file.ts'
 import { isSystemError } from '../../linux/errors.ts'
+import { type ImageLayers, isFromImage, layersBelow } from './layers.ts'
 
 export interface WritableDir {
   /** A path that the instance cannot redirect. */
@@ -15,6 +16,8 @@ export interface WritableDir {
   readonly seenAt?: string
   /** For the upper layer of an overlay: fnd's path of that overlay, while the instance runs. */
   readonly overlay?: string
+  /** For the upper layer of a container: the layers below it. */
+  readonly layers?: ImageLayers
   /** It is for temporary files, and the kernel limits its size, so it needs no regular scans. */
   readonly isUnwatched?: boolean
   /** Matches the labelled paths of further files that are not data. */
@@ -69,15 +72,16 @@ export async function findWritten(
   let headerReads = 0
   // Each step is relative to an open directory, so that a link cannot lead the walk elsewhere.
   const visit = async (top: WritableDir, path: string, below: string, depth: number) => {
-    const { sinceMs = 0 } = top
+    const { sinceMs = 0, layers } = top
     const label = top.label + below
     onDir?.(`${top.path}/${below}`.slice(0, -1))
     await using dir = await open(path, constants.O_DIRECTORY | constants.O_NOFOLLOW)
     const base = `/proc/self/fd/${dir.fd}`
     const entries = await readdir(base, { withFileTypes: true })
     const measure = async (name: string) => {
-      const { blocks, size, ctimeMs } = await lstat(`${base}/${name}`)
-      if (ctimeMs <= sinceMs) return
+      const stats = await lstat(`${base}/${name}`)
+      const { blocks, size, ctimeMs } = stats
+      if (ctimeMs <= sinceMs || (layers && (await isFromImage(layers, name, stats)))) return
       written.bytes += blocks * 512
       written.holeBytes += Math.max(0, size - blocks * 512)
       written.changedMs = Math.max(written.changedMs, ctimeMs)
@@ -94,7 +98,8 @@ export async function findWritten(
     const files = entries.filter(entry => entry.isFile())
     await Promise.all(files.map(({ name }) => measure(name).catch(ignoreChange)))
     for (const { name } of entries.filter(entry => entry.isDirectory() && depth < depthMax)) {
-      await visit(top, `${base}/${name}`, `${below}${name}/`, depth + 1).catch(ignoreChange)
+      const inner = layers ? { ...top, layers: await layersBelow(layers, name) } : top
+      await visit(inner, `${base}/${name}`, `${below}${name}/`, depth + 1).catch(ignoreChange)
     }
   }
   for (const top of dirs) await visit(top, top.path, '', 0).catch(ignoreChange)

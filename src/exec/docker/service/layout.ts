@@ -1,5 +1,6 @@
 /** Finds the address of a running container, and the directories that hold what it writes. */
 import { readFileSync } from 'node:fs'
+import { resolve } from 'node:path'
 import type { ContainerInspectInfo } from 'dockerode'
 import { isSystemError } from '../../../linux/errors.ts'
 import type { WritableDir } from '../../service/written.ts'
@@ -35,7 +36,8 @@ export async function findLayout(
   }
 }
 
-function writableDirsOf({ Mounts, State }: ContainerInspectInfo, pid: number): WritableDir[] {
+function writableDirsOf(info: ContainerInspectInfo, pid: number): WritableDir[] {
+  const { Mounts, State, Created, GraphDriver } = info
   // Only root may enter the daemon's directories.
   if (process.geteuid?.() !== 0) return []
   const sinceMs = Date.parse(State.StartedAt)
@@ -44,15 +46,30 @@ function writableDirsOf({ Mounts, State }: ContainerInspectInfo, pid: number): W
     label: `${one.Destination}/`,
     sinceMs,
   }))
-  const path = upperDirOf(pid)
-  return path === undefined ? temporary : [...temporary, { path, label: '/', disposable }]
+  const overlay = overlayOf(pid, Object(GraphDriver?.Data).UpperDir)
+  if (overlay === undefined) return temporary
+  const layers = { dirs: overlay.lowerDirs, untilMs: Date.parse(Created) }
+  return [...temporary, { path: overlay.upperDir, label: '/', disposable, layers }]
 }
 
-/** With containerd's image store, the daemon does not report it. */
-function upperDirOf(pid: number): string | undefined {
+/**
+ * With containerd's image store, the daemon does not report these directories. In the options of
+ * the mount, they are relative to the directory of all layers if there are many of them.
+ */
+function overlayOf(
+  pid: number,
+  reportedUpperDir: string | undefined,
+): { upperDir: string; lowerDirs: string[] } | undefined {
   try {
     const mounts = readFileSync(`/proc/${pid}/mounts`, 'utf8')
-    return /^\S+ \/ overlay \S*\bupperdir=(\/[^, ]+)/m.exec(mounts)?.[1]
+    const options = /^\S+ \/ overlay (\S+)/m.exec(mounts)?.[1]
+    if (options === undefined) return undefined
+    const upperDir = /\bupperdir=(\/[^,]+)/.exec(options)?.[1] ?? reportedUpperDir
+    if (!upperDir) return undefined
+    const lower = [...options.matchAll(/\blowerdir\+?=([^,]+)/g)].flatMap(([, list = '']) =>
+      list.split(':'),
+    )
+    return { upperDir, lowerDirs: lower.map(dir => resolve(upperDir, '../..', dir)) }
   } catch (cause) {
     if (!isSystemError(cause)) throw cause
     return undefined
