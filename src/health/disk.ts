@@ -65,6 +65,10 @@ export function diskUsage(directory: string): DiskUsage {
   }
 }
 
+export function isNearlyFull({ freeBytes, totalBytes }: DiskUsage): boolean {
+  return freeBytes < Math.min(Math.max(totalBytes / 10, 160 * mib), 5120 * mib)
+}
+
 function isOutOfInodes({ freeInodes, totalInodes }: DiskUsage): boolean {
   return totalInodes > 0 && freeInodes === 0
 }
@@ -86,7 +90,7 @@ export function diskProblems(usage: DiskUsage, dir: string, isWriteRefused = fal
   if (freeBytes < freeBytesFor.calls) return full(`${free}; queued calls get 507`)
   if (isOutOfInodes(usage)) return full('no inodes are left')
   if (isWriteRefused) return full(`writes fail with ${free}; check quotas`)
-  if (freeBytes < Math.min(Math.max(totalBytes / 10, 160 * mib), 5120 * mib)) return low(free)
+  if (isNearlyFull(usage)) return low(free)
   if (freeInodes < Math.min(totalInodes / 20, 100_000)) return low(`${freeInodes} inodes are left`)
   return []
 }

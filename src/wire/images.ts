@@ -68,6 +68,8 @@ const pullEventSchema = () =>
       is_local: t.Optional(t.Boolean({ description: 'Other nodes cannot pull it.' })),
       layers: t.Optional(t.String({ description: 'With `store`: the value for `fnd.io/layers`.' })),
       uncovered_volumes: t.Optional(t.Array(t.String())),
+      entrypoint: t.Optional(t.Array(t.String(), { description: 'Its `ENTRYPOINT`.' })),
+      cmd: t.Optional(t.Array(t.String(), { description: 'Its `CMD`.' })),
     }),
     t.Object({ status: t.Literal('failed'), message: t.String(), code: t.String() }),
   ])

@@ -9,6 +9,7 @@ import type { ImageSpec } from '../../exec/docker/images/images.ts'
 import type { PullStatus } from '../../exec/docker/images/pulls.ts'
 import { invalidField } from '../../gateway/queued/options.ts'
 import { holdConnection } from '../../http/server/request.ts'
+import type { ImageProgram } from '../../model/entry-point.ts'
 import { isReference } from '../../model/image-reference.ts'
 import { type DeclaredVolumes, uncoveredVolumes } from '../../model/image-volumes.ts'
 import { treeFilesMax } from '../../model/objects.ts'
@@ -23,12 +24,12 @@ import { recordUpload } from './bundles.ts'
 /** What the API needs of the driver's images. */
 export interface Images {
   prepare(spec: ImageSpec, isPullGiven: boolean): Promise<PreparedImage>
-  save<T>(spec: ImageSpec, use: (saved: SavedImage) => Promise<T>): Promise<T>
+  save<T>(spec: ImageSpec, bytesMax: number, use: (saved: SavedImage) => Promise<T>): Promise<T>
   readonly pulls: readonly PullStatus[]
   readonly stats: { readonly images: number; readonly bytes: number; readonly removed: number }
 }
 
-interface PreparedImage extends Partial<DeclaredVolumes> {
+interface PreparedImage extends Partial<DeclaredVolumes>, Partial<ImageProgram> {
   readonly id: string
   readonly pin: string
   readonly isLocal?: boolean
@@ -89,7 +90,7 @@ async function storeImage(
   const limits = { bytesMax: deps.config.limits.bundleBytesMax, filesMax: treeFilesMax }
   const own = withVisit(deps, request)
   try {
-    return await deps.images.save(spec, async saved => {
+    return await deps.images.save(spec, limits.bytesMax, async saved => {
       await copyTree(({ ids }) => deps.bundles.putTree(saved.hash, framesOf(saved, ids), limits))
       if (!own.visit.mayUseBundle(saved.hash)) await recordUpload(own, saved.hash)
       return { id: saved.id, pin: saved.id, layers: saved.hash }
@@ -132,7 +133,16 @@ function progressStream(
       }
       timer = every(systemClock, 'reporting the progress of a pull', progressEveryMs, report)
       work.then(
-        ({ id, pin, isLocal, layers, volumes = [], workingDir = '' }) => {
+        ({
+          id,
+          pin,
+          isLocal,
+          layers,
+          volumes = [],
+          workingDir = '',
+          entrypoint = [],
+          cmd = [],
+        }) => {
           const uncovered = uncoveredVolumes({ volumes, workingDir }, volume?.paths)
           finish({
             status: 'ready',
@@ -141,6 +151,7 @@ function progressStream(
             ...(isLocal && { is_local: true }),
             ...(layers && { layers }),
             ...(uncovered.length > 0 && { uncovered_volumes: uncovered }),
+            ...(entrypoint.length > 0 && { entrypoint: [...entrypoint], cmd: [...cmd] }),
           })
         },
         cause => {

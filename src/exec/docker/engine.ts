@@ -42,6 +42,8 @@ export interface EngineFacts {
   readonly hasSelinux: boolean
   readonly isPodman: boolean
   readonly hasCpuWeights: boolean
+  /** Where it keeps its images, on its own host. */
+  readonly rootDir: string
 }
 
 export interface EngineOptions {
@@ -342,6 +344,7 @@ async function fetchFacts(docker: Docker): Promise<EngineFacts> {
     idOffsets: { uid: Number(uid), gid: Number(gid) },
     hasSelinux: security.includes('name=selinux'),
     isPodman,
+    rootDir: info.DockerRootDir ?? '',
     // Not every podman can update a container through this API.
     hasCpuWeights: info.CPUShares === true && !isPodman,
   }

@@ -1,7 +1,8 @@
 /** Which images stay in the daemon, which are removed, and what is loaded at the start. */
 
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
-import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { execFileSync } from 'node:child_process'
+import { chmodSync, mkdtempSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -120,6 +121,25 @@ describe('above the limit', () => {
     await until(async () => !(await exists(id)))
     expect(await exists(name)).toBe(true)
   })
+})
+
+test('without a limit, pulled images leave a disk that is nearly full', async () => {
+  await using node = nodeWithoutImageBudget({ FND_MAX_IMAGE_BYTES: '0' }, 100_000)
+  const operators = await newImage(daemon)
+  const [old, next] = [await inRegistry(), await inRegistry()]
+  for (const { name } of [operators, old]) await node.images.ensure(specOf(name))
+  node.advanceClock(150_000)
+  const data = join(daemon.dir, 'data')
+  const { blocks, bavail, bsize } = statfsSync(data)
+  const resize = (bytes: number) => execFileSync('mount', ['-o', `remount,size=${bytes}`, data])
+  resize((blocks - bavail) * bsize + 100 * 2 ** 20)
+  try {
+    await node.images.ensure(specOf(next.name))
+    await until(async () => !(await exists(old.name)))
+  } finally {
+    resize(blocks * bsize)
+  }
+  expect([await exists(operators.name), await exists(next.name)]).toEqual([true, true])
 })
 
 test('an image that somebody else removed is dropped from the records', async () => {

@@ -1,10 +1,13 @@
 /**
- * Keeps the images that fnd pulled below a total size, by removing the least recently used. It
- * removes only names that fnd pulled: an image that was also tagged by hand stays.
+ * Removes the least recently used of the images that fnd pulled, while they exceed a total size or
+ * the daemon's disk is nearly full. It removes only names that fnd pulled: an image that was also
+ * tagged by hand stays.
  */
 import { FndError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/log.ts'
 import { SingleFlight } from '../../../base/serial.ts'
+import type { DockerConfig } from '../../../config/docker.ts'
+import { diskUsage, isNearlyFull } from '../../../health/disk.ts'
 import { isSystemError } from '../../../linux/errors.ts'
 import { fullName, parseReference } from '../../../model/image-reference.ts'
 import { DockerError, type Engine } from '../engine.ts'
@@ -18,11 +21,24 @@ export interface ImageGcOptions {
   readonly log: Logger
   /** 0 = no limit. Layers that images share count for each of them. */
   readonly bytesMax: number
+  readonly isDiskLow: () => Promise<boolean>
   /** References that are never removed. */
   readonly kept: readonly string[]
   readonly graceMs: number
   readonly nowMs: () => number
   readonly inUse: () => Iterable<string>
+}
+
+/** False if fnd cannot see that disk. */
+export async function isDaemonDiskLow(engine: Engine, { host }: DockerConfig): Promise<boolean> {
+  if (host?.kind !== 'unix') return false
+  try {
+    return isNearlyFull(diskUsage((await engine.facts()).rootDir))
+  } catch (cause) {
+    // fnd may run in a container, or behind a proxy that forbids the request.
+    if (!(isSystemError(cause) || cause instanceof DockerError)) throw cause
+    return false
+  }
 }
 
 export class ImageGc {
@@ -70,9 +86,15 @@ export class ImageGc {
     await this.#collection.settled()
   }
 
+  async #needsRoom(): Promise<boolean> {
+    const { records, bytesMax, isDiskLow } = this.#options
+    if (records.all.size === 0) return false
+    return (bytesMax > 0 && records.bytes > bytesMax) || (await isDiskLow())
+  }
+
   async #collect(): Promise<void> {
     const { records, bytesMax, graceMs, nowMs } = this.#options
-    if (bytesMax === 0 || records.bytes <= bytesMax) return
+    if (!(await this.#needsRoom())) return
     const inUse = new Set(this.#options.inUse())
     const ids = removableImages(records.all, {
       bytesMax,
@@ -81,7 +103,7 @@ export class ImageGc {
       isKept: (id, { names }) => inUse.has(id) || names.some(name => this.#kept.has(name)),
     })
     for (const id of ids) {
-      if (this.#isClosed || records.bytes <= bytesMax) return
+      if (this.#isClosed || !(await this.#needsRoom())) return
       await this.#remove(id)
     }
   }

@@ -23,7 +23,7 @@ import type { ImageStatus } from '../../../wire/functions.ts'
 import type { FnSpec } from '../../driver.ts'
 import type { Engine } from '../engine.ts'
 import { type AppCredentials, type PullAuth, RegistryAuth } from './credentials.ts'
-import { ImageGc } from './gc.ts'
+import { ImageGc, isDaemonDiskLow } from './gc.ts'
 import { type FoundImage, findImage, imageIds, isPodman } from './inspect.ts'
 import { loadArchive } from './load.ts'
 import { decide, pullPolicyError } from './policy.ts'
@@ -105,6 +105,7 @@ export class Images {
       records: this.#records,
       log,
       bytesMax: config.imageBytesMax,
+      isDiskLow: () => isDaemonDiskLow(engine, config),
       kept: config.imagesKept,
       graceMs: options.removalGraceMs ?? removalGraceMsDefault,
       nowMs: () => clock.nowMs(),
@@ -160,8 +161,12 @@ export class Images {
   }
 
   /** Reads an image that the app may use out of the daemon. See `StoredImages.save`. */
-  async save<T>(spec: ImageSpec, use: (saved: SavedImage) => Promise<T>): Promise<T> {
-    return this.stored.save(await this.#ensure(spec), use)
+  async save<T>(
+    spec: ImageSpec,
+    bytesMax: number,
+    use: (saved: SavedImage) => Promise<T>,
+  ): Promise<T> {
+    return this.stored.save(await this.#ensure(spec), bytesMax, use)
   }
 
   /**

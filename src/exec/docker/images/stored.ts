@@ -30,6 +30,20 @@ export interface StoredImagesOptions {
   readonly timeoutMs: number
 }
 
+/** Room for the files of an archive that describe its layers, and are not stored. */
+const metadataBytesMax = 2 ** 20
+
+/** The size that the daemon reports may be that of compressed layers, so the bytes are counted. */
+function limitWrites(dir: string, bytesMax: number): (bytes: number) => void {
+  let total = 0
+  return bytes => {
+    total += bytes
+    if (total > bytesMax + metadataBytesMax)
+      throw new FndError('bundle-too-large', { detail: `at most ${bytesMax} bytes` })
+    checkSpace({ dir }, bytes, freeBytesMin)
+  }
+}
+
 export class StoredImages {
   readonly #options: StoredImagesOptions
   /** Nodes may share a daemon, and each removes only its own tags. */
@@ -59,8 +73,11 @@ export class StoredImages {
     return this.#loads.has(hash)
   }
 
-  /** Reads an image out of the daemon. Its files exist until `use` has finished. */
-  save<T>(image: FoundImage, use: (saved: SavedImage) => Promise<T>): Promise<T> {
+  /**
+   * Reads an image of at most `bytesMax` out of the daemon. Its files exist until `use` has
+   * finished.
+   */
+  save<T>(image: FoundImage, bytesMax: number, use: (saved: SavedImage) => Promise<T>): Promise<T> {
     const { engine, dataDir, timeoutMs } = this.#options
     const dir = join(dataDir, 'saved-image')
     const remove = () => rm(dir, { recursive: true, force: true })
@@ -69,10 +86,11 @@ export class StoredImages {
       await remove()
       try {
         await mkdir(dir, { mode: 0o700 })
-        checkSpace({ dir }, image.bytes, freeBytesMin)
+        checkSpace({ dir }, Math.min(image.bytes, bytesMax), freeBytesMin)
         const get = engine.request(docker => docker.getImage(image.id).get(), timeoutMs)
         const signal = AbortSignal.any([this.#closing.signal, AbortSignal.timeout(timeoutMs)])
-        return await use(await readSavedImage(Readable.from(await get, { signal }), dir))
+        const archive = Readable.from(await get, { signal })
+        return await use(await readSavedImage(archive, dir, limitWrites(dir, bytesMax)))
       } finally {
         await remove()
       }

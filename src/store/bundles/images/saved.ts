@@ -29,9 +29,16 @@ interface SavedFile extends SizedFile {
 
 type Chunks = AsyncIterable<Uint8Array>
 
+/** Gets the size of each piece before it is written, and throws to stop the reading. */
+type CheckWrite = (bytes: number) => void
+
 /** The tree's objects are files in `dir`, which the caller removes. */
-export async function readSavedImage(archive: Chunks, dir: string): Promise<SavedImage> {
-  const files = await extract(archive, dir)
+export async function readSavedImage(
+  archive: Chunks,
+  dir: string,
+  checkWrite?: CheckWrite,
+): Promise<SavedImage> {
+  const files = await extract(archive, dir, checkWrite)
   const small = (name: string): SavedFile => {
     const found = files.get(name)
     if (found !== undefined && found.bytes <= configBytesMax) return found
@@ -60,13 +67,26 @@ export async function readSavedImage(archive: Chunks, dir: string): Promise<Save
 }
 
 /** Returns the files by their names in the archive, which are never used as paths. */
-async function extract(archive: Chunks, dir: string): Promise<Map<string, SavedFile>> {
+async function extract(
+  archive: Chunks,
+  dir: string,
+  checkWrite?: CheckWrite,
+): Promise<Map<string, SavedFile>> {
   const files = new Map<string, SavedFile>()
   const entries = tar.extract()
   let count = 0
+  const check: CheckWrite = bytes => {
+    try {
+      checkWrite?.(bytes)
+    } catch (cause) {
+      // Leaving the loop over an entry closes the archive, which would hide this reason.
+      entries.destroy(cause as Error)
+      throw cause
+    }
+  }
   entries.on('entry', ({ name }, content, next) => {
     count += 1
-    writeFile(uncompressed(content), join(dir, String(count))).then(
+    writeFile(uncompressed(content), join(dir, String(count)), check).then(
       file => {
         files.set(name, file)
         next()
@@ -78,11 +98,12 @@ async function extract(archive: Chunks, dir: string): Promise<Map<string, SavedF
   return files
 }
 
-async function writeFile(chunks: Chunks, file: string): Promise<SavedFile> {
+async function writeFile(chunks: Chunks, file: string, checkWrite: CheckWrite): Promise<SavedFile> {
   const hasher = createHash('sha256')
   let bytes = 0
   await using handle = await open(file, 'wx', 0o600)
   for await (const chunk of chunks) {
+    checkWrite(chunk.length)
     hasher.update(chunk)
     bytes += chunk.length
     await writeAll(handle, chunk)
