@@ -7,6 +7,7 @@
  */
 // biome-ignore-all lint/style/noExcessiveLinesPerFile: one table describes every setting
 
+import { noEntryPoint } from './entry-point.ts'
 import type { Annotations } from './objects.ts'
 import {
   boolean,
@@ -34,7 +35,7 @@ import {
 export interface Setting {
   /** `max-running` gives `--max-running`, `max_running` in YAML, and `fnd.io/max-running`. */
   readonly name: string
-  /** The flag's name, where it is the singular of `name`. */
+  /** The flag's name, where it differs from `name`. */
   readonly flag?: string
   /** The command version that introduced it. A cluster with an older node refuses it. */
   readonly since: number
@@ -339,6 +340,30 @@ const service = {
     defaultText: 'detected',
     help: 'port on which an image serves HTTP',
     note: 'See [Containers](containers.md#the-port).',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  entrypoint: {
+    // In YAML, `entrypoint` belongs to Fn's builds.
+    name: 'service-entrypoint',
+    flag: 'entrypoint',
+    since: 9,
+    type: string('command', `words without quotes or operators, or "${noEntryPoint}"`, text =>
+      /^[\w./][\w ./:=@%+,-]{0,255}$/.test(text),
+    ),
+    defaultText: "the image's, if it has a CMD",
+    help: `program that gets each command of an image as its arguments, or ${noEntryPoint}`,
+    note: 'See [Containers](containers.md#commands).',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  hasInit: {
+    name: 'init',
+    since: 9,
+    type: boolean,
+    default: true,
+    help: "run an init as PID 1 of a web service's container",
+    note: 'See [Containers](containers.md#signals-and-pid-1).',
     restarts: true,
     ignoredWhen: isNotImageService,
   },

@@ -141,6 +141,11 @@ const samples: Readonly<Record<string, Samples>> = {
   spa: { valid: [['true', true]], invalid: texts('maybe') },
   runtime: words('node', 'embedded'),
   port: { valid: numbers(65_535, 1), invalid: numbers(-1, 65_536) },
+  'service-entrypoint': {
+    valid: texts('/entry', 'tini -- /entry', 'none'),
+    invalid: texts('a && b', '-x'),
+  },
+  init: { valid: [['false', false]], invalid: texts('maybe') },
   'health-path': words('/healthz', '/'),
   'start-timeout': { valid: [...numbers(600, 1), ['2m', 120]], invalid: numbers(-1, 601) },
   tcp: { valid: texts('5432,25', '65535'), invalid: texts('0', '65536', '80:80', 'db') },
@@ -211,6 +216,8 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   runtime: ['service'],
   // It needs an image that is a web service.
   port: [],
+  'service-entrypoint': [],
+  init: [],
   'health-path': ['service'],
   'start-timeout': ['service'],
   disk: ['directory', 'service'],

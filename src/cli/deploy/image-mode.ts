@@ -1,5 +1,6 @@
 /** Decides from a deploy's flags and the stored function how an image runs. Pure. */
 import { CliError } from '../../base/cli-error.ts'
+import { type ImageProgram, skippedEntryPointText } from '../../model/entry-point.ts'
 import { functionSettings } from '../../model/function-settings.ts'
 import { commandsSetting, ownCommandOnly } from '../../model/image-service.ts'
 
@@ -19,9 +20,12 @@ export interface ImagePlan {
   /** To be added to those of the deploy. */
   readonly annotations: Values
   readonly volumes: readonly string[]
+  /** Whether `--entrypoint` is given or stored. */
+  readonly hasEntryPoint?: boolean
 }
 
-const serviceSettings = ['fnd.io/port', 'fnd.io/tcp', commandsSetting]
+const entryPointSetting = 'fnd.io/service-entrypoint'
+const serviceSettings = ['fnd.io/port', 'fnd.io/tcp', entryPointSetting, commandsSetting]
 const functionOnlySettings = ['fnd.io/format', 'fnd.io/dialect', 'fnd.io/route']
 
 export function planImage(choices: ImageChoices, sent: Values, stored: Values = {}): ImagePlan {
@@ -35,7 +39,15 @@ export function planImage(choices: ImageChoices, sent: Values, stored: Values = 
   const given = (sent[commandsSetting] as Values) || { ...ownCommandOnly, ...commands }
   const all = Object.entries({ ...given, ...(start !== undefined && { web: start }) })
   const wanted = all.filter(([type, line]) => type !== 'web' || line !== 'none')
-  return { mode, volumes, annotations: { [commandsSetting]: Object.fromEntries(wanted) } }
+  const annotations = { [commandsSetting]: Object.fromEntries(wanted) }
+  const hasEntryPoint = Boolean(sent[entryPointSetting] ?? stored[entryPointSetting])
+  return { mode, volumes, annotations, hasEntryPoint }
+}
+
+/** Undefined unless the planned commands bypass the image's entry point unasked. */
+export function entryPointWarning(plan: ImagePlan, image: ImageProgram): string | undefined {
+  if (plan.hasEntryPoint) return undefined
+  return skippedEntryPointText(Object(plan.annotations[commandsSetting] || {}), image)
 }
 
 function modeOf(
@@ -51,7 +63,7 @@ function modeOf(
   if (mode === 'function' || mode === 'service') return mode
   if (functionOnlySettings.some(key => sent[key])) return 'function'
   if ((start ?? commands) !== undefined || serviceSettings.some(key => sent[key])) return 'service'
-  if (stored[commandsSetting]) return 'service'
+  if (stored[commandsSetting] || sent['fnd.io/init'] === false) return 'service'
   const all = { ...stored, ...sent }
   const isFunction = functionOnlySettings.some(key => all[key]) || all['fnd.io/network'] === 'none'
   return isFunction || check === false ? 'function' : 'detect'

@@ -8,6 +8,7 @@ import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
+import type { ImageProgram } from '../../model/entry-point.ts'
 import { isReference } from '../../model/image-reference.ts'
 import {
   type DeclaredVolumes,
@@ -21,7 +22,7 @@ import type { PullEvent } from '../../wire/images.ts'
 import { listFns } from '../objects.ts'
 import type { Session } from '../session.ts'
 import { digestKey } from './conflicts.ts'
-import type { ImagePlan } from './image-mode.ts'
+import { entryPointWarning, type ImagePlan } from './image-mode.ts'
 import { findLocalImage, keepBuild, type LocalImage, saveLocalImage } from './local-docker.ts'
 import { hasCommandVersion, platformsOf } from './release-support.ts'
 
@@ -74,7 +75,8 @@ async function pullOrStore(target: Target, request: ImageRequest): Promise<Image
   const absolute = request.plan.volumes.filter(path => path.startsWith('/'))
   const declared = { volumes: outcome.uncovered_volumes ?? [], workingDir: '/' }
   checkVolumes(target, image, declared, absolute)
-  const { digest, is_local: isLocal } = outcome
+  const { digest, is_local: isLocal, entrypoint = [], cmd = [] } = outcome
+  checkEntryPoint(target, request, { entrypoint, cmd })
   if (!isLocal) return { digest }
   const known = await findStored(target, request, digest)
   if (known !== undefined) return known
@@ -95,6 +97,11 @@ function checkVolumes(
   if (whyHidden !== undefined) throw new CliError('failed', `${image}: ${whyHidden}`)
   for (const path of uncoveredVolumes(declared, paths))
     terminal.note(`warning: ${image}: ${uncoveredVolumeText(path)}`)
+}
+
+function checkEntryPoint({ terminal }: Target, request: ImageRequest, image: ImageProgram): void {
+  const warning = entryPointWarning(request.plan, image)
+  if (warning !== undefined) terminal.note(`warning: ${request.image}: ${warning}`)
 }
 
 function warnOfUnstored({ terminal }: Target, image: string, reason: string): void {
@@ -122,6 +129,7 @@ async function uploadImage(
   local: LocalImage,
 ): Promise<ImagePin> {
   checkVolumes(target, request.image, local, request.plan.volumes)
+  checkEntryPoint(target, request, local)
   try {
     return (await findStored(target, request, local.id)) ?? (await send(target, request, local))
   } catch (cause) {

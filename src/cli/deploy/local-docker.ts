@@ -4,6 +4,7 @@ import { mkdtemp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { tryParseJson } from '../../base/json-text.ts'
+import type { ImageProgram } from '../../model/entry-point.ts'
 import type { DeclaredVolumes } from '../../model/image-volumes.ts'
 import { architectureOf, ownImageDomain } from '../../model/stored-image.ts'
 import type { SavedImage } from '../../store/bundles/images/saved.ts'
@@ -12,7 +13,7 @@ import type { Session } from '../session.ts'
 import type { ImageBuild, StoredBuild } from './build-inputs.ts'
 import { platformsOf } from './release-support.ts'
 
-export interface LocalImage extends DeclaredVolumes {
+export interface LocalImage extends DeclaredVolumes, ImageProgram {
   readonly id: string
   /** An image for several platforms reports that of this machine. */
   readonly architecture: string
@@ -104,6 +105,8 @@ export async function findLocalImage(name: string): Promise<LocalImage | undefin
     origin: originOf(found.Id, found.RepoDigests ?? []),
     volumes: Object.keys(found.Config?.Volumes ?? {}),
     workingDir: found.Config?.WorkingDir ?? '',
+    entrypoint: found.Config?.Entrypoint ?? [],
+    cmd: found.Config?.Cmd ?? [],
   }
 }
 

@@ -4,7 +4,7 @@ import { CliError } from '../../base/cli-error.ts'
 import type { StartFailure } from '../../base/errors.ts'
 import type { Misfit } from '../../bundler/bundle.ts'
 import { missingVolumeIn } from '../../logs/exceptions/refused-write.ts'
-import { containerRuntime } from '../../model/image-service.ts'
+import { containerRuntime, pidOneHintFor } from '../../model/image-service.ts'
 import { plainText } from '../terminal-text.ts'
 
 export function functionFailure(subject: string, { message, code }: CliError): CliError {
@@ -141,7 +141,7 @@ function hintFor(
   if (reason.includes('private port')) return tcpHint
   if (cause === 'no-response' && exposed.length === 1)
     return `if it is a database or speaks no HTTP, pass --tcp ${exposed[0]}; ${slowHint}`
-  if (runtime === containerRuntime) return containerHints[cause]
+  if (runtime === containerRuntime) return pidOneHintFor(output) ?? containerHints[cause]
   const hint = causeHints[cause]
   if (/^(?:out-of-memory|disk-full|no-runtime|other-port)$/.test(cause)) return hint
   const words = output.split(/[\s'"`:,()]+/)

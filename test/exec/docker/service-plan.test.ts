@@ -16,6 +16,15 @@ test('a command goes to the entry point, and gets a shell only if it needs one',
   expect(commandOf('--quiet', single)).toEqual({ Cmd: ['--quiet'] })
 })
 
+test('--entrypoint runs every command, or none', () => {
+  const run = (line: string, image: typeof wrapped, entrypoint: string) =>
+    commandOf(line, image, 'SIGTERM', entrypoint)
+  expect(run('job', single, '/server -v')).toEqual({ Entrypoint: ['/server', '-v'], Cmd: ['job'] })
+  expect(run('', wrapped, '/other')).toEqual({ Entrypoint: ['/other'], Cmd: ['postgres'] })
+  expect(run('', wrapped, 'none')).toEqual({ Entrypoint: ['postgres'] })
+  expect(run('job', wrapped, 'none')).toEqual({ Entrypoint: ['job'] })
+})
+
 test('a list of commands passes on the stop signal, waits, and keeps its exit code', async () => {
   const start = (line: string) =>
     Bun.spawn([...(commandOf(line, wrapped).Cmd ?? [])], { detached: true })

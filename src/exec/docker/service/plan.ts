@@ -1,10 +1,9 @@
 /** Decides the command, variables and user of a service's container. Pure. */
 import { posix } from 'node:path'
+import { type ImageProgram, noEntryPoint, replacesEntryPoint } from '../../../model/entry-point.ts'
 import type { FnSpec } from '../../driver.ts'
 import type { ServicePlan } from '../container-spec.ts'
 import type { ImageInfo } from '../images/images.ts'
-
-type Program = Pick<ImageInfo, 'entrypoint' | 'cmd'>
 
 export interface UserIds {
   readonly uid: number
@@ -33,16 +32,20 @@ export function portOf(
   return choices.find(port => Number.isInteger(port) && port > 0 && port < 65_536) ?? portDefault
 }
 
-/** The line replaces `CMD`. Without one, the entry point is the program, and is replaced itself. */
+/** An empty line stands for the image's `CMD`. `entrypoint` is the setting of that name. */
 export function commandOf(
   line: string,
-  { cmd }: Program,
+  image: ImageProgram,
   stopSignal = 'SIGTERM',
+  entrypoint?: string,
 ): ServicePlan['command'] {
   const trimmed = line.trim()
+  const words = trimmed === '' ? [...image.cmd] : wordsOf(trimmed, stopSignal)
+  // Without any command, only the image's entry point is left to run.
+  if (entrypoint === noEntryPoint) return words.length > 0 ? { Entrypoint: words } : {}
+  if (entrypoint !== undefined) return { Entrypoint: entrypoint.trim().split(/ +/), Cmd: words }
   if (trimmed === '') return {}
-  const words = wordsOf(trimmed, stopSignal)
-  return cmd.length > 0 || trimmed.startsWith('-') ? { Cmd: words } : { Entrypoint: words }
+  return replacesEntryPoint(trimmed, image) ? { Entrypoint: words } : { Cmd: words }
 }
 
 /** Like `docker exec`, it bypasses the entry point. A single word with a space is for a shell. */
@@ -73,7 +76,10 @@ function withSignalPassedOn(line: string, stopSignal: string): string {
 }
 
 /** Process 1 ignores signals that it does not handle. An image's own init must have that place. */
-export function needsInit(command: ServicePlan['command'], { entrypoint, cmd }: Program): boolean {
+export function needsInit(
+  command: ServicePlan['command'],
+  { entrypoint, cmd }: ImageProgram,
+): boolean {
   const [program = ''] = [command.Entrypoint ?? entrypoint, command.Cmd ?? cmd].flat()
   return !/^(?:init|tini(?:-static)?|dumb-init|s6-svscan)$/.test(posix.basename(program))
 }

@@ -148,7 +148,7 @@ export class ContainerServices {
     const stopSignal = type === 'web' || line === '' ? image.stopSignal : 'SIGTERM'
     const command = oneOff
       ? oneOffCommandOf(oneOff.words, line)
-      : commandOf(line, image, stopSignal)
+      : commandOf(line, image, stopSignal, spec.service?.entrypoint)
     const openFiles = openFilesMaxFor(fileUseOfService(spec), this.#deps.limits.openFilesMax)
     const runsOnce = oneOff !== undefined || spec.isTrial || type === 'release'
     return {
@@ -158,7 +158,9 @@ export class ContainerServices {
       openFilesMax: Math.min(openFiles, openFilesHardMax()),
       user: await this.#userOf(spec, image),
       stopSignal,
-      needsInit: needsInit(command, image),
+      // `fnd exec` bypasses the image's own init, so its command always needs one.
+      needsInit:
+        (oneOff !== undefined || spec.service?.hasInit !== false) && needsInit(command, image),
       input: oneOff && (oneOff.terminal === undefined ? 'pipe' : 'terminal'),
     }
   }
