@@ -18,7 +18,7 @@ import { webhookApi } from '../api/cluster/webhook.ts'
 import { sessionsApi } from '../api/console/session-routes.ts'
 import { bundlesApi } from '../api/deploy/bundles.ts'
 import { deploysApi } from '../api/deploy/deploys.ts'
-import { PostponedTrials } from '../api/deploy/first-starts.ts'
+import type { Postponed } from '../api/deploy/first-starts.ts'
 import { imagesApi } from '../api/deploy/images.ts'
 import { noteApi } from '../api/deploy/note.ts'
 import { platformsApi, sharePlatform } from '../api/deploy/platforms.ts'
@@ -53,6 +53,7 @@ import { appsApi } from '../api/v2/apps.ts'
 import { fnsApi } from '../api/v2/fns.ts'
 import { triggersApi } from '../api/v2/triggers.ts'
 import { systemClock } from '../base/clock.ts'
+import type { FndError } from '../base/errors.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { commandVersionGiven, commit, version } from '../base/version.ts'
@@ -69,6 +70,8 @@ import { triggerCallsApi } from '../gateway/triggers.ts'
 import { makeVersionAt } from '../gateway/version-url.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { ReadyCheck } from '../model/health.ts'
+import type { App, Fn } from '../model/objects.ts'
+import { RecentTrials } from '../model/recent-trials.ts'
 import type { OffsiteService } from '../offsite/service.ts'
 import type { OneOffs } from '../processes/one-off/open.ts'
 import type { Processes } from '../processes/open.ts'
@@ -170,7 +173,9 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     tryStart: cluster.gate.guardTrial(queries.tryStart),
     waitForStart: (query: StartQuery) =>
       queries.withRuntimes(query.fn, deps.services.starts.waitFor(query)),
-    postponedTrials: new PostponedTrials(),
+    recordFailedTrial: (app: App, fn: Fn, error: FndError) =>
+      deps.services.local.recordFailedTrial(app, fn, error),
+    postponedTrials: new RecentTrials<Postponed>(),
     rollouts: deps.rollouts,
     runReleases: deps.processes.runReleases,
     releases: deps.processes.releases,

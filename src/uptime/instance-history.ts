@@ -79,6 +79,11 @@ export class InstanceHistory {
     }
   }
 
+  /** Counts a trial start as the first start of the spec with this key. */
+  recordFailedTrial(key: string, error: FndError, nowMs: number): void {
+    this.#recordFailedStart(this.#versionOf(key), error, nowMs)
+  }
+
   /** Counts the ends that no deploy, command or idle timeout has asked for. */
   restarts(nowMs: number): Pick<FnFigures, 'restarts' | 'lastExit'> {
     const last = this.#lastExit

@@ -1,4 +1,5 @@
 /** This node's part in the states of services: it watches its instances, and reports on them. */
+import type { FndError } from '../base/errors.ts'
 import { contain, unitOfRoute } from '../base/faults.ts'
 import { pollUntil } from '../base/wait.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
@@ -6,6 +7,8 @@ import type { FnSpec } from '../exec/driver.ts'
 import type { InstanceEvent } from '../exec/observers.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { quotaMbOf } from '../model/memory-quota.ts'
+import type { App, Fn } from '../model/objects.ts'
+import { RecentTrials } from '../model/recent-trials.ts'
 import { isStopped } from '../model/stopped.ts'
 import { isKeptWarm } from '../rollout/kept.ts'
 import type { RouteChange } from '../store/state/routes.ts'
@@ -29,6 +32,9 @@ export class LocalServices {
   readonly #histories = new Map<string, InstanceHistory>()
   /** Sleeping services that get an instance as soon as their code and volume are here. */
   readonly #waking = new Set<string>()
+  readonly #failedTrials = new RecentTrials<FndError>()
+  /** By function id: the key of the spec that was deployed although its trial start had failed. */
+  readonly #unstartedKeys = new Map<string, string>()
   readonly #firstStarts: FirstStarts
 
   constructor(deps: LocalDeps) {
@@ -44,7 +50,38 @@ export class LocalServices {
     const history = this.#histories.get(fnId) ?? new InstanceHistory()
     this.#histories.set(fnId, history)
     history.record(event, clock.monotonicMs())
-    if (event.kind === 'ready') this.#firstStarts.check(fnId)
+    if (event.kind !== 'ready') return
+    this.#unstartedKeys.delete(fnId)
+    this.#firstStarts.check(fnId)
+  }
+
+  /** For an image that started in no mode, and is about to be deployed as a function. */
+  recordFailedTrial(app: App, fn: Fn, error: FndError): void {
+    this.#failedTrials.add({ app: app.name, name: fn.name, image: fn.image }, error)
+    // A deploy that repeats the stored function changes no route.
+    const route = this.#deps.cluster.store.routes.fnById(fn.id)
+    const { specs } = this.#deps.exec
+    if (route && specs.of(route).key === specs.of({ app, fn }).key) this.#applyFailedTrial(route)
+  }
+
+  /** Whether it was deployed after a failed trial start, and has not started or changed since. */
+  hasNeverStarted(route: FnRoute): boolean {
+    const key = this.#unstartedKeys.get(route.fn.id)
+    return key !== undefined && key === this.#deps.exec.invocations.specOf(route).key
+  }
+
+  #applyFailedTrial(route: FnRoute): void {
+    const { cluster, exec } = this.#deps
+    const { app, fn, rollout } = route
+    // A rollout starts the new version itself, and a service has been tried again.
+    if (rollout !== undefined || exec.specs.isService(route)) return
+    const error = this.#failedTrials.take({ app: app.name, name: fn.name, image: fn.image })
+    if (error === undefined) return
+    const { key } = exec.specs.of(route)
+    const history = this.#histories.get(fn.id) ?? new InstanceHistory()
+    this.#histories.set(fn.id, history)
+    history.recordFailedTrial(key, error, cluster.clock.monotonicMs())
+    this.#unstartedKeys.set(fn.id, key)
   }
 
   restartsOf(fnId: string): ReturnType<InstanceHistory['restarts']> {
@@ -102,7 +139,11 @@ export class LocalServices {
   #onChange({ fnId, before, after }: RouteChange): void {
     const { cluster, exec, nextNodeOf } = this.#deps
     const history = this.#histories.get(fnId)
-    if (after === undefined) return void this.#histories.delete(fnId)
+    if (after === undefined) {
+      this.#unstartedKeys.delete(fnId)
+      return void this.#histories.delete(fnId)
+    }
+    this.#applyFailedTrial(after)
     if (isStopped(after.fn)) return history?.forgetFailures()
     if (history !== undefined) this.#firstStarts.check(fnId)
     const isDue = isStopped(before?.fn)

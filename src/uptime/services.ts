@@ -55,7 +55,9 @@ export class ServiceStates {
   async list(fnIds?: readonly string[]): Promise<WireService[]> {
     const { store, readBarrier } = this.#deps.cluster
     const all = fnIds === undefined ? [...store.routes.all()] : this.#routesOf(fnIds)
-    const routes = all.filter(route => hasServiceState(route, this.#deps.exec.specs))
+    const routes = all.filter(
+      route => hasServiceState(route, this.#deps.exec.specs) || this.local.hasNeverStarted(route),
+    )
     if (routes.length === 0) return []
     const index = readBarrier.appliedIndex
     const reports = await this.#gather({ index, fnIds: routes.map(({ fn }) => fn.id) })

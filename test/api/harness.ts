@@ -17,7 +17,7 @@ import { fnReportApi, type NodeReports, nodeApi } from '../../src/api/cluster/no
 import { nodeActionsApi, nodesApi } from '../../src/api/cluster/nodes.ts'
 import { bundlesApi } from '../../src/api/deploy/bundles.ts'
 import { deploysApi } from '../../src/api/deploy/deploys.ts'
-import { PostponedTrials } from '../../src/api/deploy/first-starts.ts'
+import type { Postponed } from '../../src/api/deploy/first-starts.ts'
 import { type Images, imagesApi } from '../../src/api/deploy/images.ts'
 import { noteApi } from '../../src/api/deploy/note.ts'
 import { registriesApi } from '../../src/api/deploy/registries.ts'
@@ -48,6 +48,7 @@ import { v1RoutesApi } from '../../src/compat/v1/routes.ts'
 import { type Config, readConfig } from '../../src/config/config.ts'
 import type { TryStart } from '../../src/exec/instances/trial.ts'
 import { Metrics } from '../../src/metrics/metrics.ts'
+import { RecentTrials } from '../../src/model/recent-trials.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
 import { type LoneStore, openAlone } from '../store/sample.ts'
 import { loneCluster } from './lone.ts'
@@ -266,7 +267,8 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     reports,
     tryStart: options.tryStart ?? (() => Promise.resolve({ isApp: false })),
     waitForStart: () => Promise.resolve(undefined),
-    postponedTrials: new PostponedTrials(),
+    recordFailedTrial: () => undefined,
+    postponedTrials: new RecentTrials<Postponed>(),
     runReleases: () => Promise.resolve(),
     releases: { list: noReleases, abort: noReleases },
     guard,

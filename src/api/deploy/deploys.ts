@@ -35,7 +35,12 @@ import {
   serviceOf,
   takesRequests,
 } from '../objects/deployed-hosts.ts'
-import { defaultsFor, type EnvironmentDeps, fetchBundles } from '../objects/environment.ts'
+import {
+  defaultsFor,
+  type EnvironmentDeps,
+  fetchBundles,
+  withServiceDefaults,
+} from '../objects/environment.ts'
 import { appToWire, fnToWire, jsonResponse, triggerToWire } from '../objects/json.ts'
 import {
   checkAddress,
@@ -97,7 +102,11 @@ async function deploy(
 
   // 5. Start a service that has had no trial start. Only this shows whether one with private ports
   //    serves HTTP too, and so needs a trigger.
-  const postponed = deps.postponedTrials.take(app, wanted)
+  const postponed = deps.postponedTrials.take({
+    app: app.name,
+    name: wanted.name,
+    image: wanted.image,
+  })
   let start: StartResult | undefined
   if (input.check ?? postponed !== undefined) {
     holdConnection(request)
@@ -225,11 +234,17 @@ export function newDeployedFn(deps: AdminDeps & EnvironmentDeps, app: App, input
   return { ...newFn(whole, stampFrom(deps), defaultsFor(deps, input)), shape: app.shape }
 }
 
-export function deployCommand({ clock }: AdminDeps, old: Fn, input: FnInput, percent = 100) {
+export function deployCommand(
+  deps: AdminDeps & EnvironmentDeps,
+  old: Fn,
+  given: FnInput,
+  percent = 100,
+) {
+  const input = withServiceDefaults(deps, old, given)
   // `fnPatch` drops an unchanged digest when the image's name changes; a deploy means to keep it.
   const isPinned = Boolean(input.annotations?.[digestSetting])
   const patch = fnPatch(input, isPinned ? { ...old, image: input.image || old.image } : old)
-  return { type: 'fn.deploy', id: old.id, atMs: clock.nowMs(), patch, percent } as const
+  return { type: 'fn.deploy', id: old.id, atMs: deps.clock.nowMs(), patch, percent } as const
 }
 
 type TriggerCommand = Extract<ObjectCommand, { type: 'trigger.create' | 'trigger.update' }>

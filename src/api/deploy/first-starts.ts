@@ -5,6 +5,7 @@
 import { FndError } from '../../base/errors.ts'
 import { commandsSetting } from '../../model/image-service.ts'
 import type { App, Fn } from '../../model/objects.ts'
+import type { RecentTrials } from '../../model/recent-trials.ts'
 import { holdsState } from '../../model/stateful.ts'
 import { isStopped } from '../../model/stopped.ts'
 import type { StartQuery, StartResult } from '../../uptime/start-results.ts'
@@ -15,12 +16,13 @@ import { errorResponseTo } from '../errors.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import type { EnvironmentDeps } from '../objects/environment.ts'
 import { fnPatch } from '../objects/validate.ts'
-import { type AsFunction, neitherWarning } from './image-mode.ts'
+import { type AsFunction, type ModeDeps, neitherWarning } from './image-mode.ts'
 
-export interface FirstStartDeps {
+export interface FirstStartDeps extends Pick<ModeDeps, 'recordFailedTrial'> {
   /** Undefined if no start is to be awaited. Rejects with `FndError` if the start fails. */
   readonly waitForStart: (query: StartQuery) => Promise<StartResult | undefined>
-  readonly postponedTrials: PostponedTrials
+  /** Clients of earlier releases do not ask the deploy for a check, but rely on one. */
+  readonly postponedTrials: RecentTrials<Postponed>
 }
 
 type Deps = WithVisit<AdminDeps & EnvironmentDeps & FirstStartDeps>
@@ -55,6 +57,7 @@ export async function checkFirstStart(
     // An image that exposes a port is meant to be a service, and its data waits for a correction.
     const failure = error instanceof FndError ? error.failure : undefined
     if (asFunction === undefined || failure?.exposed?.length !== 0) throw error
+    deps.recordFailedTrial(app, asFunction.fn, error as FndError)
     await turnIntoFunction(deps, fn, asFunction.fn)
     const asService = [failure.reason, failure.output].filter(Boolean).join(': ')
     deps.visit.addNotice(`warning: ${neitherWarning(asFunction.reason, asService).slice(0, 1000)}`)
@@ -75,33 +78,4 @@ async function turnIntoFunction({ visit, clock }: Deps, fn: Fn, wanted: Fn): Pro
   const patch = fnPatch({ ...limits, annotations }, fn)
   const outcome = await visit.propose({ type: 'fn.update', id: fn.id, atMs: clock.nowMs(), patch })
   if (!outcome.ok) throw new FndError(outcome.code)
-}
-
-const keptMs = 60_000
-const keptMax = 1000
-
-/**
- * Connects a request for a trial start with the deploy that follows it on this node. Clients of
- * earlier releases do not ask that deploy for a check, but rely on one.
- */
-export class PostponedTrials {
-  readonly #all = new Map<string, Postponed & { readonly atMs: number }>()
-
-  add(app: App, fn: Fn, postponed: Postponed): void {
-    this.#all.set(keyOf(app, fn), { ...postponed, atMs: performance.now() })
-    const [oldest = ''] = this.#all.keys()
-    if (this.#all.size > keptMax) this.#all.delete(oldest)
-  }
-
-  take(app: App, fn: Fn): Postponed | undefined {
-    const found = this.#all.get(keyOf(app, fn))
-    this.#all.delete(keyOf(app, fn))
-    if (found === undefined || performance.now() - found.atMs > keptMs) return undefined
-    return { asFunction: found.asFunction }
-  }
-}
-
-/** A new app or function gets its id only in the deploy. */
-function keyOf(app: App, fn: Fn): string {
-  return `${app.name}/${fn.name} ${fn.image}`
 }

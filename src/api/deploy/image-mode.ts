@@ -2,16 +2,18 @@
 import { FndError } from '../../base/errors.ts'
 import type { Trial, TryStart } from '../../exec/instances/trial.ts'
 import { functionSettings } from '../../model/function-settings.ts'
-import { commandsSetting, ownCommandOnly } from '../../model/image-service.ts'
+import { commandsSetting, ownCommandOnly, pidOneHintFor } from '../../model/image-service.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import type { App, Fn } from '../../model/objects.ts'
-import { serviceDefaults } from '../../model/service-manifest.ts'
 import { holdsState } from '../../model/stateful.ts'
 import { ownImageDomain } from '../../model/stored-image.ts'
 import type { Reads } from '../../store/state/state.ts'
+import { type EnvironmentDeps, withServiceDefaults } from '../objects/environment.ts'
 
-export interface ModeDeps {
-  readonly state: Pick<Reads, 'fn' | 'clusterVersion'>
+export interface ModeDeps extends EnvironmentDeps {
+  readonly state: Pick<Reads, 'fn' | 'fns' | 'clusterVersion'>
+  /** Has the function shown as down once it is deployed, until it starts or changes. */
+  readonly recordFailedTrial: (app: App, fn: Fn, error: FndError) => void
   readonly tryStart: TryStart
 }
 
@@ -40,22 +42,25 @@ export interface AsFunction {
 
 /** Rejects with `FndError` if the image should not be deployed. */
 export async function detectMode(
-  { state, tryStart }: ModeDeps,
+  deps: ModeDeps,
   { app, fn, input, hosts }: UnknownImage,
 ): Promise<ImageMode> {
+  const { state, tryStart } = deps
   // This comes first, so that a working function never gets the wider rights of a service.
   const asFunction = await tryStart(app, withoutEffects(fn), hosts).catch(keepOperational)
   if (!(asFunction instanceof FndError)) return { isApp: false }
-  const fallBack = (reason: string): ImageMode => {
+  const fallBack = (reason: string, error = asFunction): ImageMode => {
     if (asFunction.code === 'image-has-volume') throw asFunction
+    deps.recordFailedTrial(app, fn, error)
     return { isApp: false, warning: neitherWarning(reasonOf(asFunction), reason) }
   }
   if (state.clusterVersion() < functionSettings.service.commands.since)
     return fallBack('that needs a newer fnd on every node')
   const isNew = state.fn(fn.id) === undefined
+  const { memory = fn.memoryMb } = withServiceDefaults(deps, fn, withOwnCommand(input))
   const service = {
     ...fn,
-    memoryMb: isNew && !input.memory ? serviceDefaults.memoryMb : fn.memoryMb,
+    memoryMb: memory,
     annotations: { ...fn.annotations, [commandsSetting]: JSON.stringify(ownCommandOnly) },
   }
   const asService = await tryStart(app, service, hosts).catch(keepOperational)
@@ -63,7 +68,7 @@ export async function detectMode(
   const mustStart = isNew && fn.image.startsWith(`${ownImageDomain}/`)
   if (asService instanceof FndError) {
     if (mustStart) throw asService
-    return fallBack(reasonOf(asService))
+    return fallBack(reasonOf(asService), asService)
   }
   if (asService.isPostponed) {
     const mayFallBack = !mustStart && asFunction.code !== 'image-has-volume'
@@ -87,9 +92,10 @@ function withoutEffects(fn: Fn): Fn {
 }
 
 export function neitherWarning(asFunction: string, asService: string): string {
+  const hint = pidOneHintFor(asService) ?? '--mode chooses'
   return (
     'the image started neither as a function nor as a web service, and is deployed as a ' +
-    `function; --mode chooses. As a function: ${asFunction}. As a service: ${asService}`
+    `function; ${hint}. As a function: ${asFunction}. As a service: ${asService}`
   )
 }
 

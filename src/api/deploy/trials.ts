@@ -46,7 +46,8 @@ export function trialsApi(
         query.detect === 'true'
           ? await detectMode(deps, { app, fn, input, hosts })
           : await tryStart(app, fn, hosts)
-      if (isPostponed) deps.postponedTrials.add(app, fn, { asFunction })
+      const code = { app: app.name, name: fn.name, image: fn.image }
+      if (isPostponed) deps.postponedTrials.add(code, { asFunction })
       const tookMs = Math.round(deps.clock.monotonicMs() - startedMs)
       return jsonResponse({
         took_ms: tookMs,

@@ -58,6 +58,30 @@ export function defaultsFor(
   return 'web' in processes ? { ...limits, annotations: { 'fnd.io/always-on': true } } : limits
 }
 
+/**
+ * An image that could not start was deployed as a function. When it turns out to be a web service,
+ * the settings that still have a function's defaults get those of a service.
+ */
+export function withServiceDefaults<Input extends FnInput>(
+  deps: EnvironmentDeps,
+  old: Fn,
+  input: Input,
+): Input {
+  const wasImageFunction = !old.image.startsWith(bundlePrefix) && imageServiceOf(old) === undefined
+  if (!wasImageFunction || !input.annotations?.[commandsSetting]) return input
+  const hasIdleTimeout = old.idleTimeoutS !== fnDefaults.idle_timeout
+  const idle_timeout = input.idle_timeout || (hasIdleTimeout ? old.idleTimeoutS : undefined)
+  const annotations = { ...old.annotations, ...input.annotations }
+  const defaults = defaultsFor(deps, { ...(idle_timeout && { idle_timeout }), annotations })
+  const added = Object.entries(defaults.annotations ?? {}).filter(([key]) => !(key in annotations))
+  return {
+    ...input,
+    memory: input.memory || (old.memoryMb === fnDefaults.memory ? defaults.memory : old.memoryMb),
+    idle_timeout: idle_timeout ?? defaults.idle_timeout,
+    annotations: { ...Object.fromEntries(added), ...input.annotations },
+  }
+}
+
 /** Throws `FndError` if the memory or the config would prevent every instance from starting. */
 export function checkFnStarts(
   { bundles }: Pick<EnvironmentDeps, 'bundles'>,
