@@ -28,8 +28,8 @@ export function withVisit<Deps extends AdminDeps>(deps: Deps, request: Request):
   return { ...deps, visit: deps.guard.visitOf(request) }
 }
 
-export function stampFrom(deps: AdminDeps): Stamp {
-  return { id: deps.ids.next(), nowMs: deps.clock.nowMs() }
+export function stampFrom(deps: AdminDeps, id = deps.ids.next()): Stamp {
+  return { id, nowMs: deps.clock.nowMs() }
 }
 
 /** The base URL to show in derived annotations. */

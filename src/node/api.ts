@@ -18,7 +18,7 @@ import { webhookApi } from '../api/cluster/webhook.ts'
 import { sessionsApi } from '../api/console/session-routes.ts'
 import { bundlesApi } from '../api/deploy/bundles.ts'
 import { deploysApi } from '../api/deploy/deploys.ts'
-import type { Postponed } from '../api/deploy/first-starts.ts'
+import type { Postponed, TriedIds } from '../api/deploy/first-starts.ts'
 import { imagesApi } from '../api/deploy/images.ts'
 import { noteApi } from '../api/deploy/note.ts'
 import { platformsApi, sharePlatform } from '../api/deploy/platforms.ts'
@@ -176,6 +176,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     recordFailedTrial: (app: App, fn: Fn, error: FndError) =>
       deps.services.local.recordFailedTrial(app, fn, error),
     postponedTrials: new RecentTrials<Postponed>(),
+    triedIds: new RecentTrials<TriedIds>(),
     rollouts: deps.rollouts,
     runReleases: deps.processes.runReleases,
     releases: deps.processes.releases,

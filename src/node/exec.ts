@@ -15,6 +15,7 @@ import type { ResumeLog } from '../exec/docker/survivors/survivor.ts'
 import type { Driver, FnSpec } from '../exec/driver.ts'
 import { availableCores, Cores, openFilesHardMax } from '../exec/host/host.ts'
 import { openHostMemory } from '../exec/host/host-memory.ts'
+import { KeptTrials } from '../exec/instances/kept-trials.ts'
 import { extraCallsMaxFor } from '../exec/instances/open-files.ts'
 import { postponeTrial, type TryStart, tryStart } from '../exec/instances/trial.ts'
 import { CallCounter, Invocations } from '../exec/invocations.ts'
@@ -190,7 +191,9 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   const cores = new Cores()
   const hostMemory = openHostMemory()
   const capMb = Math.floor((config.exec.memoryBytesMax || Number.POSITIVE_INFINITY) / 2 ** 20)
+  const keptTrials = new KeptTrials()
   const runner = new Runner({
+    keptTrials,
     hostMemory,
     clock: systemClock,
     ids,
@@ -249,6 +252,8 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     const hash = route && (bundleHashOf(route) ?? layersOf(route.fn))
     if (hash !== undefined) replicator.prefetch(hash)
     invocations.routeChanged(fnId, route)
+    const isTried = route && keptTrials.hasFunction(fnId)
+    if (isTried && keptTrials.has(invocations.specOf(route).key)) invocations.prewarm(route, 1)
   }
   store.bundles.damaged.onChange((hash, { canRun }) => {
     if (!canRun) invocations.codeChanged(route => bundleHashOf(here(route)) === hash)
@@ -297,7 +302,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       const postponed = postponeTrial(spec)
       if (postponed !== undefined) return postponed
       const site = () => siteOf(spec, store, config, hosts)
-      const trialDeps = { drivers, newId, memory, output }
+      const trialDeps = { drivers, newId, memory, output, kept: keptTrials }
       const start = (more = {}) => tryStart({ ...spec, site, ...more }, trialDeps)
       return spec.volume ? volumes.tryOnCopy(spec, mount => start({ mount })) : start()
     },

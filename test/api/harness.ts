@@ -17,7 +17,7 @@ import { fnReportApi, type NodeReports, nodeApi } from '../../src/api/cluster/no
 import { nodeActionsApi, nodesApi } from '../../src/api/cluster/nodes.ts'
 import { bundlesApi } from '../../src/api/deploy/bundles.ts'
 import { deploysApi } from '../../src/api/deploy/deploys.ts'
-import type { Postponed } from '../../src/api/deploy/first-starts.ts'
+import type { Postponed, TriedIds } from '../../src/api/deploy/first-starts.ts'
 import { type Images, imagesApi } from '../../src/api/deploy/images.ts'
 import { noteApi } from '../../src/api/deploy/note.ts'
 import { registriesApi } from '../../src/api/deploy/registries.ts'
@@ -269,6 +269,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     waitForStart: () => Promise.resolve(undefined),
     recordFailedTrial: () => undefined,
     postponedTrials: new RecentTrials<Postponed>(),
+    triedIds: new RecentTrials<TriedIds>(),
     runReleases: () => Promise.resolve(),
     releases: { list: noReleases, abort: noReleases },
     guard,

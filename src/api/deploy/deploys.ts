@@ -50,7 +50,12 @@ import {
   newTrigger,
   triggerPatch,
 } from '../objects/validate.ts'
-import { checkFirstStart, type FirstStartDeps, storedFailure } from './first-starts.ts'
+import {
+  checkFirstStart,
+  type FirstStartDeps,
+  storedFailure,
+  type TriedIds,
+} from './first-starts.ts'
 
 interface DeployInput extends FnInput, HostFields {
   readonly app: string
@@ -92,7 +97,8 @@ async function deploy(
   if (input.has_trigger === true) await deps.readBarrier.linearize()
 
   // 3. Turn the request into commands for the app, the function and the trigger.
-  const makePlan = () => planOf(deps, input)
+  const tried = deps.triedIds.take(input)
+  const makePlan = () => planOf(deps, input, tried)
 
   // 4. Check the caller's rights, and commit the commands. If the function is in use, they start a
   //    rollout (`src/rollout`), whose end this waits for unless the client prefers to poll.
@@ -211,13 +217,14 @@ async function propose(
   return outcome
 }
 
-export function planOf(deps: WithVisit<DeployDeps>, input: DeployInput): Plan {
+export function planOf(deps: WithVisit<DeployDeps>, input: DeployInput, tried?: TriedIds): Plan {
   const { state } = deps
   const [known] = state.apps({ name: input.app }, one)
-  const app = known ?? newApp({ name: input.app }, stampFrom(deps))
+  const app = known ?? newApp({ name: input.app }, stampFrom(deps, tried?.appId))
   const [old] = known ? state.fns({ appId: app.id, name: input.name ?? '' }, one) : []
   const update = old && deployCommand(deps, old, input, input.percent)
-  const wanted = old && update ? patchedFn(old, update.patch) : newDeployedFn(deps, app, input)
+  const wanted =
+    old && update ? patchedFn(old, update.patch) : newDeployedFn(deps, app, input, tried?.fnId)
   const commands: ObjectCommand[] = known ? [] : [{ type: 'app.create', app }]
   commands.push(update ?? { type: 'fn.create', fn: wanted })
   const hasTrigger = input.has_trigger === true && needsTrigger(deps, wanted, input)
@@ -228,10 +235,15 @@ export function planOf(deps: WithVisit<DeployDeps>, input: DeployInput): Plan {
   return { app, commands: [...commands, trigger], wanted, triggerId, formerSource }
 }
 
-export function newDeployedFn(deps: AdminDeps & EnvironmentDeps, app: App, input: FnInput): Fn {
+export function newDeployedFn(
+  deps: AdminDeps & EnvironmentDeps,
+  app: App,
+  input: FnInput,
+  id?: string,
+): Fn {
   const annotations = Object.entries(input.annotations ?? {}).filter(([, value]) => value !== '')
   const whole = { ...input, app_id: app.id, annotations: Object.fromEntries(annotations) }
-  return { ...newFn(whole, stampFrom(deps), defaultsFor(deps, input)), shape: app.shape }
+  return { ...newFn(whole, stampFrom(deps, id), defaultsFor(deps, input)), shape: app.shape }
 }
 
 export function deployCommand(

@@ -23,6 +23,14 @@ export interface FirstStartDeps extends Pick<ModeDeps, 'recordFailedTrial'> {
   readonly waitForStart: (query: StartQuery) => Promise<StartResult | undefined>
   /** Clients of earlier releases do not ask the deploy for a check, but rely on one. */
   readonly postponedTrials: RecentTrials<Postponed>
+  readonly triedIds: RecentTrials<TriedIds>
+}
+
+/** A container has these in its variables, so it can be kept only if the deploy stores them. */
+export interface TriedIds {
+  /** Undefined if the app existed. */
+  readonly appId: string | undefined
+  readonly fnId: string
 }
 
 type Deps = WithVisit<AdminDeps & EnvironmentDeps & FirstStartDeps>

@@ -32,7 +32,8 @@ export function trialsApi(
       await fetchBundles(deps, [body])
       const stamp = stampFrom(deps)
       const name = query.app
-      const [app = newApp({ name }, stamp)] = state.apps({ name }, one)
+      const [known] = state.apps({ name }, one)
+      const app = known ?? newApp({ name }, stamp)
       const input: FnInput = { ...body, app_id: app.id }
       const [old] = state.fns({ appId: app.id, name: input.name ?? '' }, one)
       const fn =
@@ -48,6 +49,8 @@ export function trialsApi(
           : await tryStart(app, fn, hosts)
       const code = { app: app.name, name: fn.name, image: fn.image }
       if (isPostponed) deps.postponedTrials.add(code, { asFunction })
+      if (query.detect === 'true' && !isService && old === undefined)
+        deps.triedIds.add(code, { appId: known ? undefined : app.id, fnId: fn.id })
       const tookMs = Math.round(deps.clock.monotonicMs() - startedMs)
       return jsonResponse({
         took_ms: tookMs,

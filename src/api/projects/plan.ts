@@ -43,15 +43,25 @@ export class Plan {
   readonly redis: 'enable' | 'disable' | undefined
   readonly #deps: PlanDeps
   readonly #input: ProjectInput
+  readonly #drafted: readonly ObjectCommand[]
   readonly #removals: ObjectCommand[] = []
   readonly #writes: ObjectCommand[] = []
   readonly #newTriggers = new Map<Trigger, Fn>()
   /** Ids of the stored triggers that are deleted or changed, and so conflict with nothing. */
   readonly #removedTriggerIds = new Set<string>()
 
-  /** `isApp` maps a function's name to whether its code has its own routes, if that is known. */
-  constructor(deps: PlanDeps, input: ProjectInput, isApp: ReadonlyMap<string, boolean>) {
+  /**
+   * `isApp` maps a function's name to whether its code has its own routes, if that is known. What
+   * `draft` creates keeps its id, which the container of its trial start already has.
+   */
+  constructor(
+    deps: PlanDeps,
+    input: ProjectInput,
+    isApp: ReadonlyMap<string, boolean>,
+    draft?: Plan,
+  ) {
     this.#deps = deps
+    this.#drafted = draft === undefined ? [] : draft.commands
     this.#input = input
     this.app = this.#planApp()
     this.redis = this.#planRedis()
@@ -103,7 +113,8 @@ export class Plan {
     }
     if (old === undefined) {
       const annotations = withoutEmpty(input.annotations)
-      const app = newApp({ ...input, annotations }, stampFrom(this.#deps))
+      const drafted = this.#drafted.find(one => one.type === 'app.create')
+      const app = newApp({ ...input, annotations }, stampFrom(this.#deps, drafted?.app.id))
       this.#writes.push({ type: 'app.create', app })
       this.#recordChange('create', [])
       return app
@@ -139,7 +150,10 @@ export class Plan {
   }
 
   #createFn(wanted: ProjectFn): Fn {
-    const fn = newDeployedFn(this.#deps, this.app, wanted)
+    const drafted = this.#drafted
+      .filter(one => one.type === 'fn.create')
+      .find(({ fn }) => fn.name === wanted.name)
+    const fn = newDeployedFn(this.#deps, this.app, wanted, drafted?.fn.id)
     this.#writes.push({ type: 'fn.create', fn })
     this.#recordChange('create', [fn.name])
     return fn

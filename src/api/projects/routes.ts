@@ -48,7 +48,7 @@ export function projectsApi(shared: ProjectsApiDeps): RouteHandlers {
         state.triggers({ appId: draft.app.id }, all).map(old => [old.id, old.source]),
       )
       const sinceMs = performance.now()
-      const plan = await proposePlan(deps, () => new Plan(deps, input, isApp))
+      const plan = await proposePlan(deps, () => new Plan(deps, input, isApp, draft))
       const { app } = plan
       if (plan.redis === 'disable') await changeRedis(deps, 'disable', app.id)
       let started: Started

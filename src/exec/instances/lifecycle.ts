@@ -10,6 +10,7 @@ import { type Driver, exitText, type FnSpec, type Instance } from '../driver.ts'
 import type { NodeMemory, Reservation } from '../memory/node-memory.ts'
 import type { InstanceEventBody, InstanceObserver } from '../observers.ts'
 import type { Effect, InstanceId, Pool } from '../pool/pool.ts'
+import type { KeptTrials } from './kept-trials.ts'
 import { asServiceError, nodeMemoryError } from './service-error.ts'
 import { Stops } from './stops.ts'
 
@@ -27,6 +28,7 @@ export interface LifecycleOptions extends ExchangeLimits {
   readonly order?: () => InstanceOrder
   /** Whether its containers go on running, because fnd stops only for an upgrade. */
   readonly staysRunning?: (spec: FnSpec) => boolean
+  readonly keptTrials?: Pick<KeptTrials, 'take'>
   readonly clock: Clock
   readonly ids: IdSource
   readonly drivers: readonly Driver[]
@@ -75,9 +77,10 @@ export class Lifecycle {
 
   async start(id: InstanceId, spec: FnSpec | undefined): Promise<void> {
     assert(spec !== undefined, 'the pool starts only defined specs')
+    const kept = this.#options.keptTrials?.take(spec.key)
     const running: RunningInstance = {
       id,
-      name: this.#options.ids.next(),
+      name: kept?.id ?? this.#options.ids.next(),
       spec,
       instance: null,
       client: null,
@@ -93,7 +96,7 @@ export class Lifecycle {
     this.running.set(id, running)
     this.#emit(running, { kind: 'starting' })
     const memory = spec.isService ? this.#owner.memory.follow(id, spec) : undefined
-    const started = await this.#startWithDriver(running, memory)
+    const started = await this.#startWithDriver(running, memory, kept)
     const nowMs = this.#now()
     const isAborted = running.starting.signal.aborted
     if (started instanceof FndError) {
@@ -157,11 +160,12 @@ export class Lifecycle {
 
   async #startWithDriver(
     running: RunningInstance,
-    memory?: Reservation,
+    memory: Reservation | undefined,
+    kept: Instance | undefined,
   ): Promise<Instance | FndError> {
     const { spec, name, starting } = running
     const { drivers, headBytesMax, bodyBytesMax } = this.#options
-    let instance: Instance | undefined
+    let instance = kept
     try {
       const driver = drivers.find(candidate => candidate.takes(spec.image))
       if (driver === undefined) {
@@ -170,8 +174,10 @@ export class Lifecycle {
         })
       }
       await this.stops.makeWayFor(spec, this.#owner.memory.roomForStopsMb)
-      await this.#prepare(running, driver)
-      instance = await driver.start(memory?.measure(spec) ?? spec, name, starting.signal)
+      if (instance === undefined) {
+        await this.#prepare(running, driver)
+        instance = await driver.start(memory?.measure(spec) ?? spec, name, starting.signal)
+      }
       memory?.markReady()
       if (memory?.isRevoked) throw nodeMemoryError(exitText(await instance.exited))
       running.client = instance.connect({ headBytesMax, bodyBytesMax })

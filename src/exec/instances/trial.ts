@@ -4,11 +4,13 @@ import { FndError } from '../../base/errors.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import type { Driver, FnSpec } from '../driver.ts'
 import type { NodeMemory } from '../memory/node-memory.ts'
+import type { KeptTrials } from './kept-trials.ts'
 
 export interface TrialDeps {
   readonly memory: Pick<NodeMemory, 'reserve'>
   readonly drivers: readonly Driver[]
   readonly newId: () => string
+  readonly kept: Pick<KeptTrials, 'keep'>
   readonly output: {
     keepIfFailed<T>(instanceId: string, spec: FnSpec, run: () => Promise<T>): Promise<T>
   }
@@ -55,21 +57,25 @@ export async function tryStart(spec: FnSpec, deps: TrialDeps): Promise<Trial> {
 
 async function startOnce(
   spec: FnSpec,
-  { drivers, newId, output }: TrialDeps,
+  { drivers, newId, output, kept }: TrialDeps,
   onReady?: () => void,
 ): Promise<Trial> {
   const driver = drivers.find(one => one.takes(spec.image))
   if (driver === undefined) throw new FndError('image-driver-missing', { detail: spec.image })
   await driver.prepare(spec)
   const id = newId()
-  const run = async (): Promise<Trial> => {
-    const { signal } = new AbortController()
+  const { signal } = new AbortController()
+  if (!spec.isService && !spec.image.startsWith('bundle:')) {
+    // This only finds the image's mode. Every web service fails it, so a failure is not logged.
+    const instance = await driver.start(spec, id, signal)
+    // The volume of a trial is only a copy.
+    await (spec.holdsState ? instance.stop(0) : kept.keep(spec, instance))
+    return { isApp: false }
+  }
+  return output.keepIfFailed(id, spec, async () => {
     const instance = await driver.start({ ...spec, isTrial: true }, id, signal)
     onReady?.()
     await instance.stop(0)
     return { isApp: instance.isApp === true, status: instance.status }
-  }
-  // An image is tried as a function only to find its mode, and every web service fails that.
-  const isGuess = !spec.isService && !spec.image.startsWith('bundle:')
-  return isGuess ? run() : output.keepIfFailed(id, spec, run)
+  })
 }

@@ -1,9 +1,11 @@
 /** Images start and stop as they do under `docker run`. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { text } from 'node:stream/consumers'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { Daemon } from './daemon.ts'
+import { makeImage as makeFnImage } from './images.ts'
 import { openNode, specOf } from './images-of-apps.ts'
 import { makeServiceImage } from './service-images.ts'
 
@@ -120,6 +122,20 @@ test('an image that cannot start is down, and later gets the defaults of a servi
     idle_timeout: 3600,
     annotations: { 'fnd.io/always-on': true },
   })
+})
+
+test('the trial start of an FDK image serves the first call, also in a project', async () => {
+  const changes = ['ENTRYPOINT ["/fn-static"]']
+  await makeFnImage(daemon.docker, { base: 'static', repo: 'fdk', tag: '1', changes })
+  work.write({ 'kept/app.yaml': "name: kept\nfunctions:\n  web: { image: 'fdk:1', pull: never }" })
+  for (const [app, line] of Object.entries({ fdk: deployOf('fdk', ''), kept: 'deploy kept' })) {
+    const since = Date.now() / 1000
+    await work.ok(line)
+    expect(await work.get(`/t/${app}/web`, { method: 'POST', body: 'echo' })).toBe('echo')
+    const filters = { event: ['start' as const] }
+    const events = await daemon.docker.getEvents({ since, until: Date.now() / 1000, filters })
+    expect((await text(events)).match(/"fnd.io\/fn-id"/g)).toHaveLength(1)
+  }
 })
 
 test('an image beyond the size limit is refused before all of it is written', async () => {
