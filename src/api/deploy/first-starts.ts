@@ -65,7 +65,6 @@ export async function checkFirstStart(
     // An image that exposes a port is meant to be a service, and its data waits for a correction.
     const failure = error instanceof FndError ? error.failure : undefined
     if (asFunction === undefined || failure?.exposed?.length !== 0) throw error
-    deps.recordFailedTrial(app, asFunction.fn, error as FndError)
     await turnIntoFunction(deps, fn, asFunction.fn)
     const asService = [failure.reason, failure.output].filter(Boolean).join(': ')
     deps.visit.addNotice(`warning: ${neitherWarning(asFunction.reason, asService).slice(0, 1000)}`)

@@ -82,7 +82,10 @@ test('--push uploads the image to the registry', async () => {
       stdin: password,
     })
     const { url } = await work.json(`deploy f --registry ${name} --push`, { env })
+    // The container of the trial start still uses the image.
+    await work.ok('stop f/f')
     await daemon.docker.getImage(`${name}/f:latest`).remove()
+    await work.ok('start f/f')
     expect(await work.get(url, { method: 'POST', body: 'echo' })).toBe('echo')
   } finally {
     await registry.stop()

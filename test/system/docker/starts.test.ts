@@ -115,6 +115,10 @@ test('an image that cannot start is down, and later gets the defaults of a servi
   await work.ok(deploy)
   expect(await work.ok('fns')).toMatch(/broken\/web .*down/)
   await work.ok(deploy)
+  work.write({
+    'half/app.yaml': "name: half\nfunctions:\n  web: { image: 'broken:1', pull: never }",
+  })
+  await work.ok('deploy half')
   await work.ok(`${deploy} --config KEY=1`)
   expect(await work.json('fns show broken/web')).toMatchObject({
     is_service: true,
@@ -147,4 +151,6 @@ test('an image beyond the size limit is refused before all of it is written', as
   })
   await expect(saving).rejects.toMatchObject({ code: 'bundle-too-large' })
   expect(isRead).toBe(false)
+  // A file that was left open would be reported now.
+  Bun.gc(true)
 })

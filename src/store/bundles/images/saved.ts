@@ -75,18 +75,9 @@ async function extract(
   const files = new Map<string, SavedFile>()
   const entries = tar.extract()
   let count = 0
-  const check: CheckWrite = bytes => {
-    try {
-      checkWrite?.(bytes)
-    } catch (cause) {
-      // Leaving the loop over an entry closes the archive, which would hide this reason.
-      entries.destroy(cause as Error)
-      throw cause
-    }
-  }
   entries.on('entry', ({ name }, content, next) => {
     count += 1
-    writeFile(uncompressed(content), join(dir, String(count)), check).then(
+    writeFile(uncompressed(content), join(dir, String(count)), checkWrite).then(
       file => {
         files.set(name, file)
         next()
@@ -98,12 +89,19 @@ async function extract(
   return files
 }
 
-async function writeFile(chunks: Chunks, file: string, checkWrite: CheckWrite): Promise<SavedFile> {
+async function writeFile(
+  chunks: Chunks,
+  file: string,
+  checkWrite?: CheckWrite,
+): Promise<SavedFile> {
   const hasher = createHash('sha256')
   let bytes = 0
   await using handle = await open(file, 'wx', 0o600)
-  for await (const chunk of chunks) {
-    checkWrite(chunk.length)
+  // Leaving a `for await` would close the archive, which hides the reason and may never finish.
+  const reader = chunks[Symbol.asyncIterator]()
+  for (let read = await reader.next(); !read.done; read = await reader.next()) {
+    const chunk = read.value
+    checkWrite?.(chunk.length)
     hasher.update(chunk)
     bytes += chunk.length
     await writeAll(handle, chunk)
