@@ -7,7 +7,6 @@
  */
 // biome-ignore-all lint/style/noExcessiveLinesPerFile: one table describes every setting
 
-import { noEntryPoint } from './entry-point.ts'
 import type { Annotations } from './objects.ts'
 import {
   boolean,
@@ -348,11 +347,11 @@ const service = {
     name: 'service-entrypoint',
     flag: 'entrypoint',
     since: 9,
-    type: string('command', `words without quotes or operators, or "${noEntryPoint}"`, text =>
+    type: string('command', 'words without quotes or operators, or "none"', text =>
       /^[\w./][\w ./:=@%+,-]{0,255}$/.test(text),
     ),
     defaultText: "the image's, if it has a CMD",
-    help: `program that gets each command of an image as its arguments, or ${noEntryPoint}`,
+    help: 'program that gets each command of an image as its arguments, or none',
     note: 'See [Containers](containers.md#commands).',
     restarts: true,
     ignoredWhen: isNotImageService,
