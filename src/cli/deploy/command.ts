@@ -21,12 +21,10 @@ import { checkPathFlag } from './address-check.ts'
 import { warnOfCertificates } from './certificates.ts'
 import { addBuildOptions, addCodeOptions, refuseBuildFlags } from './code-options.ts'
 import { annotationsOf, sourceOf } from './conflicts.ts'
+import { release } from './function.ts'
 import { addHostOptions, hostNotes } from './hosts.ts'
 import { deployImage } from './image.ts'
 import type { ImageChoices } from './image-mode.ts'
-import { prefixNotes } from './prefixes.ts'
-import { hintAtRedis } from './redis-hint.ts'
-import { release } from './release.ts'
 import {
   closesSitePaths,
   hasCommandVersion,
@@ -34,7 +32,9 @@ import {
   hasSiteRules,
   hasSites,
   platformsOf,
-} from './release-support.ts'
+} from './old-servers/features.ts'
+import { prefixNotes } from './prefixes.ts'
+import { hintAtRedis } from './redis-hint.ts'
 import { adoptSchedules } from './schedules.ts'
 import { tcpNotes } from './tcp-notes.ts'
 import type { Deployed, DeployOptions } from './types.ts'

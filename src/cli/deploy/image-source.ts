@@ -24,7 +24,7 @@ import type { Session } from '../session.ts'
 import { digestKey } from './conflicts.ts'
 import { entryPointWarning, type ImagePlan } from './image-mode.ts'
 import { findLocalImage, keepBuild, type LocalImage, saveLocalImage } from './local-docker.ts'
-import { hasCommandVersion, platformsOf } from './release-support.ts'
+import { hasCommandVersion, platformsOf } from './old-servers/features.ts'
 
 type Target = Pick<Session, 'client' | 'terminal' | 'host'>
 

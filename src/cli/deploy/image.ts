@@ -5,9 +5,9 @@ import { fnFieldsFrom } from '../function-options.ts'
 import { findApp, storedAnnotations } from '../objects.ts'
 import type { Session } from '../session.ts'
 import { annotationsOf } from './conflicts.ts'
+import { releaseImage } from './function.ts'
 import { type ImageChoices, planImage, removedCommands } from './image-mode.ts'
 import { provideImage } from './image-source.ts'
-import { releaseImage } from './release.ts'
 import type { Deployed, ReleaseOptions } from './types.ts'
 
 /** What `fnd deploy --image --json` prints. */

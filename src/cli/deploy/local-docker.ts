@@ -11,7 +11,7 @@ import type { SavedImage } from '../../store/bundles/images/saved.ts'
 import { runTool } from '../project/run-tool.ts'
 import type { Session } from '../session.ts'
 import type { ImageBuild, StoredBuild } from './build-inputs.ts'
-import { platformsOf } from './release-support.ts'
+import { platformsOf } from './old-servers/features.ts'
 
 export interface LocalImage extends DeclaredVolumes, ImageProgram {
   readonly id: string

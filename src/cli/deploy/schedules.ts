@@ -10,7 +10,7 @@ import {
 import type { ShownAnnotations } from '../schedule-text.ts'
 import type { Session } from '../session.ts'
 import { printable } from '../terminal-text.ts'
-import { percentOf } from './release.ts'
+import { percentOf } from './function.ts'
 import type { DeployOptions } from './types.ts'
 
 export interface Adoption {
@@ -79,7 +79,7 @@ export async function adoptSchedules(
   const isStaged = (percentOf(options) ?? 100) < 100
   let { obstacle } = adoption
   if (obstacle === undefined && adoption.declared.length > 0) {
-    const { hasCommandVersion } = await import('./release-support.ts')
+    const { hasCommandVersion } = await import('./old-servers/features.ts')
     const isUpgraded = await hasCommandVersion(client, adoptionVersion)
     if (!isUpgraded) obstacle = 'a node is too old for it; upgrade, and deploy again'
   }

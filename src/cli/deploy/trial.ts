@@ -159,7 +159,7 @@ export async function detectMode(
 ): Promise<{ isService: boolean; isPostponed?: boolean | undefined }> {
   const { client, terminal } = session
   // Older servers run images only as functions.
-  const { hasCommandVersion } = await import('./release-support.ts')
+  const { hasCommandVersion } = await import('./old-servers/features.ts')
   if (!(await hasCommandVersion(client, functionSettings.service.commands.since)))
     return { isService: false }
   using _ = terminal.interrupts.explain(() => 'nothing was deployed')

@@ -1,16 +1,16 @@
 /** A server of the first release accepts any bundle, so the client refuses what it cannot run. */
 import { readFileSync } from 'node:fs'
-import type { BundleContent, BundleFile } from '../../bundler/bundle.ts'
-import type { Platform } from '../../bundler/native/binary.ts'
+import type { BundleContent, BundleFile } from '../../../bundler/bundle.ts'
+import type { Platform } from '../../../bundler/native/binary.ts'
 import {
   bundleFeatures,
   isOwnScript,
   staticSites,
   webServices,
-} from '../../store/bundles/features.ts'
-import type { FndClient } from '../client.ts'
-import { tooOldError } from '../provenance.ts'
-import type { ReleaseOptions } from './types.ts'
+} from '../../../store/bundles/features.ts'
+import type { FndClient } from '../../client.ts'
+import { tooOldError } from '../../provenance.ts'
+import type { ReleaseOptions } from '../types.ts'
 
 /** The command version of servers that have no `/fnd/v1/deploys`. */
 const firstReleaseVersion = 3

@@ -2,9 +2,9 @@
  * Deploys with one request per object, for older servers that cannot change a function and its
  * trigger atomically.
  */
-import type { WireApp, WireFn, WireTrigger } from '../../wire/objects.ts'
-import type { FndClient } from '../client.ts'
-import { fnFieldsFrom } from '../function-options.ts'
+import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
+import type { FndClient } from '../../client.ts'
+import { fnFieldsFrom } from '../../function-options.ts'
 import {
   endpointOf,
   findApp,
@@ -12,10 +12,10 @@ import {
   httpEndpoint,
   invokeEndpoint,
   listTriggers,
-} from '../objects.ts'
-import { hasCode } from '../server-errors.ts'
-import { annotationsOf, digestKey, pathConflictError, sourceKey } from './conflicts.ts'
-import type { Code, Deployed, ReleaseOptions } from './types.ts'
+} from '../../objects.ts'
+import { hasCode } from '../../server-errors.ts'
+import { annotationsOf, digestKey, pathConflictError, sourceKey } from '../conflicts.ts'
+import type { Code, Deployed, ReleaseOptions } from '../types.ts'
 
 /** Creates or updates the app, the function and its trigger. */
 export async function releaseInSteps(

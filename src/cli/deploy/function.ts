@@ -120,9 +120,9 @@ export async function releaseCode(
 ): Promise<Deployed> {
   const response = await client.open('POST /fnd/v1/deploys', { body: deployOf(code, options) })
   if (response.status === 404) {
-    const { checkFirstReleaseRuns } = await import('./release-support.ts')
+    const { checkFirstReleaseRuns } = await import('./old-servers/features.ts')
     checkFirstReleaseRuns(client.url, code.content, options)
-    const { releaseInSteps } = await import('./release-steps.ts')
+    const { releaseInSteps } = await import('./old-servers/in-steps.ts')
     return releaseInSteps(client, code, options)
   }
   return confirmed(client, response, await readDeploy(client, response, options))
