@@ -36,7 +36,7 @@ export class CliError extends Error {
   override readonly name = 'CliError'
   readonly reason: ExitReason
   readonly hint: string | undefined
-  /** The server's error code, from this error or its cause. A newer server may have further ones. */
+  /** The server's error code, from this error or its cause. It may be unknown here. */
   readonly code: string | undefined
   /** Absolute paths of the source files that caused the error. */
   readonly files: readonly string[]

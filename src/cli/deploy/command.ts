@@ -21,7 +21,7 @@ import { checkPathFlag } from './address-check.ts'
 import { warnOfCertificates } from './certificates.ts'
 import { addBuildOptions, addCodeOptions, refuseBuildFlags } from './code-options.ts'
 import { annotationsOf, sourceOf } from './conflicts.ts'
-import { release } from './function.ts'
+import { deployBundle } from './function.ts'
 import { addHostOptions, hostNotes } from './hosts.ts'
 import { deployImage } from './image.ts'
 import type { ImageChoices } from './image-mode.ts'
@@ -359,7 +359,12 @@ async function deploy(
     options,
   )
   const annotation = { ...adopted, ...options.annotation }
-  const deployed = await release(session, content, { ...options, ...names, ...origin, annotation })
+  const deployed = await deployBundle(session, content, {
+    ...options,
+    ...names,
+    ...origin,
+    annotation,
+  })
   await session.checkServices()
   const tookS = ((performance.now() - startedMs) / 1000).toFixed(2)
   const sent = annotationsOf(fnFieldsFrom(options))

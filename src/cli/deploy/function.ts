@@ -21,18 +21,18 @@ import {
 } from './conflicts.ts'
 import { checkFirstResponse } from './first-response.ts'
 import { hostFieldsFrom, hostUrlsOf } from './hosts.ts'
-import { hasImageRelease, type ImagePlan } from './image-mode.ts'
+import { type ImagePlan, imageHasReleaseCommand } from './image-mode.ts'
 import { seenPathsOf } from './prefixes.ts'
-import { afterRelease, hasRelease } from './release-command.ts'
+import { afterReleaseCommands, hasReleaseCommand } from './release-command.ts'
 import { checkStillDeployed } from './superseded.ts'
 import { detectMode, sendTrial, tryStart } from './trial.ts'
-import type { Code, Deployed, ReleaseOptions } from './types.ts'
+import type { Code, Deployed, FnDeployOptions } from './types.ts'
 import { uploadBundle } from './upload.ts'
 
-export async function release(
+export async function deployBundle(
   session: Pick<Session, 'client' | 'terminal'>,
   built: BundleContent,
-  flags: ReleaseOptions,
+  flags: FnDeployOptions,
 ): Promise<Deployed> {
   const isStdio = flags.format === 'default' && !isHandler(built)
   const content = isStdio ? withStdioAdapter(built, flags.dialect === 'iron') : built
@@ -47,57 +47,65 @@ export async function release(
   const app = built.modeReason === undefined ? undefined : await findApp(session.client, given.app)
   await checkStaysService(session.client, app?.id, given.name, built)
   const image = await uploadBundle(session, content)
-  const deploy = () => checkAndRelease(session, { image, digest: null, content }, options)
-  if (!hasRelease(content)) return deploy()
+  const deploy = () => tryAndCommit(session, { image, digest: null, content }, options)
+  if (!hasReleaseCommand(content)) return deploy()
   const body = deployOf({ image, digest: null }, options)
-  return afterRelease(session, { app: options.app, route: 'POST /fnd/v1/deploys', body }, deploy)
+  return afterReleaseCommands(
+    session,
+    { app: options.app, route: 'POST /fnd/v1/deploys', body },
+    deploy,
+  )
 }
 
-async function checkAndRelease(
+async function tryAndCommit(
   session: Pick<Session, 'client' | 'terminal'>,
   { image, content }: Code & { readonly content: BundleContent },
-  options: ReleaseOptions,
+  options: FnDeployOptions,
 ): Promise<Deployed> {
   const trial =
     options.check === true ? await tryStart(session, { image, digest: null, content }, options) : {}
   // The server knows a web service and a static site by its manifest.
   const isApp = trial.isApp === true
   const tried = { ...options, ...(trial.runtime && { runtime: trial.runtime }) }
-  return releaseTried(session, { image, digest: null, isApp, content }, tried, trial)
+  return commitTried(session, { image, digest: null, isApp, content }, tried, trial)
 }
 
 /** Runs the release command and the trial start of an image that the server has, and deploys it. */
-export async function releaseImage(
+export async function deployProvidedImage(
   session: Pick<Session, 'client' | 'terminal'>,
   code: Code,
   { mode, annotations }: ImagePlan,
-  flags: ReleaseOptions,
+  flags: FnDeployOptions,
 ): Promise<Deployed> {
   const annotate = (more: object) => ({ ...flags, annotation: { ...flags.annotation, ...more } })
   const options = annotate(annotations)
   const service = { ...code, isApp: true }
   const found = mode === 'detect' ? await detectMode(session, code, options) : undefined
   if (found?.isService)
-    return releaseTried(session, service, annotate({ [commandsSetting]: ownCommandOnly }), found)
-  if (mode !== 'service') return releaseCode(session.client, code, options)
+    return commitTried(session, service, annotate({ [commandsSetting]: ownCommandOnly }), found)
+  if (mode !== 'service') return commitCode(session.client, code, options)
   const deploy = async () => {
     const trial = options.check === true ? await tryStart(session, code, options) : {}
-    return releaseTried(session, { ...code, isApp: trial.isApp === true }, options, trial)
+    return commitTried(session, { ...code, isApp: trial.isApp === true }, options, trial)
   }
-  if (!hasImageRelease(annotations)) return deploy()
+  if (!imageHasReleaseCommand(annotations)) return deploy()
   const body = deployOf(service, options)
-  return afterRelease(session, { app: options.app, route: 'POST /fnd/v1/deploys', body }, deploy)
+  return afterReleaseCommands(
+    session,
+    { app: options.app, route: 'POST /fnd/v1/deploys', body },
+    deploy,
+  )
 }
 
 /** If the trial start was postponed, the deploy fails as that would have. */
-async function releaseTried(
+async function commitTried(
   session: Pick<Session, 'client' | 'terminal'>,
   code: Code,
-  options: ReleaseOptions,
+  options: FnDeployOptions,
   trial: { readonly isPostponed?: boolean | undefined },
 ): Promise<Deployed> {
   const { client } = session
-  if (!trial.isPostponed) return releaseCode(client, code, options)
+  if (!trial.isPostponed) return commitCode(client, code, options)
   const body = { ...deployOf(code, options), check: true }
   const annotations = Object(body.annotations)
   const candidate = { subject: 'the service', content: code.content, annotations }
@@ -113,17 +121,17 @@ async function releaseTried(
 }
 
 /** Changes the app, the function and its trigger atomically. */
-export async function releaseCode(
+export async function commitCode(
   client: FndClient,
   code: Code,
-  options: ReleaseOptions,
+  options: FnDeployOptions,
 ): Promise<Deployed> {
   const response = await client.open('POST /fnd/v1/deploys', { body: deployOf(code, options) })
   if (response.status === 404) {
-    const { checkFirstReleaseRuns } = await import('./old-servers/features.ts')
-    checkFirstReleaseRuns(client.url, code.content, options)
-    const { releaseInSteps } = await import('./old-servers/in-steps.ts')
-    return releaseInSteps(client, code, options)
+    const { checkOldestServerRuns } = await import('./old-servers/features.ts')
+    checkOldestServerRuns(client.url, code.content, options)
+    const { commitInSteps } = await import('./old-servers/in-steps.ts')
+    return commitInSteps(client, code, options)
   }
   return confirmed(client, response, await readDeploy(client, response, options))
 }
@@ -131,25 +139,25 @@ export async function releaseCode(
 async function readDeploy(
   client: FndClient,
   response: RouteResponse<'POST /fnd/v1/deploys'>,
-  { app }: ReleaseOptions,
+  { app }: FnDeployOptions,
 ): Promise<WireDeploy> {
   if (response.ok) return response.json()
   const failure = await client.failure(response)
   throw hasCode(failure, 'trigger-source-exists') ? pathConflictError(app, failure) : failure
 }
 
-async function confirmed(client: FndClient, response: Response, released: WireDeploy) {
-  const deployed = deployedFrom(client, released)
+async function confirmed(client: FndClient, response: Response, stored: WireDeploy) {
+  const deployed = deployedFrom(client, stored)
   await checkStillDeployed(client, response, [deployed])
   return deployed
 }
 
-export function percentOf({ traffic }: Pick<ReleaseOptions, 'traffic'>): number | undefined {
+export function percentOf({ traffic }: Pick<FnDeployOptions, 'traffic'>): number | undefined {
   return traffic === false ? 0 : traffic
 }
 
-export function deployedFrom(client: FndClient, released: WireDeploy): Deployed {
-  const { app, fn, trigger, version, widened_from } = released
+export function deployedFrom(client: FndClient, stored: WireDeploy): Deployed {
+  const { app, fn, trigger, version, widened_from } = stored
   const staged = { url: version.url ?? version.invoke_url, percent: version.percent }
   return {
     app: app.name,
@@ -160,13 +168,13 @@ export function deployedFrom(client: FndClient, released: WireDeploy): Deployed 
     invoke_url: endpointOf(fn, invokeEndpoint) ?? `${client.url}/invoke/${fn.id}`,
     ...(fn.annotations?.[privateSetting] === true && { private: true }),
     ...hostUrlsOf(client.callsUrl, trigger),
-    ...seenPathsOf(client.callsUrl, released),
-    ...(released.processes && { processes: released.processes }),
-    ...(released.has_web === false && { has_web: false }),
-    ...(released.tcp && { tcp: released.tcp }),
+    ...seenPathsOf(client.callsUrl, stored),
+    ...(stored.processes && { processes: stored.processes }),
+    ...(stored.has_web === false && { has_web: false }),
+    ...(stored.tcp && { tcp: stored.tcp }),
     version: version.version,
     ...(version.current ? {} : { staged }),
-    ...(widened_from === undefined ? {} : { note: widenedNote(released) }),
+    ...(widened_from === undefined ? {} : { note: widenedNote(stored) }),
   }
 }
 
@@ -182,7 +190,7 @@ function widenedNote({ app, fn, trigger, version, widened_from: former }: WireDe
 
 function deployOf(
   { image, digest, isApp = false }: Code,
-  options: ReleaseOptions,
+  options: FnDeployOptions,
 ): BodyOf<'POST /fnd/v1/deploys'> {
   const { app, name, path, source } = options
   const fields = fnFieldsFrom(options)

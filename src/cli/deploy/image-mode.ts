@@ -75,6 +75,6 @@ export function removedCommands({ annotations }: ImagePlan, stored: Values = {})
   return Object.keys(stored[commandsSetting] ?? {}).filter(type => !Object.hasOwn(kept, type))
 }
 
-export function hasImageRelease(annotations: Values): boolean {
+export function imageHasReleaseCommand(annotations: Values): boolean {
   return Object(annotations[commandsSetting]).release !== undefined
 }

@@ -5,10 +5,10 @@ import { fnFieldsFrom } from '../function-options.ts'
 import { findApp, storedAnnotations } from '../objects.ts'
 import type { Session } from '../session.ts'
 import { annotationsOf } from './conflicts.ts'
-import { releaseImage } from './function.ts'
+import { deployProvidedImage } from './function.ts'
 import { type ImageChoices, planImage, removedCommands } from './image-mode.ts'
 import { provideImage } from './image-source.ts'
-import type { Deployed, ReleaseOptions } from './types.ts'
+import type { Deployed, FnDeployOptions } from './types.ts'
 
 /** What `fnd deploy --image --json` prints. */
 export interface DeployedImage extends Deployed {
@@ -20,7 +20,7 @@ export interface DeployedImage extends Deployed {
 export async function deployImage(
   session: Pick<Session, 'client' | 'terminal' | 'host'>,
   image: string,
-  given: ReleaseOptions & ImageChoices & { readonly isBuilt?: boolean },
+  given: FnDeployOptions & ImageChoices & { readonly isBuilt?: boolean },
 ): Promise<DeployedImage> {
   const { client } = session
   // An app that does not exist yet has no credentials; it is created with the function.
@@ -42,5 +42,9 @@ export async function deployImage(
   const options = layers === undefined ? given : { ...given, annotation }
   // `--pull always` follows the tag, so nothing is pinned.
   const digest = options.pull === 'always' ? null : pin
-  return { ...(await releaseImage(session, { image, digest }, plan, options)), image, digest }
+  return {
+    ...(await deployProvidedImage(session, { image, digest }, plan, options)),
+    image,
+    digest,
+  }
 }

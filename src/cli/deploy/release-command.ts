@@ -6,7 +6,7 @@ import type { ReleaseEvent } from '../../wire/deploys.ts'
 import type { Session } from '../session.ts'
 import { printable } from '../terminal-text.ts'
 
-export function hasRelease(content: BundleContent | undefined): boolean {
+export function hasReleaseCommand(content: BundleContent | undefined): boolean {
   return content?.manifest.kind === 'service' && content.manifest.processes.release !== undefined
 }
 
@@ -22,7 +22,7 @@ interface DeployRequest {
  * Runs `deploy` only if the commands succeed. The response stays open until then, which makes other
  * deploys of the app wait. `body` is the request that `deploy` will send to `route`.
  */
-export async function afterRelease<T>(
+export async function afterReleaseCommands<T>(
   { client, terminal }: Pick<Session, 'client' | 'terminal'>,
   { app, route, body }: DeployRequest,
   deploy: () => Promise<T>,

@@ -109,7 +109,7 @@ export interface FailedStart {
   readonly omitted: readonly string[]
   /** It was the real start of a service that holds state. */
   readonly isStored?: boolean
-  /** Of the server's error. */
+  /** The server's error code. */
   readonly code?: string | undefined
 }
 

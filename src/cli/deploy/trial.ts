@@ -18,7 +18,7 @@ import {
   storedText,
   withMisfits,
 } from './start-failure.ts'
-import type { Code, ReleaseOptions } from './types.ts'
+import type { Code, FnDeployOptions } from './types.ts'
 
 export const runtimeKey = 'fnd.io/runtime'
 
@@ -120,7 +120,7 @@ function tryingNote(subject: string, node: string): string {
 export async function tryStart(
   session: Pick<Session, 'client' | 'terminal'>,
   code: Code,
-  options: ReleaseOptions,
+  options: FnDeployOptions,
 ): Promise<{ isApp?: boolean; runtime?: string; isPostponed?: boolean }> {
   using _ = session.terminal.interrupts.explain(() => 'nothing was deployed')
   const { content } = code
@@ -155,7 +155,7 @@ export async function tryStart(
 export async function detectMode(
   session: Pick<Session, 'client' | 'terminal'>,
   code: Code,
-  options: ReleaseOptions,
+  options: FnDeployOptions,
 ): Promise<{ isService: boolean; isPostponed?: boolean | undefined }> {
   const { client, terminal } = session
   // Older servers run images only as functions.
@@ -186,7 +186,7 @@ export async function detectMode(
 function trialOf(
   { client }: Pick<Session, 'client'>,
   { image, digest, content }: Code,
-  options: ReleaseOptions,
+  options: FnDeployOptions,
   detect?: 'true',
 ) {
   const fields = fnFieldsFrom(options)

@@ -34,7 +34,7 @@ export interface DeployOptions
 }
 
 /** The options for deploying one function, after its names were resolved. */
-export interface ReleaseOptions extends FnOptions, HostOptions {
+export interface FnDeployOptions extends FnOptions, HostOptions {
   readonly app: string
   readonly name: string
   readonly path?: string

@@ -9,7 +9,7 @@ import { bodyFrom } from '../body.ts'
 import { type CallOptions, headerLine, invoke } from '../calls/call.ts'
 import { addCodeOptions } from '../deploy/code-options.ts'
 import { namesOf } from '../deploy/command.ts'
-import { release } from '../deploy/function.ts'
+import { deployBundle } from '../deploy/function.ts'
 import type { Deployed } from '../deploy/types.ts'
 import { addFnOptions } from '../function-options.ts'
 import { withCallToken } from '../limits/callee.ts'
@@ -62,7 +62,7 @@ async function run(session: Session, path: string, options: RunOptions): Promise
     const { name } = namesOf(path, {})
     // Only a trial start shows whether the code has its own routes. A single call uses the id.
     const target = { app: 'run', name, trigger: true, check: body === undefined || isApp }
-    const deploy = (bundle: BundleContent) => release(own, bundle, { ...settings, ...target })
+    const deploy = (bundle: BundleContent) => deployBundle(own, bundle, { ...settings, ...target })
     const deployed = await deploy(content)
     if (body !== undefined) await callOnce(own, deployed, body, options)
     else await serve(own, { path, content, deployed, deploy, closed }, options)

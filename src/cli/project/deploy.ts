@@ -16,10 +16,10 @@ import { pathWarning } from '../deploy/address-check.ts'
 import { warnOfCertificates } from '../deploy/certificates.ts'
 import { deployedFrom, percentOf } from '../deploy/function.ts'
 import { hostNotes } from '../deploy/hosts.ts'
-import { hasImageRelease } from '../deploy/image-mode.ts'
+import { imageHasReleaseCommand } from '../deploy/image-mode.ts'
 import { prefixNotes } from '../deploy/prefixes.ts'
 import { hintAtRedis } from '../deploy/redis-hint.ts'
-import { afterRelease, hasRelease } from '../deploy/release-command.ts'
+import { afterReleaseCommands, hasReleaseCommand } from '../deploy/release-command.ts'
 import { adoptSchedules, stagedScheduleWarnings } from '../deploy/schedules.ts'
 import { rootWarning } from '../deploy/start-failure.ts'
 import { checkStillDeployed } from '../deploy/superseded.ts'
@@ -102,7 +102,7 @@ export async function deployProjects(
 async function deployInOrder(session: Session, request: Prepared): Promise<Result> {
   const { body } = request
   const servers = body.dry_run || body.functions.length === 1 ? [] : startOrderOf(body.functions)
-  if (servers.length === 0) return releaseAndSend(session, request)
+  if (servers.length === 0) return runCommandsAndSend(session, request)
   // This also refuses a mistake anywhere in the project before a database is touched.
   const { changes: planned } = await send(session, { ...request, body: { ...body, dry_run: true } })
   // Redis is enabled before a release command, and would restart the database in the middle of it.
@@ -113,23 +113,25 @@ async function deployInOrder(session: Session, request: Prepared): Promise<Resul
     const isChanged = planned.some(({ name, action }) => name === path && action !== 'keep')
     if (!isChanged && !enablesRedis) continue
     const part = { ...body, functions: [fn], is_whole: false, redis: body.redis || undefined }
-    const result = await releaseAndSend(session, { ...request, body: part })
+    const result = await runCommandsAndSend(session, { ...request, body: part })
     changes.push(...result.changes.filter(({ action }) => action !== 'keep'))
     session.terminal.note(`deployed ${path} first; that stays if the rest fails`)
   }
-  const rest = await releaseAndSend(session, request)
+  const rest = await runCommandsAndSend(session, request)
   return { ...rest, changes: [...changes, ...rest.changes] }
 }
 
-async function releaseAndSend(session: Session, request: Prepared): Promise<Result> {
+async function runCommandsAndSend(session: Session, request: Prepared): Promise<Result> {
   const deploy = () => send(session, request)
   const { body, candidates } = request
-  const needsRelease =
+  const hasCommands =
     !body.dry_run &&
-    candidates.values().some(one => hasRelease(one.content) || hasImageRelease(one.annotations))
+    candidates
+      .values()
+      .some(one => hasReleaseCommand(one.content) || imageHasReleaseCommand(one.annotations))
   const route = 'POST /fnd/v1/projects'
-  const result = await (needsRelease
-    ? afterRelease(session, { app: body.name, route, body }, deploy)
+  const result = await (hasCommands
+    ? afterReleaseCommands(session, { app: body.name, route, body }, deploy)
     : deploy())
   // A deploy that is repeated after a failure changes nothing, and must fail as well.
   session.includeInCheck(result.functions.map(one => one.fn_id))

@@ -1,4 +1,4 @@
-/** A server of the first release accepts any bundle, so the client refuses what it cannot run. */
+/** Finds out what a server supports, so that the client refuses what an old one cannot run. */
 import { readFileSync } from 'node:fs'
 import type { BundleContent, BundleFile } from '../../../bundler/bundle.ts'
 import type { Platform } from '../../../bundler/native/binary.ts'
@@ -10,19 +10,19 @@ import {
 } from '../../../store/bundles/features.ts'
 import type { FndClient } from '../../client.ts'
 import { tooOldError } from '../../provenance.ts'
-import type { ReleaseOptions } from '../types.ts'
+import type { FnDeployOptions } from '../types.ts'
 
 /** The command version of servers that have no `/fnd/v1/deploys`. */
-const firstReleaseVersion = 3
+const oldestServerVersion = 3
 /** The command version of the first servers that apply `_headers` and `_redirects`. */
 const siteRulesVersion = 8
 /** The command version of the first servers that close the paths which those protect. */
 const closedPathsVersion = 9
 
-export function checkFirstReleaseRuns(
+export function checkOldestServerRuns(
   url: string,
   content: BundleContent | undefined,
-  { host, path, traffic }: ReleaseOptions,
+  { host, path, traffic }: FnDeployOptions,
 ): void {
   const unsupported = new Set([
     ...(traffic === undefined ? [] : ['function versions']),
@@ -39,7 +39,7 @@ function newerFeaturesOf({ manifest, files, links = [] }: BundleContent): string
     files.filter(({ path }) => isOwnScript(path)).map(file => [file.path, textOf(file)]),
   )
   return bundleFeatures({ manifest, scripts, hasLinks: links.length > 0 })
-    .filter(({ since }) => since > firstReleaseVersion)
+    .filter(({ since }) => since > oldestServerVersion)
     .map(({ name }) => name)
 }
 

@@ -15,13 +15,13 @@ import {
 } from '../../objects.ts'
 import { hasCode } from '../../server-errors.ts'
 import { annotationsOf, digestKey, pathConflictError, sourceKey } from '../conflicts.ts'
-import type { Code, Deployed, ReleaseOptions } from '../types.ts'
+import type { Code, Deployed, FnDeployOptions } from '../types.ts'
 
 /** Creates or updates the app, the function and its trigger. */
-export async function releaseInSteps(
+export async function commitInSteps(
   client: FndClient,
   code: Code,
-  options: ReleaseOptions,
+  options: FnDeployOptions,
 ): Promise<Deployed> {
   const app = await ensureApp(client, options.app)
   const { fn, invokeUrl } = await putFn(client, app, options, code)
@@ -64,7 +64,7 @@ async function createOrFind<T>(create: Promise<T>, find: () => Promise<T | undef
 async function putFn(
   client: FndClient,
   app: WireApp,
-  options: ReleaseOptions,
+  options: FnDeployOptions,
   { image, digest }: Code,
 ): Promise<{ fn: WireFn; invokeUrl: string }> {
   const fields: Record<string, unknown> = { image, ...fnFieldsFrom(options) }
@@ -98,7 +98,7 @@ async function putFn(
 async function putTrigger(
   client: FndClient,
   { app, fn, isApp }: { readonly app: WireApp; readonly fn: WireFn; readonly isApp: boolean },
-  options: ReleaseOptions,
+  options: FnDeployOptions,
 ): Promise<WireTrigger> {
   const below = isApp ? '/*' : ''
   const given = options.path === undefined ? undefined : `/${options.path.replace(/^\/+/, '')}`
