@@ -61,7 +61,10 @@ export function rolloutService(deps: {
       const changes = transitionsOf(store, command).flatMap(({ fns }) => fns)
       const resultIds = changes.filter(awaitsState).flatMap(({ after }) => after?.fn.id ?? [])
       if (store.state.clusterVersion() < rolloutsSince) return { command, fns: [], resultIds }
-      const replaced = changes.filter(replacesInstances).flatMap(({ before }) => before ?? [])
+      // The pool knows a route by its identity, so this must be the table's own object.
+      const replaced = changes
+        .filter(replacesInstances)
+        .flatMap(({ before }) => (before && store.routes.fnById(before.fn.id)) ?? [])
       const fns = replaced.filter(needsRollout).map(({ fn }) => fn)
       const warming = changes
         .flatMap(one => (!one.before && one.after?.fn) || [])
