@@ -18,7 +18,8 @@ export function addConsole(program: CliCommand): void {
 async function openConsole(session: Session, options: { readonly open: boolean }): Promise<void> {
   const { client, terminal, host } = session
   const link = await client.request('POST /fnd/v1/sessions/links').catch(error => {
-    if (!isUnknownRoute(error)) throw error
+    // A console that is turned off has the same code, and a message that says so.
+    if (!isUnknownRoute(error) || !error.message.includes('/sessions/links')) throw error
     throw new CliError('failed', `${client.url} has no console`, { hint: 'upgrade the server' })
   })
   // The opener would also run a file or another program that a server names.
