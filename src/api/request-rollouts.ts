@@ -24,7 +24,7 @@ export class RequestRollouts {
     const { command, fns, resultIds } = this.#service.plan(given)
     const outcome = await state.propose(command)
     if (!outcome.ok) return outcome
-    for (const id of resultIds) if (this.#service.hasState(id)) this.#changed.add(id)
+    this.includeInCheck(resultIds)
     if (fns.length === 0) return outcome
     this.#id = command.rollout?.id ?? this.#id
     for (const fn of fns) this.#fns.set(fn.id, fn)
@@ -32,6 +32,11 @@ export class RequestRollouts {
     holdConnection(this.#request)
     this.#state = await this.#service.waitFor([...this.#fns.keys()], this.#request.signal)
     return outcome
+  }
+
+  /** Has the client check the states of those of these functions that are services. */
+  includeInCheck(fnIds: readonly string[]): void {
+    for (const id of fnIds) if (this.#service.hasState(id)) this.#changed.add(id)
   }
 
   addHeaders(headers: Headers): void {

@@ -79,11 +79,6 @@ export class Session {
     return this.#client
   }
 
-  /** Has `checkServices` include these functions, whether or not the command has changed them. */
-  includeInCheck(fnIds: readonly string[]): void {
-    for (const id of fnIds) this.#changed.add(id)
-  }
-
   /** Waits for the services that were changed. Throws `CliError` if one is not as promised. */
   async checkServices(expectation: Expectation = this.#expectation): Promise<void> {
     const fnIds = [...this.#changed]
@@ -109,7 +104,9 @@ export class Session {
     const { config } = this
     return new FndClient(config, this.host.machine, {
       changing: context => this.terminal.note(`using context ${context} (${config.url})`),
-      changed: fnIds => this.includeInCheck(fnIds),
+      changed: fnIds => {
+        for (const id of fnIds) this.#changed.add(id)
+      },
       notice: text => {
         for (const line of this.discards.withoutShown(text.split('\n'))) this.terminal.note(line)
       },

@@ -74,6 +74,8 @@ export function projectsApi(shared: ProjectsApiDeps): RouteHandlers {
         const start = started.results.get(name)
         return deployedToWire(deps, request, { fn, trigger, wanted, formerSource, start })
       })
+      // A deploy that is repeated after a failure changes nothing, and must fail as well.
+      deps.visit.rollouts.includeInCheck(plan.fns.map(({ id }) => id))
       return jsonResponse({
         changes: [...changes, ...kept],
         functions,

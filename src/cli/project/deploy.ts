@@ -133,8 +133,6 @@ async function runCommandsAndSend(session: Session, request: Prepared): Promise<
   const result = await (hasCommands
     ? afterReleaseCommands(session, { app: body.name, route, body }, deploy)
     : deploy())
-  // A deploy that is repeated after a failure changes nothing, and must fail as well.
-  session.includeInCheck(result.functions.map(one => one.fn_id))
   await session.checkServices()
   return result
 }
