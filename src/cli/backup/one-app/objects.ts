@@ -4,7 +4,6 @@ import { isDeepStrictEqual } from 'node:util'
 import type { SavedApp, SavedFn, SecretValues } from '../../../backup/one-app/saved-app.ts'
 import { hostsOf, shareHostSetting } from '../../../model/hosts.ts'
 import type { Trigger } from '../../../model/objects.ts'
-import { hasTcpPorts } from '../../../model/private-ports.ts'
 import { digestSetting } from '../../../model/settings.ts'
 import { layersSetting } from '../../../model/stored-image.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
@@ -30,9 +29,7 @@ export async function writeObjects(
   await writeSecrets(client, { app_id }, saved.secrets)
   await writeLogins(client, app_id, saved)
   const restored = new Map<string, SavedFn>()
-  // The server warns of a reference to a private port that it does not know yet.
-  const rankOf = ({ fn }: SavedFn) => (hasTcpPorts(fn) ? 0 : 1)
-  for (const one of saved.fns.toSorted((a, b) => rankOf(a) - rankOf(b))) {
+  for (const one of saved.fns) {
     const old = present.fns.find(({ name }) => name === one.fn.name)
     if (old !== undefined) await endCanary(client, old.id)
     const { id } = await writeFn(client, app_id, one, old)
