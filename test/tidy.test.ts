@@ -54,6 +54,7 @@ const coreHelpers = [
   'src/store/queue/bytes.ts',
   'src/store/queue/entry.ts',
   'src/store/queue/rows.ts',
+  'src/model/app-network.ts',
   'src/model/methods.ts',
   'src/model/objects.ts',
   'src/model/patterns.ts',

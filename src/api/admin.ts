@@ -29,7 +29,7 @@ export function withVisit<Deps extends AdminDeps>(deps: Deps, request: Request):
 }
 
 export function stampFrom(deps: AdminDeps, id = deps.ids.next()): Stamp {
-  return { id, nowMs: deps.clock.nowMs() }
+  return { id, nowMs: deps.clock.nowMs(), clusterVersion: deps.state.clusterVersion() }
 }
 
 /** The base URL to show in derived annotations. */

@@ -3,6 +3,7 @@ import { CliError, type ExitReason } from '../base/cli-error.ts'
 import { type ErrorCode, withTrueBounds } from '../base/errors.ts'
 import { tryParseJson } from '../base/json-text.ts'
 import { fieldsOf } from '../base/shape.ts'
+import { allowFromSetting, isolatedSetting } from '../model/app-network.ts'
 
 /** What the client knows about the token that it has sent. */
 export interface SentToken {
@@ -57,9 +58,21 @@ export function serverError(
       hint: "raise the proxy's limit; in nginx, set client_max_body_size 0",
     })
   }
+  if (lacksAppNetworks(message)) {
+    return new CliError(reason, 'the server is too old for the settings isolated and allow-from', {
+      code,
+      hint: 'upgrade fnd on every node and retry, or remove them from the command or app.yaml',
+    })
+  }
   const retryAfter = headers.get('retry-after')
   const hint = retryAfter === null ? hints.get(code) : `try again in ${retryAfter} s`
   return new CliError(reason, message, { code, hint })
+}
+
+/** Every release lists the settings that it knows, and only those of an app have the invoke key. */
+function lacksAppNetworks(message: string): boolean {
+  const [, key] = /^(\S+) is not a setting .*fnd\.io\/invoke-key/.exec(message) ?? []
+  return key === isolatedSetting || key === allowFromSetting
 }
 
 export function hasCode(error: unknown, ...codes: readonly ErrorCode[]): boolean {

@@ -14,6 +14,7 @@ const places = {
   exclude: 'in a function',
   methods: 'in a trigger',
   memory_quota: 'at the top of app.yaml',
+  isolated: 'at the top of app.yaml',
   invoke_key: 'as fnd.io/invoke-key under the annotations of the app',
 } as const
 
@@ -28,7 +29,7 @@ function lettersOf(text: string): string {
 /** The setting that `key` names, in any case and punctuation, and with up to `typosMax` typos. */
 function protectiveNameOf(key: string, typosMax = 2): ProtectiveName | undefined {
   const given = lettersOf(key)
-    .replace(/^(?:fndio|fnd|is)/, '')
+    .replace(/^(?:fndio|fnd|is(?!ol))/, '')
     .replace(/secret$/, 'key')
   if (given.length > 20 || given === 'include') return undefined
   const distances = names.map(name => editDistance(given, lettersOf(name)))

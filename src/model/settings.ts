@@ -6,6 +6,13 @@
 
 import { createHash, timingSafeEqual } from 'node:crypto'
 import {
+  allowFromSetting,
+  appNames,
+  appNetworkSince,
+  isolatedSetting,
+  serviceNamesMarker,
+} from './app-network.ts'
+import {
   allSettings,
   annotationKeyOf,
   formats as formatNames,
@@ -76,6 +83,7 @@ export const jwtKeySetting = annotationKeyOf(route.jwtKey)
 export const longSettings = [
   ...[route.path, route.jwtKey, route.headers, service.commands].map(annotationKeyOf),
   hostSetting,
+  allowFromSetting,
 ]
 export const formats = formatNames
 
@@ -104,6 +112,10 @@ const rules: Readonly<Record<ObjectKind, ReadonlyMap<string, Rule>>> = {
     [restoringSetting, { since: 8, check: boolean.check }],
     [dialectSetting, { since: 5, check: instance.dialect.type.check }],
     [memoryQuotaSetting, { since: 6, check: memoryQuotaType.check }],
+    [isolatedSetting, { since: appNetworkSince, check: boolean.check }],
+    [allowFromSetting, { since: appNetworkSince, check: appNames }],
+    // The restore of an app writes it.
+    [serviceNamesMarker, { since: appNetworkSince, check: boolean.check }],
   ]),
   fn: new Map(
     allSettings
@@ -142,7 +154,7 @@ export function settingError(kind: ObjectKind, key: string, text: string): strin
   if (kind === 'fn' && isScheduleKey(key)) return scheduleError(key, JSON.parse(text))
   const check = rules[kind].get(key)?.check
   if (check === undefined) {
-    const known = [...rules[kind].keys()].join(', ')
+    const known = [...rules[kind].keys()].filter(one => one !== serviceNamesMarker).join(', ')
     return `is not a setting of this kind of object (known: ${known === '' ? 'none' : known})`
   }
   return check(JSON.parse(text))

@@ -43,7 +43,10 @@ export interface VisitDeps extends Owners, Stored {
 export interface Rules {
   checkLimits(all: readonly Transition[]): void
   /** Returns the notices for the change's author, and the steps that must be added to it. */
-  review(all: readonly Transition[], asksFirst: boolean): Promise<[string[], ObjectCommand[]]>
+  review(
+    all: readonly Transition[],
+    author: Pick<Visit, 'asksFirst' | 'sees'>,
+  ): Promise<[string[], ObjectCommand[]]>
 }
 
 /** Proxies limit the size of headers. */
@@ -132,7 +135,7 @@ export class Visit {
 
   /** Rejects with `FndError` if `propose` would refuse the change. */
   async review(command: Command): Promise<void> {
-    await this.#deps.rules.review(this.#permitted(command), this.asksFirst)
+    await this.#deps.rules.review(this.#permitted(command), this)
   }
 
   /** The client asks its user before a database is discarded, and then repeats the request. */
@@ -167,7 +170,7 @@ export class Visit {
   async propose(given: Command): Promise<Outcome> {
     const { state, rules } = this.#deps
     const ageMs = this.#deployAgeMs()
-    const [notices, added] = await rules.review(this.#permitted(given), this.asksFirst)
+    const [notices, added] = await rules.review(this.#permitted(given), this)
     const commands = [...stepsIn(given), ...added] as ObjectCommand[]
     const whole: Command = added.length === 0 ? given : { type: 'batch', commands }
     const limited = this.has('admin') ? whole : withoutQuota(whole)

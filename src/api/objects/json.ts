@@ -1,6 +1,7 @@
 /** Converts apps, functions and triggers to the JSON of Fn's API, and parses Fn's timestamps. */
 import { parseExact, stringifyExact } from '../../base/json-text.ts'
 import { textResponse } from '../../http/server/response.ts'
+import { withoutMarker } from '../../model/app-network.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { hiddenValue, invokeKeySetting } from '../../model/settings.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../wire/objects.ts'
@@ -54,7 +55,7 @@ export function appToWire(app: App): WireApp {
     id: app.id,
     name: app.name,
     config: Object.keys(app.config).length === 0 ? undefined : app.config,
-    annotations: annotationsToWire(app.annotations, {}),
+    annotations: annotationsToWire(withoutMarker(app.annotations), {}),
     syslog_url: unlessEmpty(app.syslogUrl),
     shape: unlessEmpty(app.shape),
     created_at: timeText(app.createdMs),

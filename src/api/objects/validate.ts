@@ -5,6 +5,7 @@
 
 import { type ErrorCode, FndError } from '../../base/errors.ts'
 import { stringifyExact } from '../../base/json-text.ts'
+import { appNetworkSince, serviceNamesMarker, withoutMarker } from '../../model/app-network.ts'
 import { functionSettings } from '../../model/function-settings.ts'
 import { hostSetting, shareHostSetting } from '../../model/hosts.ts'
 import { commandsSetting } from '../../model/image-service.ts'
@@ -18,6 +19,7 @@ import {
   hiddenValue,
   invokeKeySetting,
   longSettings,
+  restoringSetting,
   routeSetting,
   settingError,
   settingPrefix,
@@ -36,6 +38,8 @@ type Kind = 'app' | 'fn' | 'trigger'
 export interface Stamp {
   readonly id: string
   readonly nowMs: number
+  /** The command version that every member understands. */
+  readonly clusterVersion?: number
 }
 
 const { limits } = functionSettings
@@ -156,8 +160,9 @@ function validateAnnotations(
     checkAnnotation(kind, key, text)
     merged.set(key, text)
   }
+  merged.delete(serviceNamesMarker)
   refuseIf(
-    merged.size > annotationsMax && merged.size > Object.keys(old).length,
+    merged.size > annotationsMax && merged.size > Object.keys(withoutMarker(old)).length,
     'annotation-too-many',
     'annotations',
   )
@@ -218,12 +223,18 @@ export function newApp(input: AppInput, stamp: Stamp): App {
     id: stamp.id,
     name,
     config: { ...configFrom(input.config), ...emptyFrom(input) },
-    annotations: validateAnnotations('app', input, {}, true),
+    annotations: withMarker(validateAnnotations('app', input, {}, true), stamp),
     syslogUrl,
     shape,
     createdMs: stamp.nowMs,
     updatedMs: stamp.nowMs,
   }
+}
+
+/** An app that is being restored is not new: it gets the marker only if its backup has that. */
+function withMarker(annotations: Annotations, { clusterVersion = 0 }: Stamp): Annotations {
+  if (clusterVersion < appNetworkSince || restoringSetting in annotations) return annotations
+  return { ...annotations, [serviceNamesMarker]: 'true' }
 }
 
 /** An id in the body must equal the id in the path. Fn checks this before the lookup. */

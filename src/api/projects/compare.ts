@@ -1,4 +1,11 @@
 /** Describes how a stored object differs from the desired one. Pure. */
+
+import {
+  allowFromSetting,
+  appNetworkOf,
+  isolatedSetting,
+  serviceNamesMarker,
+} from '../../model/app-network.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
@@ -37,9 +44,24 @@ export function differences(old: Stored, wanted: Stored): string[] {
   }
   for (const line of keyDifferences(old.config, wanted.config)) lines.push(`config ${line}`)
   for (const line of keyDifferences(old.annotations, wanted.annotations)) {
+    if (networkKeys.some(key => line.startsWith(`${key} `))) continue
     lines.push(line.replace(/^fnd(\.io|-deploy)\//, ''))
   }
-  return lines
+  return [...lines, ...networkDifferences(old, wanted)]
+}
+
+const networkKeys = [isolatedSetting, allowFromSetting, serviceNamesMarker]
+
+/** These values are shown, since who is admitted is no secret and is what a reviewer looks for. */
+function networkDifferences(old: Stored, wanted: Stored): string[] {
+  const textsOf = ({ annotations = {} }: Stored) => {
+    const { isIsolated, allowFrom } = appNetworkOf({ annotations })
+    return { isolated: String(isIsolated), allow_from: allowFrom.join() || 'none' }
+  }
+  const [before, after] = [textsOf(old), textsOf(wanted)]
+  return (['isolated', 'allow_from'] as const)
+    .filter(key => before[key] !== after[key])
+    .map(key => `${key} ${before[key]} -> ${after[key]}`)
 }
 
 function keyDifferences(old: Annotations = {}, wanted: Annotations = {}): string[] {
@@ -66,7 +88,7 @@ export function withRemovals<T extends Maps>(input: T, old: Stored): T {
   }
 }
 
-/** An omission must not open a function to everyone, start it or its queue, or lift a quota. */
+/** An omission must not open a function or an app, start a function or queue, or lift a quota. */
 const unprunable = [
   digestSetting,
   layersSetting,
@@ -75,6 +97,8 @@ const unprunable = [
   pausedSetting,
   stoppedSetting,
   memoryQuotaSetting,
+  isolatedSetting,
+  serviceNamesMarker,
 ]
 
 /** Deploys write some annotations themselves. */

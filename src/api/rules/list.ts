@@ -1,5 +1,6 @@
 /** The rules that every change passes, whichever route or command it comes from. */
 import type { Rules } from '../access/visit.ts'
+import { allowedApps } from './allowed-apps.ts'
 import { endedCanary, endingSteps, oneVersion } from './canaries.ts'
 import type { FileReview } from './files.ts'
 import { fitsQuota } from './quota.ts'
@@ -27,10 +28,11 @@ const rules: readonly Rule[] = [
 export function rulesWith(facts: Facts, reviewFiles?: FileReview): Rules {
   return {
     checkLimits: all => void limits.flatMap(rule => all.flatMap(one => rule(one, facts))),
-    async review(all, asksFirst) {
+    async review(all, author) {
       const notices = rules.flatMap(rule => all.flatMap(one => rule(one, facts)))
+      notices.push(...all.flatMap(one => allowedApps(one, facts, author)))
       const fns = all.flatMap(one => one.fns)
-      notices.push(...((await reviewFiles?.(fns, asksFirst)) ?? []))
+      notices.push(...((await reviewFiles?.(fns, author.asksFirst)) ?? []))
       return [notices, endingSteps(fns.filter(isWritten))]
     },
   }

@@ -1,5 +1,6 @@
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
+import { networkAnnotations } from '../../model/app-network.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import type { BodyOf } from '../../wire/client.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
@@ -10,12 +11,15 @@ import { keyJson, keyValue, noWaitOption } from '../options.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { formatFields, formatTable } from '../table.ts'
 import { describeKeys, describeSecrets, exportAdvice } from './losses.ts'
+import { allowFromFlag, networkFields, networkOf } from './network.ts'
 
 interface AppOptions {
   readonly config?: Readonly<Record<string, string>>
   readonly annotation?: Readonly<Record<string, unknown>>
   readonly syslogUrl?: string
   readonly memoryQuota?: number | ''
+  readonly isolated?: boolean
+  readonly allowFrom?: readonly string[]
 }
 
 export function addApps(program: CliCommand): void {
@@ -70,7 +74,7 @@ function addShow(apps: CliCommand): void {
     .run(async (session, name: string) => {
       const found = await requireApp(session.client, name)
       const [app = found] = await withQuotaUse(session.client, [found])
-      await session.print(app, () => describeApp(app))
+      await session.print({ ...app, ...networkOf(app) }, () => describeApp(app))
     })
 }
 
@@ -80,7 +84,14 @@ function addCreate(apps: CliCommand): void {
     .argument('<name>', 'app name: letters, digits, _ and -')
     .example('fnd apps create shop --config REGION=eu', 'with an environment variable')
     .run(async (session, name: string, options: AppOptions) => {
-      const body = { name, ...appFieldsFrom(options) }
+      // A new app has no setting to remove.
+      const { isolated, allowFrom, ...others } = options
+      const given = {
+        ...others,
+        ...(isolated && { isolated }),
+        ...(allowFrom?.length && { allowFrom }),
+      }
+      const body = { name, ...appFieldsFrom(given) }
       const app = await session.client.request('POST /v2/apps', { body })
       await session.print(app, () => `created app ${app.name}`)
     })
@@ -93,6 +104,7 @@ function addUpdate(apps: CliCommand): void {
     .argument('<app>', 'app name')
     .example('fnd apps update shop --config REGION=', 'remove a variable')
     .example('fnd apps update shop --memory-quota 2g', 'limit its memory on each node')
+    .example('fnd apps update db --isolated --allow-from shop', 'admit only shop')
     .run(async (session, name: string, options: AppOptions) => {
       const { id } = await requireApp(session.client, name)
       const app = await session.client.request('PUT /v2/apps/:app_id', {
@@ -161,15 +173,25 @@ function withAppOptions(command: CliCommand): CliCommand {
       'memory for its instances and processes on each node; "" for no limit; admins only',
       quotaFlag,
     )
+    .option('--isolated', 'close its private ports to other apps')
+    .option('--no-isolated', "open its private ports to other apps' processes")
+    .option(
+      '--allow-from <app>',
+      'admit this app to its private ports; repeatable; replaces the list; "" for none',
+      allowFromFlag,
+    )
 }
 
 function appFieldsFrom(options: AppOptions): BodyOf<'PUT /v2/apps/:app_id'> {
-  const { annotation, memoryQuota } = options
-  const annotations =
-    memoryQuota === undefined ? annotation : { ...annotation, [memoryQuotaSetting]: memoryQuota }
+  const { annotation, memoryQuota, isolated, allowFrom } = options
+  const annotations = {
+    ...annotation,
+    ...(memoryQuota !== undefined && { [memoryQuotaSetting]: memoryQuota }),
+    ...networkAnnotations(isolated, allowFrom),
+  }
   return {
     ...(options.config === undefined ? {} : { config: options.config }),
-    ...(annotations === undefined ? {} : { annotations }),
+    ...(Object.keys(annotations).length === 0 ? {} : { annotations }),
     ...(options.syslogUrl === undefined ? {} : { syslog_url: options.syslogUrl }),
   }
 }
@@ -180,6 +202,7 @@ function describeApp(app: AppWithUse): string {
     ['id', app.id],
     ...(app.syslog_url === undefined ? [] : [['syslog', app.syslog_url] as const]),
     ...quotaFields(app),
+    ...networkFields(app),
     ['created', app.created_at ?? ''],
     ['updated', app.updated_at ?? ''],
     ...entries('config', app.config),

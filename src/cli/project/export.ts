@@ -5,6 +5,7 @@ import { type ScalarTag, stringify } from 'yaml'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import { isExactNumber } from '../../base/json-text.ts'
+import { allowFromSetting, isolatedSetting } from '../../model/app-network.ts'
 import { annotationKeyOf, fieldNameOf, flagSettings } from '../../model/function-settings.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
@@ -88,8 +89,15 @@ async function exportApp(session: Session, app: WireApp, dir: string): Promise<n
   }
   // app.yaml is written last: without it, `--prune` of an interrupted export removes no function.
   const { name, syslog_url, shape } = app
-  const { [memoryQuotaSetting]: quotaMb, ...annotations } = app.annotations ?? {}
+  const {
+    [memoryQuotaSetting]: quotaMb,
+    [isolatedSetting]: isolated,
+    [allowFromSetting]: allow_from,
+    ...annotations
+  } = app.annotations ?? {}
   const maps = {
+    isolated,
+    allow_from,
     ...(quotaMb !== undefined && { memory_quota: `${quotaMb}MiB` }),
     config: escapeTexts(app.config),
     annotations: escapeTexts(annotations),

@@ -1,5 +1,6 @@
 /** The fields of func.yaml and app.yaml. */
 
+import { appNames, parseAppNames } from '../../model/app-network.ts'
 import {
   fieldNameOf,
   flagSettings,
@@ -145,6 +146,12 @@ export const funcFile: typeof funcFields = yaml => {
   return funcFields(yaml)
 }
 
+const allowFrom: Reader<string[]> = yaml => {
+  const names = parseAppNames(list(text)(yaml).join())
+  const error = appNames(names)
+  return error === undefined ? names : fail(yaml, error)
+}
+
 const app = {
   name: text,
   config: ownMap(template),
@@ -152,6 +159,8 @@ const app = {
   syslog_url: text,
   shape: text,
   redis: flag,
+  isolated: flag,
+  allow_from: allowFrom,
   memory_quota: (yaml => parseQuota(text(yaml)) ?? fail(yaml, `must be ${quotaSyntax}`)) as Reader<
     number | ''
   >,

@@ -1,5 +1,6 @@
 /** Converts a project's files to the fields of `POST /fnd/v1/projects`. Pure. */
 
+import { networkAnnotations } from '../../model/app-network.ts'
 import { fieldNameOf } from '../../model/function-settings.ts'
 import { hostAnnotations, hostField } from '../../model/hosts.ts'
 import type { FnInput } from '../../model/inputs.ts'
@@ -13,15 +14,18 @@ import type { Project, ProjectFn } from './load.ts'
 import { expandVariables, type Variables } from './variables.ts'
 
 export function appRequest({ name, file = '', fields, isWhole }: Project, variables: Variables) {
-  const { syslog_url, shape, redis, memory_quota: quota } = fields
+  const { syslog_url, shape, redis, memory_quota: quota, isolated, allow_from } = fields
   const { config, annotations } = expandMaps(file, fields, variables)
   return {
     name,
     syslog_url,
     shape,
     redis,
-    annotations:
-      quota === undefined ? annotations : { ...annotations, [memoryQuotaSetting]: quota },
+    annotations: {
+      ...annotations,
+      ...(quota !== undefined && { [memoryQuotaSetting]: quota }),
+      ...networkAnnotations(isolated, allow_from),
+    },
     config,
     empty_config: emptyNames(config),
     is_whole: isWhole,

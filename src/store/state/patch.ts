@@ -4,6 +4,7 @@
  */
 
 import * as is from '../../base/shape.ts'
+import { withoutMarker } from '../../model/app-network.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
 import type { Applied } from './applied.ts'
 import { sortedMap } from './rows.ts'
@@ -76,7 +77,7 @@ function merge(
 }
 
 export function hasTooManyAnnotations(annotations: Strings): boolean {
-  return Object.keys(annotations).length > annotationsMax
+  return Object.keys(withoutMarker(annotations)).length > annotationsMax
 }
 
 /** Compares maps by identity, which `merge` keeps when it changes nothing. */

@@ -4,11 +4,18 @@ import { describeLoss, type Loss } from '../../../backup/losses.ts'
 import type { SavedApp } from '../../../backup/one-app/saved-app.ts'
 import type { UnpackedBackup } from '../../../backup/one-app/unpacked-backup.ts'
 import { CliError } from '../../../base/cli-error.ts'
+import {
+  allowFromSetting,
+  appNetworkSince,
+  isolatedSetting,
+  withoutMarker,
+} from '../../../model/app-network.ts'
 import { hostsOf } from '../../../model/hosts.ts'
 import type { Annotations } from '../../../model/objects.ts'
 import { restoringSetting } from '../../../model/settings.ts'
 import { storedHashOf } from '../../../model/stored-image.ts'
 import type { FndClient } from '../../client.ts'
+import { hasCommandVersion } from '../../deploy/old-servers/features.ts'
 import { listApps, listTriggers } from '../../objects.ts'
 import { tooOldError } from '../../provenance.ts'
 import type { OpenedPoint } from '../point.ts'
@@ -22,6 +29,15 @@ export async function checkServer(client: FndClient): Promise<void> {
   const { role } = await client.request('GET /fnd/v1/whoami')
   if (role === 'admin') return
   throw new CliError('failed', `a restore needs the role admin, and this token has ${role}`)
+}
+
+/** Returns the app as the cluster can store it. An older one has no names for services. */
+export async function fitToServer(client: FndClient, saved: SavedApp): Promise<SavedApp> {
+  if (await hasCommandVersion(client, appNetworkSince)) return saved
+  const annotations = withoutMarker(saved.app.annotations)
+  if (isolatedSetting in annotations || allowFromSetting in annotations)
+    throw tooOldError(client.url, 'to restore an app with the settings isolated or allow-from')
+  return { ...saved, app: { ...saved.app, annotations } }
 }
 
 /** What the app needs and the backup lacks, once its volumes have been fetched. */

@@ -2,6 +2,7 @@
 
 import type { SavedApp, SavedFn } from '../../../backup/one-app/saved-app.ts'
 import { parseExact } from '../../../base/json-text.ts'
+import { appNetworkOf, isolatedSetting, serviceNamesMarker } from '../../../model/app-network.ts'
 import {
   defaultHostSetting,
   hostSetting,
@@ -137,6 +138,8 @@ export function describeLosses(saved: SavedApp, present: PresentApp): string[] {
   const surplus = surplusFns(saved, present)
   const lines: string[] = []
   if (present.app) lines.push(`replaces the config, secrets and routes of ${name}`)
+  if (present.app?.annotations?.[isolatedSetting] === true && !appNetworkOf(saved.app).isIsolated)
+    lines.push(`opens the private ports of ${name} to other apps, because it was not isolated then`)
   for (const fn of present.fns) {
     lines.push(
       surplus.includes(fn)
@@ -157,7 +160,12 @@ export function describeLosses(saved: SavedApp, present: PresentApp): string[] {
 }
 
 export function appUpdate(app: App, present: WireApp): Values {
-  const annotations: Values = { ...valuesOf(app.annotations), [restoringSetting]: true }
+  // Responses leave the marker out, so `present` does not show whether it must be removed.
+  const annotations: Values = {
+    [serviceNamesMarker]: '',
+    ...valuesOf(app.annotations),
+    [restoringSetting]: true,
+  }
   const sha256 = invokeKeyHashOf(app.annotations)
   if (sha256 !== undefined) annotations[invokeKeySetting] = { sha256 }
   return { syslog_url: app.syslogUrl, ...replacing(app.config, annotations, present) }

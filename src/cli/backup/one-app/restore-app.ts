@@ -30,6 +30,7 @@ import {
   checkIsNotRestoring,
   checkServer,
   findLoss,
+  fitToServer,
   lossError,
 } from './checks.ts'
 import { sendCode, sendKeys, sendVolumes } from './contents.ts'
@@ -75,7 +76,7 @@ export async function restoreApp(
     return await restoreApp(session, { backup: earlier, point: earlier }, flags)
   }
   const present = await findPresent(client, name)
-  const saved = isCopy ? copyOf(original, name, present) : original
+  const saved = await fitToServer(client, isCopy ? copyOf(original, name, present) : original)
   await checkHostsAreFree(client, saved)
 
   const createdAt = new Date(backup.head.createdMs).toISOString()

@@ -47,8 +47,14 @@ const tsconfig = `{
 
 const typeFiles = { 'fnd.d.ts': types, 'tsconfig.json': tsconfig }
 
+function headOf(app: string): string {
+  return `name: "${app}"
+# Other apps cannot connect to this app's private ports, such as that of a database.
+isolated: true`
+}
+
 function fn(app: string): Template {
-  const project = `name: "${app}"
+  const project = `${headOf(app)}
 config:
   GREETING: Hello
 functions:
@@ -71,7 +77,7 @@ export default function hello(input: { name?: string } | undefined, ctx: Context
 }
 
 function service(app: string): Template {
-  const project = `name: "${app}"
+  const project = `${headOf(app)}
 functions:
   web:
     start: node server.mjs
@@ -95,7 +101,7 @@ server.listen(env.PORT ?? 3000)
 }
 
 function job(app: string): Template {
-  const project = `name: "${app}"
+  const project = `${headOf(app)}
 functions:
   report:
     code: report.ts
