@@ -12,6 +12,10 @@ export interface ImageManifest {
 export const layersSetting = 'fnd.io/layers'
 /** The registry in the names that fnd gives to images. No resolver knows it (RFC 6761). */
 export const ownImageDomain = 'fnd.invalid'
+/** Its value is the image's name. It tells fnd's builds from all other images of the daemon. */
+export const builtAsLabel = 'fnd.built-as'
+/** The name of the app that a build belongs to; `''` if every app may use it. */
+export const builtForLabel = 'fnd.built-for'
 
 interface CodeFields {
   readonly image?: string | undefined

@@ -43,7 +43,7 @@ test.each([
   const inputs = buildInputsOf({ buildArg: ['GIVEN=1'] }, {})
   const config = { URL: 'u', MODE: 'production', GIVEN: '2' }
   const [warning] = buildWarnings(
-    { ...inputs, image: 'a', dir, file: 'Dockerfile' },
+    { ...inputs, owner: '', image: 'a', dir, file: 'Dockerfile' },
     { config, last: undefined },
   )
   expect(warning?.match(/ARG [A-Z, ]*[A-Z]/)?.[0]).toBe(expected)

@@ -67,7 +67,8 @@ export function imagesApi(deps: ImagesDeps): RouteHandlers {
         throw new FndError('image-invalid', { field: 'image', message })
       }
       const volume = { name: '', paths, version: '' }
-      const spec = { appId, fnId: '', image, pull: pullFrom(pull), volume, isService }
+      const appName = state.app(appId)?.name ?? deps.guard.visitOf(request).app
+      const spec = { appId, appName, fnId: '', image, pull: pullFrom(pull), volume, isService }
       // A slow registry may outlast the idle timeout.
       holdConnection(request)
       const work = body.store

@@ -21,6 +21,8 @@ export interface BuildInputs {
 
 export interface ImageBuild extends BuildInputs {
   readonly image: string
+  /** The name of the only app that may use it from a node's daemon; `''` for all. */
+  readonly owner: string
   readonly dir: string
   /** The Dockerfile, relative to `dir` or absolute. */
   readonly file: string

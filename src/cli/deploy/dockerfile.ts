@@ -99,7 +99,7 @@ export async function buildDirectory(
   options: DeployOptions,
 ): Promise<{ image: string; annotation: Record<string, unknown> }> {
   const image = builtImageName(names.app, names.name)
-  const build = { image, dir, file, ...buildInputsOf(options, session.host.env) }
+  const build = { image, owner: names.app, dir, file, ...buildInputsOf(options, session.host.env) }
   const { last, config } = await findStoredBuild(session.client, names)
   await buildForServer(session, build, { last, config: { ...config, ...configOf(options) } })
   return { image, annotation: { ...lastBuildAnnotation(build), ...options.annotation } }

@@ -6,7 +6,12 @@ import { CliError } from '../../base/cli-error.ts'
 import { tryParseJson } from '../../base/json-text.ts'
 import type { ImageProgram } from '../../model/entry-point.ts'
 import type { DeclaredVolumes } from '../../model/image-volumes.ts'
-import { architectureOf, ownImageDomain } from '../../model/stored-image.ts'
+import {
+  architectureOf,
+  builtAsLabel,
+  builtForLabel,
+  ownImageDomain,
+} from '../../model/stored-image.ts'
 import type { SavedImage } from '../../store/bundles/images/saved.ts'
 import { runTool } from '../project/run-tool.ts'
 import type { Session } from '../session.ts'
@@ -21,8 +26,6 @@ export interface LocalImage extends DeclaredVolumes, ImageProgram {
   readonly origin: 'built' | 'registry' | 'unknown'
 }
 
-/** Its value is the image's name. It tells fnd's builds from all other images of the daemon. */
-const builtLabel = 'fnd.built-as'
 const inspectTimeoutMs = 20_000
 
 function findTool(): string | undefined {
@@ -67,10 +70,11 @@ export async function buildForServer(
     terminal.note(`warning: cannot remove old builds of ${build.image}: ${failure}`)
 }
 
-function buildFlagsOf({ image, file, args, target, secrets }: ImageBuild): string[] {
+function buildFlagsOf({ image, owner, file, args, target, secrets }: ImageBuild): string[] {
   const pairsOf = (fields: object): string[] => Object.entries(fields).map(pair => pair.join('='))
   return [
-    ...['--tag', image, '--file', file, '--label', `${builtLabel}=${image}`],
+    ...['--tag', image, '--file', file, '--label', `${builtAsLabel}=${image}`],
+    ...['--label', `${builtForLabel}=${owner}`],
     ...pairsOf(args).flatMap(pair => ['--build-arg', pair]),
     ...(target === undefined ? [] : ['--target', target]),
     ...secrets.flatMap(secret => ['--secret', pairsOf(secret).join()]),
@@ -79,7 +83,7 @@ function buildFlagsOf({ image, file, args, target, secrets }: ImageBuild): strin
 
 /** Spares an image that has another name or a container. Returns the reason if it fails. */
 async function removeOldBuilds(tool: string, image: string): Promise<string | undefined> {
-  const command = [tool, 'image', 'prune', '--force', '--filter', `label=${builtLabel}=${image}`]
+  const command = [tool, 'image', 'prune', '--force', '--filter', `label=${builtAsLabel}=${image}`]
   const child = Bun.spawn(command, { stdout: 'ignore', stderr: 'pipe' })
   const [message, code] = await Promise.all([child.stderr.text(), child.exited])
   return code === 0 ? undefined : message.trim() || `exit code ${code}`

@@ -160,7 +160,9 @@ async function buildAndPin(job: CodeJob, named: string | undefined): Promise<FnC
       app: job.appName,
       name: fn.name,
     })
-    const build = { ...inputs, image, isPushed: options.push === true }
+    // A registry decides who gets a pushed image, and several apps may follow an unpinned tag.
+    const owner = options.push || fn.fields.pin === false ? '' : job.appName
+    const build = { ...inputs, image, owner, isPushed: options.push === true }
     await buildImage(session, fn, build, { last, config: { ...config, ...job.config } })
   }
   // Never pull an image that was not pushed: a registry may have another one of the same name.

@@ -65,7 +65,10 @@ export async function sourceHashOf(fn: ProjectFn, { args, target }: BuildInputs)
 export async function buildImage(
   session: Session,
   fn: ProjectFn,
-  { isPushed, ...build }: BuildInputs & { readonly image: string; readonly isPushed: boolean },
+  {
+    isPushed,
+    ...build
+  }: BuildInputs & { readonly image: string; readonly owner: string; readonly isPushed: boolean },
   stored: StoredBuild,
 ): Promise<void> {
   const tool = requireTool()

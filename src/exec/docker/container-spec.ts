@@ -198,6 +198,15 @@ function bindMounts({ spec, iofsSource, daemon, workingDir = '' }: ContainerPlan
   return { Mounts: binds.map(({ Source, Target }) => ({ Type: 'bind', Source, Target })) }
 }
 
+/**
+ * Raw sockets can read and forge the traffic of other apps on the same bridge. So the operator can
+ * grant them there, but no setting of a function can.
+ */
+function functionPrivilegesOf({ spec, config, network }: ContainerPlan): HostConfig {
+  if (isConfined(spec, config)) return { CapDrop: ['ALL'], SecurityOpt: ['no-new-privileges'] }
+  return config.isPrivileged || network === 'none' ? {} : { CapDrop: ['NET_RAW'] }
+}
+
 function hostConfig(plan: ContainerPlan): HostConfig {
   const { spec, config, limits } = plan
   const inodes = config.tmpInodesMax === 0 ? '' : `,nr_inodes=${config.tmpInodesMax}`
@@ -209,7 +218,7 @@ function hostConfig(plan: ContainerPlan): HostConfig {
     ReadonlyRootfs: !config.isRootWritable && spec.dialect !== 'iron',
     Tmpfs: { '/tmp': `size=${tmpBytes},exec,mode=1777${tmpOwner(plan)}${inodes}` },
     ...bindMounts(plan),
-    ...(isConfined(spec, config) ? { CapDrop: ['ALL'], SecurityOpt: ['no-new-privileges'] } : {}),
+    ...(plan.service === undefined && functionPrivilegesOf(plan)),
     Memory: spec.memoryMb * mib,
     MemorySwap: spec.memoryMb * mib,
     OomScoreAdj: oomScoreOf(spec),

@@ -25,6 +25,7 @@ export async function startPodman() {
   await until(() => existsSync(socketPath), 'podman serves')
   return {
     host,
+    command: ['podman', ...flags],
     docker: new Docker({ socketPath }),
     cli: (...words: readonly string[]) =>
       execFileSync('podman', [...flags, ...words], { env, encoding: 'utf8', stdio: 'pipe' }).trim(),

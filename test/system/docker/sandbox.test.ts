@@ -5,6 +5,7 @@ import type Docker from 'dockerode'
 import { instanceLabel, nodeLabel } from '../../../src/exec/docker/container-spec.ts'
 import type { DockerRuntime } from '../../../src/exec/docker/open.ts'
 import type { FnSpec, Instance } from '../../../src/exec/driver.ts'
+import { CAP_NET_RAW } from '../../../src/linux/constants.ts'
 import { Collector, call, noSignal, specOf } from '../../contract/driver.ts'
 import { until } from '../../until.ts'
 import { Daemon } from './daemon.ts'
@@ -160,10 +161,21 @@ describe('container options', () => {
     const parts = await driverWith()
     const { about } = await startContainer(parts, 'fn-user:1', { dialect: 'iron' })
     expect(about.HostConfig.ReadonlyRootfs).toBe(false)
-    expect(about.HostConfig.CapDrop ?? []).toEqual([])
+    expect(about.HostConfig.CapDrop).toEqual(['NET_RAW'])
     expect(about.Config.User).toBe('1234:1234')
     expect(about.HostConfig).toMatchObject({ PidsLimit: 50, Memory: 64 * 2 ** 20 })
   })
+})
+
+test('an image that keeps root has raw sockets only on a network of its own', async () => {
+  const parts = await driverWith()
+  const hasRawSockets = async (overrides: Partial<FnSpec>): Promise<boolean> => {
+    const { about } = await startContainer(parts, 'fn-static:1', overrides)
+    const status = await Bun.file(`/proc/${about.State.Pid}/status`).text()
+    return ((BigInt(`0x${/CapBnd:\s*(\w+)/.exec(status)?.[1]}`) >> BigInt(CAP_NET_RAW)) & 1n) === 1n
+  }
+  expect(await hasRawSockets({ dialect: 'iron' })).toBe(false)
+  expect(await hasRawSockets({ dialect: 'iron', network: 'none' })).toBe(true)
 })
 
 test('a container has no root and no capabilities, and limited disk and processes', async () => {

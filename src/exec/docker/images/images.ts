@@ -26,19 +26,23 @@ import { type AppCredentials, type PullAuth, RegistryAuth } from './credentials.
 import { ImageGc, isDaemonDiskLow } from './gc.ts'
 import { type FoundImage, findImage, imageIds, isPodman } from './inspect.ts'
 import { loadArchive } from './load.ts'
-import { decide, pullPolicyError } from './policy.ts'
+import { ownerOf } from './owner.ts'
+import { decide, foreignImageError, pullPolicyError } from './policy.ts'
 import { progressText } from './pull-progress.ts'
 import { type PullStatus, Pulls } from './pulls.ts'
 import { ImageRecords, type PendingPull } from './records.ts'
 import { type ImageFiles, StoredImages } from './stored.ts'
 
-export type ImageInfo = Omit<FoundImage, 'bytes' | 'tags' | 'digests' | 'hasDigest'>
+export type ImageInfo = Omit<FoundImage, 'bytes' | 'labels' | 'tags' | 'digests' | 'hasDigest'>
 
 /** The fields of a spec that select the image. */
 export type ImageSpec = Pick<
   FnSpec,
   'appId' | 'fnId' | 'image' | 'pull' | 'digest' | 'layers' | 'volume' | 'isService'
->
+> & {
+  /** Absent only if a caller with rights to all apps prepares an image for a new one. */
+  readonly appName?: string | undefined
+}
 
 export interface ImagesOptions {
   readonly engine: Engine
@@ -209,7 +213,8 @@ export class Images {
     const pinned = reference.digest ?? spec.digest ?? null
     const { tag } = reference
     const name = tag === undefined ? undefined : fullName({ ...reference, digest: undefined })
-    const found = name === undefined ? undefined : await this.#findIfReachable(name)
+    const named = name === undefined ? undefined : await this.#findIfReachable(name)
+    const found = named && this.#isForeign(named, spec) ? undefined : named
     // containerd's store does not name an image by its configuration, as a stored one is pinned.
     const isUnknown = spec.layers !== undefined && found?.id === found?.digest
     const isSame = isUnknown || pinned === null || found === undefined || found.hasDigest(pinned)
@@ -233,15 +238,15 @@ export class Images {
       if (state.isOver) await this.#settle(pending, state)
     const { name, pin, reference } = target
     const found = await this.#find(target)
-    if (found?.isStored || reference.domain === ownImageDomain) {
-      const detail = `'${spec.image}': it runs only in the function that it was deployed to`
-      throw new FndError('image-denied', { detail })
-    }
+    const isForeign = found !== undefined && this.#isForeign(found, spec)
+    // With `always`, the registry's image of that name is meant, and replaces the tag.
+    if (reference.domain === ownImageDomain || (isForeign && (spec.pull !== 'always' || pin)))
+      throw foreignImageError(spec.image)
     const grant = this.#auth.grantOf(spec.appId, reference.domain)
     const freshFromMs = this.#options.clock.monotonicMs() - alwaysFreshMs
     const decision = decide({
       policy: spec.pull,
-      isPresent: found !== undefined,
+      isPresent: found !== undefined && !isForeign,
       isAllowed: found === undefined || this.#isAllowed(found.id, grant),
       isImmutable: pin !== undefined,
       isFresh: (this.#pulledMs.get(keyOf(name, grant)) ?? Number.NEGATIVE_INFINITY) > freshFromMs,
@@ -251,6 +256,8 @@ export class Images {
     const auth = await this.#auth.authOf(spec.appId, reference.domain)
     await this.#pull(target, spec, auth)
     const pulled = await this.#find(target)
+    // A registry can name an image that the daemon has, without having its content.
+    if (pulled !== undefined && this.#isForeign(pulled, spec)) throw foreignImageError(spec.image)
     if (pulled !== undefined && this.#isAllowed(pulled.id, auth.grant)) return pulled
     // The image was retagged or removed between the pull and the lookup.
     const detail = `'${spec.image}': it is not in the daemon after its pull; try again`
@@ -298,6 +305,14 @@ export class Images {
       await this.#trySettle(pending, state)
     }
     void this.#gc.collect()
+  }
+
+  /** A stored image is reached only through its bundle, and a built one only by its app. */
+  #isForeign(image: FoundImage, { appName }: ImageSpec): boolean {
+    if (image.isStored) return true
+    // An image that fnd pulled was built elsewhere, and its registry decides who may use it.
+    if (appName === undefined || this.#records.all.has(image.id)) return false
+    return (ownerOf(image) ?? appName) !== appName
   }
 
   #isAllowed(id: string, grant: string | undefined): boolean {

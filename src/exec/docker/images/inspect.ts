@@ -1,7 +1,7 @@
 /** Looks up images in the Docker daemon. */
 import { FndError } from '../../../base/errors.ts'
 import { parseReference, repositoryOf } from '../../../model/image-reference.ts'
-import { layersSetting } from '../../../model/stored-image.ts'
+import { layersSetting, ownImageDomain } from '../../../model/stored-image.ts'
 import { DockerError, type Engine } from '../engine.ts'
 
 export interface FoundImage {
@@ -20,6 +20,7 @@ export interface FoundImage {
   readonly bytes: number
   /** It was loaded from the cluster's files. */
   readonly isStored: boolean
+  readonly labels: Readonly<Record<string, string>>
   /** The image's full names in the daemon, by tag and by digest. */
   readonly tags: readonly string[]
   readonly digests: readonly string[]
@@ -56,6 +57,7 @@ export async function findImage(engine: Engine, name: string): Promise<FoundImag
     stopSignal: (config as { StopSignal?: string }).StopSignal || 'SIGTERM',
     bytes: info.Size ?? 0,
     isStored: config.Labels?.[layersSetting] !== undefined,
+    labels: config.Labels ?? {},
     tags: fullNames(info.RepoTags ?? []),
     digests,
     hasDigest: digest => info.Id === digest || digests.some(one => one.endsWith(`@${digest}`)),
@@ -67,7 +69,15 @@ async function inspect(engine: Engine, name: string) {
   const short = name.replace(/^docker\.io\/(library\/)?/, '')
   const found = await inspectExactly(engine, name)
   if (found !== undefined || short === name || !(await isPodman(engine))) return found
-  return inspectExactly(engine, short)
+  // podman would read this as a digest, and fail on a shortened one.
+  if (short.startsWith('sha256:')) return undefined
+  const similar = await inspectExactly(engine, short)
+  // It also matches the end of a name that fnd gave to some app's build.
+  const isMeant = (one: string) =>
+    one.endsWith(`/${short}`) && !one.startsWith(`${ownImageDomain}/`)
+  return [...(similar?.RepoTags ?? []), ...(similar?.RepoDigests ?? [])].some(isMeant)
+    ? similar
+    : undefined
 }
 
 export async function isPodman(engine: Engine): Promise<boolean> {

@@ -39,6 +39,12 @@ export function pullPolicyError(decision: 'missing' | 'forbidden', image: string
       })
 }
 
+export function foreignImageError(image: string): FndError {
+  const advice = 'deploy its source here too, or share it through a registry'
+  const detail = `'${image}': it runs only in the function that it was deployed to; ${advice}`
+  return new FndError('image-denied', { detail })
+}
+
 export interface GcLimits {
   readonly bytesMax: number
   readonly graceMs: number
