@@ -45,6 +45,7 @@ const coreHelpers = [
   'src/base/format.ts',
   'src/base/json-text.ts',
   'src/base/shape.ts',
+  'src/base/shell-word.ts',
   'src/base/size.ts',
   'src/base/text.ts',
   'src/model/function-settings.ts',
@@ -113,6 +114,7 @@ const entryFiles = [
 /** What the console, which runs in a browser, may import from the rest of src. */
 const consoleHelpers = [
   'src/base/format.ts',
+  'src/base/shell-word.ts',
   'src/cli/terminal-text.ts',
   'src/model/rollout-text.ts',
   'src/model/version-changes.ts',

@@ -1,6 +1,7 @@
 /** The queued calls of functions, including those of deleted functions. */
 import { CliError } from '../base/cli-error.ts'
 import { countOf } from '../base/format.ts'
+import { shellWord } from '../base/shell-word.ts'
 import type { WireBacklog } from '../wire/calls.ts'
 import type { FndClient } from './client.ts'
 import { requireFn } from './objects.ts'
@@ -39,6 +40,6 @@ export function describeRemoval({ function: name, unfinished, failed }: WireBack
   ]
   return [
     `removing ${name} leaves ${counts.join(' and ')}, kept as failed for its --keep-failed`,
-    `  to run them after a new deploy: fnd calls redrive --failed ${name} [--to <app/fn>]`,
+    `  to run them after a new deploy: fnd calls redrive --failed ${shellWord(name ?? '')} [--to <app/fn>]`,
   ]
 }

@@ -1,5 +1,6 @@
 /** Follows the rollouts that a change has started, until the new instances serve. */
 import { CliError } from '../base/cli-error.ts'
+import { shellWord } from '../base/shell-word.ts'
 import type { RolloutList, RolloutStatus } from '../wire/versions.ts'
 import type { FndClient, StartedRollouts } from './client.ts'
 import { reportOf, rootWarning } from './deploy/start-failure.ts'
@@ -60,7 +61,9 @@ function supersededNote({ app, fn }: RolloutStatus): string {
 
 function interruptionOf(items: readonly RolloutStatus[]): string {
   const rollbacks = items.flatMap(({ app, fn, serving_version: version }) =>
-    version === undefined ? [] : `to cancel it: fnd rollback ${app}/${fn} v${version}`,
+    version === undefined
+      ? []
+      : `to cancel it: fnd rollback ${shellWord(`${app}/${fn}`)} v${version}`,
   )
   const general =
     'to undo a change of config or settings, set the former value; for a deploy, use fnd rollback'
@@ -143,8 +146,8 @@ function throwIfFailed(
   const path = `${first.app}/${first.fn}`
   const isUnhealthy = /^GET \S+ responds with 404/.test(first.failure?.reason ?? '')
   const healthHint = isUnhealthy
-    ? `; if the health check is wrong: fnd fns update ${path} --health-path <path>`
+    ? `; if the health check is wrong: fnd fns update ${shellWord(path)} --health-path <path>`
     : ''
-  const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${path}${healthHint}`
+  const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${shellWord(path)}${healthHint}`
   throw new RolloutFailure(lines.join('\n'), hint, failed)
 }

@@ -1,4 +1,6 @@
 /** Describes schedules in words, so that a misread expression is noticed when it is set. */
+
+import { shellWord } from '../base/shell-word.ts'
 import { fromAws, nextStarts } from '../model/cron.ts'
 import { meaningOf } from '../model/cron-meaning.ts'
 import {
@@ -56,7 +58,7 @@ export async function describeSchedule(
   })
   const details = [
     paused
-      ? `paused; resume it with: fnd schedules resume ${path} ${name}`
+      ? `paused; resume it with: fnd schedules resume ${shellWord(path)} ${name}`
       : `starts next: ${starts.join(', ') || 'never'}`,
     requestText(schedule),
     ...overlapTexts[overlap],

@@ -1,5 +1,6 @@
 /** Makes a command's result depend on whether the services that it has changed then run. */
 import { CliError } from '../base/cli-error.ts'
+import { shellWord } from '../base/shell-word.ts'
 import { isOneOffType } from '../model/process-types.ts'
 import { isTrouble, serviceName, serviceText } from '../model/service-state.ts'
 import type { WireService } from '../wire/services.ts'
@@ -87,7 +88,7 @@ function oneOffWarning(one: WireService): string {
   const sign = one.exits_at_once ? 'exits at once' : 'is named like a one-off command'
   return (
     `${serviceName(one)} ${sign}, and fnd starts it again whenever it exits. Run such a command ` +
-    `as release: or with fnd exec, and turn this off with: fnd fns scale ${one.function} ${one.type}=0`
+    `as release: or with fnd exec, and turn this off with: fnd fns scale ${shellWord(one.function)} ${one.type}=0`
   )
 }
 

@@ -1,5 +1,6 @@
 /** Compares the `VOLUME` paths of an image with the paths of its function's volume. */
 import { posix } from 'node:path'
+import { shellWord } from '../base/shell-word.ts'
 import { isWithin } from './volume-settings.ts'
 
 export interface DeclaredVolumes {
@@ -21,13 +22,13 @@ export function whyVolumeIsHidden(
   for (const inner of uncoveredVolumes(image, paths)) {
     const outer = paths.find(path => isWithin(inner, targetOf(image, path)))
     if (outer === undefined) continue
-    return `the image's VOLUME ${inner} would not be kept inside ${outer}; use --volume ${inner}`
+    return `the image's VOLUME ${inner} would not be kept inside ${outer}; use --volume ${shellWord(inner)}`
   }
   return undefined
 }
 
 export function uncoveredVolumeText(path: string): string {
-  return `the image's VOLUME ${path} is discarded whenever its container stops; keep it with --volume ${path}`
+  return `the image's VOLUME ${path} is discarded whenever its container stops; keep it with --volume ${shellWord(path)}`
 }
 
 /** Where a container sees a path of its volume. */

@@ -7,6 +7,7 @@ import { ignoreOperational } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import { SingleFlight } from '../base/serial.ts'
 import * as is from '../base/shape.ts'
+import { shellWord } from '../base/shell-word.ts'
 import { inBody, nothing } from '../cluster/link/formats.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
 import { isLostFor } from '../cluster/lost-nodes.ts'
@@ -367,6 +368,8 @@ function unknownTypeWarnings({ route: { app, fn }, counts }: Formation): Warning
   return unknown.map(([type]) => ({
     code: 'process-unknown',
     message: `${app.name}/${fn.name} is set to run ${type}, which its Procfile lacks`,
-    hint: `add it to the Procfile, or run: fnd fns scale ${app.name}/${fn.name} ${type}=0`,
+    hint:
+      'add it to the Procfile, or run: ' +
+      `fnd fns scale ${shellWord(`${app.name}/${fn.name}`)} ${type}=0`,
   }))
 }

@@ -4,6 +4,7 @@ import { FndError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import { countOf } from '../base/format.ts'
 import type { Logger } from '../base/log.ts'
+import { shellWord } from '../base/shell-word.ts'
 import type { Backlog } from '../metrics/queue-metrics.ts'
 import type { Warning } from '../model/health.ts'
 import { pausedSetting, policyOf } from '../model/retry-policy.ts'
@@ -92,7 +93,7 @@ export class Upkeep implements Disposable {
         subject: name,
         code: 'function-paused',
         message: `The queue of ${name} is paused, with ${countOf(count, 'unfinished call')}`,
-        hint: `to resume it, run: fnd calls resume ${name}`,
+        hint: `to resume it, run: fnd calls resume ${shellWord(name)}`,
       }
     })
   }
@@ -108,7 +109,7 @@ export class Upkeep implements Disposable {
         subject: name,
         code: 'queue-growing',
         message: `The queue of ${name} has grown for ten minutes, from ${from} to ${to} calls`,
-        hint: `see fnd calls ${name}; raise its ${limit}`,
+        hint: `see fnd calls ${shellWord(name)}; raise its ${limit}`,
       }
     })
   }

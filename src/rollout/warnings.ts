@@ -1,4 +1,6 @@
 /** What `fnd status` says of rollouts and of instances that a node is still starting. */
+
+import { shellWord } from '../base/shell-word.ts'
 import type { Warning } from '../model/health.ts'
 import type { FnRoute } from '../store/state/state.ts'
 
@@ -13,7 +15,7 @@ export function failedWarning(route: FnRoute): Warning {
     subject: path,
     code: 'rollout-failed',
     message: `${path} keeps its earlier code and config, because its last change or restart failed: ${route.rollout?.failure?.reason}`,
-    hint: `read fnd logs ${path}; then correct or undo the change, or try again: fnd restart ${path}`,
+    hint: `read fnd logs ${shellWord(path)}; then correct or undo the change, or try again: fnd restart ${shellWord(path)}`,
     expected: true,
   }
 }

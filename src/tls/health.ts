@@ -1,4 +1,6 @@
 /** The warnings about certificates. Pure. */
+
+import { shellWord } from '../base/shell-word.ts'
 import type { Warning } from '../model/health.ts'
 
 const dayMs = 86_400_000
@@ -34,7 +36,7 @@ function validity(certificate: CertificateStatus, subject: string, nowMs: number
   const hint =
     source === 'file'
       ? `replace ${path} and its key; fnd loads them without a restart`
-      : `see fnd certs for why it was not renewed, then run: fnd certs renew ${names[0]}`
+      : `see fnd certs for why it was not renewed, then run: fnd certs renew ${shellWord(names[0] ?? '')}`
   if (nowMs >= notAfterMs) {
     const message = `${subject} expired at ${timeText(notAfterMs)}`
     return [{ code: 'certificate-expired', message, hint }]
@@ -63,7 +65,7 @@ function lastAttempt(certificate: CertificateStatus, subject: string): Warning[]
   const verb = notAfterMs === undefined ? 'issued' : 'renewed'
   const hint =
     'check that the DNS record points to fnd and that port 80 is open; fnd retries at the time ' +
-    `shown by fnd certs, or at once after: fnd certs renew ${names[0]}`
+    `shown by fnd certs, or at once after: fnd certs renew ${shellWord(names[0] ?? '')}`
   return [
     { code: 'certificate-not-issued', message: `${subject} cannot be ${verb}: ${error}`, hint },
   ]

@@ -1,4 +1,6 @@
 /** Says why a host name has no valid certificate. Pure. */
+
+import { shellWord } from '../base/shell-word.ts'
 import { wildcardOf } from '../model/hosts.ts'
 import type { WireMissingCertificate } from '../wire/cluster.ts'
 import { isPublicName } from './acme-plan.ts'
@@ -32,6 +34,6 @@ export function whyMissing(
   if (error === '') return { name, reason: orderInProgress, hint: `${advice}; see: fnd certs` }
   const hint = hasFailedValidation(status)
     ? `${advice}; fnd orders again after a deploy and when the record changes; see: fnd certs`
-    : `fnd orders again at ${new Date(dueMs).toISOString()}, or now with: fnd certs renew ${name}`
+    : `fnd orders again at ${new Date(dueMs).toISOString()}, or now with: fnd certs renew ${shellWord(name)}`
   return { name, reason: error, hint }
 }

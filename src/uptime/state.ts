@@ -4,6 +4,7 @@
  * present its result. Pure.
  */
 import { countOf } from '../base/format.ts'
+import { shellWord } from '../base/shell-word.ts'
 import { isTrouble, type ServiceState } from '../model/service-state.ts'
 import type { ProcessReport, UnplacedProcess } from '../processes/reports.ts'
 import {
@@ -86,7 +87,7 @@ function stopped({ path, type, stoppedAgeMs: ageMs }: Goal, facts: Facts): Verdi
   if (alive > 0) return { state: 'stopping', reason: `${alive} still to exit`, ageMs }
   if (ageMs === undefined) return { state: 'stopped', reason: 'its count is 0' }
   if (facts.isIncomplete) return unknown
-  const hint = `start it with: fnd start ${path}`
+  const hint = `start it with: fnd start ${shellWord(path)}`
   return { state: 'stopped', reason: 'fnd stop has turned it off', hint, ageMs }
 }
 
@@ -98,7 +99,7 @@ function withoutVolume({ isBusy, reason, ageMs }: VolumeOutage): Verdict {
 function webState({ path, count }: Goal, { nodes, isIncomplete }: Facts): Verdict {
   const all = nodes.map(({ instances }) => instances)
   const upMs = all.flatMap(one => one.upMs)
-  const hint = `read its output with: fnd logs ${path}`
+  const hint = `read its output with: fnd logs ${shellWord(path)}`
   if (upMs.length === 0 && isIncomplete) return unknown
 
   const endedAgeMs = least(all.map(one => one.endedAgeMs))
@@ -176,8 +177,8 @@ function workerState({ path, type, count }: Goal, facts: Facts): Verdict {
   if (looping !== undefined) {
     const exitsAtOnce = looping.lastExit === 'exit code 0'
     const hint = exitsAtOnce
-      ? `if it is a one-off command, turn it off with: fnd fns scale ${path} ${type}=0`
-      : `read its output with: fnd logs ${path}`
+      ? `if it is a one-off command, turn it off with: fnd fns scale ${shellWord(path)} ${type}=0`
+      : `read its output with: fnd logs ${shellWord(path)}`
     const reason = `${looping.name} keeps exiting: ${looping.lastExit}`
     return { state: 'crashing', reason, hint, ageMs: looping.failingMs, exitsAtOnce }
   }

@@ -2,6 +2,7 @@
 
 import { ignoreOperational } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
+import { shellWord } from '../base/shell-word.ts'
 import { withTimeout } from '../base/wait.ts'
 import { inBody } from '../cluster/link/formats.ts'
 import { gatherTimeoutMs, PeerMethod } from '../cluster/link/peer-method.ts'
@@ -104,12 +105,14 @@ export function discardNotice(
   const outlook =
     covering === undefined
       ? `to keep such files in future, ${volumeAdvice(path)}`
-      : `--volume ${covering} keeps only what is written from now on`
+      : `--volume ${shellWord(covering)} keeps only what is written from now on`
   return `warning: this change discards ${what}; ${outlook}`
 }
 
 /** How to keep a file, whose path is as `findWritten` shows it. */
 export function volumeAdvice(path = ''): string {
-  const dir = path.match(/^(?:\/.*|[^~/][^/]*)(?=\/)/)?.[0]
-  return dir ? `deploy with --volume ${dir}` : 'let the app write to a directory of --volume'
+  const dir = path.match(/^(?:\/.*|[^~/][^/]*)(?=\/)/s)?.[0]
+  return dir
+    ? `deploy with --volume ${shellWord(dir)}`
+    : 'let the app write to a directory of --volume'
 }

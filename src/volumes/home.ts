@@ -9,6 +9,7 @@
 import { assert, FndError, ignoreOperational } from '../base/errors.ts'
 import { asFndError, contain } from '../base/faults.ts'
 import { type Lanes, Serial } from '../base/serial.ts'
+import { shellWord } from '../base/shell-word.ts'
 import { sleep, withTimeout } from '../base/wait.ts'
 import {
   nextSnapshotNumber,
@@ -259,8 +260,8 @@ export class Home {
       const { message } = error as Error
       const remedy =
         this.#deps.cluster.state.volumeSnapshots(volume.id).length > 1
-          ? `choose an older one with: fnd volumes restore ${name} <snapshot>`
-          : `give it up with fnd fns rm ${name} and fnd volumes rm ${name}, and restore its app`
+          ? `choose an older one with: fnd volumes restore ${shellWord(name)} <snapshot>`
+          : `give it up with fnd fns rm ${shellWord(name)} and fnd volumes rm ${shellWord(name)}, and restore its app`
       this.problem = last
         ? `snapshot ${last.number} cannot be unpacked (${message}); fnd keeps trying, or ${remedy}`
         : message

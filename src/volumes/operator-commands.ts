@@ -5,6 +5,7 @@ import { basename, join, posix, resolve } from 'node:path'
 import { FndError } from '../base/errors.ts'
 import { makeDir } from '../base/fsync.ts'
 import * as is from '../base/shape.ts'
+import { shellWord } from '../base/shell-word.ts'
 import { sleep } from '../base/wait.ts'
 import { operationalError } from '../cluster/files/kind.ts'
 import { inHead, nothing } from '../cluster/link/formats.ts'
@@ -114,7 +115,7 @@ export class OperatorCommands {
     if (number === volume.last?.number && reclaimer.expendableOf(volume) !== 'all') {
       throw refusal(
         `snapshot ${number} is the last of ${name}, from which it goes on if its directory is ` +
-          `lost. First take another with: fnd volumes snapshot ${name}`,
+          `lost. First take another with: fnd volumes snapshot ${shellWord(name)}`,
       )
     }
     try {

@@ -1,6 +1,7 @@
 /** Explains what a change of a volume's paths does to files. Pure. */
 
 import { dirname } from 'node:path'
+import { shellWord } from '../base/shell-word.ts'
 import { isWithin } from '../model/volume-settings.ts'
 import type { Unkept } from './unkept.ts'
 
@@ -10,7 +11,7 @@ const fileEnding = /[^/]\.(?:db3?|sqlite3?|s3db|duckdb|rdb|json|ya?ml|toml|ini|t
 export function fileAdvice(path: string): string {
   return ['.', '/'].includes(dirname(path))
     ? 'let the app keep the file in a directory such as data, and pass --volume data'
-    : `pass --volume ${dirname(path)}`
+    : `pass --volume ${shellWord(dirname(path))}`
 }
 
 /** This is no refusal, because some programs do give a directory such a name. */
@@ -19,7 +20,7 @@ export function fileNotices(added: readonly string[]): string[] {
     .filter(path => fileEnding.test(path))
     .map(
       path =>
-        `warning: --volume ${path} creates a directory of that name; to keep a file, ` +
+        `warning: --volume ${shellWord(path)} creates a directory of that name; to keep a file, ` +
         fileAdvice(path),
     )
 }
@@ -33,7 +34,7 @@ export function removalNotice(name: string, path: string, paths: readonly string
   const exception = inner.length === 0 ? '' : `, except for ${inner.join(' and ')}`
   return (
     `note: the volume ${path} of ${name} is no longer mounted${exception}, and its data is kept; ` +
-    `to use it again, deploy with --volume ${path}; to delete it: fnd volumes rm ${name} ${path}`
+    `to use it again, deploy with --volume ${shellWord(path)}; to delete it: fnd volumes rm ${shellWord(name)} ${shellWord(path)}`
   )
 }
 

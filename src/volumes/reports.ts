@@ -2,6 +2,7 @@
 
 import { ignoreOperational } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
+import { shellWord } from '../base/shell-word.ts'
 import { inBody, nothing } from '../cluster/link/formats.ts'
 import { gatherTimeoutMs, joinLists, PeerMethod } from '../cluster/link/peer-method.ts'
 import type { Series } from '../metrics/series.ts'
@@ -133,13 +134,13 @@ export class VolumeReports {
           : `holds ${sizeText(totalBytes(sizes))}, and its limit is ${sizeText(limitBytes)}`
         const growth =
           totalBytes(sizes) > almostFullShare * limitBytes
-            ? `run: fnd fns update ${name} --volume-size <size>`
+            ? `run: fnd fns update ${shellWord(name)} --volume-size <size>`
             : 'enlarge the disk'
         warnings.push({
           code: 'volume-full',
           message: `the volume ${name} ${state}`,
           subject: name,
-          hint: `delete files with fnd volumes rm ${name} <path>, or ${growth}`,
+          hint: `delete files with fnd volumes rm ${shellWord(name)} <path>, or ${growth}`,
         })
       }
       warnings.push(...snapshotWarnings(home, volume))
@@ -176,7 +177,7 @@ export class VolumeReports {
         code: 'volume-failed-over',
         message: `the volume ${name} failed over, and lacks what was written ${places.join(' and ')}`,
         subject: name,
-        hint: `rescue what you need from that node, then run: fnd volumes acknowledge ${name}`,
+        hint: `rescue what you need from that node, then run: fnd volumes acknowledge ${shellWord(name)}`,
       }
     })
   }
@@ -228,7 +229,7 @@ function snapshotWarnings(home: Home, volume: Volume): Warning[] {
   const hint =
     home.restMs > 0
       ? `the last one froze the app for long, so the next waits ${ageText(home.restMs)} more; ` +
-        `to take one now, run: fnd volumes snapshot ${name}`
+        `to take one now, run: fnd volumes snapshot ${shellWord(name)}`
       : 'wait for its release command or a large copy to end, or check the disks and network'
   return [{ code: 'volume-snapshot-overdue', message, subject: name, hint }]
 }
@@ -238,6 +239,6 @@ function unavailableWarning(volume: Volume, reason: string): Warning {
     code: 'volume-unavailable',
     message: `the volume ${volume.name} is unavailable: ${reason}; ${lastSnapshotText(volume, Date.now())}`,
     subject: volume.name,
-    hint: `repair its node, or go on from that snapshot: fnd volumes move ${volume.name} <node> --force`,
+    hint: `repair its node, or go on from that snapshot: fnd volumes move ${shellWord(volume.name)} <node> --force`,
   }
 }

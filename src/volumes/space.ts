@@ -8,6 +8,7 @@ import { contain } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import { PacedTimer } from '../base/paced-timer.ts'
 import { Lanes, Serial, SingleFlight } from '../base/serial.ts'
+import { shellWord } from '../base/shell-word.ts'
 import { pollUntil } from '../base/wait.ts'
 import { DirectoryWatches } from '../exec/files/directory-watches.ts'
 import { TreeWatch } from '../exec/files/tree-watch.ts'
@@ -143,7 +144,7 @@ export class SpaceGuard implements Disposable {
       .run('findLargest', this.#filesOf(home), namedFilesMax)
       .catch(ignoreOperational)
     const files = largest?.map(({ path, bytes }) => `${path} (${sizeText(bytes)})`).join(', ')
-    const advice = `${reason}; delete files with: fnd volumes rm ${home.first.name} <path>`
+    const advice = `${reason}; delete files with: fnd volumes rm ${shellWord(home.first.name)} <path>`
     throw new FndError('volume-full', {
       detail: files ? `${advice}; the largest are ${files}` : advice,
     })
@@ -172,7 +173,7 @@ export class SpaceGuard implements Disposable {
           `${sizeText(obtainableBytes)} left for snapshots; once no new one fits, it cannot be ` +
           'restored or moved, and its app stops during each backup',
         subject: name,
-        hint: `enlarge the disk, or delete files with fnd volumes rm ${name} <path>`,
+        hint: `enlarge the disk, or delete files with fnd volumes rm ${shellWord(name)} <path>`,
       }
     })
   }

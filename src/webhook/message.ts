@@ -1,6 +1,7 @@
-/** The JSON that the webhook gets. Slack and Mattermost show `text`, and ignore the rest. */
+/** The JSON that the webhook gets. Slack and Mattermost show `text`, and Discord `content`. */
 import type { Alert, News } from '../model/webhook.ts'
 import type { WireAlert } from '../wire/webhook.ts'
+import { discordContentOf, slackTextOf } from './markup.ts'
 
 export interface Sender {
   readonly clusterId: string
@@ -10,44 +11,51 @@ export interface Sender {
 
 export interface Message {
   readonly text: string
+  /** With these two, Slack neither links what looks like a host name nor formats the text. */
+  readonly parse: 'none'
+  readonly mrkdwn: false
+  readonly content: string
+  /** Discord notifies nobody. */
+  readonly allowed_mentions: { readonly parse: readonly [] }
   readonly cluster_id: string
   readonly node: string
   readonly began: readonly WireAlert[]
   readonly ended: readonly WireAlert[]
 }
 
-export function messageOf({ clusterId, name }: Sender, { began, ended }: News): Message {
-  // A warning that several nodes share has the same line for each.
-  const lines = new Set([
-    ...began.map(({ code, message, hint }) => `Warning (${code}): ${message}\nHint: ${hint}`),
-    ...ended.map(({ code, message }) => `Resolved (${code}): ${message}`),
-  ])
+export function messageOf(sender: Sender, { began, ended }: News): Message {
+  const entries = [
+    ...began.map(({ code, message, hint }) => [`Warning (${code}): ${message}`, `Hint: ${hint}`]),
+    ...ended.map(({ code, message }) => [`Resolved (${code}): ${message}`]),
+  ]
+  // A warning that several nodes share has the same lines for each.
+  const distinct = new Map(entries.map(lines => [lines.join(), lines]))
   return {
-    text: escapeMarkup([`fnd on ${name}:`, ...lines].join('\n')),
-    cluster_id: clusterId,
-    node: name,
+    ...plainMessageOf(sender, [...distinct.values()].flat()),
     began: began.map(wireAlertOf),
     ended: ended.map(wireAlertOf),
   }
 }
 
 export function testMessageOf(sender: Sender): Message {
-  const empty = messageOf(sender, { began: [], ended: [] })
-  return { ...empty, text: `${empty.text}\nThis is a test. Warnings will be sent here.` }
+  return plainMessageOf(sender, ['This is a test. Warnings will be sent here.'])
+}
+
+function plainMessageOf({ clusterId, name }: Sender, body: readonly string[]): Message {
+  const lines = [`fnd on ${name}:`, ...body]
+  return {
+    text: slackTextOf(lines),
+    parse: 'none',
+    mrkdwn: false,
+    content: discordContentOf(lines),
+    allowed_mentions: { parse: [] },
+    cluster_id: clusterId,
+    node: name,
+    began: [],
+    ended: [],
+  }
 }
 
 export function wireAlertOf({ code, subject, message, hint, nodes, sinceMs }: Alert): WireAlert {
   return { code, subject, message, hint, nodes, since: new Date(sinceMs).toISOString() }
-}
-
-/**
- * An app can choose a part of a warning, such as a file name. Slack takes text in angle brackets
- * for a link or a mention. Mattermost needs no brackets, so a space of no width breaks its forms.
- */
-function escapeMarkup(text: string): string {
-  return text
-    .replaceAll('&', '&amp;')
-    .replaceAll('<', '&lt;')
-    .replaceAll('>', '&gt;')
-    .replace(/\B@(?=\w)|\](?=\()/g, '$&\u200b')
 }

@@ -2,6 +2,8 @@
  * Finds the versions that a slow deploy has replaced although they arrived after it began. fnd
  * cannot know whose code is newer, so it warns instead of refusing.
  */
+
+import { shellWord } from '../../base/shell-word.ts'
 import type { Command } from '../../store/state/commands.ts'
 import type { Reads } from '../../store/state/state.ts'
 
@@ -23,6 +25,6 @@ export function overlapWarnings(state: Reads, command: Command, ageMs: number): 
   const other = `v${replaced.number}`
   return [
     `warning: v${own.number} of ${path} replaces ${other}, which ${author} deployed after this ` +
-      `deploy began; if ${other} is the newer code, run: fnd rollback ${path} ${other}`,
+      `deploy began; if ${other} is the newer code, run: fnd rollback ${shellWord(path)} ${other}`,
   ]
 }

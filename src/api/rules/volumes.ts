@@ -1,4 +1,6 @@
 /** Says what a change does to the files that functions keep. */
+
+import { shellWord } from '../../base/shell-word.ts'
 import { annotationKeyOf, functionSettings, readSettings } from '../../model/function-settings.ts'
 import type { Fn } from '../../model/objects.ts'
 import { volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
@@ -36,7 +38,10 @@ export const keptVolume: Rule = forWrittenFns(({ before, after }, { state }) => 
   if (!volume) return []
   if (pathsOf(after).length > 0)
     return [`note: ${name} gets the volume that a deleted function of this name has left`]
-  const paths = Object.keys(volume.last?.sizes ?? {}).join(' --volume ') || '<path>'
+  const paths =
+    Object.keys(volume.last?.sizes ?? {})
+      .map(shellWord)
+      .join(' --volume ') || '<path>'
   return [`warning: ${name} does not mount its kept volume; deploy with --volume ${paths}`]
 })
 

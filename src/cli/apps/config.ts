@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import { type EnvFiles, envFile } from '../env-file.ts'
 import { spacedNameWarnings } from '../input-warnings.ts'
 import { listSecrets, requireFn, requireOwnerApp } from '../objects.ts'
@@ -173,6 +174,9 @@ async function secretWarnings(
 function missingKey(path: string, key: string, values: Values): CliError {
   const near = nearNames(key, Object.keys(values))
   return new CliError('not-found', `${path} has no variable ${key}`, {
-    hint: near.length > 0 ? `did you mean ${near.join(' or ')}?` : `see: fnd config list ${path}`,
+    hint:
+      near.length > 0
+        ? `did you mean ${near.join(' or ')}?`
+        : `see: fnd config list ${shellWord(path)}`,
   })
 }

@@ -1,5 +1,6 @@
 /** `fnd fns scale`, and the process types in the output of other commands. */
 import { CliError } from '../../base/cli-error.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
 import type { WireProcessType } from '../../wire/functions.ts'
 import type { Deployed } from '../deploy/types.ts'
@@ -40,7 +41,9 @@ export function addScale(fns: CliCommand): void {
 
 export function processNotes({ app, fn, processes = {} }: Deployed): string[] {
   const counts = Object.entries(processes).map(pair => pair.join('='))
-  return counts.length === 0 ? [] : [`processes: ${counts.join()}; see: fnd fns show ${app}/${fn}`]
+  return counts.length === 0
+    ? []
+    : [`processes: ${counts.join()}; see: fnd fns show ${shellWord(`${app}/${fn}`)}`]
 }
 
 export function processFields(types: readonly WireProcessType[] = []): [string, string][] {

@@ -2,6 +2,7 @@
 import { describeLoss, type Loss, mayLackSavedData } from '../../backup/losses.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import { parseTimeBound, timeBoundExamples } from '../../base/time-bound.ts'
 import type { PointName } from '../../offsite/bucket/names.ts'
 import { downloadPoint, requirePoint } from '../../offsite/bucket/reader.ts'
@@ -166,7 +167,7 @@ export class OpenedPoint implements OpenedBackup {
     const app = 'name' in loss ? loss.name.split('/')[0] : '<app>'
     const restore = `fnd restore <bucket> --app ${app} --at ${time}`
     return loss.kind === 'volume'
-      ? `${newest}. Once the cluster runs, take the app from there:\n  fnd fns rm ${loss.name}\n  fnd volumes rm ${loss.name}\n  ${restore}`
+      ? `${newest}. Once the cluster runs, take the app from there:\n  fnd fns rm ${shellWord(loss.name)}\n  fnd volumes rm ${shellWord(loss.name)}\n  ${restore}`
       : `${newest}. Once the cluster runs, take the app from there:\n  ${restore}`
   }
 

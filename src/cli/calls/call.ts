@@ -1,6 +1,7 @@
 import { InvalidArgumentError, Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { explainCallError } from '../../base/format.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import { strictTextOf } from '../../base/text.ts'
 import { bodyFrom, detectContentType } from '../body.ts'
 import { queueHeaderWarnings } from '../input-warnings.ts'
@@ -98,7 +99,7 @@ async function call(
   }
   for (const warning of queueHeaderWarnings(header)) session.terminal.note(warning)
   if (callee.isStopped) {
-    session.terminal.note(`${callee.path} runs no calls until: fnd start ${callee.path}`)
+    session.terminal.note(`${callee.path} runs no calls until: fnd start ${shellWord(callee.path)}`)
   }
   await invoke(session, callee.url, body, { ...options, header, showsErrors: callee.mayReadLogs })
   const isHeld = header.get('fn-invoke-type') === 'detached' && callee.isPaused
@@ -106,7 +107,9 @@ async function call(
 }
 
 export function notePause({ terminal }: Session, path: string): void {
-  terminal.note(`the queue of ${path} is paused; its calls wait for: fnd calls resume ${path}`)
+  terminal.note(
+    `the queue of ${path} is paused; its calls wait for: fnd calls resume ${shellWord(path)}`,
+  )
 }
 
 /** Calls the function and prints the response. Throws `CliError` for an error status. */

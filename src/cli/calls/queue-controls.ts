@@ -3,6 +3,7 @@ import { Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { FndError } from '../../base/errors.ts'
 import { countOf } from '../../base/format.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
 import type { InputOf } from '../../wire/client.ts'
 import { listBacklogs } from '../backlogs.ts'
@@ -202,6 +203,7 @@ async function resumeCluster(session: Session): Promise<void> {
   const state = done.was_paused ? 'are resumed' : 'were not paused'
   await session.print(done, () => `queued calls and schedules ${state} at ${client.url}`)
   for (const { function: name, paused } of await listBacklogs(client)) {
-    if (paused) terminal.note(`${name} stays paused until: fnd calls resume ${name}`)
+    if (paused)
+      terminal.note(`${name} stays paused until: fnd calls resume ${shellWord(name ?? '')}`)
   }
 }

@@ -2,6 +2,7 @@ import { Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import { parseExact } from '../../base/json-text.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import { meaningOf } from '../../model/cron-meaning.ts'
 import { overlapPolicies, type ScheduleFields, schedulePrefix } from '../../model/schedule.ts'
 import type { WireSchedule } from '../../wire/schedules.ts'
@@ -237,7 +238,9 @@ async function remove(session: Session, path: string, given: string | undefined)
     .catch(async error => {
       if (!isUnknownRoute(error)) throw error
       await store(session, schedule.fn_id, name, null)
-      session.terminal.note(`this server still runs the queued calls; see: fnd calls ${path}`)
+      session.terminal.note(
+        `this server still runs the queued calls; see: fnd calls ${shellWord(path)}`,
+      )
       return { deleted: name }
     })
   const { cancelled, running } = { cancelled: 0, running: 0, ...result }
@@ -245,7 +248,7 @@ async function remove(session: Session, path: string, given: string | undefined)
     `removed schedule ${name} of ${path}`,
     ...(cancelled > 0 ? [`cancelled ${countOf(cancelled, 'waiting call')}`] : []),
     ...(running > 0
-      ? [`${countOf(running, 'running call')} will finish; see: fnd calls ${path}`]
+      ? [`${countOf(running, 'running call')} will finish; see: fnd calls ${shellWord(path)}`]
       : []),
   ]
   await session.print(result, () => lines.join('\n'))
@@ -262,7 +265,7 @@ function pauseOrResume(verb: 'pause' | 'resume') {
         throw tooOldError(client.url, `to ${verb} a schedule`)
       })
     const { unfinished = 0 } = schedule
-    const note = `${countOf(unfinished, 'queued call')} will still run; see: fnd calls ${path}`
+    const note = `${countOf(unfinished, 'queued call')} will still run; see: fnd calls ${shellWord(path)}`
     await printSchedule(session, schedule, unfinished > 0 ? [note] : [])
   }
 }

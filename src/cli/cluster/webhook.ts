@@ -6,7 +6,7 @@ import type { CliCommand, Session } from '../session.ts'
 export function addWebhook(program: CliCommand): void {
   const webhook = program
     .command('webhook')
-    .description('send lasting warnings to Slack, Mattermost or another URL')
+    .description('send lasting warnings to Slack, Mattermost, Discord or a URL')
     .example('fnd webhook set https://chat.example/hooks/abc', 'one for the whole cluster')
     .example('fnd webhook test', 'send a message now')
   webhook

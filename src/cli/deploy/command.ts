@@ -1,6 +1,7 @@
 import { statSync } from 'node:fs'
 import { basename, dirname, extname, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { buildBundleContent, configOf } from '../../bundler/content.ts'
 import { commandsSetting } from '../../model/image-service.ts'
@@ -431,7 +432,7 @@ function describeAddresses(deployed: Deployed, tookS: string): string {
     return [
       ...lines,
       'send it all calls with:',
-      `  fnd traffic ${app}/${fn} v${version}=100%`,
+      `  fnd traffic ${shellWord(`${app}/${fn}`)} v${version}=100%`,
     ].join('\n')
   }
   if (deployed.has_web === false) return [...lines, ...processNotes(deployed)].join('\n')

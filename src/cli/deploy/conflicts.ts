@@ -2,6 +2,7 @@
 import { existsSync, realpathSync } from 'node:fs'
 import { basename, dirname, isAbsolute, join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { relativePath } from '../../bundler/platform.ts'
 import { methodsSetting } from '../../model/methods.ts'
@@ -57,7 +58,7 @@ export async function checkConflicts(
     if (!isSameFile(before, wanted.source)) {
       const message = `${app.name}/${wanted.name} was deployed from ${before}, not ${wanted.source}`
       throw new CliError('failed', message, {
-        hint: `to keep both, pass --name <other name>; to replace it: --name ${wanted.name}`,
+        hint: `to keep both, pass --name <other name>; to replace it: --name ${shellWord(wanted.name)}`,
       })
     }
   }

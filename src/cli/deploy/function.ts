@@ -1,5 +1,6 @@
 /** Uploads a bundle, and creates or updates its app, function and trigger on the server. */
 
+import { shellWord } from '../../base/shell-word.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { commandsSetting, ownCommandOnly } from '../../model/image-service.ts'
 import { privateSetting } from '../../model/settings.ts'
@@ -184,7 +185,7 @@ function widenedNote({ app, fn, trigger, version, widened_from: former }: WireDe
     `${app.name}/${fn.name}: ${former} became ${trigger?.source} for all versions, ` +
     'and a rollback does not undo that\n' +
     `${others} now sees the path / instead of /t/${app.name}${former}; ` +
-    `to undo it, deploy its code with --path ${former}`
+    `to undo it, deploy its code with --path ${shellWord(former ?? '')}`
   )
 }
 

@@ -1,4 +1,5 @@
 import { CliError } from '../../base/cli-error.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import { stoppedSetting } from '../../model/stopped.ts'
 import { yesOption } from '../confirm.ts'
 import { requireFn } from '../objects.ts'
@@ -12,7 +13,7 @@ interface RestartOptions {
 
 function resultOf(path: string, { stopFirst, wait }: RestartOptions): string {
   if (!stopFirst) return `${wait ? 'restarted' : 'restarting'} ${path}`
-  return `stopped the old instances of ${path}; for the new ones, see: fnd fns show ${path}`
+  return `stopped the old instances of ${path}; for the new ones, see: fnd fns show ${shellWord(path)}`
 }
 
 export function addRestart(program: CliCommand): void {
@@ -32,7 +33,7 @@ export function addRestart(program: CliCommand): void {
       const path = `${app.name}/${fn.name}`
       if (fn.annotations?.[stoppedSetting] !== undefined) {
         throw new CliError('failed', `${path} is stopped`, {
-          hint: `start it with: fnd start ${path}`,
+          hint: `start it with: fnd start ${shellWord(path)}`,
         })
       }
       const body = { stop_first: options.stopFirst === true }

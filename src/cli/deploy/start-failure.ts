@@ -2,6 +2,7 @@
 
 import { CliError } from '../../base/cli-error.ts'
 import type { StartFailure } from '../../base/errors.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import type { Misfit } from '../../bundler/bundle.ts'
 import { missingVolumeIn } from '../../logs/exceptions/refused-write.ts'
 import { containerRuntime, pidOneHintFor } from '../../model/image-service.ts'
@@ -148,7 +149,7 @@ function hintFor(
   const wanted = omitted.find(path => words.some(word => `/${word}`.endsWith(`/${path}`)))
   if (wanted !== undefined) {
     const other = /(?:^|\/)\.env/.test(wanted) ? ', or set its variables with --env-file' : ''
-    return `${wanted} was left out: add it with --include ${wanted}${other}`
+    return `${wanted} was left out: add it with --include ${shellWord(wanted)}${other}`
   }
   const known = writeHint(output) ?? outputHints.find(([pattern]) => pattern.test(output))?.[1]
   if (known !== undefined || exit_code !== 0) return known ?? hint

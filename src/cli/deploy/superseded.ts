@@ -1,5 +1,6 @@
 /** Checks that the version for whose rollout a command has waited is still the current one. */
 import { CliError } from '../../base/cli-error.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import type { FndClient } from '../client.ts'
 import type { Deployed } from './types.ts'
 
@@ -14,7 +15,7 @@ export async function checkStillCurrent(
   if (current === version) return
   const successor = current < version ? `a rollback to v${current}` : `v${current}`
   throw new CliError('failed', `v${version} of ${path} was superseded by ${successor}`, {
-    hint: `fnd audit shows who did that; to use v${version} after all: fnd traffic ${path} v${version}=100%`,
+    hint: `fnd audit shows who did that; to use v${version} after all: fnd traffic ${shellWord(path)} v${version}=100%`,
   })
 }
 

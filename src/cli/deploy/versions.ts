@@ -2,6 +2,7 @@ import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { assert } from '../../base/errors.ts'
 import { shortImage } from '../../base/format.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import { isScheduleKey, schedulePrefix } from '../../model/schedule.ts'
 import { describeVersionChanges } from '../../model/version-changes.ts'
 import type { WireVersion } from '../../wire/versions.ts'
@@ -80,7 +81,7 @@ function newestWith({ path, versions }: History, hash: string): number {
   const found = versions.find(one => one.image.startsWith(`bundle:sha256-${hash}`))
   if (found !== undefined) return found.version
   throw new CliError('not-found', `${path} has no version with the code ${hash}`, {
-    hint: `see: fnd versions ${path}`,
+    hint: `see: fnd versions ${shellWord(path)}`,
   })
 }
 
@@ -111,7 +112,7 @@ function rollbackTarget({ path, versions }: History): number {
   const target = hasCanary ? current.version : current.previous
   if (target !== null) return target
   throw new CliError('failed', `${path} had no version before v${current.version}`, {
-    hint: `see: fnd versions ${path}`,
+    hint: `see: fnd versions ${shellWord(path)}`,
   })
 }
 

@@ -1,6 +1,7 @@
 /** `fnd run` deploys one function to a private node, and calls or serves it. */
 
 import { CliError } from '../../base/cli-error.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { buildBundleContent, type CodeOptions, configOf } from '../../bundler/content.ts'
 import { isWholeApp } from '../../model/manifest.ts'
@@ -74,7 +75,7 @@ async function checkNoProject(session: Session, path: string, options: RunOption
   const { hasEntry, isProjectFile, projectDirs } = await import('../project/find.ts')
   const isChosen = (options.exec ?? options.entry ?? options.start ?? options.mode) !== undefined
   if (isChosen || projectDirs(path).length === 0) return
-  const fix = `run: fnd dev ${path}`
+  const fix = `run: fnd dev ${shellWord(path)}`
   if (isProjectFile(path) || !hasEntry(path)) {
     throw new CliError('usage', `${path} is a project, and fnd run takes one function's code`, {
       hint: `name the source file of a function, or ${fix}`,

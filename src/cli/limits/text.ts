@@ -1,4 +1,6 @@
 /** Says that a function is private or has a rate limit, and how to call it. Pure. */
+
+import { shellWord } from '../../base/shell-word.ts'
 import { privateSetting, rateLimitBySetting, rateLimitSetting } from '../../model/settings.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { Deployed } from '../deploy/types.ts'
@@ -10,7 +12,8 @@ export function curlOf({ private: isPrivate }: Pick<Deployed, 'private'>): strin
 export function privateNotes({ app, fn, host_url, private: isPrivate }: Deployed): string[] {
   if (!isPrivate) return []
   return [
-    `${app}/${fn} is private; call it with "fnd call ${app}/${fn}", or with a token from:`,
+    `${app}/${fn} is private; call it with ` +
+      `"fnd call ${shellWord(`${app}/${fn}`)}", or with a token from:`,
     `  fnd tokens create <name> --role invoke --app ${app}`,
     ...(host_url === undefined ? [] : ['in a browser, enter the token as the password']),
   ]
@@ -21,7 +24,7 @@ export function accessFields(path: string, { annotations = {} }: WireFn): [strin
   const { [rateLimitSetting]: limit, [rateLimitBySetting]: by } = annotations
   const fields: [string, string][] = []
   if (annotations[privateSetting] === true) {
-    const how = `use "fnd call ${path}", or send "Authorization: Bearer <token or invoke key>"`
+    const how = `use "fnd call ${shellWord(path)}", or send "Authorization: Bearer <token or invoke key>"`
     fields.push(['access', `private; ${how}`])
   }
   if (limit) fields.push(['rate limit', by ? `${limit} for each ${by}` : `${limit}`])

@@ -5,6 +5,7 @@ import { type ScalarTag, stringify } from 'yaml'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import { isExactNumber } from '../../base/json-text.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import { allowFromSetting, isolatedSetting } from '../../model/app-network.ts'
 import { annotationKeyOf, fieldNameOf, flagSettings } from '../../model/function-settings.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
@@ -138,7 +139,8 @@ async function warnOfVolumes(
     if (app !== undefined && !name.startsWith(`${app}/`)) continue
     for (const { path } of paths) {
       terminal.note(
-        `not exported: the volume ${path} of ${name}; save it with: fnd volumes cp ${name}:${path} <dir>`,
+        `not exported: the volume ${path} of ${name}; save it with: ` +
+          `fnd volumes cp ${shellWord(`${name}:${path}`)} <dir>`,
       )
     }
   }

@@ -1,19 +1,8 @@
 /** The command line for each view and action, quoted for a shell. Pure. */
+import { shellWord } from '../../base/shell-word.ts'
 
 /** `null` is an option whose value is the empty string. */
 type Value = string | boolean | null | undefined | readonly string[]
-
-/** Characters that a terminal would act on, or that change how the command looks. */
-const unprintable = /[^\n\P{Cc}]|\p{Bidi_Control}/gu
-
-export function quote(word: string): string {
-  if (/^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word)) return word
-  if (word.search(unprintable) < 0) return `'${word.replaceAll("'", "'\\''")}'`
-  const escaped = word
-    .replace(/[\\']/g, '\\$&')
-    .replace(unprintable, sign => encodeURIComponent(sign).replaceAll('%', '\\x'))
-  return `$'${escaped}'`
-}
 
 /** Leaves out options that are empty. Words that begin with a dash are kept from being options. */
 function fnd(name: string, given: (string | undefined)[] = [], all: Record<string, Value> = {}) {
@@ -21,19 +10,19 @@ function fnd(name: string, given: (string | undefined)[] = [], all: Record<strin
     [value].flat().flatMap(one => {
       if (one === null) return `--${flag} ''`
       if (typeof one !== 'string' || one === '') return one ? [`--${flag}`] : []
-      return `--${flag}${/^-./.test(one) ? '=' : ' '}${quote(one)}`
+      return `--${flag}${/^-./.test(one) ? '=' : ' '}${shellWord(one)}`
     }),
   )
   const words = given.flatMap(word => word || [])
   const hasDash = words.some(word => word.startsWith('-'))
-  const quoted = words.map(quote)
+  const quoted = words.map(shellWord)
   const rest = hasDash ? [...options, '--', ...quoted] : [...quoted, ...options]
   return ['fnd', name, ...rest].join(' ')
 }
 
 /** `--data` takes `@name` for a file and `-` for standard input, so such bodies are piped. */
 function withBody(body: string, command: (data: string) => string): string {
-  return /^(@|-$)/.test(body) ? `printf %s ${quote(body)} | ${command('-')}` : command(body)
+  return /^(@|-$)/.test(body) ? `printf %s ${shellWord(body)} | ${command('-')}` : command(body)
 }
 
 export interface LogFilter {
@@ -105,7 +94,7 @@ export const commands = {
   node: (verb: 'drain' | 'undrain' | 'transfer', id: number) => fnd(`nodes ${verb}`, [String(id)]),
   joinToken: (ttl: string) => fnd('join-tokens create', [], { ttl }),
   join: (token: string, address: string) =>
-    `FND_JOIN_TOKEN=${quote(token)} fnd --join ${quote(address)}`,
+    `FND_JOIN_TOKEN=${shellWord(token)} fnd --join ${shellWord(address)}`,
   tokens: () => fnd('tokens list'),
   createToken: (name: string, options: { role: string; app: string; ttl: string }) =>
     fnd('tokens create', [name], options),

@@ -4,6 +4,7 @@ import { assert, FndError, ignoreOperational } from '../../base/errors.ts'
 import { contain } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import { Serial, SingleFlight } from '../../base/serial.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import type { Packs } from '../../cluster/files/packs.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { Warning } from '../../model/health.ts'
@@ -125,7 +126,7 @@ export class Reclaimer {
         code: 'volume-snapshots-thinned',
         message: `snapshots of the volume ${name} were deleted ${ageText(agoMs)} ago to free disk space`,
         subject: name,
-        hint: `enlarge the disk to keep more; to see what is left: fnd volumes snapshots ${name}`,
+        hint: `enlarge the disk to keep more; to see what is left: fnd volumes snapshots ${shellWord(name)}`,
         expected: true,
       }
     })

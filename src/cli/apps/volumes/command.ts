@@ -1,5 +1,6 @@
 import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../../base/cli-error.ts'
+import { shellWord } from '../../../base/shell-word.ts'
 import { ageText, sizeText } from '../../../volumes/texts.ts'
 import type { WireVolumeSnapshot } from '../../../wire/volumes.ts'
 import { requireNode } from '../../cluster/nodes.ts'
@@ -103,7 +104,7 @@ function addSnapshotNumbers(text: string, earlier: readonly number[] = []): numb
 }
 
 function noSuchSnapshot(name: string, number: number): CliError {
-  const hint = `list them with: fnd volumes snapshots ${name}`
+  const hint = `list them with: fnd volumes snapshots ${shellWord(name)}`
   return new CliError('not-found', `${name} has no snapshot ${number}`, { hint })
 }
 

@@ -15,6 +15,7 @@ import { UnpackedBackup } from '../../../backup/one-app/unpacked-backup.ts'
 import { CliError } from '../../../base/cli-error.ts'
 import { FndError } from '../../../base/errors.ts'
 import { countOf } from '../../../base/format.ts'
+import { shellWord } from '../../../base/shell-word.ts'
 import { restoringSetting } from '../../../model/settings.ts'
 import { isStopped } from '../../../model/stopped.ts'
 import type { WireApp } from '../../../wire/objects.ts'
@@ -109,7 +110,7 @@ export async function restoreApp(
   ]
   for (const volume of replacedVolumes(saved, present)) {
     lines.push(
-      `The previous files are in the last snapshot with the reason copy: fnd volumes snapshots ${volume}`,
+      `The previous files are in the last snapshot with the reason copy: fnd volumes snapshots ${shellWord(volume)}`,
     )
   }
   if (isCopy) {
@@ -118,7 +119,7 @@ export async function restoreApp(
       `Its addresses are listed by: fnd triggers list ${name}`,
     )
   }
-  if (stopped) lines.push(`It is stopped. Start it with: fnd start ${name}`)
+  if (stopped) lines.push(`It is stopped. Start it with: fnd start ${shellWord(name)}`)
   const result = { app: name, created_at: createdAt, functions: fns.size, volumes, keys, stopped }
   // The data has been replaced even if a service then does not start.
   await session.checkServices().catch(cause => {
