@@ -5,7 +5,7 @@ x-node: &node
   image: fnd
   restart: unless-stopped
   stop_grace_period: 90s
-  cap_add: [SYS_ADMIN, SYS_PTRACE, LEASE]
+  cap_add: [SYS_ADMIN, SYS_PTRACE, LEASE, NET_ADMIN]
   security_opt: [apparmor=unconfined]
 
 x-settings: &settings

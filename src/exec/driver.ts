@@ -4,6 +4,7 @@ import type { RouteSettings, ServiceSettings } from '../model/settings.ts'
 import type { Tickets } from '../runtime/tickets.ts'
 import type { Secret } from '../store/state/kinds/secrets.ts'
 import type { VolumeMount, VolumeSpec } from './files/volume.ts'
+import type { InstanceNetwork } from './network.ts'
 import type { ThreadReading } from './pool/blocking.ts'
 import type { SiteSpec } from './static/spec.ts'
 
@@ -38,6 +39,8 @@ export interface FnSpec {
   readonly redis?: string
   /** Set at a start. Opens a port in a container's network, given a process in that network. */
   readonly listenInside?: (pid: number) => Disposable | undefined
+  /** Set at a start, unless it has no network or fnd cannot enter that. */
+  readonly appNetwork?: InstanceNetwork
   /** Set at a start. Where visitors reach a web service now, for its health checks. */
   readonly site?: () => Site
   /** Set at a start that is charged by its use. Gets the process as soon as it exists. */

@@ -95,18 +95,29 @@ function plan(deps: GatewayDeps, request: HttpRequest, appParam: string): Planne
 
 /** `basePath` is the part of the path before the part that matched the trigger's source. */
 export function planTriggerCall(
-  { callers, tokens, rateLimits }: GatewayDeps,
+  deps: GatewayDeps,
+  request: HttpRequest,
+  found: FoundRoute,
+  basePath: string,
+): Planned<FnRoute> {
+  const { route } = found
+  noteCallee(request, route)
+  if (isPreflight(request) && isPrivate(route.fn.annotations)) return privatePreflight(request)
+  // API v1 has a challenge of its own.
+  const check = basePath.startsWith('/r/') ? checkInvokeKey : checkVisitor
+  deps.rateLimits.take(route, request, check(route, request, deps.tokens))
+  return planAdmittedCall(deps, request, found, basePath)
+}
+
+/** For a request that has passed the checks of its credential and its rate. */
+export function planAdmittedCall(
+  { callers, tokens }: Pick<GatewayDeps, 'callers' | 'tokens'>,
   request: HttpRequest,
   found: FoundRoute,
   basePath: string,
 ): Planned<FnRoute> {
   const { route, parameters } = found
-  noteCallee(request, route)
   const { method, headers } = request
-  if (isPreflight(request) && isPrivate(route.fn.annotations)) return privatePreflight(request)
-  // API v1 has a challenge of its own.
-  const check = basePath.startsWith('/r/') ? checkInvokeKey : checkVisitor
-  rateLimits.take(route, request, check(route, request, tokens))
   const head = new IncomingHead(headers, tokens)
   // A browser needs the function's own response to its preflight.
   head.isDetached ||=

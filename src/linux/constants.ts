@@ -205,6 +205,7 @@ export const SO_DETACH_FILTER = 27
 export const SO_ACCEPTCONN = 30
 export const IPPROTO_IP = 0
 export const IPPROTO_TCP = 6
+export const IPPROTO_UDP = 17
 export const IPPROTO_IPV6 = 41
 export const IPPROTO_ICMPV6 = 58
 export const IP_TRANSPARENT = 19

@@ -1,8 +1,10 @@
 /** The private TCP ports of a service, their addresses, and references to these in config. Pure. */
+
 import { createHash } from 'node:crypto'
 import { type Address, formatAddress } from '../base/address.ts'
+import { appNetworkOf } from './app-network.ts'
 import { annotationKeyOf, functionSettings, readSettings } from './function-settings.ts'
-import type { Config, Fn } from './objects.ts'
+import type { App, Config, Fn } from './objects.ts'
 
 export const tcpSetting = annotationKeyOf(functionSettings.service.tcpPorts)
 
@@ -22,6 +24,24 @@ export function hasTcpPorts({ annotations }: Pick<Fn, 'annotations'>): boolean {
 export function tcpPortsOf(fn: Pick<Fn, 'annotations'> | undefined): readonly number[] {
   if (fn === undefined || !hasTcpPorts(fn)) return []
   return readSettings(functionSettings.service, fn.annotations).tcpPorts ?? []
+}
+
+/** During a rollout, either version counts. */
+export function tcpPortsOfRoute(route: {
+  readonly fn: Fn
+  readonly rollout?: { readonly previous: Pick<Fn, 'annotations'> | undefined } | undefined
+}): number[] {
+  return [...new Set([...tcpPortsOf(route.fn), ...tcpPortsOf(route.rollout?.previous)])]
+}
+
+export interface ClientApp {
+  readonly appId: string
+  readonly appName: string
+}
+
+/** Whether the client is the app itself, or one that it names with `--allow-from`. */
+export function admits(app: App | undefined, { appId, appName }: ClientApp): boolean {
+  return app !== undefined && (app.id === appId || appNetworkOf(app).allowFrom.includes(appName))
 }
 
 /** Users store the result, so it must never change. It avoids 127.0.x.x, which hosts use. */

@@ -2,12 +2,14 @@
  * The order in which the functions of an app start and stop. A server is a service with a private
  * port. It starts before its clients, and stops after them. Pure.
  */
+
 import { referencesIn, tcpSetting } from './private-ports.ts'
+import { namesHost } from './service-names.ts'
 import { volumesSetting } from './volume-settings.ts'
 
 export interface OrderedFn {
   readonly name: string
-  /** The variables in which to look for references to private ports. */
+  /** The variables in which to look for the names of servers, and references to their ports. */
   readonly config?: Readonly<Record<string, string>> | null | undefined
   readonly annotations?: Readonly<Record<string, unknown>> | null | undefined
 }
@@ -21,7 +23,11 @@ function isLikelyDatabase({ annotations }: OrderedFn): boolean {
 }
 
 function refersTo(fn: OrderedFn, other: OrderedFn): boolean {
-  return referencesIn(fn.config ?? {}).some(({ fnName }) => fnName === other.name)
+  const config = fn.config ?? {}
+  return (
+    namesHost(config, other.name) ||
+    referencesIn(config).some(({ fnName }) => fnName === other.name)
+  )
 }
 
 /**

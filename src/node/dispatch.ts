@@ -1,4 +1,5 @@
 /** Tries the handlers of a request in order: function hosts, CORS, the fast path, the router. */
+
 import type { AnyElysia } from 'elysia'
 import { withCors } from '../api/cors.ts'
 import { adminHandler, type Fetch, mainRouter } from '../api/listeners/handlers.ts'
@@ -12,11 +13,13 @@ import type { Config } from '../config/config.ts'
 import { withFastPaths } from '../gateway/fast-path.ts'
 import { hostFastPath } from '../gateway/hosts.ts'
 import { type GatewayDeps, invokeFastPath } from '../gateway/invoke.ts'
+import { serviceHandler } from '../gateway/service-calls.ts'
 import { triggerFastPath } from '../gateway/triggers.ts'
 import type { Handler } from '../http/server/response.ts'
 import { pathOf } from '../http/url.ts'
 import { clusterVersionHeader, damageHeader } from '../model/access.ts'
 import type { Store } from '../store/replica.ts'
+import type { FnRoute } from '../store/state/state.ts'
 
 export interface DispatchDeps {
   readonly config: Config
@@ -27,7 +30,10 @@ export interface DispatchDeps {
   readonly adminPorts: AdminPorts
 }
 
-export type Handlers = Readonly<Record<'main' | AdminSide, Handler>>
+export interface Handlers extends Readonly<Record<'main' | AdminSide, Handler>> {
+  /** For the port at which a service's own app calls it by name. */
+  readonly service: (findService: () => FnRoute | undefined) => Handler
+}
 
 export function makeDispatcher(deps: DispatchDeps): Handlers {
   const { config, api, gateway, store, adminPorts } = deps
@@ -50,6 +56,7 @@ export function makeDispatcher(deps: DispatchDeps): Handlers {
   const route: Handler = request => marked(request.toWeb())
   return {
     main: request => host(request) ?? rest(request),
+    service: findService => serviceHandler(gateway, findService),
     admin: adminHandler('admin', config, adminPorts, withCors(config.cors, route)),
     console: adminHandler('console', config, adminPorts, route),
   }

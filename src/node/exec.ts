@@ -43,6 +43,7 @@ import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import { movesWhenNodeIsAway } from '../model/stateful.ts'
 import { isStopped } from '../model/stopped.ts'
 import { layersOf } from '../model/stored-image.ts'
+import type { AppNetworks } from '../network/app-networks.ts'
 import type { LazyPorts } from '../ports/lazy-ports.ts'
 import { ServiceOrder } from '../rollout/order.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -63,7 +64,8 @@ export interface ExecNodeDeps {
   readonly redis: Pick<RedisNode, 'connect'>
   readonly ports: Pick<LazyPorts, 'connect'>
   readonly volumes: LazyVolumes
-  /** These two are not called before the node has been built. */
+  /** These three are not called before the node has been built. */
+  readonly networks: () => Pick<AppNetworks, 'connect'>
   readonly balancer: () => Balancer
   readonly lifecycle: () => Pick<Lifecycle, 'isStopping' | 'isUpgrading'>
   /** Settles once the node listens; undefined if it failed to. */
@@ -173,7 +175,8 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     spec = await addOwnUrls(spec)
     spec = addSecrets(spec, secrets)
     spec = await deps.redis.connect(spec)
-    return deps.ports.connect(spec)
+    spec = await deps.ports.connect(spec)
+    return deps.networks().connect(spec)
   }
   const drivers = [driver, docker.driver].map(one => withStartSteps(one, completeSpec))
 

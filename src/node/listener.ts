@@ -10,6 +10,7 @@ import { reportFault } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
 import type { OpenAddresses } from '../health/addresses.ts'
+import type { ServeOptions } from '../http/server/connections.ts'
 import type { OpenResponses } from '../http/server/open-responses.ts'
 import { type Listener, listenHttp, type ServerOptions } from '../http/server/server.ts'
 import { removeLocalTrust } from '../tls/local-trust.ts'
@@ -40,14 +41,11 @@ export async function openListener(deps: ListenerDeps): Promise<Listener> {
     hostname: config.host,
     port: config.port,
     handle: handlers.main,
-    headBytesMax: config.limits.requestHeaderBytesMax,
-    idleMs: config.limits.connectionIdleS * 1000,
-    keepAliveMs: config.limits.keepAliveMs,
+    ...connectionOptionsOf(config),
     isShedding,
     responses: deps.responses,
     onBadProxyHeader: warnOfProxyHeaders(log),
     isProxy: config.proxies.hasProtocol ? config.proxies.isTrusted : undefined,
-    onError: cause => void reportFault(cause, { operation: 'HTTP connection' }),
   }
   const open: OpenPort = async (name, port) => {
     const handle = deps.accessLog?.around(port.handle) ?? port.handle
@@ -73,6 +71,16 @@ export async function openListener(deps: ListenerDeps): Promise<Listener> {
     throw error
   }
   return { ...main, stop }
+}
+
+/** What all HTTP ports of a node have in common. */
+export function connectionOptionsOf({ limits }: Config): Omit<ServeOptions, 'handle'> {
+  return {
+    headBytesMax: limits.requestHeaderBytesMax,
+    idleMs: limits.connectionIdleS * 1000,
+    keepAliveMs: limits.keepAliveMs,
+    onError: cause => void reportFault(cause, { operation: 'HTTP connection' }),
+  }
 }
 
 const warnEveryMs = 60_000

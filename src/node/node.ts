@@ -50,12 +50,14 @@ import { openAccess } from './cluster/access.ts'
 import { openCluster } from './cluster/cluster.ts'
 import { openClusterQueries } from './cluster/queries.ts'
 import { VirtualIp } from './cluster/virtual-ip.ts'
+import type { Handlers } from './dispatch.ts'
 import { type ExecNode, openExec } from './exec.ts'
 import { exitAfterFatalError } from './fatal.ts'
 import { writeUnlessFull } from './full-disk.ts'
 import { Lifecycle, type StopOptions } from './lifecycle.ts'
 import { type Listen, openListener } from './listener.ts'
 import { openMonitoring } from './monitoring/monitoring.ts'
+import { openNetworks } from './networks.ts'
 import { type OwnUrls, ownUrlsOf } from './own-url.ts'
 import { openQueue } from './queue.ts'
 import { openRateLimits } from './rate-limits.ts'
@@ -135,6 +137,8 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
   const listening = Promise.withResolvers<OwnUrls | undefined>()
   const volumes = new LazyVolumes(cluster)
   const ports = opening.use(new LazyPorts())
+  // The firewall is built after the drivers, but must stay until their last process has exited.
+  const afterInstances = opening.use(new DisposableStack())
   const exec: ExecNode = opening.use(
     await openExec({
       config,
@@ -147,6 +151,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
       redis,
       ports,
       volumes,
+      networks: () => networks,
       balancer: () => balancing.balancer,
       lifecycle: () => lifecycle,
       ownUrls: listening.promise,
@@ -166,6 +171,11 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
       hostNode: exec.driver.hostNode,
       volumes,
     }),
+  )
+  const serviceHandler: Handlers['service'] = findService =>
+    balancing.webSockets.around(served.service(findService))
+  const networks = afterInstances.use(
+    openNetworks({ config, log, cluster, exec, ports, accessLog, serviceHandler }),
   )
   ports.start({ config, cluster, exec, balancer: balancing.balancer, metrics })
   const catchUp = new NodeCatchUp(cluster, balancing)
@@ -195,7 +205,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     }),
   )
   const access = opening.use(
-    openAccess({ config, log, cluster, handlers, catchUp, rollouts, exec }),
+    openAccess({ config, log, cluster, handlers, catchUp, rollouts, exec, networks }),
   )
   const hold = new QueueHold(cluster, config.dataDir)
   const queue = opening.use(
@@ -283,6 +293,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
     redis,
     processes,
     addresses,
+    firewall: networks.firewall,
   })
   metrics.watch(metricSources({ cluster, exec, disk: status.disk, scale, balancing }))
   lifecycle.addReadyCheck(() => cluster.wipe.readyChecks())

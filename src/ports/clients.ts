@@ -11,6 +11,8 @@ export interface ClientLimits {
   readonly perNode: number
 }
 
+export type Destination = Pick<PrivatePort, 'appName' | 'fnId' | 'port'>
+
 interface AppClients {
   /** With the id of the function that each has connected to. */
   readonly open: Map<SocketSide, string>
@@ -34,7 +36,7 @@ export class Clients implements Disposable {
     this.#limits = limits
   }
 
-  async accept(client: SocketSide, { appName, fnId, port }: PrivatePort): Promise<void> {
+  async accept(client: SocketSide, { appName, fnId, port }: Destination): Promise<void> {
     const app = this.#appOf(appName)
     if (app.open.size >= this.#limits.perApp || this.#count >= this.#limits.perNode) {
       app.refused.limit += 1

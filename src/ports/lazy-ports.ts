@@ -1,13 +1,26 @@
 /** Private ports as the rest of the node sees them. Their code is loaded when an app has one. */
+
 import { contain } from '../base/faults.ts'
 import type { FnSpec } from '../exec/driver.ts'
-import { hasTcpPorts, referencesIn, resolveReferences } from '../model/private-ports.ts'
+import type { ContainerNetwork } from '../exec/network.ts'
+import {
+  admits,
+  type ClientApp,
+  hasTcpPorts,
+  referencesIn,
+  resolveReferences,
+} from '../model/private-ports.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { PrivatePorts, PrivatePortsDeps } from './private-ports.ts'
+import { SocketSide } from './socket-side.ts'
+import { Turns } from './turns.ts'
 
 export class LazyPorts implements AsyncDisposable {
   readonly #routes = new Map<string, FnRoute>()
   readonly #deps = Promise.withResolvers<PrivatePortsDeps>()
+  readonly #turns = new Turns()
+  /** Each adds a container that started before the first port existed. */
+  readonly #waiting = new Set<(ports: PrivatePorts) => void>()
   #loading: Promise<PrivatePorts> | undefined
   #loaded: PrivatePorts | undefined
   #isClosed = false
@@ -26,14 +39,47 @@ export class LazyPorts implements AsyncDisposable {
 
   /** Adds what an instance needs to reach its app's ports. Its `env` includes the secrets. */
   async connect(spec: FnSpec): Promise<FnSpec> {
-    const hasPorts =
-      spec.service?.tcpPorts !== undefined ||
-      this.#routes.values().some(({ app }) => app.id === spec.appId)
-    if (this.#isClosed || (!hasPorts && referencesIn(spec.env).length === 0)) return spec
+    const usesPorts = this.hasPortsFor(spec) || referencesIn(spec.env).length > 0
+    if (this.#isClosed || !usesPorts) return spec
     const env = resolveReferences(spec.appId, spec.env)
     const { state } = (await this.#deps.promise).cluster.store
     const triggers = state.triggers({ appId: spec.appId, fnId: spec.fnId }, { after: '', limit: 1 })
-    return (await this.#load()).connect({ ...spec, env, hasTrigger: triggers.length > 0 })
+    await this.#load()
+    return { ...spec, env, hasTrigger: triggers.length > 0 }
+  }
+
+  /** Whether its app has ports, or is admitted to those of another. */
+  hasPortsFor(spec: FnSpec): boolean {
+    return (
+      spec.service?.tcpPorts !== undefined ||
+      this.#routes.values().some(({ app }) => admits(app, spec))
+    )
+  }
+
+  /** Opens in a container the ports that its app may use, also those that are added later. */
+  addContainer({ appId, appName }: ClientApp, network: ContainerNetwork): Disposable {
+    const opened = new DisposableStack()
+    const add = (ports: PrivatePorts) => opened.use(ports.addContainer({ appId, appName }, network))
+    if (this.#loaded === undefined) this.#waiting.add(add)
+    else add(this.#loaded)
+    opened.defer(() => this.#waiting.delete(add))
+    return opened
+  }
+
+  /** Opens a free port of `host`, which leads to `port` of a service. Throws a system error. */
+  listenFor(
+    host: string,
+    findService: () => FnRoute | undefined,
+    port: number,
+  ): ReturnType<typeof SocketSide.listen> {
+    return SocketSide.listen({ host, port: 0 }, this.#turns, client =>
+      contain({ operation: 'relaying a private port' }, async () => {
+        const ports = this.#loaded ?? (await this.#load())
+        const route = findService()
+        if (route === undefined || client.isClosed) client.reset()
+        else ports.accept(client, { appName: route.app.name, fnId: route.fn.id, port })
+      }),
+    )
   }
 
   connectionsOf(fnId: string): number {
@@ -49,7 +95,8 @@ export class LazyPorts implements AsyncDisposable {
   #load(): Promise<PrivatePorts> {
     this.#loading ??= this.#deps.promise.then(async deps => {
       const { PrivatePorts } = await import('./private-ports.ts')
-      this.#loaded = new PrivatePorts(deps, this.#routes)
+      this.#loaded = new PrivatePorts(deps, { routes: this.#routes, turns: this.#turns })
+      for (const add of this.#waiting) add(this.#loaded)
       return this.#loaded
     })
     return this.#loading

@@ -1,34 +1,41 @@
 /**
- * Opens all private ports on the node's loopback, and inside their apps' containers.
+ * Opens all private ports on the node's loopback, and inside the containers that may use them.
  *
  * A port's address is computed from its app, function and number, so it is the same on every node.
  * Each connection to it is counted against the limits (`clients.ts`), and joined to the one
  * instance of the service, on this node or on another (`relay.ts`). While that instance restarts or
  * moves, a new connection waits for it.
  */
+
 import { formatAddress } from '../base/address.ts'
 import { contain } from '../base/faults.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Config } from '../config/config.ts'
-import { listenInNetworkOf, whyNetworksAreClosed } from '../exec/docker/enter-network.ts'
-import type { FnSpec, TcpPorts } from '../exec/driver.ts'
+import { whyNetworksAreClosed } from '../exec/docker/enter-network.ts'
+import type { TcpPorts } from '../exec/driver.ts'
 import { openFilesHardMax } from '../exec/host/host.ts'
+import type { ContainerNetwork } from '../exec/network.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import type { Balancer } from '../lb/balancer.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { defaultsOf, functionSettings, readSettings } from '../model/function-settings.ts'
 import type { Warning } from '../model/health.ts'
-import { privateAddressOf, tcpPortsOf } from '../model/private-ports.ts'
+import {
+  admits,
+  type ClientApp,
+  privateAddressOf,
+  tcpPortsOfRoute,
+} from '../model/private-ports.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import { isStopped } from '../model/stopped.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { claimAddress } from './claim.ts'
-import { Clients } from './clients.ts'
+import { Clients, type Destination } from './clients.ts'
 import { Listeners, type PrivatePort } from './listeners.ts'
 import type { Target } from './peer-streams.ts'
 import { Relay } from './relay.ts'
 import { SocketSide } from './socket-side.ts'
-import { Turns } from './turns.ts'
+import type { Turns } from './turns.ts'
 
 export interface PrivatePortsDeps {
   readonly config: Config
@@ -36,6 +43,13 @@ export interface PrivatePortsDeps {
   readonly exec: ExecParts
   readonly balancer: Pick<Balancer, 'soleNodeOf'>
   readonly metrics: Metrics
+}
+
+/** What exists before this code is loaded. Call `update` when it changes. */
+export interface PortsState {
+  /** The functions with ports, by id. */
+  readonly routes: ReadonlyMap<string, FnRoute>
+  readonly turns: Turns
 }
 
 const connectionsPerAppMax = 2000
@@ -49,20 +63,20 @@ const unit = { operation: 'relaying a private port' }
 export class PrivatePorts implements Disposable {
   readonly #deps: PrivatePortsDeps
   readonly #routes: ReadonlyMap<string, FnRoute>
-  readonly #turns = new Turns()
+  readonly #turns: Turns
   readonly #resources = new DisposableStack()
   readonly #clients: Clients
   readonly #host = this.#resources.use(new Listeners(port => this.#listenOnHost(port)))
-  /** With the id of each container's app. */
-  readonly #containers = new Map<Listeners, string>()
+  /** With the app of each container. */
+  readonly #containers = new Map<Listeners, ClientApp>()
   #ports: readonly PrivatePort[] = []
   #cancelReopen: (() => void) | undefined
 
-  /** `routes` has the functions with ports, by id. Call `update` when it changes. */
-  constructor(deps: PrivatePortsDeps, routes: ReadonlyMap<string, FnRoute>) {
+  constructor(deps: PrivatePortsDeps, { routes, turns }: PortsState) {
     const { clock, nodeId, peers, problems } = deps.cluster
     this.#deps = deps
     this.#routes = routes
+    this.#turns = turns
     const relay = new Relay({
       clock,
       nodeId,
@@ -94,7 +108,7 @@ export class PrivatePorts implements Disposable {
     if (this.#resources.disposed) return
     const oldestFirst = [...this.#routes.values()].sort((a, b) => a.fn.createdMs - b.fn.createdMs)
     this.#ports = oldestFirst.flatMap(({ app, fn, rollout }) =>
-      portsOf({ fn, rollout }).map(port => {
+      tcpPortsOfRoute({ fn, rollout }).map(port => {
         const name = { fnName: fn.name, port }
         const address = privateAddressOf(app.id, name)
         return { ...name, appId: app.id, appName: app.name, fnId: fn.id, address }
@@ -110,21 +124,17 @@ export class PrivatePorts implements Disposable {
     return route === undefined ? 0 : this.#clients.countOf(route.app.name, fnId)
   }
 
-  /** Lets the container of this spec reach its app's ports, also those that are added later. */
-  connect(spec: FnSpec): FnSpec {
-    const { exec, config } = this.#deps
-    if (exec.driver.takes(spec.image) || spec.network === 'none') return spec
-    if (whyNetworksAreClosed(config.docker) !== undefined) return spec
-    const listenInside = (pid: number): Disposable => {
-      using opened = new DisposableStack()
-      opened.use(spec.listenInside?.(pid))
-      const listeners = new Listeners(port => listenInNetworkOf(pid, () => this.#listen(port)))
-      this.#containers.set(opened.use(listeners), spec.appId)
-      opened.defer(() => this.#containers.delete(listeners))
-      this.#openListeners()
-      return opened.move()
-    }
-    return { ...spec, listenInside }
+  addContainer(app: ClientApp, network: ContainerNetwork): Disposable {
+    const listeners = new Listeners(port => network.enter(() => this.#listen(port)))
+    using opened = new DisposableStack()
+    this.#containers.set(opened.use(listeners), app)
+    opened.defer(() => this.#containers.delete(listeners))
+    this.#openListeners()
+    return opened.move()
+  }
+
+  accept(client: SocketSide, destination: Destination): void {
+    contain(unit, () => this.#clients.accept(client, destination))
   }
 
   [Symbol.dispose](): void {
@@ -135,8 +145,8 @@ export class PrivatePorts implements Disposable {
 
   #openListeners(): void {
     this.#host.update(this.#ports)
-    for (const [listeners, appId] of this.#containers) {
-      listeners.update(this.#ports.filter(port => port.appId === appId))
+    for (const [listeners, client] of this.#containers) {
+      listeners.update(this.#ports.filter(port => admits(this.#routes.get(port.fnId)?.app, client)))
     }
     this.#cancelReopen?.()
     if (this.#failures().size === 0) return
@@ -153,9 +163,7 @@ export class PrivatePorts implements Disposable {
   }
 
   #listen(port: PrivatePort): Disposable {
-    return SocketSide.listen(port.address, this.#turns, client =>
-      contain(unit, () => this.#clients.accept(client, port)),
-    )
+    return SocketSide.listen(port.address, this.#turns, client => this.accept(client, port))
   }
 
   #instanceOf(fnId: string): TcpPorts | undefined {
@@ -166,7 +174,8 @@ export class PrivatePorts implements Disposable {
 
   #waitMsOf({ fnId, port }: Target): number {
     const route = this.#routes.get(fnId)
-    if (route === undefined || isStopped(route.fn) || !portsOf(route).includes(port)) return 0
+    if (route === undefined || isStopped(route.fn) || !tcpPortsOfRoute(route).includes(port))
+      return 0
     const { annotations } = route.fn
     const { startTimeoutS } = {
       ...defaults,
@@ -204,9 +213,4 @@ export class PrivatePorts implements Disposable {
       hint: 'run fnd as root on the machine of the Docker daemon, or deploy the code without an image',
     }))
   }
-}
-
-/** During a rollout, either version counts. */
-function portsOf({ fn, rollout }: Pick<FnRoute, 'fn' | 'rollout'>): number[] {
-  return [...new Set([...tcpPortsOf(fn), ...tcpPortsOf(rollout?.previous)])]
 }

@@ -31,11 +31,15 @@ export class SocketSide implements Side {
   #linger: Timer | undefined
 
   /** Binds synchronously, in the calling thread's network namespace. Throws if that fails. */
-  static listen(address: Address, turns: Turns, accept: (side: SocketSide) => void): Disposable {
+  static listen(
+    address: Address,
+    turns: Turns,
+    accept: (side: SocketSide) => void,
+  ): Disposable & { readonly port: number } {
     const socket = SocketSide.#handlers(turns, accept)
-    const options = { hostname: address.host, port: address.port, reusePort: true }
+    const options = { hostname: address.host, port: address.port, reusePort: address.port !== 0 }
     const listener = Bun.listen({ ...options, allowHalfOpen: true, socket })
-    return { [Symbol.dispose]: () => listener.stop() }
+    return { port: listener.port, [Symbol.dispose]: () => listener.stop() }
   }
 
   /** Undefined if the connection fails. */

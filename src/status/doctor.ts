@@ -9,6 +9,7 @@ import { type Privileges, readPrivileges } from '../exec/process/namespaces/requ
 import type { Runner } from '../exec/runner.ts'
 import type { OpenAddresses } from '../health/addresses.ts'
 import type { Check } from '../health/checks.ts'
+import { describeGaps, type FirewallGaps } from '../model/firewall-gaps.ts'
 
 const memoryMbMin = 256
 /** The bit of CAP_LEASE; see capabilities(7). */
@@ -46,6 +47,23 @@ export function doctorChecks(
       : []),
     ...containers.map(measure => measureCheck('containers', measure)),
   ]
+}
+
+export function firewallCheck(gaps: FirewallGaps): Check {
+  const name = 'firewall between apps'
+  const note = describeGaps(gaps)
+  if (note === undefined) {
+    return {
+      name,
+      status: 'ok',
+      note: 'instances and the private ports of isolated apps are closed to other apps',
+    }
+  }
+  const hint =
+    gaps.node === undefined
+      ? 'run fnd directly on the machine of the Docker daemon, with a bridge network'
+      : 'run fnd as root on Linux 5.13 or later; in Docker or podman, add --cap-add NET_ADMIN'
+  return { name, status: 'warn', note, hint }
 }
 
 /** One check for each measure of the process driver, with a remedy for the weak ones. */

@@ -60,7 +60,7 @@ async function setUp(home: number, serve: (socket: Socket) => unknown) {
   const clients = resources.use(new Clients(resources.use(relay), clock, { perApp: 4, perNode: 9 }))
   const name = { appId: crypto.randomUUID(), appName: 'shop', fnId: 'f', fnName: 'db', port: 1 }
   const address = privateAddressOf(name.appId, name)
-  resources.use(SocketSide.listen(address, turns, one => clients.accept(one, { ...name, address })))
+  resources.use(SocketSide.listen(address, turns, one => clients.accept(one, name)))
   return Object.assign(resources, { address: formatAddress(address), state, clients })
 }
 

@@ -10,7 +10,13 @@ import type { Outcome } from '../../store/state/applied.ts'
 import { type Command, type ObjectCommand, stepsIn } from '../../store/state/commands.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'
 import type { State } from '../../store/state/state.ts'
-import { type Stored, type Transition, transitionsOf } from '../../store/state/transition.ts'
+import {
+  type AppState,
+  readApp,
+  type Stored,
+  type Transition,
+  transitionsOf,
+} from '../../store/state/transition.ts'
 import type { DiscardReview, EndedProcesses } from '../../volumes/discard-review.ts'
 import type { WireDiscard } from '../../wire/services.ts'
 import type { Identity } from '../auth.ts'
@@ -47,6 +53,8 @@ export interface Rules {
     all: readonly Transition[],
     author: Pick<Visit, 'asksFirst' | 'sees'>,
   ): Promise<[string[], ObjectCommand[]]>
+  /** The warnings that depend on the nodes, and so can arise without a change. */
+  reviewUnchanged(app: AppState): Promise<string[]>
 }
 
 /** Proxies limit the size of headers. */
@@ -138,6 +146,12 @@ export class Visit {
     await this.#deps.rules.review(this.#permitted(command), this)
   }
 
+  /** For a deploy that changes no function. */
+  async reviewUnchanged(appId: string): Promise<void> {
+    const app = readApp(this.#deps, appId)
+    if (app !== undefined) this.#notices.push(...(await this.#deps.rules.reviewUnchanged(app)))
+  }
+
   /** The client asks its user before a database is discarded, and then repeats the request. */
   get asksFirst(): boolean {
     return /\bconfirm-discards\b/i.test(this.parts.request.headers.get('prefer') ?? '')
@@ -203,8 +217,9 @@ export class Visit {
     this.rollouts.addHeaders(headers)
     if (this.#notices.length === 0) return
     const isWarning = (text: string) => Number(text.startsWith('warning'))
-    const shown = this.#notices.toSorted((a, b) => isWarning(b) - isWarning(a)).slice(0, noticesMax)
-    const more = this.#notices.length - shown.length
+    const notices = [...new Set(this.#notices)]
+    const shown = notices.toSorted((a, b) => isWarning(b) - isWarning(a)).slice(0, noticesMax)
+    const more = notices.length - shown.length
     if (more > 0) shown.push(`and ${more} more of these; fnd volumes lists all data that is kept`)
     headers.set('fnd-notices', encodeURIComponent(shown.join('\n').toWellFormed()))
   }

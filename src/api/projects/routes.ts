@@ -51,6 +51,7 @@ export function projectsApi(shared: ProjectsApiDeps): RouteHandlers {
       const plan = await proposePlan(deps, () => new Plan(deps, input, isApp, draft))
       const { app } = plan
       if (plan.redis === 'disable') await changeRedis(deps, 'disable', app.id)
+      if (plan.changedFns.length === 0) await deps.visit.reviewUnchanged(app.id)
       let started: Started
       try {
         started = await checkFirstStarts(deps, app, trials, { sinceMs, signal: request.signal })

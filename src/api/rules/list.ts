@@ -1,9 +1,12 @@
 /** The rules that every change passes, whichever route or command it comes from. */
+
+import type { NetworkSurvey } from '../../network/survey.ts'
 import type { Rules } from '../access/visit.ts'
 import { allowedApps } from './allowed-apps.ts'
 import { endedCanary, endingSteps, oneVersion } from './canaries.ts'
 import type { FileReview } from './files.ts'
 import { fitsQuota } from './quota.ts'
+import { networkNotices, reviewNetwork } from './reachability.ts'
 import { type Facts, isWritten, type Rule } from './rule.ts'
 import { fitsProcess, hasStartCommand } from './starts.ts'
 import { hiddenRedis, portReferences } from './variables.ts'
@@ -25,14 +28,16 @@ const rules: readonly Rule[] = [
   hiddenRedis,
 ]
 
-export function rulesWith(facts: Facts, reviewFiles?: FileReview): Rules {
+export function rulesWith(facts: Facts, reviewFiles?: FileReview, survey?: NetworkSurvey): Rules {
   return {
     checkLimits: all => void limits.flatMap(rule => all.flatMap(one => rule(one, facts))),
+    reviewUnchanged: async app => (survey ? networkNotices(app, [], facts, survey) : []),
     async review(all, author) {
       const notices = rules.flatMap(rule => all.flatMap(one => rule(one, facts)))
       notices.push(...all.flatMap(one => allowedApps(one, facts, author)))
       const fns = all.flatMap(one => one.fns)
       notices.push(...((await reviewFiles?.(fns, author.asksFirst)) ?? []))
+      if (survey) for (const one of all) notices.push(...(await reviewNetwork(one, facts, survey)))
       return [notices, endingSteps(fns.filter(isWritten))]
     },
   }

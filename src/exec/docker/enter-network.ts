@@ -1,5 +1,7 @@
-/** Opens a port on a container's own loopback interface, so that it needs no route to the host. */
-import { closeSync, fstatSync, openSync } from 'node:fs'
+/** Enters the network of a container, to set its rules and to open ports on its own loopback. */
+
+import { closeSync, existsSync, fstatSync, openSync, statSync } from 'node:fs'
+import type { ContainerInspectInfo } from 'dockerode'
 import { systemClock } from '../../base/clock.ts'
 import { assert, FndError } from '../../base/errors.ts'
 import { pollUntil } from '../../base/wait.ts'
@@ -7,6 +9,8 @@ import type { DockerConfig } from '../../config/docker.ts'
 import { CLONE_NEWNET } from '../../linux/constants.ts'
 import { readOrEmpty } from '../../linux/own-cgroups.ts'
 import { mustSyscall, syscall } from '../../linux/syscall.ts'
+import type { ContainerNetwork } from '../network.ts'
+import { isInContainer } from './usage.ts'
 
 const ownNetwork = '/proc/thread-self/ns/net'
 const holderStartMsMax = 5000
@@ -22,7 +26,8 @@ export function whyNetworksAreClosed({ host, iofsDockerDir }: DockerConfig): str
 
 /** Docker reports a start while the process is still `runc init`, before it becomes the holder. */
 export function waitForHolder(pid: number): Promise<void> {
-  return pollUntil(systemClock, () => isHolder(pid), { pollMs: 5, timeoutMs: holderStartMsMax })
+  const isSettled = () => isHolder(pid) || !existsSync(`/proc/${pid}`)
+  return pollUntil(systemClock, isSettled, { pollMs: 5, timeoutMs: holderStartMsMax })
 }
 
 /**
@@ -30,18 +35,46 @@ export function waitForHolder(pid: number): Promise<void> {
  * the host's network. Throws `FndError` or a system error.
  */
 export function listenInNetworkOf(pid: number, listen: () => Disposable): Disposable | undefined {
-  using own = openNamespace(ownNetwork)
   using other = openNamespace(`/proc/${pid}/ns/net`)
   // The daemon's process ids mean nothing here if it runs in another PID namespace.
   if (!isHolder(pid)) {
     const detail = "fnd cannot see the container's processes; set the function's own REDIS_URL"
     throw new FndError('redis-unavailable', { detail })
   }
-  if (fstatSync(own.fd).ino === fstatSync(other.fd).ino) return undefined
+  return isOwnNetwork(other.fd) ? undefined : runInNetwork(other.fd, listen)
+}
+
+/**
+ * The network of a running container or holder, or the reason why fnd cannot enter it. It can be
+ * used until `resources` is disposed of. Throws a system error.
+ */
+export function openNetworkOf(
+  { Id, State, HostsPath, NetworkSettings }: ContainerInspectInfo,
+  resources: DisposableStack,
+): ContainerNetwork | string {
+  const { Pid: pid } = State
+  if (!isHolder(pid) && !isInContainer(pid, Id)) return "fnd cannot see the container's processes"
+  const { fd } = resources.use(openNamespace(`/proc/${pid}/ns/net`))
+  if (isOwnNetwork(fd)) return 'the container uses the network of the host'
+  // The parent is the daemon's shim. Unlike fnd under its unit, it sees the daemon's files writable.
+  const parent = /^PPid:\s*(\d+)/m.exec(readOrEmpty(`/proc/${pid}/status`))?.[1]
+  return {
+    address: Object.values(NetworkSettings.Networks ?? {}).find(one => one.IPAddress)?.IPAddress,
+    hostsFile: HostsPath ? `/proc/${parent}/root${HostsPath}` : undefined,
+    enter: run => runInNetwork(fd, run),
+  }
+}
+
+function isOwnNetwork(fd: number): boolean {
+  return statSync(ownNetwork).ino === fstatSync(fd).ino
+}
+
+function runInNetwork<T>(fd: number, run: () => T): T {
+  using own = openNamespace(ownNetwork)
   // Only this thread changes its namespace, and a socket stays in the one that it was made in.
-  mustSyscall('setns', other.fd, CLONE_NEWNET)
+  mustSyscall('setns', fd, CLONE_NEWNET)
   try {
-    return listen()
+    return run()
   } finally {
     assert(syscall('setns', own.fd, CLONE_NEWNET) === 0, 'fnd returns to its own network')
   }

@@ -113,10 +113,9 @@ export class ContainerLauncher {
     const adopted = label && (await this.#adopt(request, plan, label))
     if (adopted) return adopted
     const launchOn = (network: Network) => this.#launchOn(request, { plan, label, network })
-    const { listenInside } = request.spec
     const hostName = fixedHostNameOf(request)
-    if (listenInside !== undefined) {
-      return launchOn(await this.networks.takeWithPort(listenInside, hostName))
+    if (needsHolder(request.spec)) {
+      return launchOn(await this.networks.takeConnected(request.spec, hostName))
     }
     const network = this.networks.take(request.spec, hostName)
     try {
@@ -164,13 +163,12 @@ export class ContainerLauncher {
   ): Promise<Container | undefined> {
     const survivor = await this.survivors.take(label, !spec.holdsState && label.process === 'web')
     if (survivor === undefined) return undefined
-    const { container } = survivor
-    let { network } = survivor
+    const { container, network } = survivor
     const weight = this.#weightOf(plan)
     this.#containers.set(containerId, container)
     this.#adoptable.add(container)
     try {
-      if (spec.listenInside) network = await this.networks.openPort(network, spec.listenInside)
+      await this.networks.connectRunning(network, spec, container.id)
     } catch (cause) {
       await survivor.stop()
       throw cause
@@ -211,6 +209,7 @@ export class ContainerLauncher {
       void container.removed.then(() => this.#forget(containerId, network, weight))
       this.#throwIfClosed()
       await container.start()
+      if (!needsHolder(spec)) await this.networks.connectRunning(network, spec, id)
       this.#specs.set(container, spec)
       if (label !== undefined) this.#adoptable.add(container)
       weight?.attach(container)
@@ -336,6 +335,10 @@ export class ContainerLauncher {
     await Promise.all([...this.#held.values()].map(container => container.delete()))
     await this.networks.close()
   }
+}
+
+function needsHolder({ listenInside, appNetwork }: FnSpec): boolean {
+  return listenInside !== undefined || appNetwork?.needsHolder === true
 }
 
 /** Linux's default `pid_max`. */

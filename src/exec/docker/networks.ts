@@ -3,8 +3,10 @@
  * spare ones are created in advance, each kept alive by an idle holder container. One function
  * container joins each, and the holder is removed together with it.
  */
-import type { ContainerCreateOptions, ContainerInfo } from 'dockerode'
-import { assert } from '../../base/errors.ts'
+
+import { existsSync } from 'node:fs'
+import type { ContainerCreateOptions, ContainerInfo, ContainerInspectInfo } from 'dockerode'
+import { assert, FndError } from '../../base/errors.ts'
 import { SingleFlight } from '../../base/serial.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import type { FnSpec } from '../driver.ts'
@@ -12,12 +14,14 @@ import { pauseProgram } from '../host/pause-program.ts'
 import { isOperational } from './container.ts'
 import { instanceLabel, labelsOf } from './container-spec.ts'
 import { DockerError, type Engine } from './engine.ts'
-import { waitForHolder } from './enter-network.ts'
+import { openNetworkOf, waitForHolder } from './enter-network.ts'
 
 export interface Network {
   /** Docker's NetworkMode. */
   readonly mode: string
-  /** Releases the network's resources. Idempotent. */
+  /** Its holder, and what fnd has opened in it. */
+  readonly resources: DisposableStack
+  /** Releases those. Idempotent. */
   release(): void
 }
 
@@ -77,48 +81,48 @@ export class Networks {
   }
 
   take(spec: FnSpec, hostName?: string): Network {
-    if (spec.network === 'none') return { mode: 'none', release: () => undefined }
+    if (spec.network === 'none') return networkOf('none', () => undefined)
     const holder = this.#takeSpare(hostName)
     if (holder !== undefined) return this.#held(holder)
     return this.plain()
   }
 
-  /** A network in which `listen` has opened a port before the container starts. */
-  async takeWithPort(
-    listen: NonNullable<FnSpec['listenInside']>,
-    hostName?: string,
-  ): Promise<Network> {
+  /** A network that is connected before its container starts. */
+  async takeConnected(spec: FnSpec, hostName?: string): Promise<Network> {
     const spare = this.#takeSpare(hostName)
     const holder = spare ?? (await this.#createHolder(hostName))
     const network = this.#held(holder)
     try {
-      return await this.openPort(network, listen, spare === undefined)
+      const info = await this.#inspect(holder.id)
+      if (!info.State.Running)
+        throw new FndError('init-failed', { detail: 'the holder of its network has exited' })
+      await waitForHolder(info.State.Pid)
+      return connect(network, spec, info)
     } catch (cause) {
       network.release()
       // The holder of a spare network may be gone.
-      if (spare !== undefined) return this.takeWithPort(listen)
+      if (spare !== undefined) return this.takeConnected(spec)
       throw cause
     }
   }
 
-  /** Lets `listen` open a port in a network. One without a holder is returned as it is. */
-  async openPort(
-    network: Network,
-    listen: NonNullable<FnSpec['listenInside']>,
-    isNew = false,
-  ): Promise<Network> {
-    const [, holderId] = /^container:(.*)/.exec(network.mode) ?? []
-    if (holderId === undefined) return network
-    const { engine } = this.#options
-    const { State } = await engine.request(docker => docker.getContainer(holderId).inspect())
-    if (isNew) await waitForHolder(State.Pid)
-    let port = listen(State.Pid)
-    const release = () => {
-      port?.[Symbol.dispose]()
-      port = undefined
-      network.release()
+  /** Connects the network of a container that has started, unless it has exited again. */
+  async connectRunning(network: Network, spec: FnSpec, containerId: string): Promise<void> {
+    if (spec.appNetwork === undefined && spec.listenInside === undefined) return
+    const [, id = containerId] = /^container:(.*)/.exec(network.mode) ?? []
+    try {
+      const info = await this.#inspect(id)
+      // The daemon learns of an exit a moment later.
+      const isRunning = info.State.Running && existsSync(`/proc/${info.State.Pid}/ns/net`)
+      if (isRunning && !network.resources.disposed) connect(network, spec, info)
+    } catch (cause) {
+      const { code, statusCode } = Object(cause)
+      if (statusCode !== 404 && code !== 'ENOENT' && code !== 'ESRCH') throw cause
     }
-    return { mode: network.mode, release }
+  }
+
+  #inspect(id: string): Promise<ContainerInspectInfo> {
+    return this.#options.engine.request(docker => docker.getContainer(id).inspect())
   }
 
   /** The network of a container that an earlier process of fnd has started. */
@@ -140,26 +144,11 @@ export class Networks {
   /** A network namespace that is created together with the container. */
   plain(network = this.#leastUsed()): Network {
     this.#count(network, 1)
-    let isReleased = false
-    return {
-      mode: network,
-      release: () => {
-        if (!isReleased) this.#count(network, -1)
-        isReleased = true
-      },
-    }
+    return networkOf(network, () => this.#count(network, -1))
   }
 
   #held(holder: Holder): Network {
-    let isReleased = false
-    return {
-      mode: `container:${holder.id}`,
-      release: () => {
-        if (isReleased) return
-        isReleased = true
-        void this.#remove(holder)
-      },
-    }
+    return networkOf(`container:${holder.id}`, () => void this.#remove(holder))
   }
 
   /** Replaces the spare networks, which may not have survived a restart of the daemon. */
@@ -294,6 +283,20 @@ export class Networks {
       this.known.delete(label)
     }
   }
+}
+
+function networkOf(mode: string, onRelease: () => void): Network {
+  const resources = new DisposableStack()
+  resources.defer(onRelease)
+  return { mode, resources, release: () => resources.dispose() }
+}
+
+/** Gives a network the rules, names and ports of its app. `owner` is the container that has it. */
+function connect(network: Network, spec: FnSpec, owner: ContainerInspectInfo): Network {
+  const { mode, resources } = network
+  if (mode.startsWith('container:')) resources.use(spec.listenInside?.(owner.State.Pid))
+  resources.use(spec.appNetwork?.addContainer(openNetworkOf(owner, resources)))
+  return network
 }
 
 function holderOptions(about: {

@@ -121,6 +121,8 @@ export class BindWatch {
   #isClosed = false
   /** A bind took effect as it was, because the host keeps fnd from the program's sockets. */
   hasMissed = false
+  /** Gets each port that is bound, while the program still waits for the result. */
+  onNewPort: ((port: number) => void) | undefined
   readonly #fd: number
   /** Where the program had the socket that it last bound, by the port that it got. */
   readonly #sockets = new Map<number, { readonly thread: number; readonly socket: number }>()
@@ -270,6 +272,7 @@ export class BindWatch {
       const former = this.#bound.get(requested) ?? (requested === this.#freePort ? requested : 0)
       const port = bindLoopback(fd, family, former) ?? bindLoopback(fd, family, 0)
       if (port === undefined) return false
+      if (!this.#sockets.has(port)) this.onNewPort?.(port)
       if (!this.#bound.has(requested)) {
         this.#bound.set(requested, port)
         for (const listener of this.#bindListeners) listener(requested, port)

@@ -375,7 +375,7 @@ export class ProcessDriver implements Driver {
     try {
       spare.limitMemory(spec.memoryMb * mib)
       this.#watch?.wake()
-      spare.attach(fnDir)
+      spare.attach(fnDir, spec)
       spare.assignTo(spec)
       return spare
     } catch (cause) {

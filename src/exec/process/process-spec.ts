@@ -19,8 +19,8 @@ export interface ProcessHost {
   readonly socketsDir: string
 }
 
-/** Decides its share of the CPU. */
-export type Owner = Pick<FnSpec, 'appId' | 'milliCpus'>
+/** Decides its share of the CPU, and what it can connect to. */
+export type Owner = Pick<FnSpec, 'appId' | 'milliCpus' | 'appNetwork'>
 
 export interface ProcessSpec
   extends Pick<ChildSpec, 'path' | 'argv' | 'cwd' | 'fnDir' | 'network' | 'mounts'>,

@@ -10,7 +10,7 @@
  * `openSandbox` finds out which level the host allows.
  */
 
-import { closeSync } from 'node:fs'
+import { closeSync, existsSync } from 'node:fs'
 import { constants } from 'node:os'
 import {
   AT_FDCWD,
@@ -59,12 +59,13 @@ import type { UidRange } from './uids.ts'
 
 /** Every host's name service resolves it, as Java needs for the machine's own name. */
 const hostName = 'localhost'
+/** A mount on top of the host's file would go when the host replaces that file. */
+const functionMountPoints = ['etc/hosts']
 const serviceMountPoints = [
   ...['var/', 'run/', 'home/', 'home/app/', '.fnd/rw/', '.fnd/commands/', '.fnd/transpiled/'],
   ...['.fnd/node/', '.fnd/node/lib/', '.fnd/node/bin/', '.fnd/node/bin/node', 'dev/console'],
   'dev/shm/',
-  // A mount on top of the host's file would go when the host replaces that file.
-  ...['etc/passwd', 'etc/group'],
+  ...['etc/passwd', 'etc/group', ...functionMountPoints],
 ]
 
 export interface ChildLimits {
@@ -111,6 +112,10 @@ export interface ChildSpec {
   /** The host directory to mount at /fn. */
   readonly fnDir: string | undefined
   readonly mounts?: Mounts | undefined
+  /** The file to mount at /etc/hosts, instead of the host's. */
+  readonly hostsFile?: string | undefined
+  /** A spare gets its /etc/hosts from `attach`. */
+  readonly isSpare?: boolean
 }
 
 /** Starts children at one level of isolation. */
@@ -124,8 +129,8 @@ export interface Sandbox {
   readonly binDir: string
   /** Returns when the child is past exec. Throws `SyscallError`. */
   spawn(child: ChildSpec): Spawned
-  /** Mounts a host directory at /fn of a running child that has none yet. */
-  attach(pid: number, fnDir: string): void
+  /** Mounts /fn and /etc/hosts in a running spare. */
+  attach(pid: number, fnDir: string, hostsFile: string | undefined): void
   close(): void
 }
 
@@ -220,37 +225,27 @@ class NamespaceSandbox implements Sandbox {
     const script = new Script().must('setsid')
     for (const fd of child.cgroupFds) script.must('write', fd, '0', 1)
     using fds = new DisposableStack()
-    const fnFd = child.fnDir === undefined ? -1 : openTree(child.fnDir)
-    try {
-      script.maybe('unshare', CLONE_NEWCGROUP)
-      this.#addRoot(script, child.limits.tmpBytesMax, this.#rootFor(child.mounts, fds))
-      child.mounts?.add(script, child.uid, fds)
-      if (fnFd >= 0) script.must('move_mount', fnFd, '', AT_FDCWD, '/fn', MOVE_MOUNT_F_EMPTY_PATH)
-      addLimits(script, child, 'namespaces')
-      addIdentity(script, child.uid)
-      const net = child.network === 'none' ? CLONE_NEWNET : 0
-      const flags = CLONE_NEWIPC | CLONE_NEWUTS | net
-      addExec(script, child)
-      if (child.needsInit !== true) return script.launch(flags | CLONE_NEWPID)
-      return launchWithInit(script, flags, this.#templateFd('function'))
-    } finally {
-      if (fnFd >= 0) closeSync(fnFd)
-    }
+    script.maybe('unshare', CLONE_NEWCGROUP)
+    this.#addRoot(script, child.limits.tmpBytesMax, this.#rootFor(child.mounts, fds))
+    if (child.isSpare !== true) addHosts(script, child.hostsFile, fds)
+    child.mounts?.add(script, child.uid, fds)
+    if (child.fnDir !== undefined) addMount(script, child.fnDir, '/fn', fds)
+    addLimits(script, child, 'namespaces')
+    addIdentity(script, child.uid)
+    const net = child.network === 'none' ? CLONE_NEWNET : 0
+    const flags = CLONE_NEWIPC | CLONE_NEWUTS | net
+    addExec(script, child)
+    if (child.needsInit !== true) return script.launch(flags | CLONE_NEWPID)
+    return launchWithInit(script, flags, this.#templateFd('function'))
   }
 
-  attach(pid: number, fnDir: string): void {
-    const fnFd = openTree(fnDir)
-    const namespaceFd = openNamespace(pid, 'mnt')
-    try {
-      const { pid: helper } = new Script()
-        .must('setns', namespaceFd, CLONE_NEWNS)
-        .must('move_mount', fnFd, '', AT_FDCWD, '/fn', MOVE_MOUNT_F_EMPTY_PATH)
-        .launch(0)
-      reap(helper, true)
-    } finally {
-      closeSync(namespaceFd)
-      closeSync(fnFd)
-    }
+  attach(pid: number, fnDir: string, hostsFile: string | undefined): void {
+    using fds = new DisposableStack()
+    const namespaceFd = fds.adopt(openNamespace(pid, 'mnt'), closeSync)
+    const script = new Script().must('setns', namespaceFd, CLONE_NEWNS)
+    addMount(script, fnDir, '/fn', fds)
+    addHosts(script, hostsFile, fds)
+    reap(script.launch(0).pid, true)
   }
 
   close(): void {
@@ -260,7 +255,7 @@ class NamespaceSandbox implements Sandbox {
 
   /** Builds a template at its first use. */
   #templateFd(kind: 'function' | 'service'): number {
-    const mountPoints = kind === 'service' ? serviceMountPoints : []
+    const mountPoints = kind === 'service' ? serviceMountPoints : functionMountPoints
     const fd =
       this.#templateFds.get(kind) ?? openTemplate(this.#options, this.#oldRoot, mountPoints)
     this.#templateFds.set(kind, fd)
@@ -298,8 +293,7 @@ class NamespaceSandbox implements Sandbox {
     const script = new Script()
     using fds = new DisposableStack()
     this.#addRoot(script, 65_536, this.#rootFor(undefined, fds))
-    const fnFd = fds.adopt(openTree(this.#options.binDir), closeSync)
-    script.must('move_mount', fnFd, '', AT_FDCWD, '/fn', MOVE_MOUNT_F_EMPTY_PATH)
+    addMount(script, this.#options.binDir, '/fn', fds)
     addIdentity(script, uid)
     // If fnd runs in a chroot, entering a namespace leads to another root than the new one.
     script.must('chdir', this.binDir)
@@ -311,6 +305,17 @@ class NamespaceSandbox implements Sandbox {
       reap(pid, true)
     }
   }
+}
+
+/** Mounts a path of the host read-only. */
+function addMount(script: Script, source: string, target: string, fds: DisposableStack): void {
+  const fd = fds.adopt(openTree(source), closeSync)
+  script.must('move_mount', fd, '', AT_FDCWD, target, MOVE_MOUNT_F_EMPTY_PATH)
+}
+
+function addHosts(script: Script, ownFile: string | undefined, fds: DisposableStack): void {
+  const path = '/etc/hosts'
+  if (ownFile !== undefined || existsSync(path)) addMount(script, ownFile ?? path, path, fds)
 }
 
 function addIdentity(script: Script, uid: number): void {

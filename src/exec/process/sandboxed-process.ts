@@ -17,6 +17,7 @@ import { removeTree } from '../files/remove-tree.ts'
 import { cpuQuotaUs } from '../host/cpu-quota.ts'
 import { openListenerDir } from '../instances/listener.ts'
 import { oomScores } from '../memory/oom-scores.ts'
+import type { NetworkedProcess } from '../network.ts'
 import { BindWatch, openChannel, receiveWatch } from './binds.ts'
 import type { Cgroup } from './cgroup.ts'
 import { Child } from './child.ts'
@@ -64,6 +65,7 @@ export class SandboxedProcess implements MeasuredProcess {
   readonly #socketsDir: string | undefined
   readonly #descriptors = new Set<number>()
   #binds: BindWatch | undefined
+  #network: NetworkedProcess | undefined
   #stdinFd: number
   #initPid: number | undefined
   #memoryBytesMax: number | undefined
@@ -93,6 +95,7 @@ export class SandboxedProcess implements MeasuredProcess {
     try {
       if (this.#socketsDir !== undefined) mkdirSync(this.#socketsDir, { mode: 0o700 })
       if (spec.memoryBytesMax !== undefined) this.limitMemory(spec.memoryBytesMax)
+      this.#network = spec.owner?.appNetwork?.addProcess(this.#uid)
       const { child, stdinFd } =
         cgroup?.spawnInside(procsFiles => this.#spawn(spec, procsFiles)) ?? this.#spawn(spec, [])
       this.child = child
@@ -192,11 +195,14 @@ export class SandboxedProcess implements MeasuredProcess {
         bindsFd: channel?.childFd ?? -1,
         limits: { ...limits, pidsMax: spec.pidsMax ?? limits.pidsMax, openFilesMax },
         uid: this.#uid,
+        hostsFile: this.#network?.hostsFile,
+        isSpare: spec.owner === undefined,
       })
       this.#initPid = initPid
       pids = initPid === undefined ? [pid] : [pid, initPid]
       const watchFd = channel === undefined ? undefined : receiveWatch(channel.ownFd)
       if (watchFd !== undefined) this.#binds = new BindWatch(watchFd, spec.env, spec.freePort)
+      if (this.#binds !== undefined) this.#binds.onNewPort = this.#network?.addPort
       const fds = { stdout: stdout.readFd, stderr: stderr.readFd }
       const child = new Child(pid, fds, reaper)
       kept = [stdout.readFd, stderr.readFd, pipe.writeFd]
@@ -331,8 +337,10 @@ export class SandboxedProcess implements MeasuredProcess {
     Bun.write(Bun.file(fd), bytes).then(finish, finish)
   }
 
-  attach(fnDir: string): void {
-    this.#host.sandbox.attach(this.child.pid, fnDir)
+  /** Gives a spare its code, and the network of its app. */
+  attach(fnDir: string, owner: Owner): void {
+    this.#network = owner.appNetwork?.addProcess(this.#uid)
+    this.#host.sandbox.attach(this.child.pid, fnDir, this.#network?.hostsFile)
   }
 
   /** Opens the directory in which the function creates its socket. */
@@ -456,6 +464,7 @@ export class SandboxedProcess implements MeasuredProcess {
     return releaseAll([
       () => this.#cgroup?.remove(),
       () => this.#socketsDir === undefined || removeTree(this.#socketsDir),
+      () => this.#network?.[Symbol.dispose](),
       () => this.#host.uids.release(this.#uid),
     ])
   }

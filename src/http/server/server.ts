@@ -58,6 +58,13 @@ export interface Listener extends HttpServer {
 
 /** Rejects if the address cannot be bound. */
 export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
+  return listenHttpSync(options, options.isProxy && (await import('./proxied.ts')))
+}
+
+type Proxied = typeof import('./proxied.ts')
+
+/** Binds in the calling thread's network namespace. `isProxy` needs `proxied`. */
+export function listenHttpSync(options: ServerOptions, proxied?: Proxied): HttpServer {
   const onConnection = (): void => sweeps.wake()
   const server: ServerContext = {
     ...options,
@@ -75,7 +82,7 @@ export async function listenHttp(options: ServerOptions): Promise<HttpServer> {
       return connections.size > 0
     },
   )
-  const listener = await openPort(server, options)
+  const listener = openPort(server, options, proxied)
   options.responses?.watch(connections)
   return {
     port: options.port || listener.port,
@@ -109,9 +116,8 @@ export async function acceptWaitingConnections(): Promise<void> {
   }
 }
 
-async function openPort(server: ServerContext, options: PortOptions) {
+function openPort(server: ServerContext, options: PortOptions, proxied: Proxied | undefined) {
   const { hostname, port, fd, tls, isProxy, onBadProxyHeader } = options
-  const proxied = isProxy && (await import('./proxied.ts'))
   const serve = (transport: TcpTransport, address: string) => {
     if (tls === undefined) new Http1Connection(server, transport, address, 'http')
     else tls.accept(server, transport, address)

@@ -15,6 +15,8 @@ import { PeerMethod, silentMembers } from '../../cluster/link/peer-method.ts'
 import type { Config } from '../../config/config.ts'
 import type { NodeCatchUp } from '../../gateway/node-catch-up.ts'
 import { Rotation } from '../../keys/rotation.ts'
+import type { AppNetworks } from '../../network/app-networks.ts'
+import { openNetworkSurvey } from '../../network/survey.ts'
 import { fnIdOf } from '../../queue/envelope.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import { databaseWarnings } from '../../volumes/databases.ts'
@@ -41,6 +43,7 @@ export function openAccess(deps: {
   readonly catchUp: NodeCatchUp
   readonly rollouts: RolloutService
   readonly exec: ExecNode
+  readonly networks: AppNetworks
 }): AccessNode {
   const { config, log, cluster, handlers, catchUp, exec } = deps
   const { store, state, peers, readBarrier, keys } = cluster
@@ -83,7 +86,11 @@ export function openAccess(deps: {
     rollouts: deps.rollouts,
     discards,
     routes: store.routes,
-    rules: rulesWith(facts, openFileReview(cluster, exec, discards)),
+    rules: rulesWith(
+      facts,
+      openFileReview(cluster, exec, discards),
+      openNetworkSurvey(cluster, deps.networks),
+    ),
     fnOfCall(id) {
       const row = idForm.test(id) ? store.queue.call(id) : undefined
       return row && fnIdOf(row.fnId)

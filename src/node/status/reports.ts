@@ -1,4 +1,5 @@
 /** A node's status reports: for `/fnd/v1/*`, `fnd doctor` and the metrics. */
+
 import type { NodeReports } from '../../api/cluster/node.ts'
 import { serviceOf } from '../../api/objects/deployed-hosts.ts'
 import { commit, version } from '../../base/version.ts'
@@ -10,8 +11,9 @@ import type { DiskSpace } from '../../health/disk.ts'
 import type { MetricSources, RaftPeerStats, RaftStats } from '../../metrics/sources.ts'
 import { describeTcpPorts } from '../../model/private-ports.ts'
 import { holdsState } from '../../model/stateful.ts'
+import type { Firewall } from '../../network/firewall.ts'
 import type { Processes } from '../../processes/open.ts'
-import { doctorChecks } from '../../status/doctor.ts'
+import { doctorChecks, firewallCheck } from '../../status/doctor.ts'
 import type { Scale } from '../../status/scale.ts'
 import type { Store } from '../../store/replica.ts'
 import type { FnRuntime } from '../../wire/functions.ts'
@@ -34,6 +36,7 @@ export interface ReportDeps {
   readonly processes: Processes
   readonly redis: RedisNode
   readonly addresses: OpenAddresses
+  readonly firewall: Firewall
 }
 
 const mib = 1024 * 1024
@@ -46,7 +49,13 @@ export function makeReports(deps: ReportDeps): NodeReports {
     cluster: status.cluster,
     async doctor() {
       const [host] = await Promise.all([status.checkHost(), exec.docker.engine.refreshFacts()])
-      return { checks: [...host, ...doctorChecks(config, exec, deps.addresses)] }
+      return {
+        checks: [
+          ...host,
+          ...doctorChecks(config, exec, deps.addresses),
+          firewallCheck(deps.firewall.gaps()),
+        ],
+      }
     },
   }
 }

@@ -83,7 +83,7 @@ function targetOf({ routes }: Stored, step: Command): { appId: string; fnId: str
   return route && { appId: route.app.id, fnId: id }
 }
 
-function readApp({ routes, state }: Stored, appId: string): AppState | undefined {
+export function readApp({ routes, state }: Stored, appId: string): AppState | undefined {
   const app = state.app(appId)
   if (app === undefined) return undefined
   const split = new Set(state.splitFns())

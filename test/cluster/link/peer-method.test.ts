@@ -32,7 +32,7 @@ const methodsSince: Readonly<Record<number, string>> = {
       offsite.job offsite.progress
       service.trial-databases service.unkept-files volume.make-room volume.contact
       volume.collect-files volume.replace volume.rescued-files`,
-  9: 'offsite.was-down service.start-result service.written',
+  9: 'node.network offsite.was-down service.start-result service.written',
 }
 
 /** Methods for files are defined once, with the name of the kind as their prefix. */

@@ -1,6 +1,8 @@
 /** The C compiler compares fnd's copies of the kernel's numbers with the system's headers. */
+
 import { expect, test } from 'bun:test'
 import * as constants from '../../../src/linux/constants.ts'
+import * as nftables from '../../../src/linux/nftables/constants.ts'
 import { numberOf, type SyscallName, syscallNumbers } from '../../../src/linux/numbers.ts'
 
 type Value = readonly [name: string, value: number]
@@ -31,6 +33,16 @@ test('the constants have the values of the headers', () => {
   const absent = ['MFD_EXEC', ...(process.arch === 'x64' ? [] : ['__X32_SYSCALL_BIT'])]
   const values = Object.entries(constants).filter(([name]) => !absent.includes(name))
   expect(compare(headers, values)).toBe('')
+})
+
+test('the constants of nftables have the values of the headers', () => {
+  const headers = ['netlink', 'netfilter', 'netfilter/nfnetlink', 'netfilter/nf_tables']
+  expect(
+    compare(
+      headers.map(one => `linux/${one}`),
+      Object.entries(nftables),
+    ),
+  ).toBe('')
 })
 
 test('the system calls have the numbers of this architecture', () => {

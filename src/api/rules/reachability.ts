@@ -1,0 +1,87 @@
+/** Warns if a node cannot isolate an app, or if the name of a service does not lead to it. */
+import { appNetworkOf } from '../../model/app-network.ts'
+import { describeGaps } from '../../model/firewall-gaps.ts'
+import type { App, Fn } from '../../model/objects.ts'
+import { tcpPortsOf } from '../../model/private-ports.ts'
+import { serviceNameOf } from '../../model/service-names.ts'
+import type { NetworkSurvey, NodeNetwork } from '../../network/survey.ts'
+import type { AppState, Transition } from '../../store/state/transition.ts'
+import { serviceOf } from '../objects/deployed-hosts.ts'
+import { type Facts, isWritten } from './rule.ts'
+
+/** A change of an app's config or secrets does not repeat the warnings. */
+export async function reviewNetwork(
+  { before, after, fns }: Transition,
+  facts: Facts,
+  survey: NetworkSurvey,
+): Promise<string[]> {
+  const isIsolated = (state: AppState | undefined) => state && appNetworkOf(state.app).isIsolated
+  const written = fns.filter(isWritten).map(change => change.after.wanted)
+  const isRelevant = written.length > 0 || (isIsolated(after) && !isIsolated(before))
+  return after && isRelevant ? networkNotices(after, written, facts, survey) : []
+}
+
+/** The warnings are about the whole app, and the other notices about the `written` functions. */
+export async function networkNotices(
+  { app, fns }: AppState,
+  written: readonly Fn[],
+  facts: Facts,
+  survey: NetworkSurvey,
+): Promise<string[]> {
+  const { isIsolated, prefersServiceNames } = appNetworkOf(app)
+  const named = (fn: Fn) => {
+    const name =
+      serviceOf(facts, fn)?.processes.web === undefined ? undefined : serviceNameOf(fn.name)
+    return name === undefined ? [] : { name, fn }
+  }
+  const checked = prefersServiceNames ? written : Array.from(fns.values(), ({ wanted }) => wanted)
+  const names = checked.flatMap(named).map(({ name }) => name)
+  if (!isIsolated && names.length === 0) return []
+  const nodes = await survey({ names, isThorough: !prefersServiceNames })
+  const isKeptByHost = (name: string) =>
+    !prefersServiceNames && nodes.some(({ taken }) => taken.includes(name))
+  return [
+    ...(isIsolated ? isolationWarnings(app, nodes) : []),
+    ...names.flatMap(name => clashNotices(app, name, nodes)),
+    ...written
+      .flatMap(named)
+      .flatMap(one => (isKeptByHost(one.name) ? [] : portNotices(app, one, nodes))),
+  ]
+}
+
+function isolationWarnings(app: App, nodes: readonly NodeNetwork[]): string[] {
+  return [...Map.groupBy(nodes, ({ gaps }) => describeGaps(gaps))].flatMap(([text, alike]) =>
+    text === undefined
+      ? []
+      : `warning: ${app.name} cannot be isolated on ${listOf(alike)}: ${text}`,
+  )
+}
+
+function clashNotices(app: App, name: string, nodes: readonly NodeNetwork[]): string[] {
+  const clashing = nodes.filter(({ taken }) => taken.includes(name))
+  if (clashing.length === 0) return []
+  const clash = `the name ${name} already resolves to another host on ${listOf(clashing)}`
+  if (appNetworkOf(app).prefersServiceNames)
+    return [`${clash}; within ${app.name}, it means the service`]
+  return [
+    `warning: ${clash}, which clashes with the service of that name. It keeps its meaning for ` +
+      `${app.name}, because an earlier release created that app; rename the service or the host`,
+  ]
+}
+
+function portNotices(
+  app: App,
+  { name, fn }: { name: string; fn: Fn },
+  nodes: readonly NodeNetwork[],
+): string[] {
+  const addresses = tcpPortsOf(fn).map(port => `${name}:${port}`)
+  if (addresses.length === 0) return []
+  const without = nodes.filter(({ gaps }) => gaps.node !== undefined)
+  return without.length === 0
+    ? [`within ${app.name}, connect to ${addresses.join(' and ')}`]
+    : [`the name ${name} does not resolve on ${listOf(without)}; fnd doctor there says why`]
+}
+
+function listOf(nodes: readonly NodeNetwork[]): string {
+  return `${nodes.length === 1 ? 'node' : 'nodes'} ${nodes.map(one => one.nodeName).join(', ')}`
+}

@@ -1,0 +1,184 @@
+/** Encodes the netlink messages that create an nftables table and change its sets. Pure. */
+import { NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST } from '../constants.ts'
+import { type Attribute, dataOf, encodeAttributes, listOf, padded } from './attributes.ts'
+import * as nft from './constants.ts'
+import type { Rule } from './rules.ts'
+
+export type Scalar = string | number
+
+export function addressBytes(address: Scalar): Uint8Array {
+  return Uint8Array.from(String(address).split('.'), Number)
+}
+
+/** In the host's byte order. */
+export function wordBytes(value: Scalar): Uint8Array {
+  return new Uint8Array(Uint32Array.of(Number(value)).buffer)
+}
+
+function portBytes(port: Scalar): Uint8Array {
+  return Uint8Array.of(Number(port) >> 8, Number(port))
+}
+
+/** The kernel only stores the ids. `nft list ruleset` needs them to print the elements. */
+const types = {
+  address: { id: 7, bytes: 4, encode: addressBytes },
+  port: { id: 13, bytes: 2, encode: portBytes },
+  priority: { id: 23, bytes: 4, encode: wordBytes },
+  uid: { id: 24, bytes: 4, encode: wordBytes },
+}
+const typeIdBits = 6
+type TypeName = keyof typeof types
+
+export interface SetDefinition {
+  readonly key: readonly TypeName[]
+  /** Present for a map. */
+  readonly value?: TypeName
+}
+
+export interface ChainDefinition {
+  /** Absent for a chain that rules jump to. */
+  readonly hook?: { readonly number: number; readonly priority: number }
+  readonly rules: readonly Rule[]
+}
+
+export interface TableDefinition<SetName extends string = string> {
+  readonly name: string
+  /** Only its socket can change or remove it, and it goes when that closes. Needs Linux 5.13. */
+  readonly isOwned: boolean
+  readonly sets: Readonly<Record<SetName, SetDefinition>>
+  readonly chains: Readonly<Record<string, ChainDefinition>>
+}
+
+export interface Element<SetName extends string = string> {
+  readonly set: SetName
+  readonly key: readonly Scalar[]
+  readonly value?: Scalar
+}
+
+export interface Message {
+  readonly type: number
+  readonly attributes: readonly Attribute[]
+}
+
+function message(type: number, ...attributes: Attribute[]): Message {
+  return { type, attributes }
+}
+
+/** A table without an owner replaces an existing one of its name. */
+export function tableMessages({ name, isOwned, sets, chains }: TableDefinition): Message[] {
+  const named: Attribute = [nft.NFTA_TABLE_NAME, name]
+  const flags: Attribute = [nft.NFTA_TABLE_FLAGS, isOwned ? nft.NFT_TABLE_F_OWNER : 0]
+  const create = message(nft.NFT_MSG_NEWTABLE, named, flags)
+  return [
+    ...(isOwned ? [] : [create, message(nft.NFT_MSG_DELTABLE, named)]),
+    create,
+    ...Object.entries(sets).map(([set, definition], id) => setMessage(name, set, definition, id)),
+    ...Object.entries(chains).map(([chain, definition]) => chainMessage(name, chain, definition)),
+    ...Object.entries(chains).flatMap(([chain, { rules }]) =>
+      rules.map(rule =>
+        message(
+          nft.NFT_MSG_NEWRULE,
+          [nft.NFTA_RULE_TABLE, name],
+          [nft.NFTA_RULE_CHAIN, chain],
+          [nft.NFTA_RULE_EXPRESSIONS, listOf(rule.flat())],
+        ),
+      ),
+    ),
+  ]
+}
+
+function setMessage(
+  table: string,
+  name: string,
+  { key, value }: SetDefinition,
+  id: number,
+): Message {
+  const attributes: Attribute[] = [
+    [nft.NFTA_SET_TABLE, table],
+    [nft.NFTA_SET_NAME, name],
+    [nft.NFTA_SET_ID, id],
+    [nft.NFTA_SET_KEY_TYPE, key.reduce((all, type) => (all << typeIdBits) | types[type].id, 0)],
+    [nft.NFTA_SET_KEY_LEN, key.length * 4],
+    [nft.NFTA_SET_USERDATA, byteOrdersOf(key.length === 1 ? key[0] : undefined, value)],
+  ]
+  if (value !== undefined) {
+    attributes.push(
+      [nft.NFTA_SET_FLAGS, nft.NFT_SET_MAP],
+      [nft.NFTA_SET_DATA_TYPE, types[value].id],
+      [nft.NFTA_SET_DATA_LEN, types[value].bytes],
+    )
+  }
+  return { type: nft.NFT_MSG_NEWSET, attributes }
+}
+
+/** Tells `nft` which of the key and the value it must print in the host's byte order. */
+function byteOrdersOf(...keyAndValue: (TypeName | undefined)[]): Uint8Array {
+  const [hostOrder, networkOrder] = [1, 2]
+  const records = keyAndValue.flatMap((type, recordType) => {
+    const order = type && types[type].encode === wordBytes ? hostOrder : networkOrder
+    return [recordType, 4, ...wordBytes(order)]
+  })
+  return Uint8Array.from(records)
+}
+
+function chainMessage(table: string, name: string, { hook }: ChainDefinition): Message {
+  const attributes: Attribute[] = [
+    [nft.NFTA_CHAIN_TABLE, table],
+    [nft.NFTA_CHAIN_NAME, name],
+  ]
+  if (hook !== undefined) {
+    const position: Attribute[] = [
+      [nft.NFTA_HOOK_HOOKNUM, hook.number],
+      [nft.NFTA_HOOK_PRIORITY, hook.priority],
+    ]
+    attributes.push([nft.NFTA_CHAIN_TYPE, 'filter'], [nft.NFTA_CHAIN_HOOK, position])
+  }
+  return { type: nft.NFT_MSG_NEWCHAIN, attributes }
+}
+
+export function elementMessage<SetName extends string>(
+  table: TableDefinition<SetName>,
+  action: 'add' | 'delete',
+  { set, key, value = 0 }: Element<SetName>,
+): Message {
+  const definition = table.sets[set]
+  const parts = definition.key.map((type, at) => padded(types[type].encode(key[at] ?? 0)))
+  const element: Attribute[] = [[nft.NFTA_SET_ELEM_KEY, dataOf(Buffer.concat(parts))]]
+  if (action === 'add' && definition.value !== undefined) {
+    element.push([nft.NFTA_SET_ELEM_DATA, dataOf(types[definition.value].encode(value))])
+  }
+  return message(
+    action === 'add' ? nft.NFT_MSG_NEWSETELEM : nft.NFT_MSG_DELSETELEM,
+    [nft.NFTA_SET_ELEM_LIST_TABLE, table.name],
+    [nft.NFTA_SET_ELEM_LIST_SET, set],
+    [nft.NFTA_SET_ELEM_LIST_ELEMENTS, listOf([element])],
+  )
+}
+
+const creations = [
+  nft.NFT_MSG_NEWTABLE,
+  nft.NFT_MSG_NEWSET,
+  nft.NFT_MSG_NEWCHAIN,
+  nft.NFT_MSG_NEWRULE,
+]
+
+/** One transaction. The kernel responds to its last message, and to each one that fails. */
+export function encodeBatch(messages: readonly Message[]): Buffer {
+  const body = messages.map(({ type, attributes }, at) => {
+    const create = creations.includes(type) ? NLM_F_CREATE | nft.NLM_F_APPEND : 0
+    const ack = at === messages.length - 1 ? NLM_F_ACK : 0
+    return frame((nft.NFNL_SUBSYS_NFTABLES << 8) | type, create | ack, attributes)
+  })
+  return Buffer.concat([frame(nft.NFNL_MSG_BATCH_BEGIN), ...body, frame(nft.NFNL_MSG_BATCH_END)])
+}
+
+/** `struct nlmsghdr`, `struct nfgenmsg` and the attributes. */
+function frame(type: number, flags = 0, attributes: readonly Attribute[] = []): Buffer {
+  const bytes = Buffer.concat([Buffer.alloc(20), encodeAttributes(attributes)])
+  bytes.writeUInt32LE(bytes.length, 0)
+  bytes.writeUInt16LE(type, 4)
+  bytes.writeUInt16LE(NLM_F_REQUEST | flags, 6)
+  bytes.writeUInt8(nft.NFPROTO_INET, 16)
+  bytes.writeUInt16BE(nft.NFNL_SUBSYS_NFTABLES, 18)
+  return bytes
+}

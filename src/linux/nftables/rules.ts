@@ -1,0 +1,163 @@
+/** The parts of nftables rules that fnd uses, as the kernel's expressions. Pure. */
+import { type Attribute, dataOf } from './attributes.ts'
+import * as nft from './constants.ts'
+
+export type Expression = readonly Attribute[]
+/** A condition or an action. A rule ends at the first condition that does not hold. */
+export type Statement = readonly Expression[]
+export type Rule = readonly Statement[]
+
+/** A property of a packet. It returns the expression that loads it into a register. */
+export type Field = (register: number) => Expression
+
+const first = nft.NFT_REG32_00
+
+function expression(name: string, ...attributes: Attribute[]): Expression {
+  return [
+    [nft.NFTA_EXPR_NAME, name],
+    [nft.NFTA_EXPR_DATA, attributes],
+  ]
+}
+
+function meta(key: number): Field {
+  return register => expression('meta', [nft.NFTA_META_KEY, key], [nft.NFTA_META_DREG, register])
+}
+
+const headers = {
+  ip: { base: nft.NFT_PAYLOAD_NETWORK_HEADER, checksumAt: 10 },
+  tcp: { base: nft.NFT_PAYLOAD_TRANSPORT_HEADER, checksumAt: 16 },
+}
+
+function payload(header: keyof typeof headers, at: number, bytes: number, ...more: Attribute[]) {
+  return expression(
+    'payload',
+    [nft.NFTA_PAYLOAD_BASE, headers[header].base],
+    [nft.NFTA_PAYLOAD_OFFSET, at],
+    [nft.NFTA_PAYLOAD_LEN, bytes],
+    ...more,
+  )
+}
+
+function headerField(header: keyof typeof headers, at: number, bytes: number): Field {
+  return register => payload(header, at, bytes, [nft.NFTA_PAYLOAD_DREG, register])
+}
+
+/** Checksums are sums of two bytes each, so that is the least that can be written. */
+function headerTarget(header: keyof typeof headers, at: number): Expression {
+  return payload(
+    header,
+    at,
+    2,
+    [nft.NFTA_PAYLOAD_SREG, first],
+    [nft.NFTA_PAYLOAD_CSUM_TYPE, nft.NFT_PAYLOAD_CSUM_INET],
+    [nft.NFTA_PAYLOAD_CSUM_OFFSET, headers[header].checksumAt],
+  )
+}
+
+/** The addresses and the TTL are those of IPv4. */
+export const fields = {
+  family: meta(nft.NFT_META_NFPROTO),
+  protocol: meta(nft.NFT_META_L4PROTO),
+  priority: meta(nft.NFT_META_PRIORITY),
+  uid: meta(nft.NFT_META_SKUID),
+  inputInterface: meta(nft.NFT_META_IIF),
+  outputInterfaceKind: meta(nft.NFT_META_OIFKIND),
+  ttl: headerField('ip', 8, 1),
+  source: headerField('ip', 12, 4),
+  destination: headerField('ip', 16, 4),
+  sourcePort: headerField('tcp', 0, 2),
+  destinationPort: headerField('tcp', 2, 2),
+  tcpFlags: headerField('tcp', 13, 1),
+  connectionState: register =>
+    expression('ct', [nft.NFTA_CT_KEY, nft.NFT_CT_STATE], [nft.NFTA_CT_DREG, register]),
+} satisfies Record<string, Field>
+
+/** What a rule can change of a packet. */
+export const targets = {
+  priority: expression(
+    'meta',
+    [nft.NFTA_META_KEY, nft.NFT_META_PRIORITY],
+    [nft.NFTA_META_SREG, first],
+  ),
+  ttlAndProtocol: headerTarget('ip', 8),
+  sourcePort: headerTarget('tcp', 0),
+  destinationPort: headerTarget('tcp', 2),
+}
+
+function compare(operator: number, value: Uint8Array): Expression {
+  return expression(
+    'cmp',
+    [nft.NFTA_CMP_SREG, first],
+    [nft.NFTA_CMP_OP, operator],
+    [nft.NFTA_CMP_DATA, dataOf(value)],
+  )
+}
+
+export function equals(field: Field, value: Uint8Array): Statement {
+  return [field(first), compare(nft.NFT_CMP_EQ, value)]
+}
+
+export function differs(field: Field, value: Uint8Array): Statement {
+  return [field(first), compare(nft.NFT_CMP_NEQ, value)]
+}
+
+/** Of the bits in `mask`, exactly those in `value` are set. */
+export function hasBits(field: Field, value: Uint8Array, mask: Uint8Array = value): Statement {
+  const masked = expression(
+    'bitwise',
+    [nft.NFTA_BITWISE_SREG, first],
+    [nft.NFTA_BITWISE_DREG, first],
+    [nft.NFTA_BITWISE_LEN, mask.length],
+    [nft.NFTA_BITWISE_MASK, dataOf(mask)],
+    [nft.NFTA_BITWISE_XOR, dataOf(new Uint8Array(mask.length))],
+  )
+  return [field(first), masked, compare(nft.NFT_CMP_EQ, value)]
+}
+
+function lookup(set: string, key: readonly Field[], ...more: Attribute[]): Statement {
+  return [
+    ...key.map((field, index) => field(first + index)),
+    expression('lookup', [nft.NFTA_LOOKUP_SET, set], [nft.NFTA_LOOKUP_SREG, first], ...more),
+  ]
+}
+
+export function isIn(set: string, ...key: Field[]): Statement {
+  return lookup(set, key)
+}
+
+export function isNotIn(set: string, ...key: Field[]): Statement {
+  return lookup(set, key, [nft.NFTA_LOOKUP_FLAGS, nft.NFT_LOOKUP_F_INV])
+}
+
+/** This is also a condition: the rule ends if the map lacks the key. */
+export function setFromMap(target: Expression, map: string, ...key: Field[]): Statement {
+  return [...lookup(map, key, [nft.NFTA_LOOKUP_DREG, first]), target]
+}
+
+function immediate(register: number, data: Attribute[]): Expression {
+  return expression(
+    'immediate',
+    [nft.NFTA_IMMEDIATE_DREG, register],
+    [nft.NFTA_IMMEDIATE_DATA, data],
+  )
+}
+
+export function setTo(target: Expression, value: Uint8Array): Statement {
+  return [immediate(first, dataOf(value)), target]
+}
+
+function verdict(code: number, ...more: Attribute[]): Statement {
+  const attributes: Attribute[] = [[nft.NFTA_VERDICT_CODE, code], ...more]
+  return [immediate(nft.NFT_REG_VERDICT, [[nft.NFTA_DATA_VERDICT, attributes]])]
+}
+
+export function jump(chain: string): Statement {
+  return verdict(nft.NFT_JUMP, [nft.NFTA_VERDICT_CHAIN, chain])
+}
+
+/** This ends only the present base chain. Other chains and tables still see the packet. */
+export const accept: Statement = verdict(nft.NF_ACCEPT)
+export const drop: Statement = verdict(nft.NF_DROP)
+export const resetConnection: Statement = [
+  expression('reject', [nft.NFTA_REJECT_TYPE, nft.NFT_REJECT_TCP_RST]),
+]

@@ -1,0 +1,22 @@
+/** What a node leaves open if its host allows no firewall. Pure. */
+
+/** The reasons. Both are absent if everything is enforced. */
+export interface FirewallGaps {
+  readonly node?: string | undefined
+  readonly containers?: string | undefined
+}
+
+export function describeGaps({ node, containers }: FirewallGaps): string | undefined {
+  const fromOutside = 'as can other machines if the host forwards packets'
+  if (node !== undefined) {
+    return (
+      'all private ports and the ports of instances are open to other apps, which can also reach ' +
+      `containers, ${fromOutside}; service names such as db:5432 do not resolve (${node})`
+    )
+  }
+  if (containers === undefined) return undefined
+  return (
+    `containers are open: other apps can reach them, ${fromOutside}; service names such as ` +
+    `db:5432 do not resolve in them (${containers})`
+  )
+}

@@ -1,0 +1,244 @@
+/**
+ * Keeps the apps on this node apart, and lets the instances of each find its services by name.
+ *
+ * Every start gets an `InstanceNetwork`, through which its driver adds the process or container to
+ * the `LocalApp`. This class follows the routes, and tells each of those what it should see.
+ */
+import { type FSWatcher, watch } from 'node:fs'
+import { join } from 'node:path'
+import { contain } from '../base/faults.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
+import { whyNetworksAreClosed } from '../exec/docker/enter-network.ts'
+import { isNameOnNetworks } from '../exec/docker/network-names.ts'
+import type { FnSpec } from '../exec/driver.ts'
+import type { ContainerNetwork, InstanceNetwork } from '../exec/network.ts'
+import { isSystemError } from '../linux/errors.ts'
+import type { Element } from '../linux/nftables/messages.ts'
+import { readOrEmpty } from '../linux/own-cgroups.ts'
+import { appNetworkOf } from '../model/app-network.ts'
+import type { Warning } from '../model/health.ts'
+import { privateAddressOf, tcpPortsOfRoute } from '../model/private-ports.ts'
+import type { LazyPorts } from '../ports/lazy-ports.ts'
+import type { FnRoute } from '../store/state/state.ts'
+import { Firewall, type FirewallDeps, refusalOf } from './firewall.ts'
+import { type AppView, LocalApp } from './local-app.ts'
+import type { NamedPort, PortListener } from './named-ports.ts'
+import { type HostSet, labelOf } from './rulesets.ts'
+import { ServiceNames } from './service-names.ts'
+import { hostResolver, TakenNames } from './taken-names.ts'
+
+export interface AppNetworksDeps extends FirewallDeps {
+  readonly cluster: ClusterParts
+  readonly ports: LazyPorts
+  /** Opens a free port of `host`, whose requests become calls of the service. */
+  readonly listenHttp: (host: string, findService: () => FnRoute | undefined) => PortListener
+}
+
+export const hostsOfHost = '/etc/hosts'
+const retryMs = 5000
+const unit = { operation: 'updating the network of an app' }
+
+export class AppNetworks implements Disposable {
+  readonly firewall: Firewall
+  readonly names: ServiceNames
+  readonly #deps: AppNetworksDeps
+  /** The apps that have had an instance here, by id. */
+  readonly #apps = new Map<string, LocalApp>()
+  /** The isolated apps with private ports, by id. Each holds the labels of its ports. */
+  readonly #isolated = new Map<string, { readonly allowFrom: readonly string[] }>()
+  readonly #outdated = new Set<string>()
+  #hosts = ''
+  #hostsWatch: FSWatcher | undefined
+  #cancelRetry: (() => void) | undefined
+  #isClosed = false
+
+  constructor(deps: AppNetworksDeps) {
+    const { config, cluster, exec, log } = deps
+    this.#deps = deps
+    this.firewall = new Firewall(deps)
+    const taken = new TakenNames({
+      dataDir: config.dataDir,
+      clock: cluster.clock,
+      log,
+      sources: [
+        hostResolver,
+        name => isNameOnNetworks(exec.docker.engine, config.docker.networks, name),
+      ],
+      onChange: () => this.#updateSoon(this.#apps.keys()),
+    })
+    this.names = new ServiceNames(cluster, exec.specs, taken)
+    cluster.store.routes.follow(({ before, after }) => {
+      const route = after ?? before
+      if (route !== undefined) this.#updateSoon([route.app.id])
+    })
+    // Only its code tells whether a function is a web service.
+    cluster.store.bundles.onStored(() => this.#updateSoon(this.#apps.keys()))
+    cluster.problems.add(() => this.#warnings())
+  }
+
+  /** Adds the network of its app to the spec of a start. */
+  async connect(spec: FnSpec): Promise<FnSpec> {
+    const { config, exec, ports } = this.#deps
+    if (spec.network === 'none') return spec
+    const isContainer = !exec.driver.takes(spec.image)
+    if (isContainer && whyNetworksAreClosed(config.docker) !== undefined) return spec
+    const mayHaveFirewall = this.firewall.mayExist()
+    if (mayHaveFirewall) await this.names.settle(spec.appId)
+    // The container of a function listens on no port, so it can be added once it has started.
+    const usesFirewall = () => spec.isService === true || this.names.servicesOf(spec.appId).size > 0
+    const appNetwork: InstanceNetwork = {
+      needsHolder: isContainer && (ports.hasPortsFor(spec) || (mayHaveFirewall && usesFirewall())),
+      addProcess: uid => this.#appOf(spec)?.addProcess(uid),
+      addContainer: network => this.#addContainer(spec, network),
+    }
+    return { ...spec, appNetwork }
+  }
+
+  [Symbol.dispose](): void {
+    this.#isClosed = true
+    this.#cancelRetry?.()
+    this.#hostsWatch?.close()
+    for (const app of this.#apps.values()) app[Symbol.dispose]()
+    this.firewall[Symbol.dispose]()
+  }
+
+  #addContainer(spec: FnSpec, network: ContainerNetwork | string): Disposable {
+    if (typeof network === 'string') return this.firewall.addOpenContainer(network)
+    using resources = new DisposableStack()
+    resources.use(this.#deps.ports.addContainer(spec, network))
+    try {
+      resources.use(this.#appOf(spec)?.addContainer(network))
+    } catch (cause) {
+      resources.use(this.firewall.addOpenContainer(refusalOf(cause)))
+    }
+    return resources.move()
+  }
+
+  /** Undefined if this node has no firewall. */
+  #appOf({ appId, appName }: FnSpec): LocalApp | undefined {
+    const { config, cluster } = this.#deps
+    const table = this.firewall.table()
+    if (table === undefined) return undefined
+    this.#readHosts()
+    const view = this.#viewOf(appId, appName)
+    const deps = {
+      appId,
+      table,
+      clock: cluster.clock,
+      foreignTtl: this.firewall.foreignTtl,
+      hostsFile: join(config.dataDir, 'run', `hosts-${Bun.hash(appId).toString(16)}`),
+      listen: (port: NamedPort) => this.#listen(appId, port),
+      onEmpty: () => this.#updateSoon([appId]),
+      onFailure: () => this.#retryLater(),
+    }
+    const app = this.#apps.get(appId) ?? new LocalApp(deps, view)
+    this.#apps.set(appId, app)
+    app.update(view)
+    return app
+  }
+
+  #viewOf(appId: string, appName: string): AppView {
+    const admitting = [...this.#isolated].filter(([, { allowFrom }]) => allowFrom.includes(appName))
+    const admittedBy = admitting.map(([id]) => id)
+    return { appName, admittedBy, ports: this.names.portsOf(appId), hosts: this.#hosts }
+  }
+
+  #listen(appId: string, { name, host, port, protocol }: NamedPort): PortListener {
+    const { ports, listenHttp } = this.#deps
+    const findService = this.names.finderOf(appId, name)
+    return protocol === 'http'
+      ? listenHttp(host, findService)
+      : ports.listenFor(host, findService, port)
+  }
+
+  /** Running processes follow the host's file, as they would if it were mounted itself. */
+  #readHosts(): void {
+    this.#hostsWatch ??= this.#watchHosts()
+    const hosts = readOrEmpty(hostsOfHost)
+    // It is empty for a moment while an editor saves it.
+    if (hosts === this.#hosts || hosts === '') return
+    this.#hosts = hosts
+    this.#updateSoon(this.#apps.keys())
+  }
+
+  #watchHosts(): FSWatcher | undefined {
+    const onEvent = () =>
+      contain(unit, () => {
+        // The file may have been replaced, which a watch does not follow.
+        this.#hostsWatch?.close()
+        this.#hostsWatch = undefined
+        if (!this.#isClosed) this.#readHosts()
+      })
+    try {
+      return watch(hostsOfHost, { persistent: false }, onEvent).on('error', onEvent)
+    } catch (cause) {
+      // Each start still reads the file.
+      if (!isSystemError(cause)) throw cause
+      return undefined
+    }
+  }
+
+  /** A change of an app is reported once for each function. It takes effect before its response. */
+  #updateSoon(appIds: Iterable<string>): void {
+    const isPlanned = this.#outdated.size > 0
+    for (const appId of appIds) this.#outdated.add(appId)
+    if (isPlanned) return
+    queueMicrotask(() => {
+      for (const appId of this.#outdated) {
+        this.#outdated.delete(appId)
+        if (!this.#isClosed) contain(unit, () => this.#update(appId))
+      }
+    })
+  }
+
+  #retryLater(): void {
+    this.#cancelRetry ??= this.#deps.cluster.clock.after(retryMs, () => {
+      this.#cancelRetry = undefined
+      this.#updateSoon(this.#apps.keys())
+    })
+  }
+
+  #update(appId: string): void {
+    this.#updateIsolation(appId)
+    const app = this.#apps.get(appId)
+    if (app?.isEmpty && this.#deps.cluster.store.routes.fnsOfApp(appId).length === 0) {
+      this.#apps.delete(appId)
+      app[Symbol.dispose]()
+    } else app?.update(this.#viewOf(appId, app.name))
+  }
+
+  #updateIsolation(appId: string): void {
+    const { routes } = this.#deps.cluster.store
+    const { isIsolated, allowFrom } = appNetworkOf(routes.appById(appId) ?? { annotations: {} })
+    const labels = isIsolated ? routes.fnsOfApp(appId).flatMap(portLabelsOf) : []
+    const before = this.#isolated.get(appId)
+    const after = labels.length > 0 ? { allowFrom } : undefined
+    if (after) this.firewall.table()?.assign(after, labels)
+    if (before) this.firewall.table()?.assign(before, [])
+    if (after) this.#isolated.set(appId, after)
+    else this.#isolated.delete(appId)
+    if (!Bun.deepEquals(before, after)) this.#updateSoon(this.#apps.keys())
+  }
+
+  #warnings(): Warning[] {
+    return [...this.#apps.values()]
+      .filter(({ failure }) => failure !== undefined)
+      .map(({ name, failure }) => ({
+        subject: name,
+        code: 'private-port-unavailable',
+        message: `cannot give the instances of ${name} the names of its services: ${failure}`,
+        hint: 'remove the cause, and then restart the functions that have started meanwhile',
+      }))
+  }
+}
+
+function portLabelsOf(route: FnRoute): Element<HostSet>[] {
+  const { app, fn } = route
+  return tcpPortsOfRoute(route)
+    .map(port => privateAddressOf(app.id, { fnName: fn.name, port }))
+    .map(({ host, port }) => ({
+      set: 'port_labels',
+      key: [host, port],
+      value: labelOf(app.id, 'private ports'),
+    }))
+}

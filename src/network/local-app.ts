@@ -1,0 +1,203 @@
+/** The processes and containers of one app on this node, with their rules and their hosts files. */
+import { rmSync } from 'node:fs'
+import type { Clock } from '../base/clock.ts'
+import { FndError } from '../base/errors.ts'
+import type { ContainerNetwork, NetworkedProcess } from '../exec/network.ts'
+import { isSystemError } from '../linux/errors.ts'
+import type { Element } from '../linux/nftables/messages.ts'
+import { Table } from '../linux/nftables/table.ts'
+import { sourceAddressFor } from './host-routes.ts'
+import { updateContainerHosts, withNames, writeHostsFile } from './hosts-file.ts'
+import { type NamedPort, NamedPorts, type PortListener } from './named-ports.ts'
+import { type ContainerSet, containerTable, type HostSet, labelOf } from './rulesets.ts'
+
+export interface LocalAppDeps {
+  readonly appId: string
+  readonly clock: Clock
+  readonly table: Table<HostSet>
+  readonly foreignTtl: number
+  /** Where the hosts file of its processes is written. */
+  readonly hostsFile: string
+  readonly listen: (port: NamedPort) => PortListener
+  readonly onEmpty: () => void
+  readonly onFailure: () => void
+}
+
+/** What the instances of the app should see. */
+export interface AppView {
+  readonly appName: string
+  readonly ports: readonly NamedPort[]
+  /** The ids of the isolated apps that admit this one. */
+  readonly admittedBy: readonly string[]
+  /** The text of the host's /etc/hosts. */
+  readonly hosts: string
+}
+
+interface LocalContainer {
+  readonly network: ContainerNetwork
+  readonly table: Table<ContainerSet>
+  readonly ports: NamedPorts
+}
+
+export class LocalApp implements Disposable {
+  /** Why names do not work for some of its instances. The next update tries again. */
+  failure: string | undefined
+  readonly #deps: LocalAppDeps
+  readonly #label: number
+  readonly #processes = new Set<{ readonly uid: number }>()
+  readonly #containers = new Set<LocalContainer>()
+  /** Undefined until the app has had a process here. */
+  #hostPorts: NamedPorts | undefined
+  #hasHostsFile = false
+  #view: AppView
+
+  constructor(deps: LocalAppDeps, view: AppView) {
+    this.#deps = deps
+    this.#view = view
+    this.#label = labelOf(deps.appId, 'instances')
+  }
+
+  get name(): string {
+    return this.#view.appName
+  }
+
+  get isEmpty(): boolean {
+    return this.#processes.size + this.#containers.size === 0
+  }
+
+  update(view: AppView): void {
+    if (this.failure === undefined && Bun.deepEquals(view, this.#view)) return
+    this.#view = view
+    this.failure = undefined
+    for (const process of this.#processes) this.#attempt(() => this.#admit(process))
+    this.#updateHostNames()
+    for (const container of this.#containers) this.#updateContainerNames(container)
+  }
+
+  /** Throws a system error. */
+  addProcess(uid: number): NetworkedProcess {
+    const { table, clock, listen, hostsFile } = this.#deps
+    using adding = new DisposableStack()
+    const process = { uid }
+    this.#processes.add(process)
+    adding.defer(() => this.#remove(this.#processes, process))
+    this.#admit(process)
+    if (this.#hostPorts === undefined) {
+      this.#hostPorts = new NamedPorts(table, clock, listen)
+      this.#updateHostNames()
+    }
+    const resources = adding.move()
+    return {
+      hostsFile: this.#hasHostsFile ? hostsFile : undefined,
+      addPort: port => {
+        const holder = resources.adopt({}, one => table.assign(one, []))
+        table.assign(holder, [{ set: 'port_labels', key: ['127.0.0.1', port], value: this.#label }])
+      },
+      [Symbol.dispose]: () => resources.dispose(),
+    }
+  }
+
+  /** Throws a system error. */
+  addContainer(network: ContainerNetwork): Disposable {
+    const { clock, listen, foreignTtl } = this.#deps
+    const { address } = network
+    const definition = containerTable(address && sourceAddressFor(address), foreignTtl)
+    const table = network.enter(() => new Table(definition))
+    const ports = new NamedPorts(table, clock, port => network.enter(() => listen(port)))
+    const container = { network, table, ports }
+    using resources = new DisposableStack()
+    this.#containers.add(container)
+    resources.defer(() => {
+      closeContainer(container)
+      this.#remove(this.#containers, container)
+      this.#updatePeers()
+    })
+    if (address !== undefined) {
+      this.#deps.table.assign(container, [
+        { set: 'container_access', key: [address, this.#label] },
+        { set: 'address_labels', key: [address], value: this.#label },
+      ])
+    }
+    this.#updatePeers()
+    this.#updateContainerNames(container)
+    return resources.move()
+  }
+
+  [Symbol.dispose](): void {
+    for (const container of this.#containers) closeContainer(container)
+    this.#hostPorts?.[Symbol.dispose]()
+    this.#deps.table.assign(this, [])
+    rmSync(this.#deps.hostsFile, { force: true })
+  }
+
+  #remove<T extends object>(members: Set<T>, member: T): void {
+    members.delete(member)
+    this.#deps.table.assign(member, [])
+    if (this.isEmpty) this.#deps.onEmpty()
+  }
+
+  #admit(process: { readonly uid: number }): void {
+    const { appId, table } = this.#deps
+    const portLabels = [appId, ...this.#view.admittedBy].map(id => labelOf(id, 'private ports'))
+    const access = [this.#label, ...portLabels].map(
+      (label): Element<HostSet> => ({ set: 'process_access', key: [process.uid, label] }),
+    )
+    table.assign(process, [...access, { set: 'instances', key: [process.uid] }])
+  }
+
+  #updatePeers(): void {
+    const peers = [...this.#containers].flatMap(({ network }): Element<ContainerSet>[] =>
+      network.address === undefined ? [] : [{ set: 'peers', key: [network.address] }],
+    )
+    for (const { table } of this.#containers) table.assign(this, peers)
+  }
+
+  #updateHostNames(): void {
+    if (this.#hostPorts === undefined) return
+    const { table, hostsFile } = this.#deps
+    const { ports, hosts } = this.#view
+    this.#attempt(() => {
+      table.assign(
+        this,
+        ports.map(({ host }) => ({ set: 'address_labels', key: [host], value: this.#label })),
+      )
+      this.#hostPorts?.update(ports)
+      writeHostsFile(hostsFile, withNames(hosts, this.#addresses()))
+      this.#hasHostsFile = true
+    })
+  }
+
+  #updateContainerNames({ network, ports }: LocalContainer): void {
+    this.#attempt(() => {
+      ports.update(this.#view.ports)
+      try {
+        if (network.hostsFile) updateContainerHosts(network.hostsFile, this.#addresses())
+      } catch (cause) {
+        // The container has exited, and is about to be removed.
+        if (!['ENOENT', 'ESRCH'].includes(Object(cause).code)) throw cause
+      }
+    })
+  }
+
+  #addresses(): Map<string, string> {
+    return new Map(this.#view.ports.map(({ name, host }) => [name, host]))
+  }
+
+  /** An instance must also start on a full disk, and one failure must not keep names from others. */
+  #attempt(step: () => void): void {
+    try {
+      step()
+    } catch (cause) {
+      if (cause instanceof FndError) this.failure = cause.detail
+      else if (isSystemError(cause)) this.failure = cause.message
+      else throw cause
+      this.#deps.onFailure()
+    }
+  }
+}
+
+/** The table closes first, so that a container which outlives fnd keeps all its rules. */
+function closeContainer({ table, ports }: LocalContainer): void {
+  table[Symbol.dispose]()
+  ports[Symbol.dispose]()
+}

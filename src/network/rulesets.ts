@@ -1,0 +1,181 @@
+/**
+ * The firewall rules of the host and of each container. docs/decisions/0038-app-networks.md gives
+ * the reasons, and `nft list ruleset` shows the result. Pure.
+ */
+import { createHash } from 'node:crypto'
+import { IPPROTO_TCP, IPPROTO_UDP } from '../linux/constants.ts'
+import * as nft from '../linux/nftables/constants.ts'
+import {
+  addressBytes,
+  type ChainDefinition,
+  type TableDefinition,
+  wordBytes,
+} from '../linux/nftables/messages.ts'
+import {
+  accept,
+  differs,
+  drop,
+  equals,
+  fields,
+  hasBits,
+  isIn,
+  isNotIn,
+  jump,
+  type Rule,
+  resetConnection,
+  setFromMap,
+  setTo,
+  targets,
+} from '../linux/nftables/rules.ts'
+
+const nameSets = {
+  /** The addresses of service names. */
+  names: { key: ['address'] },
+  /** From the port that a client uses to that of fnd's listener, and back. */
+  to_listener: { key: ['address', 'port'], value: 'port' },
+  from_listener: { key: ['address', 'port'], value: 'port' },
+} as const
+
+const hostSets = {
+  ...nameSets,
+  /** The labels of the destinations that are closed to other apps. */
+  address_labels: { key: ['address'], value: 'priority' },
+  port_labels: { key: ['address', 'port'], value: 'priority' },
+  /** The uids of this node's processes. */
+  instances: { key: ['uid'] },
+  /** The labels that each process and container may connect to. */
+  process_access: { key: ['uid', 'priority'] },
+  container_access: { key: ['address', 'priority'] },
+} as const
+
+const containerSets = {
+  ...nameSets,
+  /** The app's containers on this node. */
+  peers: { key: ['address'] },
+} as const
+
+export type NameSet = keyof typeof nameSets
+export type HostSet = keyof typeof hostSets
+export type ContainerSet = keyof typeof containerSets
+
+/** A program needs CAP_NET_ADMIN to give its packets a priority above 6. */
+const labelBit = 0x8000_0000
+
+/** Nodes on one machine read each other's labels, also during an upgrade, so they must not change. */
+export function labelOf(appId: string, what: 'instances' | 'private ports'): number {
+  return (createHash('sha256').update(`${appId}/${what}`).digest().readUInt32BE(0) | labelBit) >>> 0
+}
+
+const { destination, destinationPort, priority: label, source, sourcePort, uid } = fields
+const [synFlag, ackFlag] = [0x02, 0x10]
+const newConnectionBit = 0x08
+const loopbackIndex = 1
+const interfaceKindBytes = 16
+
+const isIpv4 = equals(fields.family, Uint8Array.of(nft.NFPROTO_IPV4))
+const isTcp = equals(fields.protocol, Uint8Array.of(IPPROTO_TCP))
+const isUdp = equals(fields.protocol, Uint8Array.of(IPPROTO_UDP))
+const isSyn = [
+  ...isTcp,
+  ...hasBits(fields.tcpFlags, Uint8Array.of(synFlag), Uint8Array.of(synFlag | ackFlag)),
+]
+const isLabelled = hasBits(label, wordBytes(labelBit))
+const goesToBridge = equals(
+  fields.outputInterfaceKind,
+  Buffer.concat([Buffer.from('bridge')], interfaceKindBytes),
+)
+const labelByAddress = setFromMap(targets.priority, 'address_labels', destination)
+
+/** Connection tracking comes between these two, so it sees the listener's port in both directions. */
+const earlyOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -350 }
+const lateOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -5 }
+
+const toListener: readonly Rule[] = [
+  [
+    isIpv4,
+    isTcp,
+    setFromMap(targets.destinationPort, 'to_listener', destination, destinationPort),
+    accept,
+  ],
+  [isIpv4, isSyn, isIn('names', destination), resetConnection],
+]
+const fromListener: Rule = [
+  isIpv4,
+  isTcp,
+  setFromMap(targets.sourcePort, 'from_listener', source, sourcePort),
+]
+const refuse: ChainDefinition = { rules: [[isTcp, resetConnection], [drop]] }
+
+/** `foreignTtl` tells a container that a packet from the host is not from one of its users. */
+export function hostTable(name: string, foreignTtl: number): TableDefinition<HostSet> {
+  const chains: TableDefinition['chains'] = {
+    early_output: {
+      hook: earlyOutput,
+      rules: [[isSyn, jump('label_connection')], [isUdp, isIpv4, labelByAddress], ...toListener],
+    },
+    label_connection: {
+      rules: [
+        [isIpv4, labelByAddress],
+        [isIpv4, isTcp, setFromMap(targets.priority, 'port_labels', destination, destinationPort)],
+        [isIpv4, isIn('names', destination), isNotIn('process_access', uid, label), jump('refuse')],
+      ],
+    },
+    late_output: {
+      hook: lateOutput,
+      rules: [
+        fromListener,
+        [isSyn, isIn('instances', uid), jump('check_process')],
+        [isUdp, isIn('instances', uid), jump('check_process')],
+      ],
+    },
+    check_process: {
+      rules: [
+        [isIn('process_access', uid, label), accept],
+        [isLabelled, jump('refuse')],
+        [
+          isIpv4,
+          isTcp,
+          goesToBridge,
+          setTo(targets.ttlAndProtocol, Uint8Array.of(foreignTtl, IPPROTO_TCP)),
+        ],
+      ],
+    },
+    // With masquerading, a forwarded packet would reach the container from the host's address.
+    forward: {
+      hook: { number: nft.NF_INET_FORWARD, priority: -5 },
+      rules: [
+        [isSyn, isIpv4, labelByAddress, isNotIn('container_access', source, label), jump('refuse')],
+      ],
+    },
+    refuse,
+  }
+  return { name, isOwned: true, sets: hostSets, chains }
+}
+
+/** `host` is the address from which the host reaches the container, if it has a route. */
+export function containerTable(
+  host: string | undefined,
+  foreignTtl: number,
+): TableDefinition<ContainerSet> {
+  const isLocalTtl = differs(fields.ttl, Uint8Array.of(foreignTtl))
+  const chains: TableDefinition['chains'] = {
+    early_output: { hook: earlyOutput, rules: toListener },
+    late_output: { hook: lateOutput, rules: [fromListener] },
+    input: {
+      hook: { number: nft.NF_INET_LOCAL_IN, priority: 0 },
+      rules: [
+        [isSyn, jump('check_sender')],
+        [isUdp, hasBits(fields.connectionState, wordBytes(newConnectionBit)), jump('check_sender')],
+      ],
+    },
+    check_sender: {
+      rules: [
+        [equals(fields.inputInterface, wordBytes(loopbackIndex)), accept],
+        ...(host ? [[isIpv4, equals(source, addressBytes(host)), isLocalTtl, accept]] : []),
+        [isIpv4, isIn('peers', source), accept],
+        ...refuse.rules,
+      ],
+    },
+  }
+  return { name: 'fnd', isOwned: false, sets: containerSets, chains }
+}

@@ -1,0 +1,43 @@
+/** Tells a deploy what each node leaves open, and which names mean something else there. */
+import * as is from '../base/shape.ts'
+import { inBody } from '../cluster/link/formats.ts'
+import { gatherTimeoutMs, PeerMethod } from '../cluster/link/peer-method.ts'
+import type { ClusterParts } from '../cluster/parts.ts'
+import { readOrEmpty } from '../linux/own-cgroups.ts'
+import { type AppNetworks, hostsOfHost } from './app-networks.ts'
+import { hasName } from './hosts-file.ts'
+
+const isQuery = is.object({
+  names: is.array(is.text),
+  /** Whether to ask DNS and Docker too, which takes time. Otherwise only /etc/hosts counts. */
+  isThorough: is.boolean,
+})
+const isNodeNetwork = is.object({
+  nodeName: is.text,
+  gaps: is.object({ node: is.optional(is.text), containers: is.optional(is.text) }),
+  /** Those of the names that mean something else there. */
+  taken: is.array(is.text),
+})
+
+export type NodeNetwork = is.Infer<typeof isNodeNetwork>
+/** Asks the nodes that are reachable. */
+export type NetworkSurvey = (query: is.Infer<typeof isQuery>) => Promise<NodeNetwork[]>
+
+const method = new PeerMethod('node.network', {
+  request: inBody(isQuery),
+  response: inBody(isNodeNetwork),
+})
+
+export function openNetworkSurvey(cluster: ClusterParts, networks: AppNetworks): NetworkSurvey {
+  const gather = method.share(cluster, async ({ names, isThorough }) => {
+    const gaps = networks.firewall.gaps()
+    const hosts = readOrEmpty(hostsOfHost)
+    const isTaken = (name: string) =>
+      isThorough ? networks.names.isTaken(name, gatherTimeoutMs * 0.8) : hasName(hosts, name)
+    // A node without a firewall gives no names, so none can clash.
+    const results = gaps.node === undefined ? await Promise.all(names.map(isTaken)) : []
+    const nodeName = cluster.store.state.node(cluster.nodeId)?.name || String(cluster.nodeId)
+    return { nodeName, gaps, taken: names.filter((_, at) => results[at]) }
+  })
+  return async query => (await gather(query)).responses.map(({ value }) => value)
+}

@@ -1,0 +1,87 @@
+import { expect, test } from 'bun:test'
+import { mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { systemClock } from '../../src/base/clock.ts'
+import { nameAddressOf, namesHost, serviceNameOf } from '../../src/model/service-names.ts'
+import { startOrderOf } from '../../src/model/service-order.ts'
+import { hasName, updateContainerHosts, withNames } from '../../src/network/hosts-file.ts'
+import { TakenNames } from '../../src/network/taken-names.ts'
+
+function scratch() {
+  const dir = mkdtempSync(join(tmpdir(), 'fnd-names-'))
+  return { dir, [Symbol.dispose]: () => rmSync(dir, { recursive: true }) }
+}
+
+test('only a single label that is no number becomes a name', () => {
+  expect(['DB', 'my_db-2'].map(serviceNameOf)).toEqual(['db', 'my_db-2'])
+  for (const name of ['example.com', '1234', '0x7f', 'Localhost', 'a b', 'a\n', 'x'.repeat(64)])
+    expect(serviceNameOf(name), name).toBeUndefined()
+})
+
+test('a name gets another address only if its own is taken', () => {
+  const address = nameAddressOf('seed', new Set())
+  expect(nameAddressOf('seed', new Set(['127.1.1.1']))).toBe(address)
+  expect(nameAddressOf('seed', new Set([address]))).not.toBe(address)
+})
+
+test('a server starts after one that its config names as a host', () => {
+  for (const URL of [
+    'db:5432',
+    'postgres://u:p@db/x',
+    'redis://db',
+    'a:1,db:2',
+    'u@tcp(db:3306)/x',
+  ])
+    expect(namesHost({ URL }, 'db'), URL).toBe(true)
+  for (const URL of ['db', 'mydb:5432', 'postgres://db:123@other/db', 'http://db.example:80'])
+    expect(namesHost({ URL }, 'db'), URL).toBe(false)
+  const annotations = { 'fnd.io/tcp': [1] }
+  const fns = [
+    { name: 'pool', annotations, config: { PGHOST: 'db' } },
+    { name: 'db', annotations },
+  ]
+  expect(startOrderOf(fns).map(({ name }) => name)).toEqual(['db', 'pool'])
+})
+
+test("a service's name replaces the same name in other lines", () => {
+  const text = '# web\n127.0.0.1\tlocalhost\n10.0.0.5 db.example DB # old\r\n::5 db'
+  expect(withNames(text, new Map([['db', '127.1.2.3']]))).toBe(
+    '# web\n127.0.0.1\tlocalhost\n10.0.0.5 db.example\n127.1.2.3 db # fnd\n',
+  )
+  expect(['db', 'web', 'old'].filter(name => hasName(text, name))).toEqual(['db'])
+})
+
+test("a container's hosts file is changed in place, unless it is huge", () => {
+  using own = scratch()
+  const path = join(own.dir, 'hosts')
+  writeFileSync(path, '127.0.0.1 localhost\n127.9.9.9 removed-service # fnd\n10.0.0.1 added\n')
+  const { ino } = statSync(path)
+  updateContainerHosts(path, new Map([['db', '127.1.2.3']]))
+  expect(readFileSync(path, 'utf8')).toBe(
+    '127.0.0.1 localhost\n10.0.0.1 added\n127.1.2.3 db # fnd\n',
+  )
+  expect(statSync(path).ino).toBe(ino)
+  truncateSync(path, 2 ** 30)
+  expect(() => updateContainerHosts(path, new Map())).toThrow('A private port cannot be opened')
+})
+
+test('a name stays taken through a restart while DNS is down, until DNS denies it', async () => {
+  using own = scratch()
+  const afterRestart = async (response: boolean | undefined) => {
+    const sources = [async () => response, async () => false]
+    const names = new TakenNames({
+      dataDir: own.dir,
+      clock: systemClock,
+      log: console,
+      sources,
+      onChange: () => undefined,
+    })
+    await names.check('db', 0)
+    return names.isTaken('db')
+  }
+  const results = []
+  for (const response of [undefined, true, undefined, false, undefined])
+    results.push(await afterRestart(response))
+  expect(results).toEqual([false, true, true, false, false])
+})
