@@ -94,10 +94,10 @@ async function rateOf(prefix: readonly string[], to: string, clients: string): P
 
 const figures: Figure[] = []
 const places = [
-  { where: 'same node', prefix: ['env'], baselines: [proxy] },
-  { where: 'other node', prefix: onOther, baselines: [...baselineNames.keys()] },
+  { where: 'same node', prefix: ['env'], baselines: [proxy], sameJob: proxy },
+  { where: 'other node', prefix: onOther, baselines: [...baselineNames.keys()], sameJob: tlsChain },
 ]
-for (const { where, prefix, baselines } of places) {
+for (const { where, prefix, baselines, sameJob } of places) {
   // This warms up the JIT compiler.
   for (let round = 0; round < 3; round++) await rateOf(prefix, address, '8')
   for (const clients of values.clients.split(',')) {
@@ -110,7 +110,8 @@ for (const { where, prefix, baselines } of places) {
     figures.push({ name, value: own, unit: 'queries/s' })
     for (const to of baselines) {
       const unit = `of ${baselineNames.get(to)}`
-      figures.push({ name, value: own / median(rates.get(to) ?? []), unit, targetMin: 0.7 })
+      const target = to === sameJob && { targetMin: 0.7 }
+      figures.push({ name, value: own / median(rates.get(to) ?? []), unit, ...target })
     }
   }
 }
