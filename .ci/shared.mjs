@@ -57,8 +57,8 @@ const containmentCheck = faultsCheck('containment')
 const containersCheck = faultsCheck('containers')
 /** Runs alone: it starts Docker daemons too, and one of its cases counts the free memory. */
 const databasesCheck = faultsCheck('databases')
-/** Runs alone: it starts Docker daemons too. */
-const deploysCheck = faultsCheck('deploys')
+/** These run alone: they start Docker daemons too. */
+const imageChecks = ['deploys', 'apart'].map(faultsCheck)
 /**
  * It listens on ports below 40000 without checking that they are free, so it gets a network of its
  * own, in which outgoing connections use higher ports.
@@ -129,7 +129,7 @@ if (!isInstall) {
     releasedCheck,
     containersCheck,
     databasesCheck,
-    deploysCheck,
+    ...imageChecks,
     containmentCheck,
     zooCheck,
     appsCheck,

@@ -203,6 +203,21 @@ export class Machine implements AsyncDisposable {
     await other.run('ip address add 10.0.0.2/24 dev eth0; ip link set eth0 up')
   }
 
+  /** Makes this machine 10.0.0.1 and the switch of the others, which get the next addresses. */
+  async connectAll(others: readonly Machine[]): Promise<void> {
+    await this.run('ip link add lan up type bridge; ip address add 10.0.0.1/24 dev lan')
+    for (const [at, other] of others.entries()) {
+      await $`ip link add eth${at} netns ${this.#init} type veth peer name lan netns ${other.#init}`
+      await this.run(`ip link set eth${at} up master lan`)
+      await other.run(`ip address add 10.0.0.${at + 2}/24 dev lan; ip link set lan up`)
+    }
+  }
+
+  /** Runs a program that the machine lacks in its network. */
+  runInNetwork(...command: string[]): Promise<string> {
+    return $`nsenter -t ${this.#init} -n ${command}`.text()
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
     const init = this.#findInit()
     // The kernel kills all processes of a pid namespace when its first process exits.
