@@ -183,7 +183,7 @@ export class LocalApp implements Disposable {
     return new Map(this.#view.ports.map(({ name, host }) => [name, host]))
   }
 
-  /** An instance must also start on a full disk, and one failure must not keep names from others. */
+  /** An instance must also start on a full disk, and one failure must not stop the other steps. */
   #attempt(step: () => void): void {
     try {
       step()

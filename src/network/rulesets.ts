@@ -61,7 +61,7 @@ export type ContainerSet = keyof typeof containerSets
 /** A program needs CAP_NET_ADMIN to give its packets a priority above 6. */
 const labelBit = 0x8000_0000
 
-/** Nodes on one machine read each other's labels, also during an upgrade, so they must not change. */
+/** Nodes on one machine read each other's labels, so no release may change these. */
 export function labelOf(appId: string, what: 'instances' | 'private ports'): number {
   return (createHash('sha256').update(`${appId}/${what}`).digest().readUInt32BE(0) | labelBit) >>> 0
 }
@@ -86,7 +86,7 @@ const goesToBridge = equals(
 )
 const labelByAddress = setFromMap(targets.priority, 'address_labels', destination)
 
-/** Connection tracking comes between these two, so it sees the listener's port in both directions. */
+/** Connection tracking runs between these, so it sees the listener's port in both directions. */
 const earlyOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -350 }
 const lateOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -5 }
 

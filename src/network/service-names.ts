@@ -44,7 +44,7 @@ export class ServiceNames {
     return services
   }
 
-  /** Returns a function that finds the service with this name, and is cheap enough for each call. */
+  /** The result finds the service with this name, and is cheap enough for each call. */
   finderOf(appId: string, name: string): () => FnRoute | undefined {
     let route: FnRoute | undefined
     return () => {

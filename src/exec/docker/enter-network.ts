@@ -56,7 +56,7 @@ export function openNetworkOf(
   if (!isHolder(pid) && !isInContainer(pid, Id)) return "fnd cannot see the container's processes"
   const { fd } = resources.use(openNamespace(`/proc/${pid}/ns/net`))
   if (isOwnNetwork(fd)) return 'the container uses the network of the host'
-  // The parent is the daemon's shim. Unlike fnd under its unit, it sees the daemon's files writable.
+  // The parent is the daemon's shim. Unlike fnd under its unit, it can write the daemon's files.
   const parent = /^PPid:\s*(\d+)/m.exec(readOrEmpty(`/proc/${pid}/status`))?.[1]
   return {
     address: Object.values(NetworkSettings.Networks ?? {}).find(one => one.IPAddress)?.IPAddress,

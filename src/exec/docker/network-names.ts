@@ -3,7 +3,7 @@ import { isOperational } from './container.ts'
 import { nodeLabel } from './container-spec.ts'
 import type { Engine } from './engine.ts'
 
-/** Stopped containers count too, since they may start again. Undefined if the daemon cannot tell. */
+/** Stopped containers count, since they may start again. Undefined if the daemon cannot tell. */
 export async function isNameOnNetworks(
   engine: Engine,
   networks: readonly string[],

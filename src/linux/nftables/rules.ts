@@ -101,7 +101,7 @@ export function differs(field: Field, value: Uint8Array): Statement {
   return [field(first), compare(nft.NFT_CMP_NEQ, value)]
 }
 
-/** Of the bits in `mask`, exactly those in `value` are set. */
+/** Compares only the bits that are in `mask`. */
 export function hasBits(field: Field, value: Uint8Array, mask: Uint8Array = value): Statement {
   const masked = expression(
     'bitwise',

@@ -1,4 +1,4 @@
-/** An nftables table with fixed rules, whose sets change. Each change takes effect synchronously. */
+/** An nftables table with fixed rules, whose sets change. Each change is synchronous. */
 import { close } from 'node:fs'
 import { constants } from 'node:os'
 import { AF_NETLINK, SOCK_CLOEXEC, SOCK_DGRAM, SOCK_NONBLOCK } from '../constants.ts'

@@ -19,11 +19,15 @@ const serve = `mkdir -p /tmp/www; echo $WHO > /tmp/www/index.html
 const projectOf = (app: string) => `name: ${app}
 redis: true
 functions:
-  web: { code: web, start: sh serve.sh, private: true, min_instances: 1, config: { WHO: ${app}-web } }
-  box: { code: box, dockerfile: Dockerfile, port: 3000, private: true, min_instances: 1, config: { WHO: ${app}-box } }
-  db: { code: web, start: sh serve.sh, tcp: [5432], volumes: [data], config: { WHO: ${app}-db, TCP: 5432 } }
+  web: { code: web, start: sh serve.sh, private: true, min_instances: 1,
+    config: { WHO: ${app}-web } }
+  box: { code: box, dockerfile: Dockerfile, port: 3000, private: true, min_instances: 1,
+    config: { WHO: ${app}-box } }
+  db: { code: web, start: sh serve.sh, tcp: [5432], volumes: [data],
+    config: { WHO: ${app}-db, TCP: 5432 } }
 `
-const cacheOfB = `  cache: { code: box, dockerfile: Dockerfile, tcp: [3000], config: { WHO: b-cache, TCP: 3000 } }\n`
+const cacheOfB = `  cache: { code: box, dockerfile: Dockerfile, tcp: [3000],
+    config: { WHO: b-cache, TCP: 3000 } }\n`
 
 const machines: Machine[] = []
 let first: Machine
@@ -36,7 +40,9 @@ async function install(machine: Machine, number: number, flags = ''): Promise<vo
   await machine.write('/etc/docker/daemon.json', `{"bip": "172.30.${number}.1/24"}`)
   await machine.put(binary, 'fnd')
   await machine.run(`systemctl enable --now docker
-    for other in 1 2 3; do [ $other = ${number} ] || ip route add 172.30.$other.0/24 via 10.0.0.$other; done
+    for other in 1 2 3; do
+      [ $other = ${number} ] || ip route add 172.30.$other.0/24 via 10.0.0.$other
+    done
     FND_ADMIN_LISTEN=${admin} FND_NETWORK_POOL_SIZE=0 FND_SAFE_MODE=off ./fnd service install \\
       --advertise 10.0.0.${number}:8081 --peer-listen 10.0.0.${number}:8081 ${flags}`)
 }
@@ -85,7 +91,8 @@ afterAll(() => Promise.all(machines.map(one => one[Symbol.asyncDispose]())), wai
 
 /** Sets `$pid` to the server of an instance. The shell fails if there is none. */
 const find = (who: string) => `pid=$(for one in $(pgrep -x busybox); do
-  if grep -qzx WHO=${who} /proc/$one/environ 2> /dev/null; then echo $one; fi; done | sed -n 1p); [ -n "$pid" ]`
+  if grep -qzx WHO=${who} /proc/$one/environ 2> /dev/null; then echo $one; fi
+  done | sed -n 1p); [ -n "$pid" ]`
 
 /** Runs a script with the uid and in the namespaces of an instance, or as `nobody` on the host. */
 function runAs(machine: Machine, who: string, script: string): Promise<string> {
@@ -199,7 +206,8 @@ async function expectDataClosed(machine: Machine): Promise<void> {
     busybox ls -d /var/lib/fnd /run/docker.sock /fn/data/file-of-b 2> /dev/null
     busybox grep -aho 'secret-of-.' /proc/*/environ 2> /dev/null | busybox sort -u
     for path in v2/apps metrics; do
-      busybox wget -S -O /dev/null http://${admin}/$path 2>&1 | busybox grep -m 1 -oE '1.1 [0-9]+|refused'
+      busybox wget -S -O /dev/null http://${admin}/$path 2>&1 |
+        busybox grep -m 1 -oE '1.1 [0-9]+|refused'
     done`
   const seen = /^-NOAUTH.*\s+\+OK\s+secret-of-a\s+([\s\S]*)$/
   expect((await runAs(machine, 'a-web', script)).replace(seen, '$1')).toBe('1.1 401\n1.1 200')
@@ -248,7 +256,7 @@ test('containers stay closed while they outlive fnd, and after their adoption', 
   expect(await reached(first, 'a-box', containers)).toEqual(['a-box'])
   await expectClosedToNeighbour(first)
   // Another node on the machine knows nothing of these containers.
-  await first.run(`systemd-run --unit other --collect --service-type notify -E XDG_STATE_HOME=/srv \\
+  await first.run(`systemd-run -u other --collect --service-type notify -E XDG_STATE_HOME=/srv \\
       -E DOCKER_HOST=none /root/fnd serve --data /srv/other --listen 127.0.0.1:7000
     FND_DATA=/srv/other fnd --url 127.0.0.1:7000 deploy a/web --app c --start 'sh serve.sh' \\
       --min-instances 1 --config WHO=c-web

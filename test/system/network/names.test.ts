@@ -78,7 +78,7 @@ afterAll(async () => {
   await fnd[Symbol.asyncDispose]()
 })
 
-test("running instances reach their own app's later service, beside the host's server", async () => {
+test("running instances reach their app's later service, beside the host's server", async () => {
   for (const fn of ['a/web', 'a/fn']) expect(await run(fn, `dial('db', ${port}, age)`)).toBe('aold')
   expect(await run('b/web', `dial('db', ${port})`)).toBe('b')
   expect(await run('a/web', `dial('127.0.0.1', ${port})`)).toBe('host')
