@@ -1,6 +1,8 @@
 /** A running container that an earlier process of this node has started. */
 
 import type { ContainerInspectInfo } from 'dockerode'
+import { systemClock } from '../../../base/clock.ts'
+import { withTimeout } from '../../../base/wait.ts'
 import { stopTimeoutMsOf } from '../../../model/settings.ts'
 import type { OutputSink } from '../../driver.ts'
 import { Container } from '../container.ts'
@@ -38,6 +40,8 @@ export interface Found {
 
 type StopConfig = ContainerInspectInfo['Config'] & { StopSignal?: string; StopTimeout?: number }
 
+const liveDelayMsMax = 1000
+
 export class Survivor {
   readonly container: Container
   readonly label: ServiceLabel | undefined
@@ -48,7 +52,7 @@ export class Survivor {
   /** Live output waits for this, so that it follows the lines that were missed. */
   readonly #log = Promise.withResolvers<Disposable | undefined>()
   #output: OutputSink | undefined
-  #firstPiece: Uint8Array | undefined
+  readonly #firstPiece = Promise.withResolvers<Uint8Array>()
   #stopping: Promise<void> | undefined
 
   constructor(deps: SurvivorDeps, found: Found) {
@@ -63,7 +67,7 @@ export class Survivor {
     this.#output = label && deps.output
     const output: OutputSink = {
       output: async (id, stream, piece) => {
-        this.#firstPiece ??= piece
+        this.#firstPiece.resolve(piece)
         await this.#log.promise
         await this.#output?.output(id, stream, piece)
       },
@@ -95,7 +99,10 @@ export class Survivor {
       await this.container.attachToRunning(info.State.Paused)
       if (label === undefined) return
       const kept = await readKeptOutput(engine, info.Id)
-      log = resumeLog(label, instanceId, linesBeforeLive(kept, attachingMs, this.#firstPiece))
+      // A recent line may also be on its way in the live output, and would then be stored twice.
+      const waitMs = kept.some(({ timeMs }) => timeMs >= attachingMs) ? liveDelayMsMax : 0
+      const firstPiece = await withTimeout(systemClock, this.#firstPiece.promise, waitMs)
+      log = resumeLog(label, instanceId, linesBeforeLive(kept, attachingMs, firstPiece))
     } finally {
       this.#log.resolve(log)
     }
