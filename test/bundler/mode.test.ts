@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { buildBundleContent, type CodeOptions } from '../../src/bundler/content.ts'
-import { buildSteps } from '../../src/cli/deploy/build.ts'
+import { buildSteps } from '../../src/cli/deploy/build/scripts.ts'
 import { withConfig } from '../../src/exec/service/commands.ts'
 
 type Files = Readonly<Record<string, string>>

@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { buildBundleContent, type CodeOptions } from '../../src/bundler/content.ts'
-import { type Adoption, planAdoption } from '../../src/cli/deploy/schedules.ts'
+import { type Adoption, planAdoption } from '../../src/cli/deploy/plan/schedules.ts'
 
 type Files = Record<string, string>
 

@@ -7,7 +7,7 @@ import {
   buildWarnings,
   checkBuildSecrets,
   parseBuildSecret,
-} from '../../src/cli/deploy/build-inputs.ts'
+} from '../../src/cli/deploy/build/inputs.ts'
 
 test('an argument without a value takes that of the environment, if there is one', () => {
   const { args } = buildInputsOf({ buildArg: ['A=1=2', 'B=', 'C', 'D'] }, { B: 'b', C: 'c' })

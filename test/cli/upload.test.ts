@@ -2,7 +2,7 @@
 import { expect, test } from 'bun:test'
 import type { BundleContent } from '../../src/bundler/bundle.ts'
 import { FndClient } from '../../src/cli/client.ts'
-import { uploadBundle } from '../../src/cli/deploy/upload.ts'
+import { uploadBundle } from '../../src/cli/deploy/upload/bundle.ts'
 import { bundleFilesMax } from '../../src/model/objects.ts'
 import { content } from '../e2e/fnd.ts'
 

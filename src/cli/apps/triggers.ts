@@ -1,8 +1,8 @@
 import { hostAnnotations } from '../../model/hosts.ts'
 import { methodsSetting } from '../../model/methods.ts'
 import type { WireTrigger } from '../../wire/objects.ts'
-import { checkPathFlag } from '../deploy/address-check.ts'
-import { addHostOptions, hostFieldsFrom } from '../deploy/hosts.ts'
+import { checkPathFlag } from '../deploy/flags/address-check.ts'
+import { addHostOptions, hostFieldsFrom } from '../deploy/flags/hosts.ts'
 import type { HostOptions } from '../deploy/types.ts'
 import {
   endpointOf,

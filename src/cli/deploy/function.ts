@@ -12,6 +12,10 @@ import { endpointOf, findApp, httpEndpoint, invokeEndpoint } from '../objects.ts
 import { isHandler, withStdioAdapter } from '../project/stdio-adapter.ts'
 import { hasCode } from '../server-errors.ts'
 import type { Session } from '../session.ts'
+import { type ImagePlan, imageHasReleaseCommand } from './build/image-mode.ts'
+import { afterReleaseCommands, hasReleaseCommand } from './commit/release-command.ts'
+import { checkStillDeployed } from './commit/superseded.ts'
+import { hostFieldsFrom, hostUrlsOf } from './flags/hosts.ts'
 import {
   annotationsOf,
   checkConflicts,
@@ -19,16 +23,12 @@ import {
   digestKey,
   pathConflictError,
   sourceKey,
-} from './conflicts.ts'
-import { checkFirstResponse } from './first-response.ts'
-import { hostFieldsFrom, hostUrlsOf } from './hosts.ts'
-import { type ImagePlan, imageHasReleaseCommand } from './image-mode.ts'
-import { seenPathsOf } from './prefixes.ts'
-import { afterReleaseCommands, hasReleaseCommand } from './release-command.ts'
-import { checkStillDeployed } from './superseded.ts'
-import { detectMode, sendTrial, tryStart } from './trial.ts'
+} from './plan/conflicts.ts'
+import { seenPathsOf } from './report/prefixes.ts'
+import { checkFirstResponse } from './trial/first-response.ts'
+import { detectMode, sendTrial, tryStart } from './trial/trial.ts'
 import type { Code, Deployed, FnDeployOptions } from './types.ts'
-import { uploadBundle } from './upload.ts'
+import { uploadBundle } from './upload/bundle.ts'
 
 export async function deployBundle(
   session: Pick<Session, 'client' | 'terminal'>,

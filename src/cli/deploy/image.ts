@@ -4,11 +4,11 @@ import { layersSetting } from '../../model/stored-image.ts'
 import { fnFieldsFrom } from '../function-options.ts'
 import { findApp, storedAnnotations } from '../objects.ts'
 import type { Session } from '../session.ts'
-import { annotationsOf } from './conflicts.ts'
+import { type ImageChoices, planImage, removedCommands } from './build/image-mode.ts'
 import { deployProvidedImage } from './function.ts'
-import { type ImageChoices, planImage, removedCommands } from './image-mode.ts'
-import { provideImage } from './image-source.ts'
+import { annotationsOf } from './plan/conflicts.ts'
 import type { Deployed, FnDeployOptions } from './types.ts'
+import { provideImage } from './upload/image.ts'
 
 /** What `fnd deploy --image --json` prints. */
 export interface DeployedImage extends Deployed {

@@ -2,7 +2,7 @@
 import type { BundleContent } from '../../bundler/bundle.ts'
 import type { CodeOptions } from '../../bundler/content.ts'
 import type { FnOptions } from '../options.ts'
-import type { BuildFlags } from './code-options.ts'
+import type { BuildFlags } from './flags/code-options.ts'
 
 export interface HostOptions {
   /** Additional host names at which to serve the function; false removes them. */

@@ -8,8 +8,8 @@ import { isWholeApp } from '../../model/manifest.ts'
 import type { QueryOf } from '../../wire/client.ts'
 import { bodyFrom } from '../body.ts'
 import { type CallOptions, headerLine, invoke } from '../calls/call.ts'
-import { addCodeOptions } from '../deploy/code-options.ts'
-import { namesOf } from '../deploy/command.ts'
+import { namesOf } from '../deploy/commands/deploy.ts'
+import { addCodeOptions } from '../deploy/flags/code-options.ts'
 import { deployBundle } from '../deploy/function.ts'
 import type { Deployed } from '../deploy/types.ts'
 import { addFnOptions } from '../function-options.ts'
@@ -53,7 +53,11 @@ async function run(session: Session, path: string, options: RunOptions): Promise
   const body = bodyFrom(session, options.data)
   await checkNoProject(session, path, options)
   if (options.build)
-    await (await import('../deploy/build.ts')).buildProject(session, path, configOf(options))
+    await (await import('../deploy/build/scripts.ts')).buildProject(
+      session,
+      path,
+      configOf(options),
+    )
   // Bundle before starting the node, because most errors are in the source.
   const content = await buildBundleContent(path, options)
   const isApp = isWholeApp(content.manifest)

@@ -1,4 +1,4 @@
-import { addCodeOptions } from '../deploy/code-options.ts'
+import { addCodeOptions } from '../deploy/flags/code-options.ts'
 import { addFnOptions } from '../function-options.ts'
 import type { CliCommand } from '../session.ts'
 import type { DevOptions } from './dev.ts'

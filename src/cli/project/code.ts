@@ -10,22 +10,22 @@ import { isCode } from '../../bundler/source.ts'
 import { manifestOf } from '../../bundler/trace.ts'
 import { isWholeApp } from '../../model/manifest.ts'
 import { layersSetting } from '../../model/stored-image.ts'
-import { buildProject, packageOf } from '../deploy/build.ts'
-import { buildFlagIn } from '../deploy/code-options.ts'
-import { checkStaysService, digestKey } from '../deploy/conflicts.ts'
 import {
   builtImageName,
   chooseDockerfile,
   findStoredBuild,
   lastBuildAnnotation,
   procfileCommandsOf,
-} from '../deploy/dockerfile.ts'
-import { type ImagePlan, planImage } from '../deploy/image-mode.ts'
-import { provideImage } from '../deploy/image-source.ts'
-import { findLocalImage } from '../deploy/local-docker.ts'
-import { runtimeKey } from '../deploy/trial.ts'
+} from '../deploy/build/dockerfile.ts'
+import { type ImagePlan, planImage } from '../deploy/build/image-mode.ts'
+import { findLocalImage } from '../deploy/build/local-docker.ts'
+import { buildProject, packageOf } from '../deploy/build/scripts.ts'
+import { buildFlagIn } from '../deploy/flags/code-options.ts'
+import { checkStaysService, digestKey } from '../deploy/plan/conflicts.ts'
+import { runtimeKey } from '../deploy/trial/trial.ts'
 import type { DeployOptions } from '../deploy/types.ts'
-import { uploadBundle } from '../deploy/upload.ts'
+import { uploadBundle } from '../deploy/upload/bundle.ts'
+import { provideImage } from '../deploy/upload/image.ts'
 import { watchedFiles } from '../deploy/watch.ts'
 import type { Session } from '../session.ts'
 import { funcFilesIn, isBundleDir, isProjectFile } from './find.ts'

@@ -18,7 +18,7 @@ import { layersSetting } from '../../model/stored-image.ts'
 import type { WireRegistry } from '../../wire/images.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../wire/objects.ts'
 import type { WireSecret } from '../../wire/secrets.ts'
-import { digestKey } from '../deploy/conflicts.ts'
+import { digestKey } from '../deploy/plan/conflicts.ts'
 import {
   httpEndpoint,
   invokeEndpoint,

@@ -10,8 +10,8 @@ import {
   buildInputsOf,
   parseBuildSecret,
   type StoredBuild,
-} from '../deploy/build-inputs.ts'
-import { buildForServer, requireTool } from '../deploy/local-docker.ts'
+} from '../deploy/build/inputs.ts'
+import { buildForServer, requireTool } from '../deploy/build/local-docker.ts'
 import type { DeployOptions } from '../deploy/types.ts'
 import type { Session } from '../session.ts'
 import { dockerfileOf } from './dockerfile.ts'

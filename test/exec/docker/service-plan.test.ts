@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { planImage, removedCommands } from '../../../src/cli/deploy/image-mode.ts'
+import { planImage, removedCommands } from '../../../src/cli/deploy/build/image-mode.ts'
 import { commandOf, needsInit, portOf, userIdsOf } from '../../../src/exec/docker/service/plan.ts'
 
 const wrapped = { entrypoint: ['/entry.sh'], cmd: ['postgres'] }

@@ -14,7 +14,7 @@ import {
   listTriggers,
 } from '../../objects.ts'
 import { hasCode } from '../../server-errors.ts'
-import { annotationsOf, digestKey, pathConflictError, sourceKey } from '../conflicts.ts'
+import { annotationsOf, digestKey, pathConflictError, sourceKey } from '../plan/conflicts.ts'
 import type { Code, Deployed, FnDeployOptions } from '../types.ts'
 
 /** Creates or updates the app, the function and its trigger. */

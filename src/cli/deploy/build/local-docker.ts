@@ -1,0 +1,156 @@
+/** The caller's `docker` or `podman` command, which knows their daemon, builder and logins. */
+
+import { mkdtemp } from 'node:fs/promises'
+import { join } from 'node:path'
+import { CliError } from '../../../base/cli-error.ts'
+import { tryParseJson } from '../../../base/json-text.ts'
+import type { ImageProgram } from '../../../model/entry-point.ts'
+import type { DeclaredVolumes } from '../../../model/image-volumes.ts'
+import {
+  architectureOf,
+  builtAsLabel,
+  builtForLabel,
+  ownImageDomain,
+} from '../../../model/stored-image.ts'
+import type { SavedImage } from '../../../store/bundles/images/saved.ts'
+import { runTool } from '../../project/run-tool.ts'
+import type { Session } from '../../session.ts'
+import { platformsOf } from '../old-servers/features.ts'
+import type { ImageBuild, StoredBuild } from './inputs.ts'
+
+export interface LocalImage extends DeclaredVolumes, ImageProgram {
+  readonly id: string
+  /** An image for several platforms reports that of this machine. */
+  readonly architecture: string
+  /** podman and containerd's store give a registry's kind of digest to built images too. */
+  readonly origin: 'built' | 'registry' | 'unknown'
+}
+
+const inspectTimeoutMs = 20_000
+
+function findTool(): string | undefined {
+  return ['docker', 'podman'].find(name => Bun.which(name) !== null)
+}
+
+export function requireTool(): string {
+  const tool = findTool()
+  if (tool !== undefined) return tool
+  throw new CliError('failed', 'building its image requires docker or podman', {
+    hint: 'install one, or deploy an existing image, or the code with its start command',
+  })
+}
+
+/** Builds for the architecture of the node that takes the deploy, and shows the tool's output. */
+export async function buildForServer(
+  { client, terminal, host }: Pick<Session, 'client' | 'terminal' | 'host'>,
+  build: ImageBuild,
+  stored: StoredBuild,
+): Promise<void> {
+  const { buildWarnings, checkBuildSecrets } = await import('./inputs.ts')
+  const tool = requireTool()
+  checkBuildSecrets(build, host.env)
+  const warnings = buildWarnings(build, stored)
+  const cpu = (await platformsOf(client))[0]?.cpu
+  const platform = cpu === undefined ? [] : ['--platform', `linux/${architectureOf(cpu)}`]
+  // Secrets need BuildKit, which Docker uses by default only since version 23.
+  const env = build.secrets.length === 0 ? undefined : { DOCKER_BUILDKIT: '1', ...host.env }
+  try {
+    await runTool(
+      [tool, 'build', ...platform, ...buildFlagsOf(build), '.'],
+      build.dir,
+      env,
+      `${tool} build`,
+    )
+  } finally {
+    // The build's long output would hide them, and they may explain its failure.
+    for (const text of warnings) terminal.note(text)
+  }
+  const failure = await removeOldBuilds(tool, build.image)
+  if (failure !== undefined)
+    terminal.note(`warning: cannot remove old builds of ${build.image}: ${failure}`)
+}
+
+function buildFlagsOf({ image, owner, file, args, target, secrets }: ImageBuild): string[] {
+  const pairsOf = (fields: object): string[] => Object.entries(fields).map(pair => pair.join('='))
+  return [
+    ...['--tag', image, '--file', file, '--label', `${builtAsLabel}=${image}`],
+    ...['--label', `${builtForLabel}=${owner}`],
+    ...pairsOf(args).flatMap(pair => ['--build-arg', pair]),
+    ...(target === undefined ? [] : ['--target', target]),
+    ...secrets.flatMap(secret => ['--secret', pairsOf(secret).join()]),
+  ]
+}
+
+/** Spares an image that has another name or a container. Returns the reason if it fails. */
+async function removeOldBuilds(tool: string, image: string): Promise<string | undefined> {
+  const command = [tool, 'image', 'prune', '--force', '--filter', `label=${builtAsLabel}=${image}`]
+  const child = Bun.spawn(command, { stdout: 'ignore', stderr: 'pipe' })
+  const [message, code] = await Promise.all([child.stderr.text(), child.exited])
+  return code === 0 ? undefined : message.trim() || `exit code ${code}`
+}
+
+/** Gives a build a second name, so that it is not removed as an old one. */
+export function keepBuild(image: string, digest: string): Promise<void> {
+  const name = `${ownImageDomain}/unstored:${digest.slice(-64)}`
+  return runTool([requireTool(), 'tag', image, name], '.')
+}
+
+/** Undefined also without a tool or a daemon, which a deploy from a registry does not need. */
+export async function findLocalImage(name: string): Promise<LocalImage | undefined> {
+  const tool = findTool()
+  if (tool === undefined) return undefined
+  const command = [tool, 'image', 'inspect', '--', name]
+  const child = Bun.spawn(command, { stderr: 'ignore', timeout: inspectTimeoutMs })
+  const found = Object(tryParseJson(await child.stdout.text()))[0]
+  if (typeof found?.Id !== 'string') return undefined
+  return {
+    id: found.Id,
+    architecture: found.Architecture ?? '',
+    origin: originOf(found.Id, found.RepoDigests ?? []),
+    volumes: Object.keys(found.Config?.Volumes ?? {}),
+    workingDir: found.Config?.WorkingDir ?? '',
+    entrypoint: found.Config?.Entrypoint ?? [],
+    cmd: found.Config?.Cmd ?? [],
+  }
+}
+
+function originOf(id: string, digests: readonly string[]): LocalImage['origin'] {
+  if (digests.every(one => one.startsWith('localhost/'))) return 'built'
+  const isPodman = !id.startsWith('sha256:')
+  return isPodman || digests.some(one => one.endsWith(id)) ? 'unknown' : 'registry'
+}
+
+/** Writes the image's files below `dir`, for one of the `architectures` if the daemon has that. */
+export async function saveLocalImage(
+  { id, architecture }: LocalImage,
+  dir: string,
+  architectures: readonly string[],
+): Promise<SavedImage> {
+  // If the image has several platforms, `docker save` otherwise gives that of this machine.
+  for (const wanted of architectures.includes(architecture) ? [] : new Set(architectures)) {
+    try {
+      return await save(['--platform', `linux/${wanted}`, id], dir, 'ignore')
+    } catch (error) {
+      // The image lacks that platform, or the tool is podman or older than Docker 28.
+      if (!(error instanceof CliError)) throw error
+    }
+  }
+  return save([id], dir, 'inherit')
+}
+
+async function save(
+  args: string[],
+  dir: string,
+  stderr: 'ignore' | 'inherit',
+): Promise<SavedImage> {
+  const { readSavedImage } = await import('../../../store/bundles/images/saved.ts')
+  const tool = requireTool()
+  const own = await mkdtemp(join(dir, 'saved-'))
+  await using child = Bun.spawn([tool, 'save', ...args], { stderr })
+  async function* archive(): AsyncGenerator<Uint8Array> {
+    yield* child.stdout
+    const code = await child.exited
+    if (code !== 0) throw new CliError('failed', `${tool} save failed with exit code ${code}`)
+  }
+  return await readSavedImage(archive(), own)
+}

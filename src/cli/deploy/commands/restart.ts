@@ -1,0 +1,44 @@
+import { CliError } from '../../../base/cli-error.ts'
+import { shellWord } from '../../../base/shell-word.ts'
+import { stoppedSetting } from '../../../model/stopped.ts'
+import { yesOption } from '../../confirm.ts'
+import { requireFn } from '../../objects.ts'
+import { noWaitOption } from '../../options.ts'
+import type { CliCommand } from '../../session.ts'
+
+interface RestartOptions {
+  readonly stopFirst?: boolean
+  readonly wait: boolean
+}
+
+function resultOf(path: string, { stopFirst, wait }: RestartOptions): string {
+  if (!stopFirst) return `${wait ? 'restarted' : 'restarting'} ${path}`
+  return `stopped the old instances of ${path}; for the new ones, see: fnd fns show ${shellWord(path)}`
+}
+
+export function addRestart(program: CliCommand): void {
+  program
+    .command('restart')
+    .expects('running')
+    .description("replace a function's instances and workers, without a pause")
+    .argument('<app/fn>', 'function, as app/name or just its name')
+    .option('--stop-first', 'stop the old instances at once; calls wait for the new ones')
+    .addOption(noWaitOption())
+    .option(...yesOption)
+    .example('fnd restart shop/web', 'the old instances serve until the new ones are ready')
+    .example('fnd restart shop/web --stop-first', 'for a service that cannot run twice at a time')
+    .run(async (session, given: string, options: RestartOptions) => {
+      const { client } = session
+      const { app, fn } = await requireFn(client, given)
+      const path = `${app.name}/${fn.name}`
+      if (fn.annotations?.[stoppedSetting] !== undefined) {
+        throw new CliError('failed', `${path} is stopped`, {
+          hint: `start it with: fnd start ${shellWord(path)}`,
+        })
+      }
+      const body = { stop_first: options.stopFirst === true }
+      await client.request('POST /fnd/v1/fns/:fn_id/restart', { fn_id: fn.id, body })
+      const result = { app: app.name, fn: fn.name, fn_id: fn.id }
+      await session.print(result, () => resultOf(path, options))
+    })
+}

@@ -1,0 +1,192 @@
+import { InvalidArgumentError } from 'commander'
+import { CliError } from '../../../base/cli-error.ts'
+import { assert } from '../../../base/errors.ts'
+import { shortImage } from '../../../base/format.ts'
+import { shellWord } from '../../../base/shell-word.ts'
+import { isScheduleKey, schedulePrefix } from '../../../model/schedule.ts'
+import { describeVersionChanges } from '../../../model/version-changes.ts'
+import type { WireVersion } from '../../../wire/versions.ts'
+import { printForAllOwners } from '../../apps/owners.ts'
+import { requireFn } from '../../objects.ts'
+import { noWaitOption } from '../../options.ts'
+import type { ShownAnnotations } from '../../schedule-text.ts'
+import type { CliCommand, Session } from '../../session.ts'
+import { formatTable } from '../../table.ts'
+import { checkStillCurrent } from '../commit/superseded.ts'
+
+type Shares = Readonly<Record<number, number>>
+
+interface History {
+  readonly path: string
+  readonly fnId: string
+  readonly annotations: ShownAnnotations
+  readonly versions: readonly WireVersion[]
+}
+
+export function addVersions(program: CliCommand): void {
+  program
+    .command('versions')
+    .description('list the versions of a function and their URLs')
+    .argument('[app/fn]', 'function, as app/name or just its name (default: all)')
+    .example('fnd versions shop/pay', 'newest first')
+    .run(async (session, path: string | undefined) => {
+      if (path === undefined) return listAll(session)
+      const { versions } = await historyOf(session, path)
+      await session.print(versions, () => formatTable(heading, versions.map(rowOf)))
+    })
+  program
+    .command('rollback')
+    .expects('running')
+    .description('roll back to an earlier version, with its config and limits')
+    .argument('<app/fn>', 'function, as app/name or just its name')
+    .argument(
+      '[version]',
+      'version or code hash (default: the last one that served)',
+      versionOrCode,
+    )
+    .addOption(noWaitOption())
+    .example('fnd rollback shop/pay', 'undo the last deploy')
+    .example('fnd rollback shop/pay v3', 'roll back to version 3')
+    .run(async (session, path: string, given: number | string | undefined) => {
+      const history = await historyOf(session, path)
+      const version = typeof given === 'string' ? newestWith(history, given) : given
+      await setShares(session, history, { [version ?? rollbackTarget(history)]: 100 })
+    })
+  program
+    .command('traffic')
+    .description('show or set how calls are split between versions')
+    .argument('<app/fn>', 'function, as app/name or just its name')
+    .argument('[version=percent...]', 'shares to set; the current version gets the rest', share)
+    .addOption(noWaitOption())
+    .example('fnd traffic shop/pay v7=10%', 'send one call in ten to v7')
+    .example('fnd traffic shop/pay v7=100%', 'make it the current version')
+    .run(async (session, path: string, shares: Shares) => {
+      const history = await historyOf(session, path)
+      if (Object.keys(shares).length > 0) await setShares(session, history, shares)
+      else await printShares(session, history)
+    })
+}
+
+function versionNumber(text: string): number {
+  if (/^v?[1-9]\d{0,8}$/i.test(text)) return Number(text.replace(/^v/i, ''))
+  throw new InvalidArgumentError('Expected a version such as v7.')
+}
+
+/** Accepts a version, or a code hash as `fnd versions` or `fnd fns list` print it. */
+function versionOrCode(text: string): number | string {
+  return /^(?:bundle:sha256-)?([0-9a-f]{12,64})$/.exec(text)?.[1] ?? versionNumber(text)
+}
+
+function newestWith({ path, versions }: History, hash: string): number {
+  const found = versions.find(one => one.image.startsWith(`bundle:sha256-${hash}`))
+  if (found !== undefined) return found.version
+  throw new CliError('not-found', `${path} has no version with the code ${hash}`, {
+    hint: `see: fnd versions ${shellWord(path)}`,
+  })
+}
+
+export function percentage(text: string): number {
+  if (/^(\d\d?|100)%?$/.test(text)) return Number.parseInt(text, 10)
+  throw new InvalidArgumentError('Expected a whole percentage from 0% to 100%.')
+}
+
+function share(text: string, before: Shares = {}): Shares {
+  const at = text.indexOf('=')
+  if (at < 0) throw new InvalidArgumentError('Expected a share such as v7=10%.')
+  const version = versionNumber(text.slice(0, at))
+  if (version in before) throw new InvalidArgumentError(`v${version} is named twice.`)
+  return { ...before, [version]: percentage(text.slice(at + 1)) }
+}
+
+async function historyOf({ client }: Session, given: string): Promise<History> {
+  const { app, fn } = await requireFn(client, given)
+  const path = `${app.name}/${fn.name}`
+  const response = await client.request('GET /fnd/v1/fns/:fn_id/versions', { fn_id: fn.id })
+  return { path, fnId: fn.id, annotations: fn.annotations ?? {}, versions: response.items }
+}
+
+function rollbackTarget({ path, versions }: History): number {
+  const current = versions.find(one => one.current)
+  assert(current !== undefined, 'a function has a current version')
+  const hasCanary = versions.some(one => one.version > current.version && one.percent > 0)
+  const target = hasCanary ? current.version : current.previous
+  if (target !== null) return target
+  throw new CliError('failed', `${path} had no version before v${current.version}`, {
+    hint: `see: fnd versions ${shellWord(path)}`,
+  })
+}
+
+async function setShares(session: Session, history: History, shares: Shares): Promise<void> {
+  const kept = history.versions.map(one => `v${one.version}`)
+  const unknown = Object.keys(shares).find(version => !kept.includes(`v${version}`))
+  if (unknown !== undefined) {
+    throw new CliError('not-found', `${history.path} has no version v${unknown}`, {
+      hint: `there are: ${kept.join(', ')}`,
+    })
+  }
+  const target = history.versions.find(one => shares[one.version] === 100)
+  if (target !== undefined) noteChanges(session, history, target)
+  const response = await session.client.request('PUT /fnd/v1/fns/:fn_id/traffic', {
+    fn_id: history.fnId,
+    body: {
+      shares,
+    },
+  })
+  if (target !== undefined) await checkStillCurrent(session.client, history, target.version)
+  await noteUndoneSchedules(session, history)
+  await printShares(session, { ...history, versions: response.items })
+}
+
+function noteChanges({ terminal }: Session, { versions }: History, target: WireVersion): void {
+  const current = versions.find(one => one.current) ?? target
+  for (const change of describeVersionChanges(current, target)) {
+    terminal.note(`with v${target.version}, ${change}`)
+  }
+}
+
+/** The server undoes the schedules of a deploy that never served. */
+async function noteUndoneSchedules(
+  { client, terminal }: Session,
+  { fnId, annotations }: History,
+): Promise<void> {
+  const keys = Object.keys(annotations).filter(isScheduleKey)
+  if (keys.length === 0) return
+  const { annotations: now = {} } = await client.request('GET /v2/fns/:fn_id', { fn_id: fnId })
+  for (const key of keys.filter(one => !Bun.deepEquals(annotations[one], now[one]))) {
+    const result = key in now ? 'is as before' : 'is removed'
+    terminal.note(
+      `the schedule ${key.slice(schedulePrefix.length)} ${result}, because its deploy never served`,
+    )
+  }
+}
+
+function printShares(session: Session, { path, versions }: History): Promise<void> {
+  const called = versions.filter(one => one.percent > 0)
+  const shares = called.map(one => `${one.percent}% to v${one.version}`)
+  return session.print(called, () => `calls of ${path}: ${shares.join(', ')}`)
+}
+
+function listAll(session: Session): Promise<void> {
+  const ofFn = async (id: string) =>
+    (await session.client.request('GET /fnd/v1/fns/:fn_id/versions', { fn_id: id })).items
+  return printForAllOwners(session, {
+    heading,
+    empty: 'no versions',
+    itemsOf: ({ fn }) => (fn ? ofFn(fn.id) : []),
+    rowOf,
+  })
+}
+
+const heading = ['VERSION', 'TRAFFIC', 'DEPLOYED', 'AUTHOR', 'COMMIT', 'CODE', 'ADDRESS']
+
+function rowOf(one: WireVersion): string[] {
+  return [
+    `v${one.version}${one.current ? ' (current)' : ''}`,
+    `${one.percent}%`,
+    one.created_at.replace(/\.\d+/, ''),
+    one.author ?? '-',
+    one.commit?.replace(/^(.{7})[\da-f]*/, '$1') ?? '-',
+    shortImage(one.image),
+    one.url ?? one.invoke_url,
+  ]
+}

@@ -1,0 +1,100 @@
+/** Adopts the schedules that code declares for its platform, and removes those that are gone. */
+import type { DeclaredSchedule } from '../../../bundler/schedules.ts'
+import { fieldsOf, standardCron } from '../../../model/cron.ts'
+import {
+  isScheduleKey,
+  type ScheduleFields,
+  scheduleError,
+  schedulePrefix,
+} from '../../../model/schedule.ts'
+import type { ShownAnnotations } from '../../schedule-text.ts'
+import type { Session } from '../../session.ts'
+import { printable } from '../../terminal-text.ts'
+import { percentOf } from '../function.ts'
+import type { DeployOptions } from '../types.ts'
+
+export interface Adoption {
+  readonly declared: readonly DeclaredSchedule[]
+  /** The function's annotations before the deploy. */
+  readonly stored: ShownAnnotations
+  readonly isPruned?: boolean | undefined
+  /** The version does not get all calls. Schedules are shared by all versions, so they stay. */
+  readonly isStaged?: boolean
+  /** Why none of the declared schedules can be adopted. */
+  readonly obstacle?: string | undefined
+}
+
+/** The command version that introduced the field `platform`. */
+const adoptionVersion = 6
+
+/** Returns the annotations to deploy, and a note for each schedule that is left out. Pure. */
+export function planAdoption({ declared, stored, isPruned, isStaged, obstacle }: Adoption) {
+  const schedules = Object.entries(stored).filter(([key]) => isScheduleKey(key)) as [
+    string,
+    ScheduleFields,
+  ][]
+  const own = isPruned ? [] : schedules.filter(([, { platform }]) => platform === undefined)
+  const adopted = schedules.filter(([, { platform }]) => platform !== undefined)
+  if (isStaged) {
+    const added = declared.filter(({ name }) => !(schedulePrefix + name in stored))
+    const reason = 'this version does not get all calls; deploy again when it does'
+    const notes = added.map(one => leftOutNote(one, one.obstacle ?? obstacle ?? reason))
+    return { annotations: Object.fromEntries(adopted), notes }
+  }
+  const annotations: Record<string, unknown> = Object.fromEntries(adopted.map(([key]) => [key, '']))
+  const notes: string[] = []
+  for (const one of declared) {
+    const key = schedulePrefix + one.name
+    const reason = one.obstacle ?? obstacle ?? conflictOf(key, one.fields, own)
+    if (reason === undefined) annotations[key] = one.fields
+    else notes.push(leftOutNote(one, reason))
+  }
+  return { annotations, notes }
+}
+
+function conflictOf(
+  key: string,
+  fields: ScheduleFields,
+  own: readonly [string, ScheduleFields][],
+): string | undefined {
+  const error = scheduleError(key, fields)
+  if (error !== undefined) return `it ${error}`
+  const callOf = (one: ScheduleFields) => `${fieldsOf(standardCron(one))} ${one.path}`.toUpperCase()
+  const [same] = own.find(([other, one]) => other === key || callOf(one) === callOf(fields)) ?? []
+  return same && `your schedule ${same.slice(schedulePrefix.length)} replaces it`
+}
+
+function leftOutNote({ file, fields: { cron, path } }: DeclaredSchedule, reason: string): string {
+  const target = path === undefined ? '' : ` for ${path}`
+  return printable(`left out: the schedule "${cron}"${target} in ${file}, because ${reason}`)
+}
+
+/** `planAdoption` for one deploy. Prints its notes after `label`. */
+export async function adoptSchedules(
+  { client, terminal }: Session,
+  adoption: Adoption,
+  options: DeployOptions,
+  label = '',
+): Promise<ShownAnnotations> {
+  const isStaged = (percentOf(options) ?? 100) < 100
+  let { obstacle } = adoption
+  if (obstacle === undefined && adoption.declared.length > 0) {
+    const { hasCommandVersion } = await import('../old-servers/features.ts')
+    const isUpgraded = await hasCommandVersion(client, adoptionVersion)
+    if (!isUpgraded) obstacle = 'a node is too old for it; upgrade, and deploy again'
+  }
+  const { annotations, notes } = planAdoption({ ...adoption, isStaged, obstacle })
+  for (const note of notes) terminal.note(label + note)
+  return annotations
+}
+
+/** A project's own schedules are stored at once, even if their version awaits its promotion. */
+export function stagedScheduleWarnings(stored: ShownAnnotations, sent: ShownAnnotations): string[] {
+  return Object.keys(sent)
+    .filter(key => isScheduleKey(key) && sent[key] && !(key in stored))
+    .map(
+      key =>
+        `warning: the new schedule ${key.slice(schedulePrefix.length)} also calls the current ` +
+        'version; to hold it until the promotion, use fnd schedules pause',
+    )
+}

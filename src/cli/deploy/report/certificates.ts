@@ -1,0 +1,35 @@
+/** Warns when an `https` address that a deploy printed has no certificate. */
+import { CliError } from '../../../base/cli-error.ts'
+import type { WireMissingCertificate } from '../../../wire/cluster.ts'
+import type { FndClient } from '../../client.ts'
+import type { Session } from '../../session.ts'
+import type { Deployed } from '../types.ts'
+
+export async function warnOfCertificates(
+  { client, terminal }: Pick<Session, 'client' | 'terminal'>,
+  functions: readonly Deployed[],
+): Promise<void> {
+  const secure = functions.filter(({ url, invoke_url, host_urls = [] }) =>
+    [url ?? invoke_url, ...host_urls].some(one => one.startsWith('https:')),
+  )
+  const warnings = await Promise.all(secure.map(one => warningsOf(client, one)))
+  for (const text of new Set(warnings.flat())) terminal.note(text)
+}
+
+async function warningsOf(client: FndClient, { fn_id }: Deployed): Promise<string[]> {
+  try {
+    const response = await client.open('POST /fnd/v1/fns/:fn_id/certificates', { fn_id })
+    // An older server lacks the route.
+    if (response.status === 404) return []
+    if (!response.ok) throw await client.failure(response)
+    return (await response.json()).items.map(describe)
+  } catch (cause) {
+    // The deploy itself has succeeded.
+    if (!(cause instanceof CliError)) throw cause
+    return [`warning: cannot check the certificates: ${cause.message}`]
+  }
+}
+
+function describe({ name, reason, hint }: WireMissingCertificate): string {
+  return `warning: ${name} has no valid certificate yet: ${reason}\n  ${hint}`
+}

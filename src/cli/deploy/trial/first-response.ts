@@ -1,0 +1,47 @@
+/** Acts on a 5xx response from the real start of a service that has had no trial start. */
+import { CliError } from '../../../base/cli-error.ts'
+import type { WireDeploy } from '../../../wire/deploys.ts'
+import type { Session } from '../../session.ts'
+import { rootWarning } from './start-failure.ts'
+import { type Candidate, mayUseNode, runtimeKey, switchNote } from './trial.ts'
+
+export interface FirstResponse extends Candidate {
+  readonly subject: string
+  readonly deployed: WireDeploy
+  /** Whether the command has followed a rollout, which warns of such a response by itself. */
+  readonly isFollowed: boolean
+  /** Deploys it again with the present `annotations`, and waits for the rollout. */
+  readonly resend: () => Promise<WireDeploy>
+}
+
+/** Returns the deploy that is stored in the end. */
+export async function checkFirstResponse(
+  { client, terminal }: Pick<Session, 'client' | 'terminal'>,
+  first: FirstResponse,
+): Promise<WireDeploy> {
+  const { subject, annotations, deployed, isFollowed, resend } = first
+  const { status = 0, node } = deployed.start ?? {}
+  if (status < 500) return deployed
+  const warn = () => isFollowed || terminal.note(rootWarning(subject, status))
+  // Frameworks catch what the runtime lacks, and respond with 500. Only a new service is restarted
+  // to find that out, because nobody depends on it yet.
+  if (node === undefined || deployed.version.version !== 1 || !mayUseNode(first)) {
+    warn()
+    return deployed
+  }
+  terminal.note(`${subject} responds with ${status} on the embedded runtime; trying Node ${node}`)
+  if (client.deploy !== undefined) client.deploy.hasRootWarning = true
+  annotations[runtimeKey] = 'node'
+  const onNode = await resend().catch(error => {
+    if (!(error instanceof CliError)) throw error
+  })
+  const fnId = deployed.fn.id
+  const rollouts = await client.request('GET /fnd/v1/fns/:fn_id/rollouts', { fn_id: fnId })
+  if (onNode !== undefined && !rollouts.root_errors?.some(one => one.fn_id === fnId)) {
+    terminal.note(switchNote(subject, node))
+    return onNode
+  }
+  annotations[runtimeKey] = ''
+  warn()
+  return resend()
+}

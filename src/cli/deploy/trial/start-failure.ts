@@ -1,0 +1,170 @@
+/** Explains why a trial start failed. Pure. */
+
+import { CliError } from '../../../base/cli-error.ts'
+import type { StartFailure } from '../../../base/errors.ts'
+import { shellWord } from '../../../base/shell-word.ts'
+import type { Misfit } from '../../../bundler/bundle.ts'
+import { missingVolumeIn } from '../../../logs/exceptions/refused-write.ts'
+import { containerRuntime, pidOneHintFor } from '../../../model/image-service.ts'
+import { plainText } from '../../terminal-text.ts'
+
+export function functionFailure(subject: string, { message, code }: CliError): CliError {
+  const reason = /(?:check the logs|exit code \d+): ([\s\S]*)$/.exec(message)?.[1] ?? message
+  // Stack traces are shown without the bundle's directory on the server.
+  const trace = reason.replaceAll(/\/fn\/|\/\S*\/sha256-[0-9a-f]{64}\//g, '')
+  const dir = missingVolumeIn(message)
+  const volumeHint = dir && `to write files there and keep them, add --volume ${dir}`
+  return new CliError(
+    'failed',
+    `${subject} does not start, and nothing was changed\n${trace.trim()}`,
+    {
+      code,
+      hint: functionHints.find(([cause]) => cause.test(message))?.[1] ?? volumeHint ?? functionHint,
+    },
+  )
+}
+
+/** Puts native code for another platform first, if the output points to it. */
+export function withMisfits(error: CliError, misfits: readonly Misfit[]): CliError {
+  const { message, code } = error
+  const isNative = /\.node\b|\bELF\b|dlopen|\bnative\b|\bbindings?\b|\blinux(?:musl)?-/i.test(
+    message,
+  )
+  const named = misfits.filter(one => message.includes(one.name))
+  const blamed = named.length > 0 ? named : misfits.filter(one => !one.isOptional)
+  const [first] = blamed
+  if (!isNative || first === undefined) return error
+  const lines = [...blamed.map(one => one.problem), message]
+  return new CliError('failed', lines.join('\n'), { code, hint: first.hint })
+}
+
+const functionHint =
+  'if it needs variables, set them with --config; to deploy it anyway, pass --no-check'
+const functionHints = [
+  [
+    /read-only file system/i,
+    "a function's files are read-only: write below /tmp, keep a directory with --volume, or deploy a web service with --start",
+  ],
+  [/The volume is full/, 'make room on that disk first; see fnd status'],
+  [/out of memory/, 'raise its limit with --memory'],
+  [
+    /initialization timed out/,
+    'it must listen on $PORT or a fixed port; if it starts slowly, raise FND_HOT_START_TIMEOUT_MSECS',
+  ],
+] as const
+
+const slowHint =
+  'if it loads slowly, raise --start-timeout; if / is slow, choose another path with --health-path'
+
+const causeHints: Readonly<Record<StartFailure['cause'], string>> = {
+  exit: 'if it needs variables, set them with --config or --env-file',
+  'command-not-found':
+    "install the project's packages with --build; other programs must be installed on every node",
+  'not-listening':
+    'it must listen on $PORT; if it starts slowly, raise --start-timeout; ' +
+    'if it takes no requests, make it a worker with a Procfile line "worker: <command>"',
+  'other-port': 'make it listen on $PORT',
+  'out-of-memory': 'raise its limit with --memory',
+  'node-memory': 'add memory or a node, or run less on this one; see fnd nodes usage',
+  'no-response': `${slowHint}; if it speaks no HTTP, name its port with --tcp`,
+  unhealthy: 'check --health-path, and what the service needs to be healthy',
+  'disk-full': 'raise its limit with --disk',
+  'no-runtime': 'install a Node that fits engines in package.json, or pass --runtime embedded',
+  refused: 'see docs/reference/containers.md',
+}
+
+const containerHints: typeof causeHints = {
+  ...causeHints,
+  exit: "if it needs variables, use --config or fnd secrets set; for one of Fn's images, pass --mode function",
+  'command-not-found': 'check that the image has the program, and /bin/sh for a shell command',
+  'not-listening': 'it must listen on 0.0.0.0; if it starts slowly, raise --start-timeout',
+  'other-port': 'make it listen on 0.0.0.0, and name its port with --port',
+  'no-response': `name its HTTP port with --port; ${causeHints['no-response']}`,
+}
+
+const tcpHint =
+  'name the port that it listens on with --tcp; if it starts slowly, raise --start-timeout'
+
+const outputHints = [
+  [/\bheap (?:out of memory|limit)/i, causeHints['out-of-memory']],
+  [
+    /NODE_MODULE_VERSION|invalid ELF header|\bundefined symbol|\bbindings file/,
+    "a native addon does not fit: install the packages for the server's platform and version of Node",
+  ],
+  [
+    /Cannot find (?:module|package)|Module not found|\bproduction build\b/i,
+    'install and build the project first, or pass --build',
+  ],
+  [
+    /\bModuleNotFoundError\b/,
+    'install the packages into a virtual environment in the project, such as .venv',
+  ],
+  [/ECONNREFUSED|Connection refused/, 'it cannot reach a server; set the address with --config'],
+] as const
+
+export interface FailedStart {
+  readonly failure: StartFailure
+  /** The second attempt, on the host's Node. */
+  readonly onNode?: StartFailure | undefined
+  /** The paths that were left out of the bundle. */
+  readonly omitted: readonly string[]
+  /** It was the real start of a service that holds state. */
+  readonly isStored?: boolean
+  /** The server's error code. */
+  readonly code?: string | undefined
+}
+
+const unchanged = ', and nothing was changed'
+export const storedText =
+  'the deploy is stored, and the next start finds what this one has written; see also fnd logs'
+
+export function serviceFailure(subject: string, failed: FailedStart): CliError {
+  const { failure, onNode, isStored, code } = failed
+  const lines = [`${subject} does not start${isStored ? '' : unchanged}: ${reportOf(failure)}`]
+  if (onNode !== undefined) lines.push(`it does not start on Node either: ${reportOf(onNode)}`)
+  if (isStored) lines.push(onNode ? `${storedText}; it is now set to run on Node` : storedText)
+  // Projects are written for Node, so its failure is the one to fix.
+  return new CliError('failed', lines.join('\n'), {
+    code,
+    hint: hintFor(onNode ?? failure, failed),
+  })
+}
+
+export function reportOf({ reason, output }: Pick<StartFailure, 'reason' | 'output'>): string {
+  const lines = output === '' ? [] : output.split(/\r?\n/)
+  return [reason, ...lines.map(line => `  ${plainText(line.replaceAll('\t', '  '))}`)].join('\n')
+}
+
+function hintFor(
+  { cause, reason, output, exit_code, runtime, exposed = [] }: StartFailure,
+  { omitted }: FailedStart,
+): string {
+  if (reason.includes('private port')) return tcpHint
+  if (cause === 'no-response' && exposed.length === 1)
+    return `if it is a database or speaks no HTTP, pass --tcp ${exposed[0]}; ${slowHint}`
+  if (runtime === containerRuntime) return pidOneHintFor(output) ?? containerHints[cause]
+  const hint = causeHints[cause]
+  if (/^(?:out-of-memory|disk-full|no-runtime|other-port)$/.test(cause)) return hint
+  const words = output.split(/[\s'"`:,()]+/)
+  const wanted = omitted.find(path => words.some(word => `/${word}`.endsWith(`/${path}`)))
+  if (wanted !== undefined) {
+    const other = /(?:^|\/)\.env/.test(wanted) ? ', or set its variables with --env-file' : ''
+    return `${wanted} was left out: add it with --include ${shellWord(wanted)}${other}`
+  }
+  const known = writeHint(output) ?? outputHints.find(([pattern]) => pattern.test(output))?.[1]
+  if (known !== undefined || exit_code !== 0) return known ?? hint
+  return 'the command must stay in the foreground and serve; for a handler, pass --mode function'
+}
+
+function writeHint(output: string): string | undefined {
+  const dir = missingVolumeIn(output)
+  if (dir === undefined) return undefined
+  return `it can write only to its project, $HOME and $TMPDIR; add a directory with --volume ${dir}`
+}
+
+export function rootWarning(subject: string, status: number): string {
+  return (
+    `warning: ${subject} responded to GET / with ${status}; see fnd logs, ` +
+    'and set --health-path to refuse such a change'
+  )
+}

@@ -1,0 +1,220 @@
+/**
+ * Makes an image available to every node. The server pulls one that a registry has. Any other goes
+ * into the cluster's files, from the caller's daemon or else from the server's.
+ */
+
+import { rmSync } from 'node:fs'
+import { mkdtemp } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { CliError } from '../../../base/cli-error.ts'
+import type { ImageProgram } from '../../../model/entry-point.ts'
+import { isReference } from '../../../model/image-reference.ts'
+import {
+  type DeclaredVolumes,
+  uncoveredVolumes,
+  uncoveredVolumeText,
+  whyVolumeIsHidden,
+} from '../../../model/image-volumes.ts'
+import { architectureOf, layersSetting } from '../../../model/stored-image.ts'
+import { storedImages } from '../../../store/bundles/features.ts'
+import type { PullEvent } from '../../../wire/images.ts'
+import { listFns } from '../../objects.ts'
+import type { Session } from '../../session.ts'
+import { entryPointWarning, type ImagePlan } from '../build/image-mode.ts'
+import {
+  findLocalImage,
+  keepBuild,
+  type LocalImage,
+  saveLocalImage,
+} from '../build/local-docker.ts'
+import { hasCommandVersion, platformsOf } from '../old-servers/features.ts'
+import { digestKey } from '../plan/conflicts.ts'
+
+type Target = Pick<Session, 'client' | 'terminal' | 'host'>
+
+export interface ImageRequest {
+  /** `''` while the app does not exist. */
+  readonly appId: string
+  readonly image: string
+  readonly pull: string | undefined
+  readonly plan: ImagePlan
+  /** The caller has just built it, and has not pushed it. */
+  readonly isBuilt?: boolean | undefined
+}
+
+export interface ImagePin {
+  /** The image's digest, or its id if it is in no registry. */
+  readonly digest: string
+  /** The bundle that holds it, if it is in no registry. */
+  readonly layers?: string | undefined
+}
+
+export async function provideImage(target: Target, request: ImageRequest): Promise<ImagePin> {
+  const pin = await pullOrStore(target, request)
+  // The daemon's copy is then the only one, and a restart or a rollback needs it.
+  if (request.isBuilt && pin.layers === undefined) await keepBuild(request.image, pin.digest)
+  return pin
+}
+
+async function pullOrStore(target: Target, request: ImageRequest): Promise<ImagePin> {
+  const { image, pull, isBuilt } = request
+  // To fnd, `none` means that there is no daemon. Docker would take it for a host name.
+  const hasDaemon = target.host.env.DOCKER_HOST !== 'none'
+  const mayStore = hasDaemon && pull !== 'always' && isReference(image)
+  const canStore = mayStore && (await hasCommandVersion(target.client, storedImages.since))
+  const local = canStore ? await findLocalImage(image) : undefined
+  const isOwn = local?.origin === 'built' || (local?.origin === 'unknown' && pull === 'never')
+  if (local && (isBuilt || isOwn)) {
+    return uploadImage(target, request, local)
+  }
+  const outcome = await prepareOnServer(target, request, false)
+  if (outcome.status === 'failed') {
+    // A copy from the registry may be out of date.
+    const isCopy = local?.origin === 'registry' && pull !== 'never'
+    if (local === undefined || isCopy) throw new CliError('failed', outcome.message)
+    target.terminal.note(`using this machine's ${image}; the server said: ${outcome.message}`)
+    return uploadImage(target, request, local)
+  }
+  // The server does not report the working directory, so only absolute paths can be compared.
+  const absolute = request.plan.volumes.filter(path => path.startsWith('/'))
+  const declared = { volumes: outcome.uncovered_volumes ?? [], workingDir: '/' }
+  checkVolumes(target, image, declared, absolute)
+  const { digest, is_local: isLocal, entrypoint = [], cmd = [] } = outcome
+  checkEntryPoint(target, request, { entrypoint, cmd })
+  if (!isLocal) return { digest }
+  const known = await findStored(target, request, digest)
+  if (known !== undefined) return known
+  const stored = await prepareOnServer(target, { ...request, pull: 'never' }, true)
+  if (stored.status === 'ready') return { digest: stored.digest, layers: stored.layers }
+  warnOfUnstored(target, image, stored.message)
+  return { digest }
+}
+
+/** The start would refuse a hidden `VOLUME` too, but only after the service had been stopped. */
+function checkVolumes(
+  { terminal }: Target,
+  image: string,
+  declared: DeclaredVolumes,
+  paths: readonly string[],
+): void {
+  const whyHidden = whyVolumeIsHidden(declared, paths)
+  if (whyHidden !== undefined) throw new CliError('failed', `${image}: ${whyHidden}`)
+  for (const path of uncoveredVolumes(declared, paths))
+    terminal.note(`warning: ${image}: ${uncoveredVolumeText(path)}`)
+}
+
+function checkEntryPoint({ terminal }: Target, request: ImageRequest, image: ImageProgram): void {
+  const warning = entryPointWarning(request.plan, image)
+  if (warning !== undefined) terminal.note(`warning: ${request.image}: ${warning}`)
+}
+
+function warnOfUnstored({ terminal }: Target, image: string, reason: string): void {
+  terminal.note(`warning: ${image} runs only where a daemon has it, and is in no backup: ${reason}`)
+}
+
+/** Finds the image among the app's functions, so that an unchanged one is not read again. */
+async function findStored(
+  { client }: Target,
+  { appId }: ImageRequest,
+  digest: string,
+): Promise<ImagePin | undefined> {
+  for (const { annotations = {} } of appId === '' ? [] : await listFns(client, appId)) {
+    const hash = annotations[layersSetting]
+    if (annotations[digestKey] !== digest || typeof hash !== 'string') continue
+    const response = await client.open('HEAD /fnd/v1/bundles/:hash', { hash })
+    if (response.ok) return { digest, layers: hash }
+  }
+  return undefined
+}
+
+async function uploadImage(
+  target: Target,
+  request: ImageRequest,
+  local: LocalImage,
+): Promise<ImagePin> {
+  checkVolumes(target, request.image, local, request.plan.volumes)
+  checkEntryPoint(target, request, local)
+  try {
+    return (await findStored(target, request, local.id)) ?? (await send(target, request, local))
+  } catch (cause) {
+    const reason = (cause as Error).message
+    // An image that is too large to store can still run if the server's daemon has it too.
+    const outcome = await prepareOnServer(target, { ...request, pull: 'never' }, false)
+    if (outcome.status === 'ready' && outcome.id.endsWith(local.id)) {
+      warnOfUnstored(target, request.image, reason)
+      return { digest: outcome.digest }
+    }
+    throw new CliError('failed', `cannot upload the image ${request.image}: ${reason}`, {
+      hint: "an image needs room in this machine's TMPDIR, and must fit FND_MAX_BUNDLE_SIZE",
+      cause,
+    })
+  }
+}
+
+async function send(target: Target, { image }: ImageRequest, local: LocalImage): Promise<ImagePin> {
+  const { client, terminal } = target
+  const { sendTree } = await import('./tree.ts')
+  const dir = await mkdtemp(join(tmpdir(), 'fnd-image-'))
+  const remove = () => rmSync(dir, { recursive: true, force: true })
+  // A signal ends the process without running `finally`.
+  using _interrupt = terminal.interrupts.explain(() => {
+    remove()
+    return 'the next deploy sends the layers that have not arrived'
+  })
+  try {
+    terminal.progress(`reading ${image}`)
+    const nodes = (await platformsOf(client)).map(({ cpu = '' }) => architectureOf(cpu))
+    const saved = await saveLocalImage(local, dir, nodes)
+    if (!nodes.includes(saved.architecture)) {
+      const advice = `build it with --platform linux/${nodes[0]}`
+      terminal.note(`warning: ${image} is for ${saved.architecture}, which no node is; ${advice}`)
+    }
+    const bytes = await sendTree(target, saved)
+    terminal.clearProgress()
+    terminal.note(`stored this machine's ${image} in the cluster: ${mb(bytes)} MB were new`)
+    return { digest: saved.id, layers: saved.hash }
+  } finally {
+    terminal.clearProgress()
+    remove()
+  }
+}
+
+async function prepareOnServer(
+  { client, terminal }: Target,
+  { appId, image, pull, plan }: ImageRequest,
+  store: boolean,
+): Promise<Exclude<PullEvent, { status: 'pulling' }>> {
+  if (store) terminal.progress(`storing ${image} in the cluster`)
+  const response = await client.open('POST /fnd/v1/images/prepare', {
+    body: {
+      app_id: appId,
+      image,
+      pull,
+      volumes: plan.volumes,
+      may_be_service: plan.mode !== 'function',
+      ...(store && { store }),
+    },
+  })
+  if (!response.ok) throw await client.failure(response)
+  for await (const event of response.lines()) {
+    if (event.status === 'pulling') terminal.progress(`pulling ${image}: ${textOf(event)}`)
+    if (event.status === 'failed' || event.status === 'ready') {
+      terminal.clearProgress()
+      return event
+    }
+  }
+  throw new CliError('failed', `${client.url} closed the connection while pulling ${image}`, {
+    hint: 'run the deploy again',
+  })
+}
+
+function textOf(progress: Extract<PullEvent, { status: 'pulling' }>): string {
+  const { layers, layers_done: done, bytes, bytes_done: got } = progress
+  const size = got > bytes ? '' : ` of ${mb(bytes)}`
+  return `${mb(got)}${size} MB, ${done} of ${layers} layers`
+}
+
+function mb(bytes: number): string {
+  return (bytes / 1e6).toFixed(1)
+}
