@@ -69,10 +69,18 @@ export async function listSecrets(client: FndClient, owner: Owner): Promise<read
   return items
 }
 
-/** The annotations of a function, or none if it does not exist yet. */
-export async function storedAnnotations(client: FndClient, appName: string, name: string) {
-  const app = await findApp(client, appName)
-  return (app && (await findFn(client, app.id, name))?.annotations) ?? {}
+/** A function and its app, as far as they exist. */
+export interface Existing {
+  readonly app: WireApp | undefined
+  readonly fn: WireFn | undefined
+}
+
+export async function findExisting(
+  client: FndClient,
+  names: Readonly<Record<'app' | 'name', string>>,
+): Promise<Existing> {
+  const app = await findApp(client, names.app)
+  return { app, fn: app && (await findFn(client, app.id, names.name)) }
 }
 
 export async function requireApp(client: FndClient, name: string): Promise<WireApp> {

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { namesOf } from '../../src/cli/deploy/commands/deploy.ts'
+import { namesOf } from '../../src/cli/deploy/flags/names.ts'
 import { appNameFor } from '../../src/cli/develop/init/app-name.ts'
 import { flagWarnings } from '../../src/cli/function-options.ts'
 import { queueHeaderWarnings } from '../../src/cli/input-warnings.ts'

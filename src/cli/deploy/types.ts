@@ -1,8 +1,15 @@
-/** The options and results that deploys of files, images and projects share. */
+/** What the steps of a deploy (`pipeline.ts`) pass to each other. */
+
 import type { BundleContent } from '../../bundler/bundle.ts'
 import type { CodeOptions } from '../../bundler/content.ts'
+import type { ProjectChange } from '../../wire/deploys.ts'
+import type { RouteResponse } from '../client.ts'
+import type { Existing } from '../objects.ts'
 import type { FnOptions } from '../options.ts'
+import type { ShownAnnotations } from '../schedule-text.ts'
+import type { ImagePlan } from './build/image-mode.ts'
 import type { BuildFlags } from './flags/code-options.ts'
+import type { Sources } from './watch.ts'
 
 export interface HostOptions {
   /** Additional host names at which to serve the function; false removes them. */
@@ -31,25 +38,16 @@ export interface DeployOptions
   readonly prune?: boolean
   readonly registry?: string
   readonly push?: boolean
+  /** Report the changes without making them. */
+  readonly isDry?: boolean
 }
 
-/** The options for deploying one function, after its names were resolved. */
-export interface FnDeployOptions extends FnOptions, HostOptions {
+/** The flags for one function, after its names were resolved. */
+export interface NamedOptions extends DeployOptions {
   readonly app: string
   readonly name: string
-  readonly path?: string
-  readonly trigger: boolean
   readonly format?: string
   readonly dialect?: string
-  readonly runtime?: string
-  /** Whether to run a trial start before changing anything. */
-  readonly check?: boolean
-  /** The file that the code comes from. */
-  readonly source?: string
-  /** Whether the name came from `--name` rather than from the file. */
-  readonly isNamed?: boolean
-  /** The percentage of calls for the new version; false means none. */
-  readonly traffic?: number | false
 }
 
 /** What `fnd deploy --json` prints. */
@@ -83,13 +81,74 @@ export interface Deployed {
   readonly note?: string
 }
 
-/** The code to deploy: an uploaded bundle or a Docker image. */
-export interface Code {
+/** An app with the functions to deploy. A file, a directory or an image has one. */
+export interface Target {
+  readonly app: string
+  readonly fns: readonly FnSource[]
+  /** Returns the requests in the order in which they are sent. The last covers all functions. */
+  readonly plan: (fns: readonly UploadedFn[]) => Promise<readonly DeployRequest[]>
+  readonly report?: (result: DeployResult) => Promise<void>
+}
+
+export interface FnSource {
+  readonly name: string
+  /** Whether notes and errors begin with its name. */
+  readonly isLabelled?: boolean
+  readonly build: () => Promise<BuiltFn>
+}
+
+export interface BuiltFn {
+  readonly existing: Existing
+  readonly annotations: ShownAnnotations
+  readonly code: { readonly content: BundleContent } | ImageCode
+  /** Without it, the schedules that earlier deploys have adopted stay. */
+  readonly schedules?: {
+    readonly declared: NonNullable<BundleContent['schedules']>
+    readonly obstacle?: string | undefined
+  }
+  readonly sources: Sources
+}
+
+export interface ImageCode {
   readonly image: string
-  /** The value for `fnd.io/digest`; null removes it. */
-  readonly digest: string | null
-  /** Whether the code has its own routes. */
-  readonly isApp?: boolean
-  /** The files of the bundle; absent for an image. */
+  readonly plan?: ImagePlan
+  /** How the server gets the image. Without it, the image is only named. */
+  readonly transfer?: { readonly pull: string | undefined; readonly isBuilt: boolean | undefined }
+}
+
+export interface UploadedFn {
+  readonly name: string
+  readonly sources: Sources
+  /** The function's annotations before the deploy. */
+  readonly stored: ShownAnnotations
+  readonly image: string
+  /** The files of a bundle. */
   readonly content?: BundleContent
+  readonly imageMode?: ImagePlan['mode'] | undefined
+  /** The requests send these. A trial start adds what it finds out, such as a need for Node. */
+  readonly annotations: Record<string, unknown>
+}
+
+/** Adapts one atomic change to a route of the server. */
+export interface DeployRequest {
+  readonly app: string
+  readonly fns: readonly UploadedFn[]
+  /** Absent in a dry run. */
+  readonly openReleaseCommands?: (
+    signal: AbortSignal,
+  ) => Promise<RouteResponse<`POST /fnd/v1/${'deploys' | 'projects'}/release`>>
+  /** Absent if the route runs the trial starts itself. */
+  readonly tryStart?: () => Promise<void>
+  /** Returns when the rollouts of the change have ended. */
+  readonly commit: () => Promise<Committed>
+}
+
+export interface Committed {
+  readonly response: Response
+  readonly changes: readonly ProjectChange[]
+  readonly functions: readonly Deployed[]
+}
+
+export interface DeployResult extends Omit<Committed, 'response'> {
+  readonly fns: readonly UploadedFn[]
 }

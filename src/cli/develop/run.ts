@@ -8,9 +8,8 @@ import { isWholeApp } from '../../model/manifest.ts'
 import type { QueryOf } from '../../wire/client.ts'
 import { bodyFrom } from '../body.ts'
 import { type CallOptions, headerLine, invoke } from '../calls/call.ts'
-import { namesOf } from '../deploy/commands/deploy.ts'
 import { addCodeOptions } from '../deploy/flags/code-options.ts'
-import { deployBundle } from '../deploy/function.ts'
+import { namesOf } from '../deploy/flags/names.ts'
 import type { Deployed } from '../deploy/types.ts'
 import { addFnOptions } from '../function-options.ts'
 import { withCallToken } from '../limits/callee.ts'
@@ -64,10 +63,12 @@ async function run(session: Session, path: string, options: RunOptions): Promise
   if (isApp) for (const note of content.notes ?? []) session.terminal.note(note)
   const { port, ...settings } = options
   await withPrivateNode(session, { port }, async ({ session: own, closed }) => {
+    const { deployBundle } = await import('../deploy/single.ts')
     const { name } = namesOf(path, {})
     // Only a trial start shows whether the code has its own routes. A single call uses the id.
-    const target = { app: 'run', name, trigger: true, check: body === undefined || isApp }
-    const deploy = (bundle: BundleContent) => deployBundle(own, bundle, { ...settings, ...target })
+    const check = body === undefined || isApp
+    const named = { ...settings, app: 'run', name, trigger: true, check }
+    const deploy = (bundle: BundleContent) => deployBundle(own, bundle, named)
     const deployed = await deploy(content)
     if (body !== undefined) await callOnce(own, deployed, body, options)
     else await serve(own, { path, content, deployed, deploy, closed }, options)

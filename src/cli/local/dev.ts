@@ -4,7 +4,8 @@ import { basename, dirname, join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
-import { namesOf, planDeploy } from '../deploy/commands/deploy.ts'
+import { prepareDeploy } from '../deploy/commands/deploy.ts'
+import { namesOf } from '../deploy/flags/names.ts'
 import type { DeployOptions } from '../deploy/types.ts'
 import { deployOnChange, type Sources } from '../deploy/watch.ts'
 import { type EnvFiles, envFile } from '../env-file.ts'
@@ -108,7 +109,7 @@ class DevRun {
     const hostEnv = { ...Object.fromEntries(variables), ...host.env }
     const session = new Session({ ...host, env: hostEnv }, { ...flags, watch: true })
     const options = { ...this.#options, envFile: { ...env, values: {} } }
-    const plan = await planDeploy(session, this.#path, {
+    const prepared = await prepareDeploy(session, this.#path, {
       ...options,
       // A build changes the watched files, so it runs only once.
       ...(options.build && { build: this.#isFirst }),
@@ -117,14 +118,14 @@ class DevRun {
       watch: true,
     })
     const apps =
-      plan.dirs.length === 0
+      prepared.dirs.length === 0
         ? [{ name: namesOf(this.#path, {}).app, fields: { redis: true } }]
-        : plan.dirs.map(dir => loadProject(dir, options, () => undefined))
+        : prepared.dirs.map(dir => loadProject(dir, options, () => undefined))
     for (const name of this.#apps.names) {
       if (!apps.some(app => app.name === name)) await this.#removeApp(name)
     }
     for (const { name, fields } of apps) await this.#prepareApp(name, fields.redis !== false, env)
-    const sources = await plan.deploy(onBuild, { prune: true })
+    const sources = await prepared.deploy(onBuild, { prune: true })
     this.#isFirst = false
     const envNames = this.#envPaths.map(path => basename(path))
     return {

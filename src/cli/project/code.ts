@@ -1,4 +1,4 @@
-/** Prepares the code of a project's function: a bundle, an existing image, or a built image. */
+/** Builds the code of a project's function: a bundle, an existing image, or a built image. */
 
 import { existsSync, realpathSync } from 'node:fs'
 import { dirname, join, resolve, sep } from 'node:path'
@@ -9,24 +9,22 @@ import { statOf } from '../../bundler/references.ts'
 import { isCode } from '../../bundler/source.ts'
 import { manifestOf } from '../../bundler/trace.ts'
 import { isWholeApp } from '../../model/manifest.ts'
-import { layersSetting } from '../../model/stored-image.ts'
 import {
   builtImageName,
   chooseDockerfile,
-  findStoredBuild,
   lastBuildAnnotation,
   procfileCommandsOf,
+  storedBuildOf,
 } from '../deploy/build/dockerfile.ts'
 import { type ImagePlan, planImage } from '../deploy/build/image-mode.ts'
 import { findLocalImage } from '../deploy/build/local-docker.ts'
 import { buildProject, packageOf } from '../deploy/build/scripts.ts'
 import { buildFlagIn } from '../deploy/flags/code-options.ts'
-import { checkStaysService, digestKey } from '../deploy/plan/conflicts.ts'
+import { digestKey } from '../deploy/plan/conflicts.ts'
 import { runtimeKey } from '../deploy/trial/trial.ts'
-import type { DeployOptions } from '../deploy/types.ts'
-import { uploadBundle } from '../deploy/upload/bundle.ts'
-import { provideImage } from '../deploy/upload/image.ts'
+import type { BuiltFn, DeployOptions } from '../deploy/types.ts'
 import { watchedFiles } from '../deploy/watch.ts'
+import type { Existing } from '../objects.ts'
 import type { Session } from '../session.ts'
 import { funcFilesIn, isBundleDir, isProjectFile } from './find.ts'
 import { buildImage, imageNameOf, projectBuildInputs, sourceHashOf } from './image.ts'
@@ -36,8 +34,6 @@ import { isHandler, withStdioAdapter } from './stdio-adapter.ts'
 import { readBundleDir } from './unpacked.ts'
 
 export interface ProjectOptions extends DeployOptions {
-  /** Report the changes without making them. */
-  readonly isDry?: boolean
   /** Called before a function's build commands, which may write to the watched files. */
   readonly onBuild?: (() => void) | undefined
 }
@@ -51,28 +47,37 @@ const pendingImage = `bundle:sha256-${'0'.repeat(64)}`
 export interface CodeJob {
   readonly session: Session
   readonly options: ProjectOptions
-  /** `''` while the app does not exist. */
-  readonly appId: string
   readonly appName: string
   readonly fn: ProjectFn
   readonly annotations: Readonly<Record<string, unknown>>
-  /** The function's annotations on the server. */
-  readonly stored: Readonly<Record<string, unknown>>
+  readonly existing: Existing
   /** The config of the app and the function. */
   readonly config: Readonly<Record<string, string>>
 }
 
-export interface FnCode {
-  readonly content?: BundleContent
-  readonly image: string
-  readonly imageMode?: ImagePlan['mode']
-  readonly annotations: Readonly<Record<string, unknown>>
-  /** The files that the bundle depends on. */
-  readonly inputs: readonly string[]
+type FnCode = Pick<BuiltFn, 'code' | 'annotations'>
+
+/** A dry run builds no image, and runs no commands. */
+export async function buildFn(job: CodeJob): Promise<BuiltFn> {
+  const { file, dir, fields } = job.fn
+  const { code, annotations } = await buildCode(job)
+  const content = 'content' in code ? code.content : undefined
+  const inputs = [resolve(file), ...(content ? watchedFiles(content) : [])]
+  // Build commands may read any file.
+  const inputDir = content?.inputDir ?? (fields.build?.length ? resolve(dir) : undefined)
+  const tree = inputDir !== undefined && { inputDir, omitted: content?.omitted ?? [] }
+  const obstacle = fields.schedules && `${file} lists the function's schedules`
+  return {
+    existing: job.existing,
+    code,
+    // Fn's `runtime` names a language. Only the code of a web service passes the setting on.
+    annotations: { ...job.annotations, [runtimeKey]: undefined, ...annotations },
+    schedules: { declared: content?.schedules ?? [], obstacle },
+    sources: { inputs, files: [], ...tree },
+  }
 }
 
-/** A dry run builds, pulls and uploads nothing. */
-export async function prepareCode(job: CodeJob): Promise<FnCode> {
+async function buildCode(job: CodeJob): Promise<FnCode> {
   const { fn, options } = job
   const { image, build = [] } = fn.fields
   for (const line of options.isDry ? [] : build) {
@@ -81,17 +86,14 @@ export async function prepareCode(job: CodeJob): Promise<FnCode> {
   }
   if (image !== undefined) {
     warnOfUnbuilt(job)
-    return withImageMode(job, { image, annotations: await pinImage(job, image), inputs: [] })
+    return fromImage(job, image)
   }
   const built = needsImage(fn, options) ? fn : await withDockerfile(job)
-  if (built !== undefined) {
-    const builtJob = { ...job, fn: built }
-    return withImageMode(builtJob, await buildAndPin(builtJob, fn.fields.dockerfile))
-  }
+  if (built !== undefined) return fromDockerfile({ ...job, fn: built }, fn.fields.dockerfile)
   if (fn.fields.commands !== undefined)
     job.session.terminal.note(`warning: ${fn.name}: commands is only for images; use a Procfile`)
   warnOfUnbuilt(job, buildFlagIn(options))
-  return bundleAndUpload(job)
+  return fromFiles(job)
 }
 
 function warnOfUnbuilt({ session, fn }: CodeJob, flag?: string): void {
@@ -103,33 +105,28 @@ function warnOfUnbuilt({ session, fn }: CodeJob, flag?: string): void {
   )
 }
 
-function withImageMode(job: CodeJob, code: FnCode): FnCode {
-  const { mode, annotations } = imagePlanOf(job)
-  return { ...code, imageMode: mode, annotations: { ...code.annotations, ...annotations } }
-}
-
 /** The function with its code as the context of a build; undefined if it deploys without one. */
 async function withDockerfile(job: CodeJob): Promise<ProjectFn | undefined> {
-  const { session, appName: app, fn, options } = job
+  const { session, existing, fn, options } = job
   const { code = '.', exec, start, mode, dockerfile: named } = fn.fields
   const dir = resolve(fn.dir, code)
   if (exec !== undefined || isBundleDir(dir)) return undefined
   const choices = { start, mode, dockerfile: named, ...options }
   const toBuild = 'to build it, set "dockerfile: Dockerfile"'
   const dockerfile = await chooseDockerfile(dir, choices, {
-    findLast: async () => (await findStoredBuild(session.client, { app, name: fn.name })).last,
+    findLast: async () => storedBuildOf(existing).last,
     onUnused: () => session.terminal.note(`${fn.name}: its Dockerfile is not used; ${toBuild}`),
   })
   return dockerfile === undefined ? undefined : { ...fn, dir, fields: { ...fn.fields, dockerfile } }
 }
 
-function imagePlanOf({ fn, options, annotations, stored }: CodeJob): ImagePlan {
+function imagePlanOf({ fn, options, annotations, existing }: CodeJob): ImagePlan {
   const { runtime = 'docker', dockerfile } = fn.fields
   const commands = fn.fields.commands ?? (dockerfile ? procfileCommandsOf(fn.dir) : undefined)
   const { start = fn.fields.start, mode = fn.fields.mode } = options
   // An image for one of Fn's languages has an FDK, so there is nothing to detect.
   const check = options.check && runtime === 'docker'
-  return planImage({ mode, start, commands, check }, annotations, stored)
+  return planImage({ mode, start, commands, check }, annotations, existing.fn?.annotations ?? {})
 }
 
 function needsImage({ dir, fields }: ProjectFn, options: ProjectOptions): boolean {
@@ -143,7 +140,7 @@ function needsImage({ dir, fields }: ProjectFn, options: ProjectOptions): boolea
 }
 
 /** `named` is the Dockerfile that the project file names, which needs no record on the server. */
-async function buildAndPin(job: CodeJob, named: string | undefined): Promise<FnCode> {
+async function fromDockerfile(job: CodeJob, named: string | undefined): Promise<FnCode> {
   const { fn, options, session } = job
   const hasFnName = fn.fields.dockerfile === undefined || options.push
   const image = hasFnName
@@ -156,61 +153,54 @@ async function buildAndPin(job: CodeJob, named: string | undefined): Promise<FnC
     ...lastBuildAnnotation({ file, target: options.target }),
   }
   if (!options.isDry) {
-    const { last, config } = await findStoredBuild(session.client, {
-      app: job.appName,
-      name: fn.name,
-    })
     // A registry decides who gets a pushed image, and several apps may follow an unpinned tag.
     const owner = options.push || fn.fields.pin === false ? '' : job.appName
     const build = { ...inputs, image, owner, isPushed: options.push === true }
-    await buildImage(session, fn, build, { last, config: { ...config, ...job.config } })
+    await buildImage(session, fn, build, storedBuildOf(job.existing, job.config))
   }
   // Never pull an image that was not pushed: a registry may have another one of the same name.
-  const pin = await pinImage(job, image, options.push ? 'always' : 'never')
-  return { image, annotations: { ...source, ...pin }, inputs: [] }
+  const { code, annotations } = await fromImage(job, image, options.push ? 'always' : 'never')
+  return { code, annotations: { ...source, ...annotations } }
 }
 
-async function pinImage(job: CodeJob, image: string, pull?: string) {
-  const { session, options, appId, fn, annotations } = job
+async function fromImage(job: CodeJob, image: string, pull?: string): Promise<FnCode> {
+  const { options, fn, annotations } = job
+  const code = { image, plan: imagePlanOf(job) }
   const policy = annotations['fnd.io/pull'] as string | undefined
-  if (annotations[digestKey] !== undefined && !(await isPinnedToLocalImage(job, image))) return {}
-  if (fn.fields.pin === false || policy === 'always') return { [digestKey]: '' }
-  if (options.isDry) return {}
-  const { digest, layers } = await provideImage(session, {
-    appId,
-    image,
-    pull: pull ?? policy,
-    plan: imagePlanOf(job),
-    isBuilt: pull === 'never',
-  })
-  return { [digestKey]: digest, ...(layers && { [layersSetting]: layers }) }
+  if (annotations[digestKey] !== undefined && !(await isPinnedToLocalImage(job, image)))
+    return { code, annotations: {} }
+  if (fn.fields.pin === false || policy === 'always')
+    return { code, annotations: { [digestKey]: '' } }
+  if (options.isDry) return { code, annotations: {} }
+  const transfer = { pull: pull ?? policy, isBuilt: pull === 'never' }
+  // The transfer decides the digest.
+  return { code: { ...code, transfer }, annotations: { [digestKey]: undefined } }
 }
 
 /** An export pins a stored image without holding it, so another app needs it uploaded again. */
 async function isPinnedToLocalImage(job: CodeJob, image: string): Promise<boolean> {
   const pin = job.annotations[digestKey]
-  if (pin === job.stored[digestKey] || job.session.host.env.DOCKER_HOST === 'none') return false
+  const stored = job.existing.fn?.annotations?.[digestKey]
+  if (pin === stored || job.session.host.env.DOCKER_HOST === 'none') return false
   const local = await findLocalImage(image)
   return local?.origin === 'built' && local.id === pin
 }
 
-async function bundleAndUpload(job: CodeJob): Promise<FnCode> {
+async function fromFiles(job: CodeJob): Promise<FnCode> {
   const { session, fn, options } = job
   const path = resolve(fn.dir, fn.fields.code ?? '.')
   if (options.build && packageOf(path) !== undefined) await buildProject(session, path, job.config)
   else if (fn.fields.runtime !== undefined && !options.isDry) await installPackages(fn.dir)
   const content = isBundleDir(path) ? readBundleDir(path) : await bundleUnlessPending(job, path)
-  if (content === undefined) return { image: pendingImage, annotations: {}, inputs: [] }
+  if (content === undefined) return { code: { image: pendingImage }, annotations: {} }
   for (const note of content.notes ?? []) session.terminal.note(`${fn.name}: ${note}`)
-  await checkStaysService(session.client, job.appId, fn.name, content)
-  const image = await uploadBundle(session, content, options.isDry)
   // A route's `max_concurrency` is ignored for the format `default`, and must stay without effect.
   const limit = job.annotations[formatKey] === 'default' && { 'fnd.io/max-concurrency': '' }
   const format = job.annotations[formatKey] === undefined ? '' : 'http-stream'
   const isService = content.manifest.kind === 'service'
   const runtime = isService && { [runtimeKey]: job.annotations[runtimeKey] }
   const annotations = { [digestKey]: '', [buildKey]: '', [formatKey]: format, ...limit, ...runtime }
-  return { image, content, annotations, inputs: watchedFiles(content) }
+  return { code: { content }, annotations }
 }
 
 /** A dry run installs nothing, so it must not report what the deploy will install as missing. */

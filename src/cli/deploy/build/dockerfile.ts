@@ -2,18 +2,13 @@
 
 import { resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
-import { configOf } from '../../../bundler/content.ts'
 import { procfileOf } from '../../../bundler/procfile.ts'
 import { statOf } from '../../../bundler/references.ts'
 import { factsOf } from '../../../bundler/service/facts.ts'
 import { asksForFunction, decideMode, type ModeOptions } from '../../../bundler/service/mode.ts'
 import { ownImageDomain } from '../../../model/stored-image.ts'
-import type { FndClient } from '../../client.ts'
-import { findApp, findFn } from '../../objects.ts'
-import type { Session } from '../../session.ts'
-import type { DeployOptions } from '../types.ts'
-import { buildInputsOf, type LastBuild, type StoredBuild } from './inputs.ts'
-import { buildForServer } from './local-docker.ts'
+import type { Existing } from '../../objects.ts'
+import type { LastBuild, StoredBuild } from './inputs.ts'
 
 export interface DockerfileOptions extends ModeOptions {
   /** A file relative to the directory; true means `Dockerfile`. */
@@ -25,13 +20,9 @@ export interface DockerfileOptions extends ModeOptions {
 const lastBuildKey = 'fnd-deploy/dockerfile'
 const defaultFile = 'Dockerfile'
 
-export async function findStoredBuild(
-  client: FndClient,
-  names: { readonly app: string; readonly name: string },
-): Promise<StoredBuild> {
-  const app = await findApp(client, names.app)
-  const fn = app && (await findFn(client, app.id, names.name))
-  const config = { ...app?.config, ...fn?.config }
+/** `sent` is the config of the deploy itself. */
+export function storedBuildOf({ app, fn }: Existing, sent?: StoredBuild['config']): StoredBuild {
+  const config = { ...app?.config, ...fn?.config, ...sent }
   if (!fn?.image.startsWith(`${ownImageDomain}/`)) return { config, last: undefined }
   const { file = defaultFile, target } = Object(fn.annotations?.[lastBuildKey])
   return { config, last: { file: String(file), target } }
@@ -90,19 +81,6 @@ function runsWithoutImage(dir: string, options: ModeOptions): boolean {
     if (error instanceof CliError) return false
     throw error
   }
-}
-
-/** Builds the image of a function that has no project file, and returns its annotations too. */
-export async function buildDirectory(
-  session: Session,
-  { dir, file, ...names }: Readonly<Record<'app' | 'name' | 'dir' | 'file', string>>,
-  options: DeployOptions,
-): Promise<{ image: string; annotation: Record<string, unknown> }> {
-  const image = builtImageName(names.app, names.name)
-  const build = { image, owner: names.app, dir, file, ...buildInputsOf(options, session.host.env) }
-  const { last, config } = await findStoredBuild(session.client, names)
-  await buildForServer(session, build, { last, config: { ...config, ...configOf(options) } })
-  return { image, annotation: { ...lastBuildAnnotation(build), ...options.annotation } }
 }
 
 /** The name replaces none of the user's tags, and no registry can have it. */

@@ -74,7 +74,3 @@ export function removedCommands({ annotations }: ImagePlan, stored: Values = {})
   const kept = Object(annotations[commandsSetting])
   return Object.keys(stored[commandsSetting] ?? {}).filter(type => !Object.hasOwn(kept, type))
 }
-
-export function imageHasReleaseCommand(annotations: Values): boolean {
-  return Object(annotations[commandsSetting]).release !== undefined
-}

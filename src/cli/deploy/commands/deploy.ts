@@ -1,44 +1,18 @@
-import { statSync } from 'node:fs'
-import { basename, dirname, extname, resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
-import { shellWord } from '../../../base/shell-word.ts'
-import type { BundleContent } from '../../../bundler/bundle.ts'
-import { buildBundleContent, configOf } from '../../../bundler/content.ts'
-import { commandsSetting } from '../../../model/image-service.ts'
-import { storedImages } from '../../../store/bundles/features.ts'
+import { configOf } from '../../../bundler/content.ts'
 import { gitCommitOf } from '../../access/git-commit.ts'
-import { processNotes } from '../../apps/processes.ts'
 import { yesOption } from '../../confirm.ts'
-import { addFnOptions, fnFieldsFrom } from '../../function-options.ts'
-import { lostLetterWarnings } from '../../input-warnings.ts'
-import { curlOf, privateNotes } from '../../limits/text.ts'
-import { storedAnnotations } from '../../objects.ts'
+import { addFnOptions } from '../../function-options.ts'
+import { findExisting } from '../../objects.ts'
 import { noWaitOption } from '../../options.ts'
-import { tooOldError } from '../../provenance.ts'
-import { describeScheduleWrite } from '../../schedule-text.ts'
 import type { CliCommand, Session } from '../../session.ts'
-import { warnOfSettings } from '../../setting-warnings.ts'
-import type { ImageChoices } from '../build/image-mode.ts'
 import { checkPathFlag } from '../flags/address-check.ts'
 import { addBuildOptions, addCodeOptions, refuseBuildFlags } from '../flags/code-options.ts'
-import { addHostOptions, hostNotes } from '../flags/hosts.ts'
-import { deployBundle } from '../function.ts'
-import { deployImage } from '../image.ts'
-import {
-  closesSitePaths,
-  hasCommandVersion,
-  hasServices,
-  hasSiteRules,
-  hasSites,
-  platformsOf,
-} from '../old-servers/features.ts'
-import { annotationsOf, sourceOf } from '../plan/conflicts.ts'
-import { hintAtRedis } from '../plan/redis-hint.ts'
-import { adoptSchedules } from '../plan/schedules.ts'
+import { addHostOptions } from '../flags/hosts.ts'
+import { namesOf } from '../flags/names.ts'
+import { withServerChecks } from '../old-servers/features.ts'
 import { warnOfCertificates } from '../report/certificates.ts'
-import { prefixNotes } from '../report/prefixes.ts'
-import { tcpNotes } from '../report/tcp-notes.ts'
-import type { Deployed, DeployOptions } from '../types.ts'
+import type { DeployOptions } from '../types.ts'
 import type { Sources } from '../watch.ts'
 import { percentage } from './versions.ts'
 
@@ -116,11 +90,11 @@ export function addDiff(program: CliCommand): void {
         if (dirs.length === 0)
           throw new CliError('usage', `${path ?? 'this directory'} has no app.yaml or func.yaml`)
         const { deployProjects } = await import('../../project/deploy.ts')
-        const { hasChanges } = await deployProjects(session, dirs, {
-          ...withServerCheck(session, options),
+        const { changes } = await deployProjects(session, dirs, {
+          ...withServerChecks(session.client, options),
           isDry: true,
         })
-        if (hasChanges && options.exitCode)
+        if (options.exitCode && changes.some(({ action }) => action !== 'keep'))
           throw new CliError('failed', 'the server differs from the files')
       },
     )
@@ -144,16 +118,16 @@ async function deployAny(
   path: string | undefined,
   options: DeployOptions,
 ): Promise<void> {
-  const plan = await planDeploy(session, path, options)
+  const { deploy } = await prepareDeploy(session, path, options)
   if (options.watch !== true) {
-    await plan.deploy()
+    await deploy()
     return
   }
   const { deployOnChange } = await import('../watch.ts')
-  await deployOnChange(session, plan.deploy, path ?? '.')
+  await deployOnChange(session, deploy, path ?? '.')
 }
 
-export interface DeployPlan {
+export interface PreparedDeploy {
   /** The directories of the projects; none for plain code or an image. */
   readonly dirs: readonly string[]
   /** May be called repeatedly. `ofProjects` holds options that apply only to projects. */
@@ -161,14 +135,14 @@ export interface DeployPlan {
 }
 
 /** Checks the flags, and finds out what the path is. */
-export async function planDeploy(
+export async function prepareDeploy(
   session: Session,
   path: string | undefined,
   flags: DeployOptions,
-): Promise<DeployPlan> {
+): Promise<PreparedDeploy> {
   // The first deploy begins here, before its build.
   const startsMs = [performance.now()]
-  const options = withServerCheck(session, flags)
+  const options = withServerChecks(session.client, flags)
   checkPathFlag(session, options.path)
   if (!options.trigger && (options.host || options.redirectWww)) {
     throw new CliError('usage', 'a host name needs a trigger', { hint: 'leave out --no-trigger' })
@@ -193,33 +167,23 @@ export async function planDeploy(
   }
   // A build changes the watched files, so it runs only once.
   let build = options.build === true
-  const once: DeployPlan['deploy'] = async (onBuild, ofProjects) => {
+  const once: PreparedDeploy['deploy'] = async (onBuild, ofProjects) => {
     session.client.deploy = { startedMs: startsMs.pop() ?? performance.now() }
     session.client.commit = commits.pop() ?? (await gitCommitOf(source, session.host.env))
-    if (options.image !== undefined) {
-      await deployOfImage(session, options.image, options)
-      return { inputs: [], files: [] }
+    if (dirs.length === 0) {
+      const { deploySingle } = await import('../single.ts')
+      const { functions, fns } = await deploySingle(session, path ?? '.', dockerfile, options)
+      await warnOfCertificates(session, functions)
+      return fns[0]?.sources ?? { inputs: [], files: [] }
     }
-    if (dockerfile !== undefined) return deployDockerfile(session, path ?? '.', dockerfile, options)
-    if (dirs.length === 0) return deploy(session, path ?? '.', options)
     const { deployProjects } = await import('../../project/deploy.ts')
     const current = { ...options, ...ofProjects, build, onBuild }
     build = false
-    const { sources } = await deployProjects(session, dirs, current)
+    const { functions, sources } = await deployProjects(session, dirs, current)
+    await warnOfCertificates(session, functions)
     return (await import('../watch.ts')).mergeSources(path ?? '.', sources)
   }
   return { dirs, deploy: once }
-}
-
-function withServerCheck({ client }: Session, options: DeployOptions): DeployOptions {
-  return {
-    ...options,
-    hasServices: () => hasServices(client),
-    hasSites: () => hasSites(client),
-    hasSiteRules: () => hasSiteRules(client),
-    closesSitePaths: () => closesSitePaths(client),
-    platforms: () => platformsOf(client),
-  }
 }
 
 async function projectsToDeploy(
@@ -266,9 +230,9 @@ async function dockerfileOf(
   options: DeployOptions,
 ): Promise<string | undefined> {
   if (path === undefined) return undefined
-  const { chooseDockerfile, findStoredBuild } = await import('../build/dockerfile.ts')
+  const { chooseDockerfile, storedBuildOf } = await import('../build/dockerfile.ts')
   const file = await chooseDockerfile(path, options, {
-    findLast: async () => (await findStoredBuild(client, namesOf(path, options))).last,
+    findLast: async () => storedBuildOf(await findExisting(client, namesOf(path, options))).last,
     onUnused: () =>
       terminal.note('the Dockerfile is not used; to build and deploy it, pass --dockerfile'),
   })
@@ -279,175 +243,4 @@ async function dockerfileOf(
   throw new CliError('usage', `--${flag} does not apply to a Dockerfile`, {
     hint: 'the Dockerfile and .dockerignore decide what is in the image',
   })
-}
-
-async function deployDockerfile(
-  session: Session,
-  dir: string,
-  file: string,
-  options: DeployOptions,
-): Promise<Sources> {
-  const startedMs = performance.now()
-  const { client, terminal } = session
-  if (!(await hasCommandVersion(client, storedImages.since))) {
-    throw tooOldError(client.url, 'for a Dockerfile', 'upgrade fnd on every node and retry')
-  }
-  const { buildDirectory, procfileCommandsOf } = await import('../build/dockerfile.ts')
-  const names = namesOf(dir, options, text => terminal.note(text))
-  terminal.note(`mode: image (${file})`)
-  const { image, annotation } = await buildDirectory(session, { ...names, dir, file }, options)
-  await deployOfImage(
-    session,
-    image,
-    { ...options, ...names, annotation, commands: procfileCommandsOf(dir), isBuilt: true },
-    startedMs,
-  )
-  return { inputs: [resolve(dir, file)], files: [], inputDir: resolve(dir) }
-}
-
-async function deployOfImage(
-  session: Session,
-  image: string,
-  options: DeployOptions & ImageChoices & { readonly isBuilt?: boolean },
-  startedMs = performance.now(),
-): Promise<void> {
-  const path = image.replace(/@.*$/, '').replace(/:[^:/]*$/, '')
-  const name = options.name ?? nameFrom(basename(path))
-  const names = { app: options.app ?? 'default', name }
-  const sent = annotationsOf(fnFieldsFrom(options))
-  const stored = await storedAnnotations(session.client, names.app, name)
-  const deployed = await deployImage(session, image, { ...options, ...names })
-  const tookS = ((performance.now() - startedMs) / 1000).toFixed(2)
-  await session.checkServices()
-  // The trial start may have made it a web service.
-  const now = await storedAnnotations(session.client, names.app, name)
-  const mode = { [commandsSetting]: now?.[commandsSetting] }
-  await warnOfSettings(session, {
-    ...names,
-    stored,
-    sent: { ...sent, ...mode },
-    manifest: undefined,
-  })
-  const write = { stored, sent: options.annotation }
-  const schedules = await describeScheduleWrite(`${names.app}/${name}`, write)
-  await session.print(deployed, () => {
-    const pin = deployed.digest === null ? [] : [`  pinned to ${deployed.digest}`]
-    const [first, ...rest] = describe(deployed, tookS).split('\n')
-    return [first, ...pin, ...rest, ...schedules].join('\n')
-  })
-  await warnOfCertificates(session, [deployed])
-}
-
-/** Returns the bundle's content, from which `--watch` learns which files to watch. */
-async function deploy(
-  session: Session,
-  path: string,
-  options: DeployOptions,
-): Promise<BundleContent> {
-  const startedMs = performance.now()
-  const names = namesOf(path, options, text => session.terminal.note(text))
-  const content = await buildBundleContent(path, options)
-  for (const note of content.notes ?? []) session.terminal.note(note)
-  const isSite = content.manifest.kind === 'static'
-  if (isSite && /^(dist|build|out|public|_site)\/\1$/.test(`${names.app}/${names.name}`)) {
-    session.terminal.note(
-      `warning: the ${names.name} of another project would replace this site; name it with --app`,
-    )
-  }
-  const config = configOf(options)
-  await hintAtRedis(session, { ...names, config }, path)
-  const origin = { source: sourceOf(path), isNamed: options.name !== undefined }
-  const stored = await storedAnnotations(session.client, names.app, names.name)
-  const adopted = await adoptSchedules(
-    session,
-    { declared: content.schedules ?? [], stored },
-    options,
-  )
-  const annotation = { ...adopted, ...options.annotation }
-  const deployed = await deployBundle(session, content, {
-    ...options,
-    ...names,
-    ...origin,
-    annotation,
-  })
-  await session.checkServices()
-  const tookS = ((performance.now() - startedMs) / 1000).toFixed(2)
-  const sent = annotationsOf(fnFieldsFrom(options))
-  await warnOfSettings(session, { ...names, stored, sent, manifest: content.manifest })
-  if (session.isJson) {
-    // While watching, print one document per line.
-    const text = JSON.stringify(deployed, null, options.watch === true ? 0 : 2)
-    await session.terminal.line(text)
-  } else {
-    const write = { stored, sent: annotation }
-    const schedules = await describeScheduleWrite(`${names.app}/${names.name}`, write)
-    const shown = isSite
-      ? { ...deployed, url: deployed.url?.replace(/\/?$/, '/') ?? null }
-      : deployed
-    await session.terminal.line([describe(shown, tookS), ...schedules].join('\n'))
-  }
-  await warnOfCertificates(session, [deployed])
-  return content
-}
-
-/** Returns the app and function names: from the flags, or else from the file or directory. */
-export function namesOf(
-  path: string,
-  options: { readonly app?: string; readonly name?: string },
-  warn?: (text: string) => void,
-): { app: string; name: string } {
-  const isDir = statSync(path, { throwIfNoEntry: false })?.isDirectory() === true
-  const full = resolve(path)
-  const stem = basename(full, isDir ? '' : extname(full))
-  // For a generic name such as `shop/index.ts`, the directory names the function.
-  const isGeneric = !isDir && /^(index|main|func|mod)$/.test(nameFrom(stem))
-  const source = isGeneric ? basename(dirname(full)) : stem
-  const derive = (flag: string) => {
-    const name = nameFrom(source)
-    for (const text of lostLetterWarnings(source, name, `choose one with ${flag}`)) warn?.(text)
-    return name
-  }
-  return {
-    app: options.app ?? (isDir ? derive('--app') : 'default'),
-    name: options.name ?? derive('--name'),
-  }
-}
-
-/** Replaces everything except letters, digits, `_` and `-` by `-`. */
-export function nameFrom(text: string): string {
-  const name = text.replace(/[^A-Za-z0-9_-]+/g, '-').replace(/^-+|-+$/g, '')
-  return name === '' ? 'default' : name
-}
-
-function describe(deployed: Deployed, tookS: string): string {
-  const text = [
-    describeAddresses(deployed, tookS),
-    ...tcpNotes(deployed),
-    ...privateNotes(deployed),
-  ].join('\n')
-  return deployed.note === undefined ? text : `${text}\n${deployed.note}`
-}
-
-function describeAddresses(deployed: Deployed, tookS: string): string {
-  const lines = [`deployed ${deployed.app}/${deployed.fn} in ${tookS} s`]
-  const { app, fn, version, staged } = deployed
-  if (staged !== undefined) {
-    lines.push(`v${version} gets ${staged.percent}% of the calls; try it at:`, `  ${staged.url}`)
-    return [
-      ...lines,
-      'send it all calls with:',
-      `  fnd traffic ${shellWord(`${app}/${fn}`)} v${version}=100%`,
-    ].join('\n')
-  }
-  if (deployed.has_web === false) return [...lines, ...processNotes(deployed)].join('\n')
-  lines.push(...(deployed.host_urls ?? []).map(url => `  ${url}`))
-  if (deployed.url !== null)
-    lines.push(`  ${deployed.url}`, 'call it with:', `  ${curlOf(deployed)} ${deployed.url}`)
-  else lines.push('call it with:', `  ${curlOf(deployed)} -X POST ${deployed.invoke_url}`)
-  return [
-    ...lines,
-    ...processNotes(deployed),
-    ...hostNotes(deployed),
-    ...prefixNotes(deployed),
-  ].join('\n')
 }

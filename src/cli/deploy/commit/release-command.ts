@@ -1,32 +1,26 @@
 /** Has the server run a Procfile's `release` command, and shows its output. */
 import { CliError } from '../../../base/cli-error.ts'
-import type { BundleContent } from '../../../bundler/bundle.ts'
-import type { BodyOf } from '../../../wire/client.ts'
+import { commandsSetting } from '../../../model/image-service.ts'
 import type { ReleaseEvent } from '../../../wire/deploys.ts'
 import type { Session } from '../../session.ts'
 import { printable } from '../../terminal-text.ts'
+import type { DeployRequest, UploadedFn } from '../types.ts'
 
-export function hasReleaseCommand(content: BundleContent | undefined): boolean {
+function hasReleaseCommand({ content, annotations }: UploadedFn): boolean {
+  if (Object(annotations[commandsSetting]).release !== undefined) return true
   return content?.manifest.kind === 'service' && content.manifest.processes.release !== undefined
-}
-
-type DeployRoute = 'POST /fnd/v1/deploys' | 'POST /fnd/v1/projects'
-
-interface DeployRequest {
-  readonly app: string
-  readonly route: DeployRoute
-  readonly body: BodyOf<DeployRoute>
 }
 
 /**
  * Runs `deploy` only if the commands succeed. The response stays open until then, which makes other
- * deploys of the app wait. `body` is the request that `deploy` will send to `route`.
+ * deploys of the app wait.
  */
 export async function afterReleaseCommands<T>(
   { client, terminal }: Pick<Session, 'client' | 'terminal'>,
-  { app, route, body }: DeployRequest,
+  { app, fns, openReleaseCommands }: DeployRequest,
   deploy: () => Promise<T>,
 ): Promise<T> {
+  if (openReleaseCommands === undefined || !fns.some(hasReleaseCommand)) return deploy()
   const turn = new AbortController()
   using _ = { [Symbol.dispose]: () => turn.abort() }
   let hasRun = false
@@ -35,7 +29,7 @@ export async function afterReleaseCommands<T>(
       ? `${app} was not deployed, but its release command goes on; stop it with: fnd abort ${app}`
       : `${app} was not deployed`,
   )
-  const response = await client.open(`${route}/release`, { body, signal: turn.signal })
+  const response = await openReleaseCommands(turn.signal)
   if (!response.ok || response.body === null) throw await client.failure(response)
   const events = response.lines()
   let unfinished = ''

@@ -2,7 +2,7 @@
 import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
 import type { FndClient } from '../../client.ts'
-import type { Deployed } from '../types.ts'
+import type { Committed } from '../types.ts'
 
 /** Throws `CliError` if another deploy or a rollback has replaced it. */
 export async function checkStillCurrent(
@@ -22,8 +22,7 @@ export async function checkStillCurrent(
 /** `checkStillCurrent` for the functions in the response to a deploy. */
 export async function checkStillDeployed(
   client: FndClient,
-  response: Response,
-  functions: readonly Deployed[],
+  { response, functions }: Committed,
 ): Promise<void> {
   const rollouts = response.headers.get('fnd-rollout-path')
   // Without a rollout the command has not waited, and the response is up to date.

@@ -1,4 +1,5 @@
 /** The flags that say what is deployed and how it starts, shared by several commands. */
+
 import { type Command, Option } from 'commander'
 import { CliError } from '../../../base/cli-error.ts'
 import { collectValues, keyJson } from '../../options.ts'
@@ -45,4 +46,8 @@ export function refuseBuildFlags(flags: BuildFlags): void {
   throw new CliError('usage', `${flag} only applies to the build of a Dockerfile`, {
     hint: 'pass --dockerfile to build the one in the directory',
   })
+}
+
+export function percentOf({ traffic }: { readonly traffic?: number | false }): number | undefined {
+  return traffic === false ? 0 : traffic
 }

@@ -1,7 +1,9 @@
 /** Finds out what a server supports, so that the client refuses what an old one cannot run. */
+
 import { readFileSync } from 'node:fs'
 import type { BundleContent, BundleFile } from '../../../bundler/bundle.ts'
 import type { Platform } from '../../../bundler/native/binary.ts'
+import { functionSettings } from '../../../model/function-settings.ts'
 import {
   bundleFeatures,
   isOwnScript,
@@ -10,7 +12,7 @@ import {
 } from '../../../store/bundles/features.ts'
 import type { FndClient } from '../../client.ts'
 import { tooOldError } from '../../provenance.ts'
-import type { FnDeployOptions } from '../types.ts'
+import type { DeployOptions } from '../types.ts'
 
 /** The command version of servers that have no `/fnd/v1/deploys`. */
 const oldestServerVersion = 3
@@ -22,7 +24,7 @@ const closedPathsVersion = 9
 export function checkOldestServerRuns(
   url: string,
   content: BundleContent | undefined,
-  { host, path, traffic }: FnDeployOptions,
+  { host, path, traffic }: DeployOptions,
 ): void {
   const unsupported = new Set([
     ...(traffic === undefined ? [] : ['function versions']),
@@ -54,21 +56,21 @@ export async function platformsOf(client: FndClient): Promise<readonly Platform[
   return response.ok ? (await response.json()).items : [{ os: 'linux' }]
 }
 
-/** Whether every node of the cluster runs web services. */
-export function hasServices(client: FndClient): Promise<boolean> {
-  return hasCommandVersion(client, webServices.since)
+/** Adds the questions that the bundler asks about the server. */
+export function withServerChecks(client: FndClient, options: DeployOptions): DeployOptions {
+  return {
+    ...options,
+    hasServices: () => hasCommandVersion(client, webServices.since),
+    hasSites: () => hasCommandVersion(client, staticSites.since),
+    hasSiteRules: () => hasCommandVersion(client, siteRulesVersion),
+    closesSitePaths: () => hasCommandVersion(client, closedPathsVersion),
+    platforms: () => platformsOf(client),
+  }
 }
 
-export function hasSiteRules(client: FndClient): Promise<boolean> {
-  return hasCommandVersion(client, siteRulesVersion)
-}
-
-export function closesSitePaths(client: FndClient): Promise<boolean> {
-  return hasCommandVersion(client, closedPathsVersion)
-}
-
-export function hasSites(client: FndClient): Promise<boolean> {
-  return hasCommandVersion(client, staticSites.since)
+/** Older servers run images only as functions. */
+export function hasImageServices(client: FndClient): Promise<boolean> {
+  return hasCommandVersion(client, functionSettings.service.commands.since)
 }
 
 export async function hasCommandVersion(client: FndClient, version: number): Promise<boolean> {

@@ -2,6 +2,7 @@
  * Deploys with one request per object, for older servers that cannot change a function and its
  * trigger atomically.
  */
+
 import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
 import type { FndClient } from '../../client.ts'
 import { fnFieldsFrom } from '../../function-options.ts'
@@ -14,15 +15,18 @@ import {
   listTriggers,
 } from '../../objects.ts'
 import { hasCode } from '../../server-errors.ts'
-import { annotationsOf, digestKey, pathConflictError, sourceKey } from '../plan/conflicts.ts'
-import type { Code, Deployed, FnDeployOptions } from '../types.ts'
+import { digestKey, pathConflictError } from '../plan/conflicts.ts'
+import type { Trial } from '../trial/trial.ts'
+import type { Deployed, NamedOptions, UploadedFn } from '../types.ts'
+import { checkOldestServerRuns } from './features.ts'
 
 /** Creates or updates the app, the function and its trigger. */
 export async function commitInSteps(
   client: FndClient,
-  code: Code,
-  options: FnDeployOptions,
+  code: UploadedFn & Trial,
+  options: NamedOptions,
 ): Promise<Deployed> {
+  checkOldestServerRuns(client.url, code.content, options)
   const app = await ensureApp(client, options.app)
   const { fn, invokeUrl } = await putFn(client, app, options, code)
   const trigger = options.trigger
@@ -64,18 +68,15 @@ async function createOrFind<T>(create: Promise<T>, find: () => Promise<T | undef
 async function putFn(
   client: FndClient,
   app: WireApp,
-  options: FnDeployOptions,
-  { image, digest }: Code,
+  options: NamedOptions,
+  { image, annotations: { [digestKey]: digest, ...others } }: UploadedFn,
 ): Promise<{ fn: WireFn; invokeUrl: string }> {
-  const fields: Record<string, unknown> = { image, ...fnFieldsFrom(options) }
-  if (options.source !== undefined) {
-    fields.annotations = { ...annotationsOf(fields), [sourceKey]: options.source }
-  }
-  if (digest !== null) fields.annotations = { ...annotationsOf(fields), [digestKey]: digest }
+  const sent = digest ? { ...others, [digestKey]: digest } : others
+  const fields = { image, ...fnFieldsFrom(options), annotations: sent }
   const put = ({ id, annotations }: WireFn) => {
     // An empty value removes the digest of the previous image.
-    const isStale = digest === null && annotations?.[digestKey] !== undefined
-    const own = isStale ? { annotations: { [digestKey]: '', ...annotationsOf(fields) } } : {}
+    const isStale = !digest && annotations?.[digestKey] !== undefined
+    const own = isStale ? { annotations: { [digestKey]: '', ...sent } } : {}
     return client.request('PUT /v2/fns/:fn_id', { fn_id: id, body: { ...fields, ...own } })
   }
   const find = () => findFn(client, app.id, options.name)
@@ -98,7 +99,7 @@ async function putFn(
 async function putTrigger(
   client: FndClient,
   { app, fn, isApp }: { readonly app: WireApp; readonly fn: WireFn; readonly isApp: boolean },
-  options: FnDeployOptions,
+  options: NamedOptions,
 ): Promise<WireTrigger> {
   const below = isApp ? '/*' : ''
   const given = options.path === undefined ? undefined : `/${options.path.replace(/^\/+/, '')}`

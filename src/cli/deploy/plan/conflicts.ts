@@ -1,4 +1,5 @@
 /** Checks, before a deploy changes anything, that its name and path are available. */
+
 import { existsSync, realpathSync } from 'node:fs'
 import { basename, dirname, isAbsolute, join, resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
@@ -7,16 +8,13 @@ import type { BundleContent } from '../../../bundler/bundle.ts'
 import { relativePath } from '../../../bundler/platform.ts'
 import { methodsSetting } from '../../../model/methods.ts'
 import type { FndClient } from '../../client.ts'
-import { findApp, findFn, listTriggers } from '../../objects.ts'
+import { type Existing, listTriggers } from '../../objects.ts'
+import type { DeployOptions } from '../types.ts'
 
 /** The annotation that records which file a function was deployed from. */
 export const sourceKey = 'fnd-deploy/source'
 
 export const digestKey = 'fnd.io/digest'
-
-export function annotationsOf(fields: Readonly<Record<string, unknown>>): Record<string, unknown> {
-  return { ...(fields.annotations as Record<string, unknown> | undefined) }
-}
 
 /**
  * Identifies a file by its path in its repository or package, which is the same in every clone.
@@ -36,37 +34,29 @@ function dirWith(name: string, path: string): string | undefined {
   return path === dirname(path) ? undefined : dirWith(name, dirname(path))
 }
 
-export interface DeployTarget {
-  readonly app: string
-  readonly name: string
-  /** Absent with `--name`, which explicitly selects the function to replace. */
-  readonly source?: string
-  readonly path?: string
-  readonly trigger: boolean
-}
-
-/** Returns the source path to record. Throws `CliError` on a conflict with another function. */
+/**
+ * Returns the source path to record. Throws `CliError` on a conflict with another function. With
+ * `--name`, a function from another file may be replaced.
+ */
 export async function checkConflicts(
   client: FndClient,
-  wanted: DeployTarget,
-): Promise<string | undefined> {
-  const app = await findApp(client, wanted.app)
-  if (app === undefined) return wanted.source
-  const fn = await findFn(client, app.id, wanted.name)
-  const before = fn?.annotations?.[sourceKey]
-  if (wanted.source !== undefined && typeof before === 'string') {
-    if (!isSameFile(before, wanted.source)) {
-      const message = `${app.name}/${wanted.name} was deployed from ${before}, not ${wanted.source}`
-      throw new CliError('failed', message, {
-        hint: `to keep both, pass --name <other name>; to replace it: --name ${shellWord(wanted.name)}`,
-      })
-    }
+  { app, fn }: Existing,
+  given: string,
+  flags: DeployOptions,
+): Promise<string> {
+  if (app === undefined) return given
+  const recorded = flags.name === undefined && fn?.annotations?.[sourceKey]
+  const before = typeof recorded === 'string' ? recorded : given
+  if (fn !== undefined && !isSameFile(before, given)) {
+    const message = `${app.name}/${fn.name} was deployed from ${before}, not ${given}`
+    throw new CliError('failed', message, {
+      hint: `to keep both, pass --name <other name>; to replace it: --name ${shellWord(fn.name)}`,
+    })
   }
   // The longer path is more specific.
-  const known = [before, wanted.source].filter(one => typeof one === 'string')
-  const file = wanted.source && known.sort((a, b) => b.length - a.length)[0]
-  if (!wanted.trigger || wanted.path === undefined) return file
-  const source = addressOf(`/${wanted.path.replace(/^\/+/, '')}`)
+  const file = given.length > before.length ? given : before
+  if (!flags.trigger || flags.path === undefined) return file
+  const source = addressOf(`/${flags.path.replace(/^\/+/, '')}`)
   const triggers = await listTriggers(client, app.id)
   // The server checks conflicts with triggers that are limited to some methods.
   const isTaken = triggers
@@ -79,17 +69,15 @@ export async function checkConflicts(
 /** A typo in the start command must not drop a service's workers, or publish files it left out. */
 export async function checkStaysService(
   client: FndClient,
-  appId: string | undefined,
-  name: string,
+  { fn }: Existing,
   { modeReason, manifest }: BundleContent,
 ): Promise<void> {
-  const fn = appId && modeReason !== undefined ? await findFn(client, appId, name) : undefined
-  if (fn === undefined) return
+  if (fn === undefined || modeReason === undefined) return
   const described = await client.request('GET /fnd/v1/fns/:fn_id', { fn_id: fn.id })
   if (!('is_service' in described && described.is_service)) return
   const [kind, mode] =
     manifest.kind === 'static' ? ['static site', 'static'] : ['function', 'function']
-  const message = `${name} is a web service, and would become a ${kind}: ${modeReason}`
+  const message = `${fn.name} is a web service, and would become a ${kind}: ${modeReason}`
   throw new CliError('failed', message, {
     hint: `correct the start command or pass --build; to deploy a ${kind}, pass --mode ${mode}`,
   })

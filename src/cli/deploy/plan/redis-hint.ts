@@ -3,7 +3,7 @@
 import { readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { lenientTextOf } from '../../../base/text.ts'
-import { findApp, listFns, listSecrets } from '../../objects.ts'
+import { type Existing, listSecrets } from '../../objects.ts'
 import type { Session } from '../../session.ts'
 
 type Config = Readonly<Record<string, string>> | null | undefined
@@ -42,6 +42,7 @@ function namesRedis(config: Config): boolean {
 export async function hintAtRedis(
   { client, terminal }: Session,
   target: { readonly app: string; readonly name: string; readonly config?: Config },
+  { app, fn }: Existing,
   path: string,
 ): Promise<void> {
   const isFile = statSync(path, { throwIfNoEntry: false })?.isFile() === true
@@ -49,11 +50,9 @@ export async function hintAtRedis(
   if (library === undefined || namesRedis(target.config)) return
   // A file may be one of many functions that share a package.json.
   if (isFile && !textOf(path).includes(library)) return
-  const app = await findApp(client, target.app)
   if (app !== undefined) {
     const response = await client.open('GET /fnd/v1/apps/:app_id/redis', { app_id: app.id })
     if (!response.ok || (await response.json()).enabled) return
-    const fn = (await listFns(client, app.id)).find(({ name }) => name === target.name)
     if (namesRedis(app.config) || namesRedis(fn?.config)) return
     for (const owner of [{ app_id: app.id }, ...(fn ? [{ fn_id: fn.id }] : [])]) {
       const items = await listSecrets(client, owner)

@@ -1,4 +1,5 @@
 /** Adopts the schedules that code declares for its platform, and removes those that are gone. */
+
 import type { DeclaredSchedule } from '../../../bundler/schedules.ts'
 import { fieldsOf, standardCron } from '../../../model/cron.ts'
 import {
@@ -10,7 +11,7 @@ import {
 import type { ShownAnnotations } from '../../schedule-text.ts'
 import type { Session } from '../../session.ts'
 import { printable } from '../../terminal-text.ts'
-import { percentOf } from '../function.ts'
+import { percentOf } from '../flags/code-options.ts'
 import type { DeployOptions } from '../types.ts'
 
 export interface Adoption {
@@ -74,7 +75,7 @@ export async function adoptSchedules(
   { client, terminal }: Session,
   adoption: Adoption,
   options: DeployOptions,
-  label = '',
+  label: string,
 ): Promise<ShownAnnotations> {
   const isStaged = (percentOf(options) ?? 100) < 100
   let { obstacle } = adoption
@@ -83,7 +84,12 @@ export async function adoptSchedules(
     const isUpgraded = await hasCommandVersion(client, adoptionVersion)
     if (!isUpgraded) obstacle = 'a node is too old for it; upgrade, and deploy again'
   }
-  const { annotations, notes } = planAdoption({ ...adoption, isStaged, obstacle })
+  const { annotations, notes } = planAdoption({
+    ...adoption,
+    isPruned: options.prune,
+    isStaged,
+    obstacle,
+  })
   for (const note of notes) terminal.note(label + note)
   return annotations
 }

@@ -5,27 +5,37 @@ import type { Session } from '../../session.ts'
 import { rootWarning } from './start-failure.ts'
 import { type Candidate, mayUseNode, runtimeKey, switchNote } from './trial.ts'
 
-export interface FirstResponse extends Candidate {
-  readonly subject: string
+export interface FirstResponse {
   readonly deployed: WireDeploy
-  /** Whether the command has followed a rollout, which warns of such a response by itself. */
-  readonly isFollowed: boolean
+  readonly response: Response
   /** Deploys it again with the present `annotations`, and waits for the rollout. */
   readonly resend: () => Promise<WireDeploy>
 }
 
+export function warnOfResponse(
+  { terminal }: Session,
+  subject: string,
+  { start: { status = 0 } = {} }: WireDeploy,
+  { headers }: Response,
+): void {
+  // The rollouts that the command has followed give the same warning.
+  if (status >= 500 && !headers.has('fnd-rollout-path')) terminal.note(rootWarning(subject, status))
+}
+
 /** Returns the deploy that is stored in the end. */
 export async function checkFirstResponse(
-  { client, terminal }: Pick<Session, 'client' | 'terminal'>,
-  first: FirstResponse,
+  session: Session,
+  candidate: Candidate,
+  { deployed, response, resend }: FirstResponse,
 ): Promise<WireDeploy> {
-  const { subject, annotations, deployed, isFollowed, resend } = first
+  const { client, terminal } = session
+  const { subject, annotations } = candidate
   const { status = 0, node } = deployed.start ?? {}
   if (status < 500) return deployed
-  const warn = () => isFollowed || terminal.note(rootWarning(subject, status))
+  const warn = () => warnOfResponse(session, subject, deployed, response)
   // Frameworks catch what the runtime lacks, and respond with 500. Only a new service is restarted
   // to find that out, because nobody depends on it yet.
-  if (node === undefined || deployed.version.version !== 1 || !mayUseNode(first)) {
+  if (node === undefined || deployed.version.version !== 1 || !mayUseNode(candidate)) {
     warn()
     return deployed
   }

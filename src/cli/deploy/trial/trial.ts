@@ -4,14 +4,13 @@ import { CliError } from '../../../base/cli-error.ts'
 import type { StartFailure } from '../../../base/errors.ts'
 import { tryParseJson } from '../../../base/json-text.ts'
 import { fieldsOf } from '../../../base/shape.ts'
-import type { BundleContent } from '../../../bundler/bundle.ts'
-import { functionSettings } from '../../../model/function-settings.ts'
+import { commandsSetting, ownCommandOnly } from '../../../model/image-service.ts'
 import { isStartFailure } from '../../../model/start-failure.ts'
 import { fnFieldsFrom } from '../../function-options.ts'
 import { RolloutFailure } from '../../rollout-failure.ts'
 import type { Session } from '../../session.ts'
-import { annotationsOf, digestKey } from '../plan/conflicts.ts'
-import type { Code, FnDeployOptions } from '../types.ts'
+import { hasImageServices } from '../old-servers/features.ts'
+import type { NamedOptions, UploadedFn } from '../types.ts'
 import {
   functionFailure,
   rootWarning,
@@ -22,17 +21,16 @@ import {
 
 export const runtimeKey = 'fnd.io/runtime'
 
-export interface Candidate {
-  readonly content?: BundleContent | undefined
-  /** The function's annotations in the request. A switch to Node is recorded here. */
-  readonly annotations: Record<string, unknown>
+export interface Candidate extends UploadedFn {
+  /** What messages call it. */
+  readonly subject: string
 }
 
 export interface TrialRequest<Sent extends Response> {
   /** Called for each attempt. */
   readonly send: () => Promise<Sent>
-  /** Finds the code that an error is about, and what to call it. */
-  readonly blame: (message: string) => (Candidate & { readonly subject: string }) | undefined
+  /** Finds the code that failed. Without any, the server's error is shown as it is. */
+  readonly blame: (fn: string | undefined, failure?: StartFailure) => Candidate | undefined
 }
 
 /** Throws `CliError` if code does not start or the server fails. Returns any other response. */
@@ -51,10 +49,10 @@ export async function sendTrial<Sent extends Response>(
     }
     const text = await response.text()
     const error = await client.failure(new Response(text, response))
-    const blamed = request.blame(error.message)
+    const failure = failureIn(text)
+    const blamed = request.blame(/^function (\S+): /.exec(error.message)?.[1], failure)
     if (blamed === undefined) throw error
     const { subject, annotations, content } = blamed
-    const failure = failureIn(text)
     const explained = (cause: CliError) => withMisfits(cause, content?.misfits ?? [])
     const isStored = response.headers.has('fnd-changed-fns')
     if (failure === undefined)
@@ -84,7 +82,7 @@ async function sendAndSwitch<Sent extends Response>(
   const first = await send().catch(asRolloutFailure)
   if (!(first instanceof RolloutFailure)) return first
   const switched = first.failed.flatMap(({ fn, failure }) => {
-    const [blamed, node] = [blame(`function ${fn}: `), failure?.node_version]
+    const [blamed, node] = [blame(fn), failure?.node_version]
     return blamed && node && mayUseNode(blamed) ? [{ ...blamed, node }] : []
   })
   if (switched.length < first.failed.length) throw first
@@ -112,97 +110,70 @@ function tryingNote(subject: string, node: string): string {
   return `${subject} does not start on the embedded runtime; trying Node ${node}`
 }
 
+export interface Trial {
+  /** Whether the code has its own routes. */
+  readonly isApp?: boolean
+  /** Whether the deploy must check the start instead. */
+  readonly isPostponed?: boolean
+}
+
 /**
- * Runs the trial start, and throws if the first call would fail to start. Returns whether the
- * code has its own routes, the runtime to set, and whether the deploy must check the start. Older
- * servers have no trial starts.
+ * Throws if the first call would fail to start. The annotations get the runtime that the code
+ * needs, and the command of an image that turns out to be a web service.
  */
 export async function tryStart(
-  session: Pick<Session, 'client' | 'terminal'>,
-  code: Code,
-  options: FnDeployOptions,
-): Promise<{ isApp?: boolean; runtime?: string; isPostponed?: boolean }> {
-  using _ = session.terminal.interrupts.explain(() => 'nothing was deployed')
-  const { content } = code
-  const { annotations, send } = trialOf(session, code, options)
-  const isService = content === undefined || content.manifest.kind === 'service'
-  const subject = isService ? 'the service' : 'the code'
-  const blame = () => ({ subject, content, annotations })
-  const response = await sendTrial(session, { send, blame })
-  if (response.status === 404) return {}
-  if (!response.ok) throw await session.client.failure(response)
-  const { is_app: isApp = false, status = 0, node, skipped, is_postponed } = await response.json()
-  if (is_postponed) return { isApp, isPostponed: true }
-  if (skipped !== undefined) session.terminal.note(`skipped the trial start: ${skipped}`)
-  // Frameworks catch what the runtime lacks, and respond with 500.
-  if (status >= 500 && node !== undefined && mayUseNode(blame())) {
-    const second = await send({ [runtimeKey]: 'node' })
-    const onNode = second.ok ? await second.json() : undefined
-    if (onNode !== undefined && onNode.skipped === undefined && (onNode.status ?? 0) < 500) {
-      session.terminal.note(`${subject} responds with ${status} on the embedded runtime`)
-      session.terminal.note(switchNote(subject, node))
-      return { isApp, runtime: 'node' }
-    }
-  }
-  if (status >= 500) {
-    session.terminal.note(rootWarning(subject, status))
-    if (session.client.deploy !== undefined) session.client.deploy.hasRootWarning = true
-  }
-  return { isApp, ...(annotations[runtimeKey] === 'node' && { runtime: 'node' }) }
-}
-
-/** Has the server find out what an image is. Throws if it is a service that does not start. */
-export async function detectMode(
-  session: Pick<Session, 'client' | 'terminal'>,
-  code: Code,
-  options: FnDeployOptions,
-): Promise<{ isService: boolean; isPostponed?: boolean | undefined }> {
+  session: Session,
+  fn: UploadedFn,
+  options: NamedOptions,
+): Promise<Trial> {
   const { client, terminal } = session
-  // Older servers run images only as functions.
-  const { hasCommandVersion } = await import('../old-servers/features.ts')
-  if (!(await hasCommandVersion(client, functionSettings.service.commands.since)))
-    return { isService: false }
+  const isUnknown = fn.imageMode === 'detect'
+  if (isUnknown && !(await hasImageServices(client))) return {}
   using _ = terminal.interrupts.explain(() => 'nothing was deployed')
-  const response = await trialOf(session, code, options, 'true').send()
-  if (response.ok) {
-    const {
-      is_service: isService = false,
-      warning,
-      status = 0,
-      is_postponed,
-    } = await response.json()
-    if (warning !== undefined) terminal.note(`warning: ${warning}`)
-    if (status >= 500) terminal.note(rootWarning('the service', status))
-    return { isService, isPostponed: is_postponed }
+  const subject = !fn.content || fn.content.manifest.kind === 'service' ? 'the service' : 'the code'
+  const response = await sendTrial(session, {
+    send: () => openTrial(session, fn, options),
+    blame: (_name, failure) => (isUnknown && !failure ? undefined : { ...fn, subject }),
+  })
+  // Older servers have no trial starts.
+  if (response.status === 404 && !isUnknown) return {}
+  if (!response.ok) throw await client.failure(response)
+  const { status = 0, node, skipped, warning, ...found } = await response.json()
+  const isApp = (isUnknown ? found.is_service : found.is_app) === true
+  if (found.is_service) fn.annotations[commandsSetting] = ownCommandOnly
+  if (warning !== undefined) terminal.note(`warning: ${warning}`)
+  if (found.is_postponed) return { isApp, isPostponed: true }
+  if (skipped !== undefined) terminal.note(`skipped the trial start: ${skipped}`)
+  if (status < 500) return { isApp }
+  // Frameworks catch what the runtime lacks, and respond with 500.
+  if (node !== undefined && mayUseNode(fn) && (await respondsOnNode(session, fn, options))) {
+    terminal.note(`${subject} responds with ${status} on the embedded runtime`)
+    terminal.note(switchNote(subject, node))
+    fn.annotations[runtimeKey] = 'node'
+  } else {
+    terminal.note(rootWarning(subject, status))
+    if (client.deploy !== undefined) client.deploy.hasRootWarning = true
   }
-  const text = await response.text()
-  const error = await client.failure(new Response(text, response))
-  const failure = failureIn(text)
-  if (failure === undefined) throw error
-  throw serviceFailure('the service', { failure, omitted: [], code: error.code })
+  return { isApp }
 }
 
-/** `send` uses the `annotations` as they are at that time. */
-function trialOf(
-  { client }: Pick<Session, 'client'>,
-  { image, digest, content }: Code,
-  options: FnDeployOptions,
-  detect?: 'true',
-) {
-  const fields = fnFieldsFrom(options)
-  const pin = content === undefined && { [digestKey]: digest ?? '' }
-  const annotations: Record<string, unknown> = { ...pin, ...annotationsOf(fields) }
-  const names = (options.host || []).map(host => host.toLowerCase().replace(/\/.*/s, ''))
+async function respondsOnNode(session: Session, fn: UploadedFn, options: NamedOptions) {
+  const annotations = { ...fn.annotations, [runtimeKey]: 'node' }
+  const response = await openTrial(session, { ...fn, annotations }, options)
+  const trial = response.ok ? await response.json() : undefined
+  return trial !== undefined && trial.skipped === undefined && (trial.status ?? 0) < 500
+}
+
+function openTrial({ client }: Session, fn: UploadedFn, options: NamedOptions) {
+  const { name, image, annotations } = fn
+  const hosts = (options.host || []).map(host => host.toLowerCase().replace(/\/.*/s, ''))
   const query = {
     app: options.app,
-    ...(detect && { detect }),
-    ...(names.length > 0 && { host: names.join() }),
+    ...(fn.imageMode === 'detect' && { detect: 'true' }),
+    ...(hosts.length > 0 && { host: hosts.join() }),
   }
-  const send = (more = {}) => {
-    const body = { name: options.name, image, ...fields, annotations: { ...annotations, ...more } }
-    return client.open('POST /fnd/v1/trials', { query, body })
-  }
-  return { annotations, send }
+  const body = { name, image, ...fnFieldsFrom(options), annotations }
+  return client.open('POST /fnd/v1/trials', { query, body })
 }
 
 export function switchNote(subject: string, node = ''): string {
@@ -216,7 +187,7 @@ function failureIn(text: string): StartFailure | undefined {
 }
 
 /** The user has chosen no runtime, and the service is in JavaScript. */
-export function mayUseNode({ content, annotations }: Candidate): boolean {
+export function mayUseNode({ content, annotations }: UploadedFn): boolean {
   if (annotations[runtimeKey] || content?.manifest.kind !== 'service') return false
   const { cwd, processes } = content.manifest
   const manifest = cwd === undefined ? 'package.json' : `${cwd}/package.json`

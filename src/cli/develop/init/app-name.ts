@@ -1,5 +1,5 @@
 /** Derives the name of a new app from that of its directory. Pure. */
-import { nameFrom } from '../../deploy/commands/deploy.ts'
+import { nameFrom } from '../../deploy/flags/names.ts'
 
 const lengthMax = 30
 

@@ -1,0 +1,65 @@
+/** Describes the result of the deploy of a project. */
+
+import type { WireBacklog } from '../../../wire/calls.ts'
+import type { ProjectChange } from '../../../wire/deploys.ts'
+import { processNotes } from '../../apps/processes.ts'
+import { describeRemoval } from '../../backlogs.ts'
+import { privateNotes } from '../../limits/text.ts'
+import { describeScheduleWrite } from '../../schedule-text.ts'
+import { printable } from '../../terminal-text.ts'
+import { hostNotes } from '../flags/hosts.ts'
+import type { DeployOptions, DeployResult } from '../types.ts'
+import { prefixNotes } from './prefixes.ts'
+import { tcpNotes } from './tcp-notes.ts'
+
+export async function describeProject(
+  app: string,
+  result: DeployResult,
+  removed: readonly WireBacklog[],
+  { prune: isPruned, isDry }: DeployOptions,
+): Promise<string> {
+  const schedules = result.fns.map(({ name, stored, annotations: sent }) =>
+    describeScheduleWrite(`${app}/${name}`, { stored, sent, isPruned, omitsUnchanged: true }),
+  )
+  const notes = [...removed.flatMap(describeRemoval), ...(await Promise.all(schedules)).flat()]
+  return [describeChanges(app, result, isDry), ...notes].join('\n')
+}
+
+const signs = { create: '+', update: '~', delete: '-', keep: ' ' }
+
+/** The server words what only `--prune` would do as if it had been done. */
+function asPossibility(change: ProjectChange): ProjectChange {
+  const details = change.details.map(one =>
+    one.replace(/ (added|changed|removed)$/, ' would be $1').replace(' -> ', ' would become '),
+  )
+  return { ...change, details: details.length > 0 ? details : ['would be removed'] }
+}
+
+function describeChanges(
+  name: string,
+  { changes, functions }: DeployResult,
+  isDry = false,
+): string {
+  const line = ({ action, kind, name, details }: ProjectChange) =>
+    `${signs[action]} ${kind} ${name}${details.length > 0 ? ': ' : ''}${details.join(', ')}`
+  const applied = changes.filter(({ action }) => action !== 'keep').map(line)
+  const kept = changes
+    .filter(({ action }) => action === 'keep')
+    .map(asPossibility)
+    .map(line)
+  const lines = [...applied, ...(kept.length > 0 ? ['left as it is; with --prune:', ...kept] : [])]
+  if (applied.length === 0) lines.push(`${name}: no changes`)
+  else if (!isDry) lines.push(`deployed ${name}`)
+  const width = Math.max(...functions.map(one => one.fn.length))
+  for (const { fn, version, staged, url, invoke_url, host_urls = [], tcp } of functions) {
+    const address = staged
+      ? `${staged.url} (${staged.percent}% of calls)`
+      : [...host_urls, url ?? tcp?.[0]?.address ?? invoke_url].join('  ')
+    lines.push(`  ${fn.padEnd(width)}  v${version}  ${address}`)
+  }
+  lines.push(...functions.flatMap(one => one.note?.split('\n') ?? []))
+  lines.push(...functions.flatMap(processNotes), ...functions.flatMap(hostNotes))
+  lines.push(...functions.flatMap(prefixNotes))
+  lines.push(...new Set(functions.flatMap(tcpNotes)), ...functions.flatMap(privateNotes))
+  return lines.map(printable).join('\n')
+}

@@ -1,0 +1,142 @@
+/** A file, a directory or an image as an app with one function. */
+
+import { resolve } from 'node:path'
+import { assert } from '../../base/errors.ts'
+import type { BundleContent } from '../../bundler/bundle.ts'
+import { buildBundleContent, configOf } from '../../bundler/content.ts'
+import { storedImages } from '../../store/bundles/features.ts'
+import { fnFieldsFrom } from '../function-options.ts'
+import { type Existing, findExisting } from '../objects.ts'
+import { isHandler, withStdioAdapter } from '../project/stdio-adapter.ts'
+import { tooOldError } from '../provenance.ts'
+import type { Session } from '../session.ts'
+import {
+  builtImageName,
+  lastBuildAnnotation,
+  procfileCommandsOf,
+  storedBuildOf,
+} from './build/dockerfile.ts'
+import { type ImageChoices, planImage, removedCommands } from './build/image-mode.ts'
+import { buildInputsOf } from './build/inputs.ts'
+import { buildForServer } from './build/local-docker.ts'
+import { namesOf } from './flags/names.ts'
+import { hasCommandVersion } from './old-servers/features.ts'
+import { deploy } from './pipeline.ts'
+import { checkConflicts, digestKey, sourceKey, sourceOf } from './plan/conflicts.ts'
+import { functionRequest } from './plan/function-request.ts'
+import { hintAtRedis } from './plan/redis-hint.ts'
+import { reportSingle } from './report/single.ts'
+import type {
+  BuiltFn,
+  Deployed,
+  DeployOptions,
+  DeployResult,
+  FnSource,
+  NamedOptions,
+  Target,
+} from './types.ts'
+
+function singleTarget(session: Session, options: NamedOptions, build: FnSource['build']): Target {
+  const plan: Target['plan'] = async fns => fns.map(fn => functionRequest(session, fn, options))
+  return { app: options.app, fns: [{ name: options.name, build }], plan }
+}
+
+export function deploySingle(
+  session: Session,
+  path: string,
+  dockerfile: string | undefined,
+  flags: DeployOptions,
+): Promise<DeployResult> {
+  const startedMs = performance.now()
+  const options = { ...flags, ...namesOf(path, flags, text => session.terminal.note(text)) }
+  const target = singleTarget(session, options, () => {
+    if (flags.image !== undefined) return fromImage(session, flags.image, options)
+    if (dockerfile !== undefined) return fromDockerfile(session, path, dockerfile, options)
+    return fromFiles(session, path, options, flags)
+  })
+  const report = (result: DeployResult) => reportSingle(session, result, startedMs)
+  return deploy(session, [{ ...target, report }], options)
+}
+
+/** Prints no result, and adopts no schedules. */
+export async function deployBundle(
+  session: Session,
+  bundle: BundleContent,
+  options: NamedOptions,
+): Promise<Deployed> {
+  const existing = await findExisting(session.client, options)
+  const target = singleTarget(session, options, async () => fromBundle(existing, bundle, options))
+  const [deployed] = (await deploy(session, [target], options)).functions
+  assert(deployed, 'the deploy has one function')
+  return deployed
+}
+
+async function fromFiles(
+  session: Session,
+  path: string,
+  options: NamedOptions,
+  flags: DeployOptions,
+): Promise<BuiltFn> {
+  const { client, terminal } = session
+  const { app, name } = options
+  const content = await buildBundleContent(path, options)
+  for (const note of content.notes ?? []) terminal.note(note)
+  const isSite = content.manifest.kind === 'static'
+  if (isSite && /^(dist|build|out|public|_site)\/\1$/.test(`${app}/${name}`)) {
+    terminal.note(
+      `warning: the ${name} of another project would replace this site; name it with --app`,
+    )
+  }
+  const existing = await findExisting(client, options)
+  await hintAtRedis(session, { app, name, config: configOf(options) }, existing, path)
+  const source = await checkConflicts(client, existing, sourceOf(path), flags)
+  const annotation = { ...options.annotation, [sourceKey]: source }
+  const built = fromBundle(existing, content, { ...options, annotation })
+  return { ...built, schedules: { declared: content.schedules ?? [] } }
+}
+
+function fromBundle(existing: Existing, bundle: BundleContent, options: NamedOptions): BuiltFn {
+  const isStdio = options.format === 'default' && !isHandler(bundle)
+  const content = isStdio ? withStdioAdapter(bundle, options.dialect === 'iron') : bundle
+  const adapted = isStdio ? { ...options, format: 'http-stream' } : options
+  const annotations = fnFieldsFrom(adapted).annotations ?? {}
+  return { existing, annotations, code: { content }, sources: bundle }
+}
+
+async function fromDockerfile(
+  session: Session,
+  dir: string,
+  file: string,
+  options: NamedOptions,
+): Promise<BuiltFn> {
+  const { client, terminal, host } = session
+  if (!(await hasCommandVersion(client, storedImages.since)))
+    throw tooOldError(client.url, 'for a Dockerfile')
+  terminal.note(`mode: image (${file})`)
+  const image = builtImageName(options.app, options.name)
+  const build = { image, owner: options.app, dir, file, ...buildInputsOf(options, host.env) }
+  const stored = storedBuildOf(await findExisting(client, options), configOf(options))
+  await buildForServer(session, build, stored)
+  const annotation = { ...lastBuildAnnotation(build), ...options.annotation }
+  const commands = procfileCommandsOf(dir)
+  const built = await fromImage(session, image, { ...options, annotation, commands, isBuilt: true })
+  return { ...built, sources: { inputs: [resolve(dir, file)], files: [], inputDir: resolve(dir) } }
+}
+
+async function fromImage(
+  session: Session,
+  image: string,
+  options: NamedOptions & ImageChoices & { readonly isBuilt?: boolean },
+): Promise<BuiltFn> {
+  const { pull, isBuilt } = options
+  const existing = await findExisting(session.client, options)
+  const sent = fnFieldsFrom(options).annotations ?? {}
+  const plan = planImage(options, sent, existing.fn?.annotations ?? {})
+  const removed = removedCommands(plan, existing.fn?.annotations ?? {}).join(', ')
+  if (removed !== '')
+    session.terminal.note(`warning: this deploy removes the commands that it omits: ${removed}`)
+  // `--pull always` follows the tag, so nothing is pinned.
+  const annotations = { ...(pull === 'always' && { [digestKey]: '' }), ...sent }
+  const code = { image, plan, transfer: { pull, isBuilt } }
+  return { existing, annotations, code, sources: { inputs: [], files: [] } }
+}

@@ -1,0 +1,50 @@
+/** Gets a function's code onto the server, and completes its annotations. */
+import { CliError } from '../../../base/cli-error.ts'
+import { layersSetting } from '../../../model/stored-image.ts'
+import type { Session } from '../../session.ts'
+import { checkStaysService, digestKey } from '../plan/conflicts.ts'
+import { adoptSchedules } from '../plan/schedules.ts'
+import type { BuiltFn, DeployOptions, FnSource, UploadedFn } from '../types.ts'
+import { uploadBundle } from './bundle.ts'
+import { provideImage } from './image.ts'
+
+export async function buildAndUpload(
+  session: Session,
+  { name, isLabelled, build }: FnSource,
+  options: DeployOptions,
+): Promise<UploadedFn> {
+  try {
+    const built = await build()
+    const { existing, sources, schedules } = built
+    const stored = existing.fn?.annotations ?? {}
+    const label = isLabelled ? `${name}: ` : ''
+    const code = await upload(session, built, options)
+    const adopted =
+      schedules && (await adoptSchedules(session, { ...schedules, stored }, options, label))
+    return { ...code, name, stored, sources, annotations: { ...adopted, ...code.annotations } }
+  } catch (cause) {
+    if (!isLabelled || !(cause instanceof CliError)) throw cause
+    const { reason, message, hint, files } = cause
+    throw new CliError(reason, `function ${name}: ${message}`, { files, hint, cause })
+  }
+}
+
+async function upload(
+  session: Session,
+  { existing, code, annotations }: BuiltFn,
+  { isDry }: DeployOptions,
+): Promise<Omit<UploadedFn, 'name' | 'stored' | 'sources'>> {
+  if ('content' in code) {
+    await checkStaysService(session.client, existing, code.content)
+    return { ...code, image: await uploadBundle(session, code.content, isDry), annotations }
+  }
+  const { image, plan, transfer } = code
+  const appId = existing.app?.id ?? ''
+  const pin = plan && transfer && (await provideImage(session, { ...transfer, appId, image, plan }))
+  const pinned = {
+    ...annotations,
+    ...(pin && { [digestKey]: annotations[digestKey] ?? pin.digest }),
+    ...(pin?.layers && { [layersSetting]: pin.layers }),
+  }
+  return { image, imageMode: plan?.mode, annotations: { ...pinned, ...plan?.annotations } }
+}
