@@ -217,7 +217,8 @@ async function propose(
   return outcome
 }
 
-export function planOf(deps: WithVisit<DeployDeps>, input: DeployInput, tried?: TriedIds): Plan {
+/** The app and the function as they will be. A trial start runs just what the deploy stores. */
+export function planFn(deps: AdminDeps & EnvironmentDeps, input: DeployInput, tried?: TriedIds) {
   const { state } = deps
   const [known] = state.apps({ name: input.app }, one)
   const app = known ?? newApp({ name: input.app }, stampFrom(deps, tried?.appId))
@@ -227,11 +228,16 @@ export function planOf(deps: WithVisit<DeployDeps>, input: DeployInput, tried?: 
     old && update ? patchedFn(old, update.patch) : newDeployedFn(deps, app, input, tried?.fnId)
   const commands: ObjectCommand[] = known ? [] : [{ type: 'app.create', app }]
   commands.push(update ?? { type: 'fn.create', fn: wanted })
+  return { app, wanted, commands, isNewApp: !known, isNewFn: !old }
+}
+
+export function planOf(deps: WithVisit<DeployDeps>, input: DeployInput, tried?: TriedIds): Plan {
+  const { app, wanted, commands } = planFn(deps, input, tried)
   const hasTrigger = input.has_trigger === true && needsTrigger(deps, wanted, input)
   const trigger = hasTrigger ? triggerCommand(deps, app, wanted, input) : undefined
   if (typeof trigger !== 'object') return { app, commands, wanted, triggerId: trigger }
   const triggerId = trigger.type === 'trigger.create' ? trigger.trigger.id : trigger.id
-  const formerSource = state.trigger(triggerId)?.source
+  const formerSource = deps.state.trigger(triggerId)?.source
   return { app, commands: [...commands, trigger], wanted, triggerId, formerSource }
 }
 
@@ -241,9 +247,13 @@ export function newDeployedFn(
   input: FnInput,
   id?: string,
 ): Fn {
-  const annotations = Object.entries(input.annotations ?? {}).filter(([, value]) => value !== '')
-  const whole = { ...input, app_id: app.id, annotations: Object.fromEntries(annotations) }
+  const whole = { ...input, app_id: app.id, annotations: withoutEmpty(input.annotations) }
   return { ...newFn(whole, stampFrom(deps, id), defaultsFor(deps, input)), shape: app.shape }
+}
+
+/** An empty value removes an annotation, and a new object has none to remove. */
+export function withoutEmpty(annotations: object | null | undefined): Record<string, unknown> {
+  return Object.fromEntries(Object.entries(annotations ?? {}).filter(([, value]) => value !== ''))
 }
 
 export function deployCommand(

@@ -14,7 +14,13 @@ import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
 import type { ProjectChange, ProjectFn, ProjectInput, ProjectTrigger } from '../../wire/deploys.ts'
 import { type AdminDeps, stampFrom, type WithVisit } from '../admin.ts'
-import { deployCommand, newDeployedFn, triggerNameOf, widenToPrefix } from '../deploy/deploys.ts'
+import {
+  deployCommand,
+  newDeployedFn,
+  triggerNameOf,
+  widenToPrefix,
+  withoutEmpty,
+} from '../deploy/deploys.ts'
 import {
   deployedHosts,
   manifestOf,
@@ -308,11 +314,6 @@ export class Plan {
       added.put(trigger)
     }
   }
-}
-
-/** An empty value removes an annotation, and a new object has none to remove. */
-function withoutEmpty(annotations: object | null | undefined): Record<string, unknown> {
-  return Object.fromEntries(Object.entries(annotations ?? {}).filter(([, value]) => value !== ''))
 }
 
 /** Detects a renamed trigger: the source is the same and the methods overlap. */
