@@ -34,6 +34,8 @@ export interface StartFailure {
   readonly node?: string
   /** The TCP ports that its image exposes. */
   readonly exposed?: readonly number[]
+  /** The private port that did not become ready. */
+  readonly private_port?: number
 }
 
 export interface FndErrorOptions {
@@ -45,6 +47,8 @@ export interface FndErrorOptions {
   readonly message?: string
   /** The JSON name of the invalid request field. */
   readonly field?: string | undefined
+  /** The name of the function at fault, in a request for several. */
+  readonly fn?: string
   readonly cause?: unknown
 }
 
@@ -55,6 +59,7 @@ export class FndError extends Error {
   readonly status: number
   readonly retryAfterS: number | undefined
   readonly field: string | undefined
+  readonly fn: string | undefined
   readonly detail: string | undefined
   readonly failure: StartFailure | undefined
 
@@ -71,6 +76,7 @@ export class FndError extends Error {
     this.status = row.status
     this.retryAfterS = options.retryAfterS ?? row.retryAfterS
     this.field = options.field
+    this.fn = options.fn
     this.detail = options.detail
     this.failure = options.failure
   }

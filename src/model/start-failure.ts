@@ -10,5 +10,6 @@ export const isStartFailure = is.objectOf<StartFailure>({
   status: is.optional(is.number),
   runtime: is.optional(is.text),
   exposed: is.optional(is.array(is.count)),
+  private_port: is.optional(is.count),
   node: is.optional(is.text),
 })

@@ -31,16 +31,17 @@ interface ReleaseDeps extends RunDeps {
 }
 
 type Writer = LineWriter<ReleaseEvent>
+type Failure = Pick<Extract<ReleaseEvent, { event: 'failed' }>, 'message' | 'cause'>
 
 /** How long a client may keep its turn after the commands: enough for the longest trial start. */
 const turnMsMax = 900_000
 const retryMs = 200
 const quietTries = 4
-const abortedMessage = 'it was stopped with fnd abort'
+const aborted: Failure = { message: 'it was stopped with fnd abort', cause: 'aborted' }
 
 const isRunEvent = is.union(
   is.object({ event: is.literal('output'), text: is.text }),
-  is.object({ event: is.literal('failed'), message: is.text }),
+  is.object({ event: is.literal('failed'), message: is.text, cause: is.optional(is.text) }),
   is.object({ event: is.literal('done') }),
 )
 
@@ -64,8 +65,8 @@ export async function runReleases(
       if (manifest.kind !== 'service' || command === undefined) continue
       fnName = fn.name
       writer.write({ event: 'started', fn: fnName, command })
-      const message = await runAnywhere(deps, { app, fn }, writer)
-      if (message !== undefined) return writer.write({ event: 'failed', fn: fnName, message })
+      const failure = await runAnywhere(deps, { app, fn }, writer)
+      if (failure !== undefined) return writer.write({ event: 'failed', fn: fnName, ...failure })
     }
     writer.write({ event: 'done' })
     await abortOf(AbortSignal.any([writer.signal, AbortSignal.timeout(turnMsMax)]))
@@ -103,7 +104,7 @@ async function runAnywhere(
   deps: ReleaseDeps,
   route: FnRoute,
   writer: Writer,
-): Promise<string | undefined> {
+): Promise<Failure | undefined> {
   const { store, peers } = deps.cluster
   const [fitting] = (await deps.queries.nodesFor(deps.exec.specs.of(route))) ?? []
   const node = hasVolume(route) ? await deps.exec.volumes.requireHome(route) : fitting
@@ -113,34 +114,35 @@ async function runAnywhere(
     // A later release may send further kinds of event.
     if (!isRunEvent(line)) continue
     if (line.event === 'done') return undefined
-    if (line.event === 'failed') return line.message
+    if (line.event === 'failed') return line
     if (!writer.isBacklogged) writer.write(line)
   }
-  return `node ${node} was lost while it ran the command`
+  return { message: `node ${node} was lost while it ran the command` }
 }
 
 /** The peer handler behind `runAnywhere`. */
 export function serveRelease(deps: RunDeps, route: FnRoute): Download {
   const body = writeJsonLines<ReleaseEvent>(async writer => {
-    const message = await runHere(deps, route, writer)
-    writer.write(message === undefined ? { event: 'done' } : { event: 'failed', message })
+    const failure = await runHere(deps, route, writer)
+    writer.write(failure === undefined ? { event: 'done' } : { event: 'failed', ...failure })
   })
   return { head: {}, body }
 }
 
 async function runHere(deps: RunDeps, route: FnRoute, writer: Writer) {
-  if (deps.runningReleases.isClosed) return 'its node is stopping; deploy again when it is back'
+  if (deps.runningReleases.isClosed)
+    return { message: 'its node is stopping; deploy again when it is back' }
   using release = deps.runningReleases.add(route, writer.signal)
   const run = (mount?: VolumeMount) =>
     runCommand(deps, route, writer, { mount, signal: release.signal })
   if (!hasVolume(route)) return await run()
   const shortage = await waitToReplace(memoryWaitOf(deps.exec, route, writer, release.signal))
-  if (release.signal.aborted) return abortedMessage
-  if (shortage !== undefined) return shortage
+  if (release.signal.aborted) return aborted
+  if (shortage !== undefined) return { message: shortage, cause: 'node-memory' }
   try {
     return await deps.exec.volumes.alone(route, run)
   } catch (error) {
-    if (error instanceof FndError) return error.message
+    if (error instanceof FndError) return { message: error.message }
     throw error
   }
 }
@@ -175,9 +177,10 @@ async function runCommand(
 ) {
   const releaseTimeoutS = releaseTimeoutSOf(route)
   const reservation = await reserveWhenFree(memoryWaitOf(exec, route, writer, signal))
-  if (typeof reservation === 'string') return signal.aborted ? abortedMessage : reservation
+  if (typeof reservation === 'string')
+    return signal.aborted ? aborted : { message: reservation, cause: 'node-memory' }
   using _ = reservation
-  if (signal.aborted) return abortedMessage
+  if (signal.aborted) return aborted
   const decoders = { stdout: new TextDecoder(), stderr: new TextDecoder() }
   try {
     const process = await exec.startProcess(route, 'release', {
@@ -191,15 +194,17 @@ async function runCommand(
     })
     const ended = Promise.race([process.exited, abortOf(signal)])
     const exit = await withTimeout(systemClock, ended, releaseTimeoutS * 1000)
-    if (exit?.nodeMemory !== undefined) return exit.nodeMemory
+    if (exit?.nodeMemory !== undefined) return { message: exit.nodeMemory }
     if (mount !== undefined && exit?.signal === 'SIGKILL' && !exit.outOfMemory)
-      return 'it was killed; check with fnd volumes whether its volume is full'
-    if (exit !== undefined) return exit.code === 0 ? undefined : exitText(exit)
+      return { message: 'it was killed; check with fnd volumes whether its volume is full' }
+    if (exit?.code === 0) return undefined
+    if (exit)
+      return { message: exitText(exit), ...(exit.outOfMemory && { cause: 'out-of-memory' }) }
     await process.stop(stopTimeoutMsOf(fnSettings(route.fn.annotations)))
-    if (signal.aborted) return abortedMessage
-    return `it ran for more than ${releaseTimeoutS} s; raise --release-timeout`
+    if (signal.aborted) return aborted
+    return { message: `it ran for more than ${releaseTimeoutS} s; raise --release-timeout` }
   } catch (error) {
-    if (error instanceof FndError) return error.detail ?? error.message
+    if (error instanceof FndError) return { message: error.detail ?? error.message }
     throw error
   }
 }

@@ -190,7 +190,12 @@ const releaseEventSchema = () =>
     t.Object({ event: t.Literal('waiting') }),
     t.Object({ event: t.Literal('started'), fn: t.String(), command: t.String() }),
     t.Object({ event: t.Literal('output'), text: t.String() }),
-    t.Object({ event: t.Literal('failed'), fn: t.Optional(t.String()), message: t.String() }),
+    t.Object({
+      event: t.Literal('failed'),
+      fn: t.Optional(t.String()),
+      message: t.String(),
+      cause: optional('`aborted`, `out-of-memory` or `node-memory`, if it is one of these.'),
+    }),
     t.Object({ event: t.Literal('done') }),
   ])
 export type ReleaseEvent = Json<typeof releaseEventSchema>

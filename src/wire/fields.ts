@@ -87,6 +87,7 @@ export const errorSchema = () =>
       message: t.String({ description: 'A human-readable message, which may change.' }),
       code: t.String({ description: 'A stable code for programs.' }),
       field: t.Optional(t.String({ description: 'The invalid part of the request.' })),
+      fn: optional('The function of a project that is at fault, if known.'),
       failure: t.Optional(
         t.Object(
           {
@@ -97,6 +98,7 @@ export const errorSchema = () =>
             status: t.Optional(t.Number()),
             runtime: t.Optional(t.String()),
             node: t.Optional(t.String()),
+            private_port: t.Optional(t.Number()),
           },
           { description: 'Why a web service did not start.' },
         ),

@@ -344,6 +344,6 @@ export function invalid(field: string, message: string): FndError {
 export function withFnName(name: string, error: unknown): unknown {
   if (!(error instanceof FndError)) return error
   const { code, field = 'functions', failure } = error
-  const message = `function ${name.slice(0, 255)}: ${error.message}`
-  return new FndError(code, { field, message, failure })
+  const fn = name.slice(0, 255)
+  return new FndError(code, { field, fn, message: `function ${fn}: ${error.message}`, failure })
 }

@@ -87,14 +87,14 @@ class TcpService {
     if (!isOpen || address === undefined) {
       const where = this.#process.sandboxed.hostname === undefined ? '' : ' at 0.0.0.0'
       const reason = `it did not listen on its private port ${port}${where} ${within}`
-      throw this.#process.error('not-listening', reason)
+      throw this.#process.error('not-listening', reason, { private_port: port })
     }
     const postmasters = findPostmasters(this.#process.sandboxed.pids())
     if (!listeningPorts(postmasters).includes(address.port)) return
     this.#hasPostgres = true
     if (await this.#poll(() => isPostgresReady(address), deadlineMs, postgresPollMs)) return
     const reason = `PostgreSQL was not ready on its private port ${port} ${within}`
-    throw this.#process.error('no-response', reason)
+    throw this.#process.error('no-response', reason, { private_port: port })
   }
 
   async #servesHttp({ service, hasTrigger }: FnSpec): Promise<boolean> {

@@ -60,7 +60,7 @@ async function fetchTop(client: FndClient, query: QueryOf<'GET /fnd/v1/top'>): P
     }
   } catch (cause) {
     const isOld = cause instanceof CliError && cause.reason === 'not-found'
-    if (!isOld || cause.message === 'App not found') throw cause
+    if (!isOld || cause.code === 'app-not-found') throw cause
     throw new CliError('failed', `${client.url} keeps no history`, { hint: 'upgrade the server' })
   }
 }

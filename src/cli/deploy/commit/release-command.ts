@@ -4,6 +4,7 @@ import { commandsSetting } from '../../../model/image-service.ts'
 import type { ReleaseEvent } from '../../../wire/deploys.ts'
 import type { Session } from '../../session.ts'
 import { printable } from '../../terminal-text.ts'
+import { releaseCauseIn } from '../old-servers/messages.ts'
 import type { DeployRequest, UploadedFn } from '../types.ts'
 
 function hasReleaseCommand({ content, annotations }: UploadedFn): boolean {
@@ -66,11 +67,13 @@ function failureOf(line: Extract<ReleaseEvent, { event: 'failed' }> | undefined)
   }
   const subject = `the release command${line.fn === undefined ? '' : ` of ${line.fn}`}`
   const message = `${subject} failed, and nothing was deployed: ${line.message}`
+  const { cause = releaseCauseIn(line.message) } = line
   // These messages carry their own advice.
-  if (/fnd (abort|nodes usage)/.test(line.message)) return new CliError('failed', message)
+  if (cause === 'aborted' || cause === 'node-memory') return new CliError('failed', message)
   return new CliError('failed', message, {
-    hint: line.message.includes('out of memory')
-      ? 'raise its limit with --memory'
-      : 'it runs with the config, secrets and runtime of the service; see --config and --runtime',
+    hint:
+      cause === 'out-of-memory'
+        ? 'raise its limit with --memory'
+        : 'it runs with the config, secrets and runtime of the service; see --config and --runtime',
   })
 }

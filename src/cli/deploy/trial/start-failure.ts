@@ -7,19 +7,23 @@ import type { Misfit } from '../../../bundler/bundle.ts'
 import { missingVolumeIn } from '../../../logs/exceptions/refused-write.ts'
 import { containerRuntime, pidOneHintFor } from '../../../model/image-service.ts'
 import { plainText } from '../../terminal-text.ts'
+import { namesPrivatePort } from '../old-servers/messages.ts'
 
 export function functionFailure(subject: string, { message, code }: CliError): CliError {
   const reason = /(?:check the logs|exit code \d+): ([\s\S]*)$/.exec(message)?.[1] ?? message
   // Stack traces are shown without the bundle's directory on the server.
   const trace = reason.replaceAll(/\/fn\/|\/\S*\/sha256-[0-9a-f]{64}\//g, '')
   const dir = missingVolumeIn(message)
+  const known = functionHints.find(([by]) =>
+    by instanceof RegExp ? by.test(message) : by === code,
+  )
   const volumeHint = dir && `to write files there and keep them, add --volume ${dir}`
   return new CliError(
     'failed',
     `${subject} does not start, and nothing was changed\n${trace.trim()}`,
     {
       code,
-      hint: functionHints.find(([cause]) => cause.test(message))?.[1] ?? volumeHint ?? functionHint,
+      hint: known?.[1] ?? volumeHint ?? functionHint,
     },
   )
 }
@@ -40,15 +44,16 @@ export function withMisfits(error: CliError, misfits: readonly Misfit[]): CliErr
 
 const functionHint =
   'if it needs variables, set them with --config; to deploy it anyway, pass --no-check'
+/** By the error's code, or by what the function has printed. */
 const functionHints = [
   [
     /read-only file system/i,
     "a function's files are read-only: write below /tmp, keep a directory with --volume, or deploy a web service with --start",
   ],
-  [/The volume is full/, 'make room on that disk first; see fnd status'],
+  ['volume-full', 'make room on that disk first; see fnd status'],
   [/out of memory/, 'raise its limit with --memory'],
   [
-    /initialization timed out/,
+    'init-timeout',
     'it must listen on $PORT or a fixed port; if it starts slowly, raise FND_HOT_START_TIMEOUT_MSECS',
   ],
 ] as const
@@ -136,10 +141,10 @@ export function reportOf({ reason, output }: Pick<StartFailure, 'reason' | 'outp
 }
 
 function hintFor(
-  { cause, reason, output, exit_code, runtime, exposed = [] }: StartFailure,
+  { cause, reason, output, exit_code, runtime, private_port, exposed = [] }: StartFailure,
   { omitted }: FailedStart,
 ): string {
-  if (reason.includes('private port')) return tcpHint
+  if (private_port !== undefined || namesPrivatePort(reason)) return tcpHint
   if (cause === 'no-response' && exposed.length === 1)
     return `if it is a database or speaks no HTTP, pass --tcp ${exposed[0]}; ${slowHint}`
   if (runtime === containerRuntime) return pidOneHintFor(output) ?? containerHints[cause]

@@ -10,6 +10,7 @@ import { fnFieldsFrom } from '../../function-options.ts'
 import { RolloutFailure } from '../../rollout-failure.ts'
 import type { Session } from '../../session.ts'
 import { hasImageServices } from '../old-servers/features.ts'
+import { fnNamedIn } from '../old-servers/messages.ts'
 import type { NamedOptions, UploadedFn } from '../types.ts'
 import {
   functionFailure,
@@ -49,8 +50,8 @@ export async function sendTrial<Sent extends Response>(
     }
     const text = await response.text()
     const error = await client.failure(new Response(text, response))
-    const failure = failureIn(text)
-    const blamed = request.blame(/^function (\S+): /.exec(error.message)?.[1], failure)
+    const { fn = fnNamedIn(error.message), failure } = detailsIn(text)
+    const blamed = request.blame(fn, failure)
     if (blamed === undefined) throw error
     const { subject, annotations, content } = blamed
     const explained = (cause: CliError) => withMisfits(cause, content?.misfits ?? [])
@@ -180,10 +181,10 @@ export function switchNote(subject: string, node = ''): string {
   return `${subject} runs on Node ${node}; pass --runtime embedded to switch back`
 }
 
-function failureIn(text: string): StartFailure | undefined {
+function detailsIn(text: string): { fn?: string; failure?: StartFailure } {
   // The text may be a proxy's error page.
-  const { failure } = fieldsOf(tryParseJson(text))
-  return isStartFailure(failure) ? failure : undefined
+  const { fn, failure } = fieldsOf(tryParseJson(text))
+  return { ...(typeof fn === 'string' && { fn }), ...(isStartFailure(failure) && { failure }) }
 }
 
 /** The user has chosen no runtime, and the service is in JavaScript. */

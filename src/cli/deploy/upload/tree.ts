@@ -132,7 +132,8 @@ async function send(
     return { ids: body.missing, bytes: body.missing_bytes }
   }
   const failure = await client.failure(response)
-  const changed = tree.objects.get(/given hash: object (\w+)/.exec(failure.message)?.[1] ?? '')
+  if (failure.code !== 'bundle-hash-mismatch') throw failure
+  const changed = tree.objects.entries().find(([id]) => failure.message.includes(id))?.[1]
   if (changed === undefined || changed instanceof Uint8Array) throw failure
   throw new Error(`${changed.file} changed while it was read`)
 }
