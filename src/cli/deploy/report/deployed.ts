@@ -5,9 +5,8 @@ import { privateSetting } from '../../../model/settings.ts'
 import type { WireDeploy } from '../../../wire/deploys.ts'
 import type { FndClient } from '../../client.ts'
 import { endpointOf, httpEndpoint, invokeEndpoint } from '../../objects.ts'
-import { hostUrlsOf } from '../flags/hosts.ts'
 import type { Deployed } from '../types.ts'
-import { seenPathsOf } from './prefixes.ts'
+import { hostUrlsOf, seenPathsOf } from './addresses.ts'
 
 export function deployedFrom(client: FndClient, stored: WireDeploy): Deployed {
   const { app, fn, trigger, version, widened_from } = stored

@@ -7,10 +7,8 @@ import { describeRemoval } from '../../backlogs.ts'
 import { privateNotes } from '../../limits/text.ts'
 import { describeScheduleWrite } from '../../schedule-text.ts'
 import { printable } from '../../terminal-text.ts'
-import { hostNotes } from '../flags/hosts.ts'
 import type { DeployOptions, DeployResult } from '../types.ts'
-import { prefixNotes } from './prefixes.ts'
-import { tcpNotes } from './tcp-notes.ts'
+import { hostNotes, prefixNotes, tcpNotes } from './addresses.ts'
 
 export async function describeProject(
   app: string,

@@ -5,11 +5,9 @@ import { processNotes } from '../../apps/processes.ts'
 import { curlOf, privateNotes } from '../../limits/text.ts'
 import { describeScheduleWrite } from '../../schedule-text.ts'
 import type { Session } from '../../session.ts'
-import { hostNotes } from '../flags/hosts.ts'
 import { digestKey } from '../plan/conflicts.ts'
 import type { Deployed, DeployResult } from '../types.ts'
-import { prefixNotes } from './prefixes.ts'
-import { tcpNotes } from './tcp-notes.ts'
+import { hostNotes, prefixNotes, tcpNotes } from './addresses.ts'
 
 export async function reportSingle(
   session: Session,
