@@ -3,7 +3,7 @@ import type { Session } from '../session.ts'
 import { afterReleaseCommands } from './commit/release-command.ts'
 import { checkStillDeployed } from './commit/superseded.ts'
 import { warnOfResult } from './report/warnings.ts'
-import type { Committed, DeployOptions, DeployResult, Target } from './types.ts'
+import type { Committed, DeployOptions, DeployResult, Target, UploadedFn } from './types.ts'
 import { buildAndUpload } from './upload/code.ts'
 
 /** No app is changed before the code of all is on the server. */
@@ -12,27 +12,28 @@ export async function deploy(
   targets: readonly Target[],
   options: DeployOptions,
 ): Promise<DeployResult> {
-  const uploaded = await inTurn(targets, async target => ({
-    target,
-    fns: await inTurn(target.fns, fn => buildAndUpload(session, fn, options)),
-  }))
-  const results = await inTurn(uploaded, async ({ target, fns }) => {
+  const uploaded = new Map<Target, UploadedFn[]>(targets.map(target => [target, []]))
+  for (const [target, fns] of uploaded)
+    for (const fn of target.fns) fns.push(await buildAndUpload(session, fn, options))
+  const results: DeployResult[] = []
+  for (const [target, fns] of uploaded) {
     const requests = await target.plan(fns)
-    const parts = await inTurn(requests, async request => {
-      const committed = await afterReleaseCommands(session, request, async () => {
+    const parts: Committed[] = []
+    for (const request of requests) {
+      const part = await afterReleaseCommands(session, request, async () => {
         await request.tryStart?.()
         const rolledOut = await request.commit()
         await checkStillDeployed(session.client, rolledOut)
         return rolledOut
       })
       await session.checkServices()
-      return request === requests.at(-1) ? committed : noteEarlyPart(session, committed)
-    })
+      parts.push(request === requests.at(-1) ? part : noteEarlyPart(session, part))
+    }
     const result = { ...join(parts), fns }
     await warnOfResult(session, target, result, targets, options)
     await target.report?.(result)
-    return result
-  })
+    results.push(result)
+  }
   return { ...join(results), fns: results.flatMap(one => one.fns) }
 }
 
@@ -48,10 +49,4 @@ function join(parts: readonly Omit<Committed, 'response'>[]): Omit<Committed, 'r
     changes: parts.flatMap(one => one.changes),
     functions: parts.flatMap(one => one.functions),
   }
-}
-
-async function inTurn<T, R>(items: readonly T[], step: (item: T) => Promise<R>): Promise<R[]> {
-  const results: R[] = []
-  for (const item of items) results.push(await step(item))
-  return results
 }

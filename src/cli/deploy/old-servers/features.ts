@@ -73,6 +73,11 @@ export function hasImageServices(client: FndClient): Promise<boolean> {
   return hasCommandVersion(client, functionSettings.service.commands.since)
 }
 
+/** Command version 6 introduced the field `platform` of a schedule. */
+export function adoptsSchedules(client: FndClient): Promise<boolean> {
+  return hasCommandVersion(client, 6)
+}
+
 export async function hasCommandVersion(client: FndClient, version: number): Promise<boolean> {
   const { items } = await client.request('GET /fnd/v1/nodes')
   return items.every(node => node.command_version >= version)

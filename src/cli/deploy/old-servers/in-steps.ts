@@ -16,22 +16,19 @@ import {
 } from '../../objects.ts'
 import { hasCode } from '../../server-errors.ts'
 import { digestKey, pathConflictError } from '../plan/conflicts.ts'
-import type { Trial } from '../trial/trial.ts'
 import type { Deployed, NamedOptions, UploadedFn } from '../types.ts'
 import { checkOldestServerRuns } from './features.ts'
 
 /** Creates or updates the app, the function and its trigger. */
 export async function commitInSteps(
   client: FndClient,
-  code: UploadedFn & Trial,
+  code: UploadedFn,
   options: NamedOptions,
 ): Promise<Deployed> {
   checkOldestServerRuns(client.url, code.content, options)
   const app = await ensureApp(client, options.app)
   const { fn, invokeUrl } = await putFn(client, app, options, code)
-  const trigger = options.trigger
-    ? await putTrigger(client, { app, fn, isApp: code.isApp === true }, options)
-    : undefined
+  const trigger = options.trigger ? await putTrigger(client, app, fn, options) : undefined
   const source = trigger?.source
   return {
     app: app.name,
@@ -95,34 +92,28 @@ async function putFn(
   return { fn, invokeUrl }
 }
 
-/** If the code has its own routes, the trigger also covers every path below its source. */
+/** These servers have no path patterns, so the source is never widened to a prefix. */
 async function putTrigger(
   client: FndClient,
-  { app, fn, isApp }: { readonly app: WireApp; readonly fn: WireFn; readonly isApp: boolean },
+  app: WireApp,
+  fn: WireFn,
   options: NamedOptions,
 ): Promise<WireTrigger> {
-  const below = isApp ? '/*' : ''
-  const given = options.path === undefined ? undefined : `/${options.path.replace(/^\/+/, '')}`
-  const source = given === undefined || given.endsWith('/*') ? given : given + below
+  const source = options.path?.replace(/^\/*/, '/')
   const isWanted = (one: WireTrigger) => source === undefined || one.source === source
   const existing = await listTriggers(client, app.id, fn.id)
   const same = existing.find(isWanted)
-  const isNarrow = source === undefined && isApp && same?.source.endsWith('/*') === false
-  if (same !== undefined && !isNarrow) return same
-  const named = isNarrow ? same : existing.find(one => one.name === options.name)
+  if (same !== undefined) return same
+  const named = existing.find(one => one.name === options.name)
   try {
     if (named === undefined) {
       const fields = { app_id: app.id, fn_id: fn.id, type: 'http', name: options.name }
-      const body = { ...fields, source: source ?? `/${options.name}${below}` }
+      const body = { ...fields, source: source ?? `/${options.name}` }
       return await createOrFind(client.request('POST /v2/triggers', { body }), async () => {
         return (await listTriggers(client, app.id, fn.id)).find(isWanted)
       })
     }
-    const moved = source ?? named.source + below
-    await client.request('PUT /v2/triggers/:trigger_id', {
-      trigger_id: named.id,
-      body: { source: moved },
-    })
+    await client.request('PUT /v2/triggers/:trigger_id', { trigger_id: named.id, body: { source } })
     return await client.request('GET /v2/triggers/:trigger_id', { trigger_id: named.id })
   } catch (error) {
     if (!hasCode(error, 'trigger-source-exists')) throw error

@@ -62,8 +62,7 @@ export function functionRequest(
       const response = await sendTrial(session, { send, blame: () => candidate })
       if (response.status === 404 && candidate === undefined) {
         const { commitInSteps } = await import('../old-servers/in-steps.ts')
-        const stored = await commitInSteps(client, { ...fn, ...trial }, options)
-        return { response, changes: [], functions: [stored] }
+        return { response, changes: [], functions: [await commitInSteps(client, fn, options)] }
       }
       const deployed = await read(response)
       const first = { deployed, response, resend: () => send().then(read) }

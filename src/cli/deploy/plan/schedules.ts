@@ -12,6 +12,7 @@ import type { ShownAnnotations } from '../../schedule-text.ts'
 import type { Session } from '../../session.ts'
 import { printable } from '../../terminal-text.ts'
 import { percentOf } from '../flags/code-options.ts'
+import { adoptsSchedules } from '../old-servers/features.ts'
 import type { DeployOptions } from '../types.ts'
 
 export interface Adoption {
@@ -25,8 +26,7 @@ export interface Adoption {
   readonly obstacle?: string | undefined
 }
 
-/** The command version that introduced the field `platform`. */
-const adoptionVersion = 6
+const tooOldText = 'a node is too old for it; upgrade, and deploy again'
 
 /** Returns the annotations to deploy, and a note for each schedule that is left out. Pure. */
 export function planAdoption({ declared, stored, isPruned, isStaged, obstacle }: Adoption) {
@@ -78,18 +78,10 @@ export async function adoptSchedules(
   label: string,
 ): Promise<ShownAnnotations> {
   const isStaged = (percentOf(options) ?? 100) < 100
-  let { obstacle } = adoption
-  if (obstacle === undefined && adoption.declared.length > 0) {
-    const { hasCommandVersion } = await import('../old-servers/features.ts')
-    const isUpgraded = await hasCommandVersion(client, adoptionVersion)
-    if (!isUpgraded) obstacle = 'a node is too old for it; upgrade, and deploy again'
-  }
-  const { annotations, notes } = planAdoption({
-    ...adoption,
-    isPruned: options.prune,
-    isStaged,
-    obstacle,
-  })
+  const isTooOld = adoption.declared.length > 0 && !(await adoptsSchedules(client))
+  const obstacle = adoption.obstacle ?? (isTooOld ? tooOldText : undefined)
+  const isPruned = options.prune
+  const { annotations, notes } = planAdoption({ ...adoption, isPruned, isStaged, obstacle })
   for (const note of notes) terminal.note(label + note)
   return annotations
 }
