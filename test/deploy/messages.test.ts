@@ -149,6 +149,19 @@ test("a REDIS_URL that hides fnd's own gets a warning", async () => {
   }
 })
 
+test.each([
+  ['kept', '', true],
+  ['dropped', ' --prune', false],
+])('a project enables Redis, and its REDIS_URL is %s', async (name, flags, isWarned) => {
+  const write = (line: string) =>
+    work.write({ [`${name}/app.yaml`]: `name: url-${name}\n${line}\nfunctions: {}` })
+  write('config: { REDIS_URL: "redis://cache.example" }')
+  await work.ok(`deploy ${name}`)
+  write('redis: true')
+  const { code, stderr } = await work.run(`deploy ${name}${flags}`)
+  expect([code, stderr.includes('this REDIS_URL replaces')]).toEqual([0, isWarned])
+})
+
 test("a worker's fixed port is reported as moved, with the way to share it", async () => {
   work.write({
     'cache/Procfile': 'store: node store.js',

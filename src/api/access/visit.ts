@@ -180,11 +180,15 @@ export class Visit {
     return all
   }
 
-  /** Checks the change, and proposes it with its audit record. */
-  async propose(given: Command): Promise<Outcome> {
+  /** Checks the change, and proposes it with its audit record. The request makes `later` next. */
+  async propose(given: Command, later: readonly ObjectCommand[] = []): Promise<Outcome> {
     const { state, rules } = this.#deps
     const ageMs = this.#deployAgeMs()
     const [notices, added] = await rules.review(this.#permitted(given), this)
+    // A notice is left out if the later steps remove its cause.
+    const all = { type: 'batch', commands: [...stepsIn(given), ...later] } as Command
+    const mayBeStale = notices.length > 0 && later.length > 0
+    const [lasting] = mayBeStale ? await rules.review(this.#permitted(all), this) : [notices]
     const commands = [...stepsIn(given), ...added] as ObjectCommand[]
     const whole: Command = added.length === 0 ? given : { type: 'batch', commands }
     const limited = this.has('admin') ? whole : withoutQuota(whole)
@@ -197,7 +201,7 @@ export class Visit {
     if (!outcome.ok && outcome.code === 'token-invalid') throw new FndError(outcome.code)
     if (!outcome.ok) return outcome
     const overlaps = stepsIn(command).flatMap(step => overlapWarnings(state, step, ageMs))
-    this.#notices.push(...notices, ...overlaps)
+    this.#notices.push(...notices.filter(one => lasting.includes(one)), ...overlaps)
     // The outcome of a batch has no object, but the caller expects the function that it updated.
     if (added.length === 0 || !('id' in given)) return outcome
     return { ok: true, object: state.fn(String(given.id)) ?? null }

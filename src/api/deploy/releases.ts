@@ -70,7 +70,7 @@ export function releasesApi(
       checkPlan(own, body, draft)
       const names = (body.dry_run ? [] : draft.changedFns.filter(hasRelease)).map(fn => fn.name)
       if (names.length > 0) await own.visit.review({ type: 'batch', commands: draft.commands })
-      if (names.length > 0 && draft.redis === 'enable') await enableRedis(own, draft.app)
+      if (names.length > 0 && draft.redis === 'enable') await enableRedis(own, draft)
       return respond(request, () => {
         const { app, fns } = new Plan(own, body, new Map())
         return { app, fns: fns.filter(({ name }) => names.includes(name)) }

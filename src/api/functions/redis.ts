@@ -1,7 +1,7 @@
 /** Enables Redis for an app, and reports on it. */
 import { randomBytes } from 'node:crypto'
 import { FndError } from '../../base/errors.ts'
-import type { Command } from '../../store/state/commands.ts'
+import type { Command, ObjectCommand } from '../../store/state/commands.ts'
 import { ownerOfRedisPassword } from '../../store/state/kinds/redis.ts'
 import type { RedisReport, RedisUrls } from '../../wire/redis.ts'
 import { type AdminDeps, requireApp, type WithVisit, withVisit } from '../admin.ts'
@@ -39,9 +39,10 @@ export async function changeRedis(
   deps: WithVisit<RedisDeps>,
   action: Action,
   appId: string,
+  later?: readonly ObjectCommand[],
 ): Promise<void> {
   const wasEnabled = deps.state.redisApp(appId) !== undefined
-  const outcome = await deps.visit.propose(redisCommand(deps, action, appId))
+  const outcome = await deps.visit.propose(redisCommand(deps, action, appId), later)
   if (!outcome.ok) throw new FndError(outcome.code)
   // An old password must be refused by every node once the change is reported.
   if (wasEnabled || action === 'rotate') await deps.redis.waitForPeers()

@@ -5,7 +5,6 @@ import type { TryStart } from '../../exec/instances/trial.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { hostsOf } from '../../model/hosts.ts'
 import { imageServiceOf } from '../../model/image-service.ts'
-import type { App } from '../../model/objects.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
 import type { ProjectChange, ProjectInput } from '../../wire/deploys.ts'
 import { appOf, type WithVisit, withVisit } from '../admin.ts'
@@ -41,7 +40,7 @@ export function projectsApi(shared: ProjectsApiDeps): RouteHandlers {
       holdConnection(request)
       // The client repeats the request after its question, and nothing should run twice.
       if (deps.visit.asksFirst) await deps.visit.review({ type: 'batch', commands: draft.commands })
-      if (draft.redis === 'enable') await enableRedis(deps, draft.app)
+      if (draft.redis === 'enable') await enableRedis(deps, draft)
       const trials = await tryStartAll(deps, body, draft, request.signal)
       const { isApp, input, warnings } = trials
       const sources = new Map(
@@ -97,11 +96,12 @@ export function checkPlan(deps: Deps, body: ProjectInput, draft: Plan): void {
 }
 
 /** A new app is created first. Both stay if the deploy fails later. */
-export async function enableRedis(deps: Deps, app: App): Promise<void> {
+export async function enableRedis(deps: Deps, { app, commands }: Plan): Promise<void> {
   const { state, visit } = deps
   await state.checkUpgrade([redisCommand(deps, 'enable', app.id)])
   if (state.app(app.id) === undefined) appOf(await visit.propose({ type: 'app.create', app }))
-  await changeRedis(deps, 'enable', app.id)
+  const later = commands.filter(({ type }) => type !== 'app.create')
+  await changeRedis(deps, 'enable', app.id, later)
 }
 
 /** Lists the changes that only `prune` would make. */
