@@ -56,6 +56,7 @@ const deployBody = wireObject(
   },
   'A function, its app and its trigger, identified by name.',
 )
+export type DeployInput = typeof deployBody.static
 
 const deploySchema = () =>
   t.Object(

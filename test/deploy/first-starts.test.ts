@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
 import { Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
 import { Workspace } from './workspace.ts'
 
 let fnd: Fnd
@@ -146,6 +147,31 @@ test('a client that asks for a trial start gets its failure from the deploy', as
   })
   expect(response.status).toBe(502)
   expect(await response.json()).toMatchObject({ failure: { cause: 'exit', exit_code: 3 } })
+}, 120_000)
+
+test('the failures of a project have fields, so that no client needs their wording', async () => {
+  using user = new Workspace(fnd, { Procfile: 'web: sleep 60\nrelease: sleep "$PAUSE"' })
+  const flags = '--no-always-on --no-check --config PAUSE=0'
+  const { fn_id } = await user.json(`deploy . --app fields-source --name db ${flags}`)
+  const { image } = await fnd.api('GET', `/v2/fns/${fn_id}`)
+  const post = (path: string, fields: object) =>
+    fetch(`${fnd.url}/fnd/v1/${path}`, {
+      method: 'POST',
+      headers: { authorization: `Bearer ${fnd.token}`, 'content-type': 'application/json' },
+      body: JSON.stringify({
+        name: 'fields',
+        check: true,
+        functions: [{ name: 'db', image, ...fields }],
+      }),
+    })
+  const events = (await post('projects/release', { config: { PAUSE: '60' } })).text()
+  await until(async () => (await fnd.api('DELETE', '/fnd/v1/releases/fields')).items.length > 0)
+  expect(await events).toContain('"cause":"aborted"')
+  const annotations = { 'fnd.io/tcp': '5999', 'fnd.io/start-timeout': 1 }
+  expect(await (await post('projects', { annotations })).json()).toMatchObject({
+    fn: 'db',
+    failure: { cause: 'not-listening', private_port: 5999 },
+  })
 }, 120_000)
 
 test('every node of a cluster reports the first start on the home', async () => {

@@ -8,7 +8,6 @@
 
 import { FndError } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
-import type { HostFields } from '../../model/hosts.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import { isWholeApp } from '../../model/manifest.ts'
 import { methodsOverlap } from '../../model/methods.ts'
@@ -23,7 +22,7 @@ import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
 import { contentOf, currentOf } from '../../store/state/kinds/versions.ts'
 import type { Reads } from '../../store/state/state.ts'
 import type { StartResult } from '../../uptime/start-results.ts'
-import type { WireDeploy } from '../../wire/deploys.ts'
+import type { DeployInput, ProjectTrigger, WireDeploy } from '../../wire/deploys.ts'
 import type { JsonResponse } from '../../wire/route.ts'
 import { type AdminDeps, publicBase, stampFrom, type WithVisit, withVisit } from '../admin.ts'
 import { type VersionDeps, versionToWire } from '../functions/versions.ts'
@@ -56,15 +55,6 @@ import {
   storedFailure,
   type TriedIds,
 } from './first-starts.ts'
-
-interface DeployInput extends FnInput, HostFields {
-  readonly app: string
-  readonly has_trigger?: boolean
-  readonly source?: string
-  readonly is_app?: boolean
-  readonly percent?: number
-  readonly check?: boolean
-}
 
 export type DeployDeps = VersionDeps & EnvironmentDeps & FirstStartDeps
 
@@ -251,6 +241,11 @@ export function newDeployedFn(
   return { ...newFn(whole, stampFrom(deps, id), defaultsFor(deps, input)), shape: app.shape }
 }
 
+export function newDeployedTrigger(deps: AdminDeps, fn: Fn, wanted: ProjectTrigger): Trigger {
+  const fields = { ...wanted, app_id: fn.appId, fn_id: fn.id, type: 'http' }
+  return newTrigger({ ...fields, annotations: withoutEmpty(wanted.annotations) }, stampFrom(deps))
+}
+
 /** An empty value removes an annotation, and a new object has none to remove. */
 export function withoutEmpty(annotations: object | null | undefined): Record<string, unknown> {
   return Object.fromEntries(Object.entries(annotations ?? {}).filter(([, value]) => value !== ''))
@@ -289,15 +284,16 @@ function triggerCommand(
   const source = given || widenToPrefix(old?.source ?? `/${fn.name}`, isApp)
   const isElsewhere = old === undefined || addressOf(old.source) !== addressOf(source)
   if (isElsewhere) checkFree(state, fn, source, old?.annotations)
-  const hosts = deployedHosts(deps, { app, fn, input, source, old: old?.annotations ?? {} })
-  const annotations = Object.keys(hosts).length > 0 ? { annotations: hosts } : {}
+  const annotations = deployedHosts(deps, { app, fn, input, source, old: old?.annotations ?? {} })
   if (old === undefined) {
-    const fields = { name: triggerNameOf(fn), app_id: fn.appId, fn_id: fn.id, type: 'http' }
-    const trigger = newTrigger({ ...fields, source, ...annotations }, stampFrom(deps))
+    const trigger = newDeployedTrigger(deps, fn, { name: triggerNameOf(fn), source, annotations })
     checkAddress(deps, trigger)
     return { type: 'trigger.create', trigger }
   }
-  const patch = triggerPatch({ ...annotations, source }, old)
+  const patch = triggerPatch(
+    { ...(Object.keys(annotations).length > 0 && { annotations }), source },
+    old,
+  )
   const trigger = patchedTrigger(old, patch)
   if (Bun.deepEquals(trigger, old)) return old.id
   checkAddress(deps, trigger)

@@ -1,6 +1,6 @@
 /** Computes the commands that make an app match its project, and a readable list of them. */
 
-import { FndError } from '../../base/errors.ts'
+import { type ErrorCode, FndError } from '../../base/errors.ts'
 import { hostsOf } from '../../model/hosts.ts'
 import { isWholeApp } from '../../model/manifest.ts'
 import { methodsOverlap } from '../../model/methods.ts'
@@ -17,6 +17,7 @@ import { type AdminDeps, stampFrom, type WithVisit } from '../admin.ts'
 import {
   deployCommand,
   newDeployedFn,
+  newDeployedTrigger,
   triggerNameOf,
   widenToPrefix,
   withoutEmpty,
@@ -29,7 +30,7 @@ import {
 } from '../objects/deployed-hosts.ts'
 import { checkFnStarts, defaultsFor, type EnvironmentDeps } from '../objects/environment.ts'
 import { checkHostClaim, hostClashMessage } from '../objects/host-claim.ts'
-import { appPatch, newApp, newTrigger, triggerPatch, withDefaults } from '../objects/validate.ts'
+import { appPatch, newApp, triggerPatch, withDefaults } from '../objects/validate.ts'
 import { differences, withRemovals } from './compare.ts'
 
 type PlanDeps = WithVisit<AdminDeps & EnvironmentDeps>
@@ -253,9 +254,7 @@ export class Plan {
   }
 
   #createTrigger(fn: Fn, wanted: ProjectTrigger): void {
-    const annotations = withoutEmpty(wanted.annotations)
-    const fields = { ...wanted, annotations, app_id: fn.appId, fn_id: fn.id, type: 'http' }
-    const trigger = newTrigger(fields, stampFrom(this.#deps))
+    const trigger = newDeployedTrigger(this.#deps, fn, wanted)
     this.#addTrigger(fn, trigger)
     this.#recordChange('create', [fn.name, wanted.name], [addressText(trigger)])
   }
@@ -295,17 +294,13 @@ export class Plan {
       const clash = others.some(one => methodsOverlap(one.annotations, trigger.annotations))
         ? 'source'
         : (added.clashOf(trigger) ?? state.addressClash(trigger, this.#removedTriggerIds))
-      if (clash !== undefined) {
-        const [code, reason] =
-          clash === 'source'
-            ? ([
-                'trigger-source-exists',
-                `another trigger already uses ${addressText(trigger)}`,
-              ] as const)
-            : (['trigger-host-exists', hostClashMessage(this.#deps, clash)] as const)
-        throw new FndError(code, { field: 'triggers', message: `function ${fn.name}: ${reason}` })
-      }
+      const refusal = (code: ErrorCode, message: string) =>
+        new FndError(code, { field: 'triggers', message })
       try {
+        const taken = `another trigger already uses ${addressText(trigger)}`
+        if (clash === 'source') throw refusal('trigger-source-exists', taken)
+        if (clash !== undefined)
+          throw refusal('trigger-host-exists', hostClashMessage(this.#deps, clash))
         checkHostClaim(this.#deps, trigger)
       } catch (error) {
         throw withFnName(fn.name, error)

@@ -9,6 +9,7 @@ import type { FnOptions } from '../options.ts'
 import type { ShownAnnotations } from '../schedule-text.ts'
 import type { ImagePlan } from './build/image-mode.ts'
 import type { BuildFlags } from './flags/code-options.ts'
+import type { Adoption } from './plan/schedules.ts'
 import type { Sources } from './watch.ts'
 
 export interface HostOptions {
@@ -102,10 +103,7 @@ export interface BuiltFn {
   readonly annotations: ShownAnnotations
   readonly code: { readonly content: BundleContent } | ImageCode
   /** Without it, the schedules that earlier deploys have adopted stay. */
-  readonly schedules?: {
-    readonly declared: NonNullable<BundleContent['schedules']>
-    readonly obstacle?: string | undefined
-  }
+  readonly schedules?: Pick<Adoption, 'declared' | 'obstacle'>
   readonly sources: Sources
 }
 

@@ -2,6 +2,7 @@
 
 import { readFileSync } from 'node:fs'
 import type { BundleContent, BundleFile } from '../../../bundler/bundle.ts'
+import type { CodeOptions } from '../../../bundler/content.ts'
 import type { Platform } from '../../../bundler/native/binary.ts'
 import { functionSettings } from '../../../model/function-settings.ts'
 import {
@@ -12,7 +13,6 @@ import {
 } from '../../../store/bundles/features.ts'
 import type { FndClient } from '../../client.ts'
 import { tooOldError } from '../../provenance.ts'
-import type { DeployOptions } from '../types.ts'
 
 /** The command version of servers that have no `/fnd/v1/deploys`. */
 const oldestServerVersion = 3
@@ -24,7 +24,7 @@ const closedPathsVersion = 9
 export function checkOldestServerRuns(
   url: string,
   content: BundleContent | undefined,
-  { host, path, traffic }: DeployOptions,
+  { host, path, traffic }: { host?: unknown; path?: string; traffic?: unknown },
 ): void {
   const unsupported = new Set([
     ...(traffic === undefined ? [] : ['function versions']),
@@ -57,7 +57,7 @@ export async function platformsOf(client: FndClient): Promise<readonly Platform[
 }
 
 /** Adds the questions that the bundler asks about the server. */
-export function withServerChecks(client: FndClient, options: DeployOptions): DeployOptions {
+export function withServerChecks<T extends CodeOptions>(client: FndClient, options: T): T {
   return {
     ...options,
     hasServices: () => hasCommandVersion(client, webServices.since),

@@ -56,7 +56,7 @@ export async function checkConflicts(
   // The longer path is more specific.
   const file = given.length > before.length ? given : before
   if (!flags.trigger || flags.path === undefined) return file
-  const source = addressOf(`/${flags.path.replace(/^\/+/, '')}`)
+  const source = addressOf(flags.path.replace(/^\/*/, '/'))
   const triggers = await listTriggers(client, app.id)
   // The server checks conflicts with triggers that are limited to some methods.
   const isTaken = triggers

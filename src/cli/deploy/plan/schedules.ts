@@ -13,7 +13,6 @@ import type { Session } from '../../session.ts'
 import { printable } from '../../terminal-text.ts'
 import { percentOf } from '../flags/code-options.ts'
 import { adoptsSchedules } from '../old-servers/features.ts'
-import type { DeployOptions } from '../types.ts'
 
 export interface Adoption {
   readonly declared: readonly DeclaredSchedule[]
@@ -74,13 +73,12 @@ function leftOutNote({ file, fields: { cron, path } }: DeclaredSchedule, reason:
 export async function adoptSchedules(
   { client, terminal }: Session,
   adoption: Adoption,
-  options: DeployOptions,
+  { prune: isPruned, ...options }: { readonly prune?: boolean; readonly traffic?: number | false },
   label: string,
 ): Promise<ShownAnnotations> {
   const isStaged = (percentOf(options) ?? 100) < 100
   const isTooOld = adoption.declared.length > 0 && !(await adoptsSchedules(client))
   const obstacle = adoption.obstacle ?? (isTooOld ? tooOldText : undefined)
-  const isPruned = options.prune
   const { annotations, notes } = planAdoption({ ...adoption, isPruned, isStaged, obstacle })
   for (const note of notes) terminal.note(label + note)
   return annotations

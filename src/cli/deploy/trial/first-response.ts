@@ -31,11 +31,15 @@ export async function checkFirstResponse(
   const { client, terminal } = session
   const { subject, annotations } = candidate
   const { status = 0, node } = deployed.start ?? {}
-  if (status < 500) return deployed
   const warn = () => warnOfResponse(session, subject, deployed, response)
   // Frameworks catch what the runtime lacks, and respond with 500. Only a new service is restarted
   // to find that out, because nobody depends on it yet.
-  if (node === undefined || deployed.version.version !== 1 || !mayUseNode(candidate)) {
+  if (
+    status < 500 ||
+    node === undefined ||
+    deployed.version.version !== 1 ||
+    !mayUseNode(candidate)
+  ) {
     warn()
     return deployed
   }

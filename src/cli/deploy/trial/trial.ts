@@ -50,7 +50,10 @@ export async function sendTrial<Sent extends Response>(
     }
     const text = await response.text()
     const error = await client.failure(new Response(text, response))
-    const { fn = fnNamedIn(error.message), failure } = detailsIn(text)
+    // The text may be a proxy's error page.
+    const body = fieldsOf(tryParseJson(text))
+    const failure = isStartFailure(body.failure) ? body.failure : undefined
+    const fn = typeof body.fn === 'string' ? body.fn : fnNamedIn(error.message)
     const blamed = request.blame(fn, failure)
     if (blamed === undefined) throw error
     const { subject, annotations, content } = blamed
@@ -179,12 +182,6 @@ function openTrial({ client }: Session, fn: UploadedFn, options: NamedOptions) {
 
 export function switchNote(subject: string, node = ''): string {
   return `${subject} runs on Node ${node}; pass --runtime embedded to switch back`
-}
-
-function detailsIn(text: string): { fn?: string; failure?: StartFailure } {
-  // The text may be a proxy's error page.
-  const { fn, failure } = fieldsOf(tryParseJson(text))
-  return { ...(typeof fn === 'string' && { fn }), ...(isStartFailure(failure) && { failure }) }
 }
 
 /** The user has chosen no runtime, and the service is in JavaScript. */

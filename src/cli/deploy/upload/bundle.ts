@@ -10,11 +10,11 @@ import type { Session } from '../../session.ts'
 import { checkBundleSize } from './bundle-size.ts'
 import { ProgressBar } from './progress.ts'
 
-type Target = Pick<Session, 'client' | 'terminal'>
+type Uploader = Pick<Session, 'client' | 'terminal'>
 
 /** Returns the name of the image. A dry run only computes it. */
 export async function uploadBundle(
-  target: Target,
+  target: Uploader,
   content: BundleContent,
   isDry = false,
 ): Promise<string> {
@@ -39,7 +39,7 @@ function checkFileCount({ files, links = [] }: BundleContent): void {
 }
 
 export async function uploadTar(
-  { client, terminal }: Target,
+  { client, terminal }: Uploader,
   packed: Pick<PackedBundle, 'id' | 'bytes' | 'chunks'>,
 ): Promise<void> {
   const head = await client.open('HEAD /fnd/v1/bundles/:hash', { hash: packed.id })

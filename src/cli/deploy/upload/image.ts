@@ -31,8 +31,6 @@ import {
 import { hasCommandVersion, platformsOf } from '../old-servers/features.ts'
 import { digestKey } from '../plan/conflicts.ts'
 
-type Target = Pick<Session, 'client' | 'terminal' | 'host'>
-
 export interface ImageRequest {
   /** `''` while the app does not exist. */
   readonly appId: string
@@ -50,50 +48,50 @@ export interface ImagePin {
   readonly layers?: string | undefined
 }
 
-export async function provideImage(target: Target, request: ImageRequest): Promise<ImagePin> {
-  const pin = await pullOrStore(target, request)
+export async function provideImage(session: Session, request: ImageRequest): Promise<ImagePin> {
+  const pin = await pullOrStore(session, request)
   // The daemon's copy is then the only one, and a restart or a rollback needs it.
   if (request.isBuilt && pin.layers === undefined) await keepBuild(request.image, pin.digest)
   return pin
 }
 
-async function pullOrStore(target: Target, request: ImageRequest): Promise<ImagePin> {
+async function pullOrStore(session: Session, request: ImageRequest): Promise<ImagePin> {
   const { image, pull, isBuilt } = request
   // To fnd, `none` means that there is no daemon. Docker would take it for a host name.
-  const hasDaemon = target.host.env.DOCKER_HOST !== 'none'
+  const hasDaemon = session.host.env.DOCKER_HOST !== 'none'
   const mayStore = hasDaemon && pull !== 'always' && isReference(image)
-  const canStore = mayStore && (await hasCommandVersion(target.client, storedImages.since))
+  const canStore = mayStore && (await hasCommandVersion(session.client, storedImages.since))
   const local = canStore ? await findLocalImage(image) : undefined
   const isOwn = local?.origin === 'built' || (local?.origin === 'unknown' && pull === 'never')
   if (local && (isBuilt || isOwn)) {
-    return uploadImage(target, request, local)
+    return uploadImage(session, request, local)
   }
-  const outcome = await prepareOnServer(target, request, false)
+  const outcome = await prepareOnServer(session, request, false)
   if (outcome.status === 'failed') {
     // A copy from the registry may be out of date.
     const isCopy = local?.origin === 'registry' && pull !== 'never'
     if (local === undefined || isCopy) throw new CliError('failed', outcome.message)
-    target.terminal.note(`using this machine's ${image}; the server said: ${outcome.message}`)
-    return uploadImage(target, request, local)
+    session.terminal.note(`using this machine's ${image}; the server said: ${outcome.message}`)
+    return uploadImage(session, request, local)
   }
   // The server does not report the working directory, so only absolute paths can be compared.
   const absolute = request.plan.volumes.filter(path => path.startsWith('/'))
   const declared = { volumes: outcome.uncovered_volumes ?? [], workingDir: '/' }
-  checkVolumes(target, image, declared, absolute)
+  checkVolumes(session, image, declared, absolute)
   const { digest, is_local: isLocal, entrypoint = [], cmd = [] } = outcome
-  checkEntryPoint(target, request, { entrypoint, cmd })
+  checkEntryPoint(session, request, { entrypoint, cmd })
   if (!isLocal) return { digest }
-  const known = await findStored(target, request, digest)
+  const known = await findStored(session, request, digest)
   if (known !== undefined) return known
-  const stored = await prepareOnServer(target, { ...request, pull: 'never' }, true)
+  const stored = await prepareOnServer(session, { ...request, pull: 'never' }, true)
   if (stored.status === 'ready') return { digest: stored.digest, layers: stored.layers }
-  warnOfUnstored(target, image, stored.message)
+  warnOfUnstored(session, image, stored.message)
   return { digest }
 }
 
 /** The start would refuse a hidden `VOLUME` too, but only after the service had been stopped. */
 function checkVolumes(
-  { terminal }: Target,
+  { terminal }: Session,
   image: string,
   declared: DeclaredVolumes,
   paths: readonly string[],
@@ -104,18 +102,18 @@ function checkVolumes(
     terminal.note(`warning: ${image}: ${uncoveredVolumeText(path)}`)
 }
 
-function checkEntryPoint({ terminal }: Target, request: ImageRequest, image: ImageProgram): void {
+function checkEntryPoint({ terminal }: Session, request: ImageRequest, image: ImageProgram): void {
   const warning = entryPointWarning(request.plan, image)
   if (warning !== undefined) terminal.note(`warning: ${request.image}: ${warning}`)
 }
 
-function warnOfUnstored({ terminal }: Target, image: string, reason: string): void {
+function warnOfUnstored({ terminal }: Session, image: string, reason: string): void {
   terminal.note(`warning: ${image} runs only where a daemon has it, and is in no backup: ${reason}`)
 }
 
 /** Finds the image among the app's functions, so that an unchanged one is not read again. */
 async function findStored(
-  { client }: Target,
+  { client }: Session,
   { appId }: ImageRequest,
   digest: string,
 ): Promise<ImagePin | undefined> {
@@ -129,20 +127,20 @@ async function findStored(
 }
 
 async function uploadImage(
-  target: Target,
+  session: Session,
   request: ImageRequest,
   local: LocalImage,
 ): Promise<ImagePin> {
-  checkVolumes(target, request.image, local, request.plan.volumes)
-  checkEntryPoint(target, request, local)
+  checkVolumes(session, request.image, local, request.plan.volumes)
+  checkEntryPoint(session, request, local)
   try {
-    return (await findStored(target, request, local.id)) ?? (await send(target, request, local))
+    return (await findStored(session, request, local.id)) ?? (await send(session, request, local))
   } catch (cause) {
     const reason = (cause as Error).message
     // An image that is too large to store can still run if the server's daemon has it too.
-    const outcome = await prepareOnServer(target, { ...request, pull: 'never' }, false)
+    const outcome = await prepareOnServer(session, { ...request, pull: 'never' }, false)
     if (outcome.status === 'ready' && outcome.id.endsWith(local.id)) {
-      warnOfUnstored(target, request.image, reason)
+      warnOfUnstored(session, request.image, reason)
       return { digest: outcome.digest }
     }
     throw new CliError('failed', `cannot upload the image ${request.image}: ${reason}`, {
@@ -152,8 +150,12 @@ async function uploadImage(
   }
 }
 
-async function send(target: Target, { image }: ImageRequest, local: LocalImage): Promise<ImagePin> {
-  const { client, terminal } = target
+async function send(
+  session: Session,
+  { image }: ImageRequest,
+  local: LocalImage,
+): Promise<ImagePin> {
+  const { client, terminal } = session
   const { sendTree } = await import('./tree.ts')
   const dir = await mkdtemp(join(tmpdir(), 'fnd-image-'))
   const remove = () => rmSync(dir, { recursive: true, force: true })
@@ -170,7 +172,7 @@ async function send(target: Target, { image }: ImageRequest, local: LocalImage):
       const advice = `build it with --platform linux/${nodes[0]}`
       terminal.note(`warning: ${image} is for ${saved.architecture}, which no node is; ${advice}`)
     }
-    const bytes = await sendTree(target, saved)
+    const bytes = await sendTree(session, saved)
     terminal.clearProgress()
     terminal.note(`stored this machine's ${image} in the cluster: ${mb(bytes)} MB were new`)
     return { digest: saved.id, layers: saved.hash }
@@ -181,7 +183,7 @@ async function send(target: Target, { image }: ImageRequest, local: LocalImage):
 }
 
 async function prepareOnServer(
-  { client, terminal }: Target,
+  { client, terminal }: Session,
   { appId, image, pull, plan }: ImageRequest,
   store: boolean,
 ): Promise<Exclude<PullEvent, { status: 'pulling' }>> {
