@@ -27,7 +27,7 @@ export async function commitInSteps(
 ): Promise<Deployed> {
   checkOldestServerRuns(client.url, code.content, options)
   const app = await ensureApp(client, options.app)
-  const { fn, invokeUrl } = await putFn(client, app, options, code)
+  const fn = await putFn(client, app, options, code)
   const trigger = options.trigger ? await putTrigger(client, app, fn, options) : undefined
   const source = trigger?.source
   return {
@@ -39,7 +39,7 @@ export async function commitInSteps(
       trigger === undefined
         ? null
         : (endpointOf(trigger, httpEndpoint) ?? `${client.url}/t/${app.name}${source}`),
-    invoke_url: invokeUrl,
+    invoke_url: endpointOf(fn, invokeEndpoint) ?? `${client.url}/invoke/${fn.id}`,
   }
 }
 
@@ -67,29 +67,21 @@ async function putFn(
   app: WireApp,
   options: NamedOptions,
   { image, annotations: { [digestKey]: digest, ...others } }: UploadedFn,
-): Promise<{ fn: WireFn; invokeUrl: string }> {
+): Promise<WireFn> {
   const sent = digest ? { ...others, [digestKey]: digest } : others
   const fields = { image, ...fnFieldsFrom(options), annotations: sent }
-  const put = ({ id, annotations }: WireFn) => {
+  const update = async (): Promise<WireFn | undefined> => {
+    const old = await findFn(client, app.id, options.name)
+    if (old === undefined) return undefined
     // An empty value removes the digest of the previous image.
-    const isStale = !digest && annotations?.[digestKey] !== undefined
+    const isStale = !digest && old.annotations?.[digestKey] !== undefined
     const own = isStale ? { annotations: { [digestKey]: '', ...sent } } : {}
-    return client.request('PUT /v2/fns/:fn_id', { fn_id: id, body: { ...fields, ...own } })
+    await client.request('PUT /v2/fns/:fn_id', { fn_id: old.id, body: { ...fields, ...own } })
+    // As in Fn, the response to PUT has no derived annotations.
+    return old
   }
-  const find = () => findFn(client, app.id, options.name)
-  const old = await find()
-  const whole = { app_id: app.id, name: options.name, ...fields }
-  const fn =
-    old === undefined
-      ? await createOrFind(client.request('POST /v2/fns', { body: whole }), async () => {
-          const other = await find()
-          return other === undefined ? undefined : put(other)
-        })
-      : await put(old)
-  // As in Fn, the response to PUT has no derived annotations.
-  const shown = old ?? fn
-  const invokeUrl = endpointOf(shown, invokeEndpoint) ?? `${client.url}/invoke/${shown.id}`
-  return { fn, invokeUrl }
+  const body = { app_id: app.id, name: options.name, ...fields }
+  return (await update()) ?? createOrFind(client.request('POST /v2/fns', { body }), update)
 }
 
 /** These servers have no path patterns, so the source is never widened to a prefix. */
