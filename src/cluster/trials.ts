@@ -51,6 +51,7 @@ const trialMethod = new PeerMethod('fn.trial', {
       app: is.object(appShape),
       fn: is.object(fnShape),
       hosts: is.optional(is.array(is.text)),
+      siblings: is.optional(is.array(is.text)),
     }),
   ),
   response: inHead(isOutcome),
@@ -68,7 +69,7 @@ export function openTrials(
   cluster: ClusterParts,
   exec: ExecParts & { readonly tryStart: TryStart },
 ): Trials {
-  const { nodeId: selfId, peers, handlers, replicator } = cluster
+  const { nodeId: selfId, replicator } = cluster
   const ownVersion = async () => (await exec.driver.hostNode.find())?.version ?? null
   const gatherVersions = nodeVersionMethod.share(cluster, ownVersion)
   const versions = async () =>
@@ -90,22 +91,7 @@ export function openTrials(
     if (architecture !== undefined) return nodesWithDaemon(architecture)
     return nodeRange === undefined ? undefined : nodesWithNode(nodeRange)
   }
-  const tryHere = async (...args: Parameters<TryStart>): Promise<Outcome> => {
-    try {
-      return { trial: await exec.tryStart(...args) }
-    } catch (error) {
-      if (!(error instanceof FndError)) throw error
-      if (error.failure === undefined) throw asServiceError(error)
-      return { code: error.code, detail: error.detail ?? '', failure: error.failure }
-    }
-  }
-  const tryAt = async (node: number, ...[app, fn, hosts]: Parameters<TryStart>) => {
-    if (node === selfId) return tryHere(app, fn, hosts)
-    return trialMethod.call(peers, node, { app, fn, hosts })
-  }
-  handlers.register({
-    calls: trialMethod.serve(({ app, fn, hosts }) => tryHere(app, fn, hosts?.slice())),
-  })
+  const tryAt = shareTrials(cluster, exec)
   const tryFunctionImage: TryStart = async (app, fn) => {
     const [node = selfId] = (await nodesFor(exec.specs.of({ app, fn }))) ?? []
     if (node === selfId) return exec.tryStart(app, fn)
@@ -138,22 +124,48 @@ export function openTrials(
       throw asServiceError(new FndError(code, { detail, failure: explained }))
     }
   }
-  const tryStart: TryStart = async (app, fn, hosts) => {
+  const tryStart: TryStart = async (app, fn, hosts, siblings) => {
     const manifest = await manifestOf(fn)
     if (manifest?.kind === 'static') return { isApp: true }
     if (manifest === undefined) return tryFunctionImage(app, fn)
-    if (manifest.kind !== 'service') return exec.tryStart(app, fn, hosts)
+    if (manifest.kind !== 'service') return exec.tryStart(app, fn, hosts, siblings)
     const spec = exec.specs.of({ app, fn })
     const [node = selfId] = (await nodesFor(spec)) ?? []
     if (manifest.processes.web === undefined) return { isApp: false }
     // A node of an older release would start it.
-    return postponeTrial(spec) ?? withRuntimes(fn, tryAt(node, app, fn, hosts).then(trialOf))
+    return (
+      postponeTrial(spec) ?? withRuntimes(fn, tryAt(node, app, fn, hosts, siblings).then(trialOf))
+    )
   }
   const nodeToTry = async (fn: Fn) => {
     const runtimes = await runtimesOf(fn, true)
     return 'node' in runtimes ? runtimes.node : undefined
   }
   return { tryStart, withRuntimes, nodeToTry, nodesFor }
+}
+
+/** Serves the trial starts of other nodes, and returns a function that runs one on any node. */
+function shareTrials(
+  { nodeId: selfId, peers, handlers }: ClusterParts,
+  exec: { readonly tryStart: TryStart },
+): (node: number, ...args: Parameters<TryStart>) => Promise<Outcome> {
+  const tryHere = async (...args: Parameters<TryStart>): Promise<Outcome> => {
+    try {
+      return { trial: await exec.tryStart(...args) }
+    } catch (error) {
+      if (!(error instanceof FndError)) throw error
+      if (error.failure === undefined) throw asServiceError(error)
+      return { code: error.code, detail: error.detail ?? '', failure: error.failure }
+    }
+  }
+  const tryAt = async (node: number, ...[app, fn, hosts, siblings]: Parameters<TryStart>) => {
+    if (node === selfId) return tryHere(app, fn, hosts, siblings)
+    return trialMethod.call(peers, node, { app, fn, hosts, siblings })
+  }
+  handlers.register({
+    calls: trialMethod.serve(({ app, fn, hosts, siblings }) => tryHere(app, fn, hosts, siblings)),
+  })
+  return tryAt
 }
 
 function trialOf(outcome: Outcome): Trial {

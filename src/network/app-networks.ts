@@ -45,7 +45,7 @@ export class AppNetworks implements Disposable {
   /** The apps that have had an instance here, by id. */
   readonly #apps = new Map<string, LocalApp>()
   /** The isolated apps with private ports, by id. Each holds the labels of its ports. */
-  readonly #isolated = new Map<string, { readonly allowFrom: readonly string[] }>()
+  readonly #isolated = new Map<string, { allowFrom: readonly string[] }>()
   readonly #outdated = new Set<string>()
   #hosts = ''
   #hostsWatch: FSWatcher | undefined
@@ -83,7 +83,7 @@ export class AppNetworks implements Disposable {
     const isContainer = !exec.driver.takes(spec.image)
     if (isContainer && whyNetworksAreClosed(config.docker) !== undefined) return spec
     const mayHaveFirewall = this.firewall.mayExist()
-    if (mayHaveFirewall) await this.names.settle(spec.appId)
+    if (mayHaveFirewall) await this.names.settle(spec)
     // The container of a function listens on no port, so it can be added once it has started.
     const usesFirewall = () => spec.isService === true || this.names.servicesOf(spec.appId).size > 0
     const appNetwork: InstanceNetwork = {
@@ -92,6 +92,14 @@ export class AppNetworks implements Disposable {
       addContainer: network => this.#addContainer(spec, network),
     }
     return { ...spec, appNetwork }
+  }
+
+  /** For a trial start: the names of the services that its deploy is about to store. */
+  planNames(appId: string, fnNames: readonly string[]): Disposable {
+    const planned = new DisposableStack()
+    planned.defer(() => this.#updateSoon([appId]))
+    planned.use(this.names.plan(appId, fnNames))
+    return planned
   }
 
   [Symbol.dispose](): void {
@@ -194,7 +202,7 @@ export class AppNetworks implements Disposable {
   #retryLater(): void {
     this.#cancelRetry ??= this.#deps.cluster.clock.after(retryMs, () => {
       this.#cancelRetry = undefined
-      this.#updateSoon(this.#apps.keys())
+      this.#updateSoon([...this.#isolated.keys(), ...this.#apps.keys()])
     })
   }
 
@@ -211,13 +219,21 @@ export class AppNetworks implements Disposable {
     const { routes } = this.#deps.cluster.store
     const { isIsolated, allowFrom } = appNetworkOf(routes.appById(appId) ?? { annotations: {} })
     const labels = isIsolated ? routes.fnsOfApp(appId).flatMap(portLabelsOf) : []
-    const before = this.#isolated.get(appId)
-    const after = labels.length > 0 ? { allowFrom } : undefined
-    if (after) this.firewall.table()?.assign(after, labels)
-    if (before) this.firewall.table()?.assign(before, [])
-    if (after) this.#isolated.set(appId, after)
-    else this.#isolated.delete(appId)
-    if (!Bun.deepEquals(before, after)) this.#updateSoon(this.#apps.keys())
+    if (labels.length === 0 && !this.#isolated.has(appId)) return
+    const holder = this.#isolated.get(appId) ?? { allowFrom: [] }
+    this.#isolated.set(appId, holder)
+    if (!Bun.deepEquals(holder.allowFrom, allowFrom)) this.#updateSoon(this.#apps.keys())
+    holder.allowFrom = allowFrom
+    try {
+      this.firewall.table()?.assign(holder, labels)
+    } catch (cause) {
+      // The status reports the fault meanwhile.
+      this.#retryLater()
+      throw cause
+    }
+    if (labels.length > 0) return
+    this.#isolated.delete(appId)
+    this.#updateSoon(this.#apps.keys())
   }
 
   #warnings(): Warning[] {

@@ -12,7 +12,7 @@ import { FndError } from '../base/errors.ts'
 
 const mark = ' # fnd'
 /** A container can write its own file, and must not make fnd read a huge one. */
-const containerBytesMax = 256 * 1024
+const containerBytesMax = 64 * 1024
 
 /** `addresses` is by name. Other lines lose these names, because resolvers return every match. */
 export function withNames(text: string, addresses: ReadonlyMap<string, string>): string {

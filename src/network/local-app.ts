@@ -37,6 +37,8 @@ interface LocalContainer {
   readonly network: ContainerNetwork
   readonly table: Table<ContainerSet>
   readonly ports: NamedPorts
+  /** What its hosts file has. A retry for one container then costs nothing for the others. */
+  written?: readonly NamedPort[] | undefined
 }
 
 export class LocalApp implements Disposable {
@@ -167,11 +169,15 @@ export class LocalApp implements Disposable {
     })
   }
 
-  #updateContainerNames({ network, ports }: LocalContainer): void {
+  #updateContainerNames(container: LocalContainer): void {
+    const { network, ports, written } = container
+    if (Bun.deepEquals(written, this.#view.ports)) return
     this.#attempt(() => {
+      container.written = undefined
       ports.update(this.#view.ports)
       try {
         if (network.hostsFile) updateContainerHosts(network.hostsFile, this.#addresses())
+        container.written = this.#view.ports
       } catch (cause) {
         // The container has exited, and is about to be removed.
         if (!['ENOENT', 'ESRCH'].includes(Object(cause).code)) throw cause

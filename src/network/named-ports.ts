@@ -26,7 +26,10 @@ interface OpenPort {
   unwantedSinceMs: number | undefined
 }
 
-/** The connections to a service that is gone need its rules for their last packets. */
+/**
+ * The connections to a service that is gone need its rules for their last packets. The first update
+ * after this time removes them.
+ */
 const lingerMs = 600_000
 
 export class NamedPorts implements Disposable {

@@ -1,7 +1,9 @@
 /** Decides which services have a name on this node, and gives each name its address. */
+import { ignoreOperational } from '../base/errors.ts'
 import { contain } from '../base/faults.ts'
 import { withTimeout } from '../base/wait.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
+import type { FnSpec } from '../exec/driver.ts'
 import type { Specs } from '../exec/specs/specs.ts'
 import { appNetworkOf } from '../model/app-network.ts'
 import { tcpPortsOfRoute } from '../model/private-ports.ts'
@@ -10,9 +12,8 @@ import type { FnRoute } from '../store/state/state.ts'
 import type { NamedPort } from './named-ports.ts'
 import type { TakenNames } from './taken-names.ts'
 
-/** A start waits this long for DNS. A later response still takes effect. */
-const lookupMsMax = 2000
-const recheckMs = 60_000
+/** A start waits this long for code, and then for DNS. What comes later still takes effect. */
+const waitMsMax = 2000
 
 export class ServiceNames {
   readonly #cluster: ClusterParts
@@ -21,6 +22,7 @@ export class ServiceNames {
   /** By app and name. An address is never reused, because clients may have cached it. */
   readonly #addresses = new Map<string, string>()
   readonly #usedAddresses = new Set<string>()
+  readonly #planned = new Set<{ readonly appId: string; readonly names: readonly string[] }>()
 
   constructor(cluster: ClusterParts, specs: Specs, taken: TakenNames) {
     this.#cluster = cluster
@@ -54,37 +56,57 @@ export class ServiceNames {
     }
   }
 
+  /** Gives names to services that are not stored yet, until the result is disposed of. */
+  plan(appId: string, fnNames: readonly string[]): Disposable {
+    const planned = { appId, names: fnNames.flatMap(name => serviceNameOf(name) ?? []) }
+    this.#planned.add(planned)
+    return { [Symbol.dispose]: () => void this.#planned.delete(planned) }
+  }
+
   portsOf(appId: string): NamedPort[] {
-    const mustBeFree = this.#namesThatMustBeFree(appId)
-    for (const name of mustBeFree) {
-      contain({ operation: 'looking up a service name' }, () => this.#taken.check(name, recheckMs))
-    }
-    return [...this.servicesOf(appId)].flatMap(([name, route]) => {
-      if (mustBeFree.includes(name) && this.#taken.isTaken(name) !== false) return []
+    const yields = this.#yieldsToHost(appId)
+    return [...this.#tcpPortsByName(appId)].flatMap(([name, tcp]) => {
+      if (yields) {
+        contain({ operation: 'looking up a service name' }, () => this.#taken.check(name, 'start'))
+        if (this.#taken.isTaken(name) !== false) return []
+      }
       const host = this.#addressOf(appId, name)
-      const tcp = tcpPortsOfRoute(route)
       return [...new Set([...tcp, httpPort])].map(
         (port): NamedPort => ({ name, host, port, protocol: tcp.includes(port) ? 'tcp' : 'http' }),
       )
     })
   }
 
-  /** Waits for the first lookups that the names of this app depend on. */
-  async settle(appId: string): Promise<void> {
-    const names = this.#namesThatMustBeFree(appId)
+  /** Waits for what the names depend on, because a server may resolve them only at its start. */
+  async settle({ appId, isService }: FnSpec): Promise<void> {
+    const waitFor = (all: readonly Promise<unknown>[]) =>
+      all.length > 0 && withTimeout(this.#cluster.clock, Promise.all(all), waitMsMax)
+    // Only its code tells whether a function is a web service.
+    const siblings = isService ? this.#cluster.store.routes.fnsOfApp(appId) : []
+    const missing = siblings.filter(route => !this.#specs.isLocal(route))
+    await waitFor(missing.map(route => this.#specs.fetch(route).catch(ignoreOperational)))
+    const names = this.#yieldsToHost(appId) ? [...this.#tcpPortsByName(appId).keys()] : []
     const unknown = names.filter(name => this.#taken.isTaken(name) === undefined)
-    await Promise.all(unknown.map(name => this.isTaken(name)))
+    await waitFor(unknown.map(name => this.#taken.check(name, 'start')))
   }
 
-  /** Looks the name up afresh. */
-  async isTaken(name: string, waitMs = lookupMsMax): Promise<boolean> {
-    await withTimeout(this.#cluster.clock, this.#taken.check(name, 0), waitMs)
+  /** For a deploy: whether the name means something else on this node. */
+  async isTaken(name: string, waitMs: number): Promise<boolean> {
+    await withTimeout(this.#cluster.clock, this.#taken.check(name, 'deploy'), waitMs)
     return this.#taken.isTaken(name) === true
   }
 
-  #namesThatMustBeFree(appId: string): string[] {
+  #tcpPortsByName(appId: string): Map<string, readonly number[]> {
+    const ports = new Map<string, readonly number[]>()
+    for (const [name, route] of this.servicesOf(appId)) ports.set(name, tcpPortsOfRoute(route))
+    const planned = [...this.#planned].flatMap(one => (one.appId === appId ? one.names : []))
+    for (const name of planned) if (!ports.has(name)) ports.set(name, [])
+    return ports
+  }
+
+  #yieldsToHost(appId: string): boolean {
     const app = this.#cluster.store.routes.appById(appId)
-    return !app || appNetworkOf(app).prefersServiceNames ? [] : [...this.servicesOf(appId).keys()]
+    return app !== undefined && !appNetworkOf(app).prefersServiceNames
   }
 
   #addressOf(appId: string, name: string): string {

@@ -1,6 +1,9 @@
 /**
  * Finds the names that already mean something else on this node: in /etc/hosts, in DNS, or on one
  * of Docker's networks. The apps of earlier releases may rely on those.
+ *
+ * A name must not change its meaning under a running app because DNS has an outage or gets a new
+ * record. So each result is stored, and only a deploy can free a name that was taken.
  */
 import { join } from 'node:path'
 import type { TimerClock } from '../base/clock.ts'
@@ -27,47 +30,53 @@ export const hostResolver: NameSource = name =>
     ({ code }) => (['DNS_ENOTFOUND', 'DNS_ENODATA'].includes(code) ? false : undefined),
   )
 
+const retryMs = 60_000
+
 export class TakenNames {
   readonly #deps: TakenNamesDeps
   readonly #path: string
-  /** They are stored, so that a name stays taken if DNS is down when the node starts. */
-  readonly #taken: Set<string>
-  readonly #checkedMs = new Map<string, number>()
-  readonly #checks = new Map<string, Promise<void>>()
+  /** `taken` or `free`, by name. */
+  readonly #results: Map<string, string>
+  /** A name without a response counts as free for now, since a host may have no DNS at all. */
+  readonly #askedMs = new Map<string, number>()
+  readonly #lookups = new Map<string, Promise<void>>()
 
   constructor(deps: TakenNamesDeps) {
     this.#deps = deps
-    this.#path = join(deps.dataDir, 'taken-names')
-    this.#taken = new Set(readOrEmpty(this.#path).split('\n').filter(Boolean))
+    this.#path = join(deps.dataDir, 'service-names')
+    const lines = readOrEmpty(this.#path).matchAll(/^(\S+) (taken|free)$/gm)
+    this.#results = new Map(lines.map(([, name = '', result = '']) => [name, result]))
   }
 
-  /** Undefined while that is not known yet. */
+  /** Undefined until the first lookup has ended. */
   isTaken(name: string): boolean | undefined {
-    return this.#taken.has(name) || (this.#checkedMs.has(name) ? false : undefined)
+    const isKnown = this.#results.has(name) || this.#askedMs.has(name)
+    return isKnown ? this.#results.get(name) === 'taken' : undefined
   }
 
-  /** Asks the sources, unless they were asked within `ageMsMax`. */
-  async check(name: string, ageMsMax: number): Promise<void> {
-    const ageMs = this.#deps.clock.monotonicMs() - (this.#checkedMs.get(name) ?? -Infinity)
-    if (ageMs >= ageMsMax) await joinOrRun(this.#checks, name, () => this.#check(name))
+  /** Asks the sources, if the occasion can change the result. */
+  async check(name: string, occasion: 'start' | 'deploy'): Promise<void> {
+    const result = this.#results.get(name)
+    const ageMs = this.#deps.clock.monotonicMs() - (this.#askedMs.get(name) ?? -Infinity)
+    const isDue = occasion === 'deploy' ? result !== 'free' : !result && ageMs >= retryMs
+    if (isDue) await joinOrRun(this.#lookups, name, () => this.#lookUp(name))
   }
 
-  async #check(name: string): Promise<void> {
+  async #lookUp(name: string): Promise<void> {
     const { sources, clock, onChange } = this.#deps
-    const results = await Promise.all(sources.map(source => source(name)))
+    const responses = await Promise.all(sources.map(source => source(name)))
     const before = this.isTaken(name)
-    const isTaken = results.some(result => result ?? before)
-    this.#checkedMs.set(name, clock.monotonicMs())
-    if (isTaken === before) return
-    if (isTaken) this.#taken.add(name)
-    else this.#taken.delete(name)
-    if (isTaken || before) this.#store()
-    onChange()
+    this.#askedMs.set(name, clock.monotonicMs())
+    if (responses.includes(true)) this.#store(name, 'taken')
+    else if (!responses.includes(undefined)) this.#store(name, 'free')
+    if (this.isTaken(name) !== before) onChange()
   }
 
-  #store(): void {
+  #store(name: string, result: 'taken' | 'free'): void {
+    if (this.#results.get(name) === result) return
+    this.#results.set(name, result)
     try {
-      replaceFile(this.#path, [...this.#taken, ''].join('\n'))
+      replaceFile(this.#path, Array.from(this.#results, pair => `${pair.join(' ')}\n`).join(''))
     } catch (cause) {
       if (!isSystemError(cause)) throw cause
       this.#deps.log.warn({ detail: cause.message }, `cannot write ${this.#path}`)

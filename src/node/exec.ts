@@ -65,7 +65,7 @@ export interface ExecNodeDeps {
   readonly ports: Pick<LazyPorts, 'connect'>
   readonly volumes: LazyVolumes
   /** These three are not called before the node has been built. */
-  readonly networks: () => Pick<AppNetworks, 'connect'>
+  readonly networks: () => Pick<AppNetworks, 'connect' | 'planNames'>
   readonly balancer: () => Balancer
   readonly lifecycle: () => Pick<Lifecycle, 'isStopping' | 'isUpgrading'>
   /** Settles once the node listens; undefined if it failed to. */
@@ -300,14 +300,15 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     cores,
     legacyCounts,
     probe,
-    async tryStart(app, fn, hosts) {
+    async tryStart(app, fn, hosts, siblings = []) {
       const spec = specs.of({ app, fn })
       const postponed = postponeTrial(spec)
       if (postponed !== undefined) return postponed
       const site = () => siteOf(spec, store, config, hosts)
       const trialDeps = { drivers, newId, memory, output, kept: keptTrials }
       const start = (more = {}) => tryStart({ ...spec, site, ...more }, trialDeps)
-      return spec.volume ? volumes.tryOnCopy(spec, mount => start({ mount })) : start()
+      using _names = deps.networks().planNames(app.id, siblings)
+      return await (spec.volume ? volumes.tryOnCopy(spec, mount => start({ mount })) : start())
     },
     async startProcess(route, type, { id = newId(), mount, reservation, ...options } = {}) {
       const plain = specs.of(route)

@@ -3,6 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSyn
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { systemClock } from '../../src/base/clock.ts'
+import { UidRange } from '../../src/exec/process/uids.ts'
 import { nameAddressOf, namesHost, serviceNameOf } from '../../src/model/service-names.ts'
 import { startOrderOf } from '../../src/model/service-order.ts'
 import { hasName, updateContainerHosts, withNames } from '../../src/network/hosts-file.ts'
@@ -66,9 +67,9 @@ test("a container's hosts file is changed in place, unless it is huge", () => {
   expect(() => updateContainerHosts(path, new Map())).toThrow('A private port cannot be opened')
 })
 
-test('a name stays taken through a restart while DNS is down, until DNS denies it', async () => {
+test('a name keeps its meaning through restarts, and only a deploy frees it', async () => {
   using own = scratch()
-  const afterRestart = async (response: boolean | undefined) => {
+  const afterRestart = async (occasion: 'start' | 'deploy', response: boolean | undefined) => {
     const sources = [async () => response, async () => false]
     const names = new TakenNames({
       dataDir: own.dir,
@@ -77,11 +78,21 @@ test('a name stays taken through a restart while DNS is down, until DNS denies i
       sources,
       onChange: () => undefined,
     })
-    await names.check('db', 0)
+    await names.check('db', occasion)
     return names.isTaken('db')
   }
-  const results = []
-  for (const response of [undefined, true, undefined, false, undefined])
-    results.push(await afterRestart(response))
-  expect(results).toEqual([false, true, true, false, false])
+  expect(await afterRestart('start', undefined)).toBe(false)
+  expect(await afterRestart('start', true)).toBe(true)
+  expect(await afterRestart('start', false)).toBe(true)
+  expect(await afterRestart('deploy', undefined)).toBe(true)
+  expect(await afterRestart('deploy', false)).toBe(false)
+  expect(await afterRestart('deploy', true)).toBe(false)
+})
+
+test('no two volumes have the same uid, by which the firewall knows their apps', () => {
+  const uids = new UidRange(0, ['0 100000 65536'])
+  const all = () => Array.from({ length: 500 }, (_, at) => uids.ofVolume(`app${at}/db`))
+  const first = all()
+  expect(new Set(first).size).toBe(500)
+  expect(all()).toEqual(first)
 })

@@ -13,6 +13,7 @@ import { type Postponed, storedFailure } from '../deploy/first-starts.ts'
 import { detectMode, type ImageMode, withOwnCommand } from '../deploy/image-mode.ts'
 import { changeRedis, type RedisDeps, redisCommand } from '../functions/redis.ts'
 import type { RouteHandlers } from '../handlers.ts'
+import { serviceOf } from '../objects/deployed-hosts.ts'
 import { fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { checkFirstStarts, type Started } from './first-starts.ts'
@@ -159,6 +160,12 @@ async function tryStartAll(deps: Deps, body: ProjectInput, plan: Plan, signal: A
   const isApp = new Map<string, boolean>()
   const warnings: string[] = []
   const postponed = new Map<string, Postponed>()
+  // An image may yet turn out to be a service.
+  const services = plan.changedFns.filter(
+    fn => !fn.image.startsWith('bundle:') || serviceOf(deps, fn),
+  )
+  const siblings = services.map(({ name }) => name)
+  const tryStart: TryStart = (owner, fn, hosts) => deps.tryStart(owner, fn, hosts, siblings)
   let input = body
   for (const fn of body.check ? plan.changedFns : []) {
     const isKnown = fn.image.startsWith('bundle:') || imageServiceOf(fn) !== undefined
@@ -168,8 +175,8 @@ async function tryStartAll(deps: Deps, body: ProjectInput, plan: Plan, signal: A
     await deps.visit.record({ app: app.name, object: fn.name }, 'fn.trial')
     const hosts = plan.newHostsOf(fn)
     const trying = isKnown
-      ? deps.tryStart(app, fn, hosts)
-      : detectMode(deps, { app, fn, input: given, hosts })
+      ? tryStart(app, fn, hosts)
+      : detectMode({ ...deps, tryStart }, { app, fn, input: given, hosts })
     const trial: ImageMode = await trying.catch(error => Promise.reject(withFnName(fn.name, error)))
     if (signal.aborted) throw new FndError('client-gone')
     if (isKnown || trial.isPostponed) isApp.set(fn.name, trial.isApp)

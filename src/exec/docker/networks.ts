@@ -113,8 +113,8 @@ export class Networks {
     try {
       const info = await this.#inspect(id)
       // The daemon learns of an exit a moment later.
-      const isRunning = info.State.Running && existsSync(`/proc/${info.State.Pid}/ns/net`)
-      if (isRunning && !network.resources.disposed) connect(network, spec, info)
+      const isGone = id === containerId && !existsSync(`/proc/${info.State.Pid}/ns/net`)
+      if (info.State.Running && !isGone && !network.resources.disposed) connect(network, spec, info)
     } catch (cause) {
       const { code, statusCode } = Object(cause)
       if (statusCode !== 404 && code !== 'ENOENT' && code !== 'ESRCH') throw cause

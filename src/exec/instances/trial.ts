@@ -37,8 +37,16 @@ export function postponeTrial(spec: FnSpec): Trial | undefined {
   return { isApp: spec.service?.tcpPorts === undefined, skipped, isPostponed: true }
 }
 
-/** `hosts` replace the stored ones. Rejects with `FndError` when the code does not start. */
-export type TryStart = (app: App, fn: Fn, hosts?: readonly string[]) => Promise<Trial>
+/**
+ * `hosts` replace the stored ones. `siblings` are the services that the same deploy will store,
+ * whose names must resolve already. Rejects with `FndError` when the code does not start.
+ */
+export type TryStart = (
+  app: App,
+  fn: Fn,
+  hosts?: readonly string[],
+  siblings?: readonly string[],
+) => Promise<Trial>
 
 /** Rejects with `FndError` if the instance does not become ready. */
 export async function tryStart(spec: FnSpec, deps: TrialDeps): Promise<Trial> {

@@ -35,6 +35,7 @@ import {
   SOCK_STREAM,
   SOL_SOCKET,
 } from '../../linux/constants.ts'
+import { SyscallError } from '../../linux/errors.ts'
 import { whenReadable } from '../../linux/readable.ts'
 import { lastFd, mustSyscall, type Script, syscall } from '../../linux/syscall.ts'
 import { isListening } from './listeners.ts'
@@ -230,7 +231,13 @@ export class BindWatch {
       bytes: notification.readUInt32LE(48),
     }
     if (isConnect(notification.readInt32LE(16))) return this.#connect(call)
-    return this.#bind(call) ? 0 : undefined
+    try {
+      return this.#bind(call) ? 0 : undefined
+    } catch (cause) {
+      // The port could not be closed to other apps, and the program must not wait forever.
+      if (!(cause instanceof SyscallError)) throw cause
+      return -cause.errno
+    }
   }
 
   #connect({ thread, socket, address, bytes }: SocketCall): number | undefined {

@@ -74,6 +74,8 @@ export class UidRange {
   readonly isExclusive: boolean
   readonly #volumes: Span
   readonly #taken = new Set<number>()
+  /** The name of the volume that has each uid. */
+  readonly #volumeNames = new Map<number, string>()
   #next: number
 
   /** `block` (0 to 4095) nearly always keeps two fnd servers on one host apart. */
@@ -88,9 +90,19 @@ export class UidRange {
     this.count = this.isExclusive ? blockSize : count
   }
 
-  /** Two volumes may get the same, since neither sees the other. */
+  /**
+   * The firewall knows an app by its uids, so the second of two volumes whose names have the same
+   * hash gets another one. Its files change their owner when it is mounted.
+   */
   ofVolume(name: string): number {
-    return this.#volumes.first + (Bun.hash.crc32(name) % this.#volumes.count)
+    const { first, count } = this.#volumes
+    for (let step = 0; ; step++) {
+      assert(step < count, 'there are fewer volumes than uids')
+      const uid = first + ((Bun.hash.crc32(name) + step) % count)
+      if ((this.#volumeNames.get(uid) ?? name) !== name) continue
+      this.#volumeNames.set(uid, name)
+      return uid
+    }
   }
 
   /** Allocates round-robin, so that a leftover file does not soon belong to a new instance. */

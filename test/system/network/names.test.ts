@@ -96,6 +96,18 @@ test('a release command and a worker have the names', async () => {
   await until(async () => (await user.ok('logs b/jobs')).includes('b for worker'))
 })
 
+test("a new project's service can resolve another while it starts, as nginx does", async () => {
+  user.write({
+    'new/app.yaml': `name: c
+functions:
+  front: { code: ., start: 'getent hosts back && node web.js' }
+  back: { code: ., start: node web.js }`,
+    'new/web.js': files['web/web.js'],
+  })
+  await user.ok('deploy new')
+  expect(await run('c/front', `fetch('http://back').then(one => one.text())`)).toBe('http://back/')
+})
+
 test('port 80 leads to a private service, but only for its own app', async () => {
   await user.ok('deploy web --app a --name api --private')
   expect(await user.get('/t/a/api')).toBe('401')
