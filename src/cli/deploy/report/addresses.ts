@@ -75,6 +75,6 @@ export function tcpNotes({ fn, tcp = [] }: Deployed): string[] {
       ({ port, address }) =>
         `port ${port} of ${fn} is at ${address}; in config and secrets, write ${referenceTo({ fnName: fn, port })}`,
     ),
-    'it is not public, but all processes on the nodes can connect, also those of other apps: require a password',
+    'it is not public, but the users of the nodes can connect, and other apps unless this one is isolated: require a password',
   ]
 }
