@@ -23,7 +23,7 @@ const folderOrder = [
 const coreFiles = [
   /^src\/model\/retry-policy\.ts$/,
   /^src\/raft\/core\//,
-  /^src\/store\/state\/(apply|columns|kinds?|kinds\/[\w-]+|patch)\.ts$/,
+  /^src\/store\/state\/(apply|columns|commands|kinds?|kinds\/[\w-]+|patch)\.ts$/,
   /^src\/store\/queue\/(apply|transaction)\.ts$/,
   /^src\/exec\/(calls\/call|pool\/[\w-]+)\.ts$/,
   /^src\/exec\/docker\/stdio\/(format-\w+|sniff)\.ts$/,

@@ -13,7 +13,7 @@ import { resolvesWithin } from '../base/wait.ts'
 import type { NodeId } from '../raft/core/types.ts'
 import type { Outcome } from '../store/state/applied.ts'
 import { mayBeCommand } from '../store/state/command-shape.ts'
-import type { Command, ObjectCommand } from '../store/state/commands.ts'
+import { type Command, mapSteps } from '../store/state/commands.ts'
 import { inBody, inBoth } from './link/formats.ts'
 import { PeerMethod } from './link/peer-method.ts'
 import type { PeerHandlers, Peers } from './link/types.ts'
@@ -191,25 +191,18 @@ export function until(
 
 const timeFields = ['atMs', 'createdMs', 'updatedMs'] as const
 /** Command fields that may hold a whole object, which has timestamps of its own. */
-const nestedObjects = ['app', 'fn', 'trigger', 'login', 'token', 'audit'] as const
+const nestedObjects = ['app', 'fn', 'trigger', 'login', 'token'] as const
 
 /** Copies the command with the leader's time, so that all timestamps come from one clock. */
 export function restampCommand(command: Command, nowMs: number): Command {
-  if (command.type === 'batch') {
-    const commands = command.commands.map(one => restampCommand(one, nowMs) as ObjectCommand)
-    const { audit } = command
-    return { ...command, commands, ...(audit && { audit: { ...audit, atMs: nowMs } }) }
-  }
-  const stamped: Record<string, unknown> = restampObject(command, nowMs)
-  for (const key of nestedObjects) {
-    const object = stamped[key]
-    if (is.anyObject(object)) stamped[key] = restampObject(object, nowMs)
-  }
-  return stamped as unknown as Command
+  const stamped = mapSteps(command, step => restamp(step, nowMs))
+  return command.audit ? { ...stamped, audit: restamp(command.audit, nowMs) } : stamped
 }
 
-function restampObject(object: object, nowMs: number): Record<string, unknown> {
-  const copy: Record<string, unknown> = { ...object }
+function restamp<T extends object>(object: T, nowMs: number): T {
+  const copy = { ...object } as Record<string, unknown>
   for (const key of timeFields) if (Object.hasOwn(copy, key)) copy[key] = nowMs
-  return copy
+  for (const key of nestedObjects)
+    if (is.anyObject(copy[key])) copy[key] = restamp(copy[key], nowMs)
+  return copy as T
 }

@@ -53,10 +53,7 @@ const hostKeys = [hostSetting, defaultHostSetting, redirectWwwSetting]
  * Makes an update of one host annotation write all of them. Otherwise two concurrent updates, each
  * of them allowed, could together give the trigger a name that neither was checked for.
  */
-export function withWholeHosts<C extends Command>(state: Reads, command: C): C {
-  if (command.type === 'batch') {
-    return { ...command, commands: command.commands.map(step => withWholeHosts(state, step)) }
-  }
+export function withWholeHosts(state: Reads, command: Command): Command {
   if (command.type !== 'trigger.update') return command
   const { annotations = {} } = command.patch
   if (!hostKeys.some(key => key in annotations)) return command

@@ -1,13 +1,12 @@
 /** Finds what a change would reach beyond the rights of a token that is not an admin's. */
 import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
 import { memoryQuotaSetting, quotaMbOf } from '../../model/memory-quota.ts'
-import type { Annotations } from '../../model/objects.ts'
 import { isHttpUrl } from '../../model/setting-types.ts'
-import { type Command, stepsIn } from '../../store/state/commands.ts'
+import type { Command } from '../../store/state/commands.ts'
 import { newImagesOf } from '../../store/state/features.ts'
 import type { Reads } from '../../store/state/state.ts'
-import type { Transition } from '../../store/state/transition.ts'
-import { stepsOf } from './summary.ts'
+import type { FnChange, Transition } from '../../store/state/transition.ts'
+import { describeSteps } from './summary.ts'
 
 const { onSuccess, onFailure } = functionSettings.queue
 const bundlePrefix = 'bundle:'
@@ -24,25 +23,23 @@ export function whyAdminOnly({ before, after }: Transition): string | undefined 
 }
 
 /** Clients send back the quota that they read, which must not undo an admin's concurrent change. */
-export function withoutQuota<C extends Command>(command: C): C {
-  if (command.type === 'batch') return { ...command, commands: command.commands.map(withoutQuota) }
+export function withoutQuota(command: Command): Command {
   if (command.type !== 'app.update' || command.patch.annotations === undefined) return command
   const { [memoryQuotaSetting]: _, ...annotations } = command.patch.annotations
   return { ...command, patch: { ...command.patch, annotations } }
 }
 
 /** Why a token for the app may not make the change; undefined if it may. */
-export function whyOutside(state: Reads, app: string, command: Command): string | undefined {
-  if (stepsOf(state, command).some(step => step.app !== app)) return 'this change is outside it'
-  for (const step of stepsIn(command)) {
-    const reason =
-      step.type === 'fn.create'
-        ? whyDestination(app, step.fn.annotations, {})
-        : (step.type === 'fn.update' || step.type === 'fn.deploy') &&
-          whyDestination(app, step.patch.annotations ?? {}, state.fn(step.id)?.annotations ?? {})
-    if (reason) return reason
-  }
-  return whyForeignCode(state, app, newImagesOf(command, state))
+export function whyOutside(
+  state: Reads,
+  app: string,
+  command: Command,
+  fns: readonly FnChange[],
+): string | undefined {
+  if (describeSteps(state, command).some(step => step.app !== app))
+    return 'this change is outside it'
+  const reason = fns.map(change => whyDestination(app, change)).find(Boolean)
+  return reason ?? whyForeignCode(state, app, newImagesOf(command, state))
 }
 
 /** A hash is no secret, so it does not show that the app has the code. */
@@ -59,11 +56,12 @@ export function whyForeignCode(
 }
 
 /** A destination that a token for all apps has set may stay. */
-function whyDestination(app: string, written: Annotations, old: Annotations): string | undefined {
+function whyDestination(app: string, { before, after }: FnChange): string | undefined {
   for (const setting of [onSuccess, onFailure]) {
     const key = annotationKeyOf(setting)
-    const destination: unknown = JSON.parse(written[key] ?? 'null')
-    if (typeof destination !== 'string' || written[key] === old[key]) continue
+    const written = after?.wanted.annotations[key]
+    const destination: unknown = JSON.parse(written ?? 'null')
+    if (typeof destination !== 'string' || written === before?.fn.annotations[key]) continue
     if (isHttpUrl(destination) || !destination.includes('/')) continue
     if (!destination.startsWith(`${app}/`)) return `${setting.name} names ${destination}`
   }

@@ -14,7 +14,7 @@ export interface Description extends Target {
 export const noDescription: Description = { app: '', object: '', summary: '' }
 
 export function describeCommand(state: Reads, command: Command): Description {
-  const steps = stepsOf(state, command)
+  const steps = describeSteps(state, command)
   const [first = noDescription] = steps
   if (steps.length < 2) return first
   const objects = new Set(steps.map(({ object }) => object).filter(object => object !== ''))
@@ -25,7 +25,7 @@ export function describeCommand(state: Reads, command: Command): Description {
 }
 
 /** One description for each step. `app` is `''` for a step that concerns no existing app. */
-export function stepsOf(state: Reads, command: Command): Description[] {
+export function describeSteps(state: Reads, command: Command): Description[] {
   // A step may refer to what an earlier step of the batch creates.
   const created = new Map<string, string>()
   const names = {

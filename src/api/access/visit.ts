@@ -7,7 +7,7 @@ import type { Fn } from '../../model/objects.ts'
 import { storedHashOf } from '../../model/stored-image.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import type { Outcome } from '../../store/state/applied.ts'
-import { type Command, type ObjectCommand, stepsIn } from '../../store/state/commands.ts'
+import { type Command, mapSteps, type ObjectCommand, stepsIn } from '../../store/state/commands.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'
 import type { State } from '../../store/state/state.ts'
 import {
@@ -175,7 +175,8 @@ export class Visit {
     if (this.has('admin')) return all
     const what = all.map(whyAdminOnly).find(one => one !== undefined)
     if (what !== undefined) this.requireRole('admin', what)
-    const reason = this.app && whyOutside(state, this.app, command)
+    const fns = all.flatMap(one => one.fns)
+    const reason = this.app && whyOutside(state, this.app, command, fns)
     if (reason) throw this.refuseOutside(reason, describeCommand(state, command))
     return all
   }
@@ -191,8 +192,9 @@ export class Visit {
     const [lasting] = mayBeStale ? await rules.review(this.#permitted(all), this) : [notices]
     const commands = [...stepsIn(given), ...added] as ObjectCommand[]
     const whole: Command = added.length === 0 ? given : { type: 'batch', commands }
-    const limited = this.has('admin') ? whole : withoutQuota(whole)
-    const command = this.app === undefined ? limited : withWholeHosts(state, limited)
+    const limited = this.has('admin') ? whole : mapSteps(whole, withoutQuota)
+    const command =
+      this.app === undefined ? limited : mapSteps(limited, step => withWholeHosts(state, step))
     const audit = this.audit(describeCommand(state, command))
     const outcome = await this.rollouts.propose(
       audit === undefined ? command : { ...command, audit },

@@ -3,12 +3,13 @@
 import type { TimerClock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Store } from '../../store/replica.ts'
+import { stepsIn } from '../../store/state/commands.ts'
 import { until } from '../forward.ts'
 import type { PeerEndpoint } from '../link/peer-method.ts'
 import type { FilesPort } from '../members/ports.ts'
 import { FileGate } from './gate.ts'
 import { FileMonitor } from './monitor.ts'
-import { filesOfCommand, filesOfQueueCommand } from './references.ts'
+import { filesOfQueueCommand, filesOfStep } from './references.ts'
 import type { FileReplicator } from './replicator.ts'
 import { Survey } from './survey.ts'
 
@@ -63,7 +64,7 @@ export function openFileControl(deps: FileControlDeps): FileControl {
       lost: () => monitor.lost(),
     },
     propose(command) {
-      const files = filesOfCommand(command)
+      const files = stepsIn(command).flatMap(filesOfStep)
       if (files.length === 0) return state.proposeLocally(command)
       return gate.write(files, () => state.proposeLocally(command))
     },

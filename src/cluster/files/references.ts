@@ -7,10 +7,8 @@ import type { FileRef } from './kind.ts'
 
 const none: readonly FileRef[] = []
 
-export function filesOfCommand(command: Command): readonly FileRef[] {
+export function filesOfStep(command: Command): readonly FileRef[] {
   switch (command.type) {
-    case 'batch':
-      return command.commands.flatMap(filesOfCommand)
     case 'fn.create':
       return filesOfBundle(storedHashOf(command.fn))
     case 'fn.update':

@@ -4,7 +4,7 @@
  */
 import { assert } from '../../base/errors.ts'
 import type { Applied, Change } from './applied.ts'
-import type { Command, ObjectCommand } from './commands.ts'
+import { type Command, type ObjectCommand, stepsIn } from './commands.ts'
 import { conflict, done } from './kind.ts'
 import type { Audit, AuditWriter } from './kinds/audit.ts'
 import { newestVersion, setAuthor } from './kinds/authors.ts'
@@ -36,7 +36,8 @@ function applyAudited(tx: Tx, command: Command, audit: Audit, writer: AuditWrite
   if (audit.tokenId !== undefined && !isTokenValid(tx, audit.tokenId, audit.atMs)) {
     return conflict('token-invalid')
   }
-  const versions = deployedFnIds(command).map(id => ({ id, before: newestVersion(tx, id) }))
+  const fnIds = stepsIn(command).flatMap(deployedFnIds)
+  const versions = fnIds.map(id => ({ id, before: newestVersion(tx, id) }))
   const addFnRecords = prepareFnRecords(tx, command, audit)
   const applied = applyChange(tx, command)
   if (!applied.outcome.ok) return applied
@@ -49,9 +50,8 @@ function applyAudited(tx: Tx, command: Command, audit: Audit, writer: AuditWrite
   return applied
 }
 
-/** The functions of which the command may create a version. */
+/** The functions of which the step may create a version. */
 function deployedFnIds(command: Command): string[] {
-  if (command.type === 'batch') return command.commands.flatMap(deployedFnIds)
   if (command.type === 'fn.create') return [command.fn.id]
   if (command.type === 'fn.update' && command.patch.image !== undefined) return [command.id]
   return command.type === 'fn.deploy' ? [command.id] : []

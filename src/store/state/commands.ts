@@ -26,3 +26,9 @@ export type ObjectCommand = AppCommand | FnCommand | TriggerCommand | VersionCom
 export function stepsIn(command: Command): readonly Command[] {
   return command.type === 'batch' ? command.commands : [command]
 }
+
+/** `change` must keep the type of each step. */
+export function mapSteps(command: Command, change: (step: Command) => Command): Command {
+  if (command.type !== 'batch') return change(command)
+  return { ...command, commands: command.commands.map(change) as ObjectCommand[] }
+}

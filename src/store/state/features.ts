@@ -10,7 +10,13 @@ import { isExtendedSchedule, isScheduleKey, schedulePrefix } from '../../model/s
 import { type ObjectKind, settingPrefix, settingVersions } from '../../model/settings.ts'
 import { layersOf } from '../../model/stored-image.ts'
 import { ownCommandVersion, versionOfKind } from './codec.ts'
-import type { AppPatch, Command, FnPatch, TriggerPatch } from './commands.ts'
+import {
+  type AppPatch,
+  type Command,
+  type FnPatch,
+  stepsIn,
+  type TriggerPatch,
+} from './commands.ts'
 import { tokenHostsSince } from './kinds/tokens.ts'
 import type { Reads } from './state.ts'
 
@@ -84,16 +90,18 @@ type Objects = Pick<Reads, ObjectKind>
 export function featuresOf(command: Command, objects: Objects): Feature[] {
   const name = commandNames[command.type] ?? `the command ${command.type}`
   const hasHosts = command.type === 'token.create' && command.token.hosts !== undefined
+  const writes = stepsIn(command).flatMap(step => writesOf(step, objects))
   return [
     { name, since: versionOfKind(command.type) },
     ...(hasHosts ? [{ name: 'host names of a token', since: tokenHostsSince }] : []),
-    ...writesOf(command, objects).flatMap(featuresOfWrite),
+    ...writes.flatMap(featuresOfWrite),
   ]
 }
 
 /** The images that the command gives to functions. A stored one is also listed as its bundle. */
 export function newImagesOf(command: Command, objects: Objects): string[] {
-  return writesOf(command, objects).flatMap(write => {
+  const writes = stepsIn(command).flatMap(step => writesOf(step, objects))
+  return writes.flatMap(write => {
     const layers = layersOf(write.fields)
     const isNew = layers !== undefined && layers !== layersOf(write.old ?? {})
     const images = [changedValue(write, 'image'), isNew ? `bundle:${layers}` : undefined]
@@ -103,8 +111,6 @@ export function newImagesOf(command: Command, objects: Objects): string[] {
 
 function writesOf(command: Command, objects: Objects): Write[] {
   switch (command.type) {
-    case 'batch':
-      return command.commands.flatMap(one => writesOf(one, objects))
     case 'app.create':
       return [{ kind: 'app', fields: command.app, old: undefined }]
     case 'fn.create':

@@ -2,7 +2,7 @@
  * Gives each function that a change of an app or a route touches an audit record of its own. They
  * are derived while the entry is applied, because only then is it known which functions an app has.
  */
-import type { Command } from '../commands.ts'
+import { type Command, stepsIn } from '../commands.ts'
 import { type Tx, text } from '../rows.ts'
 import type { Audit, AuditWriter } from './audit.ts'
 import { newestVersion } from './authors.ts'
@@ -14,7 +14,8 @@ export function prepareFnRecords(
   audit: Audit,
 ): ((writer: AuditWriter) => void) | undefined {
   // The record of such an action names its one function itself.
-  const ids = /^(?:fn|trigger)\./.test(audit.action) ? [] : touchedFnIds(tx, command)
+  if (/^(?:fn|trigger)\./.test(audit.action)) return undefined
+  const ids = stepsIn(command).flatMap(step => touchedFnIds(tx, step))
   if (ids.length === 0) return undefined
   const before = Array.from(new Set(ids), id => ({ id, old: describeFn(tx, id) }))
   return writer => {
@@ -44,8 +45,6 @@ function describeFn(tx: Tx, id: string) {
 function touchedFnIds(tx: Tx, command: Command): string[] {
   const select = (sql: string, id: string) => tx.all(sql, id).map(row => text(row, 'id'))
   switch (command.type) {
-    case 'batch':
-      return command.commands.flatMap(step => touchedFnIds(tx, step))
     case 'app.delete':
       return select('SELECT id FROM fns WHERE app_id = ? ORDER BY id', command.id)
     case 'fn.create':
