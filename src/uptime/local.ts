@@ -64,10 +64,13 @@ export class LocalServices {
     if (route && specs.of(route).key === specs.of({ app, fn }).key) this.#applyFailedTrial(route)
   }
 
-  /** Whether it was deployed after a failed trial start, and has not started or changed since. */
-  hasNeverStarted(route: FnRoute): boolean {
-    const key = this.#unstartedKeys.get(route.fn.id)
-    return key !== undefined && key === this.#deps.exec.invocations.specOf(route).key
+  /** Those that were deployed after a failed trial here, and have not started or changed since. */
+  unstartedIds(): string[] {
+    const { cluster, exec } = this.#deps
+    return [...this.#unstartedKeys].flatMap(([fnId, key]) => {
+      const route = cluster.store.routes.fnById(fnId)
+      return route !== undefined && exec.invocations.specOf(route).key === key ? fnId : []
+    })
   }
 
   #applyFailedTrial(route: FnRoute): void {

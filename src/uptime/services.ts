@@ -41,7 +41,8 @@ export class ServiceStates {
       // A node that lags would describe the version from before a change.
       await cluster.readBarrier.atLeast(index)
       const workers = processes.report()
-      return { ...workers, services: this.#routesOf(fnIds).map(one => this.local.report(one)) }
+      const routes = this.#routesOf([...fnIds, ...this.local.unstartedIds()])
+      return { ...workers, services: routes.map(one => this.local.report(one)) }
     })
     cluster.store.routes.onChange(({ fnId, after }) => after ?? this.#last.delete(fnId))
   }
@@ -55,12 +56,17 @@ export class ServiceStates {
   async list(fnIds?: readonly string[]): Promise<WireService[]> {
     const { store, readBarrier } = this.#deps.cluster
     const all = fnIds === undefined ? [...store.routes.all()] : this.#routesOf(fnIds)
-    const routes = all.filter(
-      route => hasServiceState(route, this.#deps.exec.specs) || this.local.hasNeverStarted(route),
+    const known = new Set(all.filter(route => hasServiceState(route, this.#deps.exec.specs)))
+    if (known.size === 0 && all.every(({ fn }) => fn.image.startsWith('bundle:'))) return []
+    const gather = (routes: readonly FnRoute[]): Promise<Reports> =>
+      this.#gather({ index: readBarrier.appliedIndex, fnIds: routes.map(({ fn }) => fn.id) })
+    const first = await gather([...known])
+    // Only the node that tried an image knows that it did not start, so it reports that unasked.
+    const reported = new Set(
+      first.responses.flatMap(({ value }) => value.services.map(one => one.fnId)),
     )
-    if (routes.length === 0) return []
-    const index = readBarrier.appliedIndex
-    const reports = await this.#gather({ index, fnIds: routes.map(({ fn }) => fn.id) })
+    const routes = all.filter(route => known.has(route) || reported.has(route.fn.id))
+    const reports = routes.length > known.size ? await gather(routes) : first
     const services = routes.flatMap(route => {
       const own = this.#goalsOf(route).map(goal => this.#describe(route, goal, reports))
       this.#last.set(route.fn.id, own)

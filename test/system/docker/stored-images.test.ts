@@ -92,6 +92,14 @@ test("calls find the only daemon with an image that Fn's tools have deployed", a
   for (const name of names) expect(await call(cluster.node(2), name)).toBe('echo')
 })
 
+test('every node shows an image that did not start as down', async () => {
+  await work.ok('deploy --image busybox:1 --app broken --name web', withoutDocker)
+  await cluster.waitUntilConverged()
+  for (const server of cluster.nodes)
+    expect(await work.ok('fns', { server })).toMatch(/broken\/web .*down/)
+  await work.ok('apps rm broken --recursive --yes')
+})
+
 test('a node that joined runs the images after the first has gone', async () => {
   await work.ok('backup all.backup')
   await cluster.node(0).stop()
