@@ -27,8 +27,25 @@ export function whyVolumeIsHidden(
   return undefined
 }
 
-export function uncoveredVolumeText(path: string): string {
-  return `the image's VOLUME ${path} is discarded whenever its container stops; keep it with --volume ${shellWord(path)}`
+/** Names the data that the volume does not keep, and the code that it does. */
+export function imageVolumeWarnings(
+  image: DeclaredVolumes,
+  paths: readonly string[] = [],
+): string[] {
+  const warnings = uncoveredVolumes(image, paths).map(
+    path =>
+      `the image's VOLUME ${path} is discarded whenever its container stops; keep it with --volume ${shellWord(path)}`,
+  )
+  const hasWorkingDir = (path: string): boolean =>
+    isWithin(targetOf(image, '.'), targetOf(image, path))
+  const covering = paths.find(hasWorkingDir)
+  // An image that works in its own `VOLUME`, as databases do, expects that.
+  if (covering === undefined || image.volumes.some(hasWorkingDir)) return warnings
+  return [
+    ...warnings,
+    `the volume ${covering} contains the image's WORKDIR, so deploys do not update it; ` +
+      'if it has code, give the data a directory of its own',
+  ]
 }
 
 /** Where a container sees a path of its volume. */

@@ -112,7 +112,8 @@ export function discardNotice(
 /** How to keep a file, whose path is as `findWritten` shows it. */
 export function volumeAdvice(path = ''): string {
   const dir = path.match(/^(?:\/.*|[^~/][^/]*)(?=\/)/s)?.[0]
-  return dir
-    ? `deploy with --volume ${shellWord(dir)}`
-    : 'let the app write to a directory of --volume'
+  if (!dir) return 'let the app write to a directory of --volume'
+  // Only a container's paths are absolute, and a volume gets the files of an image only once.
+  const caveat = dir.startsWith('/') ? 'use a directory without code; if this is one, ' : ''
+  return `${caveat}deploy with --volume ${shellWord(dir)}`
 }

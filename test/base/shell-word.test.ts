@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { shellWord } from '../../src/base/shell-word.ts'
-import { uncoveredVolumeText, whyVolumeIsHidden } from '../../src/model/image-volumes.ts'
+import { imageVolumeWarnings, whyVolumeIsHidden } from '../../src/model/image-volumes.ts'
 import { volumeAdvice } from '../../src/volumes/discards.ts'
 
 test.each(['my files; echo more', "it's", '$(echo x)`echo y`', 'a\nb', '*', '\x1b[0m'])(
@@ -9,7 +9,7 @@ test.each(['my files; echo more', "it's", '$(echo x)`echo y`', 'a\nb', '*', '\x1
     const path = `/data/${name}`
     const hints = [
       volumeAdvice(`${path}/notes.db`),
-      uncoveredVolumeText(path),
+      ...imageVolumeWarnings({ volumes: [path], workingDir: '/' }),
       whyVolumeIsHidden({ volumes: [path], workingDir: '/' }, ['/data']),
     ]
     for (const hint of hints) {

@@ -122,9 +122,21 @@ test.each([
   const warningsOf = async (line: string) =>
     (await work.start(line).ended).match(/GET \/ with \d+/g)
   const deploy = `deploy web --app ${app} --memory 128${flags}`
-  expect(await warningsOf(`${deploy} --config STATUS=502`)).toEqual(['GET / with 502'])
+  expect(await warningsOf(`${deploy} --config STATUS=500`)).toEqual(['GET / with 500'])
   expect(await warningsOf(`config unset ${app}/web STATUS`)).toBeNull()
   expect(await warningsOf(`secrets set ${app} STATUS=503`)).toEqual(['GET / with 503'])
+})
+
+test('a start waits for the end of 502 responses, but does not fail if they last', async () => {
+  using work = new Workspace(fnd, service('one', '(this.n = (this.n ?? 0) + 1) > 5 ? 200 : 502'))
+  const deploy = 'deploy web --app proxied --memory 128'
+  expect(await work.start(deploy).ended).not.toContain('with 502')
+  await work.ok('stop proxied/web')
+  await work.ok('start proxied/web')
+  expect((await fetch(`${fnd.url}/t/proxied/web/`)).status).toBe(200)
+  work.write(service('two', '502'))
+  const said = await work.start(`${deploy} --no-check --start-timeout 8`).ended
+  expect(said).toMatch(/^0 .*GET \/ with 502/s)
 })
 
 test('a schedule waits for its version, and goes if that never serves', async () => {

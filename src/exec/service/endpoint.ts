@@ -10,6 +10,8 @@ export interface Habit {
   bindsOnce?: boolean
   /** The `key` with which one of them last responded. */
   checkedKey?: string
+  /** The status with which the last checked start ended. */
+  status?: number
 }
 
 export interface Endpoint {

@@ -33,6 +33,8 @@ const healthEveryMs = 5000
 const retryMs = 1000
 const failuresMax = 3
 const probeMsMax = 10_000
+/** Half of a call's default timeout, because a call may be waiting for the start. */
+const badGatewayMsMax = 15_000
 
 /** The options that follow from the spec. */
 export function webOptionsOf(
@@ -61,6 +63,8 @@ export class Web {
   #timer: ReturnType<typeof setTimeout> | undefined
   #callTimeoutMs: number
   #failedCheck: string | undefined
+  /** Set by the first 502 during the start. */
+  #badGatewayUntilMs: number | undefined
   #isChecking = false
   #isStopping = false
 
@@ -122,17 +126,41 @@ export class Web {
         this.#target = target
         if (!mustRespond && habit.bindsOnce) return undefined
         result = (await this.#probe.send(target, deadlineMs - performance.now(), signal)) ?? result
-        if (this.#probe.passes(result)) {
-          habit.bindsOnce = endpoint.isBoundOnce(target.port)
-          habit.checkedKey = key
-          return result?.status
-        }
+        if (this.#isReady(result, deadlineMs)) return this.#accept(result)
       }
       if (child.hasExited) throw await this.#process.exitError()
       if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
       if (performance.now() >= deadlineMs) throw this.#timeoutError(result)
       await (target === undefined ? endpoint.waitForChange() : Bun.sleep(100))
     }
+  }
+
+  /**
+   * A proxy inside the service, such as nginx or Rails' Thruster, responds with 502 until the app
+   * behind it listens. The wait has a limit, because without a health path no status fails a start.
+   */
+  #isReady(result: ProbeResult | undefined, deadlineMs: number): result is ProbeResult {
+    const { habit, key } = this.#options
+    if (!this.#probe.passes(result)) return false
+    if (result?.status !== 502 || (habit.checkedKey === key && habit.status === 502)) return true
+    const nowMs = performance.now()
+    this.#badGatewayUntilMs ??= nowMs + Math.min(badGatewayMsMax, (deadlineMs - nowMs) / 2)
+    return nowMs >= this.#badGatewayUntilMs
+  }
+
+  /** Records for later instances how this one started, and returns its status. */
+  #accept({ status, host }: ProbeResult): number {
+    const { endpoint, habit, key } = this.#options
+    // Django logs nothing when it refuses a host name.
+    if (status === 400 && habit.checkedKey !== key) {
+      const hint = `if the app has a list such as ALLOWED_HOSTS, add ${host.replace(/:\d+$/, '')}`
+      this.#process.note(`GET / got status 400; ${hint}`)
+    }
+    habit.bindsOnce =
+      this.#badGatewayUntilMs === undefined && endpoint.isBoundOnce(this.#target.port)
+    habit.checkedKey = key
+    habit.status = status
+    return status
   }
 
   #timeoutError(result: ProbeResult | undefined): FndError {

@@ -12,8 +12,7 @@ import type { ImageProgram } from '../../../model/entry-point.ts'
 import { isReference } from '../../../model/image-reference.ts'
 import {
   type DeclaredVolumes,
-  uncoveredVolumes,
-  uncoveredVolumeText,
+  imageVolumeWarnings,
   whyVolumeIsHidden,
 } from '../../../model/image-volumes.ts'
 import { architectureOf, layersSetting } from '../../../model/stored-image.ts'
@@ -98,8 +97,8 @@ function checkVolumes(
 ): void {
   const whyHidden = whyVolumeIsHidden(declared, paths)
   if (whyHidden !== undefined) throw new CliError('failed', `${image}: ${whyHidden}`)
-  for (const path of uncoveredVolumes(declared, paths))
-    terminal.note(`warning: ${image}: ${uncoveredVolumeText(path)}`)
+  for (const text of imageVolumeWarnings(declared, paths))
+    terminal.note(`warning: ${image}: ${text}`)
 }
 
 function checkEntryPoint({ terminal }: Session, request: ImageRequest, image: ImageProgram): void {

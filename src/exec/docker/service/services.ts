@@ -2,11 +2,7 @@
 
 import { FndError } from '../../../base/errors.ts'
 import type { DockerConfig } from '../../../config/docker.ts'
-import {
-  uncoveredVolumes,
-  uncoveredVolumeText,
-  whyVolumeIsHidden,
-} from '../../../model/image-volumes.ts'
+import { imageVolumeWarnings, whyVolumeIsHidden } from '../../../model/image-volumes.ts'
 import type { FnSpec, Instance, OutputSink } from '../../driver.ts'
 import { openFilesHardMax } from '../../host/host.ts'
 import { fileUseOfService, openFilesMaxFor } from '../../instances/open-files.ts'
@@ -68,8 +64,7 @@ export class ContainerServices {
       const options = { ...webOptionsOf(spec), id, signal, port, endpoint, habit }
       const instance = await startInstance(process, spec, options)
       if (spec.isTrial) await records.searchTrial(spec, process)
-      for (const path of uncoveredVolumes(image, spec.volume?.paths))
-        process.note(uncoveredVolumeText(path))
+      for (const text of imageVolumeWarnings(image, spec.volume?.paths)) process.note(text)
       return instance
     } catch (cause) {
       await process?.stop(forcedGraceMsOf(spec, 0))
