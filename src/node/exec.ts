@@ -304,6 +304,9 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       const spec = specs.of({ app, fn })
       const postponed = postponeTrial(spec)
       if (postponed !== undefined) return postponed
+      // A running instance of the same image and settings shows all that a trial would.
+      const isPinnedFunction = !spec.isService && !!spec.digest && !driver.takes(spec.image)
+      if (isPinnedFunction && runner.holdingOf(spec.key).ready > 0) return { isApp: false }
       const site = () => siteOf(spec, store, config, hosts)
       const trialDeps = { drivers, newId, memory, output, kept: keptTrials }
       const start = (more = {}) => tryStart({ ...spec, site, ...more }, trialDeps)
