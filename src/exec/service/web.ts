@@ -33,7 +33,7 @@ const healthEveryMs = 5000
 const retryMs = 1000
 const failuresMax = 3
 const probeMsMax = 10_000
-/** Half of a call's default timeout, because a call may be waiting for the start. */
+/** For a start that a call may be waiting for: half of a call's default timeout. */
 const badGatewayMsMax = 15_000
 
 /** The options that follow from the spec. */
@@ -140,11 +140,12 @@ export class Web {
    * behind it listens. The wait has a limit, because without a health path no status fails a start.
    */
   #isReady(result: ProbeResult | undefined, deadlineMs: number): result is ProbeResult {
-    const { habit, key } = this.#options
+    const { habit, key, isChecked, startTimeoutMs } = this.#options
     if (!this.#probe.passes(result)) return false
     if (result?.status !== 502 || (habit.checkedKey === key && habit.status === 502)) return true
     const nowMs = performance.now()
-    this.#badGatewayUntilMs ??= nowMs + Math.min(badGatewayMsMax, (deadlineMs - nowMs) / 2)
+    const waitMs = isChecked ? startTimeoutMs / 2 : badGatewayMsMax
+    this.#badGatewayUntilMs ??= Math.min(nowMs + waitMs, deadlineMs - retryMs)
     return nowMs >= this.#badGatewayUntilMs
   }
 
