@@ -4,7 +4,6 @@ import type { ContainerInfo } from 'dockerode'
 import { FndError } from '../../base/errors.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import type { FnSpec, OutputSink } from '../driver.ts'
-import { processesHardMax } from '../host/host.ts'
 import { Container, isOperational } from './container.ts'
 import {
   type ContainerLimits,
@@ -18,6 +17,7 @@ import {
 } from './container-spec.ts'
 import { DockerError } from './engine.ts'
 import { type Network, Networks } from './networks.ts'
+import { userProcessesMaxOn } from './process-limit.ts'
 import type { ContainerStdio } from './stdio/container-stdio.ts'
 import { type ServiceLabel, serviceLabelOf, withServiceLabel } from './survivors/label.ts'
 import { mountsVolume, type SurvivorDeps } from './survivors/survivor.ts'
@@ -149,9 +149,7 @@ export class ContainerLauncher {
       iofsSource,
       network: '',
       daemon,
-      userProcessesMax: daemon.isPodman
-        ? Math.min(processesHardMax(), userProcessesMax)
-        : undefined,
+      userProcessesMax: userProcessesMaxOn(daemon),
     }
   }
 
@@ -341,8 +339,6 @@ function needsHolder({ listenInside, appNetwork }: FnSpec): boolean {
   return listenInside !== undefined || appNetwork?.needsHolder === true
 }
 
-/** Linux's default `pid_max`. */
-const userProcessesMax = 32_768
 /** Parallel removals; limited because the daemon has functions to start meanwhile. */
 const removersMax = 4
 const joinErrorPattern = /network|namespace|no such container|not running/i

@@ -15,6 +15,7 @@ import { isOperational } from './container.ts'
 import { instanceLabel, labelsOf } from './container-spec.ts'
 import { DockerError, type Engine } from './engine.ts'
 import { openNetworkOf, waitForHolder } from './enter-network.ts'
+import { userProcessesMaxOn } from './process-limit.ts'
 
 export interface Network {
   /** Docker's NetworkMode. */
@@ -216,12 +217,13 @@ export class Networks {
       this.#image = undefined
       throw cause
     })
+    const processesMax = userProcessesMaxOn(await engine.facts())
     const network = this.#leastUsed()
     const name = newId().toLowerCase()
     const label = `network-${name}`
     const labels = labelsOf(nodeId, label, config.labelTag)
     this.known.add(label)
-    const options = { labels, name, network, hostName: hostName ?? `fnd-${name}` }
+    const options = { labels, name, network, processesMax, hostName: hostName ?? `fnd-${name}` }
     const container = await engine
       .request(docker => docker.createContainer(holderOptions(options)))
       .catch(cause => {
@@ -304,6 +306,7 @@ function holderOptions(about: {
   readonly hostName: string
   readonly labels: Record<string, string>
   readonly network: string
+  readonly processesMax: number | undefined
 }): ContainerCreateOptions {
   return {
     name: `fnd-net-${about.name}`,
@@ -321,6 +324,10 @@ function holderOptions(about: {
       Memory: holderMemoryBytes,
       MemorySwap: holderMemoryBytes,
       PidsLimit: 2,
+      // podman's defaults are the kernel's maxima, which not every root may set.
+      Ulimits: Object.entries({ nofile: 256, nproc: about.processesMax }).flatMap(([Name, max]) =>
+        max === undefined ? [] : { Name, Soft: max, Hard: max },
+      ),
       LogConfig: { Type: 'none', Config: {} },
     },
   }

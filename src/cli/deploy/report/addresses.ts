@@ -73,7 +73,7 @@ export function tcpNotes({ fn, tcp = [] }: Deployed): string[] {
   return [
     ...tcp.map(
       ({ port, address }) =>
-        `port ${port} of ${fn} is at ${address}; in config and secrets, write ${referenceTo({ fnName: fn, port })}`,
+        `port ${port} of ${fn} is at ${address}, which config and secrets can name as ${referenceTo({ fnName: fn, port })}`,
     ),
     'it is not public, but the users of the nodes can connect, and other apps unless this one is isolated: require a password',
   ]
