@@ -63,8 +63,8 @@ export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands
   const program = new CliCommand(host, 'fnd')
     .description(
       host.machine === undefined
-        ? 'The client of fnd, a functions platform. The server runs on Linux.'
-        : 'A functions platform in one executable. Without a command, it starts a server.',
+        ? 'The client of fnd, which runs web apps and functions. The server runs on Linux.'
+        : 'Runs your web apps and functions. Without a command, it starts a server.',
     )
     .usage('[command] [options]')
     .option('--url <url>', 'server URL (env: FND_URL, default: http://127.0.0.1:8080)')

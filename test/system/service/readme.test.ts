@@ -53,7 +53,7 @@ afterAll(async () => {
 test(
   'three commands lead to a running app',
   async () => {
-    const script = blocks.take('fnd')
+    const script = blocks.take('Develop an app')
     expect(blocks.take('Run it locally')).toBe(script)
     const [build, init, dev, ...others] = script.trim().split('\n')
     expect(others).toEqual([])
@@ -110,5 +110,19 @@ test('the remaining commands work as written', async () => {
   expect(printed).toContain('"sum":6')
   expect(printed).toContain('data: tick 5')
   expect(printed).toContain('isolation')
+})
+
+test('a second node joins, and serves a call and the metrics', async () => {
+  const peerPort = Number(new URL(env.FND_URL ?? '').port) + 1
+  const port = await freePort()
+  const take = () =>
+    blocks
+      .take('A cluster in a minute')
+      .replace(':8081', `:${peerPort}`)
+      .replaceAll(':8090', `:${port}`)
+  await using _second = Bun.spawn(['bash', '-c', `exec ${take()}`], { cwd: clone, env })
+  const isReady = async () => (await fetch(`http://127.0.0.1:${port}/readyz`).catch(() => null))?.ok
+  await until(isReady, 'the second node is ready', 60_000)
+  expect(await run(take())).toMatch(/Hello from the cluster.*^fnd_/ms)
   expect(blocks.remaining).toEqual([])
 })
