@@ -216,19 +216,22 @@ async function expectDataClosed(machine: Machine): Promise<void> {
 
 async function expectTokenLimited(): Promise<void> {
   const fnd = `FND_TOKEN=${tokenOfA} fnd`
-  for (const command of [
-    'redis url APP',
-    'volumes snapshots APP/db',
-    'logs APP/web',
-    'secrets list APP',
-  ]) {
+  const limited = 'is limited to the app a'
+  for (const [command, refusal] of Object.entries({
+    'redis url APP': limited,
+    // The list of volumes leaves out those of other apps.
+    'volumes snapshots APP/db': 'b/db has no volume',
+    'logs APP/web': limited,
+    'secrets list APP': limited,
+  })) {
     await first.run(`${fnd} ${command.replace('APP', 'a')}`)
-    expect((await first.attempt(`${fnd} ${command.replace('APP', 'b')}`)).code, command).toBe(4)
+    expect((await first.attempt(`${fnd} ${command.replace('APP', 'b')}`)).text).toContain(refusal)
   }
   await first.run(`curl -fsS -H 'Authorization: Bearer ${tokenOfA}' ${admin}/metrics`)
   await first.run(`docker image inspect ${ofB.image}`)
   const copy = `--image copy@${ofB.image} --pull never --app a --name copy --port 3000`
-  expect((await first.attempt(`DOCKER_HOST=none ${fnd} deploy ${copy}`)).code).toBe(1)
+  const { code, text } = await first.attempt(`DOCKER_HOST=none ${fnd} deploy ${copy}`)
+  expect(`${code} ${text}`).toMatch(/^1 .*runs only in the function that it was deployed to/s)
 }
 
 async function expectTable(): Promise<void> {
@@ -244,7 +247,7 @@ async function expectTable(): Promise<void> {
 test('the table holds after a deploy', async () => {
   await first.run('fnd apps update b --isolated')
   await expectTable()
-  expect(await first.run('fnd doctor || true')).toMatch(/^ok +firewall between apps/m)
+  expect(await first.run('fnd doctor || true')).toMatch(/^ +ok +firewall between apps/m)
 })
 
 test('containers stay closed while they outlive fnd, and after their adoption', async () => {
