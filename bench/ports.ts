@@ -7,8 +7,8 @@
  * npm run bench:ports -- [--rounds N] [--seconds S] [--clients 1,8]
  */
 import { parseArgs } from 'node:util'
-import { listeningPorts } from '../src/exec/process/listeners.ts'
 import { sessionPids } from '../src/exec/process/proc.ts'
+import { listeningPorts } from '../src/exec/process/sockets/listeners.ts'
 import { findPostmasters } from '../src/exec/service/postgres.ts'
 import { Workspace } from '../test/deploy/workspace.ts'
 import { binary, Fnd } from '../test/e2e/fnd.ts'

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { cpuPeriodUs, cpuQuotaUs } from '../src/exec/host/cpu-quota.ts'
-import { sweep, write } from '../src/exec/process/cgroup-files.ts'
+import { sweep, write } from '../src/exec/process/cgroups/files.ts'
 import { ownGroup, readOrEmpty } from '../src/linux/own-cgroups.ts'
 
 export class CpuLimit implements AsyncDisposable {

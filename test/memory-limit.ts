@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join, relative } from 'node:path'
-import { sweep, write, writeIfPresent } from '../src/exec/process/cgroup-files.ts'
+import { sweep, write, writeIfPresent } from '../src/exec/process/cgroups/files.ts'
 import { ownGroup, readOrEmpty } from '../src/linux/own-cgroups.ts'
 
 export class MemoryLimit implements AsyncDisposable {

@@ -1,18 +1,18 @@
 /** Seeded properties of fnd's parsers. Each test writes a known value as text and reads it back. */
 import { describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { formatAddress, isHostPort, parseAddress, parseListen } from '../src/base/address.ts'
 import { CliError } from '../src/base/cli-error.ts'
-import { parseDuration, parseSeconds } from '../src/base/duration.ts'
 import { FndError } from '../src/base/errors.ts'
-import { readJsonLines } from '../src/base/json-lines.ts'
-import { parseSize } from '../src/base/size.ts'
+import { formatAddress, isHostPort, parseAddress, parseListen } from '../src/base/parse/address.ts'
+import { parseDuration, parseSeconds } from '../src/base/parse/duration.ts'
+import { parseSize } from '../src/base/parse/size.ts'
+import { readJsonLines } from '../src/base/streams/json-lines.ts'
 import { parseEnv } from '../src/cli/env-file.ts'
 import { escapeVariables, expandVariables } from '../src/cli/project/variables.ts'
 import { parseBatch } from '../src/gateway/queued/batch.ts'
 import { readText } from '../src/http/read-body.ts'
-import { nextStart, timesError } from '../src/model/cron.ts'
 import type { Fn } from '../src/model/objects.ts'
+import { nextStart, timesError } from '../src/model/schedules/cron.ts'
 import { seeded } from './seed.ts'
 
 const textOf = (...parts: string[]) => fc.string({ unit: fc.constantFrom(...parts), maxLength: 20 })

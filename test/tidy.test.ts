@@ -36,17 +36,17 @@ const coreFiles = [
   /^src\/rollout\/(decide|workers)\.ts$/,
   /^src\/webhook\/decide\.ts$/,
   /^src\/volumes\/(decide|retention)\.ts$/,
-  /^src\/queue\/(dispatch|growth|start-rate)\.ts$/,
+  /^src\/queue\/(dispatch|growth|pacing\/start-rate)\.ts$/,
 ]
 /** Pure helper files that a core may import. They obey the same rules. */
 const coreHelpers = [
-  'src/base/backoff.ts',
-  'src/base/duration.ts',
+  'src/base/time/backoff.ts',
+  'src/base/parse/duration.ts',
   'src/base/format.ts',
-  'src/base/json-text.ts',
+  'src/base/parse/json-text.ts',
   'src/base/shape.ts',
   'src/base/shell-word.ts',
-  'src/base/size.ts',
+  'src/base/parse/size.ts',
   'src/base/text.ts',
   'src/model/function-settings.ts',
   'src/model/setting-types.ts',
@@ -56,12 +56,12 @@ const coreHelpers = [
   'src/store/queue/entry.ts',
   'src/store/queue/rows.ts',
   'src/model/app-network.ts',
-  'src/model/methods.ts',
+  'src/model/routing/methods.ts',
   'src/model/objects.ts',
-  'src/model/patterns.ts',
+  'src/model/routing/patterns.ts',
   'src/model/volume.ts',
   'src/model/webhook.ts',
-  'src/model/stored-image.ts',
+  'src/model/images/stored-image.ts',
   'src/store/state/references.ts',
   'src/model/offsite.ts',
   'src/store/state/rows.ts',
@@ -80,7 +80,7 @@ const coreHelpers = [
 
 /** The control plane that the simulation runs. It gets its clock and timers as a dependency. */
 const simulatedFiles = [
-  /^src\/base\/(faults|serial|wait)\.ts$/,
+  /^src\/base\/(faults|serial|time\/wait)\.ts$/,
   /^src\/cluster\/(forward|link\/peer-(method|stream)|read-consistency)\.ts$/,
   /^src\/cluster\/files\/(control|fetch|gate|kind|monitor|replicator|round)\.ts$/,
   /^src\/cluster\/files\/(methods|serve|stream|survey)\.ts$/,
@@ -115,11 +115,11 @@ const entryFiles = [
 const consoleHelpers = [
   'src/base/format.ts',
   'src/base/shell-word.ts',
-  'src/cli/terminal-text.ts',
+  'src/cli/output/terminal-text.ts',
   'src/model/rollout-text.ts',
   'src/model/version-changes.ts',
   'src/offsite/remarks.ts',
-  'src/model/service-state.ts',
+  'src/model/services/state.ts',
   'src/wire/client.ts',
 ]
 

@@ -1,8 +1,8 @@
 /** Writes one JSON line for each request, in batches. */
 import { join } from 'node:path'
-import { systemClock } from '../base/clock.ts'
 import type { Logger } from '../base/log.ts'
-import { withTimeout } from '../base/wait.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { withTimeout } from '../base/time/wait.ts'
 import type { Config } from '../config/config.ts'
 import { Callers } from '../gateway/forwarded.ts'
 import { clientAddress } from '../http/server/request.ts'

@@ -1,7 +1,7 @@
 /** Checks the credentials of admin requests. */
 
-import { isLoopback } from '../base/address.ts'
 import { FndError } from '../base/errors.ts'
+import { isLoopback } from '../base/parse/address.ts'
 import { jwtError } from '../gateway/jwt.ts'
 import { basicPasswordOf } from '../gateway/request-headers.ts'
 import type { HttpRequest } from '../http/server/request.ts'

@@ -1,7 +1,7 @@
 /** Reads the body of an admin request, with a size limit and Fn's rules for JSON. */
 
 import { FndError } from '../base/errors.ts'
-import { parseFirstObject } from '../base/json-text.ts'
+import { parseFirstObject } from '../base/parse/json-text.ts'
 import type { Config } from '../config/config.ts'
 import { readText } from '../http/read-body.ts'
 import type { HttpRequest } from '../http/server/request.ts'

@@ -1,11 +1,11 @@
 /** Remembers the host names that functions have had, so that a deleted site does not look well. */
 import { join } from 'node:path'
 import { contain } from '../base/faults.ts'
-import { readTextIfExists, writePrivateFile } from '../base/fsync.ts'
+import { readTextIfExists, writePrivateFile } from '../base/files/fsync.ts'
 import type { Logger } from '../base/log.ts'
 import { SingleFlight } from '../base/serial.ts'
 import type { Config } from '../config/config.ts'
-import { wildcardOf } from '../model/hosts.ts'
+import { wildcardOf } from '../model/routing/hosts.ts'
 
 type SiteConfig = Pick<Config, 'dataDir' | 'domain'>
 

@@ -1,6 +1,6 @@
 /** Reads `since` and `until`, which mean the same for logs, history and the audit log. Pure. */
 import { invalidParameter } from '../base/errors.ts'
-import { parseTimeBound, timeBoundExamples } from '../base/time-bound.ts'
+import { parseTimeBound, timeBoundExamples } from '../base/parse/time-bound.ts'
 
 export interface TimeParameters {
   readonly since?: string | undefined

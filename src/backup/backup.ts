@@ -8,13 +8,13 @@
  * kept from garbage collection until it is disposed of. `offline.ts` restores a backup.
  */
 
-import { systemClock } from '../base/clock.ts'
-import { disposeAfter } from '../base/dispose-after.ts'
 import { AssertionError, type ErrorCode, FndError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import { countOf } from '../base/format.ts'
 import type { Logger } from '../base/log.ts'
-import { endWhenStalled } from '../base/stalled-reader.ts'
+import { disposeAfter } from '../base/streams/dispose-after.ts'
+import { endWhenStalled } from '../base/streams/stalled-reader.ts'
+import { systemClock } from '../base/time/clock.ts'
 import { version } from '../base/version.ts'
 import type { ReplicatedBodies } from '../cluster/files/bodies.ts'
 import type { ReplicatedBundles } from '../cluster/files/bundles.ts'

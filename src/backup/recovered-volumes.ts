@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import type { Volume } from '../model/volume.ts'
 import { putVolume } from '../store/state/kinds/volumes.ts'
 import { type Rows, type Tx, text } from '../store/state/rows.ts'
-import { volumesWithRescuedFiles } from '../volumes/rescued-sets.ts'
+import { volumesWithRescuedFiles } from '../volumes/outside/rescued-sets.ts'
 
 export interface VolumeWhereabouts {
   readonly name: string

@@ -7,8 +7,8 @@ import type { Packs } from '../cluster/files/packs.ts'
 import type { StoredSnapshot } from '../model/volume.ts'
 import type { BackupPart } from '../store/snapshot/backup.ts'
 import { lastSnapshotsSql } from '../store/state/kinds/volumes.ts'
-import type { UnwrittenSnapshot } from '../volumes/reading.ts'
-import { rescuedDir } from '../volumes/rescued-sets.ts'
+import type { UnwrittenSnapshot } from '../volumes/copying/reading.ts'
+import { rescuedDir } from '../volumes/outside/rescued-sets.ts'
 import type { WaitingFiles } from './waiting-files.ts'
 
 export interface VolumeSources {

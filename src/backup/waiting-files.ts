@@ -3,7 +3,7 @@
 import * as is from '../base/shape.ts'
 import { inHead, nothing } from '../cluster/link/formats.ts'
 import { type PeerEndpoint, PeerMethod } from '../cluster/link/peer-method.ts'
-import { volumesWithRescuedFiles } from '../volumes/rescued-sets.ts'
+import { volumesWithRescuedFiles } from '../volumes/outside/rescued-sets.ts'
 
 export interface WaitingFiles {
   readonly volumeId: string

@@ -5,8 +5,8 @@
  * listener it is an uncaught error, so that a contained bug still fails a test or a command.
  */
 import type { EventEmitter } from 'node:events'
-import type { TimerClock } from './clock.ts'
 import { FndError } from './errors.ts'
+import type { TimerClock } from './time/clock.ts'
 
 /** The work that a bug fails. */
 export interface Unit {

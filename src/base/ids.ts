@@ -1,4 +1,4 @@
-import type { Clock } from './clock.ts'
+import type { Clock } from './time/clock.ts'
 
 /**
  * Fn's id format: 26 Crockford base32 characters that hold 128 bits, 48 of millisecond time, 48 of

@@ -1,4 +1,4 @@
-import { backgroundClock } from './clock.ts'
+import { backgroundClock } from './time/clock.ts'
 
 /** The parts of the JavaScript engine that `deferJit` uses. */
 export interface Engine {

@@ -10,7 +10,7 @@
 import { existsSync, lstatSync, readdirSync, realpathSync, type Stats, statSync } from 'node:fs'
 import { basename, dirname, join, relative, resolve, sep } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
-import type { BundleManifest, Manifest } from '../model/manifest.ts'
+import type { BundleManifest, Manifest } from '../model/manifests/manifest.ts'
 import { bundleFilesMax } from '../model/objects.ts'
 import { filesIn, isDataDir } from './files.ts'
 import { findLauncher, launchOf } from './launch.ts'
@@ -23,12 +23,12 @@ import {
   relativePath,
   slashed,
 } from './platform.ts'
-import { servesProject } from './references.ts'
-import { requestUseOf } from './request-use.ts'
 import { type DeclaredSchedule, declaredSchedules } from './schedules.ts'
 import { checkExecutable, filesUsedByScript, isExecutableAt } from './script.ts'
 import { startScriptOf } from './start-script.ts'
-import { manifestOf, type Traced, type TraceOptions, trace } from './trace.ts'
+import { servesProject } from './trace/references.ts'
+import { requestUseOf } from './trace/request-use.ts'
+import { manifestOf, type Traced, type TraceOptions, trace } from './trace/trace.ts'
 import { wranglerOf } from './wrangler.ts'
 
 export interface BundleFile {

@@ -2,7 +2,7 @@
 import { existsSync, realpathSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
-import { isWholeApp } from '../model/manifest.ts'
+import { isWholeApp } from '../model/manifests/manifest.ts'
 import type { BundleContent } from './bundle.ts'
 import type { NativeOptions } from './native/misfits.ts'
 import { type Overrides, withOverrides } from './overrides.ts'

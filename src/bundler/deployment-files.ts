@@ -1,6 +1,6 @@
 /** Recognises the files that describe or unlock a deployment, and are no part of the app. */
 import { join } from 'node:path'
-import { isWholeApp } from '../model/manifest.ts'
+import { isWholeApp } from '../model/manifests/manifest.ts'
 import type { BundleContent } from './bundle.ts'
 import { isInstalled } from './directory/rules.ts'
 import { readDockerIgnore } from './dockerignore.ts'

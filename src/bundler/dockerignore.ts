@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { posix } from 'node:path'
 import dockerignore from '@balena/dockerignore'
 import { lenientTextOf } from '../base/text.ts'
-import { statOf } from './references.ts'
+import { statOf } from './trace/references.ts'
 
 /** Paths are relative to the build's directory, with `/` as their separator. */
 export interface DockerIgnore {

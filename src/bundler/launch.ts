@@ -1,10 +1,10 @@
 /** Reads from a module's code how it has to be started, for the manifest of its bundle. */
 
 import { readFileSync } from 'node:fs'
-import type { Manifest } from '../model/manifest.ts'
+import type { Manifest } from '../model/manifests/manifest.ts'
 import { relativePath, slashed } from './platform.ts'
 import { installedProgram, type StartScript, startScriptOf } from './start-script.ts'
-import type { Traced } from './trace.ts'
+import type { Traced } from './trace/trace.ts'
 
 /** The default concurrency of a module, which is high because handlers mostly wait for I/O. */
 const moduleConcurrency = 100

@@ -2,7 +2,7 @@
 import { existsSync, realpathSync } from 'node:fs'
 import { CliError } from '../base/cli-error.ts'
 import { FndError } from '../base/errors.ts'
-import { type Manifest, parseManifest } from '../model/manifest.ts'
+import { type Manifest, parseManifest } from '../model/manifests/manifest.ts'
 import type { BundleContent } from './bundle.ts'
 import { isWithin } from './platform.ts'
 

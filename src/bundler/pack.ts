@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { Transform, Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import type tar from 'tar-stream'
-import { writeAll } from '../base/fsync.ts'
+import { writeAll } from '../base/files/fsync.ts'
 import type { BundleContent, BundleFile, BundleLink } from './bundle.ts'
 
 /** A bundle as a tar file. Disposing of it removes the file. */

@@ -1,7 +1,7 @@
 /** Reads a directory's Procfile. */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { decodeText } from './source.ts'
+import { decodeText } from './trace/source.ts'
 
 /** `type` is undefined for a line that cannot be parsed. Blank lines and comments are left out. */
 function linesOf(dir: string) {

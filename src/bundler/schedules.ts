@@ -3,11 +3,11 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
-import type { ScheduleFields } from '../model/schedule.ts'
+import type { ScheduleFields } from '../model/schedules/schedule.ts'
 import { entryIn } from './entry.ts'
 import { isBelow, relativePath } from './platform.ts'
-import { nearestDirWith, statOf } from './references.ts'
-import { isCode } from './source.ts'
+import { nearestDirWith, statOf } from './trace/references.ts'
+import { isCode } from './trace/source.ts'
 import { parseConfig, wranglerOf } from './wrangler.ts'
 
 export interface DeclaredSchedule {

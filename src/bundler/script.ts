@@ -4,7 +4,7 @@ import { dirname, extname, join } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import { filesIn, isInDataDir } from './files.ts'
 import { isExecutableFile } from './platform.ts'
-import { statOf } from './references.ts'
+import { statOf } from './trace/references.ts'
 
 /** Linux reads no more of a `#!` line. */
 const lineBytesMax = 256

@@ -7,7 +7,7 @@ import { dirname, resolve } from 'node:path'
 import { createPathsMatcher, getTsconfig, type TsConfigResult } from 'get-tsconfig'
 import { CliError } from '../base/cli-error.ts'
 import { relativePath } from './platform.ts'
-import { readSource } from './source.ts'
+import { readSource } from './trace/source.ts'
 
 /** The options that change what code does. */
 const runtimeOptions = [

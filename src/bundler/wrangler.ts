@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import { withLineFeeds } from '../base/text.ts'
-import { decodeText } from './source.ts'
+import { decodeText } from './trace/source.ts'
 
 export interface Wrangler {
   /** The Worker's module, absolute. */

@@ -3,7 +3,7 @@
 import { createReadStream, fstatSync, statSync } from 'node:fs'
 import { Readable } from 'node:stream'
 import { CliError } from '../base/cli-error.ts'
-import { tryParseJson } from '../base/json-text.ts'
+import { tryParseJson } from '../base/parse/json-text.ts'
 import type { Session } from './session.ts'
 
 /** Files and pipes are streamed, so they may have any size. */

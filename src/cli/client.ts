@@ -1,6 +1,6 @@
 import { CliError } from '../base/cli-error.ts'
-import { readJsonLines } from '../base/json-lines.ts'
-import { parseExact, tryParseJson } from '../base/json-text.ts'
+import { parseExact, tryParseJson } from '../base/parse/json-text.ts'
+import { readJsonLines } from '../base/streams/json-lines.ts'
 import type { ClientConfig } from '../config/config.ts'
 import { commitHeader, damageHeader, deployAgeHeader, tokenPrefix } from '../model/access.ts'
 import {

@@ -1,7 +1,7 @@
 /** Turns the server's error responses into errors for the user. Pure. */
 import { CliError, type ExitReason } from '../base/cli-error.ts'
 import { type ErrorCode, withTrueBounds } from '../base/errors.ts'
-import { tryParseJson } from '../base/json-text.ts'
+import { tryParseJson } from '../base/parse/json-text.ts'
 import { fieldsOf } from '../base/shape.ts'
 import { allowFromSetting, isolatedSetting } from '../model/app-network.ts'
 

@@ -2,11 +2,11 @@
 import { CliError } from '../base/cli-error.ts'
 import { shellWord } from '../base/shell-word.ts'
 import { isOneOffType } from '../model/process-types.ts'
-import { isTrouble, serviceName, serviceText } from '../model/service-state.ts'
+import { isTrouble, serviceName, serviceText } from '../model/services/state.ts'
 import type { WireService } from '../wire/services.ts'
 import type { FndClient } from './client.ts'
+import { printable } from './output/terminal-text.ts'
 import type { Terminal } from './terminal.ts'
-import { printable } from './terminal-text.ts'
 
 /**
  * What a command promises. `running` fails if a service does not run. `stored` only warns, so that

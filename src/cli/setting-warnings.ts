@@ -7,11 +7,11 @@ import {
   functionSettings,
   ineffectiveSettings,
 } from '../model/function-settings.ts'
-import type { BundleManifest } from '../model/manifest.ts'
+import type { BundleManifest } from '../model/manifests/manifest.ts'
 import { isHttpUrl } from '../model/setting-types.ts'
 import type { FndClient } from './client.ts'
 import { findApp, listFns } from './objects.ts'
-import type { ShownAnnotations } from './schedule-text.ts'
+import type { ShownAnnotations } from './output/schedule-text.ts'
 import type { Session } from './session.ts'
 
 export interface SettingsWrite {

@@ -1,7 +1,7 @@
 import { fstatSync, statSync } from 'node:fs'
 import type { Writable } from 'node:stream'
 import { Interrupts } from './interrupts.ts'
-import { plainText } from './terminal-text.ts'
+import { plainText } from './output/terminal-text.ts'
 
 /** Standard input, output and error of this process. */
 export class Terminal {

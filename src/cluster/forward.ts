@@ -6,10 +6,10 @@
  * `outcome-unknown` it may or may not be committed.
  */
 
-import type { TimerClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
-import { resolvesWithin } from '../base/wait.ts'
+import type { TimerClock } from '../base/time/clock.ts'
+import { resolvesWithin } from '../base/time/wait.ts'
 import type { NodeId } from '../raft/core/types.ts'
 import type { Outcome } from '../store/state/applied.ts'
 import { mayBeCommand } from '../store/state/command-shape.ts'

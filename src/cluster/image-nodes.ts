@@ -1,7 +1,7 @@
 /** Finds the nodes whose daemons can run an image. */
 import * as is from '../base/shape.ts'
 import type { ExecParts } from '../exec/parts.ts'
-import { fitsImage } from '../model/stored-image.ts'
+import { fitsImage } from '../model/images/stored-image.ts'
 import { inHead, nothing } from './link/formats.ts'
 import { PeerMethod } from './link/peer-method.ts'
 import type { ClusterParts } from './parts.ts'

@@ -1,4 +1,4 @@
-import type { TimerClock } from '../base/clock.ts'
+import type { TimerClock } from '../base/time/clock.ts'
 import type { Problems } from '../health/problems.ts'
 import type { NodeId } from '../raft/core/types.ts'
 import type { Store } from '../store/replica.ts'

@@ -1,6 +1,7 @@
 /** Opens the peer port. */
-import { type Address, formatAddress } from '../base/address.ts'
+
 import { StartError } from '../base/errors.ts'
+import { type Address, formatAddress } from '../base/parse/address.ts'
 import { version } from '../base/version.ts'
 import type { Config } from '../config/config.ts'
 import type { Store } from '../store/replica.ts'
@@ -8,7 +9,7 @@ import { commandVersion } from '../store/state/codec.ts'
 import type { ClusterCa } from './join/ca.ts'
 import { ClusterPeers, type PeerEvents } from './link/peers.ts'
 import type { PeerHandlers } from './link/types.ts'
-import { countStart } from './members/own-directory.ts'
+import { countStart } from './members/data-directory/own-directory.ts'
 
 export function listenToPeers(deps: {
   readonly config: Config

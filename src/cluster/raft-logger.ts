@@ -2,8 +2,9 @@
  * Logs Raft's events for operators. Repeated events are logged at most every ten seconds, with a
  * count.
  */
-import type { Clock } from '../base/clock.ts'
+
 import type { Logger } from '../base/log.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { NodeId, Role } from '../raft/core/types.ts'
 import type { DriverObserver, SnapshotEvent } from '../raft/observer.ts'
 

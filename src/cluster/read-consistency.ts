@@ -1,8 +1,8 @@
 /** Consistency levels of reads (Raft thesis, 6.4). */
 
-import type { TimerClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
-import { sleep, withTimeout } from '../base/wait.ts'
+import type { TimerClock } from '../base/time/clock.ts'
+import { sleep, withTimeout } from '../base/time/wait.ts'
 import { until } from './forward.ts'
 
 export interface ReadBarrier {

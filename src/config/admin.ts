@@ -1,5 +1,5 @@
 /** Where the admin API and the console are served, apart from the functions. */
-import { type Address, isLoopback, parseListen } from '../base/address.ts'
+import { type Address, isLoopback, parseListen } from '../base/parse/address.ts'
 import type { Reader } from './reader.ts'
 
 export interface AdminConfig {

@@ -1,7 +1,7 @@
 /** Cluster settings: joining, peer addresses, the number of voters, and timeouts. */
 
 import { hostname } from 'node:os'
-import { type Address, parseAddress, parseListen } from '../base/address.ts'
+import { type Address, parseAddress, parseListen } from '../base/parse/address.ts'
 import type { Reader } from './reader.ts'
 
 export interface ClusterConfig {

@@ -4,8 +4,8 @@
  */
 
 import { resolve } from 'node:path'
-import { isLoopback, parseListen } from '../base/address.ts'
-import { isHostName } from '../model/hosts.ts'
+import { isLoopback, parseListen } from '../base/parse/address.ts'
+import { isHostName } from '../model/routing/hosts.ts'
 import { type AdminConfig, type AdminFlags, readAdmin } from './admin.ts'
 import type { Retention } from './audit.ts'
 import { readAudit } from './audit.ts'

@@ -1,7 +1,7 @@
 /** Settings for the Docker daemon and its containers. Docker's own variables keep their meaning. */
 import { join } from 'node:path'
-import { mebibyte } from '../base/size.ts'
-import { parseAuths } from '../model/registry-auth.ts'
+import { mebibyte } from '../base/parse/size.ts'
+import { parseAuths } from '../model/images/registry-auth.ts'
 import { type Reader, timerMsMax } from './reader.ts'
 
 export interface DockerConfig {

@@ -16,10 +16,10 @@ import {
 } from 'node:fs'
 import { hostname, networkInterfaces } from 'node:os'
 import { join } from 'node:path'
-import { isLoopback } from '../base/address.ts'
 import { ignoreCodes } from '../base/errors.ts'
-import { readTextIfExists, replaceFile } from '../base/fsync.ts'
-import { tryParseJson } from '../base/json-text.ts'
+import { readTextIfExists, replaceFile } from '../base/files/fsync.ts'
+import { isLoopback } from '../base/parse/address.ts'
+import { tryParseJson } from '../base/parse/json-text.ts'
 import * as is from '../base/shape.ts'
 
 export type ServerRecord = is.Infer<typeof isRecord>

@@ -1,7 +1,7 @@
 /** Settings for function logs on disk, and for the access log. */
 import { isAbsolute } from 'node:path'
-import { parseDuration } from '../base/duration.ts'
-import { mebibyte } from '../base/size.ts'
+import { parseDuration } from '../base/parse/duration.ts'
+import { mebibyte } from '../base/parse/size.ts'
 import type { Reader } from './reader.ts'
 
 export interface LogsConfig {

@@ -1,7 +1,7 @@
 /** Reads typed settings from a given environment, and collects all errors. */
 import { readFileSync } from 'node:fs'
-import { parseDuration, parseMilliseconds } from '../base/duration.ts'
-import { parseSize } from '../base/size.ts'
+import { parseDuration, parseMilliseconds } from '../base/parse/duration.ts'
+import { parseSize } from '../base/parse/size.ts'
 import { decodeText } from '../base/text.ts'
 
 export type Env = Readonly<Record<string, string | undefined>>

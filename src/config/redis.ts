@@ -1,6 +1,6 @@
 /** The address and limits of the Redis service. */
 
-import { type Address, parseListen } from '../base/address.ts'
+import { type Address, parseListen } from '../base/parse/address.ts'
 import type { Reader } from './reader.ts'
 
 export interface RedisConfig {

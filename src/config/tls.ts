@@ -3,7 +3,7 @@
 import { isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { domainToASCII } from 'node:url'
-import { type Address, parseListen } from '../base/address.ts'
+import { type Address, parseListen } from '../base/parse/address.ts'
 import { withLineFeeds } from '../base/text.ts'
 import type { Reader } from './reader.ts'
 

@@ -1,4 +1,4 @@
-import type { Address } from '../base/address.ts'
+import type { Address } from '../base/parse/address.ts'
 import type { ExchangeLimits, Exchanger } from '../http/client/exchange.ts'
 import type { RouteSettings, ServiceSettings } from '../model/settings.ts'
 import type { Tickets } from '../runtime/tickets.ts'
@@ -49,7 +49,7 @@ export interface FnSpec {
   readonly heapMb?: number
   /** Set at the start of a service with private ports. */
   readonly hasTrigger?: boolean
-  /** It has a volume or a private port; see `model/stateful.ts`. */
+  /** It has a volume or a private port; see `model/services/stateful.ts`. */
   readonly holdsState?: boolean
   readonly volume?: VolumeSpec
   /** Set at a start, if it has a volume. */

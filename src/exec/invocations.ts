@@ -5,9 +5,9 @@
  * calls one instance takes.
  */
 
-import { systemClock } from '../base/clock.ts'
 import { type ErrorCode, FndError } from '../base/errors.ts'
-import { resolvesWithin } from '../base/wait.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { resolvesWithin } from '../base/time/wait.ts'
 import type { FnMetrics, WaitOutcome } from '../metrics/fn-metrics.ts'
 import { routeId } from '../model/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'

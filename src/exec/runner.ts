@@ -10,10 +10,10 @@
  */
 // biome-ignore-all lint/style/noExcessiveLinesPerFile: the steps of a call share private state
 
-import { systemClock } from '../base/clock.ts'
 import { assert, FndError } from '../base/errors.ts'
 import { reportFault, type Unit } from '../base/faults.ts'
-import { withTimeout } from '../base/wait.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { withTimeout } from '../base/time/wait.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { ActiveCall, type CallRequest, instanceHeader } from './calls/active-call.ts'
 import { type CallOutcome, codeOf, verdictOf } from './calls/call.ts'

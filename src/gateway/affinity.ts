@@ -11,8 +11,8 @@ import {
 import type { FnResponse } from '../http/client/exchange.ts'
 import { contractLines, type TriggerRequest } from '../http/trigger-request.ts'
 import { stickySetting } from '../model/settings.ts'
+import type { VersionRoutes } from '../store/state/routing/version-routes.ts'
 import type { FnRoute } from '../store/state/state.ts'
-import type { VersionRoutes } from '../store/state/version-routes.ts'
 import type { Invoker } from './call-handler.ts'
 import type { InstanceAddress, Sessions } from './sessions.ts'
 

@@ -3,7 +3,7 @@
 import { FndError } from '../base/errors.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import { pathOf } from '../http/url.ts'
-import { wildcardOf } from '../model/hosts.ts'
+import { wildcardOf } from '../model/routing/hosts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { type CallRoute, handleCall, type Planned } from './call-handler.ts'
 import { type FastPath, pathStart } from './fast-path.ts'

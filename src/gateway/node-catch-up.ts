@@ -2,8 +2,8 @@
 
 import { FndError } from '../base/errors.ts'
 import { SingleFlight } from '../base/serial.ts'
-import { pollUntil, resolvesWithin, withTimeout } from '../base/wait.ts'
-import type { WipeDetector } from '../cluster/members/wipe-detector.ts'
+import { pollUntil, resolvesWithin, withTimeout } from '../base/time/wait.ts'
+import type { WipeDetector } from '../cluster/members/data-directory/wipe-detector.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import { isOnlyVoter } from '../raft/core/voters.ts'
 import type { CatchUp } from './catch-up.ts'

@@ -6,7 +6,7 @@ import { functionSettings, readSettings } from '../model/function-settings.ts'
 import type { Fn } from '../model/objects.ts'
 import type { CallerKind, Rate } from '../model/setting-types.ts'
 import { rateLimitBySetting, rateLimitSetting } from '../model/settings.ts'
-import type { RouteChange } from '../store/state/routes.ts'
+import type { RouteChange } from '../store/state/routing/routes.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { type Callers, networkOf } from './forwarded.ts'
 

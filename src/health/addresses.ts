@@ -1,6 +1,7 @@
 /** The addresses that this node listens on, as they were bound, for the log and `fnd doctor`. */
-import { type Address, describeListen } from '../base/address.ts'
+
 import type { Logger } from '../base/log.ts'
+import { type Address, describeListen } from '../base/parse/address.ts'
 
 /** What each listener serves. */
 const uses = {

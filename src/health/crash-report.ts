@@ -5,7 +5,7 @@
 import { appendFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { contain } from '../base/faults.ts'
-import { fsyncDirSync } from '../base/fsync.ts'
+import { fsyncDirSync } from '../base/files/fsync.ts'
 import type { Logger } from '../base/log.ts'
 import { isSystemError } from '../linux/errors.ts'
 import type { Warning } from '../model/health.ts'

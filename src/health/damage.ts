@@ -1,6 +1,7 @@
 /** Reports damaged data on this node, and its repair: in the log, the metrics and `fnd status`. */
-import type { Clock } from '../base/clock.ts'
+
 import type { Logger } from '../base/log.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { Series } from '../metrics/series.ts'
 import type { Warning } from '../model/health.ts'
 

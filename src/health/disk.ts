@@ -1,7 +1,7 @@
 /** Free space on the file system of the data directory, and the warnings about it. */
 import { statfsSync } from 'node:fs'
 import { statfs } from 'node:fs/promises'
-import type { Clock } from '../base/clock.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { Warning } from '../model/health.ts'
 
 export interface DiskUsage {

@@ -1,8 +1,9 @@
 /** Turns the bugs that a node has contained into log lines, counts and warnings. */
-import { backoffMs } from '../base/backoff.ts'
-import type { Clock } from '../base/clock.ts'
+
 import type { Unit } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
+import { backoffMs } from '../base/time/backoff.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { Series } from '../metrics/series.ts'
 import type { Warning } from '../model/health.ts'
 

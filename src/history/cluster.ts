@@ -6,14 +6,14 @@
  * nodes and merges their figures, and its result names the nodes that did not respond.
  */
 
-import { systemClock } from '../base/clock.ts'
 import * as is from '../base/shape.ts'
-import { withTimeout } from '../base/wait.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { withTimeout } from '../base/time/wait.ts'
 import { inHead, withBytes } from '../cluster/link/formats.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { PeerHandlers, Peers } from '../cluster/link/types.ts'
 import { policyOf } from '../model/retry-policy.ts'
-import { isStopped } from '../model/stopped.ts'
+import { isStopped } from '../model/services/stopped.ts'
 import type { NodeId } from '../raft/core/types.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { type Backlog, noBacklog } from './backlogs.ts'

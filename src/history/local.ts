@@ -3,10 +3,10 @@
  * take turns, so a query finds each minute in exactly one of the two.
  */
 import { existsSync } from 'node:fs'
-import type { Clock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
 import { Serial } from '../base/serial.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { MinuteRows, ReadTask, Task, TaskResult, WriteTask } from './file.ts'
 import { covers, floorTo, hourMs, minuteMs, type Query } from './query.ts'
 import { encodeRow, inSlices } from './rows.ts'

@@ -3,8 +3,8 @@
  * node might not repeat is counted only if it reaches the caller, by the node that received it.
  */
 
-import type { Clock } from '../base/clock.ts'
 import type { ErrorCode } from '../base/errors.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { ActiveCall, FinishedCall } from '../exec/calls/active-call.ts'
 import type { CallOutcome } from '../exec/calls/call.ts'
 import { errorOf } from '../exec/calls/call-error.ts'

@@ -3,12 +3,12 @@
  * and replaces one that is missing or wrong. A rotated key needs none of this: it is in the state.
  */
 import { join } from 'node:path'
-import { systemClock } from '../base/clock.ts'
 import { StartError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import { SingleFlight } from '../base/serial.ts'
 import * as is from '../base/shape.ts'
-import { pollUntil } from '../base/wait.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { pollUntil } from '../base/time/wait.ts'
 import { inBody, nothing } from '../cluster/link/formats.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterPeers } from '../cluster/link/peers.ts'

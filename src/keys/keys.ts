@@ -5,7 +5,7 @@
 
 import { join } from 'node:path'
 import { FndError } from '../base/errors.ts'
-import { replaceFile } from '../base/fsync.ts'
+import { replaceFile } from '../base/files/fsync.ts'
 import type { Logger } from '../base/log.ts'
 import { isSystemError } from '../linux/errors.ts'
 import type { Warning } from '../model/health.ts'

@@ -1,8 +1,8 @@
 /** Re-encrypts stored values, and commands that a rotation has overtaken, with the newest key. */
 
-import type { TimerClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
-import { nextTurn } from '../base/wait.ts'
+import type { TimerClock } from '../base/time/clock.ts'
+import { nextTurn } from '../base/time/wait.ts'
 import { ownerOfLogin } from '../model/objects.ts'
 import { offsiteSecretsOwner } from '../model/offsite.ts'
 import { webhookUrlOwner } from '../model/webhook.ts'

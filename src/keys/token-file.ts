@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import { StartError } from '../base/errors.ts'
-import { createOnce, readTextIfExists, replaceFile, writePrivateFile } from '../base/fsync.ts'
+import { createOnce, readTextIfExists, replaceFile, writePrivateFile } from '../base/files/fsync.ts'
 
 export const tokenFile = 'admin.token'
 const tokenLengthMin = 16

@@ -1,7 +1,8 @@
 /** Warns while `secrets.key` cannot decrypt stored values. */
-import type { TimerClock } from '../base/clock.ts'
+
 import { FndError, StartError } from '../base/errors.ts'
 import { countOf } from '../base/format.ts'
+import type { TimerClock } from '../base/time/clock.ts'
 import type { DamageReports } from '../health/damage.ts'
 import type { Problems } from '../health/problems.ts'
 import { type SecretBox, secretsKeyFile } from '../store/secrets.ts'

@@ -1,7 +1,7 @@
 /** Tracks draining, for maintenance or shutdown. */
 
-import { systemClock } from '../base/clock.ts'
-import { withTimeout } from '../base/wait.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { withTimeout } from '../base/time/wait.ts'
 import type { Balancer } from './balancer.ts'
 
 export interface DrainDeps {

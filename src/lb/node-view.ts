@@ -1,6 +1,6 @@
 /** The known load of one node: its reports, figures from responses, and the calls sent since. */
 
-import { backoffMs } from '../base/backoff.ts'
+import { backoffMs } from '../base/time/backoff.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
 import type { ExclusionReason } from './candidate.ts'
 import { isEmptyLoad, type LoadReport, type NodeLoad } from './load-report.ts'

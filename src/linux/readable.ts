@@ -4,8 +4,9 @@
  * Bun has no API for that, but it adopts any descriptor as a socket. When that becomes readable,
  * `recv` fails with ENOTSOCK and consumes nothing, and Bun closes it and reports the close.
  */
-import { systemClock } from '../base/clock.ts'
+
 import { contain } from '../base/faults.ts'
+import { systemClock } from '../base/time/clock.ts'
 import { F_DUPFD_CLOEXEC } from './constants.ts'
 import { syscall } from './syscall.ts'
 

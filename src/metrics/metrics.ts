@@ -3,8 +3,9 @@
  * proportion to the number of series, and `/metrics` needs no token. So concurrent scrapes share
  * one result, which is cached long enough that scraping takes at most a tenth of the time.
  */
-import type { Clock } from '../base/clock.ts'
+
 import { SingleFlight } from '../base/serial.ts'
+import type { Clock } from '../base/time/clock.ts'
 import { ApiMetrics, type RouteMetrics } from './api-metrics.ts'
 import { type FnLabels, type FnMetrics, FnMetricsTable, registerFnMetrics } from './fn-metrics.ts'
 import { registerNodeMetrics } from './node-metrics.ts'

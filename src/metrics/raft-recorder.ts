@@ -2,7 +2,7 @@
  * Records a Raft member's events in preallocated counters, which `raft-metrics.ts` reads at scrape
  * time.
  */
-import type { Clock } from '../base/clock.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { NodeId } from '../raft/core/types.ts'
 import type { DriverObserver, ProposalOutcome, SnapshotEvent } from '../raft/observer.ts'
 import { Buckets } from './series.ts'

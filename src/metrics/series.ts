@@ -3,9 +3,9 @@
  * it looked up beforehand; prom-client formats them, and stores none of them.
  */
 import type { Metric, Registry as RegistryClass } from 'prom-client'
-import { systemClock } from '../base/clock.ts'
 import { Serial } from '../base/serial.ts'
-import { nextTurn } from '../base/wait.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { nextTurn } from '../base/time/wait.ts'
 
 // The package's index also loads node:http, node:cluster and more, which slows the start.
 const Registry: typeof RegistryClass = require('prom-client/lib/registry')

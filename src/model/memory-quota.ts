@@ -1,5 +1,5 @@
 /** The memory quota of an app, and how much of it the app's functions need. Pure. */
-import { mebibyte, parseSize } from '../base/size.ts'
+import { mebibyte, parseSize } from '../base/parse/size.ts'
 import type { App } from './objects.ts'
 import { mebibytes } from './setting-types.ts'
 

@@ -1,7 +1,7 @@
 /** The private TCP ports of a service, their addresses, and references to these in config. Pure. */
 
 import { createHash } from 'node:crypto'
-import { type Address, formatAddress } from '../base/address.ts'
+import { type Address, formatAddress } from '../base/parse/address.ts'
 import { appNetworkOf } from './app-network.ts'
 import { annotationKeyOf, functionSettings, readSettings } from './function-settings.ts'
 import type { App, Config, Fn } from './objects.ts'

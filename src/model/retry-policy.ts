@@ -1,6 +1,6 @@
 /** The retry policy of queued calls, read from a function's queue settings. Pure. */
 
-import { backoffMs } from '../base/backoff.ts'
+import { backoffMs } from '../base/time/backoff.ts'
 import {
   annotationKeyOf,
   defaultsOf,

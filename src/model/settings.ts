@@ -22,6 +22,8 @@ import {
   type Setting,
   type SettingValues,
 } from './function-settings.ts'
+import { memoryQuotaSetting, memoryQuotaType } from './memory-quota.ts'
+import type { Annotations } from './objects.ts'
 import {
   defaultHostSetting,
   type Host,
@@ -31,11 +33,9 @@ import {
   hostsOf,
   redirectWwwSetting,
   shareHostSetting,
-} from './hosts.ts'
-import { memoryQuotaSetting, memoryQuotaType } from './memory-quota.ts'
-import { methodsSetting } from './methods.ts'
-import type { Annotations } from './objects.ts'
-import { isScheduleKey, scheduleError } from './schedule.ts'
+} from './routing/hosts.ts'
+import { methodsSetting } from './routing/methods.ts'
+import { isScheduleKey, scheduleError } from './schedules/schedule.ts'
 import { boolean, type Check } from './setting-types.ts'
 
 export type { RouteHeaders } from './setting-types.ts'

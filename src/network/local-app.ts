@@ -1,7 +1,7 @@
 /** The processes and containers of one app on this node, with their rules and their hosts files. */
 import { rmSync } from 'node:fs'
-import type { Clock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { ContainerNetwork, NetworkedProcess } from '../exec/network.ts'
 import { isSystemError } from '../linux/errors.ts'
 import type { Element } from '../linux/nftables/messages.ts'

@@ -1,5 +1,5 @@
 /** Makes the ports of an app's service names work in one network: the host's or a container's. */
-import type { Clock } from '../base/clock.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { Element } from '../linux/nftables/messages.ts'
 import type { NameSet } from './rulesets.ts'
 

@@ -6,10 +6,10 @@
  * record. So each result is stored, and only a deploy can free a name that was taken.
  */
 import { join } from 'node:path'
-import type { TimerClock } from '../base/clock.ts'
-import { replaceFile } from '../base/fsync.ts'
+import { replaceFile } from '../base/files/fsync.ts'
 import type { Logger } from '../base/log.ts'
 import { joinOrRun } from '../base/serial.ts'
+import type { TimerClock } from '../base/time/clock.ts'
 import { isSystemError } from '../linux/errors.ts'
 import { readOrEmpty } from '../linux/own-cgroups.ts'
 

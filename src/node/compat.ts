@@ -2,7 +2,7 @@
 import type { AnyElysia } from 'elysia'
 import type { Guard } from '../api/access/guard.ts'
 import type { RouteHandlers } from '../api/handlers.ts'
-import { systemClock } from '../base/clock.ts'
+import { systemClock } from '../base/time/clock.ts'
 import { joinLists } from '../cluster/link/peer-method.ts'
 import type { LegacyCounts } from '../compat/counts.ts'
 import { fnlbApi } from '../compat/fnlb/api.ts'

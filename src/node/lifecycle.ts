@@ -1,9 +1,9 @@
 /** The lifecycle of a node: when it is ready, and the order in which it drains and stops. */
 
-import { systemClock } from '../base/clock.ts'
 import type { StartError } from '../base/errors.ts'
 import { reportFault } from '../base/faults.ts'
-import { pollUntil, withTimeout } from '../base/wait.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { pollUntil, withTimeout } from '../base/time/wait.ts'
 import type { ActiveCall } from '../exec/calls/active-call.ts'
 import { endForwardedStreams, isWorthFinishing } from '../exec/calls/streams.ts'
 import type { Runner } from '../exec/runner.ts'

@@ -5,9 +5,9 @@
 
 import type { AccessLog } from '../access-log/access-log.ts'
 import type { AdminPorts } from '../api/listeners/ports.ts'
-import { isLoopback } from '../base/address.ts'
 import { reportFault } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
+import { isLoopback } from '../base/parse/address.ts'
 import type { Config } from '../config/config.ts'
 import type { OpenAddresses } from '../health/addresses.ts'
 import type { ServeOptions } from '../http/server/connections.ts'

@@ -1,7 +1,7 @@
 /** Opens one TCP port for HTTP clients. */
 
-import { formatAddress } from '../base/address.ts'
 import { StartError } from '../base/errors.ts'
+import { formatAddress } from '../base/parse/address.ts'
 import type { ListenerName } from '../health/addresses.ts'
 import type { Listener, listenHttp, ServerOptions } from '../http/server/server.ts'
 

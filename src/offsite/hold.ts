@@ -6,7 +6,7 @@
  */
 import { readFileSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { tryParseJson } from '../base/json-text.ts'
+import { tryParseJson } from '../base/parse/json-text.ts'
 import * as is from '../base/shape.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import { isSystemError } from '../linux/errors.ts'

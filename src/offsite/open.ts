@@ -3,7 +3,7 @@
 import { contain, every } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import { SingleFlight } from '../base/serial.ts'
-import { sleep, withTimeout } from '../base/wait.ts'
+import { sleep, withTimeout } from '../base/time/wait.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { Offsite } from '../model/offsite.ts'
 import type { QueueHold } from './hold.ts'

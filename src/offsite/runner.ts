@@ -6,11 +6,12 @@
  * which a new leader learns what is due. A job is cancelled when its node stops leading or the
  * settings change. A run that fails or is incomplete is repeated with backoff.
  */
-import { backoffMs } from '../base/backoff.ts'
+
 import { FndError, ignoreOperational } from '../base/errors.ts'
 import { asFndError } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import { Serial } from '../base/serial.ts'
+import { backoffMs } from '../base/time/backoff.ts'
 import {
   type Offsite,
   type OffsiteReport,

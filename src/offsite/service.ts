@@ -1,9 +1,9 @@
 /** The operator's commands. Any node takes them, and has the leader do the long work. */
 import { randomUUID } from 'node:crypto'
-import { backgroundClock } from '../base/clock.ts'
 import { FndError, ignoreOperational } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
-import { sleep, withTimeout } from '../base/wait.ts'
+import { backgroundClock } from '../base/time/clock.ts'
+import { sleep, withTimeout } from '../base/time/wait.ts'
 import type { BucketAddress, OffsiteSecrets } from '../model/offsite.ts'
 import {
   emptyReport,

@@ -1,5 +1,5 @@
 /** Admits, counts and reports the clients that connect to this node's private ports. */
-import type { Clock } from '../base/clock.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { Warning } from '../model/health.ts'
 import type { PrivatePort } from './listeners.ts'

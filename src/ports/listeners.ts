@@ -1,6 +1,7 @@
 /** Keeps the listeners of one network namespace equal to a list of ports. */
-import { type Address, formatAddress } from '../base/address.ts'
+
 import { FndError } from '../base/errors.ts'
+import { type Address, formatAddress } from '../base/parse/address.ts'
 import { isSystemError } from '../linux/errors.ts'
 import type { Target } from './peer-streams.ts'
 

@@ -7,8 +7,8 @@
  * moves, a new connection waits for it.
  */
 
-import { formatAddress } from '../base/address.ts'
 import { contain } from '../base/faults.ts'
+import { formatAddress } from '../base/parse/address.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Config } from '../config/config.ts'
 import { whyNetworksAreClosed } from '../exec/docker/enter-network.ts'
@@ -26,8 +26,8 @@ import {
   privateAddressOf,
   tcpPortsOfRoute,
 } from '../model/private-ports.ts'
+import { isStopped } from '../model/services/stopped.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
-import { isStopped } from '../model/stopped.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { claimAddress } from './claim.ts'
 import { Clients, type Destination } from './clients.ts'

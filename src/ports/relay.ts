@@ -1,7 +1,7 @@
 /** Joins each client to the instance of its service, on this node or on another. */
-import { backoffMs } from '../base/backoff.ts'
-import type { TimerClock } from '../base/clock.ts'
-import { sleep } from '../base/wait.ts'
+import { backoffMs } from '../base/time/backoff.ts'
+import type { TimerClock } from '../base/time/clock.ts'
+import { sleep } from '../base/time/wait.ts'
 import type { PortLinks } from '../cluster/link/port-links.ts'
 import type { TcpPorts } from '../exec/driver.ts'
 import { PeerStreams, type Target } from './peer-streams.ts'

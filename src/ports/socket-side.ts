@@ -1,7 +1,7 @@
 /** The TCP socket of a client or of an instance, as one side of a relayed connection. */
 import type { Socket, SocketHandler } from 'bun'
-import type { Address } from '../base/address.ts'
 import { reportFault } from '../base/faults.ts'
+import type { Address } from '../base/parse/address.ts'
 import { hasClientLeft } from './departure.ts'
 import type { Side } from './side.ts'
 import type { Turns } from './turns.ts'

@@ -1,4 +1,4 @@
-import { imageServiceOf } from '../model/image-service.ts'
+import { imageServiceOf } from '../model/images/service.ts'
 import { processCountsOf } from '../model/process-types.ts'
 import { workersRouteOf } from '../model/rollout.ts'
 import type { Store } from '../store/replica.ts'

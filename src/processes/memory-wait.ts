@@ -1,6 +1,6 @@
 /** Lets a release command or a one-off command wait for memory. */
-import { systemClock } from '../base/clock.ts'
-import { pollUntil } from '../base/wait.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { pollUntil } from '../base/time/wait.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { NodeMemory, Reservation } from '../exec/memory/node-memory.ts'
 

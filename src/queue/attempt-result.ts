@@ -1,7 +1,7 @@
 /** Turns an attempt's result into a log record: a retry, or the outcome and its follow-up calls. */
 
-import { backoffMs } from '../base/backoff.ts'
 import { FndError } from '../base/errors.ts'
+import { backoffMs } from '../base/time/backoff.ts'
 import { nodeMemoryReason } from '../exec/calls/interruption.ts'
 import { publicAttemptError } from '../exec/calls/public-error.ts'
 import { decideRetry, type Policy } from '../model/retry-policy.ts'

@@ -2,7 +2,7 @@
  * Group commit: items added in one turn, or while they have to wait, form one batch. Several
  * batches can be in flight, so that an item need not wait for the round trips of earlier ones.
  */
-import type { TimerClock } from '../base/clock.ts'
+import type { TimerClock } from '../base/time/clock.ts'
 import type { Content } from '../store/queue/commands.ts'
 
 const itemsMax = 256

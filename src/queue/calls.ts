@@ -2,9 +2,10 @@
  * Reads and manages queued calls, on any node. Reads are linearizable, so a call that one node
  * accepted is visible on all.
  */
-import { systemClock } from '../base/clock.ts'
+
 import { FndError } from '../base/errors.ts'
-import { withTimeout } from '../base/wait.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { withTimeout } from '../base/time/wait.ts'
 import { publicAttemptError } from '../exec/calls/public-error.ts'
 import type { ShownState } from '../model/call-states.ts'
 import type { Policy } from '../model/retry-policy.ts'

@@ -4,11 +4,11 @@
  * reported only when its code has stopped, which holds back its successors.
  */
 
-import { systemClock } from '../base/clock.ts'
 import { FndError } from '../base/errors.ts'
 import { asFndError, contain, reportFault, type Unit, unitOfRoute } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import { SingleFlight } from '../base/serial.ts'
+import { systemClock } from '../base/time/clock.ts'
 import { lostAfterMs } from '../cluster/lost-nodes.ts'
 import type { ReadConsistency } from '../cluster/read-consistency.ts'
 import type { QueueStrain } from '../lb/autoscale/usage.ts'
@@ -16,13 +16,13 @@ import type { Policy } from '../model/retry-policy.ts'
 import type { AttemptEnd } from '../store/queue/commands.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import type { FnRoute } from '../store/state/state.ts'
-import { Admission, type AdmissionDeps } from './admission.ts'
 import { Attempt, type AttemptDeps, type AttemptResult } from './attempt.ts'
 import { type AttemptResultDeps, endAfterBug, recordOfAttempt } from './attempt-result.ts'
 import { Batcher, inlineBytes } from './batcher.ts'
 import type { Contents } from './contents.ts'
 import type { Grant } from './dispatch.ts'
 import { versionOf } from './envelope.ts'
+import { Admission, type AdmissionDeps } from './pacing/admission.ts'
 import type { AttemptReport, ConsumerPort, LeaderPort } from './ports.ts'
 
 export interface QueueConsumerDeps extends AdmissionDeps, AttemptResultDeps {

@@ -8,8 +8,8 @@
 import * as is from '../base/shape.ts'
 import type { QueueReads } from '../store/queue/reads.ts'
 import type { CallRow } from '../store/queue/rows.ts'
+import { StartRate } from './pacing/start-rate.ts'
 import { type Readiness, ReadyTimes } from './ready-times.ts'
-import { StartRate } from './start-rate.ts'
 
 /** All that is sent to a node, which has the call itself in its own replica. */
 export type Grant = is.Infer<typeof isGrant>

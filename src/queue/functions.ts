@@ -1,12 +1,12 @@
 /** The functions that calls belong to, including deleted ones: their names, limits and backlogs. */
 import { deliveryPolicy, orphanPolicy, type Policy, policyOf } from '../model/retry-policy.ts'
+import { isStopped } from '../model/services/stopped.ts'
 import { isOfferedAsTask } from '../model/settings.ts'
-import { isStopped } from '../model/stopped.ts'
 import type { QueueReads } from '../store/queue/reads.ts'
 import type { Reads, Routes } from '../store/state/state.ts'
 import type { LaneLimits } from './dispatch.ts'
 import { fnIdOf, isDelivery } from './envelope.ts'
-import { StartRate } from './start-rate.ts'
+import { StartRate } from './pacing/start-rate.ts'
 
 export interface QueueFunctionsDeps {
   readonly queue: Pick<QueueReads, 'function' | 'functions'>

@@ -1,7 +1,7 @@
 /** Accepts calls into the queue, on any node. Calls that arrive together share a log entry. */
 
-import { systemClock } from '../base/clock.ts'
 import { type ErrorCode, FndError } from '../base/errors.ts'
+import { systemClock } from '../base/time/clock.ts'
 import type { QueueMetrics } from '../metrics/queue-metrics.ts'
 import type { Fn } from '../model/objects.ts'
 import { policyOf } from '../model/retry-policy.ts'

@@ -1,6 +1,7 @@
 /** Runs the queue's periodic tasks while one of them has work, and sleeps until the next is due. */
-import type { TimerClock } from '../base/clock.ts'
+
 import { every } from '../base/faults.ts'
+import type { TimerClock } from '../base/time/clock.ts'
 
 const tickMs = 50
 /** Pressure is measured over several ticks, so they go on between calls that follow each other. */

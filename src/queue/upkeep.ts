@@ -1,14 +1,15 @@
 /** Once a minute, every node removes unused bodies and watches backlogs. */
-import { systemClock } from '../base/clock.ts'
+
 import { FndError } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import { countOf } from '../base/format.ts'
 import type { Logger } from '../base/log.ts'
 import { shellWord } from '../base/shell-word.ts'
+import { systemClock } from '../base/time/clock.ts'
 import type { Backlog } from '../metrics/queue-metrics.ts'
 import type { Warning } from '../model/health.ts'
 import { pausedSetting, policyOf } from '../model/retry-policy.ts'
-import { isStopped } from '../model/stopped.ts'
+import { isStopped } from '../model/services/stopped.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { deliveryLane, fnIdOf } from './envelope.ts'

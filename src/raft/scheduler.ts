@@ -1,5 +1,5 @@
-import { systemClock } from '../base/clock.ts'
 import { critical } from '../base/faults.ts'
+import { systemClock } from '../base/time/clock.ts'
 import type { Scheduler } from './ports.ts'
 
 /** The event loop's turns and timers for Raft and storage, where a throw stops the node. */

@@ -8,13 +8,13 @@
  * leader. Pub/sub goes from node to node, and needs neither the log nor a leader.
  */
 import { join } from 'node:path'
-import { type Address, formatAddress, isLoopback } from '../base/address.ts'
-import { systemClock } from '../base/clock.ts'
 import { FndError, ignoreOperational, StartError } from '../base/errors.ts'
 import { asFndError, contain, reportFault } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
+import { type Address, formatAddress, isLoopback } from '../base/parse/address.ts'
 import * as is from '../base/shape.ts'
-import { withTimeout } from '../base/wait.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { withTimeout } from '../base/time/wait.ts'
 import { inHead, nothing } from '../cluster/link/formats.ts'
 import type { PeerCalls } from '../cluster/link/handlers.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'

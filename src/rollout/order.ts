@@ -1,9 +1,9 @@
 /**
- * Holds back starts and stops on this node, so that they follow `model/service-order.ts`. Each wait
+ * Holds back starts and stops on this node, in the order of `model/services/order.ts`. Each wait
  * is bounded, because a database that is broken must not keep its clients down.
  */
 import { FndError, ignoreOperational } from '../base/errors.ts'
-import { pollUntil } from '../base/wait.ts'
+import { pollUntil } from '../base/time/wait.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { InstanceOrder } from '../exec/instances/lifecycle.ts'
@@ -12,7 +12,7 @@ import { webOptionsOf } from '../exec/service/web.ts'
 import type { Balancer } from '../lb/balancer.ts'
 import { handOffTimeoutMs } from '../lb/drain.ts'
 import { hasTcpPorts } from '../model/private-ports.ts'
-import { type OrderedFn, serversOf } from '../model/service-order.ts'
+import { type OrderedFn, serversOf } from '../model/services/order.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 

@@ -4,9 +4,13 @@
  */
 
 import type { RequestListener, Server } from 'node:http'
-import type { Manifest } from '../model/manifest.ts'
+import type { Manifest } from '../model/manifests/manifest.ts'
 import { isApp, isAppFetch, isBoundToApp } from './app.ts'
 import { withOriginalUrl } from './caller.ts'
+import { Context } from './context.ts'
+import { callerRequest, encodeResponse, encodeValue, type FdkInfo, inputFrom } from './contract.ts'
+import type { ServerForm } from './listen.ts'
+import { isRequestListener, withHelpers } from './node.ts'
 import {
   eventNames,
   eventsCaller,
@@ -14,16 +18,17 @@ import {
   hasEventHandler,
   missingFetch,
   type WorkerHandlers,
-} from './cloudflare-events.ts'
-import { withCloudflareHeaders } from './cloudflare-http.ts'
-import { Context } from './context.ts'
-import { callerRequest, encodeResponse, encodeValue, type FdkInfo, inputFrom } from './contract.ts'
-import { isLambdaHandler, type LambdaHandler, lambdaCaller, takesEvent } from './lambda.ts'
-import type { ServerForm } from './listen.ts'
-import { isRequestListener, withHelpers } from './node.ts'
-import { WorkerEntrypoint } from './platform.ts'
+} from './platforms/cloudflare-events.ts'
+import { withCloudflareHeaders } from './platforms/cloudflare-http.ts'
+import { WorkerEntrypoint } from './platforms/globals.ts'
+import {
+  isLambdaHandler,
+  type LambdaHandler,
+  lambdaCaller,
+  takesEvent,
+} from './platforms/lambda.ts'
+import { serviceWorker } from './platforms/service-worker.ts'
 import { eventCaller, methodsCaller, methodsOf, requestCaller } from './routes.ts'
-import { serviceWorker } from './service-worker.ts'
 import { waitUntil } from './stopping.ts'
 
 export type HandlerResult = Response | Promise<Response>

@@ -2,9 +2,9 @@
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { WNOHANG } from '../linux/constants.ts'
-import { awslambda } from './lambda.ts'
 import type { ServerInterceptor } from './listen.ts'
-import { installWorkerEvents } from './service-worker.ts'
+import { awslambda } from './platforms/lambda.ts'
+import { installWorkerEvents } from './platforms/service-worker.ts'
 import { WebSocketPair } from './websocket.ts'
 
 export function installRuntime(interceptor: ServerInterceptor): void {

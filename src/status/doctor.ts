@@ -1,6 +1,6 @@
 /** The checks that only `fnd doctor` shows. `host-problems.ts` has those shared with the status. */
 
-import { describeListen, isLoopback } from '../base/address.ts'
+import { describeListen, isLoopback } from '../base/parse/address.ts'
 import type { Config } from '../config/config.ts'
 import type { DockerRuntime } from '../exec/docker/open.ts'
 import type { Isolation, IsolationMeasure } from '../exec/driver.ts'

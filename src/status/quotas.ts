@@ -1,6 +1,7 @@
 /** Reports the use of memory quotas: in this node's metrics, and for the whole cluster. */
+
+import { mebibyte } from '../base/parse/size.ts'
 import * as is from '../base/shape.ts'
-import { mebibyte } from '../base/size.ts'
 import { inBody, nothing } from '../cluster/link/formats.ts'
 import { joinLists, PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'

@@ -3,8 +3,8 @@
  * request collects the samples of all nodes.
  */
 
-import { systemClock } from '../base/clock.ts'
 import { every } from '../base/faults.ts'
+import { systemClock } from '../base/time/clock.ts'
 import { scaleSpeed } from '../base/version.ts'
 import { inHead, nothing } from '../cluster/link/formats.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'

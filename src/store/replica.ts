@@ -15,7 +15,7 @@
 
 import { randomInt, randomUUID } from 'node:crypto'
 import { join, resolve } from 'node:path'
-import { makeDir } from '../base/fsync.ts'
+import { makeDir } from '../base/files/fsync.ts'
 import type { ConfState } from '../raft/core/types.ts'
 import { isOnlyVoter } from '../raft/core/voters.ts'
 import { Member } from '../raft/driver.ts'
@@ -50,9 +50,9 @@ import { encodeCommand } from './state/codec.ts'
 import type { StateDb } from './state/db.ts'
 import { queriesOf } from './state/kinds.ts'
 import { functionsOfBundle, imagesSql, referencedBundles } from './state/references.ts'
-import { RouteTable } from './state/routes.ts'
+import { RouteTable } from './state/routing/routes.ts'
+import { VersionRoutes } from './state/routing/version-routes.ts'
 import type { LocalState } from './state/state.ts'
-import { VersionRoutes } from './state/version-routes.ts'
 import { subscribeViews } from './state/views.ts'
 
 export interface StoreOptions {

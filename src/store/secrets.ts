@@ -7,7 +7,7 @@
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import { FndError, StartError } from '../base/errors.ts'
-import { createOnce, readTextIfExists, replaceFile } from '../base/fsync.ts'
+import { createOnce, readTextIfExists, replaceFile } from '../base/files/fsync.ts'
 import {
   formatRing,
   isContinuationOf,

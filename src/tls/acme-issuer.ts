@@ -4,11 +4,11 @@
  */
 
 import type { Client } from 'acme-client'
-import { backoffMs } from '../base/backoff.ts'
 import { AssertionError, FndError } from '../base/errors.ts'
 import { contain } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import { SingleFlight } from '../base/serial.ts'
+import { backoffMs } from '../base/time/backoff.ts'
 import type { AcmeConfig } from '../config/tls.ts'
 import type { SecretBox } from '../store/secrets.ts'
 import type { Command } from '../store/state/commands.ts'

@@ -1,6 +1,6 @@
 /** One order at an ACME directory (RFC 8555), validated by HTTP-01. Loaded for the first order. */
 import acme, { type Client, type Order } from 'acme-client'
-import { backoffMs } from '../base/backoff.ts'
+import { backoffMs } from '../base/time/backoff.ts'
 import type { AcmeConfig } from '../config/tls.ts'
 import { type AcmeHttp, waitMsMax, withHttp } from './acme-http.ts'
 import { RetryLater } from './acme-plan.ts'

@@ -1,7 +1,7 @@
 /** Which certificates to order, and when. Pure. */
 
-import { backoffMs } from '../base/backoff.ts'
-import { isWildcard, wildcardOf } from '../model/hosts.ts'
+import { backoffMs } from '../base/time/backoff.ts'
+import { isWildcard, wildcardOf } from '../model/routing/hosts.ts'
 import type { CertificateRow } from '../store/state/kinds/certificates.ts'
 import { hasFailedValidation, type Retries } from './acme-retries.ts'
 import type { Certificate } from './certificate.ts'

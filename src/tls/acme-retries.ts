@@ -2,7 +2,7 @@
  * Decides when a name that failed its validation is ordered again. A sign that its DNS record was
  * corrected brings the order forward, as far as the CA's limits allow. Pure.
  */
-import { backoffMs } from '../base/backoff.ts'
+import { backoffMs } from '../base/time/backoff.ts'
 
 /** A client asked for the name, its function was deployed, or its DNS records changed. */
 export type Sign = 'visit' | 'deploy' | 'dns'

@@ -6,7 +6,7 @@
 
 import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { replaceFile } from '../base/fsync.ts'
+import { replaceFile } from '../base/files/fsync.ts'
 
 export interface LocalTrust {
   readonly url: string

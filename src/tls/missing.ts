@@ -1,7 +1,7 @@
 /** Says why a host name has no valid certificate. Pure. */
 
 import { shellWord } from '../base/shell-word.ts'
-import { wildcardOf } from '../model/hosts.ts'
+import { wildcardOf } from '../model/routing/hosts.ts'
 import type { WireMissingCertificate } from '../wire/cluster.ts'
 import { isPublicName } from './acme-plan.ts'
 import { hasFailedValidation } from './acme-retries.ts'

@@ -10,7 +10,7 @@
 import { FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
 import type { TlsConfig } from '../config/tls.ts'
-import { hostsOf, isWildcard } from '../model/hosts.ts'
+import { hostsOf, isWildcard } from '../model/routing/hosts.ts'
 import type { Store } from '../store/replica.ts'
 import type { SecretBox } from '../store/secrets.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'

@@ -10,9 +10,9 @@ import {
   type SpanExporter,
   type SpanProcessor,
 } from '@opentelemetry/sdk-trace'
-import { systemClock } from '../base/clock.ts'
 import type { Logger } from '../base/log.ts'
-import { withTimeout } from '../base/wait.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { withTimeout } from '../base/time/wait.ts'
 import type { TracingConfig } from '../config/tracing.ts'
 
 type ExportResult = Parameters<Parameters<SpanExporter['export']>[1]>[0]

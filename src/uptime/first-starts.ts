@@ -1,7 +1,7 @@
 /** Records that an untried version has started, which makes it a target for rollbacks. */
 import { FndError } from '../base/errors.ts'
 import { contain, unitOfRoute } from '../base/faults.ts'
-import { sleep } from '../base/wait.ts'
+import { sleep } from '../base/time/wait.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 

@@ -1,8 +1,9 @@
 /** Presents the states of services as a metric. */
-import { systemClock } from '../base/clock.ts'
+
 import { SingleFlight } from '../base/serial.ts'
-import { withTimeout } from '../base/wait.ts'
-import { isTrouble } from '../model/service-state.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { withTimeout } from '../base/time/wait.ts'
+import { isTrouble } from '../model/services/state.ts'
 import type { WireService } from '../wire/services.ts'
 import type { ServiceStates } from './services.ts'
 

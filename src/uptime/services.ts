@@ -5,8 +5,8 @@
  */
 import type { GatherResult } from '../cluster/link/peer-method.ts'
 import type { InstanceEvent } from '../exec/observers.ts'
-import { worstFirst } from '../model/service-state.ts'
-import { stoppedMsOf } from '../model/stopped.ts'
+import { worstFirst } from '../model/services/state.ts'
+import { stoppedMsOf } from '../model/services/stopped.ts'
 import type { Processes } from '../processes/open.ts'
 import { hasServiceState, isKeptWarm } from '../rollout/kept.ts'
 import type { FnRoute } from '../store/state/state.ts'

@@ -5,7 +5,7 @@
  */
 import { countOf } from '../base/format.ts'
 import { shellWord } from '../base/shell-word.ts'
-import { isTrouble, type ServiceState } from '../model/service-state.ts'
+import { isTrouble, type ServiceState } from '../model/services/state.ts'
 import type { ProcessReport, UnplacedProcess } from '../processes/reports.ts'
 import {
   type Failures,

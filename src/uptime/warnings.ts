@@ -1,6 +1,6 @@
 /** Presents the states of services as warnings of `fnd status`. Pure. */
 import type { Warning } from '../model/health.ts'
-import { isTrouble, serviceName, serviceText } from '../model/service-state.ts'
+import { isTrouble, serviceName, serviceText } from '../model/services/state.ts'
 import type { WireService } from '../wire/services.ts'
 
 export function serviceWarnings(services: readonly WireService[]): Warning[] {

@@ -2,7 +2,7 @@
 import { FndError } from '../base/errors.ts'
 import { Serial } from '../base/serial.ts'
 import * as is from '../base/shape.ts'
-import { resolvesWithin } from '../base/wait.ts'
+import { resolvesWithin } from '../base/time/wait.ts'
 import { operationalError } from '../cluster/files/kind.ts'
 import { inHead } from '../cluster/link/formats.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'

@@ -1,7 +1,7 @@
 /** Keeps a node in the cluster until its volumes have left it. */
 
 import { FndError } from '../base/errors.ts'
-import { sleep } from '../base/wait.ts'
+import { sleep } from '../base/time/wait.ts'
 import type { VolumesPort } from '../cluster/members/ports.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Volume } from '../model/volume.ts'

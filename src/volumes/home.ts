@@ -10,7 +10,7 @@ import { assert, FndError, ignoreOperational } from '../base/errors.ts'
 import { asFndError, contain } from '../base/faults.ts'
 import { type Lanes, Serial } from '../base/serial.ts'
 import { shellWord } from '../base/shell-word.ts'
-import { sleep, withTimeout } from '../base/wait.ts'
+import { sleep, withTimeout } from '../base/time/wait.ts'
 import {
   nextSnapshotNumber,
   routine,

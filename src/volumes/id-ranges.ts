@@ -10,7 +10,7 @@
 import { readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { FndError } from '../base/errors.ts'
-import { fsyncDirSync } from '../base/fsync.ts'
+import { fsyncDirSync } from '../base/files/fsync.ts'
 import type { Directories } from './directories.ts'
 import { type IdOffsets, rangeIds } from './disk/shift-owners.ts'
 

@@ -6,8 +6,8 @@ import type { DockerRuntime } from '../exec/docker/open.ts'
 import type { ImageFiles } from '../exec/docker/service/image-files.ts'
 import type { UserIds } from '../exec/docker/service/plan.ts'
 import type { FnSpec } from '../exec/driver.ts'
-import { targetOf } from '../model/image-volumes.ts'
-import { unpackInto } from './archive.ts'
+import { targetOf } from '../model/images/volumes.ts'
+import { unpackInto } from './copying/archive.ts'
 
 export interface ImageSeed {
   readonly spec: FnSpec

@@ -13,10 +13,10 @@ import { routine, type StoredSnapshot } from '../model/volume.ts'
 import { hasVolume, volumeNameOf } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { WireVolume } from '../wire/volumes.ts'
+import type { UnwrittenSnapshot } from './copying/reading.ts'
 import type { Evacuation } from './evacuation.ts'
 import type { NodeVolumes, NodeVolumesDeps } from './node-volumes.ts'
 import type { OperatorCommands } from './operator-commands.ts'
-import type { UnwrittenSnapshot } from './reading.ts'
 
 interface Loaded {
   readonly service: NodeVolumes

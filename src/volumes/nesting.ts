@@ -17,7 +17,7 @@ import {
   renameSync,
 } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
-import { fsyncDirSync } from '../base/fsync.ts'
+import { fsyncDirSync } from '../base/files/fsync.ts'
 import { stepsTo } from '../exec/service/volume-mounts.ts'
 import { isWithin } from '../model/volume-settings.ts'
 import { sourceOf } from './directories.ts'

@@ -3,10 +3,10 @@
 import { lstatSync, readdirSync, renameSync } from 'node:fs'
 import { basename, join, posix, resolve } from 'node:path'
 import { FndError } from '../base/errors.ts'
-import { makeDir } from '../base/fsync.ts'
+import { makeDir } from '../base/files/fsync.ts'
 import * as is from '../base/shape.ts'
 import { shellWord } from '../base/shell-word.ts'
-import { sleep } from '../base/wait.ts'
+import { sleep } from '../base/time/wait.ts'
 import { operationalError } from '../cluster/files/kind.ts'
 import { inHead, nothing } from '../cluster/link/formats.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
@@ -25,20 +25,20 @@ import {
 import { mountedPathsOf } from '../model/volume-settings.ts'
 import { spaceForVolumes } from '../store/disk/volume-space.ts'
 import type { WireVolume } from '../wire/volumes.ts'
-import { unpackInto } from './archive.ts'
-import { sourceOf } from './directories.ts'
-import type { Home } from './home.ts'
-import { isIdMarker } from './id-ranges.ts'
-import { hasOwnUser } from './mounts.ts'
-import { hasDirectory, narrowTo, widenTo } from './nesting.ts'
-import type { NodeVolumes } from './node-volumes.ts'
+import { unpackInto } from './copying/archive.ts'
 import {
   type Selection,
   takeUnwrittenSnapshot,
   tarOfDirectory,
   tarOfSnapshot,
   type UnwrittenSnapshot,
-} from './reading.ts'
+} from './copying/reading.ts'
+import { sourceOf } from './directories.ts'
+import type { Home } from './home.ts'
+import { isIdMarker } from './id-ranges.ts'
+import { hasOwnUser } from './mounts.ts'
+import { hasDirectory, narrowTo, widenTo } from './nesting.ts'
+import type { NodeVolumes } from './node-volumes.ts'
 import { VolumeReports } from './reports.ts'
 
 const longMs = 6 * 3_600_000

@@ -3,7 +3,7 @@
 import { dirname } from 'node:path'
 import { shellWord } from '../base/shell-word.ts'
 import { isWithin } from '../model/volume-settings.ts'
-import type { Unkept } from './unkept.ts'
+import type { Unkept } from './outside/unkept.ts'
 
 const fileEnding = /[^/]\.(?:db3?|sqlite3?|s3db|duckdb|rdb|json|ya?ml|toml|ini|txt|csv|log)$/i
 

@@ -6,8 +6,8 @@
 
 import { ignoreOperational } from '../base/errors.ts'
 import { contain } from '../base/faults.ts'
-import { PacedTimer } from '../base/paced-timer.ts'
 import { joinOrRun, Lanes, SingleFlight } from '../base/serial.ts'
+import { PacedTimer } from '../base/time/paced-timer.ts'
 import type { Volume } from '../model/volume.ts'
 import { Arrivals } from './arrivals.ts'
 import { leaderStep, leaseMs } from './decide.ts'

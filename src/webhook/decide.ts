@@ -1,5 +1,5 @@
 /** Decides which warnings the webhook is told about, and when. */
-import { backoffMs } from '../base/backoff.ts'
+import { backoffMs } from '../base/time/backoff.ts'
 import type { Warning } from '../model/health.ts'
 import type { Alert, News } from '../model/webhook.ts'
 

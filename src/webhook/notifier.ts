@@ -7,11 +7,12 @@
  * delivered is stored in the replicated state, so that the next sender does not repeat it. Until
  * the cluster can store it, it stays in a file of the sender (`unsaved.ts`).
  */
-import { backoffMs } from '../base/backoff.ts'
-import type { Clock } from '../base/clock.ts'
+
 import { FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
 import * as is from '../base/shape.ts'
+import { backoffMs } from '../base/time/backoff.ts'
+import type { Clock } from '../base/time/clock.ts'
 import { inBody, nothing } from '../cluster/link/formats.ts'
 import { type GatherResult, type PeerEndpoint, PeerMethod } from '../cluster/link/peer-method.ts'
 import type { Warning } from '../model/health.ts'

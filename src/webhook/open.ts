@@ -1,9 +1,10 @@
 /** Wires the webhook. Its code is loaded, and its timer runs, only if one is set. */
-import { systemClock } from '../base/clock.ts'
+
 import { every } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import { SingleFlight } from '../base/serial.ts'
-import { withTimeout } from '../base/wait.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { withTimeout } from '../base/time/wait.ts'
 import type { ClusterStatus } from '../cluster/members/control.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Config } from '../config/config.ts'

@@ -5,7 +5,7 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ignoreOperational } from '../base/errors.ts'
-import { readTextIfExists, writePrivateFile } from '../base/fsync.ts'
+import { readTextIfExists, writePrivateFile } from '../base/files/fsync.ts'
 import type { Logger } from '../base/log.ts'
 import * as is from '../base/shape.ts'
 import { type Delivery, isDelivery } from '../model/webhook.ts'

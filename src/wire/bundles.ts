@@ -1,6 +1,6 @@
 /** Uploads and downloads of code. */
 import { t } from 'elysia'
-import type { BundleManifest } from '../model/manifest.ts'
+import type { BundleManifest } from '../model/manifests/manifest.ts'
 import { idParameter, listOf } from './fields.ts'
 import { bytes, group, type Json, json, noBody } from './route.ts'
 

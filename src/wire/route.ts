@@ -3,7 +3,7 @@
  * document and the tests call. A schema with a `title` becomes a component of the document.
  */
 import type { TSchema } from 'elysia'
-import type { BundleManifest } from '../model/manifest.ts'
+import type { BundleManifest } from '../model/manifests/manifest.ts'
 
 /** The settings that the routes of a group share. */
 interface RouteSettings {

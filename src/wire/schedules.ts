@@ -1,6 +1,6 @@
 /** The schedules of functions. */
 import { t } from 'elysia'
-import type { Schedule } from '../model/schedule.ts'
+import type { Schedule } from '../model/schedules/schedule.ts'
 import { acceptedSchema, callSchema } from './calls.ts'
 import { namePageQuery, optional, recent } from './fields.ts'
 import { group, type Json, json } from './route.ts'

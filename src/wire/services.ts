@@ -1,6 +1,6 @@
 /** Whether services and their workers run, and stopping and starting them. */
 import { t } from 'elysia'
-import { serviceStates } from '../model/service-state.ts'
+import { serviceStates } from '../model/services/state.ts'
 import { fnParams, oneOf, optional, recent } from './fields.ts'
 import { group, type Json, json, noBody } from './route.ts'
 

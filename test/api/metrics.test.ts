@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { routerOf } from '../../src/api/handlers.ts'
 import { metricsApi } from '../../src/api/metrics.ts'
-import { systemClock } from '../../src/base/clock.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { Metrics } from '../../src/metrics/metrics.ts'
 import { parseMetrics } from '../metrics/exposition.ts'
 

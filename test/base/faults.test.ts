@@ -1,7 +1,7 @@
 import { afterEach, expect, jest, test } from 'bun:test'
-import { systemClock } from '../../src/base/clock.ts'
 import { FndError } from '../../src/base/errors.ts'
 import { asFndError, contain, every, onFault } from '../../src/base/faults.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 
 afterEach(() => void jest.useRealTimers())
 

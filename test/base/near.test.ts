@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { editDistance, nearNames } from '../../src/base/near.ts'
-import { formatTable } from '../../src/cli/table.ts'
+import { formatTable } from '../../src/cli/output/table.ts'
 
 test('distance counts insertions, deletions, replacements and swaps', () => {
   const cases: [string, string, number][] = [

@@ -1,8 +1,8 @@
 /** The parsers of durations, sizes and addresses, and their use in environment variables. */
 import { expect, test } from 'bun:test'
-import { isHostPort, parseAddress, parseListen } from '../../src/base/address.ts'
-import { parseMilliseconds, parseSeconds } from '../../src/base/duration.ts'
-import { mebibyte, parseSize } from '../../src/base/size.ts'
+import { isHostPort, parseAddress, parseListen } from '../../src/base/parse/address.ts'
+import { parseMilliseconds, parseSeconds } from '../../src/base/parse/duration.ts'
+import { mebibyte, parseSize } from '../../src/base/parse/size.ts'
 import { readConfig } from '../../src/config/config.ts'
 
 test.each([

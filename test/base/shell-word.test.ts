@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { shellWord } from '../../src/base/shell-word.ts'
-import { imageVolumeWarnings, whyVolumeIsHidden } from '../../src/model/image-volumes.ts'
-import { volumeAdvice } from '../../src/volumes/discards.ts'
+import { imageVolumeWarnings, whyVolumeIsHidden } from '../../src/model/images/volumes.ts'
+import { volumeAdvice } from '../../src/volumes/outside/discards.ts'
 
 test.each(['my files; echo more', "it's", '$(echo x)`echo y`', 'a\nb', '*', '\x1b[0m'])(
   'the directory %j is one word in a hint',

@@ -22,7 +22,7 @@ async function linuxPartsOf(entry: string): Promise<string[]> {
       }
     }
   }
-  expect(reached).toContain('src/bundler/trace.ts')
+  expect(reached).toContain('src/bundler/trace/trace.ts')
   return found
 }
 

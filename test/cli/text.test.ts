@@ -1,8 +1,8 @@
 /** Text of users and functions on its way to a terminal or into a Dockerfile. */
 import { expect, test } from 'bun:test'
+import { plainText } from '../../src/cli/output/terminal-text.ts'
 import { dockerfileOf } from '../../src/cli/project/dockerfile.ts'
 import type { FuncFile } from '../../src/cli/project/format.ts'
-import { plainText } from '../../src/cli/terminal-text.ts'
 
 test.each([
   ['\x1b[1;31mfailed\x1b[0m: x', 'failed: x', '\x1b[1;31mfailed\x1b[0m: x\x1b[0m'],

@@ -3,7 +3,7 @@
  * the valid ones. The odd ones must not fail with 500, or reach beyond their token's rights.
  */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { hostsOf, wildcardOf } from '../../src/model/hosts.ts'
+import { hostsOf, wildcardOf } from '../../src/model/routing/hosts.ts'
 import { type Client, clientOf, tarOf } from '../api/access/server.ts'
 import { randomFrom } from '../e2e/fnd.ts'
 import { rounds, seed } from '../seed.ts'

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { systemClock } from '../../src/base/clock.ts'
 import { FndError } from '../../src/base/errors.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { type ForwardDeps, Forwarder, restampCommand } from '../../src/cluster/forward.ts'
 import { ReadConsistency } from '../../src/cluster/read-consistency.ts'
 import { seeded } from '../seed.ts'

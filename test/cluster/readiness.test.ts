@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { systemClock } from '../../src/base/clock.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { NodeCatchUp } from '../../src/gateway/node-catch-up.ts'
 import type { BalancerNode } from '../../src/node/balancer.ts'
 import type { ClusterNode } from '../../src/node/cluster/cluster.ts'

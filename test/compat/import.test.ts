@@ -1,6 +1,6 @@
 /** `fnd import` as the compiled binary, against mocks of Fn and IronFunctions. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { parseExact } from '../../src/base/json-text.ts'
+import { parseExact } from '../../src/base/parse/json-text.ts'
 import { jwtError } from '../../src/gateway/jwt.ts'
 import { Fnd } from '../e2e/fnd.ts'
 import { runBinary } from './client.ts'

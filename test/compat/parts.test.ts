@@ -3,7 +3,7 @@ import { Throughput } from '../../src/compat/fnlb/throughput.ts'
 import { Upstream } from '../../src/compat/fnlb/upstreams.ts'
 import { readConfig } from '../../src/config/config.ts'
 import { parseGoDuration } from '../../src/http/go-duration.ts'
-import { parseAuths } from '../../src/model/registry-auth.ts'
+import { parseAuths } from '../../src/model/images/registry-auth.ts'
 
 test("IronFunctions' variables apply after Fn's, and only with values valid for them", () => {
   const DOCKER_AUTH = '[{"name":"https://r.example","username":"u","password":"p"}]'

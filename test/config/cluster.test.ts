@@ -4,7 +4,7 @@ import { expect, test } from 'bun:test'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { formatAddress, parseAddress } from '../../src/base/address.ts'
+import { formatAddress, parseAddress } from '../../src/base/parse/address.ts'
 import type { ClusterConfig } from '../../src/config/cluster.ts'
 import { type ConfigFlags, readConfig } from '../../src/config/config.ts'
 

@@ -1,8 +1,8 @@
 /** Tests a change of a function that is reverted while the previous version still runs calls. */
 
 import { afterAll, expect, test } from 'bun:test'
-import { systemClock } from '../../src/base/clock.ts'
 import { IdSource } from '../../src/base/ids.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { Runner } from '../../src/exec/runner.ts'
 import { specOf } from '../contract/driver.ts'
 import { until } from '../until.ts'

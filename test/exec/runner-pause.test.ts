@@ -2,9 +2,9 @@
 
 import { afterAll, describe, expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
-import { systemClock } from '../../src/base/clock.ts'
 import { FndError } from '../../src/base/errors.ts'
 import { IdSource } from '../../src/base/ids.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import type { Driver, FnSpec, Instance } from '../../src/exec/driver.ts'
 import { Runner } from '../../src/exec/runner.ts'
 import type { FnResponse } from '../../src/http/client/exchange.ts'

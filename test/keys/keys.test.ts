@@ -1,7 +1,7 @@
 /** The orders in which a rotation and other changes can reach the log, on a real store. */
 
 import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { systemClock } from '../../src/base/clock.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { proposeSealed, resealAll, surveySealed } from '../../src/keys/reseal.ts'
 import { ownerOfLogin } from '../../src/model/objects.ts'
 import { offsiteSecretsOwner } from '../../src/model/offsite.ts'

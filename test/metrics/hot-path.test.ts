@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { systemClock } from '../../src/base/clock.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { CallOutput } from '../../src/logs/local/output.ts'
 import { Metrics } from '../../src/metrics/metrics.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { systemClock } from '../../src/base/clock.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { CallOutput } from '../../src/logs/local/output.ts'
 import { Metrics } from '../../src/metrics/metrics.ts'
 import { Buckets } from '../../src/metrics/series.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { parseDuration } from '../../src/base/duration.ts'
+import { parseDuration } from '../../src/base/parse/duration.ts'
 import { readOptions } from '../../src/gateway/queued/options.ts'
 import { decideRetry, deliveryPolicy, policyOf } from '../../src/model/retry-policy.ts'
 

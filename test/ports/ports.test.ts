@@ -2,7 +2,7 @@
 import { expect, test } from 'bun:test'
 import { once } from 'node:events'
 import { resolveReferences } from '../../src/model/private-ports.ts'
-import { startOrderOf } from '../../src/model/service-order.ts'
+import { startOrderOf } from '../../src/model/services/order.ts'
 import { claimAddress } from '../../src/ports/claim.ts'
 import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../deploy/workspace.ts'

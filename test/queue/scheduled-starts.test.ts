@@ -2,7 +2,7 @@
 import { expect, test } from 'bun:test'
 import pino from 'pino'
 import type { Fn } from '../../src/model/objects.ts'
-import type { Schedule } from '../../src/model/schedule.ts'
+import type { Schedule } from '../../src/model/schedules/schedule.ts'
 import { encodeHead } from '../../src/queue/envelope.ts'
 import { type Accepted, digest, type Submission } from '../../src/queue/intake.ts'
 import { ScheduledStarts } from '../../src/queue/schedules/scheduled-starts.ts'

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, jest, test } from 'bun:test'
 import pino from 'pino'
-import { systemClock } from '../../src/base/clock.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { QueueLeader } from '../../src/queue/leader.ts'
 import { Ticker } from '../../src/queue/ticker.ts'
 import type { Queue } from '../../src/store/queue/queue.ts'

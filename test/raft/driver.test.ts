@@ -1,7 +1,7 @@
 /** Tests the driver on a real log, in a group of one. The simulation covers larger groups. */
 import { afterEach, describe, expect, test } from 'bun:test'
-import { systemClock } from '../../src/base/clock.ts'
 import { FndError } from '../../src/base/errors.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { message } from '../../src/raft/core/state.ts'
 import type { Entry } from '../../src/raft/core/types.ts'
 import { Member } from '../../src/raft/driver.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { systemClock } from '../../src/base/clock.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { resealAll } from '../../src/keys/reseal.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
 import { commandVersion } from '../../src/store/state/codec.ts'

@@ -9,7 +9,7 @@ import { Coordinator, type CoordinatorDeps } from '../../src/rollout/coordinator
 import { type StandbyDeps, Standbys } from '../../src/rollout/standbys.ts'
 import type { StateDb } from '../../src/store/state/db.ts'
 import { queriesOf } from '../../src/store/state/kinds.ts'
-import { RouteTable } from '../../src/store/state/routes.ts'
+import { RouteTable } from '../../src/store/state/routing/routes.ts'
 import type { FnRoute } from '../../src/store/state/state.ts'
 import type { World } from '../sim/world.ts'
 import { SimVolumes, SimWorkers } from './sim-service.ts'

@@ -2,9 +2,9 @@
 import { afterAll, describe, expect, spyOn, test } from 'bun:test'
 import * as zlib from 'node:zlib'
 import { AutoRouter } from 'itty-router'
-import { handlersOf } from '../../src/runtime/cloudflare-events.ts'
-import { encodeAsLabelled } from '../../src/runtime/cloudflare-http.ts'
-import { WorkerEntrypoint } from '../../src/runtime/platform.ts'
+import { handlersOf } from '../../src/runtime/platforms/cloudflare-events.ts'
+import { encodeAsLabelled } from '../../src/runtime/platforms/cloudflare-http.ts'
+import { WorkerEntrypoint } from '../../src/runtime/platforms/globals.ts'
 import { acceptedMs, callerOf, callId, formIn, queued, scheduled, viaTrigger } from './calls.ts'
 
 const logged = spyOn(console, 'error').mockImplementation(() => {})

@@ -4,7 +4,7 @@
  * runs; all events that became due then run in one burst.
  */
 
-import type { TimerClock } from '../../src/base/clock.ts'
+import type { TimerClock } from '../../src/base/time/clock.ts'
 import type { Scheduler } from '../../src/raft/ports.ts'
 import type { Prng } from './prng.ts'
 import type { World } from './world.ts'

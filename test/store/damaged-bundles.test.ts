@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { chmodSync, readFileSync, rmSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { makeDir } from '../../src/base/fsync.ts'
+import { makeDir } from '../../src/base/files/fsync.ts'
 import { TranspilerCaches } from '../../src/exec/service/transpiler-caches.ts'
 import { Bundles } from '../../src/store/bundles/bundles.ts'
 import { rootIdOf } from '../../src/store/bundles/trees/entries.ts'

@@ -1,8 +1,8 @@
 /** The timing of snapshots and failovers, on a fake clock. */
 import { afterEach, beforeEach, expect, jest, test } from 'bun:test'
 import { pino } from 'pino'
-import { systemClock } from '../../src/base/clock.ts'
-import { sleep } from '../../src/base/wait.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
+import { sleep } from '../../src/base/time/wait.ts'
 import { changedVolume, type Volume, type VolumeChange } from '../../src/model/volume.ts'
 import type { Contact } from '../../src/volumes/decide.ts'
 import type { CaptureOptions } from '../../src/volumes/deps.ts'

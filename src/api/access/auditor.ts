@@ -1,7 +1,8 @@
 /** Builds audit records, and writes those that have no change to travel with. */
-import type { Clock } from '../../base/clock.ts'
+
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Config } from '../../config/config.ts'
 import { Callers, forwardedNames } from '../../gateway/forwarded.ts'
 import { clientAddress, type HttpRequest } from '../../http/server/request.ts'

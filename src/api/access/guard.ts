@@ -1,7 +1,7 @@
 /** Enforces the access table on the routes of the router, and tells the gateway about tokens. */
 import { type AnyElysia, Elysia } from 'elysia'
 import { FndError } from '../../base/errors.ts'
-import { parseExact } from '../../base/json-text.ts'
+import { parseExact } from '../../base/parse/json-text.ts'
 import type { Config } from '../../config/config.ts'
 import type { CallTokens } from '../../gateway/invoke-key.ts'
 import type { HttpRequest } from '../../http/server/request.ts'

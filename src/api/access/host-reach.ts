@@ -8,7 +8,7 @@ import {
   hostSetting,
   redirectWwwSetting,
   wildcardOf,
-} from '../../model/hosts.ts'
+} from '../../model/routing/hosts.ts'
 import type { Command } from '../../store/state/commands.ts'
 import type { Reads } from '../../store/state/state.ts'
 

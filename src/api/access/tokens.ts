@@ -4,10 +4,10 @@
  */
 
 import { randomBytes } from 'node:crypto'
-import { backgroundClock, type Clock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
+import { backgroundClock, type Clock } from '../../base/time/clock.ts'
 import { tokenPrefix } from '../../model/access.ts'
 import type { StoredToken, Token } from '../../store/state/kinds/tokens.ts'
 import type { State } from '../../store/state/state.ts'

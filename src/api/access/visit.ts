@@ -3,8 +3,8 @@
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { deployAgeHeader, includesRole, type Role } from '../../model/access.ts'
+import { storedHashOf } from '../../model/images/stored-image.ts'
 import type { Fn } from '../../model/objects.ts'
-import { storedHashOf } from '../../model/stored-image.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import type { Outcome } from '../../store/state/applied.ts'
 import { type Command, mapSteps, type ObjectCommand, stepsIn } from '../../store/state/commands.ts'
@@ -17,7 +17,7 @@ import {
   type Transition,
   transitionsOf,
 } from '../../store/state/transition.ts'
-import type { DiscardReview, EndedProcesses } from '../../volumes/discard-review.ts'
+import type { DiscardReview, EndedProcesses } from '../../volumes/outside/discard-review.ts'
 import type { WireDiscard } from '../../wire/services.ts'
 import type { Identity } from '../auth.ts'
 import { overlapWarnings } from '../deploy/overlaps.ts'

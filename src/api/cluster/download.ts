@@ -1,6 +1,6 @@
 /** Streams a download that is generated while the client reads it. */
 
-import { streamOf } from '../../base/streams.ts'
+import { streamOf } from '../../base/streams/adapters.ts'
 import { appliedIndexHeader } from '../consistency.ts'
 
 export interface DownloadStream {

@@ -1,7 +1,7 @@
 /** Off-site backups. No response or error repeats the credentials or the key. */
 import { FndError, invalidParameter } from '../../base/errors.ts'
 import { asFndError } from '../../base/faults.ts'
-import { writeJsonLines } from '../../base/json-lines.ts'
+import { writeJsonLines } from '../../base/streams/json-lines.ts'
 import type { ReadBarrier } from '../../cluster/read-consistency.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import {

@@ -3,9 +3,9 @@
  * that made it, which works without a quorum; other nodes pass it on to that one.
  */
 import { randomBytes } from 'node:crypto'
-import type { Clock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import * as is from '../../base/shape.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { inHead } from '../../cluster/link/formats.ts'
 import { PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { Peers } from '../../cluster/link/types.ts'

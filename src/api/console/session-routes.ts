@@ -1,5 +1,5 @@
 /** Signs a browser in to the console, through a one-time link. */
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { HttpRequest } from '../../http/server/request.ts'
 import type { WireLink } from '../../wire/access.ts'
 import type { JsonResponse } from '../../wire/route.ts'

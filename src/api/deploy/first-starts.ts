@@ -3,13 +3,13 @@
  * Its deploy is stored first, and then checks the real start in the same way.
  */
 import { FndError } from '../../base/errors.ts'
-import { commandsSetting } from '../../model/image-service.ts'
+import { commandsSetting } from '../../model/images/service.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import type { RecentTrials } from '../../model/recent-trials.ts'
-import { holdsState } from '../../model/stateful.ts'
-import { isStopped } from '../../model/stopped.ts'
+import { holdsState } from '../../model/services/stateful.ts'
+import { isStopped } from '../../model/services/stopped.ts'
 import type { StartQuery, StartResult } from '../../uptime/start-results.ts'
-import { databaseNotice } from '../../volumes/databases.ts'
+import { databaseNotice } from '../../volumes/outside/databases.ts'
 import type { JsonResponse } from '../../wire/route.ts'
 import type { AdminDeps, WithVisit } from '../admin.ts'
 import { errorResponseTo } from '../errors.ts'

@@ -3,9 +3,9 @@
  * Responses contain only the host and the username.
  */
 import { FndError } from '../../base/errors.ts'
-import { isDomain } from '../../model/image-reference.ts'
+import { isDomain } from '../../model/images/reference.ts'
+import { hostOf } from '../../model/images/registry-auth.ts'
 import { ownerOfLogin, type RegistryLogin } from '../../model/objects.ts'
-import { hostOf } from '../../model/registry-auth.ts'
 import type { RegistryInput, WireRegistry } from '../../wire/images.ts'
 import { type AdminDeps, deletedResponse, requireApp } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'

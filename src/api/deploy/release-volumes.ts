@@ -3,9 +3,9 @@
  * serves again afterwards. So it gets a new volume first, in a rollout of its own.
  */
 
-import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
-import { pollUntil } from '../../base/wait.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { pollUntil } from '../../base/time/wait.ts'
 import type { Fn } from '../../model/objects.ts'
 import {
   joinPaths,
@@ -14,7 +14,7 @@ import {
   volumeSettings,
 } from '../../model/volume-settings.ts'
 import { rolloutMsMax } from '../../rollout/decide.ts'
-import { findUnkept, type UnkeptDeps } from '../../volumes/unkept.ts'
+import { findUnkept, type UnkeptDeps } from '../../volumes/outside/unkept.ts'
 import type { Visit } from '../access/visit.ts'
 
 /** `fn` is the function as the deploy would leave it. Rejects with `FndError`. */

@@ -1,6 +1,6 @@
 /** Runs the `release` commands that a deploy needs, before the deploy itself is sent. */
 
-import { writeJsonLines } from '../../base/json-lines.ts'
+import { writeJsonLines } from '../../base/streams/json-lines.ts'
 import { joinLists } from '../../cluster/link/peer-method.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import type { Fn } from '../../model/objects.ts'

@@ -3,7 +3,7 @@
 import type { TryStart } from '../../exec/instances/trial.ts'
 import { invalidField } from '../../gateway/queued/options.ts'
 import { holdConnection } from '../../http/server/request.ts'
-import { hostAddresses } from '../../model/hosts.ts'
+import { hostAddresses } from '../../model/routing/hosts.ts'
 import type { AdminDeps } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { type EnvironmentDeps, fetchBundles } from '../objects/environment.ts'

@@ -1,8 +1,8 @@
 /** Routes that search or follow the output of functions, on all nodes. */
 
-import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import { errorResponse } from '../../http/error-response.ts'
 import { holdConnection, markEndless } from '../../http/server/request.ts'
 import type { ClusterLogs, FoundLines } from '../../logs/cluster/logs.ts'

@@ -1,7 +1,7 @@
 /** The states of services, and stopping and starting a function. */
 import { FndError } from '../../base/errors.ts'
+import { stoppedMsOf, stoppedSetting } from '../../model/services/stopped.ts'
 import { restoringSetting } from '../../model/settings.ts'
-import { stoppedMsOf, stoppedSetting } from '../../model/stopped.ts'
 import type { WireService } from '../../wire/services.ts'
 import { type AdminDeps, deletedResponse, requireFn } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'

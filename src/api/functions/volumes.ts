@@ -1,7 +1,7 @@
 /** The routes of `fnd volumes`. */
 
 import { FndError, ignoreOperational, invalidParameter } from '../../base/errors.ts'
-import { streamOf } from '../../base/streams.ts'
+import { streamOf } from '../../base/streams/adapters.ts'
 import { bodyChunks } from '../../http/read-body.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { volumeSettings } from '../../model/volume-settings.ts'

@@ -1,7 +1,7 @@
 /** Reads the query strings of the history's routes. Pure. */
 
-import { parseDuration } from '../../base/duration.ts'
 import { invalidParameter } from '../../base/errors.ts'
+import { parseDuration } from '../../base/parse/duration.ts'
 import { dayMs, hourMs, keptMs, minuteMs, rangeOf } from '../../history/query.ts'
 import { limitDefault, limitMax } from '../../wire/fields.ts'
 import { type TimeParameters, timeRangeFrom } from '../time-range.ts'

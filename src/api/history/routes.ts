@@ -1,10 +1,10 @@
 /** Routes that read the history of calls, merged over all nodes. */
 
-import type { Clock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { ClusterHistory } from '../../history/cluster.ts'
 import { everything } from '../../history/query.ts'
-import type { RouteTable } from '../../store/state/routes.ts'
+import type { RouteTable } from '../../store/state/routing/routes.ts'
 import type { Reads } from '../../store/state/state.ts'
 import { deploysMax } from '../../wire/history.ts'
 import type { JsonResponse } from '../../wire/route.ts'

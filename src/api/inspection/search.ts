@@ -1,5 +1,5 @@
 /** Finds functions by name. It reads the route table, so 10,000 take a few milliseconds. */
-import type { RouteTable } from '../../store/state/routes.ts'
+import type { RouteTable } from '../../store/state/routing/routes.ts'
 import type { FnRoute, Reads } from '../../store/state/state.ts'
 import type { WireFnMatch } from '../../wire/functions.ts'
 import type { Guard } from '../access/guard.ts'

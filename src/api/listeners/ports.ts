@@ -1,9 +1,14 @@
 /** The listeners for the admin API and the console, and where a browser finds the console. */
 import { join } from 'node:path'
-import { type Address, formatAddress, isEveryAddress, isLoopback } from '../../base/address.ts'
 import { FndError, StartError } from '../../base/errors.ts'
-import { readTextIfExists, writePrivateFile } from '../../base/fsync.ts'
+import { readTextIfExists, writePrivateFile } from '../../base/files/fsync.ts'
 import type { Logger } from '../../base/log.ts'
+import {
+  type Address,
+  formatAddress,
+  isEveryAddress,
+  isLoopback,
+} from '../../base/parse/address.ts'
 import { Serial } from '../../base/serial.ts'
 import { consolePortFor } from '../../config/admin.ts'
 import type { Config } from '../../config/config.ts'

@@ -1,5 +1,9 @@
 /** The host names that a deploy gives to a function's trigger. */
 
+import { imageServiceOf } from '../../model/images/service.ts'
+import { type BundleManifest, isWholeApp } from '../../model/manifests/manifest.ts'
+import type { Annotations, App, Fn } from '../../model/objects.ts'
+import { hasTcpPorts } from '../../model/private-ports.ts'
 import {
   appDomainsOf,
   defaultHostSetting,
@@ -8,11 +12,7 @@ import {
   hostAnnotations,
   hostSetting,
   wildcardOf,
-} from '../../model/hosts.ts'
-import { imageServiceOf } from '../../model/image-service.ts'
-import { type BundleManifest, isWholeApp } from '../../model/manifest.ts'
-import type { Annotations, App, Fn } from '../../model/objects.ts'
-import { hasTcpPorts } from '../../model/private-ports.ts'
+} from '../../model/routing/hosts.ts'
 import { ownDomainsOf } from '../access/host-reach.ts'
 import type { AdminDeps } from '../admin.ts'
 import { ownHosts } from '../own-hosts.ts'

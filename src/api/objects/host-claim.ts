@@ -4,6 +4,7 @@
  */
 import { FndError } from '../../base/errors.ts'
 import type { Config } from '../../config/config.ts'
+import type { Trigger } from '../../model/objects.ts'
 import {
   type Host,
   hostsOf,
@@ -11,9 +12,8 @@ import {
   redirectWwwSetting,
   shareHostSetting,
   wildcardOf,
-} from '../../model/hosts.ts'
-import type { Trigger } from '../../model/objects.ts'
-import type { HostClash } from '../../store/state/addresses.ts'
+} from '../../model/routing/hosts.ts'
+import type { HostClash } from '../../store/state/routing/addresses.ts'
 import type { Reads } from '../../store/state/state.ts'
 import { ownDomainsOf, whyHostNotGranted } from '../access/host-reach.ts'
 import type { Visit } from '../access/visit.ts'

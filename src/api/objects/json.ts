@@ -1,5 +1,5 @@
 /** Converts apps, functions and triggers to the JSON of Fn's API, and parses Fn's timestamps. */
-import { parseExact, stringifyExact } from '../../base/json-text.ts'
+import { parseExact, stringifyExact } from '../../base/parse/json-text.ts'
 import { textResponse } from '../../http/server/response.ts'
 import { withoutMarker } from '../../model/app-network.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'

@@ -4,16 +4,17 @@
  */
 
 import { type ErrorCode, FndError } from '../../base/errors.ts'
-import { stringifyExact } from '../../base/json-text.ts'
+import { stringifyExact } from '../../base/parse/json-text.ts'
 import { appNetworkSince, serviceNamesMarker, withoutMarker } from '../../model/app-network.ts'
 import { functionSettings } from '../../model/function-settings.ts'
-import { hostSetting, shareHostSetting } from '../../model/hosts.ts'
-import { commandsSetting } from '../../model/image-service.ts'
+import { commandsSetting } from '../../model/images/service.ts'
+import { layersSetting } from '../../model/images/stored-image.ts'
 import type { AppInput, CommonInput, FnInput, TriggerInput } from '../../model/inputs.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
-import { patternError } from '../../model/patterns.ts'
 import { annotationOf, protectionAskedBy, protectiveAnnotationOf } from '../../model/protective.ts'
-import { isScheduleKey, replacingSchedule } from '../../model/schedule.ts'
+import { hostSetting, shareHostSetting } from '../../model/routing/hosts.ts'
+import { patternError } from '../../model/routing/patterns.ts'
+import { isScheduleKey, replacingSchedule } from '../../model/schedules/schedule.ts'
 import {
   digestSetting,
   hiddenValue,
@@ -26,7 +27,6 @@ import {
   settingsConflict,
   storedInvokeKey,
 } from '../../model/settings.ts'
-import { layersSetting } from '../../model/stored-image.ts'
 import { parseSyslogUrl } from '../../model/syslog-url.ts'
 import type { AppPatch, FnPatch, TriggerPatch } from '../../store/state/commands.ts'
 import { checkHostClaim, type HostClaimDeps, hostClashMessage } from './host-claim.ts'

@@ -6,12 +6,12 @@ import {
   isolatedSetting,
   serviceNamesMarker,
 } from '../../model/app-network.ts'
+import { layersSetting } from '../../model/images/stored-image.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
+import { stoppedSetting } from '../../model/services/stopped.ts'
 import { digestSetting, invokeKeySetting, privateSetting } from '../../model/settings.ts'
-import { stoppedSetting } from '../../model/stopped.ts'
-import { layersSetting } from '../../model/stored-image.ts'
 
 type Stored = Partial<App & Fn & Trigger>
 

@@ -1,17 +1,17 @@
 /** Computes the commands that make an app match its project, and a readable list of them. */
 
 import { type ErrorCode, FndError } from '../../base/errors.ts'
-import { hostsOf } from '../../model/hosts.ts'
-import { isWholeApp } from '../../model/manifest.ts'
-import { methodsOverlap } from '../../model/methods.ts'
+import { isWholeApp } from '../../model/manifests/manifest.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
 import { hasTcpPorts } from '../../model/private-ports.ts'
+import { hostsOf } from '../../model/routing/hosts.ts'
+import { methodsOverlap } from '../../model/routing/methods.ts'
 import { hiddenValue, invokeKeySetting, triggerSettings } from '../../model/settings.ts'
-import { Addresses } from '../../store/state/addresses.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import { patchedApp } from '../../store/state/kinds/apps.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
+import { Addresses } from '../../store/state/routing/addresses.ts'
 import type { ProjectChange, ProjectFn, ProjectInput, ProjectTrigger } from '../../wire/deploys.ts'
 import { type AdminDeps, stampFrom, type WithVisit } from '../admin.ts'
 import {

@@ -1,6 +1,7 @@
 /** /fnd/v1/calls: inspects and manages queued calls. */
-import { parseDuration } from '../../base/duration.ts'
+
 import { FndError } from '../../base/errors.ts'
+import { parseDuration } from '../../base/parse/duration.ts'
 import { type CatchUp, catchUpOnFn } from '../../gateway/catch-up.ts'
 import { checkInvokeKey } from '../../gateway/invoke-key.ts'
 import type { Acceptor } from '../../gateway/queued/accept.ts'

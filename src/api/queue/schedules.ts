@@ -1,12 +1,17 @@
 /** Lists, runs, pauses and removes schedules. They are set as annotations of their function. */
 
 import { FndError } from '../../base/errors.ts'
-import { nextStart, nextStarts } from '../../model/cron.ts'
-import { meaningOf } from '../../model/cron-meaning.ts'
 import { policyOf } from '../../model/retry-policy.ts'
-import { type Schedule, schedulePrefix, schedulesOf, withPause } from '../../model/schedule.ts'
-import { servedSchedules } from '../../model/served-schedules.ts'
-import { isStopped } from '../../model/stopped.ts'
+import { nextStart, nextStarts } from '../../model/schedules/cron.ts'
+import { meaningOf } from '../../model/schedules/cron-meaning.ts'
+import {
+  type Schedule,
+  schedulePrefix,
+  schedulesOf,
+  withPause,
+} from '../../model/schedules/schedule.ts'
+import { servedSchedules } from '../../model/schedules/served-schedules.ts'
+import { isStopped } from '../../model/services/stopped.ts'
 import type { ScheduledStarts } from '../../queue/schedules/scheduled-starts.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { NamePageQuery } from '../../wire/fields.ts'

@@ -1,7 +1,7 @@
 /** A function with a volume or a private port runs only one version. */
 import { FndError } from '../../base/errors.ts'
 import { hasTcpPorts } from '../../model/private-ports.ts'
-import { holdsState } from '../../model/stateful.ts'
+import { holdsState } from '../../model/services/stateful.ts'
 import { hasVolume } from '../../model/volume-settings.ts'
 import type { Command, ObjectCommand } from '../../store/state/commands.ts'
 import { forWrittenFns, type Rule, type WrittenFn } from './rule.ts'

@@ -2,7 +2,7 @@
 
 import { mkdirSync, readdirSync, readFileSync, rmSync, type Stats, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { replaceFile } from '../../base/fsync.ts'
+import { replaceFile } from '../../base/files/fsync.ts'
 
 /** Device, inode, size, and the times of modification and change, as doubles; then the SHA-256. */
 const stampBytes = 40

@@ -1,5 +1,5 @@
 /** A thread that hashes files. It responds with their hashes, or with an error's message. */
-import { hashUnchanged, type SizedFile } from '../../base/hash-file.ts'
+import { hashUnchanged, type SizedFile } from '../../base/files/hash-file.ts'
 
 declare const self: Worker
 

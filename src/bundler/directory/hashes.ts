@@ -1,7 +1,7 @@
 /** Hashes the files of a project: those that changed, and on several threads if they are many. */
 
 import { availableParallelism } from 'node:os'
-import { hashUnchanged } from '../../base/hash-file.ts'
+import { hashUnchanged } from '../../base/files/hash-file.ts'
 import { TaskThread } from '../../base/task-thread.ts'
 import type { FileOnDisk } from '../bundle.ts'
 import type { HashCache } from './hash-cache.ts'

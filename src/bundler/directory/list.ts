@@ -19,7 +19,7 @@ import { ignoredDeploymentFiles } from '../deployment-files.ts'
 import { isDataDir, isInDataDir } from '../files.ts'
 import { commonRoot, isBelow, isWithin, relativePath, slashed } from '../platform.ts'
 import { isExecutableAt } from '../script.ts'
-import { decodeText } from '../source.ts'
+import { decodeText } from '../trace/source.ts'
 import { defaultReason, ignoreRules, type LeftOutReason } from './rules.ts'
 import { interpreterOf, relocated } from './venv.ts'
 

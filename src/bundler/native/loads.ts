@@ -2,8 +2,8 @@
 import { readFileSync, realpathSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { dirname, isAbsolute } from 'node:path'
-import { packageDirOf, packageNameOf } from '../packages.ts'
-import { isCode, readSource } from '../source.ts'
+import { packageDirOf, packageNameOf } from '../trace/packages.ts'
+import { isCode, readSource } from '../trace/source.ts'
 
 /** Code is indented wherever it depends on a condition. */
 const topLevelImport = new RegExp(

@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs'
 import { relative } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
-import { packageDirOf, packageNameOf } from '../packages.ts'
-import type { Traced } from '../trace.ts'
+import { packageDirOf, packageNameOf } from '../trace/packages.ts'
+import type { Traced } from '../trace/trace.ts'
 
 /** Throws if the code cannot start without such an addon. Returns notes about the others. */
 export function checkAddons({ files, own }: Traced): readonly string[] {

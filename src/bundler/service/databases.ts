@@ -5,7 +5,7 @@ import { dirname, join, relative, resolve } from 'node:path'
 import { lenientTextOf } from '../../base/text.ts'
 import { ignoreRules } from '../directory/rules.ts'
 import { slashed } from '../platform.ts'
-import { statOf } from '../references.ts'
+import { statOf } from '../trace/references.ts'
 
 const database = /\.(?:db3?|sqlite3?|s3db|duckdb|[lmr]db|nedb|realm)$|(?:^|\/)db\.json$/i
 const installed = /(?:^|\/)(?:node_modules|site-packages|vendor)\//

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { slashed } from '../platform.ts'
-import { statOf } from '../references.ts'
+import { statOf } from '../trace/references.ts'
 
 export interface Preset {
   readonly name: string

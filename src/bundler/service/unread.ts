@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { lenientTextOf } from '../../base/text.ts'
-import { statOf } from '../references.ts'
+import { statOf } from '../trace/references.ts'
 
 type Commands = Readonly<Record<string, string>>
 

@@ -1,14 +1,14 @@
 /** Lists the files that a static site publishes. */
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { isHiddenPath } from '../../model/site-manifest.ts'
+import { isHiddenPath } from '../../model/manifests/site.ts'
 import type { FileOnDisk } from '../bundle.ts'
 import { holdsCredentials, isDeploymentFile, isDockerfile } from '../deployment-files.ts'
 import type { LeftOut } from '../directory/list.ts'
 import { defaultReason, ignoreRules, type LeftOutReason } from '../directory/rules.ts'
 import { isDataDir } from '../files.ts'
 import { isWithin, relativePath } from '../platform.ts'
-import { decodeText } from '../source.ts'
+import { decodeText } from '../trace/source.ts'
 
 export interface SiteListing {
   /** By path in the site. A link is listed as the files that it leads to. */

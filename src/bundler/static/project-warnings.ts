@@ -1,8 +1,8 @@
 /** Names what a site's project has, but its deploy will not publish or apply. */
 import { type Dirent, readdirSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { headersFile, redirectsFile } from '../../model/site-manifest.ts'
-import { nearestDirWith, statOf } from '../references.ts'
+import { headersFile, redirectsFile } from '../../model/manifests/site.ts'
+import { nearestDirWith, statOf } from '../trace/references.ts'
 import type { SiteListing } from './list.ts'
 
 const foreignRules = [

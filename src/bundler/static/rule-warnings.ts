@@ -10,7 +10,7 @@ import {
 } from '../../http/site/protection.ts'
 import { parseRedirects, type RedirectRule, targetPathOf } from '../../http/site/redirects.ts'
 import { type Problem, type Rule, ruleFileBytesMax } from '../../http/site/table.ts'
-import { headersFile, redirectsFile } from '../../model/site-manifest.ts'
+import { headersFile, redirectsFile } from '../../model/manifests/site.ts'
 import type { SiteListing } from './list.ts'
 
 type Files = SiteListing['files']

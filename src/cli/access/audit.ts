@@ -2,9 +2,9 @@ import { CliError } from '../../base/cli-error.ts'
 import { auditTarget } from '../../base/format.ts'
 import type { WireAuditRecord } from '../../wire/access.ts'
 import type { QueryOf } from '../../wire/client.ts'
-import { addTimeOptions, wholeNumber } from '../options.ts'
+import { addTimeOptions, wholeNumber } from '../flags/options.ts'
+import { printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { printTable } from '../table.ts'
 
 const filters = ['actor', 'app', 'action', 'since', 'until'] as const
 

@@ -1,9 +1,9 @@
 import { InvalidArgumentError, Option } from 'commander'
 import { roles } from '../../model/access.ts'
 import type { WireAccessToken } from '../../wire/access.ts'
-import { joinValues, wholeSeconds } from '../options.ts'
+import { joinValues, wholeSeconds } from '../flags/options.ts'
+import { formatTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatTable } from '../table.ts'
 
 interface CreateOptions {
   readonly role: string

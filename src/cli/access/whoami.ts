@@ -1,7 +1,7 @@
 import type { FndClient } from '../client.ts'
+import { formatFields } from '../output/table.ts'
 import { isUnknownRoute } from '../provenance.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatFields } from '../table.ts'
 
 export function addWhoami(program: CliCommand): void {
   program

@@ -1,13 +1,14 @@
 import { shortImageReference } from '../../base/format.ts'
+import { dataWarning } from '../../model/manifests/service.ts'
 import { rolloutText } from '../../model/rollout-text.ts'
-import { dataWarning } from '../../model/service-manifest.ts'
 import type { RunningFn } from '../../wire/functions.ts'
 import type { WireApp, WireFn } from '../../wire/objects.ts'
 import type { WireService } from '../../wire/services.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { fetchSummary, historyFields, type Summary } from '../calls/history/summary.ts'
 import type { FndClient } from '../client.ts'
-import { addFnOptions, fnFieldsFrom } from '../function-options.ts'
+import { addFnOptions, fnFieldsFrom } from '../flags/function-options.ts'
+import { type FnOptions, noWaitOption } from '../flags/options.ts'
 import { accessFields } from '../limits/text.ts'
 import {
   endpointOf,
@@ -18,13 +19,12 @@ import {
   requireApp,
   requireFn,
 } from '../objects.ts'
-import { type FnOptions, noWaitOption } from '../options.ts'
-import { describeScheduleWrite } from '../schedule-text.ts'
+import { describeScheduleWrite } from '../output/schedule-text.ts'
+import { stateCell, stateFields } from '../output/service-text.ts'
+import { formatFields, printTable } from '../output/table.ts'
 import { listServices } from '../service-states.ts'
-import { stateCell, stateFields } from '../service-text.ts'
 import type { CliCommand } from '../session.ts'
 import { warnOfUpdate } from '../setting-warnings.ts'
-import { formatFields, printTable } from '../table.ts'
 import { entries } from './apps.ts'
 import { noteCanaries } from './canaries.ts'
 import { addScale, processFields } from './processes.ts'

@@ -7,7 +7,7 @@ import {
   parseAppNames,
 } from '../../model/app-network.ts'
 import type { WireApp } from '../../wire/objects.ts'
-import { joinValues } from '../options.ts'
+import { joinValues } from '../flags/options.ts'
 
 export function allowFromFlag(text: string, before: readonly string[] = []): readonly string[] {
   const names = parseAppNames(joinValues(text, before.join()))

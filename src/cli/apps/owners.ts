@@ -2,8 +2,8 @@
 import type { WireApp, WireFn } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
 import { listApps, listFns } from '../objects.ts'
+import { printTable } from '../output/table.ts'
 import type { Session } from '../session.ts'
-import { printTable } from '../table.ts'
 
 export interface NamedOwner {
   /** `app` or `app/function` */

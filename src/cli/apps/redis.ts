@@ -1,10 +1,10 @@
-import { isLoopback } from '../../base/address.ts'
+import { isLoopback } from '../../base/parse/address.ts'
 import type { WireRedis } from '../../wire/redis.ts'
 import { confirmOnTerminal, yesOption } from '../confirm.ts'
+import { noWaitOption } from '../flags/options.ts'
 import { requireApp } from '../objects.ts'
-import { noWaitOption } from '../options.ts'
+import { formatFields, printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatFields, printTable } from '../table.ts'
 import { describeKeys, exportAdvice } from './losses.ts'
 import { addRedisCopy } from './redis-copy/commands.ts'
 

@@ -1,8 +1,8 @@
 import { CliError } from '../../base/cli-error.ts'
 import { readTextFile } from '../env-file.ts'
 import { requireApp } from '../objects.ts'
+import { printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { printTable } from '../table.ts'
 import { printForAllOwners } from './owners.ts'
 
 interface SetOptions {

@@ -2,10 +2,10 @@ import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
 import { type EnvFiles, envFile, readTextFile } from '../env-file.ts'
+import { noWaitOption } from '../flags/options.ts'
 import { listSecrets, type Owner, requireFn, requireOwnerApp } from '../objects.ts'
-import { noWaitOption } from '../options.ts'
+import { printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { printTable } from '../table.ts'
 import { printForAllOwners } from './owners.ts'
 
 interface SetOptions {

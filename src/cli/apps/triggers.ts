@@ -1,9 +1,10 @@
-import { hostAnnotations } from '../../model/hosts.ts'
-import { methodsSetting } from '../../model/methods.ts'
+import { hostAnnotations } from '../../model/routing/hosts.ts'
+import { methodsSetting } from '../../model/routing/methods.ts'
 import type { WireTrigger } from '../../wire/objects.ts'
 import { checkPathFlag } from '../deploy/flags/address-check.ts'
 import { addHostOptions, hostFieldsFrom } from '../deploy/flags/hosts.ts'
 import type { HostOptions } from '../deploy/types.ts'
+import { collectValues } from '../flags/options.ts'
 import {
   endpointOf,
   httpEndpoint,
@@ -14,9 +15,8 @@ import {
   requireFn,
   requireTrigger,
 } from '../objects.ts'
-import { collectValues } from '../options.ts'
+import { formatFields, printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatFields, printTable } from '../table.ts'
 import { entries } from './apps.ts'
 
 interface TriggerOptions extends HostOptions {

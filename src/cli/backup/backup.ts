@@ -10,7 +10,7 @@ import {
 } from 'node:fs'
 import { dirname } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
-import { fsyncDirSync } from '../../base/fsync.ts'
+import { fsyncDirSync } from '../../base/files/fsync.ts'
 import type { CliCommand, Session } from '../session.ts'
 
 export function addBackup(program: CliCommand): void {

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { CliError } from '../../base/cli-error.ts'
-import { createOnce } from '../../base/fsync.ts'
+import { createOnce } from '../../base/files/fsync.ts'
 import { bucketFrom } from '../../config/bucket.ts'
 import {
   type BucketAddress,

@@ -1,14 +1,14 @@
 import { rmSync } from 'node:fs'
 import { CliError } from '../../base/cli-error.ts'
-import { parseSeconds } from '../../base/duration.ts'
 import { countOf } from '../../base/format.ts'
+import { parseSeconds } from '../../base/parse/duration.ts'
 import { everyMsMax, everyMsMin } from '../../model/offsite.ts'
 import { remarksOf } from '../../offsite/remarks.ts'
 import { damageHint } from '../../offsite/warnings.ts'
 import { ageText, sizeText } from '../../volumes/texts.ts'
 import type { WireOffsite } from '../../wire/offsite.ts'
+import { formatFields, formatTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatFields, formatTable } from '../table.ts'
 import {
   bucketOf,
   endpointHelp,

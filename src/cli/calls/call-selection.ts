@@ -3,7 +3,7 @@ import { type Command, Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import type { FilterQuery } from '../../wire/calls.ts'
 import { fnIdsNamed, idPattern } from '../backlogs.ts'
-import { joinValues } from '../options.ts'
+import { joinValues } from '../flags/options.ts'
 import type { Session } from '../session.ts'
 
 export const exampleId = '01KD9T4M2E7QW3ZB8R5N00A1X4'

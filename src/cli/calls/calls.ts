@@ -1,9 +1,9 @@
 import { CliError } from '../../base/cli-error.ts'
 import type { WireCall } from '../../wire/calls.ts'
 import { idPattern } from '../backlogs.ts'
-import { wholeNumber } from '../options.ts'
+import { wholeNumber } from '../flags/options.ts'
+import { formatFields, formatTable, printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatFields, formatTable, printTable } from '../table.ts'
 import { notePause, printResponse } from './call.ts'
 import {
   addFilterOptions,

@@ -1,11 +1,11 @@
 import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
+import { addTimeOptions } from '../flags/options.ts'
 import { findApp, findBareFn, requireApp, requireFn } from '../objects.ts'
-import { addTimeOptions } from '../options.ts'
+import { plainText } from '../output/terminal-text.ts'
 import { hasCode } from '../server-errors.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { plainText } from '../terminal-text.ts'
 
 interface LogsOptions {
   readonly follow?: true

@@ -1,18 +1,27 @@
 import { Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
-import { parseExact } from '../../base/json-text.ts'
+import { parseExact } from '../../base/parse/json-text.ts'
 import { shellWord } from '../../base/shell-word.ts'
-import { meaningOf } from '../../model/cron-meaning.ts'
-import { overlapPolicies, type ScheduleFields, schedulePrefix } from '../../model/schedule.ts'
+import { meaningOf } from '../../model/schedules/cron-meaning.ts'
+import {
+  overlapPolicies,
+  type ScheduleFields,
+  schedulePrefix,
+} from '../../model/schedules/schedule.ts'
 import type { WireSchedule } from '../../wire/schedules.ts'
 import { idPattern } from '../backlogs.ts'
 import { readTextFile } from '../env-file.ts'
 import { requireFn } from '../objects.ts'
+import {
+  describeSchedule,
+  localTime,
+  misreadWarnings,
+  upcomingStarts,
+} from '../output/schedule-text.ts'
+import { formatTable, printTable } from '../output/table.ts'
 import { isUnknownRoute, tooOldError } from '../provenance.ts'
-import { describeSchedule, localTime, misreadWarnings, upcomingStarts } from '../schedule-text.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { formatTable, printTable } from '../table.ts'
 import { headerLine, notePause, printAccepted } from './call.ts'
 import { failureText } from './failure.ts'
 

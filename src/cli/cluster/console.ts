@@ -1,9 +1,9 @@
 import { spawn } from 'node:child_process'
-import { describeListen, isLoopback, parseListen } from '../../base/address.ts'
 import { CliError } from '../../base/cli-error.ts'
+import { describeListen, isLoopback, parseListen } from '../../base/parse/address.ts'
+import { printable } from '../output/terminal-text.ts'
 import { isUnknownRoute } from '../provenance.ts'
 import type { CliCommand, Host, Session } from '../session.ts'
-import { printable } from '../terminal-text.ts'
 
 export function addConsole(program: CliCommand): void {
   program

@@ -1,9 +1,9 @@
 import { CliError } from '../../base/cli-error.ts'
 import { joinTokenTtlMsMax } from '../../config/cluster.ts'
 import { joinTokenKeyOf } from '../../model/access.ts'
-import { wholeSeconds } from '../options.ts'
+import { wholeSeconds } from '../flags/options.ts'
+import { printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { printTable } from '../table.ts'
 
 export function addJoinTokens(program: CliCommand): void {
   const group = program

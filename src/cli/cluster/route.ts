@@ -1,7 +1,7 @@
 import type { WireRoute } from '../../wire/functions.ts'
 import { requireFn } from '../objects.ts'
+import { formatTable } from '../output/table.ts'
 import type { CliCommand } from '../session.ts'
-import { formatTable } from '../table.ts'
 
 export function addRoute(program: CliCommand): void {
   program

@@ -4,11 +4,11 @@ import { ageText } from '../../volumes/texts.ts'
 import type { WireRedisStatus, WireScale, WireStatus, WireVirtualIp } from '../../wire/status.ts'
 import { mebibytes } from '../apps/redis.ts'
 import type { FndClient } from '../client.ts'
-import { collectValues } from '../options.ts'
-import { serviceCountFields, troubleLines } from '../service-text.ts'
+import { collectValues } from '../flags/options.ts'
+import { serviceCountFields, troubleLines } from '../output/service-text.ts'
+import { formatFields } from '../output/table.ts'
+import { printable } from '../output/terminal-text.ts'
 import type { CliCommand } from '../session.ts'
-import { formatFields } from '../table.ts'
-import { printable } from '../terminal-text.ts'
 
 interface StatusOptions {
   readonly ignore?: readonly string[]

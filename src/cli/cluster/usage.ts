@@ -1,6 +1,6 @@
 import type { WireUsage } from '../../wire/status.ts'
+import { formatTable } from '../output/table.ts'
 import type { CliCommand } from '../session.ts'
-import { formatTable } from '../table.ts'
 
 export function addUsage(nodes: CliCommand): void {
   nodes

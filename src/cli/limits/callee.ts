@@ -1,10 +1,10 @@
 /** Finds where `fnd call` sends a call, and with which token. */
 
-import { isLoopback } from '../../base/address.ts'
+import { isLoopback } from '../../base/parse/address.ts'
 import { clusterVersionHeader } from '../../model/access.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
+import { stoppedSetting } from '../../model/services/stopped.ts'
 import { invokeKeySetting, privateSetting } from '../../model/settings.ts'
-import { stoppedSetting } from '../../model/stopped.ts'
 import type { FndClient } from '../client.ts'
 import { endpointOf, fnPathFrom, invokeEndpoint, requireFn } from '../objects.ts'
 

@@ -5,7 +5,7 @@
 
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { replaceFile } from '../../base/fsync.ts'
+import { replaceFile } from '../../base/files/fsync.ts'
 
 export class DevApps {
   readonly #path: string

@@ -1,5 +1,5 @@
 import { addCodeOptions } from '../deploy/flags/code-options.ts'
-import { addFnOptions } from '../function-options.ts'
+import { addFnOptions } from '../flags/function-options.ts'
 import type { CliCommand } from '../session.ts'
 import type { DevOptions } from './dev.ts'
 import { portNumber } from './private-node.ts'

@@ -1,8 +1,8 @@
 /** Prints the output of all functions of a node, each line after its function's name. */
 import { CliError } from '../../base/cli-error.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
+import { plainText } from '../output/terminal-text.ts'
 import type { Session } from '../session.ts'
-import { plainText } from '../terminal-text.ts'
 
 export interface MergedLogsOptions {
   /** Older lines are from an earlier run. */

@@ -5,10 +5,10 @@ import { dirname, join, resolve, sep } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { type BundleContent, notFoundNote } from '../../bundler/bundle.ts'
 import { buildBundleContent, type CodeOptions, withoutFiles } from '../../bundler/content.ts'
-import { statOf } from '../../bundler/references.ts'
-import { isCode } from '../../bundler/source.ts'
-import { manifestOf } from '../../bundler/trace.ts'
-import { isWholeApp } from '../../model/manifest.ts'
+import { statOf } from '../../bundler/trace/references.ts'
+import { isCode } from '../../bundler/trace/source.ts'
+import { manifestOf } from '../../bundler/trace/trace.ts'
+import { isWholeApp } from '../../model/manifests/manifest.ts'
 import {
   builtImageName,
   chooseDockerfile,

@@ -1,7 +1,7 @@
 /** Reads func.yaml and app.yaml into typed values. Every error names its file, line and field. */
 import { isAlias, isMap, isScalar, isSeq } from 'yaml'
-import { parseExact, stringifyExact } from '../../base/json-text.ts'
 import { nearNames } from '../../base/near.ts'
+import { parseExact, stringifyExact } from '../../base/parse/json-text.ts'
 import { isApiField, type Setting, type StoredValue } from '../../model/function-settings.ts'
 import { placeOf, protectionAskedBy } from '../../model/protective.ts'
 import { expectedSyntax, parseSetting } from '../../model/setting-texts.ts'

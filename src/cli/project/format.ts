@@ -9,7 +9,7 @@ import {
   type StoredValue,
 } from '../../model/function-settings.ts'
 import { parseQuota, quotaSyntax } from '../../model/memory-quota.ts'
-import { overlapPolicies, schedulePlatforms } from '../../model/schedule.ts'
+import { overlapPolicies, schedulePlatforms } from '../../model/schedules/schedule.ts'
 import { parseMilliCores } from '../../model/setting-types.ts'
 import {
   annotation,

@@ -1,5 +1,5 @@
 /** Merges a stage over the fields that it inherits. */
-import { isExactNumber } from '../../base/json-text.ts'
+import { isExactNumber } from '../../base/parse/json-text.ts'
 
 /** Stands for `null` in a stage, in place of a value of any type, until `settle` drops it. */
 export class Removal {

@@ -6,7 +6,7 @@
 
 import { readFileSync } from 'node:fs'
 import type { BundleContent } from '../../bundler/bundle.ts'
-import { isWholeApp } from '../../model/manifest.ts'
+import { isWholeApp } from '../../model/manifests/manifest.ts'
 
 const adapterPath = 'fnd-stdio.mjs'
 

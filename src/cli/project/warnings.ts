@@ -1,5 +1,5 @@
 /** Warns of fields that a deploy ignores or takes literally, after stages are merged. Pure. */
-import { overriddenKeys, unprotectedWarnings } from '../input-warnings.ts'
+import { overriddenKeys, unprotectedWarnings } from '../flags/input-warnings.ts'
 import type { FuncFile } from './format.ts'
 import type { Project, ProjectFn } from './load.ts'
 import { settingsOf } from './request.ts'

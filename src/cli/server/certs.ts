@@ -1,6 +1,6 @@
 import type { WireCertificate } from '../../wire/cluster.ts'
+import { formatTable } from '../output/table.ts'
 import type { CliCommand } from '../session.ts'
-import { formatTable } from '../table.ts'
 
 export function addCerts(program: CliCommand): void {
   const certs = program

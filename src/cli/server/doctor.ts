@@ -1,8 +1,8 @@
 import { CliError } from '../../base/cli-error.ts'
 import { localContext } from '../../config/contexts.ts'
 import type { Check } from '../../health/checks.ts'
+import { printable } from '../output/terminal-text.ts'
 import { type CliCommand, Session } from '../session.ts'
-import { printable } from '../terminal-text.ts'
 
 export function addDoctor(program: CliCommand): void {
   program

@@ -9,8 +9,8 @@ import { containerSettingsOf, isUpgradeAnnounced } from '../../config/upgrade.ts
 import type { Listen } from '../../node/listener.ts'
 import type { FndNode } from '../../node/node.ts'
 import type { Systemd } from '../../systemd/systemd.ts'
+import { joinValues } from '../flags/options.ts'
 import { unknownCommand } from '../machine.ts'
-import { joinValues } from '../options.ts'
 import type { CliCommand, Host } from '../session.ts'
 import { makeReload, makeReread, type Reread } from './reload.ts'
 

@@ -1,6 +1,6 @@
 import { Option } from 'commander'
 import { servicePaths } from '../../config/service.ts'
-import { wholeSeconds } from '../options.ts'
+import { wholeSeconds } from '../flags/options.ts'
 import type { CliCommand } from '../session.ts'
 
 const readyTimeoutSDefault = 120

@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { makeDir, replaceFile } from '../../base/fsync.ts'
+import { makeDir, replaceFile } from '../../base/files/fsync.ts'
 import { servicePaths } from '../../config/service.ts'
 import { unitsFor } from './units.ts'
 

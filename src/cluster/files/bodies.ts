@@ -1,7 +1,7 @@
 /** Large request and response bodies of queued calls as replicated files. */
 
-import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { Bodies } from '../../store/queue/bodies.ts'
 import type { FileRef } from '../../store/queue/commands.ts'
 import type { Queue } from '../../store/queue/queue.ts'

@@ -5,7 +5,7 @@ import { contain } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import { SingleFlight } from '../../base/serial.ts'
 import { DiskSpace } from '../../health/disk.ts'
-import { storedHashOf } from '../../model/stored-image.ts'
+import { storedHashOf } from '../../model/images/stored-image.ts'
 import type { ClusterParts } from '../parts.ts'
 
 /** A deploy stores its bundle before a function refers to it. */

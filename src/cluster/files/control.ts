@@ -1,7 +1,7 @@
 /** Joins the survey, the monitor and the gate, which keep files on a majority of the voters. */
 
-import type { TimerClock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
 import type { Store } from '../../store/replica.ts'
 import { stepsIn } from '../../store/state/commands.ts'
 import { until } from '../forward.ts'

@@ -1,7 +1,7 @@
 /** Reports the damaged files of one kind, and fetches good copies. */
 
-import { systemClock } from '../../base/clock.ts'
 import { every } from '../../base/faults.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { DamageReports } from '../../health/damage.ts'
 import type { FileDamage } from '../../store/damaged-files.ts'
 import type { FileReplicator } from './replicator.ts'

@@ -3,9 +3,9 @@
  * one fetch per file at a time, which tries node after node until the bytes verify.
  */
 
-import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { discard } from '../link/peer-stream.ts'
 import type { PeerState, Peers } from '../link/types.ts'

@@ -7,9 +7,9 @@
  * with files wait from that check until the change is applied.
  */
 
-import type { TimerClock } from '../../base/clock.ts'
 import { assert, FndError } from '../../base/errors.ts'
-import { resolvesWithin, sleep } from '../../base/wait.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
+import { resolvesWithin, sleep } from '../../base/time/wait.ts'
 import type { ConfChange, CoreStatus, NodeId } from '../../raft/core/types.ts'
 import { affectsFiles, type Census, type Obstacle, obstacleTo } from './census.ts'
 import type { FileRef } from './kind.ts'

@@ -3,9 +3,9 @@
  * checks of membership changes and the status reports work on this interface alone.
  */
 
-import type { TimerClock } from '../../base/clock.ts'
 import { AssertionError, type ErrorCode, FndError } from '../../base/errors.ts'
-import { nextTurn } from '../../base/wait.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
+import { nextTurn } from '../../base/time/wait.ts'
 import type { Effort } from '../../store/bundles/compare.ts'
 import type { Trees } from '../../store/bundles/trees/trees.ts'
 import type { DamagedFiles } from '../../store/damaged-files.ts'

@@ -3,11 +3,11 @@
  * and keeps the result for `fnd status`, `fnd nodes` and the metrics.
  */
 
-import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import { SingleFlight } from '../../base/serial.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
 import type { Warning } from '../../model/health.ts'
 import type { ConfState, CoreStatus, NodeId } from '../../raft/core/types.ts'
 import { type Census, type FileId, type Obstacle, shortageOf } from './census.ts'

@@ -2,9 +2,9 @@
 
 import { existsSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
-import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { StoredSnapshot, Volume } from '../../model/volume.ts'
 import { DamagedFiles } from '../../store/damaged-files.ts'
 import { spaceForVolumes } from '../../store/disk/volume-space.ts'

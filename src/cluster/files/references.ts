@@ -1,6 +1,6 @@
 /** The files that a command makes the replicated state refer to. */
 
-import { storedHashOf } from '../../model/stored-image.ts'
+import { storedHashOf } from '../../model/images/stored-image.ts'
 import type { Content, QueueCommand } from '../../store/queue/commands.ts'
 import type { Command } from '../../store/state/commands.ts'
 import type { FileRef } from './kind.ts'

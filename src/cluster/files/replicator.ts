@@ -3,12 +3,12 @@
  * acknowledged, and to the other nodes afterwards. Each node fetches what it finds missing.
  */
 
-import { backoffMs } from '../../base/backoff.ts'
-import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { joinOrRun, Serial } from '../../base/serial.ts'
-import { sleep } from '../../base/wait.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
+import { sleep } from '../../base/time/wait.ts'
 import type { BundleStats } from '../../metrics/sources.ts'
 import type { ConfState, NodeId } from '../../raft/core/types.ts'
 import { discard } from '../link/peer-stream.ts'

@@ -1,7 +1,7 @@
 /** Waits, with timeouts, until a majority of the voters has a file. */
 
-import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
 import type { ConfState, NodeId } from '../../raft/core/types.ts'
 import { isOnMajority, quorumOf } from './census.ts'
 

@@ -1,8 +1,8 @@
 /** Verifies every referenced file in turn, to find damage while good copies still exist. */
 
-import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { Effort } from '../../store/bundles/compare.ts'
 import { type FileKind, forEachInSlices } from './kind.ts'
 

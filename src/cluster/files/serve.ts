@@ -1,7 +1,7 @@
 /** Peer handlers that check for a file, receive one, and send one. */
 
-import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
 import type { PeerHandlers } from '../link/types.ts'
 import { type FileKind, keepIfIntact, operationalError } from './kind.ts'
 import { getFileMethod, hasFileMethod, putFileMethod, refuseFileRequest } from './methods.ts'

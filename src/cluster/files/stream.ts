@@ -1,7 +1,7 @@
 /** Watches a transfer between nodes for progress, and ends one that has stalled. */
 
-import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
 
 /**
  * Yields the chunks of a transfer. Throws `FndError`: `peer-unreachable` if it is interrupted or

@@ -1,9 +1,9 @@
 /** Finds out which files this node and the other nodes lack. Each scan also starts the repair. */
 
-import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { SingleFlight } from '../../base/serial.ts'
 import * as is from '../../base/shape.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { inBoth, inHead } from '../link/formats.ts'
 import { PeerMethod } from '../link/peer-method.ts'

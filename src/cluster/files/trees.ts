@@ -1,9 +1,9 @@
 /** Copies trees between nodes. In both directions only the objects that are missing travel. */
 
-import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import * as is from '../../base/shape.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { storedTreeLimits } from '../../store/bundles/bundles.ts'
 import { isObjectId } from '../../store/bundles/trees/entries.ts'

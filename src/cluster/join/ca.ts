@@ -8,10 +8,10 @@
 import { createPrivateKey, createPublicKey, X509Certificate } from 'node:crypto'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { backgroundClock } from '../../base/clock.ts'
 import { StartError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
-import { fsyncDir, makeDir, readTextIfExists, writePrivateFile } from '../../base/fsync.ts'
+import { fsyncDir, makeDir, readTextIfExists, writePrivateFile } from '../../base/files/fsync.ts'
+import { backgroundClock } from '../../base/time/clock.ts'
 import { isSignedAndValid, isValidAt, type PeerName, peerNameOf } from '../link/identity.ts'
 import type { Credentials } from '../link/transport.ts'
 import {

@@ -6,10 +6,10 @@
  */
 
 import { createPublicKey, X509Certificate } from 'node:crypto'
-import { type Address, formatAddress } from '../../base/address.ts'
-import { backoffMs } from '../../base/backoff.ts'
 import { FndError } from '../../base/errors.ts'
+import { type Address, formatAddress } from '../../base/parse/address.ts'
 import * as is from '../../base/shape.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
 import { parseRefusal } from '../link/connection.ts'
 import { decodeJson, type FrameKind, frameKinds, jsonFrame } from '../link/frames.ts'
 import { type Hello, parseEndpoint, parseHello, protocolMax, protocolMin } from '../link/hello.ts'

@@ -7,8 +7,8 @@
  */
 import { readlinkSync } from 'node:fs'
 import { readdir, readFile, stat } from 'node:fs/promises'
-import { systemClock } from '../../base/clock.ts'
-import { nextTurn } from '../../base/wait.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { nextTurn } from '../../base/time/wait.ts'
 
 /** Links are read on the event loop, because the thread pool would cost several times as much. */
 const linksPerTurn = 200

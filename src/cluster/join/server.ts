@@ -5,9 +5,9 @@
  */
 
 import { createPublicKey } from 'node:crypto'
-import { systemClock } from '../../base/clock.ts'
 import { assert, FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { fndErrorOf } from '../link/failure.ts'
 import { decodeJson, frameKinds, jsonFrame, makeFrame } from '../link/frames.ts'

@@ -2,7 +2,7 @@
  * The hello that two nodes exchange first, and the rules for refusing a peer. Pure. A refusal says
  * what to do; it is logged at both ends, so it names nodes instead of saying "this node".
  */
-import type { Address } from '../../base/address.ts'
+import type { Address } from '../../base/parse/address.ts'
 import * as is from '../../base/shape.ts'
 import { clusterIdPattern, type PeerName } from './identity.ts'
 

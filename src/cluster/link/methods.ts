@@ -5,12 +5,12 @@
 
 import { FndError } from '../../base/errors.ts'
 import type { NodeId } from '../../raft/core/types.ts'
+import { type ChunkSource, wholeOrChunked } from './exchanges/flow.ts'
+import type { IncomingRequest } from './exchanges/requests-in.ts'
+import type { PeerRequest } from './exchanges/requests-out.ts'
 import { fndErrorOf } from './failure.ts'
-import { type ChunkSource, wholeOrChunked } from './flow.ts'
 import { joinHead, splitHead } from './frames.ts'
 import { noHandlerError } from './handlers.ts'
-import type { IncomingRequest } from './requests-in.ts'
-import type { PeerRequest } from './requests-out.ts'
 import type { Link } from './transport.ts'
 import type { PeerHandlers } from './types.ts'
 

@@ -3,7 +3,7 @@
  * address: that may be the peer, restarted on an empty data directory. The two share no CA, so a
  * notice is not authenticated, and proves nothing by itself.
  */
-import type { Address } from '../../base/address.ts'
+import type { Address } from '../../base/parse/address.ts'
 import * as is from '../../base/shape.ts'
 import { frameKinds, jsonFrame } from './frames.ts'
 import { parseEndpoint } from './hello.ts'

@@ -2,7 +2,7 @@
 
 import { FndError, ignoreOperational } from '../../base/errors.ts'
 import type { NodeId } from '../../raft/core/types.ts'
-import { callTimeoutMsDefault } from './calls.ts'
+import { callTimeoutMsDefault } from './exchanges/calls.ts'
 import { type Format, malformed } from './formats.ts'
 import type { PeerHandlerRegistry } from './handlers.ts'
 import type { PeerCall, PeerHandlers, Peers } from './types.ts'

@@ -4,9 +4,9 @@
  * since Raft retransmits.
  */
 
-import { backoffMs } from '../../base/backoff.ts'
-import { systemClock } from '../../base/clock.ts'
 import { every } from '../../base/faults.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { Message, NodeId } from '../../raft/core/types.ts'
 import { batchEnd, encodeMessages, messageBytes } from '../../raft/wire.ts'
 import { type DialResult, dial, type LocalNode } from './connection.ts'

@@ -2,15 +2,15 @@
 
 import { FndError } from '../../base/errors.ts'
 import * as is from '../../base/shape.ts'
-import type { CallLink } from './calls.ts'
 import { unreachable } from './connection.ts'
-import { services } from './exchange-frames.ts'
+import type { CallLink } from './exchanges/calls.ts'
+import { services } from './exchanges/exchange-frames.ts'
+import type { ChunkSource } from './exchanges/flow.ts'
+import type { IncomingRequest, IncomingRequestHandler } from './exchanges/requests-in.ts'
+import type { PeerRequest } from './exchanges/requests-out.ts'
 import { fndErrorOf } from './failure.ts'
-import type { ChunkSource } from './flow.ts'
 import { decodeJson, encodeJson } from './frames.ts'
 import { noHandlerError } from './handlers.ts'
-import type { IncomingRequest, IncomingRequestHandler } from './requests-in.ts'
-import type { PeerRequest } from './requests-out.ts'
 import type { PeerHandlers } from './types.ts'
 
 /** UTF-8 bytes as a Latin-1 string, which is how heads of exchanges are passed. */

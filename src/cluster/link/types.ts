@@ -1,6 +1,6 @@
 /** The interfaces for calling peers, and for handling their calls. */
 import type { NodeId } from '../../raft/core/types.ts'
-import type { IncomingRequest } from './requests-in.ts'
+import type { IncomingRequest } from './exchanges/requests-in.ts'
 import type { Link } from './transport.ts'
 
 export interface PeerCall {

@@ -1,5 +1,5 @@
-import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
 import type { Node } from '../../model/objects.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Outcome } from '../../store/state/applied.ts'

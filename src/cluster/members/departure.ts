@@ -1,6 +1,6 @@
 /** A node leaves its cluster: it drains its calls, then polls until it has been removed. */
 import { FndError } from '../../base/errors.ts'
-import { sleep } from '../../base/wait.ts'
+import { sleep } from '../../base/time/wait.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { ClusterRpc } from './cluster-rpc.ts'
 import type { MembersDeps } from './ports.ts'

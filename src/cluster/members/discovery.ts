@@ -4,11 +4,11 @@
  */
 
 import { X509Certificate } from 'node:crypto'
-import { type Address, formatAddress } from '../../base/address.ts'
-import { systemClock } from '../../base/clock.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
+import { type Address, formatAddress } from '../../base/parse/address.ts'
 import { SingleFlight } from '../../base/serial.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Identity } from '../../raft/ports.ts'
 import { connectionInfoOf } from '../link/connection.ts'

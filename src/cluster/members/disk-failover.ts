@@ -2,10 +2,11 @@
  * Moves leadership away from a node whose disk is full. The leader's disk decides whether the whole
  * cluster accepts changes, while a follower with a full disk only falls behind.
  */
-import { alignedDelayMs } from '../../base/clock.ts'
+
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import * as is from '../../base/shape.ts'
+import { alignedDelayMs } from '../../base/time/clock.ts'
 import type { Node } from '../../model/objects.ts'
 import type { CoreStatus, NodeId } from '../../raft/core/types.ts'
 import { inHead, nothing } from '../link/formats.ts'

@@ -3,9 +3,9 @@
  * its disk or network stalls, another voter is tried.
  */
 
-import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
-import { sleep } from '../../base/wait.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
+import { sleep } from '../../base/time/wait.ts'
 import type { CoreStatus, NodeId } from '../../raft/core/types.ts'
 
 export interface LeadershipTransferOptions {

@@ -4,7 +4,7 @@
  */
 
 import { FndError, ignoreOperational } from '../../base/errors.ts'
-import { PacedTimer } from '../../base/paced-timer.ts'
+import { PacedTimer } from '../../base/time/paced-timer.ts'
 import type { Node } from '../../model/objects.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'

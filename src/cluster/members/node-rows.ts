@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Node } from '../../model/objects.ts'
 import type { Store } from '../../store/replica.ts'
 import type { Command } from '../../store/state/commands.ts'

@@ -1,7 +1,7 @@
 /** The dependencies of `members.ts` and the classes that it uses. */
 
-import type { TimerClock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
 import type { Node, NodeState } from '../../model/objects.ts'
 import type { ConfChange, CoreStatus, NodeId } from '../../raft/core/types.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'

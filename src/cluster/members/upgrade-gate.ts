@@ -3,9 +3,9 @@
  * the node that receives a request and the leader check, because either may be the older one.
  */
 
-import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
-import { pollUntil } from '../../base/wait.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
+import { pollUntil } from '../../base/time/wait.ts'
 import type { TryStart } from '../../exec/instances/trial.ts'
 import {
   bundleFeatures,

@@ -6,12 +6,12 @@
  */
 
 import { X509Certificate } from 'node:crypto'
-import { systemClock } from '../../base/clock.ts'
 import { FndError, StartError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import { saveVolumesFirst } from '../../base/rejoin.ts'
 import * as is from '../../base/shape.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { Warning } from '../../model/health.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Recovery, RecoveryProof } from '../../store/state/kinds/recoveries.ts'

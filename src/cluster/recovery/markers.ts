@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { StartError } from '../../base/errors.ts'
-import { fsyncDir, writePrivateFile } from '../../base/fsync.ts'
+import { fsyncDir, writePrivateFile } from '../../base/files/fsync.ts'
 import type { RecoveryProof } from '../../store/state/kinds/recoveries.ts'
 import { clusterDir } from '../join/ca.ts'
 

@@ -1,11 +1,11 @@
 /** Wires the scrub, the comparison and the repair of rows, and their warnings. */
 
 import { resolve } from 'node:path'
-import { backoffMs } from '../../base/backoff.ts'
-import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { contain, every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { DamageReports } from '../../health/damage.ts'
 import type { Series } from '../../metrics/series.ts'
 import type { Warning } from '../../model/health.ts'

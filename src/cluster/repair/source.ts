@@ -1,9 +1,9 @@
 /** Gives a snapshot to a member that repairs itself, and fetches one. */
 
-import { systemClock } from '../../base/clock.ts'
-import { disposeAfter } from '../../base/dispose-after.ts'
 import { FndError } from '../../base/errors.ts'
 import * as is from '../../base/shape.ts'
+import { disposeAfter } from '../../base/streams/dispose-after.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { NodeId, Snapshot } from '../../raft/core/types.ts'
 import { framesOf } from '../../store/snapshot/frames.ts'
 import type { TakenSnapshot } from '../../store/snapshot/snapshots.ts'

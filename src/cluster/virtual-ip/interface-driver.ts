@@ -6,8 +6,8 @@
 import { closeSync, readSync } from 'node:fs'
 import { constants, networkInterfaces } from 'node:os'
 import { getSystemErrorName } from 'node:util'
-import { backoffMs } from '../../base/backoff.ts'
 import { StartError } from '../../base/errors.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
 import { addressBytes, type VirtualAddress, type VirtualIpConfig } from '../../config/virtual-ip.ts'
 import {
   AF_NETLINK,

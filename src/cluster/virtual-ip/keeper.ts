@@ -8,9 +8,9 @@
  * take no part. The `AddressDriver` does the work of adding and removing the address.
  */
 
-import { backoffMs } from '../../base/backoff.ts'
 import { ignoreOperational } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
 import type { Warning } from '../../model/health.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Peers } from '../link/types.ts'

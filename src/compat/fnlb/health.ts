@@ -1,8 +1,8 @@
 /** The health checks of `fnd lb`. */
 
-import { systemClock } from '../../base/clock.ts'
 import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { Thresholds, Upstream, Upstreams } from './upstreams.ts'
 
 export interface HealthOptions extends Thresholds {

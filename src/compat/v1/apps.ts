@@ -4,7 +4,7 @@ import type { RouteHandlers } from '../../api/handlers.ts'
 import { jsonResponse } from '../../api/objects/json.ts'
 import { appPatch } from '../../api/objects/validate.ts'
 import { FndError } from '../../base/errors.ts'
-import { appFieldsOf } from '../../model/v1-route.ts'
+import { appFieldsOf } from '../../model/routing/v1-route.ts'
 import {
   cursorOf,
   dialectFor,

@@ -1,8 +1,8 @@
 /** Apps and routes as each dialect of API v1 shows them. */
 import { annotationsToWire, appToWire, timeText } from '../../api/objects/json.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
+import { sourceOf } from '../../model/routing/v1-route.ts'
 import { type Dialect, fnSettings, routeSettings } from '../../model/settings.ts'
-import { sourceOf } from '../../model/v1-route.ts'
 import type { V1App, V1Route } from '../../wire/compat.ts'
 
 export interface Route {

@@ -13,7 +13,6 @@ import {
 } from '../../api/objects/validate.ts'
 import { assert, FndError } from '../../base/errors.ts'
 import type { App, Trigger } from '../../model/objects.ts'
-import { type Dialect, type RouteHeaders, routeSettings } from '../../model/settings.ts'
 import {
   cleanPath,
   fnChangesOf,
@@ -21,7 +20,8 @@ import {
   nameOf,
   type RouteInput,
   sourceOf,
-} from '../../model/v1-route.ts'
+} from '../../model/routing/v1-route.ts'
+import { type Dialect, type RouteHeaders, routeSettings } from '../../model/settings.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import type { Reads } from '../../store/state/state.ts'
 import { firstOnly, unpaged, type V1Deps } from './admin.ts'

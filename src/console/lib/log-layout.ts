@@ -1,5 +1,5 @@
 /** Computes where wrapped log lines are, so that only the visible ones need elements. Pure. */
-import { plainText } from '../../cli/terminal-text.ts'
+import { plainText } from '../../cli/output/terminal-text.ts'
 
 /** The line height of `.log-lines` in the styles. */
 export const rowPx = 18

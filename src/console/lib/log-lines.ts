@@ -1,7 +1,7 @@
 /** Parses, bounds and colours log lines. Pure. */
 
 import Anser from 'anser'
-import { plainText } from '../../cli/terminal-text.ts'
+import { plainText } from '../../cli/output/terminal-text.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import { widthOf } from './log-layout.ts'
 

@@ -1,6 +1,6 @@
 /** Decides which functions need an operator. Pure. */
 
-import { isTrouble, serviceName } from '../../model/service-state.ts'
+import { isTrouble, serviceName } from '../../model/services/state.ts'
 import type { WireRankedFn } from '../../wire/history.ts'
 import type { WireService } from '../../wire/services.ts'
 import { counted } from './format.ts'

@@ -1,4 +1,4 @@
-import { isTrouble } from '../../model/service-state.ts'
+import { isTrouble } from '../../model/services/state.ts'
 import type { WireRankedFn, WireTop } from '../../wire/history.ts'
 import type { WireStatus } from '../../wire/status.ts'
 import { commands } from '../lib/commands.ts'

@@ -3,9 +3,9 @@
  * the only proof is the exit of its instance.
  */
 
-import { systemClock } from '../../base/clock.ts'
 import { type ErrorCode, FndError } from '../../base/errors.ts'
-import { resolvesWithin, withTimeout } from '../../base/wait.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { resolvesWithin, withTimeout } from '../../base/time/wait.ts'
 import type { InstanceObserver } from '../observers.ts'
 import type { InstanceId } from '../pool/pool.ts'
 import type { ActiveCall } from './active-call.ts'

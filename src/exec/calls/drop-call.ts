@@ -1,7 +1,8 @@
 /** Ends a call that met a bug, at whatever step it was. Its slot is freed by the pool's repair. */
-import type { Clock } from '../../base/clock.ts'
+
 import type { FndError } from '../../base/errors.ts'
 import { contain } from '../../base/faults.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { unitOf } from '../instances/lifecycle.ts'
 import type { CallObserver, InstanceObserver } from '../observers.ts'
 import type { ActiveCall } from './active-call.ts'

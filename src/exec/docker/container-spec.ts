@@ -6,7 +6,7 @@
 import { resolve } from 'node:path'
 import type { ContainerCreateOptions, HostConfig } from 'dockerode'
 import type { DockerConfig } from '../../config/docker.ts'
-import { hostNameOf } from '../../model/stateful.ts'
+import { hostNameOf } from '../../model/services/stateful.ts'
 import type { FnSpec } from '../driver.ts'
 import { cpuPeriodUs, cpuQuotaUs } from '../host/cpu-quota.ts'
 import { openFilesMaxFor } from '../instances/open-files.ts'

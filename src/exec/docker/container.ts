@@ -7,10 +7,10 @@
 
 import type { Socket } from 'node:net'
 import type { Container as Handle } from 'dockerode'
-import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
-import { resolvesWithin, withTimeout } from '../../base/wait.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { resolvesWithin, withTimeout } from '../../base/time/wait.ts'
 import type { Exit, OutputSink } from '../driver.ts'
 import { signalName } from '../process/child.ts'
 import type { HeldFiles } from '../service/held-files.ts'

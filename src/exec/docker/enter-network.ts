@@ -2,9 +2,9 @@
 
 import { closeSync, existsSync, fstatSync, openSync, statSync } from 'node:fs'
 import type { ContainerInspectInfo } from 'dockerode'
-import { systemClock } from '../../base/clock.ts'
 import { assert, FndError } from '../../base/errors.ts'
-import { pollUntil } from '../../base/wait.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { pollUntil } from '../../base/time/wait.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import { CLONE_NEWNET } from '../../linux/constants.ts'
 import { readOrEmpty } from '../../linux/own-cgroups.ts'

@@ -1,7 +1,7 @@
 /** Builds the Docker driver with its engine and image manager. */
 
-import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { ContainerLimits } from './container-spec.ts'
 import { DockerDriver, type DockerDriverOptions } from './driver.ts'
 import { Engine } from './engine.ts'

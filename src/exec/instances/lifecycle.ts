@@ -1,9 +1,9 @@
 /** Starts, pauses, resumes and stops instances for the runner, and reports back to the pool. */
 
-import type { Clock } from '../../base/clock.ts'
 import { assert, FndError } from '../../base/errors.ts'
 import { asFndError, contain, reportFault, type Unit } from '../../base/faults.ts'
 import type { IdSource } from '../../base/ids.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { ExchangeLimits } from '../../http/client/exchange.ts'
 import type { ActiveCall, RunningInstance } from '../calls/active-call.ts'
 import { type Driver, exitText, type FnSpec, type Instance } from '../driver.ts'

@@ -4,8 +4,8 @@
  * For a service that holds state, the start waits instead.
  */
 
-import { systemClock } from '../../base/clock.ts'
-import { withTimeout } from '../../base/wait.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { withTimeout } from '../../base/time/wait.ts'
 import { stopTimeoutMsOf } from '../../model/settings.ts'
 import type { RunningInstance } from '../calls/active-call.ts'
 import type { FnSpec, Instance } from '../driver.ts'

@@ -1,6 +1,6 @@
 /** The runner's periodic work: every `sweepMs` while anything is under way, otherwise rarely. */
-import { systemClock } from '../../base/clock.ts'
-import { PacedTimer } from '../../base/paced-timer.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { PacedTimer } from '../../base/time/paced-timer.ts'
 import type { ActiveCall } from '../calls/active-call.ts'
 import type { Pins } from '../calls/pins.ts'
 import type { FnSpec } from '../driver.ts'

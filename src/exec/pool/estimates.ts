@@ -1,5 +1,5 @@
 /** What a process counts against the node's memory, and what the next one will need. Pure. */
-import { backoffMs } from '../../base/backoff.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
 
 export const marginShare = 0.1
 /** Assumed for a process of which nothing has been measured: about a small Node server. */

@@ -8,7 +8,7 @@
  * very short calls, and calls that got slower as instances were added, need a sustained backlog
  * before they get another instance beyond those that calls spread over (`spread.ts`).
  */
-import { backoffMs } from '../../base/backoff.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
 
 /** Assumed start time until one is measured; between a process (25 ms) and a container (370 ms). */
 export const startMsDefault = 100

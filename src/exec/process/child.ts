@@ -5,12 +5,12 @@
 
 import { closeSync } from 'node:fs'
 import { constants } from 'node:os'
-import { systemClock } from '../../base/clock.ts'
 import { assert } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import { whenExited } from '../../linux/readable.ts'
 import { reap, type WaitStatus } from '../../linux/syscall.ts'
-import { withoutJavaNotice } from './heaps.ts'
+import { withoutJavaNotice } from './languages/heaps.ts'
 
 export type OutputReceiver = (
   stream: 'stdout' | 'stderr',

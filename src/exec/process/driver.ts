@@ -7,12 +7,12 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { assert, FndError } from '../../base/errors.ts'
-import type { PacedTimer } from '../../base/paced-timer.ts'
+import type { PacedTimer } from '../../base/time/paced-timer.ts'
 import { isSystemError } from '../../linux/errors.ts'
-import type { Manifest } from '../../model/manifest.ts'
-import type { ServiceManifest } from '../../model/service-manifest.ts'
-import type { SiteManifest } from '../../model/site-manifest.ts'
-import type { ImageManifest } from '../../model/stored-image.ts'
+import type { ImageManifest } from '../../model/images/stored-image.ts'
+import type { Manifest } from '../../model/manifests/manifest.ts'
+import type { ServiceManifest } from '../../model/manifests/service.ts'
+import type { SiteManifest } from '../../model/manifests/site.ts'
 import type { RuntimeJob } from '../../runtime/main.ts'
 import type { Driver, FnSpec, Instance, Isolation, OutputSink } from '../driver.ts'
 import { removeTree } from '../files/remove-tree.ts'
@@ -21,7 +21,7 @@ import { ServiceRecords } from '../service/records.ts'
 import type { CommandOptions } from '../service/running.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
 import type { HostProcess, Services } from '../service/services.ts'
-import type { Cgroup } from './cgroup.ts'
+import type { Cgroup } from './cgroups/cgroup.ts'
 import {
   baseEnv,
   type Env,
@@ -32,17 +32,17 @@ import {
   runtimeHeadBytes,
   startEnvOf,
 } from './environment.ts'
-import { bunHeapEnv, withHeapSizes } from './heaps.ts'
 import { isolationOf } from './isolation.ts'
+import { bunHeapEnv, withHeapSizes } from './languages/heaps.ts'
+import { phpEnv } from './languages/php.ts'
+import { unbufferedEnv } from './languages/unbuffered.ts'
 import { watchMemory } from './memory-watch.ts'
 import { type HostOptions, type OpenedHost, openHost } from './open-host.ts'
-import { phpEnv } from './php.ts'
 import { mainThread } from './proc.ts'
 import { openFilesMaxOn, type ProcessHost, type ProcessSpec } from './process-spec.ts'
 import { waitUntilReady } from './ready.ts'
 import { readIfRunning, SandboxedProcess } from './sandboxed-process.ts'
 import { Spares } from './spare.ts'
-import { unbufferedEnv } from './unbuffered.ts'
 
 /** What the driver needs to know of a bundle. */
 export interface RunnableBundle<

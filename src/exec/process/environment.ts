@@ -1,5 +1,5 @@
 /** The environment variables with which programs and runtimes start. */
-import type { Manifest } from '../../model/manifest.ts'
+import type { Manifest } from '../../model/manifests/manifest.ts'
 
 export type Env = Readonly<Record<string, string>>
 

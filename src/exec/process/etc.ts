@@ -1,6 +1,6 @@
 /** The parts of the host's /etc that instances see. */
 import { existsSync, readdirSync, statSync } from 'node:fs'
-import { phpEtcNames } from './php.ts'
+import { phpEtcNames } from './languages/php.ts'
 
 const shared = [
   ...['ssl', 'pki', 'ca-certificates', 'ca-certificates.conf', 'crypto-policies'],

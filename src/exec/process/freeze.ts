@@ -1,8 +1,8 @@
 /** Stops processes for a moment. Signals work without root and without cgroups. */
 
-import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
-import { nextTurn } from '../../base/wait.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { nextTurn } from '../../base/time/wait.ts'
 import {
   allPids,
   isStopped,

@@ -1,5 +1,5 @@
 import type { Isolation, IsolationMeasure } from '../driver.ts'
-import type { CpuSharing } from './cgroup.ts'
+import type { CpuSharing } from './cgroups/cgroup.ts'
 import type { ChildLimits } from './sandbox.ts'
 
 export interface IsolationFacts {

@@ -1,5 +1,5 @@
 /** Ends a set of processes that no pid namespace holds together. */
-import { backoffMs } from '../../base/backoff.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
 import { killAll, scanProcesses } from './proc.ts'
 
 const pollMsMax = 250

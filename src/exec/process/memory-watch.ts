@@ -1,6 +1,6 @@
 /** Enforces memory limits on a host without a memory cgroup. */
-import { systemClock } from '../../base/clock.ts'
-import { PacedTimer } from '../../base/paced-timer.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { PacedTimer } from '../../base/time/paced-timer.ts'
 import { MemoryGauge } from '../memory/gauge.ts'
 import { machineBytes } from './proc.ts'
 import { readIfRunning, type SandboxedProcess } from './sandboxed-process.ts'

@@ -1,7 +1,7 @@
 /** What a sandboxed process is started with, and what its host offers. */
 import type { FnSpec } from '../driver.ts'
 import { type FileUse, openFilesMaxFor } from '../instances/open-files.ts'
-import type { Cgroups } from './cgroup.ts'
+import type { Cgroups } from './cgroups/cgroup.ts'
 import type { Reaper } from './child.ts'
 import type { ChildLimits, ChildSpec, Sandbox } from './sandbox.ts'
 import type { Stdio } from './stdio.ts'

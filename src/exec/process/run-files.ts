@@ -3,9 +3,9 @@ import { chmodSync, constants, copyFileSync, mkdirSync, statSync, writeFileSync 
 import { join } from 'node:path'
 import { runtimeSource } from '../../runtime/source.ts'
 import { runtimeScript } from './environment.ts'
+import { phpSettings } from './languages/php.ts'
+import { rubySource } from './languages/unbuffered.ts'
 import type { SandboxOptions } from './namespaces/root.ts'
-import { phpSettings } from './php.ts'
-import { rubySource } from './unbuffered.ts'
 
 export async function writeRunFiles(runDir: string): Promise<SandboxOptions> {
   makeDir(runDir, 0o711)

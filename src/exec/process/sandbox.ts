@@ -44,7 +44,6 @@ import {
 import { SyscallError } from '../../linux/errors.ts'
 import { lastFd, reap, Script, sigsetBytes, syscall } from '../../linux/syscall.ts'
 import { processesHardMax } from '../host/host.ts'
-import { addBindWatch } from './binds.ts'
 import { etcStamp } from './etc.ts'
 import { launchWithInit, type Spawned } from './init.ts'
 import {
@@ -55,6 +54,7 @@ import {
 } from './namespaces/requirements.ts'
 import { type OldRoot, openTemplate, openTree, type SandboxOptions } from './namespaces/root.ts'
 import { addSeccomp } from './seccomp.ts'
+import { addBindWatch } from './sockets/binds.ts'
 import type { UidRange } from './uids.ts'
 
 /** Every host's name service resolves it, as Java needs for the machine's own name. */

@@ -5,10 +5,10 @@
 
 import { closeSync, fchownSync, mkdirSync, openSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
-import { systemClock } from '../../base/clock.ts'
 import { assert } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
-import { withTimeout } from '../../base/wait.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { withTimeout } from '../../base/time/wait.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import { makePipe, makeSharedMemory } from '../../linux/syscall.ts'
 import { Tickets, ticketsBytes } from '../../runtime/tickets.ts'
@@ -18,8 +18,7 @@ import { cpuQuotaUs } from '../host/cpu-quota.ts'
 import { openListenerDir } from '../instances/listener.ts'
 import { oomScores } from '../memory/oom-scores.ts'
 import type { NetworkedProcess } from '../network.ts'
-import { BindWatch, openChannel, receiveWatch } from './binds.ts'
-import type { Cgroup } from './cgroup.ts'
+import type { Cgroup } from './cgroups/cgroup.ts'
 import { Child } from './child.ts'
 import { freezeProcesses, processFinder } from './freeze.ts'
 import { killAndWait } from './kill.ts'
@@ -39,6 +38,7 @@ import {
   sessionPids,
 } from './proc.ts'
 import { type Owner, openFilesMaxOn, type ProcessHost, type ProcessSpec } from './process-spec.ts'
+import { BindWatch, openChannel, receiveWatch } from './sockets/binds.ts'
 
 /** How long draining a dead process's output may delay its release. */
 const drainMsMax = 5000

@@ -5,7 +5,7 @@
 
 import { isSystemError } from '../../linux/errors.ts'
 import { etcStamp } from './etc.ts'
-import { spareSizeMb } from './heaps.ts'
+import { spareSizeMb } from './languages/heaps.ts'
 import type { SandboxedProcess } from './sandboxed-process.ts'
 
 export interface SpareOptions {

@@ -1,8 +1,8 @@
 /** The ports of a process, which fnd moves when they are bound. */
 import type { TcpAddress } from '../../http/client/client.ts'
-import { isListening, listeningPorts } from '../process/listeners.ts'
 import { sessionPids } from '../process/proc.ts'
 import type { SandboxedProcess } from '../process/sandboxed-process.ts'
+import { isListening, listeningPorts } from '../process/sockets/listeners.ts'
 import { type Endpoint, type Habit, otherPortAfterMs } from './endpoint.ts'
 
 export class BoundEndpoint implements Endpoint {

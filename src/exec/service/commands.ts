@@ -3,7 +3,7 @@ import { chmodSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } 
 import { dirname, join } from 'node:path'
 import { cutDestroyedResponses, rethrowHandlerErrors } from '../../runtime/node-errors.ts'
 import { baseEnv, type Env, runtimeEnv, runtimeScript } from '../process/environment.ts'
-import { nodeHeapFlags } from '../process/heaps.ts'
+import { nodeHeapFlags } from '../process/languages/heaps.ts'
 import { sandboxNodeDir } from './mounts.ts'
 import { packageManagerSource } from './package-manager/source.ts'
 import { preferInstalledPackages, preloadName, serveExportsOnlyAsBun } from './preload.ts'

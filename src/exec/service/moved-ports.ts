@@ -1,5 +1,5 @@
 /** Tells a service's owner about the fixed ports that nothing else can reach. */
-import type { BindWatch } from '../process/binds.ts'
+import type { BindWatch } from '../process/sockets/binds.ts'
 
 const notesMax = 16
 

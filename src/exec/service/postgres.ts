@@ -1,7 +1,7 @@
 /** PostgreSQL accepts connections before it is ready, and on SIGTERM waits for every query. */
 import { connect } from 'node:net'
-import { systemClock } from '../../base/clock.ts'
-import { pollUntil } from '../../base/wait.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { pollUntil } from '../../base/time/wait.ts'
 import type { TcpAddress } from '../../http/client/client.ts'
 import { killAll, processName, scanProcesses } from '../process/proc.ts'
 

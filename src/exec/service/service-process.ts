@@ -1,7 +1,7 @@
 /** One running command of a service, of any process type: its output and what it writes. */
 
 import { FndError, type StartFailure } from '../../base/errors.ts'
-import { dataWarning } from '../../model/service-manifest.ts'
+import { dataWarning } from '../../model/manifests/service.ts'
 import type { Exit } from '../driver.ts'
 import type { DirectoryWatches } from '../files/directory-watches.ts'
 import { TreeWatch, watchedDirsMax } from '../files/tree-watch.ts'

@@ -1,7 +1,7 @@
 /** Measures what an instance has written, and finds files that its owner would want to keep. */
 import { constants } from 'node:fs'
 import { lstat, open, readdir } from 'node:fs/promises'
-import { sqliteHeader } from '../../base/sqlite-file.ts'
+import { sqliteHeader } from '../../base/files/sqlite-file.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import { type ImageLayers, isFromImage, layersBelow } from './layers.ts'
 

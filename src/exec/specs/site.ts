@@ -1,6 +1,6 @@
 /** Finds the scheme and host names at which visitors reach a function. */
 import type { Config } from '../../config/config.ts'
-import { appDomainsOf, defaultHostsOf, hostsOf, isWildcard } from '../../model/hosts.ts'
+import { appDomainsOf, defaultHostsOf, hostsOf, isWildcard } from '../../model/routing/hosts.ts'
 import type { Store } from '../../store/replica.ts'
 import type { FnSpec, Site } from '../driver.ts'
 

@@ -1,11 +1,11 @@
 /** Finds the code of a route, and builds the spec that its calls run on. */
 
-import { imageServiceOf } from '../../model/image-service.ts'
+import { imageServiceOf } from '../../model/images/service.ts'
+import { anyArchitecture } from '../../model/images/stored-image.ts'
+import { serviceDefaults } from '../../model/manifests/service.ts'
 import { served } from '../../model/rollout.ts'
-import { serviceDefaults } from '../../model/service-manifest.ts'
+import { isStopped } from '../../model/services/stopped.ts'
 import { fnSettings } from '../../model/settings.ts'
-import { isStopped } from '../../model/stopped.ts'
-import { anyArchitecture } from '../../model/stored-image.ts'
 import { joinPaths, pathsAnnotation, volumeSettings } from '../../model/volume-settings.ts'
 import type { Store } from '../../store/replica.ts'
 import type { FnRoute } from '../../store/state/state.ts'

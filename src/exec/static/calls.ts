@@ -1,7 +1,8 @@
 /** Runs the calls of static sites. They need no slot, and are observed like any other call. */
-import type { Clock } from '../../base/clock.ts'
+
 import { FndError } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { FnResponse } from '../../http/client/exchange.ts'
 import { parseContractLines } from '../../http/trigger-request.ts'
 import { type ActiveCall, instanceHeader } from '../calls/active-call.ts'

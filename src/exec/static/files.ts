@@ -9,14 +9,14 @@ import {
 } from '../../http/site/protection.ts'
 import { parseRedirects, type RedirectRule } from '../../http/site/redirects.ts'
 import { type RuleTable, ruleFileBytesMax } from '../../http/site/table.ts'
-import { pathBytesMax } from '../../model/manifest.ts'
+import { pathBytesMax } from '../../model/manifests/manifest.ts'
 import {
   headersFile,
   immutableDir,
   isHiddenPath,
   redirectsFile,
   siteDir,
-} from '../../model/site-manifest.ts'
+} from '../../model/manifests/site.ts'
 import { Cache } from './cache.ts'
 import { imageTypeOf, signatureBytes } from './image-types.ts'
 import type { Objects, StoredFile } from './objects.ts'

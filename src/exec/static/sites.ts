@@ -20,7 +20,7 @@ import {
 } from '../../http/site/redirects.ts'
 import type { TriggerRequest } from '../../http/trigger-request.ts'
 import { decodePath, pathOf, queryOf } from '../../http/url.ts'
-import { pathBytesMax } from '../../model/manifest.ts'
+import { pathBytesMax } from '../../model/manifests/manifest.ts'
 import type { Version } from '../../store/state/kinds/versions.ts'
 import { Cache } from './cache.ts'
 import { isServable, SiteFiles, type SiteRules } from './files.ts'

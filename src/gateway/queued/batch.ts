@@ -1,7 +1,7 @@
 /** A batch of calls as NDJSON. Pure. */
 
 import { FndError } from '../../base/errors.ts'
-import { isExactNumber, parseExact, stringifyExact } from '../../base/json-text.ts'
+import { isExactNumber, parseExact, stringifyExact } from '../../base/parse/json-text.ts'
 import type { HeaderReader } from '../../http/server/request.ts'
 import { linesWithTrace, traceFrom, traceIn } from '../../http/trace-context.ts'
 import type { Fn } from '../../model/objects.ts'

@@ -1,6 +1,7 @@
 /** Parses the options of a queued call, from headers or from a line of a batch. Pure. */
-import { parseDuration } from '../../base/duration.ts'
+
 import { FndError } from '../../base/errors.ts'
+import { parseDuration } from '../../base/parse/duration.ts'
 import { isHttpUrl } from '../../model/setting-types.ts'
 import type { CallOptions } from '../../queue/intake.ts'
 

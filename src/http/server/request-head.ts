@@ -2,7 +2,7 @@
  * Parses the head of a request (RFC 9112). Pure. Whatever a proxy in front could frame differently
  * is refused: bare line feeds, folded lines, two lengths, a length beside a transfer coding.
  */
-import { knownMethods } from '../../model/methods.ts'
+import { knownMethods } from '../../model/routing/methods.ts'
 import { connectionOptions } from '../headers.ts'
 import { withoutBlanks } from '../wire.ts'
 

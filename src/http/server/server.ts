@@ -7,8 +7,8 @@
  * timeouts.
  */
 
-import { backgroundClock } from '../../base/clock.ts'
-import { PacedTimer } from '../../base/paced-timer.ts'
+import { backgroundClock } from '../../base/time/clock.ts'
+import { PacedTimer } from '../../base/time/paced-timer.ts'
 import { guard, type ServeOptions, type ServerContext, sweepMs } from './connections.ts'
 import { Http1Connection } from './http1.ts'
 import type { OpenResponses } from './open-responses.ts'

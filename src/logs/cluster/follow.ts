@@ -3,9 +3,9 @@
  * node that joins is followed too.
  */
 
-import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { type LogFilter, noticeText, sourceOf } from '../local/log-line.ts'
 import type { TailStart } from './local.ts'

@@ -4,7 +4,7 @@
  */
 
 import { FndError } from '../../base/errors.ts'
-import { tryParseJson } from '../../base/json-text.ts'
+import { tryParseJson } from '../../base/parse/json-text.ts'
 import type { LogLine, LogSource } from '../local/log-line.ts'
 
 const encoder = new TextEncoder()

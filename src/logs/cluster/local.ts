@@ -1,6 +1,7 @@
 /** Reads and follows this node's output, for its own clients and for peers. */
-import { systemClock } from '../../base/clock.ts'
+
 import { every } from '../../base/faults.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { LogFilter, LogLine } from '../local/log-line.ts'
 import type { CallOutput } from '../local/output.ts'
 import { type PageRequest, pageLinesMax, type Range } from '../local/search.ts'

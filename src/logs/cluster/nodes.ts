@@ -1,7 +1,7 @@
 /** Reads the output of any one node in the same way: this one, a peer, or one of an old release. */
 
-import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import { withStallTimeout } from '../../cluster/files/stream.ts'
 import type { Peers } from '../../cluster/link/types.ts'
 import type { NodeId } from '../../raft/core/types.ts'

@@ -2,8 +2,9 @@
  * Finds the exception of a failed call. An FDK reports it in its response. After a crash, or if a
  * framework caught it and responded with 500, it is only in what the instance printed.
  */
-import type { Clock } from '../../base/clock.ts'
+
 import { exceptionLine, scannedLengthMax } from '../../base/exception-line.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { ActiveCall } from '../../exec/calls/active-call.ts'
 import { codeOf } from '../../exec/calls/call.ts'
 import { beginsTraceback, causeOfFailedStart, type Recognized, recognize } from './recognize.ts'

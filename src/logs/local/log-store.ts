@@ -1,5 +1,5 @@
 /** This node's function output: a buffer in memory, the files behind it, and the search of both. */
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { NewLine } from './block.ts'
 import { blocksOf, LogBuffer } from './buffer.ts'
 import { type LogFilter, type LogSource, matchesSource, numbersPerMs } from './log-line.ts'

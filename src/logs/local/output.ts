@@ -11,9 +11,9 @@
  * back the promise of `output`.
  */
 
-import type { Clock } from '../../base/clock.ts'
 import { scannedLengthMax } from '../../base/exception-line.ts'
 import type { Logger } from '../../base/log.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { FnSpec, OutputSink } from '../../exec/driver.ts'
 import { withoutPreloadFrames } from '../../exec/service/frames.ts'
 import type { Exceptions } from '../exceptions/exceptions.ts'

@@ -3,9 +3,9 @@
  * the disk is full or slow, lines stay in the buffer, which drops them when it is full.
  */
 import { dirname } from 'node:path'
-import { type Clock, systemClock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
-import { withTimeout } from '../../base/wait.ts'
+import { type Clock, systemClock } from '../../base/time/clock.ts'
+import { withTimeout } from '../../base/time/wait.ts'
 import { freeBytesForLogs } from '../../health/disk.ts'
 import type { LogBuffer } from './buffer.ts'
 import { fileCostBytes, type SegmentLimits, Segments } from './segments.ts'

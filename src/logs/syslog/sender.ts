@@ -5,11 +5,11 @@
  */
 
 import { hostname } from 'node:os'
-import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
-import { resolvesWithin } from '../../base/wait.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { resolvesWithin } from '../../base/time/wait.ts'
 import type { FnSpec } from '../../exec/driver.ts'
 import type { SyslogStats } from '../../metrics/sources.ts'
 import { parseSyslogUrl, type SyslogTarget, syslogFormat } from '../../model/syslog-url.ts'

@@ -7,12 +7,12 @@ import { resolve } from 'node:path'
 import type { Backups } from '../../backup/backup.ts'
 import { type BackupCollector, makeBackups } from '../../backup/backup.ts'
 import { shareWaitingFiles } from '../../backup/waiting-files.ts'
-import { formatAddress } from '../../base/address.ts'
-import { systemClock } from '../../base/clock.ts'
 import { assert, FndError, ignoreOperational, StartError } from '../../base/errors.ts'
 import { every, reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
+import { formatAddress } from '../../base/parse/address.ts'
 import { saveVolumesFirst } from '../../base/rejoin.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { ReplicatedBodies } from '../../cluster/files/bodies.ts'
 import { Forwarder } from '../../cluster/forward.ts'
 import { advertisedAddress } from '../../cluster/join/bootstrap.ts'
@@ -26,14 +26,17 @@ import {
   CopyDetector,
   lostEntries,
   rolledBackMessage,
-} from '../../cluster/members/copied-directory.ts'
+} from '../../cluster/members/data-directory/copied-directory.ts'
+import {
+  markRolledBack,
+  throwIfRunningElsewhere,
+} from '../../cluster/members/data-directory/own-directory.ts'
+import { WipeDetector } from '../../cluster/members/data-directory/wipe-detector.ts'
 import { checkJoinTargetCluster, Discovery } from '../../cluster/members/discovery.ts'
 import { Members } from '../../cluster/members/members.ts'
 import { makeNodeRows } from '../../cluster/members/node-rows.ts'
-import { markRolledBack, throwIfRunningElsewhere } from '../../cluster/members/own-directory.ts'
 import { PeerDirectory } from '../../cluster/members/peer-directory.ts'
 import { UpgradeGate } from '../../cluster/members/upgrade-gate.ts'
-import { WipeDetector } from '../../cluster/members/wipe-detector.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import { listenToPeers } from '../../cluster/peer-port.ts'
 import { ReadConsistency } from '../../cluster/read-consistency.ts'

@@ -1,6 +1,6 @@
-import type { TimerClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import type { TimerClock } from '../../base/time/clock.ts'
 import { bodyKind, ReplicatedBodies } from '../../cluster/files/bodies.ts'
 import { bundleKind, ReplicatedBundles } from '../../cluster/files/bundles.ts'
 import { type FileControl, openFileControl } from '../../cluster/files/control.ts'

@@ -1,10 +1,10 @@
 /** Opens this node's store as a Raft member. On the first start, it founds or joins a cluster. */
 
 import { join } from 'node:path'
-import { formatAddress } from '../../base/address.ts'
-import { systemClock } from '../../base/clock.ts'
-import { fsyncDir, writePrivateFile } from '../../base/fsync.ts'
+import { fsyncDir, writePrivateFile } from '../../base/files/fsync.ts'
 import type { Logger } from '../../base/log.ts'
+import { formatAddress } from '../../base/parse/address.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import { commit, version } from '../../base/version.ts'
 import {
   type BootstrapResult,

@@ -1,7 +1,8 @@
 /** Wires the fence between a recovered cluster and the members of the one that it replaced. */
-import { formatAddress } from '../../base/address.ts'
+
 import type { StartError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { formatAddress } from '../../base/parse/address.ts'
 import type { ClusterCa } from '../../cluster/join/ca.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import type { ClusterPeers } from '../../cluster/link/peers.ts'

@@ -1,9 +1,9 @@
 /** Wires the history to the clock, the queue, the peers and the metrics. */
 
 import { join } from 'node:path'
-import { systemClock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
-import { withTimeout } from '../../base/wait.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { withTimeout } from '../../base/time/wait.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import type { Config } from '../../config/config.ts'
 import { DiskSpace, freeBytesFor } from '../../health/disk.ts'

@@ -1,6 +1,7 @@
 /** Opens the history and tracing, and offers the hooks through which both observe calls. */
-import { systemClock } from '../../base/clock.ts'
+
 import { FndError } from '../../base/errors.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { CallObserver } from '../../exec/observers.ts'
 import { Exceptions, exceptionsSince } from '../../logs/exceptions/exceptions.ts'
 import type { Around } from '../../queue/observed-intake.ts'

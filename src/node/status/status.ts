@@ -2,9 +2,9 @@
 
 import type { FullStatus } from '../../api/cluster/node.ts'
 import { restoringWarnings } from '../../backup/one-app/warnings.ts'
-import { systemClock } from '../../base/clock.ts'
 import type { Logger } from '../../base/log.ts'
-import { withTimeout } from '../../base/wait.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { withTimeout } from '../../base/time/wait.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import type { ClusterStatus } from '../../cluster/members/control.ts'
 import {

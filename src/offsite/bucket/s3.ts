@@ -1,7 +1,8 @@
 /** The requests to an S3-compatible store, with their timeouts and retries. */
-import { backoffMs } from '../../base/backoff.ts'
+
 import { FndError } from '../../base/errors.ts'
 import { rootCertificates } from '../../base/root-certificates.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
 import type { BucketAddress, BucketCredentials } from '../../model/offsite.ts'
 import { type BucketLocation, locateBucket } from './address.ts'
 import { encodeStrictly, signedHeaders, type UnsignedRequest } from './signature.ts'

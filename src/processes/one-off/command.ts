@@ -1,12 +1,12 @@
 /** One command of `fnd exec`, from its start until its processes are gone. */
 
 import { constants } from 'node:os'
-import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import { asFndError, every, unitOfRoute } from '../../base/faults.ts'
-import type { LineWriter } from '../../base/json-lines.ts'
+import type { LineWriter } from '../../base/streams/json-lines.ts'
 import { shellQuote } from '../../base/text.ts'
-import { withTimeout } from '../../base/wait.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { withTimeout } from '../../base/time/wait.ts'
 import type { Exit } from '../../exec/driver.ts'
 import { lastGraceMsMax } from '../../exec/instances/stops.ts'
 import type { Reservation } from '../../exec/memory/node-memory.ts'

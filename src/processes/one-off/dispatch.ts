@@ -1,10 +1,10 @@
 /** Finds a node for a one-off command, admits it there, and passes its input to that node. */
 
 import { assert, FndError } from '../../base/errors.ts'
-import { writeJsonLines } from '../../base/json-lines.ts'
+import { writeJsonLines } from '../../base/streams/json-lines.ts'
 import type { Download } from '../../cluster/link/peer-stream.ts'
 import type { Reservation } from '../../exec/memory/node-memory.ts'
-import { imageServiceOf } from '../../model/image-service.ts'
+import { imageServiceOf } from '../../model/images/service.ts'
 import { quotaMbOf } from '../../model/memory-quota.ts'
 import { served, withoutRollout } from '../../model/rollout.ts'
 import { hasVolume } from '../../model/volume-settings.ts'

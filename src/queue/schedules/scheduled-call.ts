@@ -1,8 +1,8 @@
 /** Builds the queued call of a schedule, and recognises it in the queue. Pure. */
 import { contractLines } from '../../http/trigger-request.ts'
-import { nextStart } from '../../model/cron.ts'
 import type { Fn } from '../../model/objects.ts'
-import { isHttpSchedule, type Schedule } from '../../model/schedule.ts'
+import { nextStart } from '../../model/schedules/cron.ts'
+import { isHttpSchedule, type Schedule } from '../../model/schedules/schedule.ts'
 import { type Envelope, payloadOf } from '../envelope.ts'
 import type { Submission } from '../intake.ts'
 

@@ -2,7 +2,7 @@
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Fn } from '../../model/objects.ts'
-import { type Schedule, schedulePrefix, schedulesOf } from '../../model/schedule.ts'
+import { type Schedule, schedulePrefix, schedulesOf } from '../../model/schedules/schedule.ts'
 import { callsMax } from '../../store/queue/entry.ts'
 import type { QueueReads } from '../../store/queue/reads.ts'
 import { isFinished } from '../../store/queue/rows.ts'

@@ -3,16 +3,16 @@
  * has an idempotency key derived from its time, so a new leader that repeats it changes nothing.
  */
 
-import { backoffMs } from '../../base/backoff.ts'
 import { FndError } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
-import { dueStart, nextStart } from '../../model/cron.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
 import type { Fn } from '../../model/objects.ts'
 import type { Rollout } from '../../model/rollout.ts'
-import type { Schedule } from '../../model/schedule.ts'
-import { servedSchedules } from '../../model/served-schedules.ts'
-import { isStopped } from '../../model/stopped.ts'
+import { dueStart, nextStart } from '../../model/schedules/cron.ts'
+import type { Schedule } from '../../model/schedules/schedule.ts'
+import { servedSchedules } from '../../model/schedules/served-schedules.ts'
+import { isStopped } from '../../model/services/stopped.ts'
 
 interface Timetable {
   readonly schedule: Schedule

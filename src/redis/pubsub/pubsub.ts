@@ -3,8 +3,8 @@
  * has on each other node, and sends a message only to the nodes that have some.
  */
 
-import { backgroundClock } from '../../base/clock.ts'
 import { every } from '../../base/faults.ts'
+import { backgroundClock } from '../../base/time/clock.ts'
 import type { Peers } from '../../cluster/link/types.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import { encodeReply } from '../reply.ts'

@@ -4,8 +4,8 @@ import type { Bytes } from '../../store/redis/codec.ts'
 import type { WorkLimits } from '../data/work.ts'
 import type { ExecutionContext, ExecutionLimits, KeyCounters } from '../types.ts'
 import type { Publication } from './messages.ts'
-import type { Overlay } from './overlay.ts'
-import type { Space } from './spaces.ts'
+import type { Overlay } from './rows/overlay.ts'
+import type { Space } from './rows/spaces.ts'
 
 export interface ContextPorts {
   random(): number

@@ -20,7 +20,7 @@ import {
   pauseVersion,
   type StreamHello,
 } from './messages.ts'
-import type { Apps } from './spaces.ts'
+import type { Apps } from './rows/spaces.ts'
 import type { EpochStart, TurnInput, TurnOutput } from './turns.ts'
 
 export interface ExecutorThread {

@@ -26,8 +26,6 @@ import {
   type Publication,
   readOperation,
 } from './messages.ts'
-import { Overlay } from './overlay.ts'
-import type { StoredRows } from './ranges.ts'
 import {
   bytesOf,
   checkAnswerSize,
@@ -36,7 +34,9 @@ import {
   Refusal,
   replyToFailure,
 } from './refusals.ts'
-import { type Apps, Spaces } from './spaces.ts'
+import { Overlay } from './rows/overlay.ts'
+import type { StoredRows } from './rows/ranges.ts'
+import { type Apps, Spaces } from './rows/spaces.ts'
 import { Sweeper } from './sweeper.ts'
 import type { EpochStart, TurnInput, TurnOutput } from './turns.ts'
 import { UnservedWaiters } from './unserved-waiters.ts'

@@ -1,12 +1,12 @@
 /** Keeps an epoch running for as long as this node leads and Redis is in use. */
 
-import { backoffMs } from '../../base/backoff.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
 import type { Member } from '../../raft/driver.ts'
 import { toBuffer } from '../../store/redis/codec.ts'
 import { encodeRedisEntry, noBatch, redisVersion } from '../../store/redis/entry.ts'
 import { Epoch, type EpochDeps } from './epoch.ts'
 import { type Channel, decodeHello } from './messages.ts'
-import { hasSpacesKey } from './spaces.ts'
+import { hasSpacesKey } from './rows/spaces.ts'
 
 export interface LeaderDeps extends EpochDeps {
   readonly nodeId: number

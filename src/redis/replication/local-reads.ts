@@ -6,10 +6,10 @@ import type { Member } from '../../raft/driver.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { RedisDb } from '../../store/redis/db.ts'
 import type { ExecutionLimits, OnFault, Protocol, Request } from '../types.ts'
-import { AppliedRows, readKindOf } from './applied-rows.ts'
 import type { Call } from './calls.ts'
 import { encodeOperation } from './messages.ts'
-import { type Apps, spaceKey } from './spaces.ts'
+import { AppliedRows, readKindOf } from './rows/applied-rows.ts'
+import { type Apps, spaceKey } from './rows/spaces.ts'
 
 export interface LocalReadsDeps {
   readonly member: Pick<

@@ -1,5 +1,5 @@
 /** Decides which app's expired keys and abandoned rows the executor removes next. */
-import { backoffMs } from '../../base/backoff.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
 
 export interface SweeperPorts {
   appIds(): Iterable<string>

@@ -4,7 +4,7 @@ import type { Parcel } from '../../store/redis/entry.ts'
 import type { WorkLimits } from '../data/work.ts'
 import type { ExecutionLimits } from '../types.ts'
 import type { LongInput, LongResult } from './long/run.ts'
-import type { Apps } from './spaces.ts'
+import type { Apps } from './rows/spaces.ts'
 
 export interface EpochStart {
   readonly epoch: number

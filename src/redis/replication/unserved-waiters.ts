@@ -6,7 +6,7 @@ import { isDamageError } from '../../store/damage/damage.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { Rows } from '../types.ts'
 import type { Interests } from './interests.ts'
-import type { Space } from './spaces.ts'
+import type { Space } from './rows/spaces.ts'
 
 /** This row of a space is the mark. It does not count towards the app's size. */
 export const unservedRow = 'b'

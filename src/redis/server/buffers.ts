@@ -3,8 +3,9 @@
  * limit gets no more replies until its clients have read some. At a limit, the connections that
  * hold the most are closed.
  */
-import { backgroundClock } from '../../base/clock.ts'
+
 import { every } from '../../base/faults.ts'
+import { backgroundClock } from '../../base/time/clock.ts'
 import type { RedisConfig } from '../../config/redis.ts'
 import type { OnFault } from '../types.ts'
 

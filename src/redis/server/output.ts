@@ -1,6 +1,7 @@
 /** The replies and messages of one connection. Short ones are joined, and long ones are split. */
-import { backgroundClock } from '../../base/clock.ts'
+
 import { every } from '../../base/faults.ts'
+import { backgroundClock } from '../../base/time/clock.ts'
 import { lingerMs, type Transport } from '../../http/server/transport.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { SharedText } from '../pubsub/topics.ts'

@@ -1,6 +1,6 @@
 /** The sockets on which Redis clients connect. */
 import { readFileSync, writeFileSync } from 'node:fs'
-import { type Address, formatAddress } from '../../base/address.ts'
+import { type Address, formatAddress } from '../../base/parse/address.ts'
 import type { TlsTerminator } from '../../http/server/tls.ts'
 import { TcpTransport } from '../../http/server/transport.ts'
 import { isSystemError } from '../../linux/errors.ts'

@@ -3,7 +3,7 @@
  * But some clients send a whole pipeline before they read. If the commands then wait for room for
  * their replies, each side would wait for the other, so the rest of the pipeline is read.
  */
-import { backgroundClock } from '../../base/clock.ts'
+import { backgroundClock } from '../../base/time/clock.ts'
 import type { Transport } from '../../http/server/transport.ts'
 import type { Output } from './output.ts'
 

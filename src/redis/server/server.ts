@@ -1,9 +1,9 @@
 /** The connections of this node, by app, and the passwords that admit them. */
 
-import { systemClock } from '../../base/clock.ts'
 import { FndError } from '../../base/errors.ts'
 import * as is from '../../base/shape.ts'
-import { withTimeout } from '../../base/wait.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { withTimeout } from '../../base/time/wait.ts'
 import { inBody, inHead } from '../../cluster/link/formats.ts'
 import { joinLists, PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { Peers } from '../../cluster/link/types.ts'

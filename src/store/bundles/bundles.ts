@@ -22,8 +22,12 @@ import {
 import { chmod, cp, type FileHandle, mkdir, open, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
-import { fsyncDir, fsyncFile, writeAll } from '../../base/fsync.ts'
-import { type BundleManifest, manifestBytesMax, parseManifest } from '../../model/manifest.ts'
+import { fsyncDir, fsyncFile, writeAll } from '../../base/files/fsync.ts'
+import {
+  type BundleManifest,
+  manifestBytesMax,
+  parseManifest,
+} from '../../model/manifests/manifest.ts'
 import { treeFilesMax } from '../../model/objects.ts'
 import { DamagedFiles } from '../damaged-files.ts'
 import { CheckThreads } from '../disk/check-threads.ts'
@@ -36,7 +40,7 @@ import { Trees } from './trees/trees.ts'
 import type { BundleLimits, UnpackResult } from './unpack.ts'
 import { Verifier } from './verifier.ts'
 
-export type { Manifest } from '../../model/manifest.ts'
+export type { Manifest } from '../../model/manifests/manifest.ts'
 export type { BundleLimits } from './unpack.ts'
 
 export interface Bundle {

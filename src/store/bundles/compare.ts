@@ -2,7 +2,7 @@
 
 import { lstatSync, readdirSync, readlinkSync, type Stats } from 'node:fs'
 import { ignoreCodes } from '../../base/errors.ts'
-import { hashFile } from '../../base/hash-file.ts'
+import { hashFile } from '../../base/files/hash-file.ts'
 import { quoted, type TreeEntry } from './trees/entries.ts'
 
 export interface Difference {

@@ -2,8 +2,8 @@
 
 import { readdir, readFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
-import type { BundleManifest, Manifest } from '../../model/manifest.ts'
-import { isWholeApp } from '../../model/manifest.ts'
+import type { BundleManifest, Manifest } from '../../model/manifests/manifest.ts'
+import { isWholeApp } from '../../model/manifests/manifest.ts'
 import type { Feature } from '../state/features.ts'
 
 /** Code that serves HTTP by itself, or has routes of its own. */

@@ -11,8 +11,8 @@ import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { extract, type Headers } from 'tar-stream'
 import { FndError } from '../../base/errors.ts'
-import { fsyncDir, writeAll } from '../../base/fsync.ts'
-import { entryPath, isLinkInside, isSystemPath } from '../../model/manifest.ts'
+import { fsyncDir, writeAll } from '../../base/files/fsync.ts'
+import { entryPath, isLinkInside, isSystemPath } from '../../model/manifests/manifest.ts'
 import { invalid, objectId, type TreeEntry } from './trees/entries.ts'
 
 export interface BundleLimits {

@@ -7,7 +7,7 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { writePrivateFile } from '../../base/fsync.ts'
+import { writePrivateFile } from '../../base/files/fsync.ts'
 import { Serial } from '../../base/serial.ts'
 import type { Node } from '../../model/objects.ts'
 

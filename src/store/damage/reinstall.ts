@@ -5,7 +5,7 @@
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { StartError } from '../../base/errors.ts'
-import { fsyncDir } from '../../base/fsync.ts'
+import { fsyncDir } from '../../base/files/fsync.ts'
 import type { Snapshot } from '../../raft/core/types.ts'
 import type { Identity } from '../../raft/ports.ts'
 import { DataLock } from '../disk/lock.ts'

@@ -1,7 +1,7 @@
 /** Rewrites state.db without its damaged rows, and without those that need them. */
 import { Database } from 'bun:sqlite'
 import { rmSync } from 'node:fs'
-import { fsyncFile } from '../../base/fsync.ts'
+import { fsyncFile } from '../../base/files/fsync.ts'
 import { swapIn } from '../snapshot/file.ts'
 import type { Row, Rows, SqlValue } from '../state/rows.ts'
 import { prepareSchema } from '../state/schema.ts'

@@ -5,7 +5,7 @@
 
 import { renameSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { fsyncDirSync } from '../../base/fsync.ts'
+import { fsyncDirSync } from '../../base/files/fsync.ts'
 import { newScan, type Scan } from '../damage/scan.ts'
 import { cannotInstall, snapshotNameFrom } from '../snapshot/file.ts'
 import type { Section } from '../snapshot/sections.ts'

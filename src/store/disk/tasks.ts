@@ -5,8 +5,8 @@
 
 import { Database } from 'bun:sqlite'
 import { closeSync, openSync } from 'node:fs'
-import { fsyncFile } from '../../base/fsync.ts'
-import { hashFile } from '../../base/hash-file.ts'
+import { fsyncFile } from '../../base/files/fsync.ts'
+import { hashFile } from '../../base/files/hash-file.ts'
 import { type Effort, isFileIntact } from '../bundles/compare.ts'
 import { type Findings, inspectBundle } from '../bundles/inspect.ts'
 import { runTreeTask, type TreeRequest, type TreeResult } from '../bundles/trees/tasks.ts'

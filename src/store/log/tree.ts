@@ -12,7 +12,7 @@
  */
 
 import { assert, type FndError, StartError } from '../../base/errors.ts'
-import { fsyncDir } from '../../base/fsync.ts'
+import { fsyncDir } from '../../base/files/fsync.ts'
 import { withJit } from '../../base/jit.ts'
 import type { Entry, HardState } from '../../raft/core/types.ts'
 import type { Identity, LogWrite } from '../../raft/ports.ts'

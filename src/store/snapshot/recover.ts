@@ -6,7 +6,7 @@
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { FndError, StartError } from '../../base/errors.ts'
-import { fsyncDir } from '../../base/fsync.ts'
+import { fsyncDir } from '../../base/files/fsync.ts'
 import type { CommittedEntry, Identity, StateMachine } from '../../raft/ports.ts'
 import { DiskThread } from '../disk/thread-client.ts'
 import { JournaledLog } from '../log/log.ts'

@@ -6,7 +6,7 @@ import { mkdirSync, readdirSync, renameSync, rmSync, statfsSync, statSync } from
 import { open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
-import { fsyncDir, writeAll } from '../../base/fsync.ts'
+import { fsyncDir, writeAll } from '../../base/files/fsync.ts'
 import type { Snapshot } from '../../raft/core/types.ts'
 import { DiskThread } from '../disk/thread-client.ts'
 import { describeSnapshot, snapshotName, snapshotNameFrom } from './file.ts'

@@ -3,12 +3,16 @@
  * which it is understood. Pure. An unknown setting needs the newest version.
  */
 
-import { hostSetting } from '../../model/hosts.ts'
+import { layersOf } from '../../model/images/stored-image.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
-import { patternOf } from '../../model/patterns.ts'
-import { isExtendedSchedule, isScheduleKey, schedulePrefix } from '../../model/schedule.ts'
+import { hostSetting } from '../../model/routing/hosts.ts'
+import { patternOf } from '../../model/routing/patterns.ts'
+import {
+  isExtendedSchedule,
+  isScheduleKey,
+  schedulePrefix,
+} from '../../model/schedules/schedule.ts'
 import { type ObjectKind, settingPrefix, settingVersions } from '../../model/settings.ts'
-import { layersOf } from '../../model/stored-image.ts'
 import { ownCommandVersion, versionOfKind } from './codec.ts'
 import {
   type AppPatch,

@@ -1,6 +1,6 @@
 /** The bundles that functions and kept versions refer to, as `bundle:sha256-<hex>`. */
 
-import { layersSetting } from '../../model/stored-image.ts'
+import { layersSetting } from '../../model/images/stored-image.ts'
 import type { Rows } from './rows.ts'
 
 const prefix = 'bundle:'

@@ -1,9 +1,9 @@
 import type { App, Fn, Trigger } from '../../model/objects.ts'
 import type { Rollout } from '../../model/rollout.ts'
-import type { AddressClash } from './addresses.ts'
 import type { Outcome } from './applied.ts'
 import type { Command } from './commands.ts'
 import type { Queries } from './kinds.ts'
+import type { AddressClash } from './routing/addresses.ts'
 
 /** Reads of the replicated state: synchronous and local. */
 export interface Reads extends Queries {

@@ -9,7 +9,7 @@ import { patchedApp } from './kinds/apps.ts'
 import { patchedFn } from './kinds/fns.ts'
 import { startSettingsOf } from './kinds/start-settings.ts'
 import { asVersion, changesBetween, contentOf } from './kinds/versions.ts'
-import type { RouteTable } from './routes.ts'
+import type { RouteTable } from './routing/routes.ts'
 import type { FnRoute, Reads } from './state.ts'
 
 export interface Stored {

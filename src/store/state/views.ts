@@ -1,13 +1,13 @@
 /** Keeps the route table and the watchers of tables up to date, also after a snapshot. */
 
-import { backoffMs } from '../../base/backoff.ts'
 import { reportFault } from '../../base/faults.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
 import type { Quarantine } from '../damage/quarantine.ts'
 import { runInSlices } from '../in-slices.ts'
 import type { Machines } from '../machine.ts'
 import type { Change } from './applied.ts'
 import type { StateDb } from './db.ts'
-import type { RouteTable } from './routes.ts'
+import type { RouteTable } from './routing/routes.ts'
 
 const retryMsMin = 50
 const retryMsMax = 30_000

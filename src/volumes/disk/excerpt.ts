@@ -1,6 +1,6 @@
 /** Reads files out of a snapshot in batches. Only their index is written to the disk. */
 
-import { sqliteHeader } from '../../base/sqlite-file.ts'
+import { sqliteHeader } from '../../base/files/sqlite-file.ts'
 import { Catalog } from './catalog.ts'
 import { type Attributes, chunkBytes, type Extent, partBytes } from './format.ts'
 import { PackReader } from './pack-reader.ts'

@@ -13,7 +13,7 @@ import {
 } from 'node:fs'
 import { basename, join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
-import { findLogSuffixes, isDatabase, sqliteLogSuffixes } from '../../base/sqlite-file.ts'
+import { findLogSuffixes, isDatabase, sqliteLogSuffixes } from '../../base/files/sqlite-file.ts'
 
 /** SQLite would apply these files of the old database to the new one. */
 const journalSuffixes = [...sqliteLogSuffixes, '-shm']

@@ -7,11 +7,11 @@ import * as is from '../../base/shape.ts'
 import { inBody, inHead } from '../../cluster/link/formats.ts'
 import { PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { PackSizes, StoredSnapshot, Volume } from '../../model/volume.ts'
-import { ballastBytesMax } from '../ballast.ts'
 import type { CaptureOptions, VolumeDisk } from '../deps.ts'
 import type { Captured } from '../disk/capture.ts'
 import { NoRoomError } from '../disk/pack-writer.ts'
 import { sizeText, totalBytes } from '../texts.ts'
+import { ballastBytesMax } from './ballast.ts'
 import type { Reclaimer, ReclaimerDeps } from './reclaimer.ts'
 
 /** Responds with whether the node has room for these packs. */

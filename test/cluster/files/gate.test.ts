@@ -1,7 +1,7 @@
 /** Tests the leader's gate with real stores and surveys; only Raft and the network are faked. */
 
 import { expect, test } from 'bun:test'
-import { systemClock } from '../../../src/base/clock.ts'
+import { systemClock } from '../../../src/base/time/clock.ts'
 import { FileGate } from '../../../src/cluster/files/gate.ts'
 import { Survey } from '../../../src/cluster/files/survey.ts'
 import type { ConfChange, CoreStatus } from '../../../src/raft/core/types.ts'

@@ -1,7 +1,7 @@
 /** Bundle stores in separate directories that replicate over an in-memory network. */
 import { join } from 'node:path'
 import pino from 'pino'
-import { systemClock, type TimerClock } from '../../../src/base/clock.ts'
+import { systemClock, type TimerClock } from '../../../src/base/time/clock.ts'
 import { bundleKind, ReplicatedBundles } from '../../../src/cluster/files/bundles.ts'
 import { FileReplicator, type ReplicationTiming } from '../../../src/cluster/files/replicator.ts'
 import type { ConfState } from '../../../src/raft/core/types.ts'

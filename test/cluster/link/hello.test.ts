@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { formatAddress } from '../../../src/base/address.ts'
+import { formatAddress } from '../../../src/base/parse/address.ts'
 import {
   type Hello,
   hostOf,

@@ -1,10 +1,13 @@
 /** Tests both sides of an exchange, on a network that delivers only what the test allows. */
 
 import { expect, mock, test } from 'bun:test'
-import { services } from '../../../src/cluster/link/exchange-frames.ts'
+import { services } from '../../../src/cluster/link/exchanges/exchange-frames.ts'
+import {
+  type IncomingRequest,
+  IncomingRequests,
+} from '../../../src/cluster/link/exchanges/requests-in.ts'
+import { OutgoingRequests } from '../../../src/cluster/link/exchanges/requests-out.ts'
 import { type FrameKind, frameHeadBytes } from '../../../src/cluster/link/frames.ts'
-import { type IncomingRequest, IncomingRequests } from '../../../src/cluster/link/requests-in.ts'
-import { OutgoingRequests } from '../../../src/cluster/link/requests-out.ts'
 import type { Link } from '../../../src/cluster/link/transport.ts'
 import { until } from '../../until.ts'
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { systemClock } from '../../../src/base/clock.ts'
+import { systemClock } from '../../../src/base/time/clock.ts'
 import { Announcer } from '../../../src/cluster/members/announcer.ts'
 import type { Node } from '../../../src/model/objects.ts'
 import type { Command } from '../../../src/store/state/commands.ts'

@@ -3,8 +3,8 @@
  * These tests check what `Members` requests; tests on real processes check what Raft does.
  */
 import pino from 'pino'
-import { systemClock } from '../../../src/base/clock.ts'
 import { FndError } from '../../../src/base/errors.ts'
+import { systemClock } from '../../../src/base/time/clock.ts'
 import { Forwarder, type ProposalPort } from '../../../src/cluster/forward.ts'
 import type { PeerHandlers, Peers } from '../../../src/cluster/link/types.ts'
 import { Members } from '../../../src/cluster/members/members.ts'

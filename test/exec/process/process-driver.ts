@@ -7,7 +7,7 @@ import { assert } from '../../../src/base/errors.ts'
 import { readConfig } from '../../../src/config/config.ts'
 import type { OutputSink } from '../../../src/exec/driver.ts'
 import { ProcessDriver, type RunnableBundle } from '../../../src/exec/process/driver.ts'
-import type { Manifest } from '../../../src/model/manifest.ts'
+import type { Manifest } from '../../../src/model/manifests/manifest.ts'
 
 export const fixtures = join(import.meta.dir, '..', 'fixtures')
 

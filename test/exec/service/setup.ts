@@ -1,5 +1,5 @@
 import { packBundle } from '../../../src/bundler/pack.ts'
-import type { ServiceManifest } from '../../../src/model/service-manifest.ts'
+import type { ServiceManifest } from '../../../src/model/manifests/service.ts'
 import { annotationsFrom, type Fnd, type FnFields } from '../../e2e/fnd.ts'
 
 /** Evaluates the body of a POST as an expression, and responds to anything else with `status`. */

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, test } from 'bun:test'
-import type { Clock } from '../../../src/base/clock.ts'
+import type { Clock } from '../../../src/base/time/clock.ts'
 import { pagesOf } from '../../../src/logs/cluster/local.ts'
 import { type LogFilter, type LogLine, sourceOf } from '../../../src/logs/local/log-line.ts'
 import { CallOutput } from '../../../src/logs/local/output.ts'

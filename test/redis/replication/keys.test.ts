@@ -4,7 +4,7 @@ import { copyFileSync, existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Channels } from '../../../src/cluster/link/channels.ts'
 import { openRedisKeys } from '../../../src/redis/replication/open.ts'
-import { hasSpacesKey } from '../../../src/redis/replication/spaces.ts'
+import { hasSpacesKey } from '../../../src/redis/replication/rows/spaces.ts'
 import { toBuffer } from '../../../src/store/redis/codec.ts'
 import {
   encodeEffect,

@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { FndError } from '../../../src/base/errors.ts'
 import { criticalScheduler } from '../../../src/raft/scheduler.ts'
-import { AppliedRows } from '../../../src/redis/replication/applied-rows.ts'
+import { AppliedRows } from '../../../src/redis/replication/rows/applied-rows.ts'
 import { RedisDb } from '../../../src/store/redis/db.ts'
 import { limits, openExecutor } from './executor.ts'
 import { openSessions } from './sessions.ts'

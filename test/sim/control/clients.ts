@@ -1,7 +1,7 @@
 /** What users and operators ask of the control plane. Each request goes to one node. */
 
 import { assert, FndError } from '../../../src/base/errors.ts'
-import { sleep } from '../../../src/base/wait.ts'
+import { sleep } from '../../../src/base/time/wait.ts'
 import { ownerOf } from '../../../src/keys/reseal.ts'
 import type { Annotations } from '../../../src/model/objects.ts'
 import type { Command } from '../../../src/store/state/commands.ts'

@@ -1,7 +1,7 @@
 /** One process's calls and transfers to its peers, over the simulated network. */
 
 import { FndError } from '../../../src/base/errors.ts'
-import { callTimeoutMsDefault } from '../../../src/cluster/link/calls.ts'
+import { callTimeoutMsDefault } from '../../../src/cluster/link/exchanges/calls.ts'
 import { decodeFailure, encodeFailure } from '../../../src/cluster/link/failure.ts'
 import { PeerHandlerRegistry } from '../../../src/cluster/link/handlers.ts'
 import type { PeerStatus } from '../../../src/cluster/link/peers.ts'

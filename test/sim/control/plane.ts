@@ -1,8 +1,8 @@
 /** The real control plane of one process, wired as in src/node/cluster/cluster.ts. */
 
 import pino from 'pino'
-import type { TimerClock } from '../../../src/base/clock.ts'
 import { assert, type FndError } from '../../../src/base/errors.ts'
+import type { TimerClock } from '../../../src/base/time/clock.ts'
 import { bundleKind, ReplicatedBundles } from '../../../src/cluster/files/bundles.ts'
 import { openFileControl } from '../../../src/cluster/files/control.ts'
 import { FileReplicator } from '../../../src/cluster/files/replicator.ts'

@@ -4,7 +4,7 @@
  */
 import { pino } from 'pino'
 import { FndError, ignoreOperational } from '../../../src/base/errors.ts'
-import { sleep } from '../../../src/base/wait.ts'
+import { sleep } from '../../../src/base/time/wait.ts'
 import type { ClusterParts } from '../../../src/cluster/parts.ts'
 import type { VolumeWriter } from '../../../src/exec/files/volume.ts'
 import type { Volume } from '../../../src/model/volume.ts'

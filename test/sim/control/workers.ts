@@ -1,8 +1,8 @@
 /** Stands in for the processes of a Procfile, and checks that none runs twice without a reason. */
 
-import type { TimerClock } from '../../../src/base/clock.ts'
 import { assert } from '../../../src/base/errors.ts'
-import { sleep } from '../../../src/base/wait.ts'
+import type { TimerClock } from '../../../src/base/time/clock.ts'
+import { sleep } from '../../../src/base/time/wait.ts'
 import type { Exit } from '../../../src/exec/driver.ts'
 import type { ProcessesDeps } from '../../../src/processes/types.ts'
 import type { NodeId } from '../../../src/raft/core/types.ts'

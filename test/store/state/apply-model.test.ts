@@ -6,7 +6,7 @@ import type { Change, Outcome } from '../../../src/store/state/applied.ts'
 import type { Command, ObjectCommand } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
 import { queriesOf } from '../../../src/store/state/kinds.ts'
-import { RouteTable } from '../../../src/store/state/routes.ts'
+import { RouteTable } from '../../../src/store/state/routing/routes.ts'
 import { seeded } from '../../seed.ts'
 import { aFn, aJoin, anApp, aTrigger, entryOf } from '../sample.ts'
 

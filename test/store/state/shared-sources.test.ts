@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import type { Command } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
 import { sharedSourcesSince } from '../../../src/store/state/kinds/triggers.ts'
-import { RouteTable } from '../../../src/store/state/routes.ts'
+import { RouteTable } from '../../../src/store/state/routing/routes.ts'
 import { aFn, anApp, aTrigger, entryOf, temporaryDir } from '../sample.ts'
 
 const taken = 'trigger-source-exists'

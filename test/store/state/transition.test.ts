@@ -5,7 +5,7 @@ import type { Command, ObjectCommand } from '../../../src/store/state/commands.t
 import { StateDb } from '../../../src/store/state/db.ts'
 import { contentOf } from '../../../src/store/state/kinds/versions.ts'
 import { queriesOf } from '../../../src/store/state/kinds.ts'
-import { RouteTable } from '../../../src/store/state/routes.ts'
+import { RouteTable } from '../../../src/store/state/routing/routes.ts'
 import { type AppState, transitionsOf } from '../../../src/store/state/transition.ts'
 import { seeded } from '../../seed.ts'
 import { aFn, anApp, entryOf } from '../sample.ts'

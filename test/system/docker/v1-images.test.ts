@@ -1,7 +1,7 @@
 /** Routes whose images use the legacy formats, on the compiled binary and a real daemon. */
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import type { RouteInput } from '../../../src/model/v1-route.ts'
+import type { RouteInput } from '../../../src/model/routing/v1-route.ts'
 import { clientOf, iron, ok } from '../../compat/client.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'

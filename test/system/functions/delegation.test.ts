@@ -3,7 +3,7 @@ import { expect, test } from 'bun:test'
 import { chownSync, mkdirSync, mkdtempSync, readdirSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { openV2 } from '../../../src/exec/process/cgroup-v2.ts'
+import { openV2 } from '../../../src/exec/process/cgroups/v2.ts'
 import { dirs } from '../../exec/process/process-life-setup.ts'
 
 /** A directory with the files of a cgroup of version 2 that holds only this process. */

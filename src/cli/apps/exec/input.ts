@@ -1,8 +1,8 @@
 /** Sends standard input and the window size to a one-off command, and so keeps it running. */
 import { constants } from 'node:os'
 import { CliError } from '../../../base/cli-error.ts'
-import { systemClock } from '../../../base/clock.ts'
-import { withTimeout } from '../../../base/wait.ts'
+import { systemClock } from '../../../base/time/clock.ts'
+import { withTimeout } from '../../../base/time/wait.ts'
 import type { ExecInput } from '../../../wire/exec.ts'
 import type { FndClient } from '../../client.ts'
 

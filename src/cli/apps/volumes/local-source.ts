@@ -3,8 +3,8 @@
 import { existsSync, lstatSync } from 'node:fs'
 import type { Headers } from 'tar-stream'
 import { CliError } from '../../../base/cli-error.ts'
-import { findLogSuffixes, isDatabase } from '../../../base/sqlite-file.ts'
-import { type ArchiveEntry, entriesOfPath, packEntries } from '../../../volumes/archive.ts'
+import { findLogSuffixes, isDatabase } from '../../../base/files/sqlite-file.ts'
+import { type ArchiveEntry, entriesOfPath, packEntries } from '../../../volumes/copying/archive.ts'
 
 export class LocalSource {
   /** Why the tar broke off. To the HTTP client, that looks like a lost connection. */

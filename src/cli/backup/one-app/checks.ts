@@ -10,10 +10,10 @@ import {
   isolatedSetting,
   withoutMarker,
 } from '../../../model/app-network.ts'
-import { hostsOf } from '../../../model/hosts.ts'
+import { storedHashOf } from '../../../model/images/stored-image.ts'
 import type { Annotations } from '../../../model/objects.ts'
+import { hostsOf } from '../../../model/routing/hosts.ts'
 import { restoringSetting } from '../../../model/settings.ts'
-import { storedHashOf } from '../../../model/stored-image.ts'
 import type { FndClient } from '../../client.ts'
 import { hasCommandVersion } from '../../deploy/old-servers/features.ts'
 import { listApps, listTriggers } from '../../objects.ts'

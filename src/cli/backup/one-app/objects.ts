@@ -2,10 +2,10 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { SavedApp, SavedFn, SecretValues } from '../../../backup/one-app/saved-app.ts'
-import { hostsOf, shareHostSetting } from '../../../model/hosts.ts'
+import { layersSetting } from '../../../model/images/stored-image.ts'
 import type { Trigger } from '../../../model/objects.ts'
+import { hostsOf, shareHostSetting } from '../../../model/routing/hosts.ts'
 import { digestSetting } from '../../../model/settings.ts'
-import { layersSetting } from '../../../model/stored-image.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
 import { updateSecrets } from '../../apps/secrets.ts'
 import type { FndClient } from '../../client.ts'

@@ -1,8 +1,10 @@
 /** Decides what the restore of one app writes, and describes what it replaces. Pure. */
 
 import type { SavedApp, SavedFn } from '../../../backup/one-app/saved-app.ts'
-import { parseExact } from '../../../base/json-text.ts'
+import { parseExact } from '../../../base/parse/json-text.ts'
 import { appNetworkOf, isolatedSetting, serviceNamesMarker } from '../../../model/app-network.ts'
+import type { Annotations, App, Config, Fn, Trigger } from '../../../model/objects.ts'
+import { privateAddressOf, referenceTo, tcpPortsOf } from '../../../model/private-ports.ts'
 import {
   defaultHostSetting,
   hostSetting,
@@ -10,12 +12,10 @@ import {
   redirectWwwSetting,
   shareHostSetting,
   wildcardOf,
-} from '../../../model/hosts.ts'
-import { methodsOverlap } from '../../../model/methods.ts'
-import type { Annotations, App, Config, Fn, Trigger } from '../../../model/objects.ts'
-import { privateAddressOf, referenceTo, tcpPortsOf } from '../../../model/private-ports.ts'
+} from '../../../model/routing/hosts.ts'
+import { methodsOverlap } from '../../../model/routing/methods.ts'
+import { stoppedSetting } from '../../../model/services/stopped.ts'
 import { invokeKeyHashOf, invokeKeySetting, restoringSetting } from '../../../model/settings.ts'
-import { stoppedSetting } from '../../../model/stopped.ts'
 import { volumeSettings, volumesSetting } from '../../../model/volume-settings.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
 

@@ -1,8 +1,8 @@
 /** Formats the history for a terminal. Pure. */
 import { countOf } from '../../../base/format.ts'
 import type { WireFigures, WireRankedFn, WireTop } from '../../../wire/history.ts'
-import { formatTable } from '../../table.ts'
-import { plainText } from '../../terminal-text.ts'
+import { formatTable } from '../../output/table.ts'
+import { plainText } from '../../output/terminal-text.ts'
 
 const exceptionsMax = 8
 

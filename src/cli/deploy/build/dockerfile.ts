@@ -3,10 +3,10 @@
 import { resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
 import { procfileOf } from '../../../bundler/procfile.ts'
-import { statOf } from '../../../bundler/references.ts'
 import { factsOf } from '../../../bundler/service/facts.ts'
 import { asksForFunction, decideMode, type ModeOptions } from '../../../bundler/service/mode.ts'
-import { ownImageDomain } from '../../../model/stored-image.ts'
+import { statOf } from '../../../bundler/trace/references.ts'
+import { ownImageDomain } from '../../../model/images/stored-image.ts'
 import type { Existing } from '../../objects.ts'
 import type { LastBuild, StoredBuild } from './inputs.ts'
 

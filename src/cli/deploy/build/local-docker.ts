@@ -3,15 +3,15 @@
 import { mkdtemp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
-import { tryParseJson } from '../../../base/json-text.ts'
-import type { ImageProgram } from '../../../model/entry-point.ts'
-import type { DeclaredVolumes } from '../../../model/image-volumes.ts'
+import { tryParseJson } from '../../../base/parse/json-text.ts'
+import type { ImageProgram } from '../../../model/images/entry-point.ts'
 import {
   architectureOf,
   builtAsLabel,
   builtForLabel,
   ownImageDomain,
-} from '../../../model/stored-image.ts'
+} from '../../../model/images/stored-image.ts'
+import type { DeclaredVolumes } from '../../../model/images/volumes.ts'
 import type { SavedImage } from '../../../store/bundles/images/saved.ts'
 import { runTool } from '../../project/run-tool.ts'
 import type { Session } from '../../session.ts'

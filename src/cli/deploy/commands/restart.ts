@@ -1,9 +1,9 @@
 import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
-import { stoppedSetting } from '../../../model/stopped.ts'
+import { stoppedSetting } from '../../../model/services/stopped.ts'
 import { yesOption } from '../../confirm.ts'
+import { noWaitOption } from '../../flags/options.ts'
 import { requireFn } from '../../objects.ts'
-import { noWaitOption } from '../../options.ts'
 import type { CliCommand } from '../../session.ts'
 
 interface RestartOptions {

@@ -1,7 +1,7 @@
 /** `fnd stop` and `fnd start`. */
 import { CliError } from '../../../base/cli-error.ts'
-import { stopGroupsOf } from '../../../model/service-order.ts'
-import { stoppedSetting } from '../../../model/stopped.ts'
+import { stopGroupsOf } from '../../../model/services/order.ts'
+import { stoppedSetting } from '../../../model/services/stopped.ts'
 import type { WireApp, WireFn } from '../../../wire/objects.ts'
 import type { FndClient } from '../../client.ts'
 import { yesOption } from '../../confirm.ts'

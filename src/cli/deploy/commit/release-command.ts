@@ -1,9 +1,9 @@
 /** Has the server run a Procfile's `release` command, and shows its output. */
 import { CliError } from '../../../base/cli-error.ts'
-import { commandsSetting } from '../../../model/image-service.ts'
+import { commandsSetting } from '../../../model/images/service.ts'
 import type { ReleaseEvent } from '../../../wire/deploys.ts'
+import { printable } from '../../output/terminal-text.ts'
 import type { Session } from '../../session.ts'
-import { printable } from '../../terminal-text.ts'
 import { releaseCauseIn } from '../old-servers/messages.ts'
 import type { DeployRequest, UploadedFn } from '../types.ts'
 

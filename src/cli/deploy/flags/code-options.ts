@@ -2,7 +2,7 @@
 
 import { type Command, Option } from 'commander'
 import { CliError } from '../../../base/cli-error.ts'
-import { collectValues, keyJson } from '../../options.ts'
+import { collectValues, keyJson } from '../../flags/options.ts'
 
 export function addCodeOptions<C extends Command>(command: C): C {
   const mode = new Option('--mode <mode>', 'how a directory or an image runs (default: detected)')

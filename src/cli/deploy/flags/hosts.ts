@@ -1,7 +1,7 @@
 /** The flags for host names. */
 
 import { type Command, InvalidArgumentError } from 'commander'
-import { type HostFields, hostField } from '../../../model/hosts.ts'
+import { type HostFields, hostField } from '../../../model/routing/hosts.ts'
 import type { HostOptions } from '../types.ts'
 
 export function addHostOptions<C extends Command>(command: C): C {

@@ -1,7 +1,7 @@
 /** The names of the app and the function of a deploy that has no project file. */
 import { statSync } from 'node:fs'
 import { basename, dirname, extname, resolve } from 'node:path'
-import { lostLetterWarnings } from '../../input-warnings.ts'
+import { lostLetterWarnings } from '../../flags/input-warnings.ts'
 
 /** Returns the app and function names: from the flags, or else from the path or the image. */
 export function namesOf(

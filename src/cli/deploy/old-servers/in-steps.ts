@@ -5,7 +5,7 @@
 
 import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
 import type { FndClient } from '../../client.ts'
-import { fnFieldsFrom } from '../../function-options.ts'
+import { fnFieldsFrom } from '../../flags/function-options.ts'
 import {
   endpointOf,
   findApp,

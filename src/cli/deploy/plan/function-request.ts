@@ -6,7 +6,7 @@
 import type { BodyOf } from '../../../wire/client.ts'
 import type { WireDeploy } from '../../../wire/deploys.ts'
 import type { RouteResponse } from '../../client.ts'
-import { fnFieldsFrom } from '../../function-options.ts'
+import { fnFieldsFrom } from '../../flags/function-options.ts'
 import { hasCode } from '../../server-errors.ts'
 import type { Session } from '../../session.ts'
 import { percentOf } from '../flags/code-options.ts'

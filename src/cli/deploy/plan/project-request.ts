@@ -3,7 +3,7 @@
  * commands and trial starts only for the functions that change.
  */
 
-import { startOrderOf } from '../../../model/service-order.ts'
+import { startOrderOf } from '../../../model/services/order.ts'
 import type { BodyOf } from '../../../wire/client.ts'
 import type { FndClient } from '../../client.ts'
 import { findApp } from '../../objects.ts'

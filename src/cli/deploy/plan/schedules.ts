@@ -1,16 +1,16 @@
 /** Adopts the schedules that code declares for its platform, and removes those that are gone. */
 
 import type { DeclaredSchedule } from '../../../bundler/schedules.ts'
-import { fieldsOf, standardCron } from '../../../model/cron.ts'
+import { fieldsOf, standardCron } from '../../../model/schedules/cron.ts'
 import {
   isScheduleKey,
   type ScheduleFields,
   scheduleError,
   schedulePrefix,
-} from '../../../model/schedule.ts'
-import type { ShownAnnotations } from '../../schedule-text.ts'
+} from '../../../model/schedules/schedule.ts'
+import type { ShownAnnotations } from '../../output/schedule-text.ts'
+import { printable } from '../../output/terminal-text.ts'
 import type { Session } from '../../session.ts'
-import { printable } from '../../terminal-text.ts'
 import { percentOf } from '../flags/code-options.ts'
 import { adoptsSchedules } from '../old-servers/features.ts'
 

@@ -1,6 +1,6 @@
 /** Warns of what a deploy has stored, and what will not do what its author means. */
 
-import { commandsSetting } from '../../../model/image-service.ts'
+import { commandsSetting } from '../../../model/images/service.ts'
 import { findExisting } from '../../objects.ts'
 import type { Session } from '../../session.ts'
 import { warnOfSettings } from '../../setting-warnings.ts'

@@ -5,8 +5,8 @@ import type { StartFailure } from '../../../base/errors.ts'
 import { shellWord } from '../../../base/shell-word.ts'
 import type { Misfit } from '../../../bundler/bundle.ts'
 import { missingVolumeIn } from '../../../logs/exceptions/refused-write.ts'
-import { containerRuntime, pidOneHintFor } from '../../../model/image-service.ts'
-import { plainText } from '../../terminal-text.ts'
+import { containerRuntime, pidOneHintFor } from '../../../model/images/service.ts'
+import { plainText } from '../../output/terminal-text.ts'
 import { namesPrivatePort } from '../old-servers/messages.ts'
 
 export function functionFailure(subject: string, { message, code }: CliError): CliError {

@@ -1,6 +1,6 @@
 /** Gets a function's code onto the server, and completes its annotations. */
 import { CliError } from '../../../base/cli-error.ts'
-import { layersSetting } from '../../../model/stored-image.ts'
+import { layersSetting } from '../../../model/images/stored-image.ts'
 import type { Session } from '../../session.ts'
 import { checkStaysService, digestKey } from '../plan/conflicts.ts'
 import { adoptSchedules } from '../plan/schedules.ts'

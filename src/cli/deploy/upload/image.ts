@@ -8,14 +8,14 @@ import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
-import type { ImageProgram } from '../../../model/entry-point.ts'
-import { isReference } from '../../../model/image-reference.ts'
+import type { ImageProgram } from '../../../model/images/entry-point.ts'
+import { isReference } from '../../../model/images/reference.ts'
+import { architectureOf, layersSetting } from '../../../model/images/stored-image.ts'
 import {
   type DeclaredVolumes,
   imageVolumeWarnings,
   whyVolumeIsHidden,
-} from '../../../model/image-volumes.ts'
-import { architectureOf, layersSetting } from '../../../model/stored-image.ts'
+} from '../../../model/images/volumes.ts'
 import { storedImages } from '../../../store/bundles/features.ts'
 import type { PullEvent } from '../../../wire/images.ts'
 import { listFns } from '../../objects.ts'

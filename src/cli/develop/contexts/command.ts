@@ -7,8 +7,8 @@ import {
   requireContext,
   writeContexts,
 } from '../../../config/contexts.ts'
+import { printTable } from '../../output/table.ts'
 import type { CliCommand, Session } from '../../session.ts'
-import { printTable } from '../../table.ts'
 import type { LoginOptions } from './login.ts'
 
 export function addContexts(program: CliCommand): void {

@@ -1,7 +1,7 @@
 /** Verifies a token with its server, and stores it. */
 
-import { isLoopback } from '../../../base/address.ts'
 import { CliError } from '../../../base/cli-error.ts'
+import { isLoopback } from '../../../base/parse/address.ts'
 import { withLineFeeds } from '../../../base/text.ts'
 import {
   type Context,

@@ -2,9 +2,15 @@
 import { CliError } from '../../../base/cli-error.ts'
 import { FndError } from '../../../base/errors.ts'
 import { idForm } from '../../../base/ids.ts'
-import { methodsOverlap, methodsSetting } from '../../../model/methods.ts'
+import { methodsOverlap, methodsSetting } from '../../../model/routing/methods.ts'
+import {
+  appFieldsOf,
+  cleanPath,
+  fnFieldsOf,
+  nameOf,
+  sourceOf,
+} from '../../../model/routing/v1-route.ts'
 import type { Dialect } from '../../../model/settings.ts'
-import { appFieldsOf, cleanPath, fnFieldsOf, nameOf, sourceOf } from '../../../model/v1-route.ts'
 import type { WireFn, WireTrigger } from '../../../wire/objects.ts'
 import type { FndClient } from '../../client.ts'
 import { findApp, listFns, listTriggers } from '../../objects.ts'

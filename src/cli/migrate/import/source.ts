@@ -1,7 +1,7 @@
 /** Reads apps, functions, triggers and routes from a running Fn or IronFunctions server. */
 
 import { CliError } from '../../../base/cli-error.ts'
-import { parseExact } from '../../../base/json-text.ts'
+import { parseExact } from '../../../base/parse/json-text.ts'
 import * as is from '../../../base/shape.ts'
 import { messageOf } from '../../server-errors.ts'
 

@@ -1,4 +1,4 @@
-import { isTrouble, serviceName } from '../../../model/service-state.ts'
+import { isTrouble, serviceName } from '../../../model/services/state.ts'
 import { sentence } from '../../lib/format.ts'
 import { useCluster } from '../../state/cluster.ts'
 import { Notice, Time } from '../../ui/basics.tsx'

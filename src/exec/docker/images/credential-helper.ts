@@ -1,5 +1,9 @@
 /** Runs Docker credential helpers, which fetch registry secrets from an external store. */
-import { addressOf, type Credential, helperCredential } from '../../../model/registry-auth.ts'
+import {
+  addressOf,
+  type Credential,
+  helperCredential,
+} from '../../../model/images/registry-auth.ts'
 
 /** Long enough for a remote service; a helper that prompts a person must not block calls. */
 const helperTimeoutMs = 10_000

@@ -11,7 +11,7 @@ import {
   type DockerAuths,
   noAuths,
   parseAuths,
-} from '../../../model/registry-auth.ts'
+} from '../../../model/images/registry-auth.ts'
 import { runCredentialHelper } from './credential-helper.ts'
 
 /** An app's credential for one registry. */

@@ -1,7 +1,7 @@
 /** Looks up images in the Docker daemon. */
 import { FndError } from '../../../base/errors.ts'
-import { parseReference, repositoryOf } from '../../../model/image-reference.ts'
-import { layersSetting, ownImageDomain } from '../../../model/stored-image.ts'
+import { parseReference, repositoryOf } from '../../../model/images/reference.ts'
+import { layersSetting, ownImageDomain } from '../../../model/images/stored-image.ts'
 import { DockerError, type Engine } from '../engine.ts'
 
 export interface FoundImage {

@@ -1,6 +1,6 @@
 /** Decides which app an image in the daemon was built for. Pure. */
-import { fullName, parseReference } from '../../../model/image-reference.ts'
-import { builtAsLabel, builtForLabel, ownImageDomain } from '../../../model/stored-image.ts'
+import { fullName, parseReference } from '../../../model/images/reference.ts'
+import { builtAsLabel, builtForLabel, ownImageDomain } from '../../../model/images/stored-image.ts'
 import type { FoundImage } from './inspect.ts'
 
 const isOwnName = (name: string): boolean => name.startsWith(`${ownImageDomain}/`)

@@ -1,6 +1,6 @@
 /** Tracks the progress of a pull from the messages that the daemon streams. Pure. */
 
-import { tryParseJson } from '../../../base/json-text.ts'
+import { tryParseJson } from '../../../base/parse/json-text.ts'
 import * as is from '../../../base/shape.ts'
 
 export interface PullMessage {

@@ -8,8 +8,8 @@
 
 import { join } from 'node:path'
 import { StartError } from '../../../base/errors.ts'
-import { readTextIfExists, replaceFile } from '../../../base/fsync.ts'
-import { tryParseJson } from '../../../base/json-text.ts'
+import { readTextIfExists, replaceFile } from '../../../base/files/fsync.ts'
+import { tryParseJson } from '../../../base/parse/json-text.ts'
 import { isSystemError } from '../../../linux/errors.ts'
 
 export interface ImageRecord {

@@ -1,7 +1,7 @@
 /** The ports of a container, which fnd reaches at the container's own address. */
 import { connect } from 'node:net'
 import type { TcpAddress } from '../../../http/client/client.ts'
-import { listeners, listeningPorts } from '../../process/listeners.ts'
+import { listeners, listeningPorts } from '../../process/sockets/listeners.ts'
 import { type Endpoint, otherPortAfterMs } from '../../service/endpoint.ts'
 import { containerPids } from '../usage.ts'
 

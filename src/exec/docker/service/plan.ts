@@ -1,6 +1,10 @@
 /** Decides the command, variables and user of a service's container. Pure. */
 import { posix } from 'node:path'
-import { type ImageProgram, noEntryPoint, replacesEntryPoint } from '../../../model/entry-point.ts'
+import {
+  type ImageProgram,
+  noEntryPoint,
+  replacesEntryPoint,
+} from '../../../model/images/entry-point.ts'
 import type { FnSpec } from '../../driver.ts'
 import type { ServicePlan } from '../container-spec.ts'
 import type { ImageInfo } from '../images/images.ts'

@@ -2,7 +2,7 @@
 
 import { FndError } from '../../../base/errors.ts'
 import type { DockerConfig } from '../../../config/docker.ts'
-import { imageVolumeWarnings, whyVolumeIsHidden } from '../../../model/image-volumes.ts'
+import { imageVolumeWarnings, whyVolumeIsHidden } from '../../../model/images/volumes.ts'
 import type { FnSpec, Instance, OutputSink } from '../../driver.ts'
 import { openFilesHardMax } from '../../host/host.ts'
 import { fileUseOfService, openFilesMaxFor } from '../../instances/open-files.ts'

@@ -1,7 +1,7 @@
 /** The format `cloudevent` of Fn 0.3: like `json`, with events of CloudEvents 0.1. Pure. */
 
 import { FndError } from '../../../base/errors.ts'
-import { isExactNumber, parseExact } from '../../../base/json-text.ts'
+import { isExactNumber, parseExact } from '../../../base/parse/json-text.ts'
 import * as is from '../../../base/shape.ts'
 import { type FormatCall, utf8From } from './format-call.ts'
 import { bodyText, protocolOf, toJsonResponse } from './format-json.ts'

@@ -3,9 +3,9 @@
  * Responses carry no call id, so any unexpected output stops the container.
  */
 
-import { systemClock } from '../../../base/clock.ts'
 import { FndError } from '../../../base/errors.ts'
-import { withTimeout } from '../../../base/wait.ts'
+import { systemClock } from '../../../base/time/clock.ts'
+import { withTimeout } from '../../../base/time/wait.ts'
 import type { ExchangeLimits } from '../../../http/client/exchange.ts'
 import { headerOf } from '../../../http/headers.ts'
 import { chunkFrom } from '../../../http/wire.ts'

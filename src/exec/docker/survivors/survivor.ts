@@ -1,8 +1,8 @@
 /** A running container that an earlier process of this node has started. */
 
 import type { ContainerInspectInfo } from 'dockerode'
-import { systemClock } from '../../../base/clock.ts'
-import { withTimeout } from '../../../base/wait.ts'
+import { systemClock } from '../../../base/time/clock.ts'
+import { withTimeout } from '../../../base/time/wait.ts'
 import { stopTimeoutMsOf } from '../../../model/settings.ts'
 import type { OutputSink } from '../../driver.ts'
 import { Container } from '../container.ts'

@@ -5,7 +5,7 @@
  */
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { npmVariables } from '../../../model/service-manifest.ts'
+import { npmVariables } from '../../../model/manifests/service.ts'
 import { isExec, parseArguments, Refusal, type Request } from './arguments.ts'
 import { inOrder, type Package, packageAt, selectedPackages, upFrom } from './workspaces.ts'
 

@@ -7,7 +7,7 @@ import { assert } from '../../../base/errors.ts'
 import type { Bytes } from '../../../store/redis/codec.ts'
 import { forEachEffect } from '../../../store/redis/entry.ts'
 import type { Rows } from '../../types.ts'
-import { MergedRanges, type StoredRows } from '../ranges.ts'
+import { MergedRanges, type StoredRows } from '../rows/ranges.ts'
 
 interface Change {
   readonly key: Bytes

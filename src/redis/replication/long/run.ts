@@ -12,7 +12,7 @@ import type { ExecutionLimits, KeyCounters, Protocol, Request } from '../../type
 import { type ContextPorts, RequestContext } from '../context.ts'
 import { encodeAnswer, readRequest } from '../messages.ts'
 import { checkAnswerSize, errors, explainFullDisk, Refusal, refusalFor } from '../refusals.ts'
-import { Space } from '../spaces.ts'
+import { Space } from '../rows/spaces.ts'
 import { Draft, type DraftPorts } from './draft.ts'
 
 export interface LongInput {

@@ -1,5 +1,5 @@
 /** The threads that run an epoch's long requests. One that is idle ends, which frees its memory. */
-import { backgroundClock } from '../../../base/clock.ts'
+import { backgroundClock } from '../../../base/time/clock.ts'
 import { type RedisThread, startRedisThread, type ThreadOptions } from '../thread-client.ts'
 import type { LongInput, LongResult } from './run.ts'
 

@@ -1,5 +1,5 @@
 /** The configuration of a stored image, and the files of its tree. Pure. */
-import { tryParseJson } from '../../../base/json-text.ts'
+import { tryParseJson } from '../../../base/parse/json-text.ts'
 import { invalid, type TreeEntry } from '../trees/entries.ts'
 
 export const configPath = 'config.json'

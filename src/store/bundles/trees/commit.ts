@@ -10,8 +10,8 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs'
-import { fsyncDirSync } from '../../../base/fsync.ts'
-import { manifestBytesMax, parseManifest } from '../../../model/manifest.ts'
+import { fsyncDirSync } from '../../../base/files/fsync.ts'
+import { manifestBytesMax, parseManifest } from '../../../model/manifests/manifest.ts'
 import { checkImageTree, configBytesMax } from '../images/config.ts'
 import type { BundleLimits } from '../unpack.ts'
 import {

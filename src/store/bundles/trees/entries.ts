@@ -3,7 +3,7 @@
  * pages. Paths decide where a page ends, so a changed file changes one page and the root.
  */
 import { FndError } from '../../../base/errors.ts'
-import { entryPath, isLinkInside, isSystemPath } from '../../../model/manifest.ts'
+import { entryPath, isLinkInside, isSystemPath } from '../../../model/manifests/manifest.ts'
 
 /** A file has `id` and `bytes`, a link has `target`, and a directory has neither. */
 export interface TreeEntry {

@@ -4,7 +4,7 @@
  */
 import { closeSync, openSync, readSync } from 'node:fs'
 import { FndError } from '../../../base/errors.ts'
-import type { SizedFile } from '../../../base/hash-file.ts'
+import type { SizedFile } from '../../../base/files/hash-file.ts'
 import { invalid, objectId } from './entries.ts'
 
 export const blockBytesMax = 2 * 2 ** 20

@@ -1,6 +1,6 @@
 /** Repairs a stored tree as far as this node can. Runs in the thread that writes trees. */
 import { existsSync, renameSync, rmSync } from 'node:fs'
-import { fsyncDirSync } from '../../../base/fsync.ts'
+import { fsyncDirSync } from '../../../base/files/fsync.ts'
 import { type Difference, describe } from '../compare.ts'
 import { briefPagesMax, inspectTree, isClean, readIndex } from '../inspect.ts'
 import { createEntries, linkOrCopy, missingMax } from './commit.ts'

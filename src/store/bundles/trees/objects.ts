@@ -16,7 +16,7 @@ import {
 } from 'node:fs'
 import { zstdDecompressSync } from 'node:zlib'
 import { FndError } from '../../../base/errors.ts'
-import { hashFile } from '../../../base/hash-file.ts'
+import { hashFile } from '../../../base/files/hash-file.ts'
 import { indexBytesMax, invalid, parsePage, parseRoot, rootBytesMax, rootIdOf } from './entries.ts'
 import { blockBytesMax, type Part, partsOf, releaseBuffers } from './frames.ts'
 import { draftPrefix, type Layout } from './layout.ts'

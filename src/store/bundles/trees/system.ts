@@ -1,6 +1,6 @@
 /** The two system calls that `node:fs` lacks. */
 import { closeSync, openSync } from 'node:fs'
-import { fsyncFile } from '../../../base/fsync.ts'
+import { fsyncFile } from '../../../base/files/fsync.ts'
 import { AT_FDCWD, S_IFCHR } from '../../../linux/constants.ts'
 import { fileSyscall } from '../../../linux/libc.ts'
 

@@ -5,7 +5,7 @@
 import { existsSync, readdirSync, renameSync, rmSync, utimesSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { FndError } from '../../../base/errors.ts'
-import { fsyncDir, fsyncFile, makeDir } from '../../../base/fsync.ts'
+import { fsyncDir, fsyncFile, makeDir } from '../../../base/files/fsync.ts'
 import { Serial } from '../../../base/serial.ts'
 import type { DamagedFiles } from '../../damaged-files.ts'
 import { DiskThread } from '../../disk/thread-client.ts'

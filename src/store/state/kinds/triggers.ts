@@ -1,7 +1,7 @@
 import type { ErrorCode } from '../../../base/errors.ts'
 import * as is from '../../../base/shape.ts'
-import { methodsOverlap } from '../../../model/methods.ts'
 import { type Trigger, triggerShape } from '../../../model/objects.ts'
+import { methodsOverlap } from '../../../model/routing/methods.ts'
 import type { Applied, Change } from '../applied.ts'
 import { columnsOf } from '../columns.ts'
 import type { DamagePolicies } from '../damage-policy.ts'

@@ -1,5 +1,5 @@
 /** Compares the schedules that are stored with those of the version that serves in a rollout. */
-import { parseExact, stringifyExact } from '../../../base/json-text.ts'
+import { parseExact, stringifyExact } from '../../../base/parse/json-text.ts'
 import type { Annotations, Fn } from '../../../model/objects.ts'
 import { sortedMap } from '../rows.ts'
 

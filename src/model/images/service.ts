@@ -1,0 +1,25 @@
+/** An image that runs as a web service. Its settings stand for the manifest of a directory. */
+import { annotationKeyOf, functionSettings, readSettings } from '../function-settings.ts'
+import type { ServiceManifest } from '../manifests/service.ts'
+import type { Fn } from '../objects.ts'
+
+const { commands } = functionSettings.service
+
+export const commandsSetting = annotationKeyOf(commands)
+/** The value of that setting for an image that only runs its own command. */
+export const ownCommandOnly: Readonly<Record<string, string>> = { web: '' }
+/** The `runtime` in the result of such a service's trial start. */
+export const containerRuntime = 'container'
+
+/** Undefined for a bundle, and for an image that follows Fn's contract. */
+export function imageServiceOf(fn: Pick<Fn, 'image' | 'annotations'>): ServiceManifest | undefined {
+  if (fn.image.startsWith('bundle:') || !(commandsSetting in fn.annotations)) return undefined
+  const { commands: processes } = readSettings({ commands }, fn.annotations)
+  return processes && { version: 1, kind: 'service', processes }
+}
+
+/** For the output of a failed start in which an init, such as s6-overlay, asks for its place. */
+export function pidOneHintFor(output: string): string | undefined {
+  const isAsked = /\b(?:only|must|not|requires?|needs?)\b.{0,40}\bpid ?1\b/i.test(output)
+  return isAsked ? 'if the image must be PID 1, pass --no-init' : undefined
+}

@@ -1,0 +1,48 @@
+/** Images that are in the cluster's own files instead of a registry. */
+import type { Annotations } from '../objects.ts'
+
+/** The manifest of a bundle that holds an image's configuration and layers. */
+export interface ImageManifest {
+  readonly version: 1
+  readonly kind: 'image'
+  /** As Docker names it, such as `amd64`. */
+  readonly architecture: string
+}
+
+export const layersSetting = 'fnd.io/layers'
+/** The registry in the names that fnd gives to images. No resolver knows it (RFC 6761). */
+export const ownImageDomain = 'fnd.invalid'
+/** Its value is the image's name. It tells fnd's builds from all other images of the daemon. */
+export const builtAsLabel = 'fnd.built-as'
+/** The name of the app that a build belongs to; `''` if every app may use it. */
+export const builtForLabel = 'fnd.built-for'
+
+interface CodeFields {
+  readonly image?: string | undefined
+  readonly annotations?: Annotations | undefined
+}
+
+/** The bundle with the stored image of a function, a version or a patch. */
+export function layersOf({ annotations }: CodeFields): string | undefined {
+  return /^"(sha256-[0-9a-f]{64})"$/.exec(annotations?.[layersSetting] ?? '')?.[1]
+}
+
+/** The bundle that a function or version needs, whether that holds code or an image. */
+export function storedHashOf(fields: CodeFields): string | undefined {
+  return /^bundle:(.*)/.exec(fields.image ?? '')?.[1] ?? layersOf(fields)
+}
+
+/** Docker's name for a value of `process.arch`. */
+export function architectureOf(cpu: string): string {
+  return cpu === 'x64' ? 'amd64' : cpu
+}
+
+/** The architecture of a node without a working daemon, and of an image that a registry selects. */
+export const noDaemon = 'none'
+export const anyArchitecture = '*'
+
+/** An older node does not report its daemon, and is assumed to fit. */
+export function fitsImage(daemon: string | undefined, image: string | undefined): boolean {
+  if (daemon === undefined || image === undefined) return true
+  return image === anyArchitecture ? daemon !== noDaemon : daemon === image
+}

@@ -1,0 +1,37 @@
+/**
+ * Which functions hold state, and so cannot be thrown away and started again at will.
+ * docs/decisions/0037-stateful-services.md lists what fnd does differently for them. Pure.
+ */
+import type { Fn } from '../objects.ts'
+import { hasTcpPorts } from '../private-ports.ts'
+import { volumeSettings, volumesSetting } from '../volume-settings.ts'
+
+const hostNameLengthMax = 63
+
+/** A private port counts without a volume too: a cache or a broker has its state in memory. */
+export function holdsState(fn: Pick<Fn, 'annotations'>): boolean {
+  return fn.annotations[volumesSetting] !== undefined || hasTcpPorts(fn)
+}
+
+/**
+ * The host name of a container of such a service, or of its worker `process`. Servers file their
+ * data under it, so it must never change. It leaves out the app and the ids, which a restore may
+ * replace.
+ */
+export function hostNameOf(fnName: string, process?: string): string {
+  const name = ['fnd', fnName, ...(process === undefined ? [] : [process])].join('-')
+  return name
+    .toLowerCase()
+    .replace(/[^a-z\d]+/g, '-')
+    .slice(0, hostNameLengthMax)
+    .replace(/-$/, '')
+}
+
+/**
+ * Whether another node of a cluster takes over this work while its node is away, although it must
+ * run only once. Its container then cannot go on without fnd.
+ */
+export function movesWhenNodeIsAway(fn: Pick<Fn, 'annotations'>, isWorker: boolean): boolean {
+  const { paths, failsOver } = volumeSettings(fn.annotations)
+  return paths.length > 0 ? failsOver : isWorker || hasTcpPorts(fn)
+}

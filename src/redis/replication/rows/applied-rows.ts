@@ -1,0 +1,181 @@
+/**
+ * Runs small reads on the rows that this node has applied, with the executor's own commands. A read
+ * that would write, scan rows or take long stops, and is left to the leader. That includes one that
+ * meets an expired key, since only a committed deletion keeps the key from coming back.
+ */
+import { isDamageError } from '../../../store/damage/damage.ts'
+import { type Bytes, copyOf } from '../../../store/redis/codec.ts'
+import type { RedisDb } from '../../../store/redis/db.ts'
+import type { RedisPosition } from '../../../store/redis/position.ts'
+import { fitsArity, nameOf } from '../../command-table.ts'
+import { definitionOf, runCommand, withoutBlocking } from '../../commands/dispatch.ts'
+import { hashed } from '../../data/encoding.ts'
+import { headsPrefixOf, Keyspace, liveStringIn } from '../../data/keyspace.ts'
+import { totalsRow } from '../../data/totals.ts'
+import { LongWork, smallWork } from '../../data/work.ts'
+import { encodeReply } from '../../reply.ts'
+import type {
+  Args,
+  ExecutionContext,
+  ExecutionLimits,
+  KeyCounters,
+  Protocol,
+  Request,
+  Rows,
+} from '../../types.ts'
+import { stagedRow } from '../long/staged.ts'
+import { unservedRow } from '../unserved-waiters.ts'
+import { keyIn, spaceKey } from './spaces.ts'
+
+/** A listing reads a range of rows, unless its collection is small enough to lie in one row. */
+export type ReadKind = 'lookup' | 'listing'
+
+/** None of them shows the time, of which a node knows only an upper bound. */
+const namesByKind: Record<ReadKind, string> = {
+  lookup: `get mget strlen exists type expiretime pexpiretime hget hmget hexists hlen hstrlen llen
+    sismember smismember scard zscore zmscore zcard`,
+  listing: 'hgetall hkeys hvals smembers lindex lrange zrange zrevrange zrangebyscore zcount',
+}
+const kinds = new Map<string, ReadKind>()
+for (const kind of ['lookup', 'listing'] as const) {
+  for (const name of namesByKind[kind].split(/\s+/)) {
+    kinds.set(name, kind).set(name.toUpperCase(), kind)
+  }
+}
+
+/** These bound the time for which one call holds the event loop. */
+const wordsMax = 1024
+const wordBytesMax = 1024
+const listingsMax = 32
+const replyBytesMax = 512 * 1024
+/** Made once, since recording a stack would cost more than the read. */
+const notSmall = new LongWork()
+
+/** Returns undefined unless all requests are small reads. */
+export function readKindOf(requests: readonly Request[]): ReadKind | undefined {
+  let words = 0
+  let listings = 0
+  for (const request of requests) {
+    if (!('command' in request)) return undefined
+    const kind = kinds.get(request.command[0] ?? '')
+    words += request.command.length
+    if (kind === 'listing') listings += 1
+    if (kind === undefined || words > wordsMax || listings > listingsMax) return undefined
+    for (const word of request.command) if (word.length > wordBytesMax) return undefined
+  }
+  return listings > 0 ? 'listing' : 'lookup'
+}
+
+function leaveToLeader(): never {
+  throw notSmall
+}
+
+/** One generation of an app's keys. */
+export class AppliedRows implements Rows, ExecutionContext {
+  readonly appId: string
+  readonly generation: string
+  readonly limits: ExecutionLimits
+  /** The hits and misses that the leader has not been told of. */
+  readonly counters: KeyCounters = { id: '', hits: 0, misses: 0, expired: 0, writes: 0 }
+  readonly rows: Rows = this
+  readonly work = smallWork
+  readonly mayPageStrings = false
+  nowMs = 0
+  readonly put = leaveToLeader
+  readonly delete = leaveToLeader
+  readonly range = leaveToLeader
+  readonly usedBytes = leaveToLeader
+  readonly random = leaveToLeader
+  readonly keyChanged = leaveToLeader
+  readonly allKeysChanged = leaveToLeader
+  readonly logTime = leaveToLeader
+  readonly publish = leaveToLeader
+  readonly atomically = leaveToLeader
+  readonly #db: RedisDb
+  /** Every read needs the next four, which hold at this position. */
+  #position: RedisPosition | undefined
+  /** Undefined while the app has no rows. */
+  #prefix: Bytes | undefined
+  #headsPrefix: Bytes | undefined
+  #totals: Bytes | undefined
+  /** The rows show only a part of a long request's changes, or what is owed to waiters. */
+  #isUnsettled = false
+
+  constructor(db: RedisDb, appId: string, generation: string, limits: ExecutionLimits) {
+    this.#db = db
+    this.appId = appId
+    this.generation = generation
+    this.limits = limits
+  }
+
+  get(key: Bytes): Bytes | undefined {
+    return key === totalsRow ? this.#totals : this.#read(key)
+  }
+
+  /** Returns the replies to the first requests, as far as this node can give them. */
+  run(requests: readonly Request[], protocol: Protocol, leaderMs: number): Bytes[] {
+    const replies: Bytes[] = []
+    try {
+      if (this.#position !== this.#db.position) this.#load()
+      if (this.#isUnsettled) return replies
+      this.nowMs = Math.max(leaderMs, this.#db.position.nowMs)
+      let keys: Keyspace | undefined
+      let bytes = 0
+      for (const request of requests) {
+        const args = 'command' in request ? request.command : leaveToLeader()
+        let reply = this.#replyToPlainGet(args, protocol)
+        if (reply === undefined) {
+          keys ??= new Keyspace(this)
+          reply = replyTo(args, keys, protocol)
+        }
+        replies.push(reply)
+        bytes += reply.length
+        if (bytes >= replyBytesMax) break
+      }
+    } catch (cause) {
+      // The read has reported the damage, and the leader's row may be intact.
+      if (!(cause instanceof LongWork) && !isDamageError(cause)) throw cause
+    }
+    return replies
+  }
+
+  /** Whether `run` would answer all the requests now. */
+  canRun(requests: readonly Request[]): boolean {
+    const { hits, misses } = this.counters
+    const replies = this.run(requests, 2, 0)
+    this.counters.hits = hits
+    this.counters.misses = misses
+    return replies.length === requests.length
+  }
+
+  /** A shortcut for the most common read: `GET` of a short string or a missing key. */
+  #replyToPlainGet(args: Args, protocol: Protocol): Bytes | undefined {
+    const prefix = this.#headsPrefix
+    if (prefix === undefined || args.length !== 2 || nameOf(args) !== 'get') return undefined
+    const row = this.#db.get(prefix + hashed(args[1] ?? ''))
+    const value = row === undefined ? null : liveStringIn(row, this.nowMs)
+    if (value === undefined) return undefined
+    if (value === null) this.counters.misses++
+    else this.counters.hits++
+    return encodeReply(value, protocol)
+  }
+
+  #read(key: Bytes): Bytes | undefined {
+    return this.#prefix === undefined ? undefined : this.#db.get(this.#prefix + key)
+  }
+
+  #load(): void {
+    const space = this.#db.get(spaceKey(this.appId, this.generation))
+    this.#prefix = space === undefined ? undefined : keyIn(space, '')
+    this.#totals = this.#read(totalsRow)
+    this.#headsPrefix = this.#prefix && copyOf(this.#prefix + headsPrefixOf(this.#totals))
+    this.#isUnsettled = (this.#read(stagedRow) ?? this.#read(unservedRow)) !== undefined
+    this.#position = this.#db.position
+  }
+}
+
+function replyTo(args: Args, keys: Keyspace, protocol: Protocol): Bytes {
+  const definition = definitionOf(args[0] ?? '')
+  if (definition?.run === undefined || !fitsArity(definition.arity, args.length)) leaveToLeader()
+  return encodeReply(withoutBlocking(runCommand(keys, definition.run, definition, args)), protocol)
+}

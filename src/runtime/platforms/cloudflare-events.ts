@@ -1,0 +1,126 @@
+/** Calls a Worker's `scheduled` and `queue` handlers. */
+import { traceContextOf } from '../contract.ts'
+import type { QueuedCall, ScheduledStart } from '../queued.ts'
+import { finalFailureResponse, payloadFrom, queuedCallOf, retryResponse } from '../queued.ts'
+import { WorkerEntrypoint } from './globals.ts'
+
+type Env = Readonly<Record<string, string>>
+type Handler = (event: unknown, env: unknown, ctx: unknown) => unknown
+
+type Entrypoint = new (ctx: unknown, env: unknown) => Record<string, (event: unknown) => unknown>
+
+export const eventNames = ['scheduled', 'queue'] as const
+
+export type WorkerHandlers = { readonly [name in 'fetch' | (typeof eventNames)[number]]?: Handler }
+
+/** The handlers of an exported object or `WorkerEntrypoint`, bound to it. */
+export function handlersOf(exported: unknown): WorkerHandlers {
+  const { prototype } = Object(exported)
+  const isClass = prototype instanceof WorkerEntrypoint
+  const owner = isClass ? prototype : Object(exported)
+  const bind = (name: string): Handler =>
+    isClass
+      ? (event, env, ctx) => new (exported as Entrypoint)(ctx, env)[name]?.(event)
+      : (event, env, ctx) => owner[name](event, env, ctx)
+  // itty-router is a proxy that makes up a method for any name that is read.
+  const has = (name: string) => name in owner && typeof owner[name] === 'function'
+  return Object.fromEntries(['fetch', ...eventNames].filter(has).map(name => [name, bind(name)]))
+}
+
+export function hasEventHandler(handlers: WorkerHandlers): boolean {
+  return eventNames.some(name => name in handlers)
+}
+
+/** Returns a caller that gives undefined for the calls that `fetch` has to serve. */
+export function eventsCaller(
+  { fetch, scheduled, queue }: WorkerHandlers,
+  env: Env,
+  context: object,
+): (request: Request) => Promise<Response> | undefined {
+  const settings = { ...env }
+  const runner = (handler: Handler, { headers }: Request): Run => {
+    const own = { ...context, traceContext: traceContextOf(headers) }
+    return event => runToEnd(waitUntil => handler(event, settings, { ...own, waitUntil }))
+  }
+  return request => {
+    const call = queuedCallOf(request.headers)
+    if (call === undefined) return undefined
+    if (call.schedule && scheduled) return runScheduled(runner(scheduled, request), call.schedule)
+    // Anyone can queue a request to a trigger, and must not get past the checks in `fetch` by that.
+    const isForFetch = fetch !== undefined && (call.isHttp || call.schedule !== undefined)
+    if (isForFetch || queue === undefined) return undefined
+    return runQueue(runner(queue, request), env.FN_FN_NAME ?? '', call, request)
+  }
+}
+
+/** Stands in for `fetch` in a Worker that has none. */
+export function missingFetch({ scheduled, queue }: WorkerHandlers): () => Response {
+  const lines = [
+    'This Worker has no fetch handler.',
+    scheduled && 'scheduled() runs on a schedule without method or path: see fnd schedules add.',
+    queue && 'queue() runs for queued calls: use fnd call --async, or deploy with --async.',
+  ]
+  return () => new Response(`${lines.filter(Boolean).join('\n')}\n`, { status: 404 })
+}
+
+type Run = (event: object) => Promise<void>
+
+/** Waits for the handler and all of its `waitUntil` work, then throws the first error of either. */
+async function runToEnd(start: (waitUntil: (work: unknown) => void) => unknown): Promise<void> {
+  const pending: Promise<unknown>[] = []
+  const errors: unknown[] = []
+  const waitUntil = (work: unknown) => {
+    const onError = (error: unknown) => {
+      errors.push(error)
+      if (errors.length > 1) console.error('Error in waitUntil:', error)
+    }
+    pending.push(Promise.resolve(work).catch(onError))
+  }
+  waitUntil(Promise.try(start, waitUntil))
+  // The array grows while work adds more work.
+  for (const work of pending) await work
+  if (errors.length > 0) throw errors[0]
+  // From here on nothing is thrown, so the error of work that is added late has to be logged.
+  errors.push(undefined)
+}
+
+async function runScheduled(run: Run, { cron, atMs }: ScheduledStart): Promise<Response> {
+  let mayRetry = true
+  const noRetry = () => {
+    mayRetry = false
+  }
+  try {
+    await run({ type: 'scheduled', cron, scheduledTime: atMs, noRetry })
+  } catch (error) {
+    if (mayRetry) throw error
+    console.error('Error in function:', error)
+    return finalFailureResponse('scheduled() failed after noRetry(). The error is in the log.')
+  }
+  return new Response()
+}
+
+/** A batch has one message. The first `ack` or `retry` decides, whatever the handler does later. */
+async function runQueue(
+  run: Run,
+  queue: string,
+  { id, acceptedMs, attempt }: QueuedCall,
+  request: Request,
+): Promise<Response> {
+  let decided: Response | undefined
+  const ack = () => {
+    decided ??= new Response()
+  }
+  const retry = (options?: { delaySeconds?: number }) => {
+    decided ??= retryResponse('queue() asked for a retry.', options?.delaySeconds)
+  }
+  const payload = await payloadFrom(request)
+  const body = payload instanceof Uint8Array ? payload.buffer : payload
+  const message = { id, timestamp: new Date(acceptedMs), body, attempts: attempt, ack, retry }
+  try {
+    await run({ queue, messages: [message], ackAll: ack, retryAll: retry })
+  } catch (error) {
+    if (decided === undefined) throw error
+    console.error('Error in function:', error)
+  }
+  return decided ?? new Response()
+}

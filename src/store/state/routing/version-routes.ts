@@ -1,0 +1,119 @@
+/**
+ * Routes to single versions of functions, with the id `<function id>@v<number>`. The versions of a
+ * function are read at the first call that needs one, and follow its changes from then on.
+ */
+
+import { hasTcpPorts } from '../../../model/private-ports.ts'
+import { hasVolume } from '../../../model/volume-settings.ts'
+import { asVersion, type Version } from '../kinds/versions.ts'
+import type { FnRoute, Reads } from '../state.ts'
+import type { RouteTable } from './routes.ts'
+
+interface LoadedVersions {
+  readonly routes: ReadonlyMap<string, FnRoute>
+  /** One entry for each percent of the calls that does not go to the current version. */
+  readonly slots: readonly FnRoute[]
+}
+
+/** `after` is undefined if the version was deleted. */
+type Listener = (id: string, after: FnRoute | undefined) => void
+
+export function versionRouteId(fnId: string, version: number): string {
+  return `${fnId}@v${version}`
+}
+
+export class VersionRoutes {
+  readonly #routes: RouteTable
+  readonly #reads: Pick<Reads, 'versions' | 'splitFns'>
+  readonly #loaded = new Map<string, LoadedVersions>()
+  readonly #listeners: Listener[] = []
+  #split: ReadonlySet<string> = new Set()
+
+  constructor(routes: RouteTable, reads: Pick<Reads, 'versions' | 'splitFns'>) {
+    this.#routes = routes
+    this.#reads = reads
+    this.readShares()
+    routes.onChange(({ fnId }) => this.#reload(fnId))
+  }
+
+  /** Reloads which functions split their traffic. Call it when the versions table changes. */
+  readShares(): void {
+    this.#split = new Set(this.#reads.splitFns())
+  }
+
+  onChange(listener: Listener): void {
+    this.#listeners.push(listener)
+  }
+
+  /** The route of a function, or of one version. */
+  byId(id: string): FnRoute | undefined {
+    const at = id.indexOf('@')
+    return at < 0 ? this.#routes.fnById(id) : this.#load(id.slice(0, at))?.routes.get(id)
+  }
+
+  /** The versions besides the current one that have a share of the calls. */
+  canariesOf(fnId: string): FnRoute[] {
+    const isSplit = this.#reads.splitFns().includes(fnId)
+    return isSplit ? [...new Set(this.#load(fnId)?.slots)] : []
+  }
+
+  /** The version that the next call runs in, by the shares. They wait for a rollout to finish. */
+  choose(route: FnRoute): FnRoute {
+    if (route.id !== undefined || !this.#split.has(route.fn.id)) return route
+    if (route.rollout !== undefined || hasVolume(route) || hasTcpPorts(route.fn)) return route
+    return this.#load(route.fn.id)?.slots[Math.floor(Math.random() * 100)] ?? route
+  }
+
+  /** The version that a visitor had, if it still gets calls. 0 stands for the current one. */
+  chooseAgain(route: FnRoute, version: number): FnRoute {
+    if (route.id !== undefined || !this.#split.has(route.fn.id)) return route
+    const slots = this.#load(route.fn.id)?.slots ?? []
+    if (version === 0 && slots.length < 100) return route
+    const id = versionRouteId(route.fn.id, version)
+    return slots.find(slot => slot.id === id) ?? this.choose(route)
+  }
+
+  chooseById(id: string): FnRoute | undefined {
+    const route = this.byId(id)
+    return route && this.choose(route)
+  }
+
+  #load(fnId: string): LoadedVersions | undefined {
+    const known = this.#loaded.get(fnId)
+    if (known !== undefined) return known
+    const current = this.#routes.fnById(fnId)
+    if (current === undefined) return undefined
+    const loaded = buildVersionRoutes(current, this.#reads.versions(current.fn))
+    this.#loaded.set(fnId, loaded)
+    return loaded
+  }
+
+  #reload(fnId: string): void {
+    const before = this.#loaded.get(fnId)
+    if (before === undefined) return
+    this.#loaded.delete(fnId)
+    for (const id of before.routes.keys()) {
+      for (const listener of this.#listeners) listener(id, this.byId(id))
+    }
+  }
+}
+
+function buildVersionRoutes({ app, fn }: FnRoute, versions: readonly Version[]): LoadedVersions {
+  // Only the current version is kept warm.
+  const { 'fnd.io/min-instances': _, 'fnd.io/always-on': __, ...annotations } = fn.annotations
+  const routes = new Map<string, FnRoute>()
+  const slots: FnRoute[] = []
+  for (const version of versions) {
+    const { number, isCurrent, percent, createdMs } = version
+    const id = versionRouteId(fn.id, number)
+    const route = {
+      app,
+      fn: asVersion({ ...fn, annotations }, version),
+      id,
+      versionMs: createdMs,
+    }
+    routes.set(id, route)
+    if (!isCurrent) slots.push(...Array<FnRoute>(percent).fill(route))
+  }
+  return { routes, slots }
+}

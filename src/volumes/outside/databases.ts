@@ -1,0 +1,36 @@
+/** Names the databases that services write outside their volumes, in a deploy and in the status. */
+
+import * as is from '../../base/shape.ts'
+import { inBody } from '../../cluster/link/formats.ts'
+import { PeerMethod } from '../../cluster/link/peer-method.ts'
+import type { ExecParts } from '../../exec/parts.ts'
+import type { Warning } from '../../model/health.ts'
+import { volumeAdvice } from './discards.ts'
+
+/** Returns what the last trial start of each function's image wrote, by the function's name. */
+export const trialDatabasesMethod = new PeerMethod('service.trial-databases', {
+  request: inBody(is.array(is.object({ name: is.text, image: is.text }))),
+  response: inBody(is.record(is.text)),
+})
+
+export function databaseNotice(name: string, path: string): string {
+  return `warning: ${describe(name, path)}; to keep it, ${volumeAdvice(path)}`
+}
+
+export function databaseWarnings(driver: ExecParts['driver']): Warning[] {
+  const paths = new Map<string, string>()
+  for (const [{ database }, { appName, fnName }] of driver.runningServices())
+    if (database !== undefined) paths.set(`${appName}/${fnName}`, database)
+  return Array.from(paths, ([name, path]) => ({
+    code: 'database-not-kept',
+    message: describe(name, path),
+    subject: name,
+    hint: `to keep it, ${volumeAdvice(path)}`,
+    // The database may be a throwaway index, and the cluster itself is well.
+    expected: true,
+  }))
+}
+
+function describe(name: string, path: string): string {
+  return `${name} writes the database ${path.slice(0, 100)} outside a volume, and loses it whenever it stops`
+}

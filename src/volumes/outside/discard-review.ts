@@ -1,0 +1,99 @@
+/** Reports what becomes of the files outside a volume when a request ends instances or workers. */
+
+import { FndError } from '../../base/errors.ts'
+import type { ClusterParts } from '../../cluster/parts.ts'
+import type { ExecParts } from '../../exec/parts.ts'
+import { served } from '../../model/rollout.ts'
+import { pathsOutside, volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
+import type { WireDiscard } from '../../wire/services.ts'
+import { adoptionNotices } from '../path-notices.ts'
+import { type DataFile, discardNotice, type SearchDataFiles, shareDataFiles } from './discards.ts'
+import type { Ending } from './endings.ts'
+import { findUnkept } from './unkept.ts'
+
+/** All processes of these functions, or of all functions, on one node or on all. */
+export interface EndedProcesses {
+  readonly fnIds?: readonly string[] | undefined
+  readonly node?: number | undefined
+}
+
+interface Finding {
+  readonly notices: readonly string[]
+  readonly database: WireDiscard | undefined
+}
+
+export class DiscardReview {
+  readonly #cluster: ClusterParts
+  readonly #exec: ExecParts
+  readonly #search: SearchDataFiles
+
+  constructor(cluster: ClusterParts, exec: ExecParts) {
+    this.#cluster = cluster
+    this.#exec = exec
+    this.#search = shareDataFiles(cluster, exec.driver.records)
+  }
+
+  /**
+   * Returns the notices for the author of the request. If that author `asksFirst`, it rejects with
+   * `FndError` instead of letting a database be discarded.
+   */
+  async review(ended: readonly Ending[] | EndedProcesses, asksFirst: boolean): Promise<string[]> {
+    const findings = await this.#find(ended)
+    const warnings = findings.flatMap(({ database }) => database?.warning ?? [])
+    if (asksFirst && warnings.length > 0)
+      throw new FndError('discards-database', { message: warnings.join('\n') })
+    return findings.flatMap(({ notices }) => notices)
+  }
+
+  async databases(ended: EndedProcesses): Promise<WireDiscard[]> {
+    return (await this.#find(ended)).flatMap(({ database }) => database ?? [])
+  }
+
+  async #find(ended: readonly Ending[] | EndedProcesses): Promise<Finding[]> {
+    const { specs, docker } = this.#exec
+    const [endings, node] = 'length' in ended ? [ended] : [this.#endingsOf(ended), ended.node]
+    const services = endings.filter(({ route }) => specs.isService(route))
+    const images = endings.filter(({ route }) => docker.driver.takes(route.fn.image))
+    const searches = services.map(({ route, types }) => ({ fnId: route.fn.id, types }))
+    const all = searches.length === 0 ? [] : await this.#search(searches)
+    const files = all.filter(file => node === undefined || file.node === node)
+    return Promise.all([...new Set([...services, ...images])].map(one => this.#judge(one, files)))
+  }
+
+  #endingsOf({ fnIds }: EndedProcesses): Ending[] {
+    const { routes } = this.#cluster.store
+    const all = fnIds?.flatMap(id => routes.fnById(id) ?? []) ?? [...routes.all()]
+    return all.map(route => ({ route }))
+  }
+
+  async #judge({ route, after }: Ending, files: readonly DataFile[]): Promise<Finding> {
+    const [cluster, exec] = [this.#cluster, this.#exec]
+    const name = volumeNameOf(route)
+    const { paths } = volumeSettings(after?.annotations)
+    const added = pathsOutside(paths, volumeSettings(served(route).fn.annotations).paths)
+    const unkept = await findUnkept({ cluster, exec }, { fnId: route.fn.id, paths: added })
+    // A node of an older release names its files, but does not hand them over.
+    const lost = files.filter(({ fnId, node, path }) => {
+      const adopted = unkept.filter(one => one.node === node).map(one => one.path)
+      return fnId === route.fn.id && pathsOutside([path], adopted).length > 0
+    })
+    const database = lost.find(file => file.isDatabase)
+    const named = (database === undefined ? lost : [database]).map(file => file.path)
+    const warning = discardNotice(name, named, paths)
+    const notices = lost.length === 0 ? [] : [warning]
+    if (unkept.length > 0) {
+      const volume = cluster.store.state.volumes().find(one => one.name === name)
+      notices.push(...adoptionNotices(name, unkept, volume?.last?.sizes ?? {}))
+    }
+    const isContainer = exec.docker.driver.takes(served(route).fn.image)
+    return {
+      notices,
+      database: database && {
+        function: name,
+        path: database.path,
+        is_container: isContainer,
+        warning,
+      },
+    }
+  }
+}

@@ -1,0 +1,119 @@
+/** Warns of the files outside a volume that a service loses when it stops. */
+
+import { ignoreOperational } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
+import { shellWord } from '../../base/shell-word.ts'
+import { withTimeout } from '../../base/time/wait.ts'
+import { inBody } from '../../cluster/link/formats.ts'
+import { gatherTimeoutMs, PeerMethod } from '../../cluster/link/peer-method.ts'
+import type { ClusterParts } from '../../cluster/parts.ts'
+import type { ServiceRecords } from '../../exec/service/records.ts'
+import { isNamedLikeDatabase } from '../../exec/service/written.ts'
+
+const isSearch = is.object({ fnId: is.text, types: is.optional(is.array(is.text)) })
+export type Search = is.Infer<typeof isSearch>
+
+/** The path is empty if the search took too long. */
+const isFound = is.object({ fnId: is.text, path: is.text, isDatabase: is.boolean })
+type Found = is.Infer<typeof isFound>
+
+export interface DataFile extends Found {
+  readonly node: number
+}
+
+/** Returns up to one file for each search and node. */
+export type SearchDataFiles = (searches: readonly Search[]) => Promise<DataFile[]>
+
+const searchMsMax = 5000
+const timeoutMs = searchMsMax + gatherTimeoutMs
+
+export const writtenMethod = new PeerMethod('service.written', {
+  request: inBody(is.array(isSearch)),
+  response: inBody(is.array(isFound)),
+  timeoutMs,
+})
+
+/** Nodes of earlier releases have only this one, which returns a path for each function id. */
+const dataFilesMethod = new PeerMethod('service.data-files', {
+  request: inBody(is.array(is.text)),
+  response: inBody(is.record(is.text)),
+  timeoutMs,
+})
+
+export function shareDataFiles(cluster: ClusterParts, records: ServiceRecords): SearchDataFiles {
+  const { clock, handlers, peers } = cluster
+  const searchHere = (searches: readonly Search[]) => searchInTime(clock, searches, records)
+  const gather = writtenMethod.share(cluster, searchHere)
+  handlers.register({
+    calls: dataFilesMethod.serve(async fnIds => {
+      const found = await searchHere(fnIds.map(fnId => ({ fnId })))
+      return Object.fromEntries(found.map(({ fnId, path }) => [fnId, path]))
+    }),
+  })
+  const searchOlder = async (node: number, searches: readonly Search[]): Promise<DataFile[]> => {
+    const fnIds = searches.map(({ fnId }) => fnId)
+    const paths = await dataFilesMethod.call(peers, node, fnIds).catch(ignoreOperational)
+    const found = Object.entries(paths ?? {})
+    return found.map(([fnId, path]) => ({
+      node,
+      fnId,
+      path,
+      isDatabase: isNamedLikeDatabase(path),
+    }))
+  }
+  return async searches => {
+    const { responses, missing } = await gather(searches)
+    const older = peers
+      .states()
+      .filter(({ id, isConnected }) => isConnected && missing.includes(id))
+    const ofOlder = await Promise.all(older.map(({ id }) => searchOlder(id, searches)))
+    const found = responses.flatMap(({ node, value }) => value.map(one => ({ ...one, node })))
+    return [...found, ...ofOlder.flat()]
+  }
+}
+
+/** Searches each function apart, so that a slow search does not hide the results of the others. */
+export async function searchInTime(
+  clock: ClusterParts['clock'],
+  searches: readonly Search[],
+  records: Pick<ServiceRecords, 'findDataFile' | 'knownDatabaseOf'>,
+): Promise<Found[]> {
+  const results = searches.map(async ({ fnId, types }): Promise<Found[]> => {
+    const searching = records
+      .findDataFile(fnId, types)
+      .then(file => (file ? [{ fnId, ...file }] : []))
+    const found = await withTimeout(clock, searching, searchMsMax)
+    if (found !== undefined) return found
+    const path = records.knownDatabaseOf(fnId, types) ?? ''
+    return [{ fnId, path, isDatabase: path !== '' }]
+  })
+  return (await Promise.all(results)).flat()
+}
+
+/** `paths` are the results of all nodes, and `mounted` is the volume after the change. */
+export function discardNotice(
+  name: string,
+  paths: readonly string[],
+  mounted: readonly string[] = [],
+): string {
+  const path = paths.find(Boolean)?.slice(0, 100)
+  const what =
+    path === undefined
+      ? `any files that ${name} has written outside a volume (the search for them took too long)`
+      : `the files that ${name} has written, such as ${path}`
+  const covering = mounted.find(one => path?.startsWith(`${one}/`))
+  const outlook =
+    covering === undefined
+      ? `to keep such files in future, ${volumeAdvice(path)}`
+      : `--volume ${shellWord(covering)} keeps only what is written from now on`
+  return `warning: this change discards ${what}; ${outlook}`
+}
+
+/** How to keep a file, whose path is as `findWritten` shows it. */
+export function volumeAdvice(path = ''): string {
+  const dir = path.match(/^(?:\/.*|[^~/][^/]*)(?=\/)/s)?.[0]
+  if (!dir) return 'let the app write to a directory of --volume'
+  // Only a container's paths are absolute, and a volume gets the files of an image only once.
+  const caveat = dir.startsWith('/') ? 'use a directory without code; if this is one, ' : ''
+  return `${caveat}deploy with --volume ${shellWord(dir)}`
+}

@@ -1,0 +1,33 @@
+/** Decides how much disk space a node holds back from its volumes. Pure. */
+
+import { freeBytesFor } from '../../health/disk.ts'
+
+const mib = 2 ** 20
+/** What a release leaves free, which is enough for queued calls. */
+const freeBytesWanted = freeBytesFor.calls + 32 * mib
+/** Lasts for two releases, with room for what the node itself writes between them. */
+export const ballastBytesMax = 2 * freeBytesWanted + 32 * mib
+/** Lasts for one release. */
+export const ballastBytesMin = freeBytesWanted
+
+export interface BallastFacts {
+  readonly freeBytes: number
+  readonly ballastBytes: number
+  readonly lacksInodes: boolean
+}
+
+export function wantedBallastBytes({ freeBytes, ballastBytes }: BallastFacts): number {
+  const mibs = Math.floor((freeBytes + ballastBytes - freeBytesWanted) / mib)
+  return Math.min(ballastBytesMax, Math.max(0, mibs * mib))
+}
+
+export function mustRelease({ freeBytes, ballastBytes }: BallastFacts): boolean {
+  return ballastBytes > 0 && freeBytes < freeBytesFor.calls
+}
+
+/** Why nothing may write. A writer needs a ballast that can make up for another full disk. */
+export function whyExhausted(facts: BallastFacts): string | undefined {
+  if (facts.lacksInodes) return "its node's disk has too many files"
+  if (facts.ballastBytes >= ballastBytesMin && !mustRelease(facts)) return undefined
+  return wantedBallastBytes(facts) < ballastBytesMin ? "its node's disk is full" : undefined
+}
