@@ -1,4 +1,4 @@
-/** The real control plane of one process, wired as in src/node/cluster/cluster.ts. */
+/** The real control plane of one process, wired as in src/node/cluster/connected-member.ts. */
 
 import pino from 'pino'
 import { assert, type FndError } from '../../../src/base/errors.ts'

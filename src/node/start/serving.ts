@@ -1,0 +1,127 @@
+/** The last phases of a start: the API, the ports for clients, and the first work. */
+
+import { AdminPorts } from '../../api/listeners/ports.ts'
+import { every } from '../../base/faults.ts'
+import { isEveryAddress } from '../../base/parse/address.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { commit, version } from '../../base/version.ts'
+import type { Config } from '../../config/config.ts'
+import { announceServer } from '../../config/local-servers.ts'
+import { Callers } from '../../gateway/forwarded.ts'
+import { clientAddress } from '../../http/server/request.ts'
+import type { Listener } from '../../http/server/server.ts'
+import { openOffsite } from '../../offsite/open.ts'
+import { openUsage } from '../../status/usage.ts'
+import { openWebhook } from '../../webhook/open.ts'
+import { makeHandlers } from '../api.ts'
+import type { Handlers } from '../dispatch.ts'
+import { writeUnlessFull } from '../full-disk.ts'
+import { type Listen, openListener } from '../listener.ts'
+import { ownUrlsOf } from '../own-url.ts'
+import { openRateLimits } from '../rate-limits.ts'
+import type { Reporting } from './reporting.ts'
+
+export interface Api extends Reporting {
+  readonly adminPorts: AdminPorts
+  readonly served: Handlers
+}
+
+/** Short enough that deleting functions relieves a full disk. */
+const collectEveryMs = 60_000
+
+export function openApi(opening: AsyncDisposableStack, node: Reporting): Api {
+  const { config, log, cluster, peerCalls, metrics, addresses, monitoring, tls } = node
+  const { exec, lifecycle, hold, scale, status } = node
+  const callers = callersOf(config)
+  const { recorder } = monitoring.history
+  const rateLimits = opening.use(openRateLimits({ cluster, peerCalls, callers, recorder, metrics }))
+  const adminPorts = new AdminPorts(config, log, addresses)
+  const served = makeHandlers({
+    ...node,
+    adminPorts,
+    callers,
+    rateLimits,
+    usage: openUsage({ cluster, runner: exec.runner, disk: status.disk, scale }),
+    loadOffsite: opening.use(openOffsite({ cluster, hold, log, metrics, lifecycle })).load,
+    webhook: opening.use(openWebhook({ config, log, cluster, status, lifecycle })),
+    certificates: tls?.certificates,
+  })
+  return { ...node, adminPorts, served }
+}
+
+export function listenForClients(node: Api, listen: Listen | undefined): Promise<Listener> {
+  const { config, log, tls, addresses, accessLog, virtualIp } = node
+  const { balancing, lifecycle, adminPorts, served } = node
+  return openListener({
+    config,
+    log,
+    tls,
+    handlers: { ...served, main: virtualIp.around(balancing.webSockets.around(served.main)) },
+    adminPorts,
+    addresses,
+    accessLog,
+    listen,
+    isShedding: virtualIp.isHandingOver,
+    responses: lifecycle.responses,
+  })
+}
+
+/** Publishes the node's address, and lets it start instances and take calls from its peers. */
+export function beginWork(opening: AsyncDisposableStack, node: Api, server: Listener): void {
+  const { config, log, cluster, handlers, metrics, virtualIp, adminPorts, readyChecks } = node
+  const { exec, volumes, listening, lifecycle, rollouts, survivors, collector } = node
+  lifecycle.addListener(server)
+  virtualIp.start({ cluster, metrics, log, readyChecks })
+
+  const { url } = server
+  listening.resolve(ownUrlsOf(config, url))
+  cluster.announce(server.port)
+  const { adminUrl } = adminPorts
+  const record = { url, adminUrl, dataDir: config.dataDir, pid: process.pid }
+  const forget = writeUnlessFull(log, "the server's address", () =>
+    announceServer(config.stateDir, record),
+  )
+  if (forget !== undefined) opening.defer(forget)
+  exec.loadFunctions()
+  rollouts.start()
+  survivors.start()
+  void volumes.whenLoaded().then(() => {
+    handlers.isStarting = false
+  })
+  opening.use(every(systemClock, 'removing unused bundles', collectEveryMs, () => collector.run()))
+}
+
+export function logStart({ config, log, cluster, exec, adminPorts }: Api, url: string): void {
+  const { store } = cluster
+  const { adminUrl } = adminPorts
+  log.info(
+    {
+      version,
+      commit,
+      url,
+      admin: adminUrl,
+      data: config.dataDir,
+      isolation: exec.driver.isolation().level,
+      node: store.identity.nodeId,
+      cluster: store.identity.clusterId,
+      peers: cluster.address,
+    },
+    `fnd listens on ${whereText(url, config.host)}` +
+      (adminUrl
+        ? `, and for admin requests on ${whereText(adminUrl, config.admin.listen?.host)}`
+        : ''),
+  )
+  for (const warning of config.warnings) log.warn(warning)
+  if (config.isAuthOff) {
+    log.warn('authentication is off: any local process, functions included, can use the admin API')
+  }
+}
+
+function whereText(localUrl: string, host = ''): string {
+  return isEveryAddress(host) ? `${localUrl} and all other addresses of this machine` : localUrl
+}
+
+function callersOf({ proxies, publicUrl, tls }: Config): Callers {
+  const rules = { isProxy: proxies.isTrusted, proxyHeaders: proxies.headers, publicUrl }
+  return new Callers({ ...rules, isTls: tls !== undefined }, clientAddress)
+}

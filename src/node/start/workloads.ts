@@ -1,0 +1,140 @@
+/** The phases of a start that build what starts instances and processes without a caller. */
+
+import { BundleCollector } from '../../cluster/files/collect.ts'
+import type { FnFigures } from '../../cluster/instances.ts'
+import { QueueHold } from '../../offsite/hold.ts'
+import { type OneOffs, openOneOffs } from '../../processes/one-off/open.ts'
+import { openProcesses, type Processes } from '../../processes/open.ts'
+import { openScale, type Scale } from '../../status/scale.ts'
+import { ServiceStates } from '../../uptime/services.ts'
+import { type AccessNode, openAccess } from '../cluster/access.ts'
+import { type ClusterQueries, openClusterQueries } from '../cluster/queries.ts'
+import { openQueue, type QueueNode } from '../queue.ts'
+import { openRollouts, type RolloutsNode } from '../rollouts.ts'
+import { SurvivorAdoption } from '../survivors.ts'
+import type { Placement } from './execution.ts'
+
+export interface Dispatchers extends Placement {
+  readonly rollouts: RolloutsNode
+  readonly access: AccessNode
+  readonly hold: QueueHold
+  readonly queue: QueueNode
+  readonly scale: Scale
+}
+
+export interface Workloads extends Dispatchers {
+  readonly queries: ClusterQueries
+  readonly collector: BundleCollector
+  readonly processes: Processes
+  readonly oneOffs: OneOffs
+  readonly survivors: SurvivorAdoption
+  readonly services: ServiceStates
+}
+
+/** Opens rollouts and the queue, and the tokens that their instances get. */
+export function openDispatchers(
+  opening: AsyncDisposableStack,
+  node: Placement,
+  workloads: () => Workloads,
+): Dispatchers {
+  const { config, log, cluster, handlers, ids, metrics, monitoring } = node
+  const { exec, balancing, catchUp, lifecycle, networks } = node
+  const rollouts = opening.use(
+    openRollouts({
+      config,
+      log,
+      ids,
+      cluster,
+      handlers,
+      exec,
+      balancing,
+      catchUp,
+      lifecycle,
+      workersOf: route => workloads().processes.workersOf(route),
+      nodeToTry: fn => workloads().queries.nodeToTry(fn),
+    }),
+  )
+  const access = opening.use(
+    openAccess({ config, log, cluster, handlers, catchUp, rollouts, exec, networks }),
+  )
+  const hold = new QueueHold(cluster, config.dataDir)
+  const queue = opening.use(
+    openQueue({
+      config,
+      log,
+      cluster,
+      handlers,
+      balancer: balancing.balancer,
+      exec,
+      ids,
+      metrics,
+      monitoring,
+      hold,
+      isStopping: () => lifecycle.isDraining,
+    }),
+  )
+  const scale = opening.use(openScale(cluster, handlers, exec.runner, queue.strain))
+  return { ...node, rollouts, access, hold, queue, scale }
+}
+
+/** Opens volumes, workers and one-off commands, and tracks the state of each service. */
+export function openWorkloads(opening: AsyncDisposableStack, node: Dispatchers): Workloads {
+  const { config, log, cluster, handlers, metrics } = node
+  const { exec, volumes, ports, listening, balancing, catchUp, lifecycle } = node
+  const figuresOf = (fnId: string): FnFigures => ({
+    ...services.local.restartsOf(fnId),
+    connections: ports.connectionsOf(fnId),
+    workerBytes: processes.memoryBytesOf(fnId),
+  })
+  const queries = openClusterQueries({ cluster, handlers, exec, figuresOf })
+  const isDraining = () => lifecycle.isDraining || balancing.balancer.isDraining
+  const collector = new BundleCollector({
+    cluster,
+    log,
+    dataDir: config.dataDir,
+    isStopping: () => lifecycle.isStopping,
+  })
+  // Closed after the processes, so that the last snapshot has all that they wrote.
+  opening.use(volumes).start({
+    cluster,
+    exec,
+    queries,
+    metrics,
+    log,
+    config,
+    packs: cluster.files.packs,
+    collectBundles: () => collector.run(),
+    isStopping: () => lifecycle.isStopping,
+  })
+  cluster.useVolumes(volumes)
+  const processes: Processes = opening.use(
+    openProcesses({
+      cluster,
+      handlers,
+      exec,
+      queries,
+      log,
+      isDraining,
+      revision: balancing.revision,
+    }),
+  )
+  const oneOffs = openOneOffs({ cluster, handlers, exec, queries, isDraining }, metrics)
+  lifecycle.addDrain(() => oneOffs.stop())
+  lifecycle.addDrain(() => processes.drain(config.limits.drainMs))
+  const { balancer } = balancing
+  const survivors: SurvivorAdoption = opening.use(
+    new SurvivorAdoption({ log, cluster, exec, balancer, processes, current: catchUp.current }),
+  )
+  // The queue and the processes may be starting instances, and wait for those when they close.
+  opening.defer(() => listening.resolve(undefined))
+  const services = new ServiceStates({
+    cluster,
+    exec,
+    volumes,
+    processes,
+    isDraining,
+    nextNodeOf: route => balancing.balancer.placeQueued(route, []),
+  })
+  exec.instanceWatch.onEvent = event => services.record(event)
+  return { ...node, queries, collector, processes, oneOffs, survivors, services }
+}
