@@ -360,6 +360,12 @@ describe('files', () => {
     expect(violations).toEqual([])
   })
 
+  test('property tests take their seed from seed.ts', () => {
+    const isSeeded = (path: string) => importsOf(path).some(({ from }) => from === 'test/seed.ts')
+    const random = programs.filter(path => /\bfc\.assert\(/.test(textOf(path)))
+    expect(random.filter(path => !isSeeded(path))).toEqual([])
+  })
+
   test('a suppressed lint rule gives a reason', () => {
     const bare = /biome-ignore[^:\n]*(:\s*)?(<explanation>)?\s*(\*\/)?$/m
     const self = relative(root, import.meta.path)

@@ -1,5 +1,6 @@
 /** The pure parts of `fnd service`. test/system runs the command under systemd. */
 import { expect, test } from 'bun:test'
+import { seeded } from '../seed.ts'
 import fc from 'fast-check'
 import { linux } from '../../src/cli/local/linux.ts'
 import { makeProgram } from '../../src/cli/program.ts'
@@ -64,5 +65,6 @@ test('any value is read back as it was written', () => {
       const text = withSettings(withSettings('', { A: B, B }), { A })
       expect(parseSettings(text)).toEqual({ A, B })
     }),
+    seeded(100),
   )
 })

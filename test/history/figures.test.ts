@@ -1,4 +1,5 @@
 import { expect, test } from 'bun:test'
+import { seeded } from '../seed.ts'
 import fc from 'fast-check'
 import { limitFrom, seriesRange, windowRange } from '../../src/api/history/parameters.ts'
 import { noBacklog } from '../../src/history/backlogs.ts'
@@ -31,6 +32,7 @@ test('percentiles of merged nodes are within 4.5% of the true ones', () => {
       const found = percentileMs(sent.reduce(merge), share) ?? 0
       expect(Math.abs(found / exact - 1)).toBeLessThan(0.045)
     }),
+    seeded(100),
   )
 })
 

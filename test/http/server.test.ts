@@ -1,6 +1,7 @@
 /** Tests HTTP/1.x over real sockets, on each kind of port. */
 
 import { afterEach, describe, expect, test } from 'bun:test'
+import { seeded } from '../seed.ts'
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { connect as connectTls } from 'node:tls'
@@ -81,7 +82,7 @@ describe.each<[string, Partial<ServerOptions>]>([
         ])
       },
     )
-    await fc.assert(property, { numRuns: 25 })
+    await fc.assert(property, seeded(25))
   })
 
   test.each([

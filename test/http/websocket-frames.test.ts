@@ -1,4 +1,5 @@
 import { expect, test } from 'bun:test'
+import { seeded } from '../seed.ts'
 import fc from 'fast-check'
 import { MessageReader, opcodes } from '../../src/http/websocket/frames.ts'
 
@@ -39,7 +40,7 @@ test('fragments with pings between them are joined, however the bytes are split'
     ]
     expect(read).toEqual([...once, ...once])
   })
-  fc.assert(property, { numRuns: 50 })
+  fc.assert(property, seeded(50))
 })
 
 test.each([

@@ -1,8 +1,7 @@
 import { describe, expect, test } from 'bun:test'
+import { seed } from '../../seed.ts'
 import fc from 'fast-check'
 import { parseExact, parseFirstObject, stringifyExact } from '../../../src/base/parse/json-text.ts'
-
-const seed = Number(process.env.FND_SEED ?? Date.now() % 2 ** 31)
 
 describe(`JSON as Go reads it (FND_SEED=${seed})`, () => {
   const accepted: readonly [string, object][] = [

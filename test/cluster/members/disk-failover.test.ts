@@ -1,4 +1,5 @@
 import { expect, test } from 'bun:test'
+import { seeded } from '../../seed.ts'
 import fc from 'fast-check'
 import { leaderWithRoom } from '../../../src/cluster/members/disk-failover.ts'
 
@@ -24,5 +25,6 @@ test('leadership moves at most once while the disks stay as they are', () => {
       const to = choose(own, ...others)
       return to === undefined || choose(others[to] ?? 0, own, ...others) === undefined
     }),
+    seeded(100),
   )
 })

@@ -1,5 +1,6 @@
 /** Tests fairness between apps on a full node, by simulating a pool in steps of 10 ms. */
 import { expect, test } from 'bun:test'
+import { seed as commitSeed } from '../../seed.ts'
 import fc from 'fast-check'
 import { idleGraceMs, turnMs } from '../../../src/exec/pool/fairness.ts'
 import { type Demand, Pool, type PoolLimits, sweepMs } from '../../../src/exec/pool/pool.ts'
@@ -277,7 +278,7 @@ const app = fc.record({
   afterMs: fc.integer({ min: 0, max: 3000 }),
 })
 
-test.each([1, Number(process.env.FND_SEED ?? Date.now() % 2 ** 31)])(
+test.each([1, commitSeed])(
   'under random steady loads no call is refused, and instances stay if each app fits (FND_SEED=%d)',
   seed => {
     const property = fc.property(fc.array(app, { minLength: 2, maxLength: 4 }), apps => {

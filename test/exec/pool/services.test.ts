@@ -1,5 +1,6 @@
 /** Services are charged by their use, and their last instance is protected. */
 import { expect, test } from 'bun:test'
+import { seeded } from '../../seed.ts'
 import fc from 'fast-check'
 import { Estimates } from '../../../src/exec/pool/estimates.ts'
 import type { Demand, Pool } from '../../../src/exec/pool/pool.ts'
@@ -209,7 +210,7 @@ test('the charges always add up, and no always-on service loses its last instanc
       expect(pool.memoryMbFree).toBe(charges.reduce((left, each) => left - each, 1024))
     }
   })
-  fc.assert(property, { numRuns: 300 })
+  fc.assert(property, seeded(300))
 })
 
 test('the last instance of a service with state gives way to nothing', () => {

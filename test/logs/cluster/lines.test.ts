@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'bun:test'
+import { seeded } from '../../seed.ts'
 import fc from 'fast-check'
 import { FndError } from '../../../src/base/errors.ts'
 import {
@@ -37,6 +38,7 @@ describe('log lines between nodes', () => {
         const arrived = (await Array.fromAsync(linesFrom(cut(bytes, size), source))).flat()
         expect(arrived).toEqual(lines)
       }),
+      seeded(100),
     )
   })
 
@@ -51,6 +53,7 @@ describe('log lines between nodes', () => {
         const oneMore = encodeLines(lines.slice(Math.max(0, lines.length - kept.length - 1)))
         if (isCut) expect(oneMore.length).toBeGreaterThan(bytesMax)
       }),
+      seeded(100),
     )
   })
 

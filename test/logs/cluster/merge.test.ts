@@ -1,4 +1,5 @@
 import { expect, test } from 'bun:test'
+import { seeded } from '../../seed.ts'
 import fc from 'fast-check'
 import {
   type Cursor,
@@ -32,6 +33,7 @@ test('the lines between two cursors are merged in order, in either direction', (
         .sort(compare)
       expect(takeInOrder(nodes, isBackward)).toEqual(isBackward ? expected.reverse() : expected)
     }),
+    seeded(100),
   )
 })
 

@@ -1,4 +1,5 @@
 import { afterEach, expect, test } from 'bun:test'
+import { seeded } from '../../seed.ts'
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -216,5 +217,6 @@ test('pages return each line of interleaved parts once, in order', () => {
         expect(isBackward ? seen.reverse() : seen).toEqual(all.map((_, at) => at + 1))
       },
     ),
+    seeded(100),
   )
 })

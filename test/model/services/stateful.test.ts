@@ -1,4 +1,5 @@
 import { expect, test } from 'bun:test'
+import { seeded } from '../../seed.ts'
 import fc from 'fast-check'
 import { type OrderedFn, serversOf, stopGroupsOf } from '../../../src/model/services/order.ts'
 import { hostNameOf, movesWhenNodeIsAway } from '../../../src/model/services/stateful.ts'
@@ -58,5 +59,6 @@ test('whatever they refer to, each function stops once, and before its servers',
       for (const fn of fns)
         for (const server of serversOf(fn, fns)) expect(rankOf(server)).toBeGreaterThan(rankOf(fn))
     }),
+    seeded(100),
   )
 })

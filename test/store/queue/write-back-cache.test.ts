@@ -1,4 +1,5 @@
 import { expect, test } from 'bun:test'
+import { seeded } from '../../seed.ts'
 import fc from 'fast-check'
 import { due } from '../../../src/store/queue/rows.ts'
 import { WriteBackCache } from '../../../src/store/queue/write-back-cache.ts'
@@ -42,5 +43,5 @@ test('scans agree with a plain set, across writes and undone changes', () => {
     }
     for (const [name, start, number] of steps) actions[name](start, number)
   })
-  fc.assert(property)
+  fc.assert(property, seeded(100))
 })

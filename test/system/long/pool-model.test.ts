@@ -4,10 +4,10 @@ import fc from 'fast-check'
 import type { Step, StepKind } from '../../exec/pool/demands.ts'
 import { takeStep } from '../../exec/pool/steps.ts'
 import { World } from '../../exec/pool/world.ts'
-import { seed as freshSeed, rounds } from '../../seed.ts'
+import { seed as commitSeed, rounds } from '../../seed.ts'
 
 /** The first seed is fixed, so that a regression can be distinguished from bad luck. */
-const seeds = [1, freshSeed]
+const seeds = [1, commitSeed]
 
 /** The weights favour the most common events: arrivals, completions and starts. */
 const step: fc.Arbitrary<Step> = fc.record({

@@ -1,8 +1,9 @@
 /**
- * Runs the cluster simulation with fixed seeds, with seeds that once failed, and with new seeds for
- * a limited time. A failure prints how to replay it.
+ * Runs the cluster simulation with fixed seeds, with seeds that once failed, and with those of the
+ * commit for a limited time. A failure prints how to replay it.
  */
 import { afterAll, expect, test } from 'bun:test'
+import { seed as commitSeed } from '../../seed.ts'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { runSeed } from '../../sim/run-seed.ts'
@@ -14,7 +15,7 @@ Bun.unsafe.setJITPolicy(1)
 const seedsPerKind = 20
 /** More seeds of Raft and the state run, up to this one, while a required event is too rare. */
 const seedMax = 100
-const freshMs = 10_000
+const commitSeedsMs = 10_000
 
 /** Each of these events must occur at least this often in the fixed seeds. */
 const requiredEvents: Readonly<Record<string, number>> = {
@@ -179,11 +180,9 @@ test('the fixed seeds keep every invariant, and cover the important events', () 
   expect(rareEvents()).toEqual([])
 }, 600_000)
 
-test('new seeds pass', () => {
-  const first = Number(process.env.FND_SEED ?? Math.floor(Math.random() * 2 ** 31))
-  console.log(`fresh seeds from ${first} on (replay with FND_SEED=${first})`)
-  const endMs = performance.now() + freshMs
-  for (let seed = first; performance.now() < endMs; seed++) {
+test('the seeds of this commit pass', () => {
+  const endMs = performance.now() + commitSeedsMs
+  for (let seed = commitSeed; performance.now() < endMs; seed++) {
     run(seed)
     run(seed < queueSeeds ? seed + queueSeeds : seed - queueSeeds)
     run(seed + fileSeeds)

@@ -8,7 +8,7 @@ import { parseValue, type Value } from '../../redis/commands/memory.ts'
 import { seeded } from '../../seed.ts'
 import { until } from '../../until.ts'
 
-/** `FND_REDIS_ROUNDS=100` makes a long run, with a new seed. The short run is always the same. */
+/** `FND_REDIS_ROUNDS=100` makes a long run, with the commit's seed. The short run never varies. */
 export const rounds = Number(process.env.FND_REDIS_ROUNDS ?? 2)
 const seed = process.env.FND_REDIS_ROUNDS === undefined ? 0 : seeded().seed
 
