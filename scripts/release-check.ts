@@ -1,43 +1,45 @@
 /**
- * `npm run release:check -- [WORD...]` runs the steps of release/steps.ts, or those whose name
- * contains a word, and prints one table of all. It exits with 0 only if every step has passed.
+ * `npm run release:check` runs the steps of release/steps.ts that have not passed yet, and prints
+ * one table of all. `-- WORD...` instead runs those whose name contains a word, passed or not. It
+ * exits with 0 only if every step has passed. Needs root and an idle machine.
  *
- * Results and logs are kept in dist/release-check, for each state of the code. A further run
- * therefore skips what has passed, and a change of the code begins again. Needs root and an idle
- * machine.
+ * Results and logs are kept in dist/release-check for each version. They outlast later commits, so
+ * that a small fix costs only the steps that it can affect.
  */
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { $ } from 'bun'
 import type { Figure } from '../bench/figures.ts'
 import { table } from '../bench/fnd.ts'
+import { version } from '../package.json' with { type: 'json' }
 import { allReleases, binaryOf } from '../test/system/upgrade/releases.ts'
-import { compare } from './release/slowdown.ts'
+import { dueSteps, type Result, tableOf } from './release/results.ts'
+import { compare, compareWithTarget } from './release/slowdown.ts'
 import { type Step, steps } from './release/steps.ts'
 import { prepareSystem } from './system-packages.ts'
 
 const root = join(import.meta.dir, '..')
 const runsPerBuild = 3
-/** Documents are left out, so that recording the figures does not invalidate them. */
+/** Documents are left out, because no step depends on them. */
 const codePaths = ['.', ':!docs', ':!*.md']
 
-interface Result {
-  readonly hasPassed: boolean
-  readonly minutes: number
-  readonly lines: readonly string[]
-}
-type Outcome = Omit<Result, 'minutes'>
+type Outcome = Pick<Result, 'hasPassed' | 'lines'>
 
 function fail(message: string): never {
   console.error(message)
   process.exit(2)
 }
 
-async function hashOfCode(): Promise<string> {
+async function committedHead(): Promise<string> {
   const changes = await $`git status --porcelain -- ${codePaths}`.cwd(root).text()
   if (changes !== '')
     fail(`Commit these changes first, so that the results are theirs:\n${changes}`)
-  return Bun.hash(await $`git ls-files --stage -- ${codePaths}`.cwd(root).text()).toString(16)
+  return (await $`git rev-parse --short HEAD`.cwd(root).text()).trim()
+}
+
+async function hasCodeChangedSince(commit: string): Promise<boolean> {
+  const diff = $`git diff --quiet ${commit} HEAD -- ${codePaths}`.cwd(root).quiet().nothrow()
+  return (await diff).exitCode !== 0
 }
 
 async function runScript(command: string, log: string, env = {}): Promise<Outcome> {
@@ -57,12 +59,14 @@ async function runScript(command: string, log: string, env = {}): Promise<Outcom
 }
 
 /** The builds take turns, so that a change of the machine's speed affects both. */
-async function runBenchmark(command: string, headlines: RegExp, prefix: string): Promise<Outcome> {
+async function runBenchmark(step: Step, headlines: RegExp, prefix: string): Promise<Outcome> {
+  const { command, mustMeetTargets } = step
+  const builds = mustMeetTargets ? (['current'] as const) : (['current', 'previous'] as const)
   const lastRelease = allReleases.at(-1) ?? fail('There is no earlier release.')
   const binaries = { current: join(root, 'dist/fnd'), previous: await binaryOf(lastRelease) }
   const figures = { current: [] as Figure[], previous: [] as Figure[] }
   for (let run = 1; run <= runsPerBuild; run += 1) {
-    for (const build of ['current', 'previous'] as const) {
+    for (const build of builds) {
       const path = `${prefix}-${build}-${run}`
       const env = { FND_BENCH_BIN: binaries[build], FND_BENCH_FIGURES: `${path}.json` }
       const outcome = await runScript(command, `${path}.log`, env)
@@ -74,7 +78,9 @@ async function runBenchmark(command: string, headlines: RegExp, prefix: string):
   const previous = byName(figures.previous)
   const comparisons = [...byName(figures.current)]
     .filter(([name]) => headlines.test(name))
-    .map(([name, runs]) => compare(runs, previous.get(name) ?? []))
+    .map(([name, runs]) =>
+      mustMeetTargets ? compareWithTarget(runs) : compare(runs, previous.get(name) ?? []),
+    )
   if (comparisons.length === 0) return { hasPassed: false, lines: [`no figure is ${headlines}`] }
   return {
     hasPassed: !comparisons.some(({ isSlower }) => isSlower),
@@ -82,27 +88,17 @@ async function runBenchmark(command: string, headlines: RegExp, prefix: string):
   }
 }
 
-async function runStep({ command, headlines }: Step, prefix: string): Promise<Result> {
-  const startedMs = performance.now()
-  const outcome = await (headlines === undefined
-    ? runScript(command, `${prefix}.log`)
-    : runBenchmark(command, headlines, prefix))
-  return { ...outcome, minutes: Math.ceil((performance.now() - startedMs) / 60_000) }
-}
-
-function rowsOf(name: string, result: Result | undefined): string[][] {
-  if (result === undefined) return [[name, 'not run', '', '']]
-  const [first = '', ...others] = result.lines
-  return [
-    [name, result.hasPassed ? 'passed' : 'FAILED', `${result.minutes}`, first],
-    ...others.map(line => ['', '', '', line]),
-  ]
+function runStep(step: Step, prefix: string): Promise<Outcome> {
+  return step.headlines === undefined
+    ? runScript(step.command, `${prefix}.log`)
+    : runBenchmark(step, step.headlines, prefix)
 }
 
 const words = process.argv.slice(2)
 const unknown = words.find(word => !steps.some(({ name }) => name.includes(word)))
 if (unknown !== undefined) fail(`No step matches ${unknown}: ${steps.map(({ name }) => name)}`)
-const dir = join(root, 'dist/release-check', await hashOfCode())
+const commit = await committedHead()
+const dir = join(root, 'dist/release-check', version)
 const problem = await prepareSystem(['test/system/packages.txt', 'bench/packages.txt'])
 if (problem !== undefined) fail(problem)
 await $`${process.execPath} build.ts`.cwd(root)
@@ -116,14 +112,16 @@ const results: Record<string, Result> = existsSync(resultsPath)
 async function runInTurn(chosen: readonly Step[]): Promise<void> {
   for (const step of chosen) {
     console.log(`${step.name}: ${step.command}`)
-    results[step.name] = await runStep(step, join(dir, step.name.replace('/', '-')))
+    const runs = (results[step.name]?.runs ?? 0) + 1
+    const startedMs = performance.now()
+    const outcome = await runStep(step, join(dir, `${step.name.replace('/', '-')}-${runs}`))
+    const minutes = Math.ceil((performance.now() - startedMs) / 60_000)
+    results[step.name] = { ...outcome, commit, runs, minutes }
     writeFileSync(resultsPath, JSON.stringify(results, null, 2))
   }
 }
 
-const due = steps
-  .filter(({ name }) => words.length === 0 || words.some(word => name.includes(word)))
-  .filter(({ name }) => !results[name]?.hasPassed)
+const due = dueSteps(steps, results, words)
 const tests = due.filter(({ headlines }) => headlines === undefined)
 await Promise.all([
   runInTurn(tests.filter(({ isBackground }) => !isBackground)),
@@ -133,10 +131,11 @@ await Promise.all([
 await runInTurn(due.filter(({ headlines }) => headlines !== undefined))
 
 console.log()
-table([
-  ['step', 'result', 'minutes', ''],
-  ...steps.flatMap(({ name }) => rowsOf(name, results[name])),
-])
+table(tableOf(steps, results))
+for (const earlier of new Set(Object.values(results).map(result => result.commit))) {
+  if (!(await hasCodeChangedSince(earlier))) continue
+  console.log(`The code has changed since ${earlier}. Repeat the steps that this can affect.`)
+}
 const passed = steps.filter(({ name }) => results[name]?.hasPassed).length
 console.log(`\n${passed} of ${steps.length} steps have passed. The logs are in ${dir}.`)
 process.exit(passed === steps.length ? 0 : 1)

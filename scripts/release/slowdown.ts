@@ -34,3 +34,16 @@ export function compare(current: readonly Figure[], previous: readonly Figure[])
     text: `${name}: ${describe(now)}, last release ${describe(before)}`,
   }
 }
+
+/** Compares the median of one figure's runs with its own target. */
+export function compareWithTarget(runs: readonly Figure[]): Comparison {
+  const [figure] = runs
+  const target = figure?.targetMin ?? figure?.targetMax
+  if (figure === undefined || target === undefined) throw new Error('the figure has no target')
+  const values = runs.map(({ value }) => value)
+  if (!values.every(Number.isFinite)) throw new Error(`${figure.name} has no value`)
+  return {
+    isSlower: figure.targetMin === undefined ? median(values) > target : median(values) < target,
+    text: `${figure.name} ${figure.unit}: ${describe(values)}, target ${target}`,
+  }
+}

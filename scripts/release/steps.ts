@@ -9,6 +9,8 @@ export interface Step {
   readonly command: string
   /** Marks a benchmark, and selects its figures that must not be worse than the last release's. */
   readonly headlines?: RegExp
+  /** The headlines must meet their own targets instead, whatever the last release did. */
+  readonly mustMeetTargets?: boolean
   /** Keeps one core busy and starts no cluster, so it can run beside the fault runs. */
   readonly isBackground?: boolean
 }
@@ -52,5 +54,11 @@ export const steps: readonly Step[] = [
     name: 'bench/cluster',
     command: 'bench/cluster.ts --parts cluster --leaders-only --rounds 5 --seconds 2 --clients 64',
     headlines: /^writes\/s of fnd, leader to etcd, leader, 64/,
+  },
+  {
+    name: 'bench/scale',
+    command: 'bench/scale.ts --nodes 3 --seconds 4',
+    headlines: /on 3 nodes|fair share/,
+    mustMeetTargets: true,
   },
 ]

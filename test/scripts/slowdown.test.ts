@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { compare } from '../../scripts/release/slowdown.ts'
+import { compare, compareWithTarget } from '../../scripts/release/slowdown.ts'
 
 const rates = (...values: number[]) =>
   values.map(value => ({ name: 'writes/s', value, unit: '× etcd', targetMin: 1 }))
@@ -24,4 +24,14 @@ test('a gain, or a loss within the range of either side, is none', () => {
 test('a missing figure is an error, and never a pass', () => {
   expect(() => compare(rates(1, 1, 1), [])).toThrow('both builds')
   expect(() => compare(rates(1, Number.NaN, 1), rates(1, 1, 1))).toThrow('has no value')
+})
+
+test.each([
+  [{ targetMin: 2.4 }, [2.2, 2.4, 3], false],
+  [{ targetMin: 2.4 }, [2.2, 2.3, 3], true],
+  [{ targetMax: 30 }, [12, 20, 60], false],
+  [{ targetMax: 30 }, [12, 31, 60], true],
+])('the median is compared with the target %j: %j', (target, values, isSlower) => {
+  const figures = values.map(value => ({ name: 'work', unit: '', value, ...target }))
+  expect(compareWithTarget(figures).isSlower).toBe(isSlower)
 })
