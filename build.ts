@@ -366,7 +366,7 @@ async function release(dir: string, chosen: readonly Target[]): Promise<void> {
   const { makeDeb, monitoringFiles } = await import('./packaging/deb.ts')
   const { version } = manifest
   const names: string[] = []
-  const write = (name: string, content: string | Buffer): void => {
+  const write = (name: string, content: string | Uint8Array): void => {
     writeFileSync(join(dir, name), content)
     names.push(name)
   }
@@ -375,7 +375,9 @@ async function release(dir: string, chosen: readonly Target[]): Promise<void> {
     const name = `fnd-${version}-${target.name}${extensionOf(target)}`
     const executable = join(dir, name)
     await buildFnd({ outfile: executable, target })
+    // The plain file stays for the Dockerfile, and for the install scripts of earlier releases.
     names.push(name)
+    write(`${name}.gz`, Bun.gzipSync(readFileSync(executable), { library: 'libdeflate' }))
     if (target.libc !== 'glibc' || target.isClient) continue
     const architecture = target.cpu === 'x64' ? 'amd64' : 'arm64'
     write(

@@ -173,17 +173,28 @@ print_sha256() {
   fi
 }
 
+# Prints the line of SHA256SUMS for the target's file with the ending $1.
+sum_line() {
+  grep -E "^[0-9a-f]{64} [ *]fnd-[0-9A-Za-z.+-]+-$target$1\$" "$work/sums" | tail -n 1
+}
+
 download() {
   fetch SHA256SUMS "$work/sums"
-  line=$(grep -E "^[0-9a-f]{64} [ *]fnd-[0-9A-Za-z.+-]+-$target\$" "$work/sums" | tail -n 1)
+  line=$(sum_line '\.gz')
+  # Releases before 0.6.0 have only the plain file.
+  if [ -z "$line" ] || ! has gzip; then line=$(sum_line ''); fi
   [ -n "$line" ] || fail "$release/SHA256SUMS lists no executable for $target"
   name=fnd-${line#*fnd-}
   say "getting $name"
-  fetch "$name" "$work/fnd"
-  actual=$(print_sha256 <"$work/fnd")
+  fetch "$name" "$work/download"
+  actual=$(print_sha256 <"$work/download")
   [ "${actual%% *}" = "${line%% *}" ] ||
     fail "the checksum of $name differs from SHA256SUMS; nothing was installed" \
       'try again; if it still differs, the release folder is damaged'
+  case $name in
+  *.gz) gzip -dc <"$work/download" >"$work/fnd" ;;
+  *) mv "$work/download" "$work/fnd" ;;
+  esac || fail "cannot unpack $name; nothing was installed" "check the free space in $dir"
 }
 
 try_executable() {

@@ -26,20 +26,28 @@ chmodSync(top, 0o755)
 const targets = ['linux-x64', 'linux-x64-musl', 'linux-arm64', 'darwin-arm64', 'darwin-x64']
 const program = (command: string) => `#!/bin/sh\n${command}\n`
 
-function writeRelease(folder: string, commandOf: (target: string) => string): void {
+function writeRelease(
+  folder: string,
+  commandOf: (target: string) => string,
+  endings = ['', '.gz'],
+): void {
   mkdirSync(join(top, folder))
-  const sums = targets.map(target => {
-    const [name, text] = [`fnd-1.2.3-${target}`, program(commandOf(target))]
-    writeFileSync(join(top, folder, name), text)
-    return `${Bun.CryptoHasher.hash('sha256', text, 'hex')}  ${name}\n`
-  })
+  const sums = targets.flatMap(target =>
+    endings.map(ending => {
+      const [name, text] = [`fnd-1.2.3-${target}${ending}`, program(commandOf(target))]
+      const content = ending === '' ? text : Bun.gzipSync(text)
+      writeFileSync(join(top, folder, name), content)
+      return `${Bun.CryptoHasher.hash('sha256', content, 'hex')}  ${name}\n`
+    }),
+  )
   writeFileSync(join(top, folder, 'SHA256SUMS'), sums.join(''))
 }
 
 writeRelease('good', target => `echo ${target}`)
+writeRelease('plain', target => `echo ${target}`, [''])
 writeRelease('illegal', () => 'ulimit -c 0; kill -ILL $$')
 writeRelease('damaged', () => 'true')
-writeFileSync(join(top, 'damaged/fnd-1.2.3-linux-x64'), program(''))
+writeFileSync(join(top, 'damaged/fnd-1.2.3-linux-x64.gz'), Bun.gzipSync(program('')))
 
 const server = Bun.serve({
   hostname: '127.0.0.1',
@@ -62,7 +70,7 @@ const usual = {
   kernel: '6.1.0-18-amd64',
   libc: `ldd (GNU libc) ${glibcMin}`,
   flags: 'sse2 sse4_2',
-  tools: ['curl', 'sha256sum'],
+  tools: ['curl', 'sha256sum', 'gzip'],
   args: [urlOf('good')],
   script,
 }
@@ -100,6 +108,7 @@ test.each<[string, Given]>([
   ['linux-x64', {}],
   ['linux-x64', { args: ['--dir=~/.local/bin', urlOf('good')] }],
   ['linux-x64', { libc: 'glibc 2.28', args: ['--client', urlOf('good/')] }],
+  ['linux-x64', { args: [urlOf('plain')] }],
   ['linux-arm64', { cpu: 'aarch64' }],
   ['linux-x64-musl', { libc: 'musl libc (x86_64)', tools: ['wget', 'sha256sum'] }],
   ['darwin-arm64', { os: 'Darwin', cpu: 'arm64', tools: ['curl', 'openssl'] }],
@@ -130,6 +139,12 @@ test.each<[string, Given]>([
   const { code, ...result } = await install(given)
   expect(result).toMatchObject({ text: expect.stringContaining(message), content: 'old' })
   expect(code).not.toBe(0)
+})
+
+test('it downloads the compressed file, unless the machine has no gzip', async () => {
+  expect((await install({})).text).toContain('getting fnd-1.2.3-linux-x64.gz\n')
+  const tools = ['curl', 'sha256sum']
+  expect((await install({ tools })).text).toContain('getting fnd-1.2.3-linux-x64\n')
 })
 
 test('a script that breaks off does nothing', async () => {

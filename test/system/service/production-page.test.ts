@@ -222,7 +222,7 @@ test(
     expect(await second.run('find /usr/local/bin /etc/systemd/system -type f -name "fnd*"')).toBe(
       '',
     )
-    const shadowing = await second.attempt(`./fnd-${version}-linux-* service install`)
+    const shadowing = await second.attempt(`./fnd-${version}-linux-*64 service install`)
     expect(shadowing).toMatchObject({ code: 1, text: expect.stringContaining('as a package') })
 
     const pid = await second.run('systemctl show fnd -P MainPID')
@@ -245,7 +245,7 @@ test(
 test(
   'The Debian package: it takes over from fnd service install',
   async () => {
-    await second.run(`dpkg --purge fnd; ./fnd-${version}-linux-* service install`)
+    await second.run(`dpkg --purge fnd; ./fnd-${version}-linux-*64 service install`)
     expect(await second.run('dpkg -i next.deb')).toContain('run: /usr/bin/fnd service install')
     await second.run('/usr/bin/fnd service install; rm next.deb; test ! -e /usr/local/bin/fnd')
     expect(await second.run('systemctl is-enabled fnd')).toBe('enabled')
@@ -264,7 +264,7 @@ test('The install script: it installs the release from a web server', async () =
   const line = `RELEASE=${url}; ${new ShellBlocks(['docs/reference/building.md']).take('The install script')}`
   expect((await second.attempt(line)).text).toContain('fnd is installed as a package')
   await second.run('dpkg --purge fnd')
-  expect(await second.run(line)).toContain('installed /usr/local/bin/fnd')
+  expect(await second.run(`exec 2>&1; ${line}`)).toMatch(/64\.gz\ninstalled \/usr\/local\/bin\/fnd/)
   expect(await second.run('fnd --version')).toContain(version)
 })
 
