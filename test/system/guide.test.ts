@@ -15,7 +15,7 @@ import { enqueue, stateOf, waitForResult } from '../e2e/queued.ts'
 import { until } from '../until.ts'
 import { ShellBlocks } from './shell-blocks.ts'
 
-const names = ['functions', 'web-apps', 'changes', 'background', 'projects', 'team']
+const names = ['web-apps', 'functions', 'changes', 'background', 'projects', 'team']
 const pages = names.map(name => `docs/guide/${name}.md`)
 const blocks = new ShellBlocks(pages)
 
@@ -68,14 +68,6 @@ async function waitForMail(body: string): Promise<void> {
   }, `mail gets ${body}`)
 }
 
-test('functions', async () => {
-  expect(await run('Write and call one')).toMatch(/"charged":30.*"charged":30.*charging 30/s)
-  expect(await run('Handle HTTP yourself')).toEndWith(
-    '{"method":"POST","pathname":"/orders/7","text":"abc"}',
-  )
-  expect(await run('Set its limits')).toContain('256 MiB')
-})
-
 test('web apps', async () => {
   const service = 'A service with a migration and a worker'
   expect(await run(service)).toEndWith('You asked for /about')
@@ -86,6 +78,14 @@ test('web apps', async () => {
   await run('Keep state outside the instance')
   expect(await work.ok('exec shop/site -- env')).toContain('REDIS_URL=redis://')
   await until(async () => (await work.ok('logs shop/site')).includes('working'), 'a worker runs')
+})
+
+test('functions', async () => {
+  expect(await run('Write and call one')).toMatch(/"charged":30.*"charged":30.*charging 30/s)
+  expect(await run('Handle HTTP yourself')).toEndWith(
+    '{"method":"POST","pathname":"/orders/7","text":"abc"}',
+  )
+  expect(await run('Set its limits')).toContain('256 MiB')
 })
 
 test('config, secrets and versions', async () => {
