@@ -2,7 +2,7 @@
  * Makes dist/fnd: one executable that holds Bun, the program, the LMDB addon and all assets.
  * `bun build.ts [--target NAME] [--outfile PATH] [--release DIR] [--command-version N]
  * [--scale-speed N]`; the last two are for tests.
- * See docs/reference/building.md for what each target needs.
+ * See docs/internals/releasing.md for what each target needs.
  */
 
 import { execFileSync } from 'node:child_process'

@@ -1,6 +1,6 @@
 # Three nodes of fnd on one machine. In a release folder:
 #   docker build -t fnd . && docker compose up -d
-# docs/reference/service.md says what the added privileges give up.
+# docs/topics/installing.md says what the added privileges give up.
 x-node: &node
   image: fnd
   restart: unless-stopped

@@ -1,5 +1,5 @@
 /**
- * Installs fnd with npm in each way that building.md describes, and runs a function with it. This
+ * Installs fnd with npm in each way that installing.md describes, and runs a function with it. This
  * needs the npm registry, so it is not part of `npm test`. The git URL installs the last commit.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'

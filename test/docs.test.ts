@@ -178,8 +178,8 @@ test('ARCHITECTURE.md names every folder of src and every decision', () => {
   expect(expected.filter(text => !page.includes(text))).toEqual([])
 })
 
-test('docs/reference/isolation.md names every measure that the doctor names', () => {
-  const page = textOf('docs/reference/isolation.md')
+test('docs/topics/isolation.md names every measure that the doctor names', () => {
+  const page = textOf('docs/topics/isolation.md')
   const { measures } = isolationOf({
     level: 'namespaces',
     hasMemoryGroup: true,

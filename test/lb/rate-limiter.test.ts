@@ -1,4 +1,4 @@
-/** The buckets, and a simulation that checks the error across nodes that limits.md states. */
+/** The buckets, and a simulation that checks the error across nodes that resources.md states. */
 import { expect, test } from 'bun:test'
 import { seed } from '../seed.ts'
 import fc from 'fast-check'

@@ -24,7 +24,7 @@ test('the package and the manual state the library versions that the addon needs
   expect(read('packaging/debian/control')).toContain(
     `libc6 (>= ${glibcMin}), libgcc-s1, libstdc++6 (>= 11)`,
   )
-  for (const page of ['README.md', 'docs/reference/building.md']) {
+  for (const page of ['README.md', 'docs/topics/installing.md']) {
     expect(read(page)).toContain(`glibc ${glibcMin}`)
   }
 })

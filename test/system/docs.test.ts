@@ -8,7 +8,7 @@ import { examplesOf } from '../e2e/project.ts'
 
 const examples = Object.fromEntries([
   ...examplesOf('docs/reference/frameworks.md'),
-  ...examplesOf('docs/reference/contract.md'),
+  ...examplesOf('docs/fn/contract.md'),
 ])
 
 const node = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })

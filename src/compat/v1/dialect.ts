@@ -29,7 +29,7 @@ export interface Evidence {
   readonly stored?: Dialect | undefined
 }
 
-/** The order is documented in docs/reference/api-v1.md. */
+/** The order is documented in docs/fn/api-v1.md. */
 export function dialectOf({ request, configured, body, stored }: Evidence): Dialect {
   return (
     dialectFromHeader(request) ??

@@ -8,7 +8,7 @@ import { parseEnv } from 'node:util'
 import { binary, Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 
-const page = readFileSync(join(import.meta.dir, '../../../docs/reference/proxies.md'), 'utf8')
+const page = readFileSync(join(import.meta.dir, '../../../docs/topics/https.md'), 'utf8')
 const blockOf = (language: string) => page.split(`\`\`\`${language}\n`)[1]?.split('```')[0] ?? ''
 
 const app = `Bun.serve({

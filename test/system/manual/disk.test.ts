@@ -56,7 +56,7 @@ test('the limit of a full volume is raised', async () => {
 })
 
 test('functions, calls and files are deleted on a disk that an app has filled', async () => {
-  const freeing = new Section('reference/monitoring.md', 'Disk space')
+  const freeing = new Section('topics/monitoring.md', 'Disk space')
   await operator.run('fnd deploy payment.ts --app old')
   const call = await enqueue(shop.url('payment'), 'unwanted')
   await fillVolume('1G')

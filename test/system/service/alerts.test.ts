@@ -30,13 +30,13 @@ test('every metric in the rules is served by a node', async () => {
 
 test('every rule is tested and documented, and selects codes that exist', () => {
   const [manual, tests] = [
-    textOf('docs/reference/monitoring.md'),
+    textOf('docs/topics/monitoring.md'),
     textOf('packaging/alerts.test.yml'),
   ]
   const names = rules.map(({ alert }) => alert)
   expect(names.filter(name => !manual.includes(`| \`${name}\` |`))).toEqual([])
   expect(names.filter(name => !tests.includes(`alertname: ${name}\n`))).toEqual([])
-  const warnings = manual.split('## Warnings\n')[1]?.split('\n## ')[0] ?? ''
+  const warnings = textOf('docs/reference/warnings.md')
   const codes = [...expressions.matchAll(/code=~?"(.+?)"/g)].flatMap(([, all]) => all?.split('|'))
   expect(codes.length).toBeGreaterThan(10)
   expect(codes.filter(code => !warnings.includes(`\`${code}\``))).toEqual([])

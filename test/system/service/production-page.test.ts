@@ -27,7 +27,7 @@ const blocks = new ShellBlocks([
   'docs/guide/production.md',
   'docs/guide/cluster.md',
   'docs/guide/operations.md',
-  'docs/reference/service.md',
+  'docs/topics/installing.md',
 ])
 
 let first: Machine
@@ -261,7 +261,7 @@ test('The install script: it installs the release from a web server', async () =
   await second.run('systemd-run busybox httpd -f -p 127.0.0.1:8000 -h /root; chmod -x fnd-*')
   const url = 'http://127.0.0.1:8000'
   await until(async () => (await second.attempt(`curl -f ${url}/LICENSE`)).code === 0)
-  const line = `RELEASE=${url}; ${new ShellBlocks(['docs/reference/building.md']).take('The install script')}`
+  const line = `RELEASE=${url}; ${blocks.take('The install script')}`
   expect((await second.attempt(line)).text).toContain('fnd is installed as a package')
   await second.run('dpkg --purge fnd')
   expect(await second.run(`exec 2>&1; ${line}`)).toMatch(/64\.gz\ninstalled \/usr\/local\/bin\/fnd/)

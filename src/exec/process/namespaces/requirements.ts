@@ -120,5 +120,5 @@ function probeHint({ kernel, idMaps }: Privileges, failure: string): string {
       'upgrade, or add --security-opt seccomp=unconfined'
     )
   }
-  return 'check the host requirements in docs/reference/isolation.md, and restart fnd'
+  return 'check the host requirements in docs/topics/isolation.md, and restart fnd'
 }
