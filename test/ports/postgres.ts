@@ -4,7 +4,7 @@ import { cli } from '../cluster-e2e/local-cluster.ts'
 import type { Workspace } from '../deploy/workspace.ts'
 import type { Fnd } from '../e2e/fnd.ts'
 
-const page = await Bun.file(join(import.meta.dir, '../../docs/reference/private-ports.md')).text()
+const page = await Bun.file(join(import.meta.dir, '../../docs/topics/databases.md')).text()
 export const [, startScript = ''] = /(# db\/start\.sh\n.*?)```/s.exec(page) ?? []
 
 export function urlOf(address: string): string {

@@ -59,7 +59,7 @@ test('the cluster follows a load up and down, fails no call, and does not oscill
   const fn = await first.deploy('work', { source }, { memory: 128, idle_timeout: 5, settings })
 
   const [script, wanted] = [join(dir.path, 'autoscale'), join(dir.path, 'wanted')]
-  const blocks = new ShellBlocks(['docs/reference/clusters.md'])
+  const blocks = new ShellBlocks(['docs/topics/clusters.md'])
   writeFileSync(script, blocks.take('When to add a machine'), { mode: 0o755 })
   writeFileSync(join(dir.path, 'resize-group'), `#!/bin/sh\necho $1 > ${wanted}\n`, { mode: 0o755 })
   const client = {

@@ -19,8 +19,8 @@ afterAll(() => operator[Symbol.asyncDispose]())
 
 const paymentEntry = 'functions:\n  payment:\n    code: payment.ts\n'
 const confirmed = { answer: 'shop/web' }
-const volumes = (heading: string) => new Section('reference/volumes.md', heading)
-const redis = (heading: string) => new Section('reference/redis.md', heading)
+const volumes = (heading: string) => new Section('topics/volumes.md', heading)
+const redis = (heading: string) => new Section('topics/redis.md', heading)
 const background = (heading: string) => new Section('guide/background.md', heading)
 
 test('a volume moves while the app writes', async () => {
@@ -30,15 +30,16 @@ test('a volume moves while the app writes', async () => {
 })
 
 test('a snapshot is restored, and the restore is undone', async () => {
+  const restoring = volumes('Restoring a snapshot')
   const restore = (number: string) =>
-    operator.run(volumes('Snapshots').block('restore', { 12: number }), confirmed)
+    operator.run(restoring.block('restore', { 12: number }), confirmed)
   const saved = [...shop.expected.rows]
   const number = await operator.snapshot()
   await shop.write()
   await restore(number)
   expect(await shop.read('rows')).toEqual(saved)
 
-  const listed = await operator.run(volumes('Snapshots').command('volumes snapshots'))
+  const listed = await operator.run(restoring.command('volumes snapshots'))
   await restore(/^ *(\d+) .*restore/m.exec(listed)?.[1] ?? '')
   await shop.check()
 })
@@ -112,7 +113,7 @@ test('keys are exported to a Redis server, flushed, and imported from it', async
   await until(async () => (await operator.run(`redis-cli -u ${url} ping || true`)) === 'PONG\n')
   await operator.run(redis('Export').block('export', { 'redis://cache.example:6379': url }))
 
-  const flush = redis('Enabling it').command('redis flush')
+  const flush = redis('Managing it').command('redis flush')
   await operator.run(`! ${flush}`, { answer: 'no' })
   expect(await shop.read('keys')).toEqual(shop.expected.keys)
   await operator.run(flush, { answer: 'shop' })
@@ -127,7 +128,7 @@ test('one app is restored through a node that is not its home, and keeps its cal
   await shop.write()
   shop.expected.rows.pop()
   shop.expected.keys.pop()
-  const steps = new Section('reference/backups.md', 'Restoring one app').block('--app shop')
+  const steps = new Section('topics/backups.md', 'Restoring one app').block('--app shop')
   await operator.run(steps, { answer: 'shop' })
   await shop.check()
   await operator.run('fnd start shop-old')
@@ -139,7 +140,7 @@ test('one app is restored through a node that is not its home, and keeps its cal
 test('Redis is disabled, and its keys come back from a file', async () => {
   await operator.run('rm -f shop.resp')
   await operator.run(redis('Export').command('redis export'))
-  await operator.run(redis('Enabling it').command('redis disable'), { answer: 'shop' })
+  await operator.run(redis('Managing it').command('redis disable'), { answer: 'shop' })
   const source = { 'rediss://user:password@cache.example:6380/1': 'shop.resp' }
   await operator.run(redis('Import').block('import', source))
   await shop.check()
@@ -161,7 +162,7 @@ test('an import replaces or keeps the keys that the app has, and leaves its othe
 
 test('a project file disables Redis, after it has said what goes', async () => {
   const project = (line: string) => ({
-    'app.yaml': `name: shop\n${redis('Enabling it').command(line)}\n${paymentEntry}`,
+    'app.yaml': `name: shop\n${redis('Managing it').command(line)}\n${paymentEntry}`,
   })
   await operator.run(`rm shop.resp; ${redis('Export').command('redis export')}`)
   operator.work.write(project('redis: false'))
@@ -177,7 +178,7 @@ test('a project file disables Redis, after it has said what goes', async () => {
 })
 
 test('a new Redis password keeps the keys', async () => {
-  await operator.run(redis('Enabling it').command('redis rotate'))
+  await operator.run(redis('Managing it').command('redis rotate'))
   await shop.check()
 })
 

@@ -25,7 +25,7 @@ afterAll(async () => {
 })
 
 const confirmed = { answer: 'shop/web' }
-const volumes = (heading: string) => new Section('reference/volumes.md', heading)
+const volumes = (heading: string) => new Section('topics/volumes.md', heading)
 
 async function untilResponds(status: number): Promise<void> {
   const isAnswered = async () => (await fetch(shop.url('web/rows'))).status === status
@@ -85,7 +85,8 @@ test('a restore without room succeeds once the changed files have been copied ou
 test('a home without room is left by force, and its files are copied in', async () => {
   const filler = await outgrowSnapshots()
   await shop.write()
-  await operator.run(volumes('Losing a node').block('--force', { n3: 'n2' }), confirmed)
+  const losing = new Section('topics/recovery.md', 'Losing a node')
+  await operator.run(losing.block('--force', { n3: 'n2' }), confirmed)
   await operator.run(`rm ${filler} ${n3.dataDir}/volumes/*/*/files/data/exports/new`)
   await operator.copyInFilesLeftOn(n3)
   await shop.check()
@@ -132,7 +133,7 @@ test('a new path gets the files of all nodes, also those that have to wait', asy
 
   // The set of n2 comes in through a recovery.
   await Promise.all([n1.stop(), n3.stop()])
-  const steps = new Section('reference/backups.md', 'When a majority is lost')
+  const steps = new Section('topics/recovery.md', 'When a majority is lost')
   const dir = { '<dir>': n3.dataDir }
   const source = { '<machine>:<its dir>': n2.dataDir, '<id>': 'rescued' }
   await operator.run(steps.command('rsync', { ...source, ...dir }))

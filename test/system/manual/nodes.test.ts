@@ -18,10 +18,10 @@ beforeEach(() => shop.write())
 afterAll(() => operator[Symbol.asyncDispose]())
 
 const [n1, n2, n3] = operator.nodes
-const maintenance = new Section('reference/clusters.md', 'Maintenance')
-const copies = new Section('reference/damage.md', 'Copied data directories')
-const losing = new Section('reference/volumes.md', 'Losing a node')
-const bringingBack = new Section('reference/volumes.md', 'Bringing files back')
+const maintenance = new Section('topics/clusters.md', 'Maintenance')
+const copies = new Section('topics/recovery.md', 'Copied data directories')
+const losing = new Section('topics/recovery.md', 'Losing a node')
+const bringingBack = new Section('topics/recovery.md', 'Bringing files back')
 
 /** Leaves a write on the new home that the snapshots of the move do not have. */
 async function makeHome(name: string): Promise<void> {
@@ -148,7 +148,7 @@ test('members that differ are removed, and join again', async () => {
   await n1.request('POST', '/v2/apps', { name: 'disputed' })
   await operator.statusShows(/state-diverged/)
   await shop.write()
-  await operator.run(new Section('reference/damage.md', 'Members that differ').block('nodes rm'))
+  await operator.run(new Section('topics/recovery.md', 'Members that differ').block('nodes rm'))
   for (const node of [n2, n3]) {
     expect(await node.exited).toBe(0)
     await operator.joinAgain(node)
@@ -183,7 +183,7 @@ test('a failover is acknowledged, and the writes that it left behind are copied 
   await operator.statusShows(/volumes\s+acknowledge/)
   await n2.start()
   await operator.copyInFilesLeftOn(n2)
-  const failover = new Section('reference/volumes.md', 'Automatic failover')
+  const failover = new Section('topics/volumes.md', 'Automatic failover')
   await operator.run(failover.command('acknowledge'))
   expect(await operator.run('fnd status || true')).not.toContain('volume-failed-over')
   await shop.check()

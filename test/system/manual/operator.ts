@@ -80,7 +80,7 @@ export class Operator implements AsyncDisposable {
   }
 
   async join(node: Fnd): Promise<void> {
-    const steps = new Section('reference/clusters.md', 'Joining again')
+    const steps = new Section('topics/clusters.md', 'Joining again')
     const created = await this.run(steps.command('join-tokens'))
     const command = steps.command('--join ', {
       '<dir>': node.dataDir,
@@ -92,7 +92,7 @@ export class Operator implements AsyncDisposable {
 
   /** Moves the directory of a stopped node aside, and joins with an empty one. */
   async joinAgain(node: Fnd): Promise<void> {
-    const steps = new Section('reference/clusters.md', 'Joining again')
+    const steps = new Section('topics/clusters.md', 'Joining again')
     await this.run(`rm -rf ${node.dataDir}.old`)
     await this.run(steps.command('mv ', { '<dir>': node.dataDir }))
     await this.join(node)
@@ -130,7 +130,7 @@ export class Operator implements AsyncDisposable {
   /** Copies in the directory that `fnd status` names on a former home. */
   async copyInFilesLeftOn(node: Fnd): Promise<void> {
     const dir = await this.statusShows(new RegExp(`${node.dataDir}/volumes/[\\w-]+/\\d+`))
-    const steps = new Section('reference/volumes.md', 'Bringing files back')
+    const steps = new Section('topics/recovery.md', 'Bringing files back')
     await this.run(steps.command('volumes cp', { '<files>': `${dir}/files/data` }))
   }
 

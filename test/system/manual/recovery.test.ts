@@ -21,8 +21,8 @@ beforeEach(() => shop.write())
 afterAll(() => operator[Symbol.asyncDispose]())
 
 const [n1, n2, n3] = operator.nodes
-const backups = (heading: string) => new Section('reference/backups.md', heading)
-const damage = (heading: string) => new Section('reference/damage.md', heading)
+const backups = (heading: string) => new Section('topics/backups.md', heading)
+const recovery = (heading: string) => new Section('topics/recovery.md', heading)
 const dirOf = (node: Fnd) => ({ '<dir>': node.dataDir })
 
 async function backUp(): Promise<void> {
@@ -44,8 +44,8 @@ async function onSpareNode(steps: (spare: Fnd) => Promise<void>): Promise<void> 
 
 async function restoreAndCheck(words: string, commands: readonly string[] = []): Promise<void> {
   await onSpareNode(async spare => {
-    await operator.run(backups('Restoring').command(words, dirOf(spare)))
-    await startWith(spare, backups('Restoring').command('fnd --data', dirOf(spare)))
+    await operator.run(backups('Restoring everything').command(words, dirOf(spare)))
+    await startWith(spare, backups('Restoring everything').command('fnd --data', dirOf(spare)))
     for (const command of commands) await operator.run(command)
     await shop.check()
   })
@@ -153,13 +153,13 @@ test('a damaged CA is copied from another member', async () => {
   await operator.run(`echo damaged > ${n3.dataDir}/cluster/ca.key`)
   await expect(n3.start()).rejects.toThrow('ca.key')
   const values = { '<machine>:<its dir>': n1.dataDir, ...dirOf(n3) }
-  await operator.run(damage('Key files').block('rsync', values))
+  await operator.run(recovery('Key files').block('rsync', values))
   await n3.start()
   await shop.check()
 })
 
 test('a lost majority is recovered, with the rows that only the home has', async () => {
-  const steps = backups('When a majority is lost')
+  const steps = recovery('When a majority is lost')
   // After a linearizable read, n1 has every acknowledged entry and can be the chosen node.
   await n1.api('GET', '/v2/apps')
   await Promise.all([n1.stop('SIGKILL'), n2.stop('SIGKILL')])
@@ -183,7 +183,7 @@ test('a lost majority is recovered, with the rows that only the home has', async
 })
 
 test('a secrets key that all nodes have lost is replaced', async () => {
-  const keyFiles = damage('Key files')
+  const keyFiles = recovery('Key files')
   await Promise.all(operator.nodes.map(node => node.stop()))
   await operator.run(keyFiles.command('openssl', dirOf(n1)))
   for (const node of [n2, n3]) await operator.run(`cp ${n1.dataDir}/secrets.key ${node.dataDir}`)
@@ -212,7 +212,7 @@ test('a secrets key is restored from a backup', async () => {
   await shop.write()
   await n1.stop()
   await operator.run(`rm ${n1.dataDir}/secrets.key`)
-  await operator.run(damage('Key files').block('tar ', dirOf(n1)))
+  await operator.run(recovery('Key files').block('tar ', dirOf(n1)))
   await n1.start()
   await shop.check()
 })
@@ -221,12 +221,12 @@ test('a single node replaces its lost secrets key and CA', async () => {
   await n1.stop()
   await operator.run(`cd ${n1.dataDir}; rm secrets.key cluster/ca.key cluster/ca.crt`)
   await n1.start()
-  await operator.run(damage('Key files').command('redis rotate'))
+  await operator.run(recovery('Key files').command('redis rotate'))
   await shop.check()
 })
 
 async function recoverRows(): Promise<string> {
-  const recover = damage('Rows').command('fnd recover', dirOf(n1))
+  const recover = recovery('Damaged rows').command('fnd recover', dirOf(n1))
   const output = await operator.run(recover, { answer: 'recover' })
   await n1.start()
   return output
@@ -257,12 +257,13 @@ test('the files of a volume whose row is damaged are copied into a new one', asy
 })
 
 test('a single node drops a destroyed page of Redis keys, and keeps the rest', async () => {
-  await operator.run(new Section('reference/redis.md', 'Export').command('redis export'))
+  await operator.run(new Section('topics/redis.md', 'Export').command('redis export'))
   await n1.stop()
   destroyPages(n1, 'redis.mdb', 'order:')
   await expect(n1.start()).rejects.toThrow('fnd recover')
   expect(await recoverRows()).toContain('Redis')
-  await operator.run(`rm ${n1.dataDir}/store/redis.mdb${damage('Rows').command(/^\.damaged/)}`)
+  const suffix = recovery('Damaged rows').command(/^\.damaged/)
+  await operator.run(`rm ${n1.dataDir}/store/redis.mdb${suffix}`)
   await operator.run('fnd redis import shop shop.resp --replace')
   await shop.check()
 })
