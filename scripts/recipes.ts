@@ -1,5 +1,5 @@
 /**
- * Runs the preset recipes of web-services.md against real frameworks, which takes minutes.
+ * Runs the preset recipes of existing-code.md against real frameworks, which takes minutes.
  * Needs dist/fnd, root, the npm registry, and a version of Node that the frameworks accept. Only
  * the installs have a network.
  */
@@ -29,7 +29,7 @@ const projects: Readonly<Record<string, string>> = {
 }
 
 async function check(root: string): Promise<void> {
-  const page = readFileSync(join(import.meta.dir, '../docs/reference/web-services.md'), 'utf8')
+  const page = readFileSync(join(import.meta.dir, '../docs/topics/existing-code.md'), 'utf8')
   await using fnd = await Fnd.start()
   for (const name of Object.keys(projects)) {
     const recipe = new RegExp(`^### ${name}\n.*?^\`\`\`sh\n(.*?)^\`\`\``, 'ms').exec(page)?.[1]

@@ -45,12 +45,12 @@ describe('docs/reference/errors.md', () => {
 })
 
 describe('the examples of the manual', () => {
-  test('the function of docs/reference/functions.md runs without a server', async () => {
-    using work = new Workspace(node, Object.fromEntries(examplesOf('docs/reference/functions.md')))
+  test('the function of docs/topics/functions.md runs without a server', async () => {
+    using work = new Workspace(node, Object.fromEntries(examplesOf('docs/topics/functions.md')))
     expect(JSON.parse(await work.ok('run sum.ts -d [1,2,3]'))).toEqual({ sum: 6 })
   })
 
-  const greeters = ['docs/reference/frameworks.md', 'docs/reference/routing.md']
+  const greeters = ['docs/topics/existing-code.md', 'docs/topics/routing.md']
     .flatMap(page => [...examplesOf(page)])
     .filter(([name, text]) => /\.[cm]?[jt]s$/.test(name) && text.includes('Hello '))
 

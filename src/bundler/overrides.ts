@@ -56,7 +56,7 @@ function overridden(manifest: Manifest, override: Readonly<Record<string, unknow
     fields[name] = value === null || value === false ? undefined : value
     if (fields[name] !== undefined && !isAccepted(fields, name)) {
       throw new CliError('usage', `--override ${name}: invalid value ${JSON.stringify(value)}`, {
-        hint: 'see the fields of fnd.json in docs/reference/bundles.md',
+        hint: 'see the fields of fnd.json in docs/reference/file-formats.md',
       })
     }
   }

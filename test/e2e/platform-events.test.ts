@@ -27,7 +27,7 @@ async function runSchedule(name: string): Promise<string> {
 test("the manual's Worker without fetch runs its schedule and its messages", async () => {
   const { url, invoke } = await deploy(
     'jobs',
-    examplesOf('docs/reference/frameworks.md').get('jobs.js') ?? '',
+    examplesOf('docs/topics/existing-code.md').get('jobs.js') ?? '',
   )
   await runSchedule('jobs')
   await until(

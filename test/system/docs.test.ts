@@ -7,8 +7,8 @@ import { Fnd } from '../e2e/fnd.ts'
 import { examplesOf } from '../e2e/project.ts'
 
 const examples = Object.fromEntries([
-  ...examplesOf('docs/reference/frameworks.md'),
   ...examplesOf('docs/fn/contract.md'),
+  ...examplesOf('docs/topics/existing-code.md'),
 ])
 
 const node = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })

@@ -1,4 +1,4 @@
-/** The examples of docs/reference/websockets.md, from Chromium, with and without TLS. */
+/** The WebSocket examples of docs/topics/functions.md, from Chromium, with and without TLS. */
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { Fnd } from '../../e2e/fnd.ts'
@@ -6,7 +6,9 @@ import { deployFiles, examplesOf } from '../../e2e/project.ts'
 import { makeCerts } from '../docker/certs.ts'
 import { inBrowser } from './browser.ts'
 
-const examples = Object.fromEntries(examplesOf('docs/reference/websockets.md'))
+const examples = Object.fromEntries(
+  [...examplesOf('docs/topics/functions.md')].filter(([name]) => name !== 'sum.ts'),
+)
 
 const echoScript = `const echo = url => new Promise(resolve => {
   const socket = new WebSocket(url.replace('http', 'ws'))

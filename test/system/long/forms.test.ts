@@ -1,4 +1,4 @@
-/** Variants of the forms in frameworks.md, through the compiled command line and a node. */
+/** Variants of the forms in existing-code.md, through the compiled command line and a node. */
 
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { Fnd } from '../../e2e/fnd.ts'
@@ -207,8 +207,8 @@ test('an app that fnd 0.1 has bundled sees the whole URL until it is deployed ag
 test.each([
   ['trpc.ts', '/ping', { result: { data: 'pong' } }],
   ['yoga.ts', '/graphql?query={ping}', { data: { ping: 'pong' } }],
-])('%s of docs/reference/frameworks.md responds', async (name, path, response) => {
-  const url = await deploy(examplesOf('docs/reference/frameworks.md').get(name) ?? '')
+])('%s of docs/topics/existing-code.md responds', async (name, path, response) => {
+  const url = await deploy(examplesOf('docs/topics/existing-code.md').get(name) ?? '')
   expect(JSON.parse(await textAt(url + path))).toEqual(response)
 })
 

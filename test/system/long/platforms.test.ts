@@ -28,7 +28,7 @@ test('a default function keeps a posted Lambda event as its input', async () => 
 test('Cloudflare Pages functions run by method and in a chain', async () => {
   expect(
     await fetchText(
-      `${await deploy(examplesOf('docs/reference/frameworks.md').get('pages.ts') ?? '')}?name=Ada`,
+      `${await deploy(examplesOf('docs/topics/existing-code.md').get('pages.ts') ?? '')}?name=Ada`,
     ),
   ).toBe('Hello Ada')
   const url = await deploy(

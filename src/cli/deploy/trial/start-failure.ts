@@ -75,7 +75,7 @@ const causeHints: Readonly<Record<StartFailure['cause'], string>> = {
   unhealthy: 'check --health-path, and what the service needs to be healthy',
   'disk-full': 'raise its limit with --disk',
   'no-runtime': 'install a Node that fits engines in package.json, or pass --runtime embedded',
-  refused: 'see docs/reference/containers.md',
+  refused: 'see docs/topics/containers.md',
 }
 
 const containerHints: typeof causeHints = {
