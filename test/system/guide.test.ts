@@ -1,7 +1,6 @@
 /**
  * Follows the guide's pages that need one server, with bash and curl. The others are run by
- * service/readme.test.ts, service/production-page.test.ts, redis/scaling-page.test.ts and
- * docker/stack.test.ts.
+ * service/readme.test.ts, service/production-page.test.ts and docker/stack.test.ts.
  */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdirSync, symlinkSync } from 'node:fs'

@@ -213,7 +213,7 @@ test('a pruned service gets its volume back', async () => {
 })
 
 test('a deleted app loses its keys, and keeps its volume until that is deleted', async () => {
-  const deleteApp = new Section('guide/scaling-node.md', 'The cluster').command('apps delete')
+  const deleteApp = new Section('recipes/sails.md', 'The cluster').command('apps delete')
   await operator.run(deleteApp, { answer: 'shop' })
   await shop.deploy()
   shop.expected = { rows: shop.expected.rows, keys: [], calls: [] }

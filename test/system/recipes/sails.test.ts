@@ -1,4 +1,4 @@
-/** Follows scaling-node.md: a Sails app on three nodes, through a crash and a deploy. */
+/** Follows sails.md: a Sails app on three nodes, through a crash and a deploy. */
 import { expect, test } from 'bun:test'
 import { appendFileSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -9,7 +9,7 @@ import { examplesOf } from '../../e2e/project.ts'
 import { until } from '../../until.ts'
 import { generated, offline, shell } from '../services/generate.ts'
 
-const page = examplesOf('docs/guide/scaling-node.md')
+const page = examplesOf('docs/recipes/sails.md')
 const waitMs = 240_000
 const configure = page.get('configure.sh') ?? ''
 /** On a busy machine, Sails may take longer to start than the default allows. */
