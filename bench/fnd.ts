@@ -1,6 +1,6 @@
 /** Starts the compiled fnd for a benchmark, deploys to it, and inspects its processes. */
 
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { freePort, Launcher, type Variables } from '../test/launcher.ts'
@@ -142,8 +142,11 @@ export function statusMb(pid: number, field: 'VmRSS' | 'VmHWM'): number {
   return Number(new RegExp(`${field}:\\s+(\\d+)`).exec(status)?.[1]) / 1024
 }
 
+/** Also appends the cells as a line of JSON if `FND_BENCH_TABLES` names a file. */
 export function table(rows: readonly (readonly (string | number)[])[]): void {
   const cells = rows.map(row => row.map(cell => (typeof cell === 'number' ? round(cell) : cell)))
+  const path = process.env.FND_BENCH_TABLES
+  if (path !== undefined) appendFileSync(path, `${JSON.stringify(cells)}\n`)
   const widths = (cells[0] ?? []).map((_, i) => Math.max(...cells.map(row => row[i]?.length ?? 0)))
   for (const row of cells) {
     console.log(

@@ -5,7 +5,7 @@
 import { connect } from 'node:net'
 import { parseArgs } from 'node:util'
 import { port, startClient, VirtualIpCluster } from '../test/system/cluster/virtual-ip-cluster.ts'
-import { quantile } from './figures.ts'
+import { type Figure, printFigures, quantile } from './figures.ts'
 
 const { values } = parseArgs({ options: { rounds: { type: 'string', default: '10' } } })
 const rounds = Number(values.rounds)
@@ -51,12 +51,13 @@ for (let round = 0; round < rounds; round += 1) {
   net.unplug(holder, false)
   await net.start(holder)
 }
-for (const [host, times] of outages) {
-  times.sort((a, b) => a - b)
-  const [median, max] = [quantile(times, 0.5), Math.max(...times)].map(Math.round)
-  const family = host === net.v4 ? 'IPv4' : 'IPv6'
-  console.log(`machine lost, ${family}: median ${median} ms, max ${max} ms (must: 3000, aim: 1000)`)
-}
+const outageFigures = [...outages].flatMap(([host, times]): Figure[] => {
+  const name = `outage after losing the holder, ${host === net.v4 ? 'IPv4' : 'IPv6'}`
+  return [
+    { name: `${name}, median`, value: quantile(times, 0.5), unit: 'ms', targetMax: 1000 },
+    { name: `${name}, longest`, value: Math.max(...times), unit: 'ms', targetMax: 3000 },
+  ]
+})
 
 const tallies = []
 for (let round = 0; round < rounds; round += 1) {
@@ -72,7 +73,10 @@ const failures = tallies.flatMap(tally => tally.failures)
 const refused = failures.filter(code => code === 'ECONNREFUSED').length
 const answered = tallies.reduce((sum, tally) => sum + tally.answered, 0)
 const slowestMs = Math.round(Math.max(...tallies.map(tally => tally.slowestMs)))
-console.log(
-  `node stopped: ${answered} requests served, ${refused} refused (aim: 0), ` +
-    `${failures.length - refused} failed otherwise, slowest ${slowestMs} ms`,
-)
+printFigures([
+  ...outageFigures,
+  { name: 'served during planned stops', value: answered, unit: 'requests' },
+  { name: 'refused', value: refused, unit: 'requests', targetMax: 0 },
+  { name: 'failed otherwise', value: failures.length - refused, unit: 'requests' },
+  { name: 'slowest request', value: slowestMs, unit: 'ms' },
+])

@@ -193,13 +193,13 @@ test('docs/topics/isolation.md names every measure that the doctor names', () =>
   expect(measures.map(({ name }) => name).filter(name => !page.includes(`\`${name}\``))).toEqual([])
 })
 
-test('docs/internals/benchmarks.md names the command of every bench', () => {
-  const page = textOf('docs/internals/benchmarks.md')
+test('bench/README.md names the command of every bench', () => {
+  const page = textOf('bench/README.md')
   const { scripts } = JSON.parse(textOf('package.json')) as { scripts: Record<string, string> }
   const benches = Object.entries(scripts).filter(([name]) => name.startsWith('bench:'))
   const missing = benches.filter(
     ([name, command]) =>
-      !page.includes(`npm run ${name}`) || !existsSync(join(root, command.split(' ').at(-1) ?? '')),
+      !page.includes(name) || !existsSync(join(root, command.split(' ').at(-1) ?? '')),
   )
   expect(benches.length).toBeGreaterThan(3)
   expect(missing).toEqual([])
