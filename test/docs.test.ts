@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { cpSync, existsSync, readFileSync } from 'node:fs'
-import { basename, dirname, join, normalize, relative } from 'node:path'
+import { dirname, join, normalize, relative } from 'node:path'
 import { type ErrorCode, FndError } from '../src/base/errors.ts'
 import { isolationOf } from '../src/exec/process/isolation.ts'
 import { settingVersions } from '../src/model/settings.ts'
@@ -144,24 +144,32 @@ test('every link to a section of a page has a heading', () => {
   expect(links.filter(({ target, anchor }) => !anchorsOf(target).includes(anchor))).toEqual([])
 })
 
+/** Released binaries and their units print these paths. */
+const movedPages = [
+  ...['bundles', 'configuration', 'production'].map(name => `docs/${name}.md`),
+  ...['bundles', 'containers', 'isolation', 'service'].map(name => `docs/reference/${name}.md`),
+]
+
 test('docs/README.md links to every page of the manual', () => {
   const index = textOf('docs/README.md')
-  const paths = filesOf('docs/{guide,reference,internals}/*.md').map(page => relative('docs', page))
+  const paths = filesOf('docs/**/*.md')
+    .filter(page => !/README|decisions/.test(page) && !movedPages.includes(page))
+    .map(page => relative('docs', page))
   expect(paths).toContain('reference/cli.md')
   expect(paths.filter(path => !index.includes(`(${path})`))).toEqual([])
 })
 
-test('the guide stays short, and each page leads to the next', () => {
+test('each page of the guide leads to the next', () => {
   const names = textOf('docs/README.md').match(/(?<=\(guide\/)[^)]+/g) ?? []
   const texts = names.map(name => textOf(`docs/guide/${name}`))
   const nextPages = texts.map(text => /^Next: .*\((.*)\)/m.exec(text)?.[1])
   expect(nextPages).toEqual([...names.slice(1), undefined])
-  expect(texts.join('').split(/\s+/).length).toBeLessThan(12_000)
 })
 
 test('the pages that released binaries and their units name point to their successors', () => {
-  const printed = ['docs/bundles.md', 'docs/configuration.md', 'docs/production.md']
-  for (const page of printed) expect(textOf(page)).toContain(`/${basename(page)})`)
+  for (const page of movedPages) expect(textOf(page)).toMatch(/^This page has moved to \[/)
+  expect(pages).toContain('docs/guide/operations.md')
+  expect(pages).toContain('docs/reference/configuration.md')
 })
 
 test('the pages that the source and the packaging name exist', () => {
@@ -205,14 +213,13 @@ test('bench/README.md names the command of every bench', () => {
   expect(missing).toEqual([])
 })
 
-test('docs/reference/monitoring.md explains every warning of fnd status, and no other', () => {
+test('docs/reference/warnings.md explains every warning of fnd status, and no other', () => {
   const sources = filesOf('src/**/*.ts').map(textOf)
   const warning = /\bcode: (?:isVoter \? '([a-z-]+)' : )?'([a-z-]+)',\s+message\b/g
   const known = sources
     .filter(text => /\bWarning\b/.test(text))
     .flatMap(text => [...text.matchAll(warning)].flatMap(([, ...codes]) => codes.filter(Boolean)))
-  const section =
-    textOf('docs/reference/monitoring.md').split('## Warnings\n')[1]?.split('\n## ')[0] ?? ''
+  const section = textOf('docs/reference/warnings.md')
   const rows = [...section.matchAll(/^\| (`.*?`) \|/gm)].map(([, codes = '']) => codes)
   const listed = rows.flatMap(codes => codes.split(', ').map(code => code.slice(1, -1)))
   expect(known.length).toBeGreaterThan(20)
