@@ -230,7 +230,7 @@ test.each([...releases])(
 
     const { items } = await third.api('GET', '/fnd/v1/nodes')
     await using late = new Fnd({ ...env, FND_JOIN: items[2].address })
-    await expect(late.start(old)).rejects.toThrow(/too old for the cluster.*0\.5\.0/)
+    await expect(late.start(old)).rejects.toThrow(new RegExp(`too old for the cluster.*${version}`))
 
     // Tokens from before the upgrade pass the token check until the admin token is rotated.
     const joinWith = async ({ token }: { token: string }) => {
