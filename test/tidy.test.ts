@@ -482,7 +482,7 @@ describe('prose', () => {
   })
 
   test('documents about the source name only files that exist', () => {
-    const about = pages.filter(path => /ARCHITECTURE|decisions|simulation|building/.test(path))
+    const about = pages.filter(path => /ARCHITECTURE|decisions|simulation|releasing/.test(path))
     expect(matchesOf(about, /(?<=`)[\w/.-]+\.ts(?=`)/g).filter(isMissing)).toEqual([])
   })
 

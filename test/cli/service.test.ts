@@ -1,6 +1,5 @@
 /** The pure parts of `fnd service`. test/system runs the command under systemd. */
 import { expect, test } from 'bun:test'
-import { seeded } from '../seed.ts'
 import fc from 'fast-check'
 import { linux } from '../../src/cli/local/linux.ts'
 import { makeProgram } from '../../src/cli/program.ts'
@@ -12,6 +11,7 @@ import {
 } from '../../src/cli/service/settings.ts'
 import { Terminal } from '../../src/cli/terminal.ts'
 import { parseSettings, withSettings } from '../../src/config/service.ts'
+import { seeded } from '../seed.ts'
 
 const program = makeProgram({ argv: [], env: {}, terminal: new Terminal(), machine: linux })
 const options = program.commands.find(command => command.name() === 'serve')?.options ?? []

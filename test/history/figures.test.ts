@@ -1,5 +1,4 @@
 import { expect, test } from 'bun:test'
-import { seeded } from '../seed.ts'
 import fc from 'fast-check'
 import { limitFrom, seriesRange, windowRange } from '../../src/api/history/parameters.ts'
 import { noBacklog } from '../../src/history/backlogs.ts'
@@ -14,6 +13,7 @@ import {
 import { dayMs, hourMs, isQuery, minuteMs } from '../../src/history/query.ts'
 import { type Activity, rankOf, worstFirst } from '../../src/history/ranking.ts'
 import { Tally } from '../../src/history/tally.ts'
+import { seeded } from '../seed.ts'
 
 function figuresOf(latencies: readonly number[]): Figures {
   const tally = new Tally('app')

@@ -1,13 +1,13 @@
 /** Tests HTTP/1.x over real sockets, on each kind of port. */
 
 import { afterEach, describe, expect, test } from 'bun:test'
-import { seeded } from '../seed.ts'
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { connect as connectTls } from 'node:tls'
 import fc from 'fast-check'
 import type { ServerRequest } from '../../src/http/server/request.ts'
 import type { ServerOptions } from '../../src/http/server/server.ts'
+import { seeded } from '../seed.ts'
 import { until } from '../until.ts'
 import {
   echo,

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
-import { seeded } from '../seed.ts'
 import fc from 'fast-check'
 import { MessageReader, opcodes } from '../../src/http/websocket/frames.ts'
+import { seeded } from '../seed.ts'
 
 function serverFrame(first: number, payload: Buffer): Buffer {
   const { length } = payload

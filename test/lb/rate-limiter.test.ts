@@ -1,10 +1,10 @@
 /** The buckets, and a simulation that checks the error across nodes that resources.md states. */
 import { expect, test } from 'bun:test'
-import { seed } from '../seed.ts'
 import fc from 'fast-check'
 import { networkOf } from '../../src/gateway/forwarded.ts'
 import { type RateCount, RateLimiter, rateReportMs } from '../../src/lb/rate-limiter.ts'
 import type { Rate } from '../../src/model/setting-types.ts'
+import { seed } from '../seed.ts'
 
 function take(limiter: RateLimiter, rate: Rate, nowMs: number, caller = 0, fnId = 'f'): boolean {
   if (limiter.waitMs(fnId, caller, rate, 1, nowMs) > 0) return false

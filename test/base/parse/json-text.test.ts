@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'bun:test'
-import { seed } from '../../seed.ts'
 import fc from 'fast-check'
 import { parseExact, parseFirstObject, stringifyExact } from '../../../src/base/parse/json-text.ts'
+import { seed } from '../../seed.ts'
 
 describe(`JSON as Go reads it (FND_SEED=${seed})`, () => {
   const accepted: readonly [string, object][] = [

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
-import { seeded } from '../../seed.ts'
 import fc from 'fast-check'
 import { leaderWithRoom } from '../../../src/cluster/members/disk-failover.ts'
+import { seeded } from '../../seed.ts'
 
 const thresholds = [128, 64, 4]
 const choose = (own: number, ...others: number[]) =>

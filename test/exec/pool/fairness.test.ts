@@ -1,9 +1,9 @@
 /** Tests fairness between apps on a full node, by simulating a pool in steps of 10 ms. */
 import { expect, test } from 'bun:test'
-import { seed as commitSeed } from '../../seed.ts'
 import fc from 'fast-check'
 import { idleGraceMs, turnMs } from '../../../src/exec/pool/fairness.ts'
 import { type Demand, Pool, type PoolLimits, sweepMs } from '../../../src/exec/pool/pool.ts'
+import { seed as commitSeed } from '../../seed.ts'
 import { hello, limits } from './harness.ts'
 
 interface Call {

@@ -1,10 +1,10 @@
 /** Services are charged by their use, and their last instance is protected. */
 import { expect, test } from 'bun:test'
-import { seeded } from '../../seed.ts'
 import fc from 'fast-check'
 import { Estimates } from '../../../src/exec/pool/estimates.ts'
 import type { Demand, Pool } from '../../../src/exec/pool/pool.ts'
 import type { Reserved } from '../../../src/exec/pool/room.ts'
+import { seeded } from '../../seed.ts'
 import { type Call, call, hello, poolOf, takeEffects } from './harness.ts'
 
 function service(key: string, appId = key): Demand {

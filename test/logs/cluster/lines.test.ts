@@ -1,5 +1,4 @@
 import { describe, expect, test } from 'bun:test'
-import { seeded } from '../../seed.ts'
 import fc from 'fast-check'
 import { FndError } from '../../../src/base/errors.ts'
 import {
@@ -9,6 +8,7 @@ import {
   linesFrom,
 } from '../../../src/logs/cluster/lines.ts'
 import { type LogLine, sourceOf } from '../../../src/logs/local/log-line.ts'
+import { seeded } from '../../seed.ts'
 
 const source = sourceOf({ fnId: 'other' })
 

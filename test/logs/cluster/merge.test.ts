@@ -1,5 +1,4 @@
 import { expect, test } from 'bun:test'
-import { seeded } from '../../seed.ts'
 import fc from 'fast-check'
 import {
   type Cursor,
@@ -8,6 +7,7 @@ import {
   takeInOrder,
 } from '../../../src/logs/cluster/merge.ts'
 import { type LogLine, sourceOf } from '../../../src/logs/local/log-line.ts'
+import { seeded } from '../../seed.ts'
 
 function line(number: number): LogLine {
   return { ...sourceOf({}), callId: '', timeMs: 0, stream: 'stdout', text: '', number }

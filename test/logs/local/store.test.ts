@@ -1,5 +1,4 @@
 import { afterEach, expect, test } from 'bun:test'
-import { seeded } from '../../seed.ts'
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -8,6 +7,7 @@ import { Block } from '../../../src/logs/local/block.ts'
 import { type LogFilter, sourceOf } from '../../../src/logs/local/log-line.ts'
 import { LogStore } from '../../../src/logs/local/log-store.ts'
 import { PageScan, planPage, type Range, restOf } from '../../../src/logs/local/search.ts'
+import { seeded } from '../../seed.ts'
 
 const mib = 1 << 20
 const dayMs = 86_400_000

@@ -1,8 +1,8 @@
 import { expect, test } from 'bun:test'
-import { seeded } from '../../seed.ts'
 import fc from 'fast-check'
 import { type OrderedFn, serversOf, stopGroupsOf } from '../../../src/model/services/order.ts'
 import { hostNameOf, movesWhenNodeIsAway } from '../../../src/model/services/stateful.ts'
+import { seeded } from '../../seed.ts'
 
 const tcp = { 'fnd.io/tcp': '"1"' }
 const volume = { 'fnd.io/volumes': '"data"' }

@@ -1,8 +1,8 @@
 import { expect, test } from 'bun:test'
-import { seeded } from '../../seed.ts'
 import fc from 'fast-check'
 import { due } from '../../../src/store/queue/rows.ts'
 import { WriteBackCache } from '../../../src/store/queue/write-back-cache.ts'
+import { seeded } from '../../seed.ts'
 import { MemoryRecords } from './memory-records.ts'
 
 const step = fc.tuple(

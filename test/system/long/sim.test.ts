@@ -3,9 +3,9 @@
  * commit for a limited time. A failure prints how to replay it.
  */
 import { afterAll, expect, test } from 'bun:test'
-import { seed as commitSeed } from '../../seed.ts'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { seed as commitSeed } from '../../seed.ts'
 import { runSeed } from '../../sim/run-seed.ts'
 import { fileSeeds, queueSeeds, redisSeeds, type SimResult } from '../../sim/sim.ts'
 

@@ -29,10 +29,7 @@ test('every metric in the rules is served by a node', async () => {
 })
 
 test('every rule is tested and documented, and selects codes that exist', () => {
-  const [manual, tests] = [
-    textOf('docs/topics/monitoring.md'),
-    textOf('packaging/alerts.test.yml'),
-  ]
+  const [manual, tests] = [textOf('docs/topics/monitoring.md'), textOf('packaging/alerts.test.yml')]
   const names = rules.map(({ alert }) => alert)
   expect(names.filter(name => !manual.includes(`| \`${name}\` |`))).toEqual([])
   expect(names.filter(name => !tests.includes(`alertname: ${name}\n`))).toEqual([])
