@@ -101,6 +101,17 @@ test("a path under another app's host needs --share-host, once", async () => {
   await deploy(fnd, 'shop', 'cart', '--host', 'shop.example/cart')
 })
 
+test('a deploy with --host leaves a domain that was added as a trigger', async () => {
+  await using fnd = await Fnd.start()
+  using work = new Workspace(fnd, { 'web.js': sourceReturning('shop') })
+  await work.ok('deploy web.js --app shop --host old.example')
+  await work.ok('triggers create shop/web domain --path /domain/* --host added.example')
+  await work.ok('deploy web.js --app shop --host new.example')
+  expect(await textAt(fnd, 'added.example', '/')).toBe('shop')
+  expect(await textAt(fnd, 'new.example', '/')).toBe('shop')
+  expect(await textAt(fnd, 'old.example', '/')).not.toBe('shop')
+})
+
 test('a project shares a host with share_host', async () => {
   await using fnd = await Fnd.start()
   await deploy(fnd, 'shop', 'site', '--host', 'shop.example')

@@ -279,8 +279,11 @@ function triggerCommand(
   const isApp = input.is_app === true || isWholeApp(manifestOf(deps, fn))
   const existing = state.triggers({ appId: fn.appId, fnId: fn.id }, all)
   const given = wanted && widenToPrefix(wanted, isApp)
-  const same = existing.find(one => !given || addressOf(one.source) === addressOf(given))
-  const old = same ?? existing.find(({ name }) => name === triggerNameOf(fn))
+  // Other triggers may have been added by hand, as for a second domain.
+  const own = existing.find(({ name }) => name === triggerNameOf(fn))
+  const old = given
+    ? (existing.find(one => addressOf(one.source) === addressOf(given)) ?? own)
+    : (own ?? existing[0])
   const source = given || widenToPrefix(old?.source ?? `/${fn.name}`, isApp)
   const isElsewhere = old === undefined || addressOf(old.source) !== addressOf(source)
   if (isElsewhere) checkFree(state, fn, source, old?.annotations)
