@@ -5,8 +5,8 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { cpSync, existsSync, readFileSync } from 'node:fs'
 import { dirname, join, normalize, relative } from 'node:path'
-import { type ErrorCode, FndError } from '../src/base/errors.ts'
 import { isolationOf } from '../src/exec/process/isolation.ts'
+import { metricSections, metricTable } from '../src/metrics/table.ts'
 import { settingVersions } from '../src/model/settings.ts'
 import { Workspace } from './deploy/workspace.ts'
 import { Fnd } from './e2e/fnd.ts'
@@ -20,29 +20,6 @@ const pages = ['*.md', 'docs/**/*.md', 'examples/**/*.md'].flatMap(filesOf)
 const node = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
 beforeAll(() => node.start())
 afterAll(() => node[Symbol.asyncDispose]())
-
-describe('docs/reference/errors.md', () => {
-  const rows = [...textOf('docs/reference/errors.md').matchAll(/^\| (\d{3}) \| `([a-z-]+)` \| /gm)]
-
-  test('every code exists and has the documented status', () => {
-    const wrong = rows.filter(
-      ([, status, code]) => new FndError(code as ErrorCode).status !== Number(status),
-    )
-    expect(rows.length).toBeGreaterThan(20)
-    expect(wrong.map(([row]) => row)).toEqual([])
-  })
-
-  test('it lists every error of a call', () => {
-    const section =
-      textOf('src/base/error-table.ts').split('// Calls.\n')[1]?.split('} as const')[0] ?? ''
-    const codes = [...section.matchAll(/^ {2}'?([a-z-]+)'?: \{/gm)].map(([, code = '']) => code)
-    const listed = new Set(rows.map(([, , code]) => code))
-    // No caller receives these: one stops fnd's startup, and the other means the caller is gone.
-    const unseen = new Set(['isolation-missing', 'client-gone'])
-    expect(codes.length).toBeGreaterThan(10)
-    expect(codes.filter(code => !listed.has(code) && !unseen.has(code))).toEqual([])
-  })
-})
 
 describe('the examples of the manual', () => {
   test('the function of docs/topics/functions.md runs without a server', async () => {
@@ -100,14 +77,18 @@ test('docs/reference/http-api.md lists every route that a node serves, and no ot
   expect([...listed].sort()).toEqual(served.sort())
 })
 
-test('docs/reference/metrics.md lists every metric of a node, and no other', async () => {
+test('a node serves exactly the documented metrics, with their labels', async () => {
   const text = await (await fetch(`${node.url}/metrics`)).text()
   const served = [...text.matchAll(/^# HELP (\S+)/gm)].map(([, name = '']) => name)
-  const listed = new Set(textOf('docs/reference/metrics.md').match(/\b(?:fnd?|process)_[a-z_]+\b/g))
-  // This one is a label.
-  listed.delete('fn_id')
+  const listed = Object.keys(metricTable).filter(name => !(name in metricSections.optional))
   expect(served.length).toBeGreaterThan(30)
-  expect([...listed].sort()).toEqual(served.sort())
+  expect(listed.sort()).toEqual(served.sort())
+  for (const [name, { labels = [] }] of Object.entries(metricTable)) {
+    const sample = new RegExp(`^${name}(?:_sum)?[{ ].*`, 'm').exec(text)?.[0]
+    if (sample === undefined) continue
+    const found: string[] = sample.match(/\w+(?==")/g) ?? []
+    expect([name, ...found.sort()]).toEqual([name, ...labels.toSorted()])
+  }
 })
 
 test('docs/reference/function-settings.md lists every setting, and no page names another', () => {
@@ -211,17 +192,4 @@ test('bench/README.md names the command of every bench', () => {
   )
   expect(benches.length).toBeGreaterThan(3)
   expect(missing).toEqual([])
-})
-
-test('docs/reference/warnings.md explains every warning of fnd status, and no other', () => {
-  const sources = filesOf('src/**/*.ts').map(textOf)
-  const warning = /\bcode: (?:isVoter \? '([a-z-]+)' : )?'([a-z-]+)',\s+message\b/g
-  const known = sources
-    .filter(text => /\bWarning\b/.test(text))
-    .flatMap(text => [...text.matchAll(warning)].flatMap(([, ...codes]) => codes.filter(Boolean)))
-  const section = textOf('docs/reference/warnings.md')
-  const rows = [...section.matchAll(/^\| (`.*?`) \|/gm)].map(([, codes = '']) => codes)
-  const listed = rows.flatMap(codes => codes.split(', ').map(code => code.slice(1, -1)))
-  expect(known.length).toBeGreaterThan(20)
-  expect([...new Set(known)].sort()).toEqual(listed.sort())
 })

@@ -308,6 +308,7 @@ describe('files', () => {
     const tools = filesOf(
       'bench/*.ts',
       'scripts/*',
+      'scripts/docs/write.ts',
       'test/preload.ts',
       'test/raft/conformance/shim.ts',
       'test/system/clients/through-proxies.ts',
@@ -443,17 +444,6 @@ describe('published files', () => {
     const names = Object.keys({ ...manifest.dependencies, ...manifest.devDependencies })
     const text = textOf('ARCHITECTURE.md')
     expect(names.filter(name => !text.includes(name))).toEqual([])
-  })
-
-  test('configuration.md names every variable that config.ts reads, and no other', () => {
-    const variables = /\bF(?:ND|N)_[A-Z][A-Z0-9_]*/g
-    const read = new Set(
-      filesOf('src/config/*.ts').flatMap(path => codeOf(path).match(variables) ?? []),
-    )
-    const page = new Set(textOf('docs/reference/configuration.md').match(variables) ?? [])
-    const elsewhere = new Set(['FND_COMMIT', 'FND_SEED'])
-    expect([...read].filter(name => !page.has(name))).toEqual([])
-    expect([...page].filter(name => !read.has(name) && !elsewhere.has(name))).toEqual([])
   })
 
   test('relative links in the documents point to existing files', () => {

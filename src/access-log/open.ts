@@ -17,8 +17,6 @@ export async function openAccessLog(
       : await (await import('./access-log.ts')).accessLogTo(target, config, log)
   metrics.add({
     name: 'fnd_access_log_dropped_total',
-    type: 'counter',
-    help: 'Lines of the access log that could not be written',
     samples: () => [{ value: accessLog?.droppedTotal ?? 0 }],
   })
   return accessLog

@@ -5,6 +5,7 @@
 import { Elysia } from 'elysia'
 import stylePath from 'swagger-ui-dist/swagger-ui.css' with { type: 'file' }
 import scriptPath from 'swagger-ui-dist/swagger-ui-bundle.js' with { type: 'file' }
+import { docsDetail, openApiDetail } from '../wire/other-routes.ts'
 
 const page = `<!doctype html>
 <html lang="en">
@@ -55,23 +56,9 @@ export function docsApi(document: () => Promise<object>) {
     .get(
       '/fnd/openapi.json',
       async () => text(`${JSON.stringify(await document())}\n`, 'application/json'),
-      {
-        detail: {
-          tags: ['Node'],
-          summary: 'Get the OpenAPI document',
-          description: 'OpenAPI 3.1, generated from the schemas that validate requests.',
-          responses: { 200: { description: 'The document' } },
-        },
-      },
+      { detail: openApiDetail },
     )
-    .get('/fnd/docs', () => text(page, 'text/html'), {
-      detail: {
-        tags: ['Node'],
-        summary: 'Get the API documentation page',
-        description: 'Browse and try the API.',
-        responses: { 200: { description: 'A page' } },
-      },
-    })
+    .get('/fnd/docs', () => text(page, 'text/html'), { detail: docsDetail })
     .get('/fnd/docs/start.js', () => text(start, 'text/javascript'), hidden)
     .get(
       '/fnd/docs/swagger-ui-bundle.js',

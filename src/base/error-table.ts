@@ -3,6 +3,9 @@
  * are copied from Fn and must not change. Bugs are not listed: they fail an `assert`, which
  * terminates the process.
  */
+// biome-ignore-all lint/style/noExcessiveLinesPerFile: one table describes every error
+
+import { joinSections, type RowName } from './sections.ts'
 
 export interface ErrorRow {
   readonly status: number
@@ -11,9 +14,383 @@ export interface ErrorRow {
   readonly retryAfterS?: number
   /** Separates the message from a detail, where Fn continues the sentence. Default `: `. */
   readonly separator?: string
+  /** The cause and the remedy, which `npm run docs` writes to docs/reference/errors.md. */
+  readonly help?: string
 }
 
-export const errorTable = {
+/** An error that a call can get needs `help`, because its message is often a terse one of Fn. */
+type Explained = Record<string, ErrorRow & { readonly help: string }>
+
+const request = {
+  'fn-not-found': { status: 404, message: 'Fn not found', help: 'No function has this id.' },
+  'app-not-found': {
+    status: 404,
+    message: 'App not found',
+    help: 'No app has the name that follows `/t/`.',
+  },
+  'host-not-found': {
+    status: 404,
+    message: "No function has this host name. If it is fnd's own, set it in FND_PUBLIC_URL",
+    help: 'No function has [this host name](../topics/routing.md#unknown-names).',
+  },
+  'trigger-not-found': {
+    status: 404,
+    message: 'Trigger not found',
+    help: 'No trigger of the app [matches](../topics/routing.md) this path and method.',
+  },
+  'method-not-allowed': {
+    status: 405,
+    message: 'Method not allowed',
+    help: '`/invoke` accepts only POST.',
+  },
+  'call-key-required': {
+    status: 401,
+    message: 'This app requires an invoke key',
+    help: 'The function is [private](../topics/access.md#private-functions), or its app has an [invoke key](../topics/api.md#authentication). Send a token or the key.',
+  },
+  'rate-limited': {
+    status: 429,
+    message: 'Too many requests',
+    retryAfterS: 1,
+    help: "The function's [rate limit](../topics/resources.md#rate-limits) is used up. Wait for `Retry-After`.",
+  },
+  'request-too-large': {
+    status: 413,
+    message: 'Content-Length too large for this server',
+    help: 'The declared length exceeds `FND_MAX_REQUEST_SIZE`.',
+  },
+  'request-body-too-large': {
+    status: 413,
+    message: 'Request content too large',
+    help: 'The streamed body exceeded `FND_MAX_REQUEST_SIZE`.',
+  },
+} satisfies Explained
+
+const fn = {
+  'function-failed': {
+    status: 502,
+    message: 'function failed',
+    help: 'It threw an error or reported a failure. See its [log](../topics/logs.md).',
+  },
+  'function-died': {
+    status: 502,
+    message: 'error receiving function response',
+    help: 'Its process exited or closed the connection during the call. Its log has the exit code. If fnd interrupted the call, the message says why.',
+  },
+  'function-out-of-memory': {
+    status: 502,
+    message:
+      'error receiving function response: out of memory, you may want to raise the memory of the function',
+    help: 'The instance exceeded its memory limit. Raise `--memory`, or lower `--concurrency`.',
+  },
+  'call-timeout': { status: 504, message: 'Timed out', help: 'It ran longer than its timeout.' },
+  'function-response-invalid': {
+    status: 502,
+    message: 'invalid function response',
+    help: 'The response is not HTTP, has a status that the [contract](../fn/contract.md) does not allow, or has an `fn-http-status` outside 200 to 599.',
+  },
+  'function-body-too-large': {
+    status: 502,
+    message: 'function response body too large',
+    help: 'The response exceeds `FND_MAX_RESPONSE_SIZE`.',
+  },
+  'function-headers-too-large': {
+    status: 502,
+    message: 'function response header too large',
+    help: 'The headers exceed `FND_MAX_HDR_RESPONSE_SIZE`, or there are more than 1,000.',
+  },
+  'init-failed': {
+    status: 502,
+    message:
+      'Container failed to initialize, please ensure you are using the latest fdk and check the logs',
+    help: 'The instance exited before it was ready, or its socket is not valid. For [readers of its logs](../topics/api.md#who-sees-the-cause), the message ends with its last output.',
+  },
+  'init-timeout': {
+    status: 504,
+    message:
+      'Container initialization timed out, please ensure you are using the latest fdk / format and check the logs',
+    help: 'It did not listen within `FND_HOT_START_TIMEOUT_MSECS`. Check that it listens, and shorten its start or raise the limit.',
+  },
+  'bundle-not-found': {
+    status: 404,
+    message: 'Bundle not found',
+    help: 'No node has its bundle. Deploy it again.',
+  },
+} satisfies Explained
+
+const node = {
+  'quota-reached': {
+    status: 503,
+    message: 'The app is at its memory quota',
+    retryAfterS: 15,
+    help: "The app's [memory quota](../topics/resources.md#memory-quotas) has no room for another instance. Raise the quota or the concurrency, or lower `--memory`.",
+  },
+  'discards-database': {
+    status: 409,
+    message: 'The request would discard a database',
+    help: 'The request has `Prefer: confirm-discards`, and would [discard a database](../topics/services.md#what-can-be-lost). Nothing was changed.',
+  },
+  'volume-one-version': {
+    status: 409,
+    message: 'A function with a volume runs only its current version, which gets all calls',
+    help: 'A function with a [volume](../topics/volumes.md) runs only its current version.',
+  },
+  'volume-busy': {
+    status: 503,
+    message: 'The volume is being moved, or is changing to another version',
+    retryAfterS: 5,
+    help: 'A move, a release command or a rollout took longer than a call may wait.',
+  },
+  'volume-unavailable': {
+    status: 503,
+    message: 'The volume is unavailable',
+    retryAfterS: 10,
+    help: "The volume's node or directory is [lost](../topics/recovery.md#losing-a-node).",
+  },
+  'volume-full': {
+    status: 507,
+    message: 'The volume is full',
+    retryAfterS: 60,
+    help: 'The volume is over its [size limit](../topics/volumes.md#size), or its disk is almost full.',
+  },
+  busy: {
+    status: 503,
+    message: 'Timed out - server too busy',
+    retryAfterS: 15,
+    help: 'No slot became free in time, or too many calls are waiting. Raise the concurrency or the instance limit, or add memory or nodes.',
+  },
+  'node-too-small': {
+    status: 400,
+    message: 'Requested CPU/Memory cannot be allocated',
+    help: 'The function needs more memory than the node has for all functions. Lower it, or raise `FND_MAX_TOTAL_MEMORY_BYTES`.',
+  },
+  'node-lost': {
+    status: 502,
+    message: 'The node running the function was lost; the call may or may not have completed',
+    help: 'The node that ran the call was lost, possibly after the work was done. fnd does not repeat the call; the caller may.',
+  },
+  'version-unknown': {
+    status: 503,
+    message: 'The node does not have this version of the function yet',
+    retryAfterS: 1,
+    help: 'The chosen node does not have this version yet, and no other node could run the call. Retry.',
+  },
+  'call-moved': {
+    status: 503,
+    message: 'The call was withdrawn so that it can run on another node',
+    retryAfterS: 1,
+    help: 'The waiting call was taken from one node to run on another, but no node could run it. Retry.',
+  },
+  'bundle-unreachable': {
+    status: 503,
+    message: 'The bundle is not on this node, and could not be fetched from the others',
+    retryAfterS: 5,
+    help: "The node could not fetch the bundle. The message has each peer's reason. Retry.",
+  },
+  'private-port-only': {
+    status: 404,
+    message: 'The service takes no HTTP requests',
+    help: 'The service has [private ports](../topics/databases.md#starting-and-stopping), and did not listen on `$PORT` at its start.',
+  },
+  'private-port-one-version': {
+    status: 409,
+    message: 'A service with private ports runs only its current version',
+    help: 'The URL names another version of a service with [private ports](../topics/databases.md#starting-and-stopping).',
+  },
+  'fn-stopped': {
+    status: 503,
+    message: 'The app was stopped by its operator',
+    retryAfterS: 60,
+    help: 'The function was [stopped](../topics/services.md#stopping-an-app). `fnd start` starts it.',
+  },
+  'safe-mode': {
+    status: 503,
+    message: 'The node is in safe mode and starts no instances; see fnd status',
+    retryAfterS: 30,
+    help: 'The node is in [safe mode](../troubleshooting.md#a-node-keeps-crashing), and no other can take the call.',
+  },
+  'bundle-damaged': {
+    status: 503,
+    message: 'The stored code is damaged, and must be deployed again',
+    retryAfterS: 5,
+    help: 'No node has an intact copy of the code. Deploy it again.',
+  },
+  'shutting-down': {
+    status: 503,
+    message: 'Server is shutting down',
+    retryAfterS: 5,
+    help: 'The node is stopping. Retry.',
+  },
+  internal: {
+    status: 500,
+    message: 'internal server error',
+    help: "An unexpected error in fnd. Search the server's log for `requestId`.",
+  },
+} satisfies Explained
+
+/** The status of a registry or the daemon is kept if the caller can fix the cause. */
+const images = {
+  'image-driver-missing': {
+    status: 502,
+    message: 'Failed to pull image',
+    separator: ' ',
+    help: 'The image does not exist, or this node cannot run images.',
+  },
+  'image-invalid': {
+    status: 400,
+    message: 'Failed to pull image',
+    separator: ' ',
+    help: "The function's `image` is not a valid reference.",
+  },
+  'image-denied': {
+    status: 403,
+    message: 'Failed to pull image',
+    separator: ' ',
+    help: 'The registry or fnd denies this app access. Run `fnd registries set`.',
+  },
+  'image-not-found': {
+    status: 404,
+    message: 'Failed to pull image',
+    separator: ' ',
+    help: 'The registry has no such image, or hides it from these credentials.',
+  },
+  'pulls-limited': {
+    status: 429,
+    message: 'Failed to pull image',
+    separator: ' ',
+    retryAfterS: 60,
+    help: "The registry's rate limit was reached.",
+  },
+  'pull-failed': {
+    status: 502,
+    message: 'Failed to pull image',
+    separator: ' ',
+    help: "The message has the daemon's reason, such as wrong credentials or an unreachable registry.",
+  },
+  'image-load-failed': {
+    status: 502,
+    message: 'Failed to load the stored image',
+    separator: ' ',
+    help: 'The daemon refused a [stored image](../topics/containers.md#images-without-a-registry). The message has its reason, such as a full disk.',
+  },
+  'pull-timeout': {
+    status: 504,
+    message: 'Image pull timed out',
+    separator: ', ',
+    help: 'The pull took too long. Raise `FND_HOT_PULL_TIMEOUT_MSECS`, or pull the image beforehand.',
+  },
+  'image-has-volume': {
+    status: 400,
+    message: 'image has Volume definition',
+    help: "The image declares a volume. Pass the volume's path to `--volume`, remove `VOLUME` from the Dockerfile, or set `FND_IMAGE_ENABLE_VOLUME`.",
+  },
+  'credentials-unreadable': {
+    status: 500,
+    message: 'The credentials of a registry cannot be read',
+    help: "The registry credentials were encrypted with another `secrets.key`: set them again. Or Docker's `config.json` is not valid.",
+  },
+  'docker-unavailable': {
+    status: 503,
+    message: 'The Docker daemon cannot be reached',
+    retryAfterS: 5,
+    help: 'The daemon is [down or unresponsive](../topics/containers.md#the-docker-daemon). fnd resumes when it returns.',
+  },
+  'docker-disk-full': {
+    status: 503,
+    message: 'The Docker daemon is out of space',
+    retryAfterS: 60,
+    help: 'Free space where the daemon stores its images.',
+  },
+  'container-refused': {
+    status: 500,
+    message: 'The Docker daemon refused the container',
+    help: 'The daemon rejected the container. The message has its reason.',
+  },
+  'rendezvous-unseen': {
+    status: 502,
+    message:
+      'The Docker daemon cannot see the socket directory; check FND_IOFS_PATH and FND_IOFS_DOCKER_PATH',
+    help: "The daemon cannot see fnd's socket directory, because it runs on another machine or [outside fnd's container](../topics/containers.md#fnd-in-a-container).",
+  },
+  'syslog-unavailable': {
+    status: 500,
+    message: 'Syslog Unavailable',
+    help: "The app's [syslog receiver](../topics/logs.md#sending-logs-to-syslog) is unreachable.",
+  },
+} satisfies Explained
+
+const tokens = {
+  'token-invalid': {
+    status: 401,
+    message: 'The token is unknown, expired or revoked',
+    help: 'The [token](../topics/access.md) is unknown, revoked or expired, or the admin token was rotated during the request.',
+  },
+  forbidden: {
+    status: 403,
+    message: 'Forbidden',
+    help: 'The token lacks the role or the app that the message names.',
+  },
+  'token-unconfirmed': {
+    status: 503,
+    message:
+      'This node has lost contact with its cluster, and cannot tell if the token was revoked',
+    retryAfterS: 1,
+    help: 'The node has no contact with a leader, so it [cannot check tokens](../topics/access.md#revoking-a-token). Try another node.',
+  },
+} satisfies Explained
+
+const cluster = {
+  'no-leader': {
+    status: 503,
+    message: 'The cluster currently has no leader',
+    retryAfterS: 1,
+    help: 'There is no leader, for example during an election. Nothing was changed.',
+  },
+  'no-quorum': {
+    status: 503,
+    message: 'A majority of the voters cannot be reached',
+    retryAfterS: 5,
+    help: 'The node cannot reach a majority of the voters. Nothing was changed. Bring the voters back.',
+  },
+  'outcome-unknown': {
+    status: 503,
+    message: 'The leader was lost before it responded; the change may or may not have been saved',
+    retryAfterS: 1,
+    help: 'The leader was lost while the change was in flight, so it may have been applied. Check before you repeat it.',
+  },
+  'body-damaged': {
+    status: 500,
+    message: 'The stored body of the call is damaged',
+    help: "No node has an intact copy of the queued call's body.",
+  },
+  'data-damaged': {
+    status: 503,
+    message: 'Stored data is damaged',
+    help: 'The request needs [damaged data](../topics/recovery.md), which the message names.',
+  },
+  'catching-up': {
+    status: 503,
+    message: 'This node may not have caught up with all functions. Retry, or call another node',
+    retryAfterS: 1,
+    help: "The node may lag behind the cluster, and it does not know the called function or cannot check the call's token. Retry, or call another node.",
+  },
+  'node-wiped': {
+    status: 503,
+    message:
+      'This node lost its data and must rejoin its cluster with --join. Run `fnd status` on it for instructions',
+    retryAfterS: 5,
+    help: 'The node lost its data and must [rejoin](../topics/recovery.md#a-wiped-node).',
+  },
+  'not-fresh': {
+    status: 503,
+    message: 'This node has not yet applied the changes that the request must see',
+    retryAfterS: 1,
+    help: 'The node has not applied the index that `Fnd-Min-Index` requires.',
+  },
+} satisfies Explained
+
+/** The messages of these errors describe them. */
+const other = {
   // Requests in general.
   'invalid-json': { status: 400, message: 'Invalid JSON' },
   'invalid-field': { status: 400, message: 'Invalid field' },
@@ -24,17 +401,7 @@ export const errorTable = {
     message: 'Web pages from other origins may not use the admin API without a token',
   },
   'path-not-found': { status: 404, message: 'Path not found' },
-  'method-not-allowed': { status: 405, message: 'Method not allowed' },
-  'request-too-large': { status: 413, message: 'Content-Length too large for this server' },
   'headers-too-large': { status: 431, message: 'Request header too large for this server' },
-  internal: { status: 500, message: 'internal server error' },
-  'shutting-down': { status: 503, message: 'Server is shutting down', retryAfterS: 5 },
-  'fn-stopped': { status: 503, message: 'The app was stopped by its operator', retryAfterS: 60 },
-  'safe-mode': {
-    status: 503,
-    message: 'The node is in safe mode and starts no instances; see fnd status',
-    retryAfterS: 30,
-  },
   'disk-full': { status: 507, message: 'The data directory is out of space', retryAfterS: 60 },
   'store-failed': {
     status: 500,
@@ -43,18 +410,6 @@ export const errorTable = {
   'write-overload': { status: 503, message: 'Too many pending changes', retryAfterS: 1 },
 
   // Volumes.
-  'volume-busy': {
-    status: 503,
-    message: 'The volume is being moved, or is changing to another version',
-    retryAfterS: 5,
-  },
-  'volume-unavailable': { status: 503, message: 'The volume is unavailable', retryAfterS: 10 },
-  'volume-full': { status: 507, message: 'The volume is full', retryAfterS: 60 },
-  'volume-one-version': {
-    status: 409,
-    message: 'A function with a volume runs only its current version, which gets all calls',
-  },
-  'discards-database': { status: 409, message: 'The request would discard a database' },
   'volume-path': { status: 400, message: 'Invalid path for --volume' },
   'volume-not-found': { status: 404, message: 'Not found' },
   'volume-changed': { status: 409, message: 'The volume has changed meanwhile; try again' },
@@ -64,14 +419,6 @@ export const errorTable = {
   'pack-damaged': { status: 500, message: 'A part of the snapshot is damaged' },
 
   // Access.
-  forbidden: { status: 403, message: 'Forbidden' },
-  'token-invalid': { status: 401, message: 'The token is unknown, expired or revoked' },
-  'token-unconfirmed': {
-    status: 503,
-    message:
-      'This node has lost contact with its cluster, and cannot tell if the token was revoked',
-    retryAfterS: 1,
-  },
   'token-exists': { status: 409, message: 'A token has this name; revoke it, or choose another' },
   'token-not-found': { status: 404, message: 'There is no token with this name' },
   'tokens-too-many': { status: 409, message: 'There can be at most 1000 tokens; revoke some' },
@@ -99,7 +446,6 @@ export const errorTable = {
   // Nodes.
   'node-exists': { status: 409, message: 'Another node has this id' },
   'snapshot-invalid': { status: 400, message: 'Invalid snapshot' },
-  'data-damaged': { status: 503, message: 'Stored data is damaged' },
   'snapshot-failed': { status: 500, message: 'Failed to take a snapshot of the state' },
   'backup-invalid': { status: 400, message: 'Invalid backup' },
   'offsite-not-enabled': {
@@ -159,7 +505,6 @@ export const errorTable = {
   'app-syslog-invalid': { status: 400, message: 'invalid syslog url' },
   'app-exists': { status: 409, message: 'App already exists' },
   'quota-too-small': { status: 409, message: 'The app does not fit its memory quota' },
-  'app-not-found': { status: 404, message: 'App not found' },
   'app-id-mismatch': { status: 400, message: 'App ID in path does not match ID in body' },
   'app-name-immutable': { status: 409, message: 'Could not update - name is immutable' },
   'registry-invalid': {
@@ -173,11 +518,6 @@ export const errorTable = {
     status: 404,
     message: 'Redis is not enabled for this app; `fnd redis enable` enables it',
   },
-  'private-port-one-version': {
-    status: 409,
-    message: 'A service with private ports runs only its current version',
-  },
-  'private-port-only': { status: 404, message: 'The service takes no HTTP requests' },
   'private-port-unavailable': { status: 503, message: 'A private port cannot be opened' },
   'redis-unavailable': { status: 503, message: 'Redis is unavailable', retryAfterS: 1 },
 
@@ -208,7 +548,6 @@ export const errorTable = {
     message: 'memory value is out of range. It should be between 0 and 8192',
   },
   'fn-exists': { status: 409, message: 'Fn with specified name already exists' },
-  'fn-not-found': { status: 404, message: 'Fn not found' },
   'fn-id-mismatch': { status: 400, message: 'Fn ID in path does not match that in body' },
 
   // Triggers.
@@ -237,11 +576,6 @@ export const errorTable = {
   'trigger-host-exists': { status: 409, message: 'Another trigger already uses this host' },
   'trigger-host-reserved': { status: 409, message: "A function cannot use fnd's own host name" },
   'trigger-exists': { status: 409, message: 'Trigger already exists' },
-  'trigger-not-found': { status: 404, message: 'Trigger not found' },
-  'host-not-found': {
-    status: 404,
-    message: "No function has this host name. If it is fnd's own, set it in FND_PUBLIC_URL",
-  },
   'trigger-id-mismatch': { status: 400, message: 'ID in path does not match ID in body' },
 
   // API v1 and fnlb.
@@ -285,12 +619,6 @@ export const errorTable = {
   'bundle-hash-mismatch': { status: 400, message: 'The content does not have the given hash' },
   'bundle-invalid': { status: 400, message: 'Invalid bundle' },
   'bundle-too-large': { status: 413, message: 'Bundle too large for this server' },
-  'bundle-not-found': { status: 404, message: 'Bundle not found' },
-  'bundle-damaged': {
-    status: 503,
-    message: 'The stored code is damaged, and must be deployed again',
-    retryAfterS: 5,
-  },
   'exec-static': {
     status: 400,
     message: 'Commands cannot run in a static site, which has no code',
@@ -324,37 +652,9 @@ export const errorTable = {
   'call-not-ended': { status: 409, message: 'The call has not finished yet', retryAfterS: 1 },
   'call-without-response': { status: 409, message: 'The call finished without a response' },
   'body-not-found': { status: 410, message: 'No node has the body of the call' },
-  'body-damaged': { status: 500, message: 'The stored body of the call is damaged' },
   'schedule-not-found': { status: 404, message: 'Schedule not found' },
 
   // The cluster.
-  'no-leader': { status: 503, message: 'The cluster currently has no leader', retryAfterS: 1 },
-  'no-quorum': {
-    status: 503,
-    message: 'A majority of the voters cannot be reached',
-    retryAfterS: 5,
-  },
-  'outcome-unknown': {
-    status: 503,
-    message: 'The leader was lost before it responded; the change may or may not have been saved',
-    retryAfterS: 1,
-  },
-  'not-fresh': {
-    status: 503,
-    message: 'This node has not yet applied the changes that the request must see',
-    retryAfterS: 1,
-  },
-  'catching-up': {
-    status: 503,
-    message: 'This node may not have caught up with all functions. Retry, or call another node',
-    retryAfterS: 1,
-  },
-  'node-wiped': {
-    status: 503,
-    message:
-      'This node lost its data and must rejoin its cluster with --join. Run `fnd status` on it for instructions',
-    retryAfterS: 5,
-  },
   'node-removed': {
     status: 409,
     message: 'This node was removed from the cluster; to join again, move its data directory aside',
@@ -391,97 +691,18 @@ export const errorTable = {
     retryAfterS: 1,
   },
 
-  // Calls.
-  'call-key-required': { status: 401, message: 'This app requires an invoke key' },
-  'rate-limited': { status: 429, message: 'Too many requests', retryAfterS: 1 },
-  'call-moved': {
-    status: 503,
-    message: 'The call was withdrawn so that it can run on another node',
-    retryAfterS: 1,
-  },
-  'version-unknown': {
-    status: 503,
-    message: 'The node does not have this version of the function yet',
-    retryAfterS: 1,
-  },
-  'node-lost': {
-    status: 502,
-    message: 'The node running the function was lost; the call may or may not have completed',
-  },
-  'node-too-small': { status: 400, message: 'Requested CPU/Memory cannot be allocated' },
-  busy: { status: 503, message: 'Timed out - server too busy', retryAfterS: 15 },
-  'quota-reached': { status: 503, message: 'The app is at its memory quota', retryAfterS: 15 },
-  'call-timeout': { status: 504, message: 'Timed out' },
-  'function-died': { status: 502, message: 'error receiving function response' },
-  'function-out-of-memory': {
-    status: 502,
-    message:
-      'error receiving function response: out of memory, you may want to raise the memory of the function',
-  },
-  'function-failed': { status: 502, message: 'function failed' },
-  'function-response-invalid': { status: 502, message: 'invalid function response' },
-  'function-body-too-large': { status: 502, message: 'function response body too large' },
-  'function-headers-too-large': { status: 502, message: 'function response header too large' },
-  'init-failed': {
-    status: 502,
-    message:
-      'Container failed to initialize, please ensure you are using the latest fdk and check the logs',
-  },
-  'syslog-unavailable': { status: 500, message: 'Syslog Unavailable' },
+  // No caller receives these.
   'isolation-missing': {
     status: 500,
     message: 'FND_REQUIRE_ISOLATION is set, and this host cannot isolate functions',
   },
-  'init-timeout': {
-    status: 504,
-    message:
-      'Container initialization timed out, please ensure you are using the latest fdk / format and check the logs',
-  },
-  'request-body-too-large': { status: 413, message: 'Request content too large' },
-  'docker-unavailable': {
-    status: 503,
-    message: 'The Docker daemon cannot be reached',
-    retryAfterS: 5,
-  },
-  'docker-disk-full': {
-    status: 503,
-    message: 'The Docker daemon is out of space',
-    retryAfterS: 60,
-  },
-  'container-refused': { status: 500, message: 'The Docker daemon refused the container' },
-  'rendezvous-unseen': {
-    status: 502,
-    message:
-      'The Docker daemon cannot see the socket directory; check FND_IOFS_PATH and FND_IOFS_DOCKER_PATH',
-  },
-  'bundle-unreachable': {
-    status: 503,
-    message: 'The bundle is not on this node, and could not be fetched from the others',
-    retryAfterS: 5,
-  },
-  'image-driver-missing': {
-    status: 502,
-    message: 'Failed to pull image',
-    separator: ' ',
-  },
-  // Errors of the registry or the daemon. Their status is kept if the caller can fix the cause.
-  'image-invalid': { status: 400, message: 'Failed to pull image', separator: ' ' },
-  'image-denied': { status: 403, message: 'Failed to pull image', separator: ' ' },
-  'image-not-found': { status: 404, message: 'Failed to pull image', separator: ' ' },
-  'pulls-limited': {
-    status: 429,
-    message: 'Failed to pull image',
-    separator: ' ',
-    retryAfterS: 60,
-  },
-  'pull-failed': { status: 502, message: 'Failed to pull image', separator: ' ' },
-  'image-load-failed': { status: 502, message: 'Failed to load the stored image', separator: ' ' },
-  'pull-timeout': { status: 504, message: 'Image pull timed out', separator: ', ' },
-  'image-has-volume': { status: 400, message: 'image has Volume definition' },
-  'credentials-unreadable': {
-    status: 500,
-    message: 'The credentials of a registry cannot be read',
-  },
   /** Fn's pseudo status. The caller has disconnected, so the response is never sent. */
   'client-gone': { status: 444, message: 'Client disconnected before the response' },
-} as const satisfies Record<string, ErrorRow>
+} satisfies Record<string, ErrorRow>
+
+export const errorSections = { request, fn, node, images, tokens, cluster, other }
+
+// The annotation lets the bundler leave the table out of code that only needs `assert`.
+export const errorTable = /* @__PURE__ */ joinSections<RowName<typeof errorSections>, ErrorRow>(
+  errorSections,
+)

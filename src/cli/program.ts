@@ -11,6 +11,7 @@ import { CliError, CommandExit, exitCodes } from '../base/cli-error.ts'
 import { FndError, StartError } from '../base/errors.ts'
 import { commit, version } from '../base/version.ts'
 import { localContext } from '../config/contexts.ts'
+import { defaultOf } from '../config/variables.ts'
 import { addAudit } from './access/audit.ts'
 import { addRotate } from './access/rotate.ts'
 import { addTokens } from './access/tokens.ts'
@@ -67,7 +68,7 @@ export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands
         : 'Runs your web apps and functions. Without a command, it starts a server.',
     )
     .usage('[command] [options]')
-    .option('--url <url>', 'server URL (env: FND_URL, default: http://127.0.0.1:8080)')
+    .option('--url <url>', `server URL (env: FND_URL, default: ${defaultOf('FND_URL')})`)
     .option('--token <token>', 'access token (env: FND_TOKEN, default: that of your local server)')
     .option(
       '--context <name>',

@@ -176,6 +176,10 @@ export class CliCommand extends Command {
     return this
   }
 
+  get examples(): readonly Example[] {
+    return this.#examples
+  }
+
   /** Limits the short help to these options. */
   commonOptions(...flags: string[]): this {
     this.#commonOptions = flags

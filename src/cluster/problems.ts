@@ -31,7 +31,8 @@ interface ProblemsResponse {
 }
 
 const isWarning = is.objectOf<Warning>({
-  code: is.text,
+  // A newer node may send a code that this one does not know, and it is shown like any other.
+  code: is.text as is.Check<Warning['code']>,
   subject: is.optional(is.text),
   message: is.text,
   hint: is.text,

@@ -34,11 +34,8 @@ export function readAdmin(read: Reader, flags: AdminFlags, main: MainListener): 
     }
     return address
   }
-  const listen = addressIn(
-    '--admin-listen',
-    flags.adminListen ?? read.text(['FND_ADMIN_LISTEN'], ''),
-  )
-  const text = read.text(['FND_CONSOLE_LISTEN'], '')
+  const listen = addressIn('--admin-listen', flags.adminListen ?? read.text('FND_ADMIN_LISTEN'))
+  const text = read.text('FND_CONSOLE_LISTEN')
   const console = text === 'off' ? text : addressIn('FND_CONSOLE_LISTEN', text)
   return {
     listen,
@@ -48,7 +45,7 @@ export function readAdmin(read: Reader, flags: AdminFlags, main: MainListener): 
 }
 
 function readConsoleUrl(read: Reader, publicUrl: string): string {
-  const text = read.text(['FND_CONSOLE_URL'], '')
+  const text = read.text('FND_CONSOLE_URL')
   if (text === '') return ''
   const url = /^https?:\/\//i.test(text) ? URL.parse(text) : null
   if (url === null) {

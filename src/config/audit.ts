@@ -7,7 +7,7 @@ export interface Retention {
 
 export function readAudit(read: Reader): Retention {
   return {
-    recordsMax: read.count(['FND_AUDIT_MAX_RECORDS'], 100_000, { min: 100, max: 10_000_000 }),
-    daysMax: read.count(['FND_AUDIT_MAX_DAYS'], 365, { min: 1, max: 36_500 }),
+    recordsMax: read.count('FND_AUDIT_MAX_RECORDS', { min: 100, max: 10_000_000 }),
+    daysMax: read.count('FND_AUDIT_MAX_DAYS', { min: 1, max: 36_500 }),
   }
 }

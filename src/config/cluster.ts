@@ -36,25 +36,21 @@ const peerPortDefault = 8081
 export const joinTokenTtlMsDefault = 24 * 3_600_000
 export const joinTokenTtlMsMax = 30 * 24 * 3_600_000
 
-const votersMaxDefault = 5
-const electionTimeoutMsDefault = 400
-const voterDeadAfterMsDefault = 60_000
-
 /** `http` is where the HTTP API listens, if that is known. */
 export function readCluster(
   read: Reader,
   flags: ClusterFlags,
   http: Address | undefined,
 ): ClusterConfig {
-  const electionTimeoutMs = read.durationMs(['FND_ELECTION_TIMEOUT'], electionTimeoutMsDefault)
+  const electionTimeoutMs = read.durationMs('FND_ELECTION_TIMEOUT')
   if (electionTimeoutMs < 100 || electionTimeoutMs > 60_000) {
     read.errors.push('FND_ELECTION_TIMEOUT: must be from 100ms to 60s, and the same on all nodes')
   }
-  const voterDeadAfterMs = read.durationMs(['FND_VOTER_DEAD_AFTER'], voterDeadAfterMsDefault)
+  const voterDeadAfterMs = read.durationMs('FND_VOTER_DEAD_AFTER')
   if (voterDeadAfterMs < 2 * electionTimeoutMs) {
     read.errors.push('FND_VOTER_DEAD_AFTER: must be at least twice FND_ELECTION_TIMEOUT')
   }
-  const votersMax = read.count(['FND_VOTERS'], votersMaxDefault, { min: 1, max: 7 })
+  const votersMax = read.count('FND_VOTERS', { min: 1, max: 7 })
   if (votersMax % 2 === 0) read.errors.push(`FND_VOTERS: ${votersMax} is not 1, 3, 5 or 7`)
   return {
     join: readJoin(read, flags),
@@ -69,7 +65,7 @@ export function readCluster(
 }
 
 function readJoin(read: Reader, flags: ClusterFlags): Address[] {
-  return read.list(['FND_JOIN'], flags.join).flatMap(text => {
+  return read.list('FND_JOIN', flags.join).flatMap(text => {
     const address = parseAddress(text, peerPortDefault)
     if (address !== undefined && address.port !== 0) return [address]
     read.errors.push(`--join: "${text}" is not host:port of a member, for example 10.0.0.1:8081`)
@@ -79,7 +75,7 @@ function readJoin(read: Reader, flags: ClusterFlags): Address[] {
 
 /** Checks only the token's format; the cluster verifies it. */
 function readJoinToken(read: Reader, flags: ClusterFlags): string {
-  const token = (flags.joinToken ?? read.text(['FND_JOIN_TOKEN'], '')).trim()
+  const token = (flags.joinToken ?? read.text('FND_JOIN_TOKEN')).trim()
   if (token !== '' && !/^fnd-[\w-]+\.[0-9a-z]+\.[\w-]+$/.test(token)) {
     read.errors.push('--join-token: invalid token; create one with `fnd join-tokens create`')
   }
@@ -87,7 +83,7 @@ function readJoinToken(read: Reader, flags: ClusterFlags): string {
 }
 
 function readPeerListen(read: Reader, flags: ClusterFlags, http: Address | undefined): Address {
-  const text = flags.peerListen ?? read.text(['FND_PEER_LISTEN'], '')
+  const text = flags.peerListen ?? read.text('FND_PEER_LISTEN')
   const given = text === '' ? undefined : parseListen(text)
   if (text !== '' && given === undefined) {
     read.errors.push(`--peer-listen: "${text}" is not host:port, for example 0.0.0.0:8081`)
@@ -101,7 +97,7 @@ function readPeerListen(read: Reader, flags: ClusterFlags, http: Address | undef
 }
 
 function readAdvertise(read: Reader, flags: ClusterFlags): Address | undefined {
-  const text = flags.advertise ?? read.text(['FND_ADVERTISE'], '')
+  const text = flags.advertise ?? read.text('FND_ADVERTISE')
   if (text === '') return undefined
   const address = parseAddress(text, 0)
   const isWildcard = address?.host === '0.0.0.0' || address?.host === '::'
@@ -115,7 +111,7 @@ function readAdvertise(read: Reader, flags: ClusterFlags): Address | undefined {
 }
 
 function readName(read: Reader, flags: ClusterFlags): string {
-  const given = flags.name ?? read.text(['FND_NAME'], '')
+  const given = flags.name ?? read.text('FND_NAME')
   if (given !== '' && !/^[A-Za-z0-9._-]{1,63}$/.test(given)) {
     read.errors.push(`--name: "${given}" is not 1 to 63 letters, digits, ".", "_" and "-"`)
   }

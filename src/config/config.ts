@@ -15,12 +15,13 @@ import { type CorsConfig, type ProxyConfig, readCors, readProxies } from './http
 import { ignoredVariables, type LegacyConfig, readLegacy, withIronVariables } from './legacy.ts'
 import { type LogsConfig, readLogs } from './logs.ts'
 import { type QueueConfig, readQueue } from './queue.ts'
-import { type Env, Reader, timerMsMax } from './reader.ts'
+import { defaultBytes, type Env, Reader, timerMsMax } from './reader.ts'
 import { type RedisConfig, readRedis } from './redis.ts'
 import { readAcme, readCaCertificates, readTls, type TlsConfig, type TlsFlags } from './tls.ts'
 import { readTracing, type TracingConfig } from './tracing.ts'
 import { unknownVariables } from './unknown-variables.ts'
 import { homeFrom, userDir } from './user-dirs.ts'
+import { defaultOf } from './variables.ts'
 import { readVirtualIp, type VirtualIpConfig, type VirtualIpFlags } from './virtual-ip.ts'
 
 export interface Config {
@@ -122,34 +123,28 @@ export type ConfigResult = { readonly ok: true; readonly config: Config } | Inva
 
 const mib = 1024 * 1024
 
-/** As in the servers of Node and Bun. */
-export const requestHeaderBytesDefault = 16 * 1024
-
-/** Twice the 60 s for which most proxies reuse a connection, so that they close it first. */
-export const keepAliveMsDefault = 120_000
-
 export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
   const read = new Reader(withIronVariables(env))
-  const port = read.text(['FN_PORT'], '')
+  const port = read.text('FN_PORT')
   const acme = readAcme(read, flags)
-  const fallbackListen = `0.0.0.0:${port || (acme === undefined ? 8080 : 443)}`
-  const listenText = flags.listen ?? read.text(['FND_LISTEN'], fallbackListen)
+  const fallbackListen = port !== '' || acme !== undefined ? `0.0.0.0:${port || 443}` : undefined
+  const listenText = flags.listen ?? read.text('FND_LISTEN', fallbackListen)
   const listen = parseListen(listenText)
   if (listen === undefined) {
     read.errors.push(`--listen: "${listenText}" is not host:port, for example 127.0.0.1:8080`)
   }
-  const isAuthOff = flags.auth === false || read.flag(['FND_NO_AUTH'])
+  const isAuthOff = flags.auth === false || read.flag('FND_NO_AUTH')
   if (isAuthOff && listen !== undefined && !isLoopback(listen.host)) {
     read.errors.push(
       `--no-auth is allowed on loopback only; listen on 127.0.0.1:${listen.port}, or remove the flag`,
     )
   }
-  const format = flags.logFormat ?? read.text(['FND_LOG_FORMAT', 'FN_LOG_FORMAT'], 'auto')
+  const format = flags.logFormat ?? read.text('FND_LOG_FORMAT')
   const formats = { json: 'json', text: 'pretty', pretty: 'pretty', auto: 'auto' } as const
   if (!(format in formats)) {
     read.errors.push(`--log-format: "${format}" is not one of json, pretty, auto`)
   }
-  const named = flags.logLevel ?? read.text(['FND_LOG_LEVEL', 'FN_LOG_LEVEL'], 'info')
+  const named = flags.logLevel ?? read.text('FND_LOG_LEVEL')
   // Fn's logger has two names of its own.
   const fnLevels: Record<string, string> = { warning: 'warn', panic: 'fatal' }
   const level = fnLevels[named.toLowerCase()] ?? named.toLowerCase()
@@ -174,7 +169,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     port: listen?.port ?? 8080,
     tls,
     admin: readAdmin(read, flags, { port: listen?.port, publicUrl, isAuthOff }),
-    dataDir: resolve(flags.data ?? read.text(['FND_DATA'], './fnd-data')),
+    dataDir: resolve(flags.data ?? read.text('FND_DATA')),
     stateDir: userDir('state', env),
     isDevelopment: false,
     isAuthOff,
@@ -196,7 +191,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     cluster,
     virtualIp: readVirtualIp(read, flags, env, { host: listen?.host ?? '::', cluster }),
   }
-  const unknown = unknownVariables(env, read.names)
+  const unknown = unknownVariables(env)
   // A misspelt variable may be the cause of an error.
   if (read.errors.length > 0) return { ok: false, errors: [...read.errors, ...unknown] }
   const warnings = [...unknown, ...ignoredVariables(env)]
@@ -206,14 +201,14 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
 const safeModes = ['auto', 'on', 'off'] as const
 
 function readSafeMode(read: Reader): Config['safeMode'] {
-  const text = read.text(['FND_SAFE_MODE'], 'auto')
+  const text = read.text('FND_SAFE_MODE')
   const mode = safeModes.find(one => one === text.toLowerCase())
   if (mode === undefined) read.errors.push(`FND_SAFE_MODE: "${text}" is not auto, on or off`)
   return mode ?? 'auto'
 }
 
 function readDomain(read: Reader): string {
-  const domain = read.text(['FND_DOMAIN'], 'localhost').toLowerCase().replace(/\.$/, '')
+  const domain = read.text('FND_DOMAIN').toLowerCase().replace(/\.$/, '')
   // Two labels of 63 characters must fit in front of it.
   if (!isHostName(`${'x.'.repeat(64)}${domain}`)) {
     read.errors.push(
@@ -224,10 +219,7 @@ function readDomain(read: Reader): string {
 }
 
 function readPublicUrl(read: Reader, tlsHost: string | undefined): string {
-  const text = read.text(
-    ['FND_PUBLIC_URL', 'FN_PUBLIC_LB_URL'],
-    tlsHost ? `https://${tlsHost}` : '',
-  )
+  const text = read.text('FND_PUBLIC_URL', tlsHost ? `https://${tlsHost}` : '')
   if (text !== '' && !(/^https?:\/\//i.test(text) && URL.canParse(text))) {
     read.errors.push(`FND_PUBLIC_URL: "${text}" is not a URL such as https://fn.example.com`)
   }
@@ -265,15 +257,15 @@ export type ClientConfigResult =
 /** The flags and variables of commands that talk to a server. contexts.ts adds the context. */
 export function readClientConfig(flags: ClientFlags, env: Env): ClientConfigResult {
   const read = new Reader(env)
-  const given = flags.url ?? (read.text(['FND_URL', 'FN_API_URL'], '') || undefined)
-  const text = given ?? 'http://127.0.0.1:8080'
+  const given = flags.url ?? (read.text('FND_URL', '') || undefined)
+  const text = given ?? defaultOf('FND_URL')
   const full = /^[a-z]+:\/\//i.test(text) ? text : `http://${text}`
   const url = URL.canParse(full) ? new URL(full) : undefined
   if (url === undefined || !/^https?:$/.test(url.protocol)) {
     read.errors.push(`--url: "${text}" is not a URL such as http://127.0.0.1:8080`)
   }
-  const token = flags.token ?? read.text(['FND_TOKEN', 'FN_TOKEN'], '')
-  const dataDir = read.text(['FND_DATA'], '')
+  const token = flags.token ?? read.text('FND_TOKEN')
+  const dataDir = read.text('FND_DATA', '')
   const ca = readCaCertificates(read, 'FND_CA')
   if (read.errors.length > 0 || url === undefined) return { ok: false, errors: read.errors }
   // Fn's client accepts a base URL that ends in an API version, so strip that.
@@ -285,54 +277,46 @@ export function readClientConfig(flags: ClientFlags, env: Env): ClientConfigResu
       isUrlGiven: given !== undefined,
       ca,
       token: token === '' ? undefined : token,
-      dataDirs: [...(dataDir === '' ? [] : [resolve(dataDir)]), resolve('./fnd-data')],
+      dataDirs: [...(dataDir === '' ? [] : [resolve(dataDir)]), resolve(defaultOf('FND_DATA'))],
       stateDir: userDir('state', env),
     },
   }
 }
 
 function readLimits(read: Reader): Limits {
-  const idleMs = read.durationMs(['FND_HTTP_IDLE_TIMEOUT', 'FN_HTTP_IDLE_TIMEOUT'], 0)
+  const idleMs = read.durationMs('FND_HTTP_IDLE_TIMEOUT')
   return {
-    requestBytesMax: read.size(['FND_MAX_REQUEST_SIZE', 'FN_MAX_REQUEST_SIZE'], 0),
-    requestHeaderBytesMax: read.size(
-      ['FND_MAX_REQUEST_HEADER_SIZE', 'FN_MAX_REQUEST_HEADER_SIZE'],
-      requestHeaderBytesDefault,
-      { min: 1024 },
-    ),
-    adminBodyBytesMax: read.size(['FND_MAX_ADMIN_BODY_SIZE'], 4 * mib, { min: 1 }),
-    bundleBytesMax: read.size(['FND_MAX_BUNDLE_SIZE'], 2048 * mib),
-    responseBytesMax: read.size(['FND_MAX_RESPONSE_SIZE', 'FN_MAX_RESPONSE_SIZE'], 0),
+    requestBytesMax: read.size('FND_MAX_REQUEST_SIZE'),
+    requestHeaderBytesMax: read.size('FND_MAX_REQUEST_HEADER_SIZE', { min: 1024 }),
+    adminBodyBytesMax: read.size('FND_MAX_ADMIN_BODY_SIZE', { min: 1 }),
+    bundleBytesMax: read.size('FND_MAX_BUNDLE_SIZE'),
+    responseBytesMax: read.size('FND_MAX_RESPONSE_SIZE'),
     // In Fn, 0 means no limit. fnd always has one, to bound its memory.
     responseHeaderBytesMax:
-      read.size(['FND_MAX_HDR_RESPONSE_SIZE', 'FN_MAX_HDR_RESPONSE_SIZE'], 0) || mib,
-    callLogBytesMax: read.size(['FND_MAX_LOG_SIZE_BYTES', 'FN_MAX_LOG_SIZE_BYTES'], mib),
-    logBytesMax: read.size(['FND_LOG_MEMORY_BYTES'], 16 * mib),
-    historyBytesMax: read.size(['FND_HISTORY_MAX_BYTES'], 256 * mib, { min: mib }),
-    waitingPerFnMax: read.count(['FND_MAX_WAITING_PER_FN'], 5000, { min: 1 }),
-    waitingMax: read.count(['FND_MAX_WAITING'], 20_000, { min: 1 }),
-    waitMs: read.durationMs(['FND_WAIT_TIMEOUT'], 60_000),
+      read.size('FND_MAX_HDR_RESPONSE_SIZE') || defaultBytes('FND_MAX_HDR_RESPONSE_SIZE'),
+    callLogBytesMax: read.size('FND_MAX_LOG_SIZE_BYTES'),
+    logBytesMax: read.size('FND_LOG_MEMORY_BYTES'),
+    historyBytesMax: read.size('FND_HISTORY_MAX_BYTES', { min: mib }),
+    waitingPerFnMax: read.count('FND_MAX_WAITING_PER_FN', { min: 1 }),
+    waitingMax: read.count('FND_MAX_WAITING', { min: 1 }),
+    waitMs: read.durationMs('FND_WAIT_TIMEOUT'),
     connectionIdleS: idleMs / 1000,
-    keepAliveMs: read.durationMs(['FND_HTTP_KEEPALIVE_TIMEOUT'], idleMs || keepAliveMsDefault),
-    drainMs: read.durationMs(['FND_DRAIN_TIMEOUT'], 30_000),
+    keepAliveMs: read.durationMs('FND_HTTP_KEEPALIVE_TIMEOUT', idleMs || undefined),
+    drainMs: read.durationMs('FND_DRAIN_TIMEOUT'),
   }
 }
 
 function readExec(read: Reader): ExecConfig {
   return {
-    memoryBytesMax: read.size(['FND_MAX_TOTAL_MEMORY_BYTES', 'FN_MAX_TOTAL_MEMORY_BYTES'], 0),
-    startTimeoutMs: read.milliseconds(
-      ['FND_HOT_START_TIMEOUT_MSECS', 'FN_HOT_START_TIMEOUT_MSECS'],
-      5000,
-      { min: 1, max: timerMsMax },
-    ),
-    startsMax: read.count(['FND_MAX_STARTS'], 0),
-    spareRuntimes: read.count(['FND_SPARE_WORKERS'], 2, { max: 64 }),
+    memoryBytesMax: read.size('FND_MAX_TOTAL_MEMORY_BYTES'),
+    startTimeoutMs: read.milliseconds('FND_HOT_START_TIMEOUT_MSECS', { min: 1, max: timerMsMax }),
+    startsMax: read.count('FND_MAX_STARTS'),
+    spareRuntimes: read.count('FND_SPARE_WORKERS', { max: 64 }),
     // The kernel takes 0 for no limit, and rounds up to a page.
-    tmpBytesMax: read.size(['FND_MAX_TMP_BYTES'], 64 * mib, { min: 4096 }),
+    tmpBytesMax: read.size('FND_MAX_TMP_BYTES', { min: 4096 }),
     // A runtime itself needs six threads on two cores, and eight open files.
-    pidsMax: read.count(['FND_MAX_PIDS', 'FN_MAX_PIDS'], 50, { min: 1 }),
-    openFilesMax: read.count(['FND_MAX_OPEN_FILES', 'FN_MAX_OPEN_FILES'], 350, { min: 16 }),
-    isIsolationRequired: read.flag(['FND_REQUIRE_ISOLATION']),
+    pidsMax: read.count('FND_MAX_PIDS', { min: 1 }),
+    openFilesMax: read.count('FND_MAX_OPEN_FILES', { min: 16 }),
+    isIsolationRequired: read.flag('FND_REQUIRE_ISOLATION'),
   }
 }

@@ -7,8 +7,9 @@ import { ignoreCodes } from '../base/errors.ts'
 import { writePrivateFile } from '../base/files/fsync.ts'
 import { decodeText } from '../base/text.ts'
 import { type ClientConfig, type ClientFlags, readClientConfig } from './config.ts'
-import { type Env, Reader } from './reader.ts'
+import { type Env, isSet, Reader } from './reader.ts'
 import { userDir } from './user-dirs.ts'
+import { namesOf } from './variables.ts'
 
 export interface Context {
   readonly name: string
@@ -82,9 +83,8 @@ export interface ContextFlags extends ClientFlags {
 
 /** The variable that makes commands pass over the current context, if one is set. */
 export function overridingVariable(env: Env): string | undefined {
-  const read = new Reader(env)
-  const names = ['FND_URL', 'FN_API_URL', 'FND_CONTEXT', 'FND_DATA']
-  return names.find(name => read.text([name], '') !== '')
+  const names = [...namesOf('FND_URL'), 'FND_CONTEXT', 'FND_DATA']
+  return names.find(name => isSet(env, name))
 }
 
 /**
@@ -96,7 +96,7 @@ export function selectServer(
   env: Env,
   stored = () => readContexts(env),
 ): ClientConfig {
-  const fromEnv = flags.url === undefined ? new Reader(env).text(['FND_CONTEXT'], '') : ''
+  const fromEnv = flags.url === undefined ? new Reader(env).text('FND_CONTEXT') : ''
   const named = flags.context ?? (fromEnv || undefined)
   const given = configOf(flags, env)
   if (named === undefined) {

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { mebibyte } from '../base/parse/size.ts'
 import { parseAuths } from '../model/images/registry-auth.ts'
 import { type Reader, timerMsMax } from './reader.ts'
+import { defaultOf } from './variables.ts'
 
 export interface DockerConfig {
   /** Where the daemon listens; undefined with `DOCKER_HOST=none`. */
@@ -60,15 +61,15 @@ export type DockerHost =
       readonly certDir: string | undefined
     }
 
-const defaultSocket = '/var/run/docker.sock'
+const defaultSocket = defaultOf('FND_DOCKER_HOST').slice('unix://'.length)
 const plainPort = 2375
 const tlsPort = 2376
 
 /** `home` is the directory of the user whose Docker configuration file is read. */
 export function readDocker(read: Reader, home: string): DockerConfig {
-  const hostText = read.text(['FND_DOCKER_HOST', 'DOCKER_HOST'], '')
-  const configDir = read.text(['DOCKER_CONFIG'], join(home, '.docker'))
-  const pauseMs = read.milliseconds(['FND_FREEZE_IDLE_MSECS', 'FN_FREEZE_IDLE_MSECS'], -1, {
+  const hostText = read.text('FND_DOCKER_HOST', '')
+  const configDir = read.text('DOCKER_CONFIG', join(home, '.docker'))
+  const pauseMs = read.milliseconds('FND_FREEZE_IDLE_MSECS', {
     min: Number.MIN_SAFE_INTEGER,
     max: timerMsMax,
   })
@@ -78,63 +79,44 @@ export function readDocker(read: Reader, home: string): DockerConfig {
     isHostGiven: hostText !== '' && hostText !== 'none',
     authText: dockerAuth(read),
     authFile: join(configDir, 'config.json'),
-    iofsDir: read.text(['FND_IOFS_PATH', 'FN_IOFS_PATH'], ''),
-    iofsDockerDir: read.text(['FND_IOFS_DOCKER_PATH', 'FN_IOFS_DOCKER_PATH'], ''),
+    iofsDir: read.text('FND_IOFS_PATH'),
+    iofsDockerDir: read.text('FND_IOFS_DOCKER_PATH'),
     networks: read
-      .text(['FND_DOCKER_NETWORKS', 'FN_DOCKER_NETWORKS'], '')
+      .text('FND_DOCKER_NETWORKS')
       .split(/[\s,]+/)
       .filter(Boolean),
-    networkPoolSize: read.count(['FND_NETWORK_POOL_SIZE'], 2, { max: 100 }),
+    networkPoolSize: read.count('FND_NETWORK_POOL_SIZE', { max: 100 }),
     pauseAfterMs: pauseMs < 0 ? Number.POSITIVE_INFINITY : pauseMs,
-    pullTimeoutMs: read.milliseconds(
-      ['FND_HOT_PULL_TIMEOUT_MSECS', 'FN_HOT_PULL_TIMEOUT_MSECS'],
-      600_000,
-      {
-        min: 1,
-        max: timerMsMax,
-      },
-    ),
-    lockedMemoryBytesMax: read.size(
-      ['FND_MAX_LOCKED_MEMORY', 'FN_MAX_LOCKED_MEMORY'],
-      65_536,
-      positive,
-    ),
-    pendingSignalsMax: read.count(
-      ['FND_MAX_PENDING_SIGNALS', 'FN_MAX_PENDING_SIGNALS'],
-      5000,
-      positive,
-    ),
-    messageQueueBytesMax: read.size(
-      ['FND_MAX_MESSAGE_QUEUE', 'FN_MAX_MESSAGE_QUEUE'],
-      819_200,
-      positive,
-    ),
-    tmpInodesMax: read.count(['FND_MAX_TMPFS_INODES', 'FN_MAX_TMPFS_INODES'], 0),
-    fsMbMax: read.size(['FND_MAX_FS_SIZE_MB', 'FN_MAX_FS_SIZE_MB'], 0, { max: 2 ** 31 }, mebibyte),
-    isRootForbidden: read.flag(['FND_FORBID_CONTAINER_ROOT']),
-    isPrivileged: read.flag([
-      'FND_DISABLE_UNPRIVILEGED_CONTAINERS',
-      'FN_DISABLE_UNPRIVILEGED_CONTAINERS',
-    ]),
-    isRootWritable: read.flag(['FND_DISABLE_READONLY_ROOTFS', 'FN_DISABLE_READONLY_ROOTFS']),
-    areVolumesAllowed: read.flag(['FND_IMAGE_ENABLE_VOLUME', 'FN_IMAGE_ENABLE_VOLUME']),
-    imageBytesMax: read.size(['FND_MAX_IMAGE_BYTES', 'FN_IMAGE_CLEAN_MAX_SIZE'], 0),
-    imagesKept: read.list(['FND_IMAGE_CLEAN_EXEMPT_TAGS', 'FN_IMAGE_CLEAN_EXEMPT_TAGS']),
-    loadFile: read.text(['FND_DOCKER_LOAD_FILE', 'FN_DOCKER_LOAD_FILE'], ''),
-    labelTag: read.text(['FND_CONTAINER_LABEL_TAG', 'FN_CONTAINER_LABEL_TAG'], ''),
+    pullTimeoutMs: read.milliseconds('FND_HOT_PULL_TIMEOUT_MSECS', {
+      min: 1,
+      max: timerMsMax,
+    }),
+    lockedMemoryBytesMax: read.size('FND_MAX_LOCKED_MEMORY', positive),
+    pendingSignalsMax: read.count('FND_MAX_PENDING_SIGNALS', positive),
+    messageQueueBytesMax: read.size('FND_MAX_MESSAGE_QUEUE', positive),
+    tmpInodesMax: read.count('FND_MAX_TMPFS_INODES'),
+    fsMbMax: read.size('FND_MAX_FS_SIZE_MB', { max: 2 ** 31 }, mebibyte),
+    isRootForbidden: read.flag('FND_FORBID_CONTAINER_ROOT'),
+    isPrivileged: read.flag('FND_DISABLE_UNPRIVILEGED_CONTAINERS'),
+    isRootWritable: read.flag('FND_DISABLE_READONLY_ROOTFS'),
+    areVolumesAllowed: read.flag('FND_IMAGE_ENABLE_VOLUME'),
+    imageBytesMax: read.size('FND_MAX_IMAGE_BYTES'),
+    imagesKept: read.list('FND_IMAGE_CLEAN_EXEMPT_TAGS'),
+    loadFile: read.text('FND_DOCKER_LOAD_FILE'),
+    labelTag: read.text('FND_CONTAINER_LABEL_TAG'),
   }
 }
 
 function dockerAuth(read: Reader): string {
-  const text = read.text(['FND_DOCKER_AUTH', 'FN_DOCKER_AUTH'], '')
+  const text = read.text('FND_DOCKER_AUTH')
   const parsed = text === '' ? undefined : parseAuths(text)
   if (parsed?.ok === false) read.errors.push(`FN_DOCKER_AUTH: ${parsed.error}`)
   return text
 }
 
 function dockerHost(read: Reader, text: string, configDir: string): DockerHost | undefined {
-  const certDir = read.text(['DOCKER_CERT_PATH'], '')
-  const isTls = read.flag(['DOCKER_TLS_VERIFY']) || certDir !== ''
+  const certDir = read.text('DOCKER_CERT_PATH')
+  const isTls = read.flag('DOCKER_TLS_VERIFY') || certDir !== ''
   if (text === '') return { kind: 'unix', path: defaultSocket }
   if (text.startsWith('unix://')) {
     const path = text.slice('unix://'.length)

@@ -1,6 +1,7 @@
 /** Settings for trusted proxies and CORS. */
 import { BlockList, isIP } from 'node:net'
 import type { Reader } from './reader.ts'
+import { defaultOf } from './variables.ts'
 
 export interface ProxyConfig {
   /** Whether an address is a trusted proxy; undefined if none is configured. */
@@ -12,12 +13,12 @@ export interface ProxyConfig {
 }
 
 /** nginx, HAProxy and cloud load balancers set these, and pass the others on from the client. */
-const usualProxyHeaders = ['x-forwarded-for', 'x-forwarded-proto']
+const usualProxyHeaders = defaultOf('FND_PROXY_HEADERS').toLowerCase().split(', ')
 const proxyHeaders = [...usualProxyHeaders, 'x-forwarded-host', 'forwarded', 'fn-http-request-url']
 
 export function readProxies(read: Reader): ProxyConfig {
   const networks = new BlockList()
-  const texts = read.list(['FND_TRUSTED_PROXIES'])
+  const texts = read.list('FND_TRUSTED_PROXIES')
   for (const text of texts) {
     const [address = '', bits] = text.split('/')
     const version = isIP(address)
@@ -29,7 +30,7 @@ export function readProxies(read: Reader): ProxyConfig {
       )
     } else networks.addSubnet(address, prefix, version === 6 ? 'ipv6' : 'ipv4')
   }
-  const hasProtocol = read.flag(['FND_PROXY_PROTOCOL'])
+  const hasProtocol = read.flag('FND_PROXY_PROTOCOL')
   if (hasProtocol && texts.length === 0) {
     read.errors.push('FND_PROXY_PROTOCOL: list the proxies that send it in FND_TRUSTED_PROXIES')
   }
@@ -42,7 +43,7 @@ export function readProxies(read: Reader): ProxyConfig {
 }
 
 function readProxyHeaders(read: Reader, hasProxies: boolean): readonly string[] {
-  const names = read.list(['FND_PROXY_HEADERS']).map(name => name.toLowerCase())
+  const names = read.list('FND_PROXY_HEADERS').map(name => name.toLowerCase())
   if (names.length === 0) return usualProxyHeaders
   if (names.join() === 'none') return []
   const unknown = names.find(name => !proxyHeaders.includes(name))
@@ -64,7 +65,7 @@ export interface CorsConfig {
 
 export function readCors(read: Reader): CorsConfig {
   return {
-    origins: read.list(['FND_CORS_ORIGINS', 'FN_API_CORS_ORIGINS']).flatMap(text => {
+    origins: read.list('FND_CORS_ORIGINS').flatMap(text => {
       const origin = originOf(text)
       if (origin !== undefined) return [origin]
       read.errors.push(
@@ -73,7 +74,7 @@ export function readCors(read: Reader): CorsConfig {
       )
       return []
     }),
-    headers: read.list(['FND_CORS_HEADERS', 'FN_API_CORS_HEADERS']),
+    headers: read.list('FND_CORS_HEADERS'),
   }
 }
 

@@ -12,7 +12,7 @@ export interface LegacyConfig {
 }
 
 /** Why a variable has no effect → the variables. */
-const ignored: Readonly<Record<string, string>> = {
+export const ignoredByReason: Readonly<Record<string, string>> = {
   'the database is built in; copy the old one with `fnd import`':
     'DB_URL FN_DB_URL FN_DS_DB_PING_MAX_RETRIES FN_LOGSTORE_URL',
   'the queue is built in': 'MQ_URL FN_MQ_URL FN_ASYNC_CHEW_POLL_MSECS FN_EXECUTION_HEADROOM',
@@ -35,28 +35,26 @@ const ignored: Readonly<Record<string, string>> = {
   'fnd opens no debugger port': 'FN_LOCAL_DEBUG FN_LOCAL_DEBUG_PORT',
 }
 
-const jwtKeyNames = ['FND_JWT_AUTH_KEY', 'JWT_AUTH_KEY']
-
 /** Reads only the JWT key, for `fnd import`. */
 export function readJwtKey(env: Env): { key: string; errors: readonly string[] } {
   const read = new Reader(env)
-  return { key: read.text(jwtKeyNames, ''), errors: read.errors }
+  return { key: read.text('FND_JWT_AUTH_KEY'), errors: read.errors }
 }
 
 export function readLegacy(read: Reader): LegacyConfig {
-  const jwtKey = read.text(jwtKeyNames, '')
-  const dialect = read.text(['FND_V1_DIALECT'], jwtKey === '' ? 'auto' : 'iron')
+  const jwtKey = read.text('FND_JWT_AUTH_KEY')
+  const dialect = read.text('FND_V1_DIALECT', jwtKey === '' ? undefined : 'iron')
   const isFixed = dialect === 'fn' || dialect === 'iron'
   if (!isFixed && dialect !== 'auto') {
     read.errors.push(`FND_V1_DIALECT: "${dialect}" is not one of auto, fn, iron`)
   }
-  const hasMetricLines = read.flag(['FND_LOG_METRICS'])
+  const hasMetricLines = read.flag('FND_LOG_METRICS')
   return { dialect: isFixed ? dialect : undefined, jwtKey, hasMetricLines }
 }
 
 /** Returns a warning for each variable of Fn or IronFunctions that is set and has no effect. */
 export function ignoredVariables(env: Env): string[] {
-  return Object.entries(ignored).flatMap(([why, names]) =>
+  return Object.entries(ignoredByReason).flatMap(([why, names]) =>
     names
       .split(' ')
       .filter(name => env[name] || env[`${name}_FILE`])

@@ -12,13 +12,13 @@ export interface LogsConfig {
 }
 
 export function readLogs(read: Reader): LogsConfig {
-  const bytesMax = read.size(['FND_LOG_DISK_BYTES'], 1024 * mebibyte)
+  const bytesMax = read.size('FND_LOG_DISK_BYTES')
   if (bytesMax > 0 && bytesMax < mebibyte) {
     read.errors.push(
       `FND_LOG_DISK_BYTES: ${bytesMax} bytes are too few; give at least 1MiB, or 0 to turn it off`,
     )
   }
-  const retention = read.text(['FND_LOG_RETENTION'], '7d')
+  const retention = read.text('FND_LOG_RETENTION')
   // A plain 30 is more likely meant as days than as seconds, and would delete the history.
   const ageMsMax = /^0$|[a-z]$/.test(retention) ? parseDuration(retention) : undefined
   if (ageMsMax === undefined) {
@@ -29,7 +29,7 @@ export function readLogs(read: Reader): LogsConfig {
 }
 
 function readAccess(read: Reader): string | undefined {
-  const text = read.text(['FND_ACCESS_LOG'], 'off')
+  const text = read.text('FND_ACCESS_LOG')
   if (/^(0|false|off)$/i.test(text)) return undefined
   if (/^(1|true|on)$/i.test(text)) return 'file'
   if (text === 'stdout' || text === '/dev/stdout') return 'stdout'

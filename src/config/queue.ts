@@ -22,17 +22,17 @@ export interface Limits {
 }
 
 export function readQueue(read: Reader): QueueConfig {
-  const callbackHosts = read.list(['FND_CALLBACK_HOSTS']).map(host => host.toLowerCase())
+  const callbackHosts = read.list('FND_CALLBACK_HOSTS').map(host => host.toLowerCase())
   for (const host of callbackHosts) {
     if (/^((\*\.)?[\w.-]+|\[[\da-f:]+\])(:\d{1,5})?$/.test(host)) continue
     read.errors.push(`FND_CALLBACK_HOSTS: "${host}" is not host, host:port or *.domain`)
   }
   return {
-    waitingMax: read.count(['FND_QUEUE_MAX_CALLS'], 2_000_000, range),
-    bytesMax: read.size(['FND_QUEUE_MAX_BYTES'], 4 * 2 ** 30, range),
-    doneMax: read.count(['FND_QUEUE_MAX_RESULTS'], 250_000, range),
-    idempotencyMax: read.count(['FND_QUEUE_MAX_KEYS'], 2_000_000, range),
-    bodyBytesMax: read.size(['FND_QUEUE_MAX_BODY'], 32 * 2 ** 20, range),
+    waitingMax: read.count('FND_QUEUE_MAX_CALLS', range),
+    bytesMax: read.size('FND_QUEUE_MAX_BYTES', range),
+    doneMax: read.count('FND_QUEUE_MAX_RESULTS', range),
+    idempotencyMax: read.count('FND_QUEUE_MAX_KEYS', range),
+    bodyBytesMax: read.size('FND_QUEUE_MAX_BODY', range),
     callbackHosts,
   }
 }

@@ -1,7 +1,7 @@
 /** The address and limits of the Redis service. */
 
 import { type Address, parseListen } from '../base/parse/address.ts'
-import type { Reader } from './reader.ts'
+import { defaultBytes, type Reader } from './reader.ts'
 
 export interface RedisConfig {
   /** A fixed loopback address for the plain listener, or another address for a TLS listener. */
@@ -25,27 +25,30 @@ export interface RedisConfig {
 const mib = 2 ** 20
 
 export function readRedis(read: Reader): RedisConfig {
-  const text = read.text(['FND_REDIS_LISTEN'], '')
+  const text = read.text('FND_REDIS_LISTEN')
   const listen = parseListen(text)
   if (text !== '' && listen === undefined) {
     read.errors.push(`FND_REDIS_LISTEN: "${text}" is not host:port, for example 127.0.0.1:6379`)
   }
-  const backlogBytes = read.size(['FND_REDIS_MAX_BACKLOG'], 32 * mib, { min: 1024 })
-  const appDefault = Math.max(256 * mib, 4 * backlogBytes)
-  const appBufferBytes = read.size(['FND_REDIS_MAX_APP_BUFFERS'], appDefault, { min: mib })
+  const backlogBytes = read.size('FND_REDIS_MAX_BACKLOG', { min: 1024 })
+  const appDefault = Math.max(defaultBytes('FND_REDIS_MAX_APP_BUFFERS'), 4 * backlogBytes)
+  const appBufferBytes = read.size('FND_REDIS_MAX_APP_BUFFERS', { fallback: appDefault, min: mib })
   return {
     listen,
-    appBytes: read.size(['FND_REDIS_MAX_BYTES'], 1024 * mib, { min: 1024 }),
-    valueBytes: read.size(['FND_REDIS_MAX_VALUE'], mib, { min: 1024, max: 4 * mib }),
-    scriptSteps: read.count(['FND_REDIS_MAX_SCRIPT_STEPS'], 50_000_000, { min: 1000 }),
-    scriptMemoryBytes: read.size(['FND_REDIS_MAX_SCRIPT_MEMORY'], 64 * mib, {
+    appBytes: read.size('FND_REDIS_MAX_BYTES', { min: 1024 }),
+    valueBytes: read.size('FND_REDIS_MAX_VALUE', { min: 1024, max: 4 * mib }),
+    scriptSteps: read.count('FND_REDIS_MAX_SCRIPT_STEPS', { min: 1000 }),
+    scriptMemoryBytes: read.size('FND_REDIS_MAX_SCRIPT_MEMORY', {
       min: mib,
       max: 1024 * mib,
     }),
-    connections: read.count(['FND_REDIS_MAX_CONNECTIONS'], 10_000, { min: 1 }),
-    pipelineDepth: read.count(['FND_REDIS_MAX_PIPELINE'], 50_000, { min: 1 }),
+    connections: read.count('FND_REDIS_MAX_CONNECTIONS', { min: 1 }),
+    pipelineDepth: read.count('FND_REDIS_MAX_PIPELINE', { min: 1 }),
     backlogBytes,
     appBufferBytes,
-    nodeBufferBytes: read.size(['FND_REDIS_MAX_NODE_BUFFERS'], 2 * appBufferBytes, { min: mib }),
+    nodeBufferBytes: read.size('FND_REDIS_MAX_NODE_BUFFERS', {
+      fallback: 2 * appBufferBytes,
+      min: mib,
+    }),
   }
 }

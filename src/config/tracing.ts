@@ -1,5 +1,6 @@
 /** OpenTelemetry's standard variables. Its exporter reads those for timeouts and TLS itself. */
 import { type Reader, timerMsMax } from './reader.ts'
+import { defaultOf, type VariableName } from './variables.ts'
 
 type Pairs = Readonly<Record<string, string>>
 
@@ -15,20 +16,20 @@ export interface TracingConfig {
   readonly queuedSpansMax: number
 }
 
-const exporterNames = (name: string) =>
+const exporterNames = (name: 'ENDPOINT' | 'PROTOCOL' | 'HEADERS') =>
   [`OTEL_EXPORTER_OTLP_TRACES_${name}`, `OTEL_EXPORTER_OTLP_${name}`] as const
 
 /** Undefined if no spans are exported; the other variables are then not checked. */
 export function readTracing(read: Reader): TracingConfig | undefined {
-  if (read.text(['OTEL_SDK_DISABLED'], '').toLowerCase() === 'true') return undefined
-  const exporters = read.list(['OTEL_TRACES_EXPORTER']).map(name => name.toLowerCase())
+  if (read.text('OTEL_SDK_DISABLED').toLowerCase() === 'true') return undefined
+  const exporters = read.list('OTEL_TRACES_EXPORTER').map(name => name.toLowerCase())
   if (exporters.includes('none')) return undefined
   const url = readUrl(read)
   if (url === undefined) return undefined
   if (exporters.length > 0 && !exporters.includes('otlp')) {
     read.errors.push(`OTEL_TRACES_EXPORTER: "${exporters}" is not one of otlp, none`)
   }
-  const service = read.text(['OTEL_SERVICE_NAME'], '')
+  const service = read.text('OTEL_SERVICE_NAME')
   const [ownHeaders, sharedHeaders] = exporterNames('HEADERS')
   return {
     url,
@@ -39,14 +40,14 @@ export function readTracing(read: Reader): TracingConfig | undefined {
       ...(service !== '' && { 'service.name': service }),
     },
     sampler: readSampler(read),
-    delayMs: read.count(['OTEL_BSP_SCHEDULE_DELAY'], 5000, { max: timerMsMax }),
-    queuedSpansMax: read.count(['OTEL_BSP_MAX_QUEUE_SIZE'], 2048, { min: 1 }),
+    delayMs: read.count('OTEL_BSP_SCHEDULE_DELAY', { max: timerMsMax }),
+    queuedSpansMax: read.count('OTEL_BSP_MAX_QUEUE_SIZE', { min: 1 }),
   }
 }
 
 /** The first of the variables that is set, and its value. */
-function firstOf(read: Reader, names: readonly string[]) {
-  return names.map(name => ({ name, text: read.text([name], '') })).find(({ text }) => text !== '')
+function firstOf(read: Reader, names: readonly VariableName[]) {
+  return names.map(name => ({ name, text: read.text(name, '') })).find(({ text }) => text !== '')
 }
 
 /** Errors do not repeat the value, which may hold a password. */
@@ -65,7 +66,7 @@ function readUrl(read: Reader): string | undefined {
 
 function readProtocol(read: Reader): TracingConfig['protocol'] {
   const given = firstOf(read, exporterNames('PROTOCOL'))
-  const protocol = given?.text.toLowerCase() ?? 'http/protobuf'
+  const protocol = given?.text.toLowerCase() ?? defaultOf('OTEL_EXPORTER_OTLP_PROTOCOL')
   if (protocol === 'http/protobuf' || protocol === 'http/json') return protocol
   read.errors.push(
     `${given?.name}: fnd cannot export spans over "${protocol}"; use http/protobuf or http/json, ` +
@@ -74,10 +75,10 @@ function readProtocol(read: Reader): TracingConfig['protocol'] {
   return 'http/protobuf'
 }
 
-function readPairs(read: Reader, name: string): Pairs {
+function readPairs(read: Reader, name: VariableName): Pairs {
   try {
     return Object.fromEntries(
-      read.list([name]).map(pair => {
+      read.list(name).map(pair => {
         const at = pair.indexOf('=')
         if (at < 1) throw new URIError()
         return [pair.slice(0, at), pair.slice(at + 1)].map(part => decodeURIComponent(part.trim()))
@@ -90,7 +91,7 @@ function readPairs(read: Reader, name: string): Pairs {
   }
 }
 
-function readHeaders(read: Reader, name: string): Pairs {
+function readHeaders(read: Reader, name: VariableName): Pairs {
   const pairs = readPairs(read, name)
   const isValid = ([key, value]: [string, string]) =>
     /^[\w!#$%&'*+.^`|~-]+$/.test(key) && /^[\t -~]*$/.test(value)
@@ -101,7 +102,7 @@ function readHeaders(read: Reader, name: string): Pairs {
 }
 
 function readSampler(read: Reader): TracingConfig['sampler'] {
-  const name = read.text(['OTEL_TRACES_SAMPLER'], 'parentbased_always_on').toLowerCase()
+  const name = read.text('OTEL_TRACES_SAMPLER').toLowerCase()
   const [, parent, kind] = /^(parentbased_)?(always_on|always_off|traceidratio)$/.exec(name) ?? []
   if (kind === undefined) {
     read.errors.push(
@@ -110,7 +111,7 @@ function readSampler(read: Reader): TracingConfig['sampler'] {
     )
   }
   const fixed = kind === 'always_off' ? '0' : '1'
-  const ratio = kind === 'traceidratio' ? read.text(['OTEL_TRACES_SAMPLER_ARG'], '1') : fixed
+  const ratio = kind === 'traceidratio' ? read.text('OTEL_TRACES_SAMPLER_ARG') : fixed
   if (!(Number(ratio) >= 0 && Number(ratio) <= 1)) {
     read.errors.push(`OTEL_TRACES_SAMPLER_ARG: "${ratio}" is not a number from 0 to 1`)
   }

@@ -44,10 +44,10 @@ export function readVirtualIp(
   env: Env,
   node: Node,
 ): VirtualIpConfig | undefined {
-  const texts = read.list(['FND_VIRTUAL_IP'], flags.virtualIp)
-  const name = flags.virtualIpInterface ?? read.text(['FND_VIRTUAL_IP_INTERFACE'], '')
-  const text = flags.virtualIpCommand ?? read.text(['FND_VIRTUAL_IP_COMMAND'], '')
-  const timeoutMs = read.durationMs(['FND_VIRTUAL_IP_COMMAND_TIMEOUT'], 30_000)
+  const texts = read.list('FND_VIRTUAL_IP', flags.virtualIp)
+  const name = flags.virtualIpInterface ?? read.text('FND_VIRTUAL_IP_INTERFACE')
+  const text = flags.virtualIpCommand ?? read.text('FND_VIRTUAL_IP_COMMAND')
+  const timeoutMs = read.durationMs('FND_VIRTUAL_IP_COMMAND_TIMEOUT')
   if (timeoutMs === 0) read.errors.push('FND_VIRTUAL_IP_COMMAND_TIMEOUT: must be more than 0')
   if (name !== '' && (texts.length === 0 || text !== '')) {
     read.errors.push('--virtual-ip-interface needs --virtual-ip, and excludes --virtual-ip-command')

@@ -8,6 +8,7 @@ import { connectionOptionsIn, isHopByHop } from '../http/headers.ts'
 import { type HttpRequest, noteCallee } from '../http/server/request.ts'
 import type { AnyResponse } from '../http/server/response.ts'
 import type { FnRoute, Routes } from '../store/state/state.ts'
+import { invokeDetail } from '../wire/other-routes.ts'
 import {
   type CallPlan,
   type CallRoute,
@@ -40,11 +41,7 @@ export function invokeApi(deps: GatewayDeps) {
     {
       parse: 'none',
       params: t.Object({ fn_id: t.String() }),
-      detail: {
-        tags: ['Invocation'],
-        summary: 'Call a function by its id',
-        description: 'The function receives the body and headers. Its response is streamed back.',
-      },
+      detail: invokeDetail,
     },
   )
 }

@@ -11,6 +11,7 @@ import { asyncSetting, policyOf } from '../model/retry-policy.ts'
 import { decodeSegment } from '../model/routing/patterns.ts'
 import { isPrivate, keepPrefixSetting } from '../model/settings.ts'
 import type { FnRoute, FoundRoute } from '../store/state/state.ts'
+import { triggerDetail as detail } from '../wire/other-routes.ts'
 import { isPreflight, privatePreflight } from './browsers.ts'
 import { type CallRoute, handleCall, handleRoutedCall, type Planned } from './call-handler.ts'
 import { type FastPath, pathStart } from './fast-path.ts'
@@ -21,13 +22,6 @@ import { IncomingHead } from './request-headers.ts'
 import { responseFrom } from './response-body.ts'
 import { CallResponseHeaders, type HeaderPairs } from './response-headers.ts'
 import { withoutVersion } from './version-url.ts'
-
-const detail = {
-  tags: ['Invocation'],
-  summary: 'Call a function through its HTTP trigger',
-  description:
-    'The function receives the method, URL and headers as `Fn-Http-*`, and sets the status.',
-}
 
 export function triggerCallsApi(deps: GatewayDeps) {
   // Clients choose the method, so all methods share one counter.

@@ -3,6 +3,7 @@
 import type { Logger } from '../base/log.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { Series } from '../metrics/series.ts'
+import type { MetricName } from '../metrics/table.ts'
 import type { Warning } from '../model/health.ts'
 
 const kinds = ['bundle', 'body', 'pack', 'key', 'state', 'queue', 'redis'] as const
@@ -66,15 +67,18 @@ export class DamageReports {
   }
 
   warnings(): Warning[] {
-    const damaged = Array.from(this.#damaged.values(), ({ name, reason, remedy }) => ({
-      code: 'data-damaged',
-      message: `${name} is damaged: ${reason}`,
-      hint: remedy,
-    }))
+    const damaged = Array.from(
+      this.#damaged.values(),
+      ({ name, reason, remedy }): Warning => ({
+        code: 'data-damaged',
+        message: `${name} is damaged: ${reason}`,
+        hint: remedy,
+      }),
+    )
     const repairs = this.#recentRepairs()
     if (repairs === undefined) return damaged
     const others = repairs.count > 1 ? `, like ${repairs.count - 1} more before it` : ''
-    const repaired = {
+    const repaired: Warning = {
       code: 'data-repaired',
       message: `${repairs.name} was damaged and has been repaired${others}`,
       hint: 'check the disk of that node; this warning ends after an hour, or with a restart',
@@ -83,15 +87,13 @@ export class DamageReports {
   }
 
   series(): Series[] {
-    const counter = (name: string, help: string, totals: Map<DamageKind, number>): Series => ({
+    const counter = (name: MetricName, totals: Map<DamageKind, number>): Series => ({
       name,
-      type: 'counter',
-      help,
       samples: () => kinds.map(kind => ({ labels: { kind }, value: totals.get(kind) ?? 0 })),
     })
     return [
-      counter('fnd_data_damaged_total', 'Stored items found damaged', this.#foundTotals),
-      counter('fnd_data_repaired_total', 'Damaged items that were repaired', this.#repairedTotals),
+      counter('fnd_data_damaged_total', this.#foundTotals),
+      counter('fnd_data_repaired_total', this.#repairedTotals),
     ]
   }
 

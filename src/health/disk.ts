@@ -80,10 +80,10 @@ export function diskProblems(usage: DiskUsage, dir: string, isWriteRefused = fal
     `free space in ${dir} or enlarge its disk; you can also delete unused functions ` +
     '(fnd fns rm) and failed calls (fnd calls drop --failed)'
   const free = `${Math.floor(freeBytes / mib)} of ${Math.floor(totalBytes / mib)} MB free`
-  const full = (detail: string) => [
+  const full = (detail: string): Warning[] => [
     { code: 'disk-full', message: `the disk of the data directory is full: ${detail}`, hint },
   ]
-  const low = (detail: string) => [
+  const low = (detail: string): Warning[] => [
     { code: 'disk-low', message: `the disk of the data directory is nearly full: ${detail}`, hint },
   ]
   if (freeBytes < freeBytesFor.changes) return full(`${free}; queued calls and deploys get 507`)

@@ -73,8 +73,6 @@ export class FaultLog {
 
   readonly series: Series = {
     name: 'fnd_internal_errors_total',
-    type: 'counter',
-    help: 'Unexpected errors that failed one request, call or task, by operation',
     samples: () =>
       Array.from(this.#totals, ([operation, value]) => ({ labels: { operation }, value })),
   }

@@ -73,8 +73,6 @@ export class ApiMetrics {
     const routes = this.#routes
     registry.add({
       name: 'fn_api_request_count',
-      type: 'counter',
-      help: 'Requests by route',
       *samples(): Generator<Sample> {
         for (const route of routes) {
           yield { value: route.requests, sharedLabels: route.labels }
@@ -83,8 +81,6 @@ export class ApiMetrics {
     })
     registry.add({
       name: 'fn_api_response_count',
-      type: 'counter',
-      help: 'Responses by route, status and blame (user or service)',
       *samples(): Generator<Sample> {
         for (const route of routes) {
           for (const { count, labels } of route.responses) {
@@ -95,8 +91,6 @@ export class ApiMetrics {
     })
     registry.add({
       name: 'fn_api_latency',
-      type: 'histogram',
-      help: 'Milliseconds from a request to its response',
       *samples(): Generator<Sample> {
         for (const route of routes) {
           for (const { latencyMs, labels } of route.responses) {

@@ -4,6 +4,7 @@
  * functions beyond the limit share counters and histograms, labelled `other`.
  */
 import { Buckets, type Row, type Sample, type SeriesRegistry } from './series.ts'
+import type { MetricName } from './table.ts'
 
 export interface FnLabels {
   readonly appId: string
@@ -184,29 +185,27 @@ export class FnMetricsTable {
 }
 
 const counts: readonly Row<FnMetrics>[] = [
-  ['fn_queued', 'gauge', 'Calls waiting for a slot', fn => fn.waiting],
-  ['fn_calls', 'counter', 'Calls received', fn => fn.calls],
-  ['fn_running', 'gauge', 'Calls running', fn => fn.running],
-  ['fn_completed', 'counter', 'Calls that the function responded to', fn => fn.completed],
-  ['fn_canceled', 'counter', 'Calls whose caller disconnected', fn => fn.canceled],
-  ['fn_timeouts', 'counter', 'Calls that timed out', fn => fn.timeouts],
-  ['fn_errors', 'counter', 'Calls that failed', fn => fn.errors],
-  ['fn_server_busy', 'counter', 'Calls rejected because no slot was free', fn => fn.busy],
-  ['fnd_calls_moved', 'counter', 'Waiting calls moved to another node', fn => fn.moved],
+  ['fn_queued', fn => fn.waiting],
+  ['fn_calls', fn => fn.calls],
+  ['fn_running', fn => fn.running],
+  ['fn_completed', fn => fn.completed],
+  ['fn_canceled', fn => fn.canceled],
+  ['fn_timeouts', fn => fn.timeouts],
+  ['fn_errors', fn => fn.errors],
+  ['fn_server_busy', fn => fn.busy],
+  ['fnd_calls_moved', fn => fn.moved],
 ]
 
-const histograms: readonly (readonly [string, string, (times: Times) => Buckets])[] = [
-  ['fnd_call_wait_seconds', 'Time from arrival to a slot', fn => fn.waitMs],
-  ['fnd_call_start_seconds', 'Time that calls waited for a cold start', fn => fn.startMs],
-  ['fnd_call_run_seconds', 'Time from getting a slot to the end of the response', fn => fn.runMs],
+const histograms: readonly (readonly [MetricName, (times: Times) => Buckets])[] = [
+  ['fnd_call_wait_seconds', fn => fn.waitMs],
+  ['fnd_call_start_seconds', fn => fn.startMs],
+  ['fnd_call_run_seconds', fn => fn.runMs],
 ]
 
 export function registerFnMetrics(registry: SeriesRegistry, table: FnMetricsTable): void {
-  for (const [name, type, help, count] of counts) {
+  for (const [name, count] of counts) {
     registry.add({
       name,
-      type,
-      help,
       *samples(): Generator<Sample> {
         for (const fn of table.all()) yield { value: count(fn), sharedLabels: fn.ids }
       },
@@ -214,8 +213,6 @@ export function registerFnMetrics(registry: SeriesRegistry, table: FnMetricsTabl
   }
   registry.add({
     name: 'fnd_call_errors_total',
-    type: 'counter',
-    help: "Calls that failed, including those with the function's own 5xx status",
     *samples(): Generator<Sample> {
       for (const { failures, waitMs, names } of table.times()) {
         if (failures + waitMs.count > 0) yield { value: failures, sharedLabels: names }
@@ -224,19 +221,15 @@ export function registerFnMetrics(registry: SeriesRegistry, table: FnMetricsTabl
   })
   registry.add({
     name: 'fnd_rate_limited_total',
-    type: 'counter',
-    help: "Calls that a function's rate limit refused",
     *samples(): Generator<Sample> {
       for (const { rateLimited, names } of table.times()) {
         if (rateLimited > 0) yield { value: rateLimited, sharedLabels: names }
       }
     },
   })
-  for (const [name, help, buckets] of histograms) {
+  for (const [name, buckets] of histograms) {
     registry.add({
       name,
-      type: 'histogram',
-      help,
       *samples(): Generator<Sample> {
         for (const times of table.times()) {
           const observed = buckets(times)

@@ -56,14 +56,10 @@ export class Metrics {
     const { version, commit } = options
     this.#registry.add({
       name: 'fnd_build_info',
-      type: 'gauge',
-      help: 'Always 1; the labels give the version and commit',
       samples: () => [{ value: 1, labels: { version, commit } }],
     })
     this.#registry.add({
       name: 'fnd_event_loop_lag_seconds',
-      type: 'gauge',
-      help: 'Event loop lag, measured at scrape time',
       samples: () => [{ value: this.#lagS }],
     })
   }

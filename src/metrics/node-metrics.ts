@@ -15,109 +15,54 @@ import type {
 } from './sources.ts'
 
 const poolRows: readonly Row<PoolStats>[] = [
-  ['fn_util_mem_used', 'gauge', 'Bytes reserved by instances', pool => pool.memoryUsedBytes],
-  [
-    'fn_util_mem_avail',
-    'gauge',
-    'Bytes left for instances',
-    pool => Math.max(0, pool.memoryBytesMax - pool.memoryUsedBytes),
-  ],
-  ['fnd_queue_waiting', 'gauge', 'Calls waiting for a slot', pool => pool.waiting],
-  ['fnd_pool_memory_bytes', 'gauge', 'Bytes that instances may use', pool => pool.memoryBytesMax],
-  [
-    'fnd_pool_spare_workers',
-    'gauge',
-    'Spare runtimes ready for a bundle',
-    pool => pool.spareRuntimes,
-  ],
-  ['fnd_pool_starts_total', 'counter', 'Instances started', pool => pool.startsTotal],
-  [
-    'fnd_pool_start_failures_total',
-    'counter',
-    'Instances that failed to start',
-    pool => pool.startFailuresTotal,
-  ],
+  ['fn_util_mem_used', pool => pool.memoryUsedBytes],
+  ['fn_util_mem_avail', pool => Math.max(0, pool.memoryBytesMax - pool.memoryUsedBytes)],
+  ['fnd_queue_waiting', pool => pool.waiting],
+  ['fnd_pool_memory_bytes', pool => pool.memoryBytesMax],
+  ['fnd_pool_spare_workers', pool => pool.spareRuntimes],
+  ['fnd_pool_starts_total', pool => pool.startsTotal],
+  ['fnd_pool_start_failures_total', pool => pool.startFailuresTotal],
 ]
 
 const logRows: readonly Row<LogStats>[] = [
-  ['fnd_log_held_bytes', 'gauge', 'Memory used by buffered call output', logs => logs.heldBytes],
-  ['fnd_log_disk_bytes', 'gauge', 'Disk space used by function logs', logs => logs.diskBytes],
-  [
-    'fnd_log_dropped_lines_total',
-    'counter',
-    'Lines lost because the disk was full or too slow',
-    logs => logs.droppedLinesTotal,
-  ],
-  ['fnd_log_lines_total', 'counter', 'Lines that functions wrote', logs => logs.linesTotal],
-  [
-    'fnd_log_discarded_bytes_total',
-    'counter',
-    'Bytes of output discarded for exceeding the limit per call',
-    logs => logs.discardedBytesTotal,
-  ],
-  ['fnd_log_followers', 'gauge', 'Clients that follow logs', logs => logs.followers],
+  ['fnd_log_held_bytes', logs => logs.heldBytes],
+  ['fnd_log_disk_bytes', logs => logs.diskBytes],
+  ['fnd_log_dropped_lines_total', logs => logs.droppedLinesTotal],
+  ['fnd_log_lines_total', logs => logs.linesTotal],
+  ['fnd_log_discarded_bytes_total', logs => logs.discardedBytesTotal],
+  ['fnd_log_followers', logs => logs.followers],
 ]
 
 const syslogRows: readonly Row<SyslogStats>[] = [
-  ['fnd_syslog_sent_total', 'counter', 'Messages sent to syslog', syslog => syslog.sentTotal],
-  [
-    'fnd_syslog_dropped_total',
-    'counter',
-    'Messages dropped because the syslog receiver did not accept them in time',
-    syslog => syslog.droppedTotal,
-  ],
-  [
-    'fnd_syslog_failures_total',
-    'counter',
-    'Connections to syslog receivers that failed or broke',
-    syslog => syslog.failuresTotal,
-  ],
-  [
-    'fnd_syslog_held_bytes',
-    'gauge',
-    'Memory used by messages waiting for a syslog receiver',
-    syslog => syslog.heldBytes,
-  ],
-  ['fnd_syslog_connections', 'gauge', 'Connections to syslog receivers', s => s.connections],
+  ['fnd_syslog_sent_total', syslog => syslog.sentTotal],
+  ['fnd_syslog_dropped_total', syslog => syslog.droppedTotal],
+  ['fnd_syslog_failures_total', syslog => syslog.failuresTotal],
+  ['fnd_syslog_held_bytes', syslog => syslog.heldBytes],
+  ['fnd_syslog_connections', s => s.connections],
 ]
 
 const imageRows: readonly Row<ImageStats>[] = [
-  ['fnd_images', 'gauge', 'Images that fnd pulled and keeps', images => images.images],
-  ['fnd_images_bytes', 'gauge', 'Total size of the pulled images', images => images.bytes],
-  ['fnd_images_removed_total', 'counter', 'Images removed to free space', images => images.removed],
-  ['fnd_image_pulls_total', 'counter', 'Image pulls started', images => images.pulls],
-  ['fnd_image_pull_failures_total', 'counter', 'Pulls that failed', images => images.pullFailures],
+  ['fnd_images', images => images.images],
+  ['fnd_images_bytes', images => images.bytes],
+  ['fnd_images_removed_total', images => images.removed],
+  ['fnd_image_pulls_total', images => images.pulls],
+  ['fnd_image_pull_failures_total', images => images.pullFailures],
 ]
 
 const queueRows: readonly Row<QueueStats>[] = [
-  ['fnd_async_waiting', 'gauge', 'Queued calls that have not finished', stats => stats.waiting],
-  ['fnd_async_failed', 'gauge', 'Stored calls that failed permanently', stats => stats.failed],
-  ['fnd_async_done', 'gauge', 'Stored calls that succeeded or were cancelled', stats => stats.done],
-  ['fnd_async_keys', 'gauge', 'Idempotency keys in use', stats => stats.idempotencyKeys],
-  ['fnd_async_bytes', 'gauge', 'Total size of the calls in the queue', stats => stats.bytes],
-  ['fnd_async_file_bytes', 'gauge', 'Size of the queue file', stats => stats.fileBytes],
+  ['fnd_async_waiting', stats => stats.waiting],
+  ['fnd_async_failed', stats => stats.failed],
+  ['fnd_async_done', stats => stats.done],
+  ['fnd_async_keys', stats => stats.idempotencyKeys],
+  ['fnd_async_bytes', stats => stats.bytes],
+  ['fnd_async_file_bytes', stats => stats.fileBytes],
 ]
 
 const balancerRows: readonly Row<BalancerStats>[] = [
-  [
-    'fnd_lb_served_total',
-    'counter',
-    'Calls that other nodes forwarded to this one',
-    stats => stats.served,
-  ],
-  [
-    'fnd_lb_refused_total',
-    'counter',
-    'Attempts to place a call that a node refused',
-    stats => stats.refused,
-  ],
-  ['fnd_lb_moved_total', 'counter', 'Waiting calls moved to another node', stats => stats.moved],
-  [
-    'fnd_lb_way_seconds_total',
-    'counter',
-    'Time that calls spent in transit between nodes',
-    stats => stats.wayMs / 1000,
-  ],
+  ['fnd_lb_served_total', stats => stats.served],
+  ['fnd_lb_refused_total', stats => stats.refused],
+  ['fnd_lb_moved_total', stats => stats.moved],
+  ['fnd_lb_way_seconds_total', stats => stats.wayMs / 1000],
 ]
 
 const instanceStates = ['wait', 'start', 'idle', 'paused', 'busy'] as const
@@ -142,8 +87,6 @@ export function registerNodeMetrics(registry: SeriesRegistry, sources: MetricSou
   if (dataFreeBytes !== undefined) {
     registry.add({
       name: 'fnd_data_free_bytes',
-      type: 'gauge',
-      help: "Free space on the data directory's file system",
       samples: () => [{ value: dataFreeBytes() }],
     })
   }
@@ -152,8 +95,6 @@ export function registerNodeMetrics(registry: SeriesRegistry, sources: MetricSou
 function registerBalancer(registry: SeriesRegistry, source: () => BalancerStats): void {
   registry.add({
     name: 'fnd_lb_calls_total',
-    type: 'counter',
-    help: 'Calls received by this node, by where they ran and why',
     *samples(): Generator<Sample> {
       for (const { where, why, calls } of source().placed()) {
         yield { value: calls, labels: { where, why } }
@@ -166,8 +107,6 @@ function registerBalancer(registry: SeriesRegistry, source: () => BalancerStats)
 function registerScale(registry: SeriesRegistry, source: () => ScaleStats | undefined): void {
   registry.add({
     name: 'fnd_scale_nodes_wanted',
-    type: 'gauge',
-    help: 'Recommended number of nodes',
     *samples(): Generator<Sample> {
       const stats = source()
       if (stats !== undefined) yield { value: stats.wanted }
@@ -175,8 +114,6 @@ function registerScale(registry: SeriesRegistry, source: () => ScaleStats | unde
   })
   registry.add({
     name: 'fnd_scale_nodes_to_add',
-    type: 'gauge',
-    help: 'Nodes to add; if negative, nodes that can be removed',
     *samples(): Generator<Sample> {
       const stats = source()
       if (stats === undefined) return
@@ -189,22 +126,16 @@ function registerPool(registry: SeriesRegistry, source: () => PoolStats): void {
   registerRows(registry, poolRows, source)
   registry.add({
     name: 'fnd_pool_instances',
-    type: 'gauge',
-    help: 'Instances by state',
     samples: () =>
       instanceStates.map(state => ({ value: source().instances[state], labels: { state } })),
   })
   registry.add({
     name: 'fn_container_evictions',
-    type: 'counter',
-    help: 'Idle instances evicted to free memory for others',
     samples: () => [{ value: source().evictionsTotal, labels: { container_state: 'idle' } }],
   })
   for (const state of instanceStates) {
     registry.add({
       name: `fn_container_${state}_total`,
-      type: 'gauge',
-      help: `Instances in state ${state}`,
       samples: () =>
         containerRows(source().fns).map(fn => ({ value: fn[state], labels: containerLabels(fn) })),
     })

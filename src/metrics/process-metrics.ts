@@ -7,25 +7,20 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { type Row, registerRows, type SeriesRegistry } from './series.ts'
 
 const cpuRows: readonly Row<NodeJS.CpuUsage>[] = [
-  ['process_cpu_user_seconds_total', 'counter', 'User CPU time', cpu => cpu.user / 1e6],
-  ['process_cpu_system_seconds_total', 'counter', 'System CPU time', cpu => cpu.system / 1e6],
-  [
-    'process_cpu_seconds_total',
-    'counter',
-    'User and system CPU time',
-    cpu => (cpu.user + cpu.system) / 1e6,
-  ],
+  ['process_cpu_user_seconds_total', cpu => cpu.user / 1e6],
+  ['process_cpu_system_seconds_total', cpu => cpu.system / 1e6],
+  ['process_cpu_seconds_total', cpu => (cpu.user + cpu.system) / 1e6],
 ]
 
 export function registerProcessMetrics(registry: SeriesRegistry): void {
   const startS = Date.now() / 1000 - process.uptime()
   const filesMax = openFilesMax()
   const rows: readonly Row<NodeJS.Process>[] = [
-    ['process_start_time_seconds', 'gauge', 'Process start, as Unix time', () => startS],
-    ['process_resident_memory_bytes', 'gauge', 'Resident memory', own => own.memoryUsage.rss()],
-    ['process_open_fds', 'gauge', 'Open file descriptors', openFiles],
-    ['process_max_fds', 'gauge', 'Limit of open file descriptors', () => filesMax],
-    ['fnd_heap_used_bytes', 'gauge', 'JavaScript heap in use', own => own.memoryUsage().heapUsed],
+    ['process_start_time_seconds', () => startS],
+    ['process_resident_memory_bytes', own => own.memoryUsage.rss()],
+    ['process_open_fds', openFiles],
+    ['process_max_fds', () => filesMax],
+    ['fnd_heap_used_bytes', own => own.memoryUsage().heapUsed],
   ]
   registerRows(registry, rows, () => process)
   registerRows(registry, cpuRows, () => process.cpuUsage())

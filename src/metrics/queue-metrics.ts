@@ -1,6 +1,7 @@
 /** Metrics of the durable queue by function. Those past `fnsMax` share the label `other`. */
 import type { AttemptEnd } from '../store/queue/commands.ts'
 import { Buckets, type Series } from './series.ts'
+import type { MetricName } from './table.ts'
 
 export interface Backlog {
   readonly fnId: string
@@ -50,46 +51,30 @@ export class QueueMetrics {
 
   /** `backlogs` returns the `max` longest queues. */
   series(backlogs: (max: number) => readonly Backlog[]): readonly Series[] {
-    const gauge = (name: string, help: string, read: (backlog: Backlog) => number): Series => ({
+    const gauge = (name: MetricName, read: (backlog: Backlog) => number): Series => ({
       name,
-      help,
-      type: 'gauge',
       samples: () =>
         backlogs(fnsMax).map(backlog => ({
           labels: { fn_id: backlog.fnId },
           value: read(backlog),
         })),
     })
-    const counter = (name: string, help: string, samples: Series['samples']): Series => ({
+    const counter = (name: MetricName, samples: Series['samples']): Series => ({
       name,
-      help,
-      type: 'counter',
       samples,
     })
     const all = () => [...this.#counts.values()]
     const waitName = 'fnd_async_wait_seconds'
     return [
-      gauge(
-        'fnd_async_fn_waiting',
-        'Queued calls that have not finished',
-        backlog => backlog.waiting,
-      ),
-      gauge(
-        'fnd_async_fn_failed',
-        'Stored calls that failed permanently',
-        backlog => backlog.failed,
-      ),
-      gauge(
-        'fnd_async_oldest_seconds',
-        'How long the oldest unfinished call has been due',
-        backlog => backlog.overdueMs / 1000,
-      ),
-      counter('fnd_async_accepted_total', 'Calls enqueued', () => [{ value: this.accepted }]),
-      counter('fnd_async_cancelled_total', 'Calls cancelled', () => [{ value: this.cancelled }]),
-      counter('fnd_async_refused_total', 'Requests that the queue refused', () =>
+      gauge('fnd_async_fn_waiting', backlog => backlog.waiting),
+      gauge('fnd_async_fn_failed', backlog => backlog.failed),
+      gauge('fnd_async_oldest_seconds', backlog => backlog.overdueMs / 1000),
+      counter('fnd_async_accepted_total', () => [{ value: this.accepted }]),
+      counter('fnd_async_cancelled_total', () => [{ value: this.cancelled }]),
+      counter('fnd_async_refused_total', () =>
         Array.from(this.#refusals, ([reason, value]) => ({ labels: { reason }, value })),
       ),
-      counter('fnd_async_attempts_total', 'Attempts by outcome', () =>
+      counter('fnd_async_attempts_total', () =>
         all().flatMap(({ labels, attempts }) =>
           Object.entries(attempts).map(([outcome, value]) => ({
             labels: { ...labels, outcome },
@@ -99,8 +84,6 @@ export class QueueMetrics {
       ),
       {
         name: waitName,
-        type: 'histogram',
-        help: "Time from an attempt's due time to its start",
         samples: () =>
           all().flatMap(({ waits, labels }) => [...waits.samples(waitName, labels, 0.001)]),
       },

@@ -6,6 +6,7 @@ import type { Metric, Registry as RegistryClass } from 'prom-client'
 import { Serial } from '../base/serial.ts'
 import { systemClock } from '../base/time/clock.ts'
 import { nextTurn } from '../base/time/wait.ts'
+import { type MetricName, metricTable } from './table.ts'
 
 // The package's index also loads node:http, node:cluster and more, which slows the start.
 const Registry: typeof RegistryClass = require('prom-client/lib/registry')
@@ -23,9 +24,7 @@ export interface Sample {
 }
 
 export interface Series {
-  readonly name: string
-  readonly help: string
-  readonly type: 'counter' | 'gauge' | 'histogram'
+  readonly name: MetricName
   samples(): Iterable<Sample> | Promise<Iterable<Sample>>
 }
 
@@ -43,13 +42,15 @@ export class SeriesRegistry {
    * lib/registry.js, getMetricsAsString), and this is its shape.
    */
   add(series: Series): void {
+    const { name } = series
+    const { help, type } = metricTable[name]
     const metric = {
-      name: series.name,
-      help: series.help,
-      type: series.type,
+      name,
+      help,
+      type,
       get: async () => {
         await this.#nextTurn()
-        return { ...series, values: [...(await series.samples())] }
+        return { name, help, type, values: [...(await series.samples())] }
       },
     }
     this.#registry.registerMetric(metric as unknown as Metric)
@@ -119,19 +120,14 @@ function boundText(bound: number): string {
 }
 
 /** A series that reads one value from each `T`. */
-export type Row<T, Value = number> = readonly [
-  name: string,
-  type: 'counter' | 'gauge',
-  help: string,
-  read: (from: T) => Value,
-]
+export type Row<T, Value = number> = readonly [name: MetricName, read: (from: T) => Value]
 
 export function registerRows<T>(
   registry: SeriesRegistry,
   rows: readonly Row<T>[],
   source: () => T,
 ): void {
-  for (const [name, type, help, read] of rows) {
-    registry.add({ name, type, help, samples: () => [{ value: read(source()) }] })
+  for (const [name, read] of rows) {
+    registry.add({ name, samples: () => [{ value: read(source()) }] })
   }
 }

@@ -2,8 +2,7 @@
  * The table of function settings. Flags, YAML fields, validation, the instance spec, the retry
  * policy and docs/reference/function-settings.md derive from it. Pure.
  *
- * To add a setting, add a row to its section, and regenerate the docs by running the tests with
- * FND_UPDATE_DOCS=1.
+ * To add a setting, add a row to its section, and run `npm run docs`.
  */
 // biome-ignore-all lint/style/noExcessiveLinesPerFile: one table describes every setting
 
@@ -43,6 +42,8 @@ export interface Setting {
   readonly type: SettingType<unknown>
   /** The default, in its stored form. */
   readonly default?: string | number | boolean
+  /** What a new web service gets instead of `default`. */
+  readonly serviceDefault?: number | boolean
   /** Describes a default that is not a constant. */
   readonly defaultText?: string
   readonly help: string
@@ -85,8 +86,9 @@ const limits = {
     since: 1,
     type: mebibytes(1, 1_048_576),
     default: 128,
+    serviceDefault: 512,
     help: 'memory limit of an instance, in MiB or with a unit',
-    note: 'It covers all processes of the instance. The kernel kills an instance that exceeds it. A new web service gets 512. Only a service may have more than 8192.',
+    note: 'It covers all processes of the instance. The kernel kills an instance that exceeds it. Only a service may have more than 8192.',
     restarts: true,
   },
   timeoutS: {
@@ -95,7 +97,7 @@ const limits = {
     type: seconds(1, 300),
     default: 30,
     help: 'time limit of a call, in seconds or with a unit',
-    note: 'It runs from when the call gets an instance to the last byte of the response. For a web service it [limits silence](../topics/services.md#streams-and-long-requests).',
+    note: 'It runs from when the call gets an instance to the last byte of the response. For a web service it limits [how long a request may stay silent](../topics/services.md#streams-and-long-requests).',
     restarts: false,
   },
   idleTimeoutS: {
@@ -103,8 +105,8 @@ const limits = {
     since: 1,
     type: seconds(1, 3600),
     default: 30,
+    serviceDefault: 3600,
     help: 'stop an instance that has been idle this long, in seconds or with a unit',
-    note: 'A new web service gets 3600.',
     restarts: false,
   },
 } as const satisfies Section
@@ -135,8 +137,9 @@ const instance = {
     since: 7,
     type: boolean,
     default: false,
+    serviceDefault: true,
     help: 'keep one instance running in the cluster, even without calls',
-    note: 'A new web service gets it. See [Always on](../topics/services.md#always-on).',
+    note: 'A deploy that sets `idle_timeout` or `min_instances` does not turn it on. See [Always on](../topics/services.md#always-on).',
     restarts: false,
   },
   instancesMax: {

@@ -1,8 +1,9 @@
 /** What a part of a node reports about its health. */
+import type { WarningCode } from './warning-table.ts'
 
 /** A problem that an operator should investigate. */
 export interface Warning {
-  readonly code: string
+  readonly code: WarningCode
   /** What it is about, such as `shop/web`, where several warnings can have the same code. */
   readonly subject?: string
   readonly message: string

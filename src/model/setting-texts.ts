@@ -36,3 +36,14 @@ export function expectedSyntax({ type }: Setting, text: string): string {
   const isSize = type.placeholder === 'size' && type.parse(size) !== undefined
   return isSize ? `${type.syntax}; write ${size}` : type.syntax
 }
+
+/** Puts the default into words, for the help and the manual. `show` formats a value. */
+export function describeDefault(
+  setting: Setting,
+  show: (value: string | number | boolean) => string,
+): string | undefined {
+  const { default: usual, serviceDefault, defaultText } = setting
+  if (usual === undefined) return defaultText
+  if (serviceDefault === undefined) return show(usual)
+  return `${show(usual)}, or ${show(serviceDefault)} for a new web service`
+}

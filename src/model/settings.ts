@@ -106,29 +106,96 @@ interface Rule extends Pick<Setting, 'since' | 'valuesSince'> {
   readonly check: Check
 }
 
+/** `values` and `help` are for the reference page. */
+type DescribedRules = Readonly<Record<string, Rule & Record<'values' | 'help', string>>>
+
+export const appRules: DescribedRules = {
+  [invokeKeySetting]: {
+    since: 3,
+    check: invokeKey,
+    values: 'a string of at least 16 characters, or its hash as `{"sha256": "<hex>"}`',
+    help: "Every call to the app's functions needs this key.",
+  },
+  [restoringSetting]: {
+    since: 8,
+    check: boolean.check,
+    values: '`true`',
+    help: 'Set while [`fnd restore --app`](../topics/backups.md#restoring-one-app) is unfinished. `fnd start` refuses such an app.',
+  },
+  [dialectSetting]: {
+    since: 5,
+    check: instance.dialect.type.check,
+    values: instance.dialect.type.range,
+    help: 'Follow Fn or IronFunctions where they differ.',
+  },
+  [memoryQuotaSetting]: {
+    since: 6,
+    check: memoryQuotaType.check,
+    values: memoryQuotaType.range,
+    help: 'Its [memory quota](../topics/resources.md#memory-quotas) on each node.',
+  },
+  [isolatedSetting]: {
+    since: appNetworkSince,
+    check: boolean.check,
+    values: boolean.range,
+    help: 'Its private ports are [closed to other apps](../topics/databases.md#who-can-connect).',
+  },
+  [allowFromSetting]: {
+    since: appNetworkSince,
+    check: appNames,
+    values: 'a list of up to 100 app names',
+    help: 'The processes and containers of these apps can connect to its private ports.',
+  },
+  // The restore of an app writes it.
+  [serviceNamesMarker]: {
+    since: appNetworkSince,
+    check: boolean.check,
+    values: 'set by fnd, and never shown',
+    help: 'The app was created after 0.5.0, so the names of its services take precedence over other host names.',
+  },
+}
+
+export const triggerRules: DescribedRules = {
+  [methodsSetting]: {
+    since: 5,
+    check: methodList,
+    values: 'a list such as `["GET", "POST"]`',
+    help: 'The methods that it accepts; all by default. Triggers with no method in common may have the same source.',
+  },
+  [hostSetting]: {
+    since: 5,
+    check: hostAddresses,
+    values: '`shop.example`, `*.shop.example`, `shop.example/api/*`, or a list of these',
+    help: "Additional [host names](../topics/routing.md#host-names). One of fnd's own names gives 409 `trigger-host-reserved`.",
+  },
+  [defaultHostSetting]: {
+    since: 6,
+    check: hostAddress,
+    values: 'set by a deploy',
+    help: 'The default host name of a web service. `fnd.io/host` overrides it.',
+  },
+  [redirectWwwSetting]: {
+    since: 6,
+    check: boolean.check,
+    values: boolean.range,
+    help: "Redirect each host's counterpart with or without `www.` to it.",
+  },
+  [shareHostSetting]: {
+    since: 6,
+    check: boolean.check,
+    values: boolean.range,
+    help: 'The host may belong to another app. Without it, that gives 409 `trigger-host-exists`.',
+  },
+}
+
 const rules: Readonly<Record<ObjectKind, ReadonlyMap<string, Rule>>> = {
-  app: new Map([
-    [invokeKeySetting, { since: 3, check: invokeKey }],
-    [restoringSetting, { since: 8, check: boolean.check }],
-    [dialectSetting, { since: 5, check: instance.dialect.type.check }],
-    [memoryQuotaSetting, { since: 6, check: memoryQuotaType.check }],
-    [isolatedSetting, { since: appNetworkSince, check: boolean.check }],
-    [allowFromSetting, { since: appNetworkSince, check: appNames }],
-    // The restore of an app writes it.
-    [serviceNamesMarker, { since: appNetworkSince, check: boolean.check }],
-  ]),
+  app: new Map(Object.entries(appRules)),
   fn: new Map(
     allSettings
       .filter(setting => !isApiField(setting))
       .map(setting => [annotationKeyOf(setting), { ...setting, check: setting.type.check }]),
   ),
-  trigger: new Map([
-    [methodsSetting, { since: 5, check: methodList }],
-    [hostSetting, { since: 5, check: hostAddresses }],
-    [defaultHostSetting, { since: 6, check: hostAddress }],
-    [redirectWwwSetting, { since: 6, check: boolean.check }],
-    [shareHostSetting, { since: 6, check: boolean.check }],
-  ]),
+  trigger: new Map(Object.entries(triggerRules)),
 }
 
 /** Keys omit `fnd.io/`. `name=value` stands for a value that was added after its setting. */

@@ -144,16 +144,12 @@ function watchCertificates(
   )
   metrics.add({
     name: 'fnd_tls_expiry_timestamp_seconds',
-    type: 'gauge',
-    help: 'Earliest expiry time of any certificate; 0 while one has not been issued',
     samples: () => [
       { value: Math.min(...certificates.list().map(one => one.notAfterMs ?? 0)) / 1000 },
     ],
   })
   metrics.add({
     name: 'fnd_tls_certificate_expiry_timestamp_seconds',
-    type: 'gauge',
-    help: 'Expiry time of each certificate; 0 while it has not been issued',
     samples: () =>
       certificates.list().map(({ names, source, path = '', notAfterMs = 0 }) => ({
         labels: { name: names[0] ?? '', source, file: path },

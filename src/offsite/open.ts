@@ -103,14 +103,10 @@ function addMonitoring({ cluster, metrics }: OffsiteDeps): void {
   }
   metrics.add({
     name: 'fnd_offsite_timestamp_seconds',
-    type: 'gauge',
-    help: 'The time up to which the newest complete off-site point has all writes; 0 if there is none',
     samples: secondsOf(({ report }) => report.savedMs),
   })
   metrics.add({
     name: 'fnd_offsite_deadline_timestamp_seconds',
-    type: 'gauge',
-    help: 'When the next off-site backup becomes overdue',
     samples: secondsOf(deadlineMsOf),
   })
 }

@@ -75,15 +75,11 @@ export class Clients implements Disposable {
   register(metrics: Pick<Metrics, 'add'>): void {
     metrics.add({
       name: 'fnd_tcp_connections',
-      type: 'gauge',
-      help: "Clients of each app's private ports on this node",
       samples: () =>
         Array.from(this.#apps, ([app, { open }]) => ({ labels: { app }, value: open.size })),
     })
     metrics.add({
       name: 'fnd_tcp_refused_total',
-      type: 'counter',
-      help: 'Clients of private ports that reached no instance',
       samples: () =>
         [...this.#apps].flatMap(([app, { refused }]) =>
           Object.entries(refused).map(([reason, value]) => ({ labels: { app, reason }, value })),

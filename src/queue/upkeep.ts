@@ -75,7 +75,7 @@ export class Upkeep implements Disposable {
   warnings(): readonly Warning[] {
     const { queue } = this.#deps
     const queueMs = queue.isReadable ? queue.totals.nowMs : 0
-    const ahead = {
+    const ahead: Warning = {
       code: 'queue-clock-ahead',
       message: `A leader's clock was ahead, at ${new Date(queueMs).toISOString()}`,
       hint: 'run an NTP client on every node; until that time, delays of queued calls are shortened',

@@ -2,6 +2,7 @@
 
 import type { Metrics } from '../metrics/metrics.ts'
 import type { Sample } from '../metrics/series.ts'
+import type { MetricName } from '../metrics/table.ts'
 import type { Warning } from '../model/health.ts'
 import type { App } from '../model/objects.ts'
 import type { RedisServer } from './server/server.ts'
@@ -24,45 +25,32 @@ export function registerRedisMetrics(
   server: RedisServer,
   apps: () => readonly App[],
 ): void {
-  const add = (name: string, help: string, samples: () => Sample[]) => {
-    const type = name.endsWith('_total') ? 'counter' : 'gauge'
-    metrics.add({ name, type, help, samples })
+  const add = (name: MetricName, samples: () => Sample[]) => {
+    metrics.add({ name, samples })
   }
   const byApp = (read: (appId: string) => number) => () =>
     apps().map(({ id, name }) => ({ labels: { app: name }, value: read(id) }))
   add(
     'fnd_redis_bytes',
-    'Size of the keys and values of each app',
     byApp(id => server.usedBytes(id)),
   )
-  add('fnd_redis_max_bytes', 'Limit of fnd_redis_bytes', () => [{ value: server.config.appBytes }])
+  add('fnd_redis_max_bytes', () => [{ value: server.config.appBytes }])
   add(
     'fnd_redis_connections',
-    'Authenticated connections to this node',
     byApp(id => server.localClients(id).size),
   )
   add(
     'fnd_redis_backlog_bytes',
-    'Replies and messages that clients of this node have not read',
     byApp(id => [...server.localClients(id)].reduce((sum, one) => sum + one.backlogBytes, 0)),
   )
   add(
     'fnd_redis_buffer_bytes',
-    'Memory that the connections to this node hold',
     byApp(id => server.buffers.of(id).bytes),
   )
-  add(
-    'fnd_redis_dropped_total',
-    'Messages dropped because too many waited between two nodes',
-    () => [{ value: server.pubsub.droppedMessages }],
-  )
-  add('fnd_redis_commands_total', 'Commands that this node received', () => [
-    { value: server.commands },
-  ])
-  add('fnd_redis_published_total', 'Messages published through this node', () => [
-    { value: server.pubsub.publishedMessages },
-  ])
-  add('fnd_redis_limit_hits_total', 'Commands and connections that a limit refused', () =>
+  add('fnd_redis_dropped_total', () => [{ value: server.pubsub.droppedMessages }])
+  add('fnd_redis_commands_total', () => [{ value: server.commands }])
+  add('fnd_redis_published_total', () => [{ value: server.pubsub.publishedMessages }])
+  add('fnd_redis_limit_hits_total', () =>
     Array.from(server.limitHits, ([limit, value]) => ({ labels: { limit }, value })),
   )
 }

@@ -12,8 +12,8 @@ import type { WireQuotaUse } from '../wire/status.ts'
 /** Bounds the size of a scrape. */
 const appsMax = 250
 const gauges = [
-  ['fnd_app_memory_bytes', 'usedMb', 'Memory that an app with a quota holds on this node'],
-  ['fnd_app_memory_quota_bytes', 'quotaMb', 'Memory quota of an app that holds memory here'],
+  ['fnd_app_memory_bytes', 'usedMb'],
+  ['fnd_app_memory_quota_bytes', 'quotaMb'],
 ] as const
 
 const useMethod = new PeerMethod('quota.use', {
@@ -28,7 +28,7 @@ export function reportQuotaUse(deps: {
 }): () => Promise<WireQuotaUse[]> {
   const { cluster, runner, metrics } = deps
   const { store, nodeId: node } = cluster
-  for (const [name, figure, help] of gauges) {
+  for (const [name, figure] of gauges) {
     const samples = () =>
       runner.quotas
         .uses()
@@ -37,7 +37,7 @@ export function reportQuotaUse(deps: {
           value: use[figure] * mebibyte,
           labels: { app: store.routes.appById(use.appId)?.name ?? use.appId },
         }))
-    metrics.add({ name, type: 'gauge', help, samples })
+    metrics.add({ name, samples })
   }
   const gather = useMethod.share(cluster, () =>
     runner.quotas.uses().map(({ appId, usedMb }) => ({ app_id: appId, node, used_mb: usedMb })),

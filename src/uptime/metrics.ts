@@ -16,8 +16,6 @@ export class ServiceMetrics {
   /** One series for all kinds of trouble, so that an alert outlasts a change between them. */
   readonly series = {
     name: 'fnd_service_down',
-    type: 'gauge',
-    help: '1 while a service or worker type is down, crashing or waiting for memory',
     samples: async () => (await this.states()).map(sampleOf),
   } as const
 

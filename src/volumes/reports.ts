@@ -6,6 +6,7 @@ import { shellWord } from '../base/shell-word.ts'
 import { inBody, nothing } from '../cluster/link/formats.ts'
 import { gatherTimeoutMs, joinLists, PeerMethod } from '../cluster/link/peer-method.ts'
 import type { Series } from '../metrics/series.ts'
+import type { MetricName } from '../metrics/table.ts'
 import type { Warning } from '../model/health.ts'
 import type { Volume } from '../model/volume.ts'
 import { mountedPathsOf } from '../model/volume-settings.ts'
@@ -184,10 +185,8 @@ export class VolumeReports {
 
   #series(): Series[] {
     const { reconciler, space } = this.#service
-    const gauge = (name: string, help: string, read: (home: Home) => number): Series => ({
+    const gauge = (name: MetricName, read: (home: Home) => number): Series => ({
       name,
-      help,
-      type: 'gauge',
       samples: () =>
         Array.from(reconciler.homes, ([volume, home]) => ({
           labels: { volume },
@@ -195,22 +194,10 @@ export class VolumeReports {
         })),
     })
     return [
-      gauge('fnd_volume_bytes', 'Size of a volume.', home => totalBytes(space.usageOf(home).sizes)),
-      gauge(
-        'fnd_volume_limit_bytes',
-        'Size limit of a volume.',
-        home => space.usageOf(home).limitBytes,
-      ),
-      gauge(
-        'fnd_volume_snapshot_timestamp_seconds',
-        'Time of the last snapshot.',
-        home => (home.volume?.last?.atMs ?? 0) / 1000,
-      ),
-      gauge(
-        'fnd_volume_snapshot_pause_seconds',
-        'Pause of the last snapshot.',
-        home => (home.volume?.last?.pauseMs ?? 0) / 1000,
-      ),
+      gauge('fnd_volume_bytes', home => totalBytes(space.usageOf(home).sizes)),
+      gauge('fnd_volume_limit_bytes', home => space.usageOf(home).limitBytes),
+      gauge('fnd_volume_snapshot_timestamp_seconds', home => (home.volume?.last?.atMs ?? 0) / 1000),
+      gauge('fnd_volume_snapshot_pause_seconds', home => (home.volume?.last?.pauseMs ?? 0) / 1000),
     ]
   }
 }

@@ -138,6 +138,7 @@ export const accessRoutes = {
     'GET /fnd/v1/whoami': {
       summary: 'Describe the token of this request',
       description: 'Works with every role.',
+      note: 'Returns `name`, `role`, `app` and `expires_at`.',
       response: json(identitySchema, 'Its name and rights'),
     },
     'GET /fnd/v1/tokens': {
@@ -149,6 +150,7 @@ export const accessRoutes = {
     'POST /fnd/v1/tokens': {
       summary: 'Create an access token',
       description: 'Only this response has the secret.',
+      note: 'It is in the field `token`.',
       body: accessTokenBody,
       response: json(accessTokenSchema, 'The token'),
       errors: [400, 409, 503],
@@ -186,6 +188,7 @@ export const accessRoutes = {
       summary: 'Replace the admin token',
       description:
         'Also revokes all join tokens. Responds when all reachable nodes have the token.',
+      note: 'Send a random `token` of 32 to 200 letters, digits, `_` and `-`, so that you know it even if the response is lost; otherwise the server makes one. Returns `token`, `grace_ends_at`, and the `pending_nodes` that did not confirm.',
       body: adminRotationBody,
       response: json(adminRotationSchema, 'The new token'),
       errors: [400, 409, 503],
@@ -193,6 +196,7 @@ export const accessRoutes = {
     'POST /fnd/v1/rotate/secrets-key': {
       summary: 'Replace the secrets key',
       description: 'Responds when everything that the key protects has been re-encrypted.',
+      note: 'Returns the number of `values`, and `pending_nodes`.',
       body: keyRotationBody,
       response: json(keyRotationSchema, 'The result'),
       errors: [400, 409, 503],
@@ -200,12 +204,14 @@ export const accessRoutes = {
     'POST /fnd/v1/sessions/links': {
       summary: 'Create a one-time link to the console',
       description: 'Its session has the rights of the token of this request.',
+      note: 'Returns its `url`.',
       response: json(linkSchema, 'The link'),
       errors: [404],
     },
     'POST /fnd/v1/sessions': {
       summary: 'Exchange the code of a link for a session',
       description: 'The body is `{"code": "…"}`, from the fragment `#login=` of the link.',
+      note: "Returns the session's `token`. A session cannot be deleted.",
       isRaw: true,
       rawBody: { type: 'application/json', schema: () => t.Object({ code: t.String() }) },
       response: json(sessionSchema, 'The session'),

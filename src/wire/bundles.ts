@@ -50,6 +50,7 @@ export const bundleRoutes = {
       description:
         'The body is the archive, whose SHA-256 must match `hash`. Idempotent. In a cluster, ' +
         'the response is sent once a majority of the voters has the bundle on disk.',
+      note: 'See [Uploading over HTTP](file-formats.md#deploying-over-http).',
       params: hashParams,
       isRaw: true,
       rawBody: { type: 'application/octet-stream', schema: () => t.String() },
@@ -81,6 +82,7 @@ export const bundleRoutes = {
     'GET /fnd/v1/trees': {
       summary: 'Get the limits of a tree',
       description: 'Fails while a node of the cluster is too old to store trees.',
+      note: "A [tree](file-formats.md#trees) is a service's bundle, which is uploaded file by file.",
       response: json(treeLimitsSchema, 'The limits'),
       errors: [409, 503],
     },
@@ -100,6 +102,7 @@ export const bundleRoutes = {
     'GET /fnd/v1/platforms': {
       summary: 'List the platforms of the nodes',
       description: 'Each distinct `os`, `cpu` and `libc` of the nodes that respond.',
+      note: 'A deploy checks [native addons](../topics/existing-code.md#native-addons) against these `items`.',
       response: json(listOf(platformSchema), 'The platforms, as `items`'),
     },
   }),

@@ -135,6 +135,7 @@ const recordSchema = () =>
 export const callRoutes = group({ tag: 'Calls', isCounted: false, isRaw: true })({
   'GET /fnd/v1/calls/:call_id': {
     summary: 'Get the state and attempts of a queued call',
+    note: 'See [Getting the result](../topics/queue.md#getting-the-result).',
     params: callParams,
     query: waitQuery,
     response: json(callSchema),
@@ -155,6 +156,7 @@ export const callRoutes = group({ tag: 'Calls', isCounted: false, isRaw: true })
   },
   'POST /fnd/v1/calls/:call_id/redrive': {
     summary: 'Run a finished call again',
+    note: '`to` is the id of another function that gets the call.',
     params: callParams,
     query: t.Object(targetQuery, { additionalProperties: true }),
     statuses: [202],
@@ -164,6 +166,7 @@ export const callRoutes = group({ tag: 'Calls', isCounted: false, isRaw: true })
   'POST /invoke/:fn_id/batch': {
     summary: 'Enqueue up to 1,000 calls atomically',
     description: 'NDJSON, one call a line: `{"body": …, "key": "a", "delay": "90s"}`.',
+    note: 'See [Batches](../topics/queue.md#batches).',
     params: t.Object({ fn_id: t.String() }),
     statuses: [202],
     response: json(batchSchema),
@@ -171,6 +174,7 @@ export const callRoutes = group({ tag: 'Calls', isCounted: false, isRaw: true })
   },
   'GET /fnd/v1/calls': {
     summary: 'List queued calls, newest first',
+    note: '`fn_id` and `state` are lists with commas. A filtered page may be short or empty, and still have a `next_cursor`.',
     query: t.Object({
       ...filterQuery,
       cursor: optional('`next_cursor` of the previous page'),
@@ -193,12 +197,14 @@ export const callRoutes = group({ tag: 'Calls', isCounted: false, isRaw: true })
   },
   'GET /fnd/v1/calls/:call_id/preview': {
     summary: "Get a call's request and response as JSON",
+    note: '`request` and `response` have up to 1 MiB of each body.',
     params: t.Object({ call_id: t.String() }),
     response: json(previewSchema),
     errors: [404, 503],
   },
   'POST /fnd/v1/calls/:call_id/replay': {
     summary: 'Queue a copy of a finished call, with this body',
+    note: '`to` is the id of another function that gets the copy.',
     params: t.Object({ call_id: t.String() }),
     query: t.Object(targetQuery),
     rawBody: { type: '*/*', schema: () => t.String(), isOptional: true },
@@ -208,46 +214,54 @@ export const callRoutes = group({ tag: 'Calls', isCounted: false, isRaw: true })
   },
   'GET /fnd/v1/queues': {
     summary: 'Count the unfinished and failed calls of each function',
+    note: 'An item has `fn_id`, `function`, the counts `unfinished` and `failed`, and whether it is `paused` or `deleted`.',
     response: json(listOf(backlogSchema)),
     errors: [404, 503],
   },
   'POST /fnd/v1/matching-calls/cancel': {
     summary: 'Cancel all calls that match',
+    note: 'Returns their `count`. See [Changing many calls](../topics/queue.md#finding-and-retrying-failed-calls).',
     query: t.Object(filterQuery),
     response: json(changedSchema),
     errors: [400, 404, 503],
   },
   'POST /fnd/v1/matching-calls/redrive': {
     summary: 'Run all calls that match again',
+    note: '`to` is the id of another function that gets them. Returns their `count`, `skipped` for calls that no function can take, and `early` for those that now [run before their delay is over](../topics/queue.md#finding-and-retrying-failed-calls).',
     query: t.Object({ ...filterQuery, ...targetQuery }),
     response: json(changedSchema),
     errors: [400, 404, 409, 429, 503],
   },
   'POST /fnd/v1/matching-calls/drop': {
     summary: 'Delete all calls that match',
+    note: 'Returns their `count`.',
     query: t.Object(filterQuery),
     response: json(changedSchema),
     errors: [400, 404, 503],
   },
   'POST /fnd/v1/failed-calls/redrive': {
     summary: 'Run all failed calls again',
+    note: 'Returns their `count`.',
     query: t.Object({ fn_id: filterQuery.fn_id }),
     response: json(changedSchema),
     errors: [404, 429, 503],
   },
   'POST /fnd/v1/failed-calls/drop': {
     summary: 'Delete all failed calls',
+    note: 'Returns their `count`.',
     query: t.Object({ fn_id: filterQuery.fn_id }),
     response: json(changedSchema),
     errors: [404, 503],
   },
   'POST /fnd/v1/queue/resume': {
     summary: 'Resume queued calls and schedules after a paused restore',
+    note: 'It undoes [`fnd restore --paused`](../topics/backups.md#a-restore-drill), and returns `was_paused`.',
     response: json(() => t.Object({ was_paused: t.Boolean() })),
     errors: [404, 503],
   },
   'GET /v2/fns/:fn_id/calls': {
     summary: 'List call records, newest first',
+    note: 'The records describe queued calls, in the format that Fn had until 2019. Synchronous calls have no records.',
     params: fnParams,
     query: t.Object({ cursor: text, per_page: text, from_time: text, to_time: text }),
     response: json(listOf(recordSchema)),

@@ -184,6 +184,7 @@ export const clusterRoutes = {
     'GET /fnd/v1/nodes': {
       summary: 'List the nodes',
       description: "Returns the leader's view, or the local view if no leader is reachable.",
+      note: "It has each node's role, state, health, lag, round-trip time, version and addresses, as seen by the node in `seen_by`.",
       response: json(nodeListSchema, 'All nodes'),
     },
     'GET /fnd/v1/nodes/pending': {
@@ -204,6 +205,7 @@ export const clusterRoutes = {
     'POST /fnd/v1/nodes/transfer': {
       summary: 'Transfer leadership',
       description: 'Any node accepts this request and forwards it to the leader.',
+      note: 'Without `to`, the most up-to-date voter is chosen. Returns `leader_id`.',
       body: transferBody,
       response: json(leaderSchema, 'The new leader'),
       errors: [400, 404, 409, 503],
@@ -220,6 +222,7 @@ export const clusterRoutes = {
       description:
         'Permanent: the node finishes its calls and exits. An unreachable node is removed only ' +
         'with `force=true`. The removal is complete when the node is no longer listed.',
+      note: 'Returns 202.',
       params: nodeParams,
       query: t.Object(
         { force: optional('`true` removes an unreachable node.') },
@@ -264,6 +267,7 @@ export const clusterRoutes = {
       description:
         'The node transfers leadership, finishes its calls, is removed, and exits with status ' +
         '0.',
+      note: 'Returns 202.',
       statuses: [202],
       response: json(leavingSchema, 'The node is leaving'),
       errors: [409, 503],
@@ -271,6 +275,7 @@ export const clusterRoutes = {
     'POST /fnd/v1/token': {
       summary: 'Create a join token',
       description: "The token pins the cluster's CA. Only its hash is stored.",
+      note: '`ttl_s` is from 60 to 2592000 seconds, and one day by default. The response also has its `id`, `expires_at` and the `address` to join.',
       body: tokenBody,
       response: json(tokenSchema, 'The token'),
       errors: [400, 409],
@@ -309,6 +314,7 @@ export const clusterRoutes = {
         'URL-encoded, the first damaged files that were left out. `fnd restore` verifies its ' +
         'integrity. `Fnd-Backup-Complete` is `false` if it lacks anything. With the request ' +
         'header `Fnd-Accept-Incomplete: true`, files on unreachable nodes are left out too.',
+      note: 'Without that header, such a file fails the request. At most five damaged files are named.',
       response: bytes('application/octet-stream', 'The backup'),
       errors: [503],
     },
@@ -322,6 +328,7 @@ export const clusterRoutes = {
       summary: "Request the missing certificates of a function's host names",
       description:
         "Retries failed validations within the CA's limits, and waits up to 5 s for a first order.",
+      note: 'Returns the host names that [lack a certificate](../topics/https.md#deploying-before-dns-is-ready), each with `name`, `reason` and `hint`.',
       params: t.Object({ fn_id: t.String() }),
       isRaw: true,
       response: json(listOf(missingCertificateSchema), 'The names without a valid certificate'),

@@ -212,6 +212,7 @@ export const compatRoutes = {
   ...group({ tag: 'API v1', isCounted: false, isRaw: true })({
     'GET /tasks': {
       summary: 'Reserve a task',
+      note: 'IronFunctions has tasks for external consumers of the queue.',
       statuses: [202],
       response: json(() => t.Nullable(taskSchema())),
     },
@@ -222,6 +223,7 @@ export const compatRoutes = {
     },
     'GET /stats': {
       summary: 'Count queued, running and finished calls',
+      note: 'These are the [call counts](../fn/api-v1.md#calls) of IronFunctions.',
       response: json(() =>
         t.Object({ Queue: t.Number(), Running: t.Number(), Complete: t.Number() }),
       ),

@@ -217,6 +217,7 @@ export const deployRoutes = {
     'POST /fnd/v1/deploys': {
       summary: 'Deploy a function and its trigger',
       description: 'Atomic: if the path is already in use, nothing changes.',
+      note: 'It creates or updates the app, the function and the trigger by name.',
       body: deployBody,
       response: json(deploySchema, 'The deployed objects'),
       errors: [400, 409, 413, 502, 504],
@@ -226,6 +227,7 @@ export const deployRoutes = {
     'POST /fnd/v1/projects': {
       summary: 'Deploy an app with its functions and triggers',
       description: 'Applies all changes atomically.',
+      note: '`dry_run` only lists the changes to the [project](../topics/projects.md#deploying-a-project).',
       body: projectBody,
       response: json(projectSchema, 'The changes'),
       errors: [400, 409, 413, 502],
@@ -238,6 +240,7 @@ export const deployRoutes = {
         'Uses the config that the function would have. `fnd deploy` does this before it changes ' +
         'the function. A failure returns the error that callers would get; for a web service, ' +
         'its field `failure` has the cause and the output.',
+      note: 'For a service that holds state it only responds with `is_postponed`, and `check` in the deploy [checks the real start](../topics/volumes.md#the-first-start). `host` sets the `Host` of the health check.',
       body: fnSchema,
       query: t.Object({
         app: t.String({ description: 'Name of its app, which need not exist yet.' }),
@@ -252,6 +255,7 @@ export const deployRoutes = {
     'POST /fnd/v1/deploys/release': {
       summary: 'Run the release commands of a deploy',
       description: releaseDescription,
+      note: 'The output of the [release commands](../topics/deploys.md#running-a-migration) is streamed as JSON lines.',
       body: deployBody,
       response: jsonLines(releaseEventSchema),
       errors: [400, 409, 413, 503],

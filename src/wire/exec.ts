@@ -111,6 +111,7 @@ export const execRoutes = group({ tag: 'Functions', isCounted: false })({
       '`event` is `started` with `id`, `stdout` or `stderr` with `data` in base64, and ' +
       'finally `exit` with `code` or `failed` with `message`. The command is stopped when the ' +
       'response is closed, and after 60 s without a request to its `/input`.',
+    note: 'The response is JSON lines. Requests with an `Origin` header are refused, also at `/input`.',
     params: fnParams,
     body: execBody,
     response: jsonLines(execEventSchema),
@@ -129,6 +130,7 @@ export const execRoutes = group({ tag: 'Functions', isCounted: false })({
   'POST /fnd/v1/fns/:fn_id/test': {
     summary: 'Send a test request to a function',
     description: "An ordinary call, for which the token replaces the app's invoke key.",
+    note: 'Returns `status`, `headers`, `body` or `body_base64`, `truncated`, `duration_ms`, `call_id` and `route`.',
     params: fnParams,
     body: testRequestBody,
     response: json(testResponseSchema, 'The response'),

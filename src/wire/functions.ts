@@ -168,6 +168,7 @@ export const functionRoutes = {
     'GET /fnd/v1/fns': {
       summary: 'List the functions of all apps',
       description: `Sorted by id, ${listedMax} to a page. \`next\` is absent on the last page.`,
+      note: 'Pass `next` as `after` for the next page.',
       query: t.Object(
         {
           app_id: optional('Only the functions of this app.'),
@@ -186,6 +187,7 @@ export const functionRoutes = {
         "Returns Fn's fields, the app's name, the settings, and this node's isolation and image " +
         'status. Counts of calls and instances cover all nodes, and each instance names its ' +
         '`node`. `Fnd-Missing-Nodes` lists the nodes that did not respond.',
+      note: "The fields include `app_name`, `is_service`, `image_status` (`pinned`, the daemon's `tag`, `has_moved`), each instance's pid and memory, `connections`, `restarts` and `last_exit`.",
       params: fnParams,
       response: json(fnReportSchema, 'A report'),
       errors: [404],
@@ -194,6 +196,7 @@ export const functionRoutes = {
   ...group({ tag: 'Functions', isReplicated: true, isCounted: false })({
     'GET /fnd/v1/fns/search': {
       summary: 'Search the functions of all apps by name',
+      note: 'It finds those whose `app/name` has every word of `search`, or equals `name`. Returns their `count`, and up to `limit` (50, at most 1000) from `offset`, by name, each with its current `version`.',
       query: t.Object(
         {
           ...namePageQuery,
@@ -219,6 +222,7 @@ export const functionRoutes = {
     'GET /fnd/v1/endpoints/:app/:fn': {
       summary: 'Get the URL at which a function is called by its id',
       description: 'Takes the names of the app and the function, and the role `invoke`.',
+      note: 'Returns `invoke_url`.',
       params: t.Object({ app: t.String(), fn: t.String() }),
       response: json(() => t.Object({ invoke_url: t.String() }), 'An object with `invoke_url`'),
       errors: [404, 503],

@@ -87,6 +87,7 @@ export type WireTop = Json<typeof topSchema>
 export const historyRoutes = group({ tag: 'Monitoring', isCounted: false })({
   'GET /fnd/v1/history': {
     summary: 'Get calls, errors and latency over time',
+    note: 'See [the parameters and fields](../topics/api.md#reading-the-history-over-http).',
     query: t.Object({
       fn_id: optional('Only this function'),
       app_id: optional('Only this app'),
@@ -99,6 +100,7 @@ export const historyRoutes = group({ tag: 'Monitoring', isCounted: false })({
   },
   'GET /fnd/v1/top': {
     summary: 'Rank the active functions, worst first',
+    note: 'See [the parameters and fields](../topics/api.md#reading-the-history-over-http).',
     query: t.Object({
       app_id: optional('Only this app'),
       window: optional('From `1m` to `24h`; `5m` by default'),

@@ -118,6 +118,7 @@ export const imageRoutes = {
         'bytes_done}` during the pull, then `{"status":"ready", id, digest}` or ' +
         '`{"status":"failed", message, code}`. `digest` is the value for `fnd.io/digest`; for ' +
         'an image that exists only locally, it is the image id.',
+      note: 'It uses the credentials of `app_id`.',
       body: prepareBody,
       response: jsonLines(pullEventSchema, 'Progress and result'),
       errors: [400, 404],
@@ -141,6 +142,7 @@ export const imageRoutes = {
     'PUT /fnd/v1/apps/:app_id/registries/:host': {
       summary: 'Set the credentials of an app for a registry',
       description: 'Replaces earlier credentials. They are stored encrypted and never returned.',
+      note: 'Send `username` and `password`, or `identity_token`.',
       params: registryParams,
       body: registryBody,
       response: json(registrySchema, 'Stored'),

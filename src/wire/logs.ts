@@ -62,6 +62,7 @@ export const logRoutes = group({ tag: 'Logs', isCounted: false })({
   'GET /fnd/v1/logs': {
     summary: 'Search the output of functions',
     description: logDescription,
+    note: 'See [Reading logs over HTTP](../topics/api.md#reading-logs-over-http).',
     query: t.Object(searchParameters),
     response: jsonLines(logLineSchema),
   },
@@ -75,6 +76,7 @@ export const logRoutes = group({ tag: 'Logs', isCounted: false })({
   'GET /fnd/v1/calls/:call_id/log': {
     summary: 'Get the output of a call',
     description: logDescription,
+    note: 'The response is empty if the call printed nothing, and 404 `call-not-found` if no node has it.',
     params: t.Object({ call_id: t.String() }),
     response: jsonLines(logLineSchema),
   },

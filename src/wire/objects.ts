@@ -271,6 +271,7 @@ export const objectRoutes = {
       description:
         "For Fn's load balancer nodes: the source keeps its slash, so two slashes follow the " +
         'type.',
+      note: 'It returns the oldest trigger with that source.',
       params: t.Object({
         app_id: idParameter('Id of the app'),
         type: idParameter('`http`'),

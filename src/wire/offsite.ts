@@ -68,6 +68,7 @@ export const offsiteRoutes = group({ tag: 'Cluster', isReplicated: true })({
   },
   'PUT /fnd/v1/offsite': {
     summary: 'Test a bucket, and enable off-site backups to it',
+    note: 'Returns 424 if the bucket fails its test, and 409 if it belongs to another key or cluster.',
     body: wireObject(
       {
         url: t.String({ description: '`s3://bucket/prefix`' }),
@@ -92,16 +93,19 @@ export const offsiteRoutes = group({ tag: 'Cluster', isReplicated: true })({
   },
   'POST /fnd/v1/offsite/run': {
     summary: 'Save the present state in the bucket',
+    note: 'JSON lines with `progress` end with a `failure`, or with a `result` whose `gaps` and `damaged` say what is wrong.',
     response: events,
     errors: [404],
   },
   'POST /fnd/v1/offsite/verify': {
     summary: 'Download and check all kept points',
+    note: 'The response is like that of `/run`.',
     response: events,
     errors: [404],
   },
   'POST /fnd/v1/offsite/release': {
     summary: 'Let the protected points expire',
+    note: 'The response is like that of `/run`.',
     response: events,
     errors: [404, 409],
   },

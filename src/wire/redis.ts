@@ -86,6 +86,7 @@ export const redisRoutes = {
     'GET /fnd/v1/apps/:app_id/redis/url': {
       summary: 'Get the Redis URL',
       description: 'Contains the password.',
+      note: 'It is the URL of the receiving node.',
       params: appParams,
       response: json(redisUrlSchema, 'The URLs'),
       errors: [404, 409],
@@ -120,6 +121,7 @@ export const redisRoutes = {
   ...group({ tag: 'Apps', isCounted: false })({
     'GET /fnd/v1/redis': {
       summary: 'List the Redis usage of each app',
+      note: 'Returns the keys, bytes and connections of the `limit` largest apps.',
       query: t.Object({ limit: optional('Apps to return, up to 1000; 50 by default') }),
       response: json(redisUsageSchema, 'The usage'),
       errors: [400, 503],

@@ -19,6 +19,8 @@ interface RouteSettings {
 interface Operation extends Pick<RouteSettings, 'isRaw'> {
   readonly summary: string
   readonly description?: string
+  /** More detail for docs/reference/http-api.md, which does not show the schemas. */
+  readonly note?: string
   /** The router validates `params`, `query` and `body`. */
   readonly params?: TSchema
   readonly query?: TSchema

@@ -42,6 +42,7 @@ export type ScheduleParams = typeof scheduleParams.static
 export const scheduleRoutes = group({ tag: 'Calls', isCounted: false, isRaw: true })({
   'GET /fnd/v1/schedules': {
     summary: 'List schedules and their next starts',
+    note: '`details=true` adds `meaning`, `next_starts` and `last_calls`, and pages like the search of functions.',
     query: t.Object({
       fn_id: t.Optional(t.String()),
       details: optional('`true` returns one page, with `meaning`, `next_starts` and `last_calls`'),
@@ -61,18 +62,21 @@ export const scheduleRoutes = group({ tag: 'Calls', isCounted: false, isRaw: tru
   },
   'POST /fnd/v1/fns/:fn_id/schedules/:name/pause': {
     summary: 'Pause a schedule',
+    note: 'Returns it, with the number of its `unfinished` calls.',
     params: scheduleParams,
     response: json(pausedSchema),
     errors: [404, 409, 503],
   },
   'POST /fnd/v1/fns/:fn_id/schedules/:name/resume': {
     summary: 'Resume a paused schedule',
+    note: 'Returns it, with the number of its `unfinished` calls.',
     params: scheduleParams,
     response: json(pausedSchema),
     errors: [404, 503],
   },
   'DELETE /fnd/v1/fns/:fn_id/schedules/:name': {
     summary: 'Remove a schedule, and cancel its waiting calls',
+    note: 'Returns how many calls were `cancelled`, and how many are still `running`.',
     params: scheduleParams,
     response: json(() =>
       t.Object({ deleted: t.String(), cancelled: t.Number(), running: t.Number() }),

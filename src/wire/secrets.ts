@@ -31,6 +31,7 @@ export const secretRoutes = {
     'PUT /fnd/v1/apps/:app_id/secrets': {
       summary: 'Set and remove secrets of an app',
       description: 'Atomic. Secrets are stored encrypted, and running instances are replaced.',
+      note: '`set` has values, and `unset` has names.',
       params: appParams,
       body: secretsBody,
       response: json(listOf(secretSchema), 'The secrets, sorted by name'),
@@ -48,6 +49,7 @@ export const secretRoutes = {
     'PUT /fnd/v1/fns/:fn_id/secrets': {
       summary: 'Set and remove secrets of a function',
       description: 'Atomic. Secrets are stored encrypted, and running instances are replaced.',
+      note: '`set` has values, and `unset` has names.',
       params: fnParams,
       body: secretsBody,
       response: json(listOf(secretSchema), 'The secrets, sorted by name'),

@@ -226,6 +226,7 @@ export const statusRoutes = {
       description:
         'Returns the version, replication state, memory and running functions. `cluster` is ' +
         "this node's view, with the warnings of all nodes. Works without a leader.",
+      note: '`cluster` has the leader, the voters, `health` and `warnings` (`code`, `message`, `hint`, optionally `nodes`). `virtual_ip` has `addresses`, `holder_id` and `holder_name`. With `check=true`, every node runs a test function first.',
       query: t.Object(
         {
           check: optional('`true`: every node starts a test function first.'),
@@ -237,12 +238,14 @@ export const statusRoutes = {
     'GET /fnd/v1/doctor': {
       summary: 'Check what this host can run and enforce',
       description: 'The same report as `fnd doctor`.',
+      note: 'Each of its `checks` has `name`, `status` (`ok`, `warn`, `fail`), `note`, and optionally `hint`.',
       response: json(doctorSchema, 'A report'),
     },
   }),
   ...group({ tag: 'Monitoring', isCounted: false })({
     'GET /': {
       summary: 'Link to the API documentation',
+      note: 'It leads a browser to the [console](../topics/monitoring.md#the-console).',
       response: json(() => t.Object({ goto: t.String(), hello: t.Literal('world!') })),
     },
     'GET /healthz': {
@@ -255,15 +258,18 @@ export const statusRoutes = {
       description:
         'Responds 503 with `Retry-After` and a reason while the node starts, drains or cannot ' +
         'write. If this fails, send calls to other nodes; do not restart the node.',
+      note: 'It also fails while the node stops or leaves, or a Docker daemon that it needs is unavailable.',
       statuses: [200, 503],
       response: json(readySchema),
     },
     'GET /version': {
       summary: 'Get the version of fnd',
+      note: 'Returns `version` and `commit`.',
       response: json(() => t.Object({ version: t.String(), commit: t.String() })),
     },
     'GET /metrics': {
       summary: 'Get metrics in the Prometheus text format',
+      note: 'See [Metrics](metrics.md).',
       response: bytes('text/plain'),
     },
   }),
@@ -273,10 +279,12 @@ export const statusRoutes = {
       description:
         'Based on the wait times, memory and CPU of all nodes in the last minutes. Any node can ' +
         'serve this request, and lists the nodes that did not respond.',
+      note: 'See [The scaling hint](../topics/api.md#the-scaling-hint).',
       response: json(scaleSchema, 'The hint, its reasons and its figures'),
     },
     'GET /fnd/v1/usage': {
       summary: 'Get the load of each node, and where functions are warm',
+      note: '`nodes` has their CPU, memory, disk and calls, and `items` says where each function has instances. It pages like the search of functions.',
       query: t.Object(namePageQuery),
       response: json(usageSchema, 'The usage'),
       errors: [400],
@@ -288,6 +296,7 @@ export const statusRoutes = {
       description:
         'One item for each of the functions that has a measurable instance or worker. ' +
         '`Fnd-Missing-Nodes` lists the nodes that did not respond.',
+      note: 'It takes up to 100 `fn_ids`. An item has `fn_id`, and in `largest_bytes` the memory of the largest instance or worker on any node.',
       query: t.Object({
         fn_ids: optional(`The functions, separated by commas; at most ${memoryUseFnsMax}.`),
       }),
@@ -299,6 +308,7 @@ export const statusRoutes = {
     'GET /fnd/v1/quota-use': {
       summary: 'Get the memory that apps with a quota use',
       description: 'One item for each such app on each responding node where it holds memory.',
+      note: 'An item has `app_id`, `node` and `used_mb`.',
       response: json(listOf(quotaUseSchema), '`items` of `app_id`, `node` and `used_mb`'),
     },
   }),

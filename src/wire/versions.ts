@@ -139,6 +139,7 @@ export const versionRoutes = group({ tag: 'Functions', isReplicated: true })({
   'PUT /fnd/v1/fns/:fn_id/traffic': {
     summary: 'Split traffic between the versions of a function',
     description: 'To roll back, give 100 to an earlier version.',
+    note: '`shares` are in percent, such as `{"7": 10}`.',
     params: fnParams,
     body: trafficBody,
     response: json(listOf(versionSchema), 'Newest first'),
@@ -147,6 +148,7 @@ export const versionRoutes = group({ tag: 'Functions', isReplicated: true })({
   'GET /fnd/v1/apps/:app_id/rollouts': {
     summary: "List the rollouts of an app's functions",
     description: 'The list is empty when every function serves as it is stored.',
+    note: 'It has the [rollouts](file-formats.md#waiting-for-a-rollout) that run or have failed.',
     params: appParams,
     response: json(rolloutListSchema, 'Those that run or have failed'),
     errors: [404],
@@ -161,6 +163,7 @@ export const versionRoutes = group({ tag: 'Functions', isReplicated: true })({
   'POST /fnd/v1/fns/:fn_id/restart': {
     summary: 'Restart a function',
     description: 'Replaces its instances and processes by a rollout of what is stored.',
+    note: 'With `stop_first`, the old instances stop at once.',
     params: fnParams,
     body: restartBody,
     response: noBody('The restart has begun or finished; see `Fnd-Rollout`'),

@@ -47,12 +47,14 @@ export const volumeRoutes = group({ tag: 'Functions', isReplicated: true })({
   'GET /fnd/v1/volumes': {
     summary: 'List volumes',
     description: 'Includes those that no function mounts any more.',
+    note: 'A change that unmounts a volume says so in its response header `Fnd-Notices`, percent-encoded.',
     response: json(listOf(volumeSchema), 'The volumes, sorted by function'),
   },
   'PUT /fnd/v1/volumes/:app/:fn': {
     summary: 'Replace all files of a volume',
     description:
       'Takes a tar with a directory for each path, named by the URL-encoded path. A snapshot keeps the previous files.',
+    note: '`fnd restore --app` uses it.',
     params,
     isRaw: true,
     rawBody: { type: tarType, schema: () => t.String({ format: 'binary' }) },
@@ -129,6 +131,7 @@ export const volumeRoutes = group({ tag: 'Functions', isReplicated: true })({
     summary: 'Copy a file or directory out of a volume',
     description:
       'Reads from a new snapshot, unless one is named. If none fits, the app stops meanwhile.',
+    note: 'Returns a tar.',
     params,
     query: t.Object({
       path,

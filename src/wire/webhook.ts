@@ -40,6 +40,7 @@ export const webhookRoutes = group({ tag: 'Cluster', isReplicated: true })({
   },
   'PUT /fnd/v1/webhook': {
     summary: 'Set the webhook',
+    note: 'The URL of [the webhook](../topics/monitoring.md#alerts-in-slack-mattermost-or-discord) is never returned.',
     body: wireObject({ url: t.String() }, 'An HTTP or HTTPS URL, which is stored encrypted.'),
     response: json(webhookSchema, 'The webhook'),
     errors: [400, 409],
@@ -51,6 +52,7 @@ export const webhookRoutes = group({ tag: 'Cluster', isReplicated: true })({
   },
   'POST /fnd/v1/webhook/test': {
     summary: 'Send a test message from this node',
+    note: 'Returns whether it was `delivered`, or the `failure`.',
     response: json(testSchema, 'The result'),
     errors: [404],
   },

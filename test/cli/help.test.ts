@@ -1,17 +1,11 @@
-/**
- * Checks that cli.md matches what `fnd help --all` prints for every command. FND_UPDATE_DOCS=1
- * regenerates it.
- */
+/** The help of every command, in its short and its full form. */
 import { describe, expect, test } from 'bun:test'
-import { readFileSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
 import type { Command } from 'commander'
 import { linux } from '../../src/cli/local/linux.ts'
 import { makeProgram } from '../../src/cli/program.ts'
 import { Terminal } from '../../src/cli/terminal.ts'
 import { runCli } from './run-cli.ts'
 
-const page = join(import.meta.dir, '..', '..', 'docs', 'reference', 'cli.md')
 const program = makeProgram({ argv: ['--all'], env: {}, terminal: new Terminal(), machine: linux })
 
 interface Entry {
@@ -44,14 +38,6 @@ function helpOf(command: Command): string {
   return text.trimEnd()
 }
 
-/** The page lists these options once, under `fnd` itself. */
-function withoutCommonOptions(help: string): string {
-  return help
-    .replace(/^Global Options:\n(?: .*\n)+\n/m, '')
-    .replace(/^ {2}-h, --help .*\n/m, '')
-    .replace(/^Options:\n\n/m, '')
-}
-
 describe('help', () => {
   for (const { words, command } of all) {
     test(`fnd ${words.join(' ')} has a description and examples`, () => {
@@ -70,22 +56,11 @@ describe('help', () => {
     expect(commands.filter(one => one.helpGroup() === '').map(one => one.name())).toEqual([])
   })
 
-  test('docs/reference/cli.md matches the help texts', () => {
-    const sections = all.map(({ words, command }) => {
-      const title = ['fnd', ...words].join(' ')
-      const help = command === program ? helpOf(command) : withoutCommonOptions(helpOf(command))
-      return `## ${title}\n\n\`\`\`text\n${help}\n\`\`\`\n`
-    })
-    const head =
-      '# The command line\n\n' +
-      'This page is generated from `fnd help <command> --all`. The global options of\n' +
-      '[`fnd`](#fnd) are not repeated for each command. See also\n' +
-      '[function-settings.md](function-settings.md) and [configuration.md](configuration.md).\n\n' +
-      '`fnd help`, `-h` and `--help` show the common commands and options. In a pipe, `--help`\n' +
-      'also names all others, for `grep`. A group such as `fnd apps` runs its `list` by itself.\n'
-    const text = [head, ...sections].join('\n')
-    if (process.env.FND_UPDATE_DOCS === '1') writeFileSync(page, text)
-    expect(readFileSync(page, 'utf8')).toBe(text)
+  test('the help names the defaults that differ for a web service', async () => {
+    const text = (await runCli(['help', 'deploy', '--all'])).stdout.replace(/\s+/g, ' ')
+    for (const values of ['128, or 512', '30, or 3600', 'off, or on']) {
+      expect(text).toContain(`(default: ${values} for a new web service)`)
+    }
   })
 
   test('--help prints to standard output and exits with 0', async () => {

@@ -6,7 +6,12 @@ import { problemHandlers, withProblems } from '../../src/cluster/problems.ts'
 import { Problems } from '../../src/health/problems.ts'
 import type { Warning } from '../../src/model/health.ts'
 
-const problem = (code: string, message = code): Warning => ({ code, message, hint: 'fix it' })
+/** Any code must pass, because a newer node may send it. */
+const problem = (code: string, message = code): Warning => ({
+  code: code as Warning['code'],
+  message,
+  hint: 'fix it',
+})
 
 function nodeWith(...warnings: Warning[]): Problems {
   const problems = new Problems()

@@ -1,7 +1,6 @@
 import { expect, test } from 'bun:test'
-import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { type ConfigFlags, readConfig } from '../../src/config/config.ts'
+import { namesOf, type VariableName, variables } from '../../src/config/variables.ts'
 
 function messagesOf(env: Record<string, string>, flags: ConfigFlags = {}): string[] {
   const read = readConfig(flags, env)
@@ -30,9 +29,7 @@ test('the variables of other programs, and empty ones, are passed over', () => {
 })
 
 test('every variable of the manual is known, also when a flag overrides it', () => {
-  const page = readFileSync(join(import.meta.dir, '../../docs/reference/configuration.md'), 'utf8')
-  const rows = page.split('\n').filter(line => line.startsWith('| `'))
-  const names = rows.flatMap(row => row.split('|')[1]?.match(/\bFND_[A-Z\d_]+/g) ?? [])
+  const names = (Object.keys(variables) as VariableName[]).flatMap(namesOf)
   expect(names.length).toBeGreaterThan(60)
   const env = Object.fromEntries(names.map(name => [name, '1']))
   const everyFlag = new Proxy({}, { get: (_, name) => (name === 'auth' ? false : '1') })

@@ -3,6 +3,7 @@ import { expect, test } from 'bun:test'
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { defaultMs } from '../../src/config/reader.ts'
 
 const packaging = join(import.meta.dir, '../../packaging')
 const unit = readFileSync(join(packaging, 'fnd.service'), 'utf8')
@@ -20,8 +21,7 @@ test('the unit grants the privileges that the sandbox needs', () => {
 })
 
 test("the unit's stop timeout is longer than fnd's drain timeout", () => {
-  const page = readFileSync(join(import.meta.dir, '../../docs/reference/configuration.md'), 'utf8')
-  const drainS = Number(/FND_DRAIN_TIMEOUT.*?`(\d+)s`/.exec(page)?.[1])
+  const drainS = defaultMs('FND_DRAIN_TIMEOUT') / 1000
   expect(Number(settingsOf('TimeoutStopSec')[0])).toBeGreaterThan(drainS)
 })
 

@@ -1,10 +1,7 @@
-/**
- * Every function setting behaves alike as a flag, a YAML field and an API field, and the reference
- * page is current. FND_UPDATE_DOCS=1 regenerates the tables of docs/reference/function-settings.md.
- */
+/** Every function setting behaves alike as a flag, a YAML field and an API field. */
 
 import { afterAll, describe, expect, test } from 'bun:test'
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command } from 'commander'
@@ -367,36 +364,4 @@ test("YAML accepts what Fn's and IronFunctions' tools wrote", () => {
   expect(viaYaml(limits.timeoutS, '90000000000').timeoutS).toBe(90)
   expect(viaYaml(limits.memoryMb, '0')).toEqual(create({}))
   expect(viaYaml(instance.format, '""')).toEqual(create({}))
-})
-
-function tableOf(settings: readonly Setting[]): string {
-  const rows = settings.map(setting => {
-    const { name, type, help, note = '', restarts } = setting
-    const field = `\`${fieldNameOf(setting)}\``
-    return [
-      setting.isAnnotationOnly ? '' : `\`--${setting.flag ?? name}\`, ${field}`,
-      isApiField(setting) ? field : `\`${annotationKeyOf(setting)}\``,
-      type.range,
-      setting.default === undefined ? (setting.defaultText ?? 'none') : `\`${setting.default}\``,
-      restarts ? 'yes' : 'no',
-      `${help.charAt(0).toUpperCase()}${help.slice(1)}. ${note}`.trim(),
-    ]
-  })
-  const head = ['flag, YAML field', 'API', 'values', 'default', 'restarts', 'meaning']
-  const firstColumn = settings.every(setting => setting.isAnnotationOnly) ? 1 : 0
-  return [head, head.map(() => '---'), ...rows]
-    .map(cells => `| ${cells.slice(firstColumn).join(' | ')} |\n`)
-    .join('')
-}
-
-test('docs/reference/function-settings.md matches the settings table', () => {
-  const path = join(import.meta.dir, '../../docs/reference/function-settings.md')
-  let page = readFileSync(path, 'utf8')
-  for (const [name, section] of Object.entries(functionSettings)) {
-    const region = new RegExp(`(?<=<!-- generated: ${name} -->\n).*?(?=<!-- end -->)`, 's')
-    expect(page).toMatch(region)
-    page = page.replace(region, () => `\n${tableOf(Object.values(section))}\n`)
-  }
-  if (process.env.FND_UPDATE_DOCS === '1') writeFileSync(path, page)
-  expect(readFileSync(path, 'utf8')).toBe(page)
 })

@@ -24,8 +24,8 @@ function sentFor(warningsAt: (s: number) => (Warning | false)[]): string[] {
   return sent
 }
 
-const down: Warning = { code: 'down', subject: 'a', message: '', hint: '', expected: true }
-const onNode = (code: string): Warning => ({ code, message: '', hint: '', nodes: [2] })
+const down: Warning = { code: 'service-down', subject: 'a', message: '', hint: '', expected: true }
+const onNode = (code: Warning['code']): Warning => ({ code, message: '', hint: '', nodes: [2] })
 
 test('a brief warning is not sent', () => {
   expect(sentFor(s => [s % 600 < 20 && down])).toEqual([])
@@ -33,18 +33,24 @@ test('a brief warning is not sent', () => {
 
 test('a lasting warning is sent once, although its text and its nodes change', () => {
   const sent = sentFor(s => [s <= 100 && { ...down, message: `for ${s} s`, nodes: [s] }])
-  expect(sent).toEqual(['30 +down a', '130 -down a'])
+  expect(sent).toEqual(['30 +service-down a', '130 -service-down a'])
 })
 
 test('each subject is a warning of its own', () => {
   const sent = sentFor(s => [down, s >= 100 && { ...down, subject: 'b' }])
-  expect(sent).toEqual(['30 +down a', '130 +down b'])
+  expect(sent).toEqual(['30 +service-down a', '130 +service-down b'])
 })
 
 test('quick flapping is one warning, and slow flapping becomes one', () => {
-  expect(sentFor(s => [s % 20 < 10 && down])).toEqual(['60 +down a'])
+  expect(sentFor(s => [s % 20 < 10 && down])).toEqual(['60 +service-down a'])
   const slow = sentFor(s => [s % 120 < 45 && down])
-  expect(slow).toEqual(['30 +down a', '70 -down a', '150 +down a', '220 -down a', '270 +down a'])
+  expect(slow).toEqual([
+    '30 +service-down a',
+    '70 -service-down a',
+    '150 +service-down a',
+    '220 -service-down a',
+    '270 +service-down a',
+  ])
 })
 
 test('the warning of a node does not end because the node is lost', () => {

@@ -4,6 +4,7 @@ import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import pino from 'pino'
 import { PeerHandlerRegistry } from '../../src/cluster/link/handlers.ts'
+import type { WarningCode } from '../../src/model/warning-table.ts'
 import { webhookUrlOwner } from '../../src/model/webhook.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
 import { commandVersion } from '../../src/store/state/codec.ts'
@@ -57,7 +58,11 @@ function restartAll(): void {
       sender: { clusterId: 'c', name: `n${nodeId}` },
       leaderId: () => world.leaderId,
       warnings: async () =>
-        world.codes.map(code => ({ code, message: 'bad\noutput', hint: 'fix <it>' })),
+        world.codes.map(code => ({
+          code: code as WarningCode,
+          message: 'bad\noutput',
+          hint: 'fix <it>',
+        })),
       closing: new AbortController().signal,
     })
     nodes.set(nodeId, notifier)

@@ -50,12 +50,14 @@ export function defaultsFor(
     ? (bundles.get(image.slice(bundlePrefix.length))?.manifest as ServiceManifest)?.processes
     : annotations?.[commandsSetting]
   if (!(processes instanceof Object)) return fnDefaults
-  const { memoryMb, idleTimeoutS } = serviceDefaults
+  const { memoryMb, idleTimeoutS, isAlwaysOn } = serviceDefaults
   const limits = { ...fnDefaults, memory: memoryMb, idle_timeout: idleTimeoutS }
   // A deploy that sets one of these has decided when instances run.
   const hasChosen = Boolean(idle_timeout) || annotations?.['fnd.io/min-instances'] !== undefined
   if (hasChosen || state.clusterVersion() < rolloutsSince) return limits
-  return 'web' in processes ? { ...limits, annotations: { 'fnd.io/always-on': true } } : limits
+  return 'web' in processes
+    ? { ...limits, annotations: { 'fnd.io/always-on': isAlwaysOn } }
+    : limits
 }
 
 /**

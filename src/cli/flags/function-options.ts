@@ -1,7 +1,12 @@
 /** The flags for function settings, shared by `fnd deploy`, `diff`, `run` and `fns update`. */
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { flagSettings, functionSettings, type Setting } from '../../model/function-settings.ts'
-import { expectedSyntax, parseSetting, toApiSettings } from '../../model/setting-texts.ts'
+import {
+  describeDefault,
+  expectedSyntax,
+  parseSetting,
+  toApiSettings,
+} from '../../model/setting-texts.ts'
 import type { FnFields } from '../../wire/objects.ts'
 import { envFile } from '../env-file.ts'
 import { overriddenKeys, spacedNameWarnings, unprotectedWarnings } from './input-warnings.ts'
@@ -35,13 +40,15 @@ export function addFnOptions<C extends Command>(command: C): C {
 /** The default is only displayed: an update must not reset a setting that it does not mention. */
 function optionsOf(setting: Setting): Option[] {
   const { flag: name = setting.name, type, help } = setting
+  const shown = describeDefault(setting, value =>
+    typeof value === 'boolean' ? (value ? 'on' : 'off') : String(value),
+  )
   if (type.placeholder === undefined) {
     return [
-      new Option(`--${name}`, `${help} (default: ${setting.default ? 'on' : 'off'})`),
+      new Option(`--${name}`, `${help} (default: ${shown})`),
       new Option(`--no-${name}`, `turn --${name} off`),
     ]
   }
-  const shown = setting.default ?? setting.defaultText
   const text = type.isList ? `${help}; repeatable` : help
   const description = shown === undefined ? text : `${text} (default: ${shown})`
   const option = new Option(`--${name} <${type.placeholder}>`, description)

@@ -6,6 +6,7 @@ import type { Logger } from '../../base/log.ts'
 import { type Config, type ConfigFlags, readConfig } from '../../config/config.ts'
 import { readService, type ServiceConfig } from '../../config/service.ts'
 import { containerSettingsOf, isUpgradeAnnounced } from '../../config/upgrade.ts'
+import { defaultOf } from '../../config/variables.ts'
 import type { Listen } from '../../node/listener.ts'
 import type { FndNode } from '../../node/node.ts'
 import type { Systemd } from '../../systemd/systemd.ts'
@@ -16,12 +17,15 @@ import { makeReload, makeReread, type Reread } from './reload.ts'
 
 /** Each description names its environment variable, which `fnd service install` reads from it. */
 const serveOptions = [
-  ['--listen <host:port>', 'address for HTTP (env: FND_LISTEN, default: 0.0.0.0:8080)'],
+  [
+    '--listen <host:port>',
+    `address for HTTP (env: FND_LISTEN, default: ${defaultOf('FND_LISTEN')})`,
+  ],
   [
     '--admin-listen <host:port>',
     'separate address for the admin API, metrics and the console (env: FND_ADMIN_LISTEN)',
   ],
-  ['--data <dir>', 'data directory (env: FND_DATA, default: ./fnd-data)'],
+  ['--data <dir>', `data directory (env: FND_DATA, default: ${defaultOf('FND_DATA')})`],
   [
     '--acme <hosts>',
     "serve HTTPS on port 443 with Let's Encrypt certificates for these hosts; repeatable (env: FND_ACME)",
@@ -67,9 +71,12 @@ const serveOptions = [
   ['--no-auth', 'require no admin token; only allowed on loopback (env: FND_NO_AUTH)'],
   [
     '--log-level <level>',
-    'trace, debug, info, warn, error or fatal (env: FND_LOG_LEVEL, default: info)',
+    `trace, debug, info, warn, error or fatal (env: FND_LOG_LEVEL, default: ${defaultOf('FND_LOG_LEVEL')})`,
   ],
-  ['--log-format <format>', 'json, pretty or auto (env: FND_LOG_FORMAT, default: auto)'],
+  [
+    '--log-format <format>',
+    `json, pretty or auto (env: FND_LOG_FORMAT, default: ${defaultOf('FND_LOG_FORMAT')})`,
+  ],
 ] as const
 
 export function addServe(program: CliCommand): void {

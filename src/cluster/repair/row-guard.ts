@@ -86,8 +86,6 @@ export class RowGuard implements Disposable {
 
   readonly series: Series = {
     name: 'fnd_state_agreed_index',
-    type: 'gauge',
-    help: "The last log entry at which a majority of the members had this node's rows",
     samples: () => [{ value: this.#comparison.agreedIndex }],
   }
 

@@ -10,7 +10,7 @@ import type { Logger } from '../../base/log.ts'
 import { type Address, describeListen, formatAddress } from '../../base/parse/address.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { withTimeout } from '../../base/time/wait.ts'
-import { keepAliveMsDefault, requestHeaderBytesDefault } from '../../config/config.ts'
+import { defaultBytes, defaultMs } from '../../config/reader.ts'
 import type { Handler } from '../../http/server/response.ts'
 import { acceptWaitingConnections, listenHttp } from '../../http/server/server.ts'
 import { pathOf, queryOf } from '../../http/url.ts'
@@ -85,8 +85,8 @@ async function serve({ host, port }: Address, log: Logger, handle: Handler) {
     port,
     handle,
     idleMs: 0,
-    keepAliveMs: keepAliveMsDefault,
-    headBytesMax: requestHeaderBytesDefault,
+    keepAliveMs: defaultMs('FND_HTTP_KEEPALIVE_TIMEOUT'),
+    headBytesMax: defaultBytes('FND_MAX_REQUEST_HEADER_SIZE'),
     onError: err => log.error({ err }, 'request failed'),
   }).catch(cause => {
     if (cause.code !== 'EADDRINUSE') throw cause

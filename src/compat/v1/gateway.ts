@@ -17,6 +17,7 @@ import type { App } from '../../model/objects.ts'
 import { cleanPath, wildcardOf } from '../../model/routing/v1-route.ts'
 import { type Dialect, type RouteHeaders, routeSettings } from '../../model/settings.ts'
 import type { FnRoute, FoundRoute, Routes } from '../../store/state/state.ts'
+import { v1RouteDetail } from '../../wire/other-routes.ts'
 import type { CallHistory } from './call-history.ts'
 import { dialectOf, storedDialect, texts } from './dialect.ts'
 
@@ -32,7 +33,7 @@ export function v1GatewayApi(deps: GatewayDeps, options: Options) {
     const call = new RouteCall(options)
     return call.finish(await handleRoutedCall(call, deps, counter, request, ''))
   }
-  const about = { parse: 'none' as const, detail: { tags: ['API v1'], summary: 'Call a route' } }
+  const about = { parse: 'none' as const, detail: v1RouteDetail }
   return new Elysia()
     .all('/r/:app', async ({ request }) => await serve(request), about)
     .all('/r/:app/*', async ({ request }) => await serve(request), about)

@@ -1,4 +1,5 @@
 /** The manifest of a web service: a whole project, which is run by its own commands. */
+import { functionSettings } from '../function-settings.ts'
 export interface ServiceManifest {
   readonly version: 1
   readonly kind: 'service'
@@ -13,7 +14,12 @@ export interface ServiceManifest {
 }
 
 /** What a new web service gets where it differs from a function. */
-export const serviceDefaults = { memoryMb: 512, idleTimeoutS: 3600, concurrency: 100 } as const
+export const serviceDefaults = {
+  memoryMb: functionSettings.limits.memoryMb.serviceDefault,
+  idleTimeoutS: functionSettings.limits.idleTimeoutS.serviceDefault,
+  isAlwaysOn: functionSettings.instance.isAlwaysOn.serviceDefault,
+  concurrency: 100,
+} as const
 
 export function dataWarning(path: string): string {
   return (

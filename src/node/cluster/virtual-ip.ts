@@ -71,8 +71,6 @@ export class VirtualIp implements Disposable {
     }
     metrics.add({
       name: 'fnd_virtual_ip_held',
-      type: 'gauge',
-      help: '1 if this node holds the virtual IP; only on nodes that may hold it',
       samples: () => (driver === undefined ? [] : [{ value: Number(holder()?.from === nodeId) }]),
     })
     if (driver === undefined) return

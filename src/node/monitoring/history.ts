@@ -89,8 +89,6 @@ export function openHistory(deps: HistoryNodeDeps, exceptions: Exceptions): Hist
   handlers.register({ calls: queries.handlers })
   metrics.add({
     name: 'fnd_history_failures_total',
-    type: 'counter',
-    help: 'Reads and writes of the history file that failed',
     samples: () => [{ value: local.failures }],
   })
   const schedule = (): Timer =>

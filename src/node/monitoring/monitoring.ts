@@ -21,8 +21,6 @@ export async function openMonitoring(deps: HistoryNodeDeps): Promise<Monitoring>
   const tracing = await openTracing(deps)
   deps.metrics.add({
     name: 'fnd_trace_spans_total',
-    type: 'counter',
-    help: 'Spans for the collector, by outcome',
     samples: () =>
       Object.entries(tracing?.counts ?? {}).map(([outcome, value]) => ({
         labels: { outcome },

@@ -64,16 +64,12 @@ export function openStatus(deps: NodeStatusDeps): NodeStatus {
   problems.addSlow(() => withTimeout(systemClock, monitor.check(), surveyWaitMs).then(() => []))
   metrics.add({
     name: 'fnd_files_under_replicated',
-    type: 'gauge',
-    help: 'Bundles and bodies that are not on a majority of the voters; 0 except on the leader',
     samples: () => [{ value: monitor.underReplicated }],
   })
   const serviceMetrics = new ServiceMetrics(deps.services)
   metrics.add(serviceMetrics.series)
   metrics.add({
     name: 'fnd_warnings',
-    type: 'gauge',
-    help: 'Warnings of fnd status that this node raises, by code',
     samples: async () => {
       void problems.refresh(routineAgeMs)
       const ofServices = serviceWarnings(await serviceMetrics.states())
@@ -84,8 +80,6 @@ export function openStatus(deps: NodeStatusDeps): NodeStatus {
   })
   metrics.add({
     name: 'fnd_backup_timestamp_seconds',
-    type: 'gauge',
-    help: 'When the last complete backup of the cluster was saved; 0 if none is recorded',
     samples: () => [{ value: store.state.lastBackupMs() / 1000 }],
   })
   for (const series of [...cluster.damage.series(), cluster.rows.series]) metrics.add(series)

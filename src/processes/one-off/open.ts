@@ -27,8 +27,6 @@ export function openOneOffs(
   })
   metrics.add({
     name: 'fnd_exec_commands',
-    type: 'gauge',
-    help: 'Commands of fnd exec that run on this node.',
     samples: () => [{ value: deps.running.size }],
   })
   return {

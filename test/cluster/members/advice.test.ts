@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'bun:test'
 import { type AdviceInput, advise } from '../../../src/cluster/members/advice.ts'
 import type { NodeReport } from '../../../src/cluster/members/control.ts'
+import type { WarningCode } from '../../../src/model/warning-table.ts'
 
 function node(id: number, fields: Partial<NodeReport> = {}): NodeReport {
   return {
@@ -105,10 +106,13 @@ describe('with a majority', () => {
     ['replaced', { state: 'replaced', health: 'down' }, 'node-replaced'],
     ['ahead in time', { skewMs: 5000 }, 'clock-skew'],
     ['behind in time', { skewMs: -5000 }, 'clock-skew'],
-  ] satisfies [string, Partial<NodeReport>, string][])('reports a %s node', (_, fields, code) => {
-    const nodes = [node(1), node(2), node(3), node(4, { role: 'learner', ...fields })]
-    expect(codes(findings(nodes))).toEqual([code])
-  })
+  ] satisfies [string, Partial<NodeReport>, WarningCode][])(
+    'reports a %s node',
+    (_, fields, code) => {
+      const nodes = [node(1), node(2), node(3), node(4, { role: 'learner', ...fields })]
+      expect(codes(findings(nodes))).toEqual([code])
+    },
+  )
 
   test('a drained node is not reported', () => {
     expect(codes(findings([node(1), node(2), node(3, { state: 'draining' })]))).toEqual([])
