@@ -116,6 +116,7 @@ const consoleHelpers = [
   'src/base/format.ts',
   'src/base/shell-word.ts',
   'src/cli/output/terminal-text.ts',
+  'src/model/fn-noun.ts',
   'src/model/rollout-text.ts',
   'src/model/version-changes.ts',
   'src/offsite/remarks.ts',

@@ -41,9 +41,13 @@ function inFnWords(error: FndError): FndError {
 }
 
 function inOwnWords(error: FndError): FndError {
-  const { code, field } = error
+  const { code, field, fn } = error
   if (!code.endsWith('-range')) return error
-  return new FndError(code, { message: withTrueBounds(error.message), ...(field && { field }) })
+  return new FndError(code, {
+    message: withTrueBounds(error.message),
+    ...(fn && { fn }),
+    ...(field && { field }),
+  })
 }
 
 export interface UnexpectedErrorDeps {

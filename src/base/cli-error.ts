@@ -15,11 +15,11 @@ export type ExitReason = Exclude<keyof typeof exitCodes, 'ok'>
 
 export const exitCodesHelp = `Exit codes:
   0  success
-  1  the server, the function or the build reported an error
+  1  the server, the app or the build reported an error
   2  invalid flag, argument or file
   3  the server is unreachable
   4  the server rejected the token
-  5  no such app, function, trigger, call, key or node
+  5  no such app, service, function, trigger, call, key or node
   6  fnd status: the cluster works, but has warnings
   7  fnd status: the cluster has no quorum and accepts no changes
   8  fnd backup, fnd offsite run, fnd restore --check: the backup lacks some data`

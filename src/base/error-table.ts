@@ -30,7 +30,7 @@ const request = {
   },
   'host-not-found': {
     status: 404,
-    message: "No function has this host name. If it is fnd's own, set it in FND_PUBLIC_URL",
+    message: "No app has this host name. If it is fnd's own, set it in FND_PUBLIC_URL",
     help: 'No function has [this host name](../topics/routing.md#unknown-names).',
   },
   'trigger-not-found': {
@@ -132,7 +132,7 @@ const node = {
   },
   'volume-one-version': {
     status: 409,
-    message: 'A function with a volume runs only its current version, which gets all calls',
+    message: 'With a volume, it runs only its current version, which gets all calls',
     help: 'A function with a [volume](../topics/volumes.md) runs only its current version.',
   },
   'volume-busy': {
@@ -166,12 +166,12 @@ const node = {
   },
   'node-lost': {
     status: 502,
-    message: 'The node running the function was lost; the call may or may not have completed',
+    message: 'The node running the call was lost; the call may or may not have completed',
     help: 'The node that ran the call was lost, possibly after the work was done. fnd does not repeat the call; the caller may.',
   },
   'version-unknown': {
     status: 503,
-    message: 'The node does not have this version of the function yet',
+    message: 'The node does not have this version yet',
     retryAfterS: 1,
     help: 'The chosen node does not have this version yet, and no other node could run the call. Retry.',
   },
@@ -199,7 +199,7 @@ const node = {
   },
   'fn-stopped': {
     status: 503,
-    message: 'The app was stopped by its operator',
+    message: 'It was stopped by its operator',
     retryAfterS: 60,
     help: 'The function was [stopped](../topics/services.md#stopping-an-app). `fnd start` starts it.',
   },
@@ -370,7 +370,7 @@ const cluster = {
   },
   'catching-up': {
     status: 503,
-    message: 'This node may not have caught up with all functions. Retry, or call another node',
+    message: 'This node may not have caught up with all deploys. Retry, or call another node',
     retryAfterS: 1,
     help: "The node may lag behind the cluster, and it does not know the called function or cannot check the call's token. Retry, or call another node.",
   },
@@ -422,7 +422,7 @@ const other = {
   'token-exists': { status: 409, message: 'A token has this name; revoke it, or choose another' },
   'token-not-found': { status: 404, message: 'There is no token with this name' },
   'tokens-too-many': { status: 409, message: 'There can be at most 1000 tokens; revoke some' },
-  'rollout-superseded': { status: 409, message: 'The function has changed again' },
+  'rollout-superseded': { status: 409, message: 'It has changed again' },
   'rotation-conflict': { status: 409, message: 'Another rotation happened at the same time' },
   'rotation-incomplete': {
     status: 503,
@@ -522,11 +522,11 @@ const other = {
   'redis-unavailable': { status: 503, message: 'Redis is unavailable', retryAfterS: 1 },
 
   // Functions.
-  'fn-version-not-found': { status: 404, message: 'The function has no such version' },
+  'fn-version-not-found': { status: 404, message: 'There is no such version' },
   'secret-not-found': { status: 404, message: 'There is no such secret' },
   'secrets-too-many': {
     status: 400,
-    message: 'An app or function can have at most 100 secrets, of 380 KiB in total',
+    message: 'An app, service or function can have at most 100 secrets, of 380 KiB in total',
   },
   'secret-unreadable': { status: 500, message: 'A secret of the function cannot be read' },
   'fn-id-given': { status: 400, message: 'ID cannot be provided for Fn creation' },
@@ -574,7 +574,7 @@ const other = {
     message: 'Trigger with the same type and source exists on this app',
   },
   'trigger-host-exists': { status: 409, message: 'Another trigger already uses this host' },
-  'trigger-host-reserved': { status: 409, message: "A function cannot use fnd's own host name" },
+  'trigger-host-reserved': { status: 409, message: "An app cannot use fnd's own host name" },
   'trigger-exists': { status: 409, message: 'Trigger already exists' },
   'trigger-id-mismatch': { status: 400, message: 'ID in path does not match ID in body' },
 

@@ -26,5 +26,5 @@ export function auditTarget({
 /** The message of `function-died` is Fn's, and names no cause. */
 export function explainCallError(message: string): string {
   if (message !== 'error receiving function response') return message
-  return `${message}: the function exited or closed the connection`
+  return `${message}: the process exited or closed the connection`
 }

@@ -55,7 +55,7 @@ export async function findFn(
 export async function fetchRunningFn(client: FndClient, { id, name }: WireFn): Promise<RunningFn> {
   const fn = await client.request('GET /fnd/v1/fns/:fn_id', { fn_id: id })
   if ('instances' in fn) return fn
-  throw new CliError('not-found', `the function ${name} was just deleted`)
+  throw new CliError('not-found', `${name} was just deleted`)
 }
 
 /** The app or function that secrets belong to. */
@@ -104,7 +104,7 @@ export async function requireOwnerApp(client: FndClient, name: string): Promise<
   if (paths.length === 0) return requireApp(client, name)
   throw new CliError('not-found', `there is no app named ${name}`, {
     code: 'app-not-found',
-    hint: `for the function, write ${paths.join(' or ')}`,
+    hint: `for the service or function, write ${paths.join(' or ')}`,
   })
 }
 
@@ -124,7 +124,7 @@ export async function findBareFn(client: FndClient, name: string) {
   const usual = all.find(({ app }) => app.name === 'default')
   if (usual !== undefined || all.length < 2) return usual ?? all[0]
   const paths = all.slice(0, 10).map(({ app }) => `${app.name}/${name}`)
-  throw new CliError('usage', `several apps have a function ${name}: write ${paths.join(' or ')}`)
+  throw new CliError('usage', `several apps use the name ${name}: write ${paths.join(' or ')}`)
 }
 
 export async function requireFn(
@@ -140,10 +140,10 @@ export async function requireFn(
   const names = (await listFns(client, app.id)).map(one => one.name)
   throw notFoundError(
     'fn-not-found',
-    `function in app ${app.name}`,
+    `service or function in app ${app.name}`,
     fnName,
     names,
-    'deploy it with: fnd deploy <file>',
+    'deploy it with: fnd deploy <file-or-dir>',
   )
 }
 
@@ -171,7 +171,7 @@ export async function requireTrigger(
 export function fnPathFrom(path: string): { appName: string; fnName: string } {
   const [appName, fnName, ...rest] = path.split('/')
   if (!appName || !fnName || rest.length > 0) {
-    throw new CliError('usage', `"${path}" is not a function: write app/function`, {
+    throw new CliError('usage', `"${path}" is not a service or function: write app/name`, {
       hint: 'list them with: fnd fns list <app>',
     })
   }

@@ -36,8 +36,8 @@ export function lacksMark({ headers }: Response, version: number): boolean {
 
 export function notFndError(url: string, response: Response): CliError {
   if (response.headers.has('fn-call-id')) {
-    return new CliError('failed', `a function responded at ${url}, instead of fnd's admin API`, {
-      hint: "the function has this host name; use the server's IP address or another of its names",
+    return new CliError('failed', `an app responded at ${url}, instead of fnd's admin API`, {
+      hint: "the app has this host name; use the server's IP address or another of its names",
     })
   }
   const moved = response.redirected ? `; it redirects to ${new URL(response.url).origin}` : ''

@@ -22,7 +22,7 @@ const reasons: Readonly<Record<number, ExitReason>> = {
 const hints: ReadonlyMap<unknown, string> = new Map<ErrorCode, string>([
   ['app-name-invalid', 'an app name may contain letters, digits, - and _'],
   ['trigger-name-invalid', 'a trigger name may contain letters, digits, - and _'],
-  ['fn-name-invalid', 'a function name may contain ASCII letters, digits and -_.~$&+:=@'],
+  ['fn-name-invalid', 'the name may contain ASCII letters, digits and -_.~$&+:=@'],
   ['fn-timeout-range', 'a queued call may run longer: --async-timeout'],
 ])
 
@@ -39,7 +39,9 @@ export function serverError(
   const body = fieldsOf(tryParseJson(text))
   const code = typeof body.code === 'string' ? body.code : undefined
   const reason = exitReasonOf(status)
-  const message = withTrueBounds(messageOf(text)) || `the server responded with status ${status}`
+  // The server writes `function web: …` for a service too, because released clients match that.
+  const neutral = body.fn ? messageOf(text).replace(/^function /, '') : messageOf(text)
+  const message = withTrueBounds(neutral) || `the server responded with status ${status}`
   if (reason === 'unauthorized' && token.kind === 'access') {
     const hint =
       body.field === 'app'

@@ -32,7 +32,7 @@ import { IsolatedSpecs } from './instances/isolated.ts'
 import { Lifecycle, type LifecycleOptions, unitOf } from './instances/lifecycle.ts'
 import { loadByRoute } from './instances/load-by-route.ts'
 import { PoolRepair } from './instances/pool-repair.ts'
-import { asServiceError } from './instances/service-error.ts'
+import { asServiceError, stoppedError } from './instances/service-error.ts'
 import { lastGraceMsMax, shortGraceMs } from './instances/stops.ts'
 import { Sweeper } from './instances/sweeper.ts'
 import { NodeMemory, type NodeMemoryDeps } from './memory/node-memory.ts'
@@ -237,7 +237,7 @@ export class Runner {
     )
     try {
       if (this.#isDraining) return this.#refuse(call, new FndError('shutting-down'))
-      if (spec.isStopped) return this.#refuse(call, new FndError('fn-stopped'))
+      if (spec.isStopped) return this.#refuse(call, stoppedError(spec))
       if (spec.staticSite)
         return this.#options.sites?.run(call, spec.staticSite, this.#options.calls)
       this.#place(call, call.arrivedMs)

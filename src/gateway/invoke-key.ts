@@ -16,7 +16,7 @@ export interface CallTokens extends TokenFinder {
 /** No token has this name. */
 const invokeKeyName = 'fnd:key'
 const privateMessage =
-  'This function is private; send a token or the invoke key of its app as "Authorization: Bearer <token>"'
+  'This address is private; send a token or the invoke key of its app as "Authorization: Bearer <token>"'
 
 /**
  * Rejects a call to a private function, or to an app that has an invoke key, unless the request has

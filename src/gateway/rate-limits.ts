@@ -97,7 +97,7 @@ export class RateLimits implements Disposable {
     const waitMs = this.#limiter.waitMs(route.fn.id, caller, rule.rate, calls, nowMs)
     if (waitMs === 0) return
     this.#deps.onRefused(route, calls)
-    const detail = `the function accepts ${rule.text}`
+    const detail = `it accepts ${rule.text}`
     if (calls <= rule.rate.count) {
       throw new FndError('rate-limited', { detail, retryAfterS: Math.ceil(waitMs / 1000) })
     }

@@ -77,7 +77,7 @@ function isOutOfInodes({ freeInodes, totalInodes }: DiskUsage): boolean {
 export function diskProblems(usage: DiskUsage, dir: string, isWriteRefused = false): Warning[] {
   const { freeBytes, totalBytes, freeInodes, totalInodes } = usage
   const hint =
-    `free space in ${dir} or enlarge its disk; you can also delete unused functions ` +
+    `free space in ${dir} or enlarge its disk; you can also delete what is unused ` +
     '(fnd fns rm) and failed calls (fnd calls drop --failed)'
   const free = `${Math.floor(freeBytes / mib)} of ${Math.floor(totalBytes / mib)} MB free`
   const full = (detail: string): Warning[] => [

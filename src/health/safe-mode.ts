@@ -15,7 +15,7 @@ const stableMs = 10_000
 const crashesMin = 5
 const lastsMs = 120_000
 
-const effect = 'it runs no functions, workers, queued calls or Redis'
+const effect = 'it runs no services, functions, workers, queued calls or Redis'
 
 const fileName = 'unfinished-starts'
 

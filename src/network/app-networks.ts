@@ -243,7 +243,7 @@ export class AppNetworks implements Disposable {
         subject: name,
         code: 'private-port-unavailable',
         message: `cannot give the instances of ${name} the names of its services: ${failure}`,
-        hint: 'remove the cause, and then restart the functions that have started meanwhile',
+        hint: 'remove the cause, and then restart whatever has started meanwhile',
       }))
   }
 }

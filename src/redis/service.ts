@@ -309,7 +309,7 @@ export class RedisService implements AsyncDisposable {
       if (!this.#generations.has(app.id) || this.#whyNotConnected(app, fn) !== reason) continue
       add(
         `the containers of ${app.name}/${fn.name} cannot reach Redis: ${reason}`,
-        "set FND_REDIS_LISTEN and FND_PUBLIC_URL to serve them over TLS, or set the function's own REDIS_URL",
+        'set FND_REDIS_LISTEN and FND_PUBLIC_URL to serve them over TLS, or give them their own REDIS_URL',
       )
     }
     return problems

@@ -88,13 +88,14 @@ export function isolationChecks({ level, measures }: Isolation): Check[] {
       return {
         ...check,
         note:
-          'functions use the network of the host and can reach whatever the host can, ' +
+          'apps use the network of the host and can reach whatever the host can, ' +
           (level === 'namespaces'
-            ? 'unless they set fnd.io/network to "none"'
+            ? 'unless they set fnd.io/network to "none"; the check "firewall between apps" ' +
+              'says whether they are closed to each other'
             : 'and fnd.io/network "none" is not enforced at level process'),
         hint:
           level === 'namespaces'
-            ? `${optOut}, and restrict the others with a firewall`
+            ? `${optOut}, and restrict other outgoing connections with the host's firewall`
             : `restrict them with a firewall, or enable level namespaces and ${optOut}`,
       }
     }
@@ -144,7 +145,7 @@ function adminAddressCheck(config: Config, addresses: OpenAddresses): Check {
   return {
     name,
     status: 'warn',
-    note: `whoever can call functions on port ${port} also reaches the admin API and /metrics`,
+    note: `whoever can reach apps on port ${port} also reaches the admin API and /metrics`,
     hint: 'move them to a private address, such as FND_ADMIN_LISTEN=127.0.0.1:9000',
   }
 }
@@ -167,6 +168,6 @@ function daemonCheck({ engine }: DockerRuntime): Check {
     const hint = 'start the daemon, or set DOCKER_HOST; fnd reconnects without a restart'
     return { name, status: 'fail', note: `${address}: ${state.reason}`, hint }
   }
-  const note = `no daemon at ${address}: functions in images cannot run, all others can`
+  const note = `no daemon at ${address}: images cannot run, everything else can`
   return { name, status: 'ok', note }
 }

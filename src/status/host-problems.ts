@@ -88,7 +88,7 @@ async function functionProblems({ exec, log }: HostDeps): Promise<Warning[]> {
 function dockerProblems(exec: ExecParts): Warning[] {
   const check = dockerCheck(exec)
   if (check.ok) return []
-  const message = `functions in containers cannot start: ${check.reason}`
+  const message = `containers cannot start: ${check.reason}`
   return [{ code: 'docker-unreachable', message, hint: 'start the daemon, or set DOCKER_HOST' }]
 }
 
@@ -102,9 +102,7 @@ async function isolationProblems({ cluster, exec }: HostDeps): Promise<Warning[]
   return [
     {
       code: 'isolation-missing',
-      message:
-        'functions run without isolation, although FND_REQUIRE_ISOLATION is set on ' +
-        names.join(', '),
+      message: `apps run without isolation, although FND_REQUIRE_ISOLATION is set on ${names.join(', ')}`,
       hint: `${exec.driver.isolationHint()}; until then, drain this node (fnd nodes drain)`,
     },
   ]

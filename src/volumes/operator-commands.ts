@@ -170,7 +170,7 @@ export class OperatorCommands {
       const mounted = mountedPathsOf(users.routes.get(name))
       const isInUse = path === undefined ? mounted.length > 0 : mounted.includes(path)
       if (!isInUse) return
-      throw refusal(`${name} still mounts it. Remove the function, or change its --volume, first`)
+      throw refusal(`${name} still mounts it. First run fnd fns rm, or change its --volume`)
     }
     checkUnused()
     if (path !== undefined) {

@@ -82,7 +82,7 @@ test('an app goes back to the backup, and is never seen in between', async () =>
 
   const question = await user.fails('restore fnd.backup --app shop')
   for (const part of [
-    'deletes the function shop/extra',
+    'deletes shop/extra',
     'stops mounting the volume shop/extra',
     '4 Redis keys',
     'volume shop/web',

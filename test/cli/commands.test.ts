@@ -44,7 +44,7 @@ describe('lists', () => {
     expect(exitCode).toBe(0)
     expect(stdout).toBe(
       [
-        'FUNCTION     MEMORY   TIMEOUT  IMAGE  UPDATED',
+        'NAME         MEMORY   TIMEOUT  IMAGE  UPDATED',
         'shop/cart    128 MiB  30 s     x/y:1',
         'shop/pay     128 MiB  30 s     x/y:1',
         'shop/refund  128 MiB  30 s     x/y:1',
@@ -207,7 +207,7 @@ describe('exit codes', () => {
   const cases: [string[], number, string][] = [
     [['apps', 'show', 'shpo'], 5, 'did you mean shop?'],
     [['fns', 'show', 'shop/pya'], 5, 'did you mean pay?'],
-    [['fns', 'show', 'shop'], 2, 'write app/function'],
+    [['fns', 'show', 'shop'], 2, 'write app/name'],
     [['triggers', 'show', 'shop/pay/none'], 5, 'there are: pay'],
     [['apps', 'list', '--token', 'wrong'], 4, 'admin.token'],
     [['apps', 'list', '--url', unreachable.url], 3, 'start one with: fnd'],

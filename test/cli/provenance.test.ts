@@ -72,9 +72,7 @@ test('a function that has the host name cannot pass for fnd', async () => {
   await fnd.api('POST', '/fnd/v1/deploys', deploy)
   using proxy = serve(request => forward(request, { host: 'fn.example' }))
   for (const method of ['GET', 'DELETE']) {
-    await expect(clientAt(proxy).send('/v2/apps', { method })).rejects.toThrow(
-      'a function responded',
-    )
+    await expect(clientAt(proxy).send('/v2/apps', { method })).rejects.toThrow('an app responded')
   }
 })
 

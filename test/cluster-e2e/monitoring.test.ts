@@ -185,7 +185,7 @@ test('fnd top puts the failing function first, and counts a queue once', async (
   expect(total).toMatchObject({ calls: 1, errors: 1, last_error: 'queue-full', queue_depth: 4 })
 
   expect((await cli(node, 'top', 'shop', '-n', '1')).stdout).toMatch(
-    /^FUNCTION .*\nshop\/bad +6 +4 \(66%\) .* function-died \S+ ago\nand 2 more\n\n.*code 1\n$/,
+    /^NAME .*\nshop\/bad +6 +4 \(66%\) .* function-died \S+ ago\nand 2 more\n\n.*code 1\n$/,
   )
   expect((await cli(node, 'fns', 'show', 'shop/bad')).stdout).toMatch(
     /\nlast hour +6 calls, 4 errors \(66%\), \d cold starts?\n +p50 .*\nlast day +6 calls/,

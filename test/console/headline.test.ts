@@ -9,11 +9,11 @@ test.each<[string, Partial<WireRankedFn>[] | undefined, string]>([
   [
     'healthy',
     [{ ...failing, errors: 1 }],
-    'healthy: The cluster is healthy, and no function is failing',
+    'healthy: The cluster is healthy, and nothing is failing',
   ],
   ['healthy', undefined, 'unknown: The nodes are up'],
   ['healthy', [behind, failing], 'calls-failing: shop/f1 is failing'],
-  ['healthy', [behind, behind, behind], 'queue-behind: shop/f0 and 2 other functions are behind'],
+  ['healthy', [behind, behind, behind], 'queue-behind: shop/f0 and 2 others are behind'],
   ['healthy', [{ queue_failed: 2 }], 'failed-calls: The queue holds 2 failed calls'],
   ['degraded', [], 'degraded: The cluster works, with 1 warning'],
   [

@@ -88,11 +88,11 @@ test("secrets override variables, and a function's values those of its app", () 
   const all = (['variable', 'secret'] as const).flatMap(kind =>
     (['app', 'function'] as const).map((owner): Entry => ({ kind, owner, name: 'A', value: '' })),
   )
-  const overriders = (entries: Entry[]) => entries.map(one => overriderOf(one, entries))
-  expect(overriders(all)).toEqual([...Array(3).fill('a secret of the function'), undefined])
+  const overriders = (entries: Entry[]) => entries.map(one => overriderOf(one, entries, 'shop/db'))
+  expect(overriders(all)).toEqual([...Array(3).fill('a secret of shop/db'), undefined])
   expect(overriders(all.slice(1, 3))).toEqual(['a secret of the app', undefined])
-  expect(overriders(all.slice(0, 2))).toEqual(['a variable of the function', undefined])
-  expect(overriderOf({ kind: 'variable', owner: 'app', name: 'B' }, all)).toBeUndefined()
+  expect(overriders(all.slice(0, 2))).toEqual(['a variable of shop/db', undefined])
+  expect(overriderOf({ kind: 'variable', owner: 'app', name: 'B' }, all, 'shop/db')).toBeUndefined()
 })
 
 test('only input of a JSON type must be JSON', () => {

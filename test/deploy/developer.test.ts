@@ -162,7 +162,7 @@ functions:
   await shown('job | queued a 2')
 
   work.write({ 'lib/web.ts': 'export default (' })
-  await shown('error: function web: lib/web.ts:1')
+  await shown('error: web: lib/web.ts:1')
   expect(await work.get(`${url}/t/shop/web`)).toBe('one a')
   work.write({ 'lib/web.ts': code('two') })
   await answers('two a')

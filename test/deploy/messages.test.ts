@@ -106,11 +106,11 @@ test('the log of a call that ends its instance has the exit code', async () => {
 })
 
 test.each([
-  ['config set job K=1', 'for the function, write default/job'],
-  ['secrets list job', 'for the function, write default/job'],
+  ['config set job K=1', 'for the service or function, write default/job'],
+  ['secrets list job', 'for the service or function, write default/job'],
   ['schedules add job 0 7 job.ts site 1-5', 'must be in quotes'],
   ['fns update job --timeout 301', 'between 1 and 300'],
-  ['diff named', 'a function name may contain'],
+  ['diff named', 'the name may contain'],
 ])('%s names the cause', async (line, text) => {
   work.write({ 'named/func.yaml': 'name: a%b\nimage: i\n' })
   expect(await work.fails(line)).toContain(text)

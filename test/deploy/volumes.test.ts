@@ -35,7 +35,7 @@ test('only fnd volumes rm deletes the data of a function', async () => {
   await until(async () => (await user.ok('volumes snapshots count')).includes('rollout'))
   expect((await user.run('deploy count.js')).stderr).toContain('does not mount its kept volume')
   await user.ok('fns rm count')
-  expect((await user.run(deploy)).stderr).toContain('gets the volume that a deleted function')
+  expect((await user.run(deploy)).stderr).toContain('gets the volume that was kept under this name')
   expect(await user.get('/t/default/count')).toBe('xx,xx')
   expect((await user.run('fns update count --volume state/a')).stderr).toContain('/srv/fnd-test')
   await user.ok('volumes rm count /srv/fnd-test --yes')

@@ -98,7 +98,7 @@ test('a project deploys, compares and exports services', async () => {
   expect(await work.get('/t/copy/v8/a')).toBe('node')
   work.write({ 'shop/web/.hidden': '' })
   const changes = await work.ok('diff shop')
-  expect(changes).toContain('~ function shop/web: code changed\n')
+  expect(changes).toContain('~ service shop/web: code changed\n')
   expect(changes).not.toContain('memory')
 })
 

@@ -108,6 +108,6 @@ test("a web service's output loses fnd's frames and nothing else", () => {
 
 test('a call that died is explained, unless its exception does that', () => {
   const error = new FndError('function-died').message
-  expect(failureText({ error })).toBe(`${error}: the function exited or closed the connection`)
+  expect(failureText({ error })).toBe(`${error}: the process exited or closed the connection`)
   expect(failureText({ error, exception: 'Error: no' })).toBe(`${error}: Error: no`)
 })

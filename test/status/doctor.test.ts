@@ -35,6 +35,7 @@ test('missing CPU weights are a warning with the cause and a remedy', () => {
 
 test('the host network has a remedy that fits the isolation level', () => {
   expect(checkOf('network', {})?.hint).toStartWith('set the annotation fnd.io/network')
+  expect(checkOf('network', {})?.note).toContain('firewall between apps')
   const check = checkOf('network', { level: 'process' })
   expect(check?.note).toContain('not enforced')
   expect(check?.hint).toStartWith('restrict them with a firewall')

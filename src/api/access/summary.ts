@@ -76,7 +76,7 @@ function describeObject(state: Reads, names: Names, step: Command): Description 
     case 'trigger.update': {
       const old = state.trigger(step.id)
       const changes = old ? changesOf(old, patchedTrigger(old, step.patch)) : ''
-      const fn = step.patch.fnId && step.patch.fnId !== old?.fnId ? 'function changed' : ''
+      const fn = step.patch.fnId && step.patch.fnId !== old?.fnId ? 'target changed' : ''
       const text = [changes, fn].filter(Boolean).join(', ')
       return ofTrigger(old, text && `trigger ${old?.source}: ${text}`)
     }

@@ -111,7 +111,7 @@ function warningFor({ config, reports }: TokensApiDeps, role: Role) {
     return 'this node runs with --no-auth, so requests without a token may do all'
   if (role !== 'deploy' || reports.status().isolation !== 'process') return undefined
   return (
-    'this node does not isolate functions, so code that this token deploys can read the admin ' +
+    'this node does not isolate apps, so code that this token deploys can read the admin ' +
     'token and all apps; see fnd doctor'
   )
 }

@@ -9,6 +9,7 @@ import type { RouteHandlers } from '../handlers.ts'
 import { type EnvironmentDeps, fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { checkInstanceFits } from '../rules/quota.ts'
+import { checkStartCommand } from '../rules/starts.ts'
 import { planFn } from './deploys.ts'
 import type { FirstStartDeps } from './first-starts.ts'
 import { detectMode, type ImageMode } from './image-mode.ts'
@@ -28,6 +29,8 @@ export function trialsApi(
       const { app, wanted: fn, isNewApp, isNewFn } = planFn(deps, input)
       deps.guard.visitOf(request).checkCode(fn)
       checkInstanceFits(app, fn)
+      // A TCP server in a single file would fail its trial, with advice that cannot help.
+      if (fn.image.startsWith('bundle:')) checkStartCommand(deps, fn)
       const startedMs = deps.clock.monotonicMs()
       const { isApp, isService, isPostponed, asFunction, ...service }: ImageMode =
         query.detect === 'true'

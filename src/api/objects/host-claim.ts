@@ -45,7 +45,7 @@ function checkClaim(deps: HostClaimDeps, trigger: Trigger, { name, path }: Host)
 
   const use = ownHosts(config, state.nodes()).get(name)
   if (use !== undefined) {
-    const detail = `${name} is ${use}. Choose another host name for the function or for fnd`
+    const detail = `${name} is ${use}. Choose another host name for the app or for fnd`
     throw new FndError('trigger-host-reserved', { detail })
   }
 
@@ -111,6 +111,6 @@ export function hostClashMessage(
   const name = app === undefined || visit.sees(app.name) ? path : 'another app'
   return (
     `Another trigger already uses this host: ${host.name}${host.path} belongs to ${name}. ` +
-    'Choose another name, or first deploy that function with --no-host'
+    'Choose another name, or first deploy its owner with --no-host'
   )
 }

@@ -147,7 +147,7 @@ function checkRequired(
     if (input.redis ?? state.redisApp(app.id)) given.add('REDIS_URL')
     const missing = requires.filter(name => !given.has(name)).join(', ')
     if (missing !== '')
-      throw invalid('requires', `function ${fn.name} needs ${missing} in config or as a secret`)
+      throw invalid('requires', `${fn.name} needs ${missing} in config or as a secret`)
   }
 }
 

@@ -24,8 +24,8 @@ function splitsTraffic(step: Command): boolean {
 export const endedCanary: Rule = forWrittenFns(change => {
   if (!starvesCanary(change)) return []
   return [
-    `warning: the canary of ${change.after.fn.name} has ended, because a function with a volume ` +
-      'or a private port runs only its current version',
+    `warning: the canary of ${change.after.fn.name} has ended, because with a volume ` +
+      'or a private port it runs only its current version',
   ]
 })
 

@@ -1,10 +1,11 @@
 /** Refuses settings with which no instance could work. A rollback is never refused for them. */
 import { FndError } from '../../base/errors.ts'
+import type { Fn } from '../../model/objects.ts'
 import { hasTcpPorts } from '../../model/private-ports.ts'
 import type { FnState } from '../../store/state/transition.ts'
 import { manifestOf } from '../objects/deployed-hosts.ts'
 import { checkFnStarts } from '../objects/environment.ts'
-import { enforce, forWrittenFns, isRollback, isWritten, type Rule } from './rule.ts'
+import { enforce, type Facts, forWrittenFns, isRollback, isWritten, type Rule } from './rule.ts'
 
 /** Released versions accept an app's config below this length without a look at its functions. */
 const uncheckedConfigLength = 32 * 1024
@@ -27,14 +28,20 @@ export const fitsProcess: Rule = ({ fns }, facts) =>
 
 /** The address of a private port would otherwise be printed, and nothing would accept there. */
 export const hasStartCommand: Rule = forWrittenFns((change, facts) =>
-  enforce(change.after, isRollback(change), () => {
-    const { fn } = change.after
-    const manifest = manifestOf(facts, fn)
-    if (!hasTcpPorts(fn) || (manifest === undefined && fn.image.startsWith('bundle:'))) return
-    if (manifest?.kind === 'service' && manifest.processes.web !== undefined) return
-    const message =
-      `${fn.name} has no start command, so it cannot have private ports; give it one with ` +
-      "--start or with web: in a Procfile, or remove the ports with --tcp ''"
-    throw new FndError('invalid-field', { field: 'annotations', message })
-  }),
+  enforce(change.after, isRollback(change), () => checkStartCommand(facts, change.after.fn)),
 )
+
+/** Throws `FndError`. */
+export function checkStartCommand(facts: Pick<Facts, 'bundles'>, fn: Fn): void {
+  const manifest = manifestOf(facts, fn)
+  if (!hasTcpPorts(fn) || (manifest === undefined && fn.image.startsWith('bundle:'))) return
+  if (manifest?.kind === 'service' && manifest.processes.web !== undefined) return
+  const fix =
+    manifest === undefined || manifest.kind === 'service' || manifest.kind === 'image'
+      ? 'give it one with --start or with web: in a Procfile'
+      : "deploy a directory with one, as in: fnd deploy <directory> --start 'node server.js'"
+  const message =
+    `${fn.name} has no start command, so it cannot have private ports; ${fix}, ` +
+    "or remove the ports with --tcp ''"
+  throw new FndError('invalid-field', { field: 'annotations', message })
+}

@@ -37,7 +37,7 @@ export const keptVolume: Rule = forWrittenFns(({ before, after }, { state }) => 
   const volume = before === undefined && state.volumes().find(one => one.name === name)
   if (!volume) return []
   if (pathsOf(after).length > 0)
-    return [`note: ${name} gets the volume that a deleted function of this name has left`]
+    return [`note: ${name} gets the volume that was kept under this name`]
   const paths =
     Object.keys(volume.last?.sizes ?? {})
       .map(shellWord)

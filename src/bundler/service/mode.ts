@@ -121,7 +121,7 @@ function checkForced({ start }: ModeOptions, asFunction: boolean, facts?: Projec
   }
   if (facts === undefined) {
     throw new CliError('usage', 'a web service is deployed from a directory, not from a file', {
-      hint: "name the project's directory",
+      hint: "name the file's directory, and run the file as in: --start 'node server.js'",
     })
   }
   if (start?.trim() === '') throw new CliError('usage', 'the start command is empty')

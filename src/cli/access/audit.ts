@@ -16,14 +16,14 @@ export function addAudit(program: CliCommand): void {
   const command = program
     .command('audit')
     .description('list who changed what, when and from where, newest first')
-    .argument('[app|app/fn]', 'only this app or function, which may have been deleted')
+    .argument('[app|app/fn]', 'only this app, service or function, which may have been deleted')
     .option('--actor <name>', 'only this token, or fnd:admin for the admin token')
     .option('--app <app>', 'only this app')
     .option('--action <action>', 'only an action such as fn.delete, or a group such as fn')
   addTimeOptions(command)
     .option('-n, --limit <count>', 'maximum number of records to list', wholeNumber(1), 100)
     .example('fnd audit shop --since 7d', 'what happened to an app this week')
-    .example('fnd audit shop/pay --action fn.delete', 'who deleted a function')
+    .example('fnd audit shop/pay --action fn.delete', 'who deleted it')
     .example('fnd audit --actor ci --action refused', 'what a token tried in vain')
     .run(list)
 }
@@ -32,7 +32,7 @@ function queryOf(target: string | undefined, options: AuditOptions): QueryOf<'GE
   const query = Object.fromEntries(filters.map(name => [name, options[name]]))
   if (target === undefined) return query
   const [, app, object = ''] = /^([^/]+)(?:\/(.*))?$/.exec(target) ?? []
-  if (app === undefined) throw new CliError('usage', `"${target}" is not an app or app/function`)
+  if (app === undefined) throw new CliError('usage', `"${target}" is not an app or app/name`)
   if (options.app !== undefined && options.app !== app) {
     throw new CliError('usage', `${target} is not in the app ${options.app}; leave out --app`)
   }

@@ -1,11 +1,11 @@
 import { CliError } from '../../base/cli-error.ts'
-import { countOf } from '../../base/format.ts'
 import { networkAnnotations } from '../../model/app-network.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import type { BodyOf } from '../../wire/client.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { confirmOnTerminal, yesOption } from '../confirm.ts'
 import { keyJson, keyValue, noWaitOption } from '../flags/options.ts'
+import { countByKind } from '../fn-kinds.ts'
 import { type AppWithUse, quotaFields, quotaFlag, withQuotaUse } from '../limits/quota.ts'
 import { listApps, listFns, requireApp } from '../objects.ts'
 import { formatFields, formatTable } from '../output/table.ts'
@@ -26,7 +26,7 @@ export function addApps(program: CliCommand): void {
   const apps = program
     .command('apps')
     .alias('app')
-    .description('manage apps, which group functions')
+    .description('manage apps, which group services and functions')
     .example('fnd apps list', 'list all apps')
     .example('fnd apps create shop --config REGION=eu', 'create an app with a variable')
   addList(apps)
@@ -47,7 +47,7 @@ function addList(apps: CliCommand): void {
       const found = await withQuotaUse(session.client, await listApps(session.client))
       await session.print(found, () =>
         found.length === 0
-          ? 'no apps yet; deploy a function with: fnd deploy <file>'
+          ? 'no apps yet; deploy one with: fnd deploy <file-or-dir>'
           : tableOf(found),
       )
     })
@@ -121,7 +121,7 @@ function addRemove(apps: CliCommand): void {
     .alias('delete')
     .description('delete an app with its secrets and Redis keys')
     .argument('<app>', 'app name')
-    .option('--recursive', 'also delete its functions and triggers')
+    .option('--recursive', 'also delete its services, functions and triggers')
     .option(...yesOption)
     .example('fnd apps rm shop --recursive', 'delete the app and everything in it')
     .run(removeApp)
@@ -136,13 +136,13 @@ async function removeApp(
   const app = await requireApp(client, name)
   const fns = await listFns(client, app.id)
   if (fns.length > 0 && !recursive) {
-    throw new CliError('failed', `app ${name} has ${fns.length} function(s)`, {
+    throw new CliError('failed', `app ${name} has ${await countByKind(client, fns)}`, {
       hint: 'delete them too with --recursive',
     })
   }
   const keys = await describeKeys(client, app.id)
   const secrets = await describeSecrets(client, app.id)
-  const losses = [fns.length > 0 && countOf(fns.length, 'function'), secrets, keys]
+  const losses = [fns.length > 0 && (await countByKind(client, fns)), secrets, keys]
     .filter(Boolean)
     .join(', ')
   if (losses !== '' && !yes) {
@@ -162,11 +162,11 @@ async function removeApp(
 
 function withAppOptions(command: CliCommand): CliCommand {
   return command
-    .option('--config <KEY=VALUE>', 'set a variable for all functions; repeatable', keyValue)
+    .option('--config <KEY=VALUE>', 'set a variable for the whole app; repeatable', keyValue)
     .option('--annotation <KEY=JSON>', 'set an annotation; repeatable', keyJson)
     .option(
       '--syslog-url <url>',
-      'send function output to this syslog server (udp, tcp, tcp+tls, unix or unixgram)',
+      'send its output to this syslog server (udp, tcp, tcp+tls, unix or unixgram)',
     )
     .option(
       '--memory-quota <size>',

@@ -4,7 +4,7 @@ import { nearNames } from '../../base/near.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import { type EnvFiles, envFile } from '../env-file.ts'
 import { spacedNameWarnings } from '../flags/input-warnings.ts'
-import { keyValue, noWaitOption } from '../flags/options.ts'
+import { keyValue, noWaitOption, ownerArgumentHelp } from '../flags/options.ts'
 import { listSecrets, requireFn, requireOwnerApp } from '../objects.ts'
 import { printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
@@ -16,9 +16,9 @@ type Values = Readonly<Record<string, string>>
 export function addConfig(program: CliCommand): void {
   const config = program
     .command('config')
-    .description('manage the environment variables of an app or a function')
-    .example('fnd config set shop REGION=eu', 'for all functions of the app')
-    .example('fnd config set shop/pay KEY=abc DEBUG=1', 'for one function; overrides the app')
+    .description('manage the environment variables of an app, service or function')
+    .example('fnd config set shop REGION=eu', 'for the whole app')
+    .example('fnd config set shop/pay KEY=abc DEBUG=1', 'only for pay; overrides the app')
     .example('fnd config unset shop/pay DEBUG', 'remove a variable')
   addRead(config)
   addWrite(config)
@@ -29,8 +29,8 @@ function addRead(config: CliCommand): void {
     .command('list', { isDefault: true })
     .alias('ls')
     .description('list the variables')
-    .argument('[app|app/fn]', 'an app, or a function as app/name (default: all)')
-    .example('fnd config list shop/pay', "the function's own, without the app's")
+    .argument('[app|app/fn]', `${ownerArgumentHelp} (default: all)`)
+    .example('fnd config list shop/pay', "its own, without the app's")
     .run(async (session, path: string | undefined) => {
       if (path === undefined) return listAll(session)
       const { values } = await targetOf(session, path)
@@ -40,7 +40,7 @@ function addRead(config: CliCommand): void {
   config
     .command('get')
     .description('print one variable')
-    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .argument('<app|app/fn>', ownerArgumentHelp)
     .argument('<key>', 'variable name')
     .example('fnd config get shop REGION', 'print only the value')
     .run(async (session, path: string, key: string) => {
@@ -65,7 +65,7 @@ function addWrite(config: CliCommand): void {
   config
     .command('set')
     .description('set variables; running instances are replaced')
-    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .argument('<app|app/fn>', ownerArgumentHelp)
     .argument('[KEY=VALUE...]', 'variables to set; they override those of a file', variable)
     .option('--env-file <file>', 'set all variables of a .env file; repeatable', envFile)
     .addOption(noWaitOption())
@@ -90,7 +90,7 @@ function addWrite(config: CliCommand): void {
     .command('unset')
     .alias('rm')
     .description('remove variables')
-    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .argument('<app|app/fn>', ownerArgumentHelp)
     .argument('<key...>', 'variable names')
     .addOption(noWaitOption())
     .example('fnd config unset shop/pay DEBUG', 'remove a variable')

@@ -1,4 +1,5 @@
 import { shortImageReference } from '../../base/format.ts'
+import { nounOf } from '../../model/fn-noun.ts'
 import { dataWarning } from '../../model/manifests/service.ts'
 import { rolloutText } from '../../model/rollout-text.ts'
 import type { RunningFn } from '../../wire/functions.ts'
@@ -8,7 +9,8 @@ import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { fetchSummary, historyFields, type Summary } from '../calls/history/summary.ts'
 import type { FndClient } from '../client.ts'
 import { addFnOptions, fnFieldsFrom } from '../flags/function-options.ts'
-import { type FnOptions, noWaitOption } from '../flags/options.ts'
+import { type FnOptions, fnArgumentHelp, noWaitOption } from '../flags/options.ts'
+import { fetchKind } from '../fn-kinds.ts'
 import { accessFields } from '../limits/text.ts'
 import {
   endpointOf,
@@ -33,8 +35,8 @@ export function addFns(program: CliCommand): void {
   const fns = program
     .command('fns')
     .alias('fn')
-    .description('manage functions and their settings')
-    .example('fnd fns list shop', 'list the functions of an app')
+    .description('manage services and functions')
+    .example('fnd fns list shop', 'list those of an app')
     .example('fnd fns update shop/pay --memory 256MiB', 'raise the memory limit')
   addList(fns)
   addSearch(fns)
@@ -48,7 +50,7 @@ function addList(fns: CliCommand): void {
   fns
     .command('list', { isDefault: true })
     .alias('ls')
-    .description('list the functions of one app, or of all apps')
+    .description('list the services and functions of one app, or of all apps')
     .argument('[app]', 'app name')
     .example('fnd fns list shop', 'for one app')
     .example('fnd fns list --json', 'for all apps, as JSON')
@@ -68,9 +70,9 @@ function addList(fns: CliCommand): void {
         fn.updated_at ?? '',
         ...(hasStates ? [stateCell(states.get(fn.id))] : []),
       ])
-      const heading = ['FUNCTION', 'MEMORY', 'TIMEOUT', 'IMAGE', 'UPDATED']
+      const heading = ['NAME', 'MEMORY', 'TIMEOUT', 'IMAGE', 'UPDATED']
       if (hasStates) heading.push('STATE')
-      const empty = 'no functions yet; deploy one with: fnd deploy <file>'
+      const empty = 'nothing is deployed yet; start with: fnd deploy <file-or-dir>'
       const listed = found.map(({ fn }) => ({ ...fn, states: states.get(fn.id) }))
       await printTable(session, listed, heading, rows, empty)
     })
@@ -79,15 +81,15 @@ function addList(fns: CliCommand): void {
 function addSearch(fns: CliCommand): void {
   fns
     .command('search')
-    .description('find functions whose app/name contains some words, ignoring case')
+    .description('find services and functions whose app/name contains some words, ignoring case')
     .argument('<words...>', 'parts of the name')
     .example('fnd fns search shop mail', 'finds shop/send-mail')
     .run(async (session, words: string[]) => {
       const query = { search: words.join(' '), limit: 1000 }
       const { count, items } = await session.client.request('GET /fnd/v1/fns/search', { query })
       const rows = items.map(fn => [fn.function, shortImageReference(fn.image), fn.updated_at])
-      const heading = ['FUNCTION', 'IMAGE', 'UPDATED']
-      await printTable(session, items, heading, rows, 'no function matches')
+      const heading = ['NAME', 'IMAGE', 'UPDATED']
+      await printTable(session, items, heading, rows, 'no name matches')
       if (count > items.length) session.terminal.note(`${count} match; add a word to see others`)
     })
 }
@@ -96,9 +98,9 @@ function addShow(fns: CliCommand): void {
   fns
     .command('show')
     .alias('inspect')
-    .description('show the settings, URL, instances and recent calls of a function')
-    .argument('<app/fn>', 'function, as app/name or just its name')
-    .example('fnd fns show shop/pay', 'show the function pay of the app shop')
+    .description('show the settings, URL, instances and recent calls of a service or function')
+    .argument('<app/fn>', fnArgumentHelp)
+    .example('fnd fns show shop/pay', 'show pay of the app shop')
     .run(async (session, path: string) => {
       const { app, fn } = await requireFn(session.client, path)
       const [running, history, states] = await Promise.all([
@@ -123,8 +125,8 @@ function addUpdate(fns: CliCommand): void {
       '--private',
       '--attempts',
     )
-    .description('change a function; settings that you omit stay unchanged')
-    .argument('<app/fn>', 'function, as app/name or just its name')
+    .description('change a service or function; settings that you omit stay unchanged')
+    .argument('<app/fn>', fnArgumentHelp)
     .option('--image <image>', 'run this Docker image, or bundle:sha256-<hex>')
     .addOption(noWaitOption())
     .example('fnd fns update shop/pay --memory 1GiB --timeout 1m', 'change limits')
@@ -146,7 +148,8 @@ function addUpdate(fns: CliCommand): void {
       if (options.image === undefined) await noteCanaries(session, fn.id, fields)
       const write = { stored: fn.annotations, sent: options.annotation }
       const schedules = await describeScheduleWrite(`${app.name}/${fn.name}`, write)
-      await session.print(changed, () => [`updated function ${path}`, ...schedules].join('\n'))
+      const noun = nounOf(await fetchKind(session.client, changed))
+      await session.print(changed, () => [`updated ${noun} ${path}`, ...schedules].join('\n'))
     })
 }
 
@@ -164,15 +167,16 @@ function addRemove(fns: CliCommand): void {
   fns
     .command('rm')
     .alias('delete')
-    .description('delete a function and its triggers')
-    .argument('<app/fn>', 'function, as app/name or just its name')
-    .example('fnd fns rm shop/pay', 'delete the function pay of the app shop')
+    .description('delete a service or function, and its triggers')
+    .argument('<app/fn>', fnArgumentHelp)
+    .example('fnd fns rm shop/pay', 'delete pay of the app shop')
     .run(async (session, path: string) => {
       const { fn } = await requireFn(session.client, path)
       const queues = (await listBacklogs(session.client)).filter(one => one.fn_id === fn.id)
+      const noun = nounOf(await fetchKind(session.client, fn))
       await session.client.request('DELETE /v2/fns/:fn_id', { fn_id: fn.id })
       await session.print({ deleted: fn.id, ...(queues.length > 0 && { queues }) }, () =>
-        [`deleted function ${path}`, ...queues.flatMap(describeRemoval)].join('\n'),
+        [`deleted ${noun} ${path}`, ...queues.flatMap(describeRemoval)].join('\n'),
       )
     })
 }
@@ -212,7 +216,7 @@ function describeFn(
     ...missing.map(({ name, note }) => ['not enforced', `${name}: ${note}`] as const),
   ] as const
   return formatFields([
-    ['function', `${app.name}/${fn.name}`],
+    [nounOf({ isService: fn.is_service, isStatic: fn.is_static }), `${app.name}/${fn.name}`],
     ['id', fn.id],
     ...stateFields(states),
     ['image', fn.image],

@@ -11,7 +11,7 @@ import { addRedisCopy } from './redis-copy/commands.ts'
 const changes = [
   {
     name: 'enable',
-    description: "give an app's functions REDIS_URL; running instances are replaced",
+    description: 'give an app REDIS_URL; running instances are replaced',
     route: 'PUT /fnd/v1/apps/:app_id/redis',
     done: (app: string) => `Redis is enabled for ${app}; its instances get REDIS_URL`,
   },

@@ -2,7 +2,7 @@ import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
 import { type EnvFiles, envFile, readTextFile } from '../env-file.ts'
-import { noWaitOption } from '../flags/options.ts'
+import { noWaitOption, ownerArgumentHelp } from '../flags/options.ts'
 import { listSecrets, type Owner, requireFn, requireOwnerApp } from '../objects.ts'
 import { printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
@@ -22,19 +22,19 @@ export function addSecrets(program: CliCommand): void {
   secrets
     .command('set')
     .description('set secrets; running instances are replaced')
-    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .argument('<app|app/fn>', ownerArgumentHelp)
     .argument('[NAME[=VALUE]...]', 'secrets to set; a missing value is read from standard input')
     .option('--env-file <file>', 'set all variables of a .env file; repeatable', envFile)
     .addOption(noWaitOption())
-    .example('fnd secrets set shop/pay SIGNING_KEY < key.pem', 'for one function')
+    .example('fnd secrets set shop/pay SIGNING_KEY < key.pem', 'only for pay')
     .example('fnd secrets set shop --env-file .env.production', 'several in one change')
     .run(setSecrets)
   secrets
     .command('list', { isDefault: true })
     .alias('ls')
     .description('list the names of secrets')
-    .argument('[app|app/fn]', 'an app, or a function as app/name (default: all)')
-    .example('fnd secrets list shop/pay', "the function's own, without the app's")
+    .argument('[app|app/fn]', `${ownerArgumentHelp} (default: all)`)
+    .example('fnd secrets list shop/pay', "its own, without the app's")
     .run(async (session, owner: string | undefined) => {
       if (owner === undefined) return listAll(session)
       const items = await listSecrets(session.client, await requireOwner(session, owner))
@@ -45,7 +45,7 @@ export function addSecrets(program: CliCommand): void {
     .command('unset')
     .alias('rm')
     .description('remove secrets')
-    .argument('<app|app/fn>', 'an app, or a function as app/name')
+    .argument('<app|app/fn>', ownerArgumentHelp)
     .argument('<name...>', 'secret names')
     .addOption(noWaitOption())
     .example('fnd secrets unset shop DB_PASSWORD', 'remove a secret')

@@ -4,7 +4,7 @@ import type { WireTrigger } from '../../wire/objects.ts'
 import { checkPathFlag } from '../deploy/flags/address-check.ts'
 import { addHostOptions, hostFieldsFrom } from '../deploy/flags/hosts.ts'
 import type { HostOptions } from '../deploy/types.ts'
-import { collectValues } from '../flags/options.ts'
+import { collectValues, fnArgumentHelp, ownerArgumentHelp } from '../flags/options.ts'
 import {
   endpointOf,
   httpEndpoint,
@@ -35,7 +35,7 @@ export function addTriggers(program: CliCommand): void {
   const triggers = program
     .command('triggers')
     .alias('trigger')
-    .description('manage triggers, which map URLs to functions')
+    .description('manage triggers, which map URLs to services and functions')
     .example('fnd triggers list shop', 'list the URLs of an app')
     .example('fnd triggers create shop/pay pay-v2 --path /v2/pay', 'add a URL')
   addList(triggers)
@@ -48,9 +48,9 @@ function addList(triggers: CliCommand): void {
   triggers
     .command('list', { isDefault: true })
     .alias('ls')
-    .description('list the triggers of an app or a function')
-    .argument('[app|app/fn]', 'an app, or a function as app/name (default: all)')
-    .example('fnd triggers list shop', 'for all functions of the app')
+    .description('list the triggers of an app, service or function')
+    .argument('[app|app/fn]', `${ownerArgumentHelp} (default: all)`)
+    .example('fnd triggers list shop', 'for the whole app')
     .run(list)
 }
 
@@ -83,7 +83,7 @@ function addShow(triggers: CliCommand): void {
     .command('show')
     .alias('inspect')
     .description('show a trigger')
-    .argument('<app/fn/trigger>', 'trigger, as app/function/name')
+    .argument('<app/fn/trigger>', 'trigger, as app/name/trigger')
     .example('fnd triggers show shop/pay/pay', 'show its path and URL')
     .run(async (session, path: string) => {
       const { trigger } = await requireTrigger(session.client, path)
@@ -94,8 +94,8 @@ function addShow(triggers: CliCommand): void {
 function addCreate(triggers: CliCommand): void {
   const command = triggers
     .command('create')
-    .description('add a URL to a function')
-    .argument('<app/fn>', 'function, as app/name or just its name')
+    .description('add a URL to a service or function')
+    .argument('<app/fn>', fnArgumentHelp)
     .argument('<name>', 'trigger name')
     .option('--path <path>', 'URL path under /t/<app> (default: /<name>)')
     .option(
@@ -131,8 +131,8 @@ function addRemove(triggers: CliCommand): void {
     .command('rm')
     .alias('delete')
     .description('delete a trigger')
-    .argument('<app/fn/trigger>', 'trigger, as app/function/name')
-    .example('fnd triggers rm shop/pay/pay-v2', 'the function is kept')
+    .argument('<app/fn/trigger>', 'trigger, as app/name/trigger')
+    .example('fnd triggers rm shop/pay/pay-v2', 'shop/pay is kept')
     .run(async (session, path: string) => {
       const { trigger } = await requireTrigger(session.client, path)
       await session.client.request('DELETE /v2/triggers/:trigger_id', { trigger_id: trigger.id })

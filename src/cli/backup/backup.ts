@@ -93,7 +93,7 @@ function warnOfMissing({ terminal }: Session, response: Response): void {
   const count = Number(response.headers.get('fnd-missing-bundles') ?? 0)
   if (count === 0) return
   terminal.note(
-    'warning: the backup lacks the code of some functions, because no node has it ' +
+    'warning: the backup lacks the code of some apps, because no node has it ' +
       `(bundles: ${count}); the server's log lists them`,
   )
 }

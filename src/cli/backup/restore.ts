@@ -155,7 +155,7 @@ function queueText({ paused, calls, schedules }: Omit<RestoredBackup, 'losses'>)
 export function warnOfMissing(session: Session, hashes: readonly string[], why: string): void {
   if (hashes.length === 0) return
   session.terminal.note(
-    `warning: the code of some functions ${why}: deploy them again. Their images are:`,
+    `warning: the code of some apps ${why}: deploy them again. Their images are:`,
   )
   for (const hash of hashes) session.terminal.note(`  bundle:${hash}`)
 }

@@ -5,6 +5,7 @@ import { shellWord } from '../../base/shell-word.ts'
 import { strictTextOf } from '../../base/text.ts'
 import { bodyFrom, detectContentType } from '../body.ts'
 import { queueHeaderWarnings } from '../flags/input-warnings.ts'
+import { fnArgumentHelp } from '../flags/options.ts'
 import { addReaderToken, findCallee, withCallToken } from '../limits/callee.ts'
 import { exitReasonOf, messageOf } from '../server-errors.ts'
 import type { CliCommand, Session } from '../session.ts'
@@ -36,8 +37,8 @@ export function addCall(program: CliCommand): void {
   program
     .command('call')
     .alias('invoke')
-    .description('call a function and print its response')
-    .argument('<app/fn>', 'function, as app/name or just its name')
+    .description('call a service or function and print its response')
+    .argument('<app/fn>', fnArgumentHelp)
     .option('-d, --data <text>', 'request body: text, @file, or - for standard input')
     .option('-H, --header <header>', 'request header, as "Name: value"; repeatable', headerLine)
     .option(
@@ -148,7 +149,7 @@ export async function invoke(
     const hint = hintFor(response, callId)
     throw new CliError('failed', 'the response broke off before its end', { hint, cause })
   })
-  if (status >= 400) throw new CliError('failed', `the function responded with status ${status}`)
+  if (status >= 400) throw new CliError('failed', `the app responded with status ${status}`)
 }
 
 export async function printResponse(session: Session, response: Response): Promise<void> {
@@ -189,7 +190,7 @@ function hintFor({ status, headers }: Response, callId: string | null): string {
   if (retryAfter !== null) return `try again in ${retryAfter} s`
   // The function did not run, so it has no output.
   if (status === 400 || status === 413) return 'correct the request; see: fnd call --help'
-  return `see its output with: fnd logs ${callId ?? '<app>/<function>'}`
+  return `see its output with: fnd logs ${callId ?? '<app>/<name>'}`
 }
 
 function callFailure(response: Response, callId: string | null, text: string): CliError {

@@ -27,7 +27,7 @@ export function addCalls(program: CliCommand): void {
   addFilterOptions(calls.command('list', { isDefault: true }))
     .alias('ls')
     .description('list queued calls, newest first')
-    .argument('[app/fn]', 'only calls of this function')
+    .argument('[app/fn]', 'only calls of this service or function')
     .option('-n, --limit <count>', 'maximum number of calls to list', wholeNumber(1), 50)
     .example('fnd calls list shop/mail --failed', 'for one function')
     .run(list)
@@ -74,7 +74,7 @@ async function list(
   const empty = `no ${options.failed ? 'failed' : isFiltered ? 'matching' : 'queued'} calls`
   const heading = [
     'CALL',
-    'FUNCTION',
+    'TARGET',
     'STATE',
     'CREATED',
     'ATTEMPTS',

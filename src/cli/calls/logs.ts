@@ -27,8 +27,8 @@ interface Selection {
 export function addLogs(program: CliCommand): void {
   const command = program
     .command('logs')
-    .description('show, search or follow the output of functions on all nodes')
-    .argument('[app|app/fn|call-id]', 'an app, a function or the id of a call (default: all apps)')
+    .description('show, search or follow the output of apps on all nodes')
+    .argument('[app|app/fn|call-id]', 'an app, app/name or the id of a call (default: all apps)')
     .option('-f, --follow', 'keep printing new output')
     .option(
       '-n, --lines <count>',
@@ -39,7 +39,7 @@ export function addLogs(program: CliCommand): void {
     .option('--grep <text>', 'only lines that contain this literal text')
     .option('-i, --ignore-case', 'make --grep ignore case')
     .option('--stderr', 'only lines written to stderr')
-    .example('fnd logs -f default/hello', 'follow a function')
+    .example('fnd logs -f default/hello', 'follow its output')
     .example('fnd logs -n 20 shop', 'the last 20 lines of an app')
     .example('fnd logs --since 1d --grep error -i', 'search all apps')
     .example('fnd logs 01KAB3D5Y00000000000000012', 'one call, by its Fn-Call-Id header')
@@ -116,7 +116,7 @@ async function select({ client, terminal }: Session, target?: string): Promise<S
   })
   if (found === undefined) return { app_id: (app ?? (await requireApp(client, target))).id }
   if (app !== undefined) {
-    terminal.note(`showing the function ${found.app.name}/${target}; for the app, write ${target}/`)
+    terminal.note(`showing ${found.app.name}/${target}; for the app, write ${target}/`)
   }
   return { fn_id: found.fn.id }
 }

@@ -8,6 +8,7 @@ import { pausedSetting } from '../../model/retry-policy.ts'
 import type { InputOf } from '../../wire/client.ts'
 import { listBacklogs } from '../backlogs.ts'
 import { bodyFrom } from '../body.ts'
+import { fnArgumentHelp } from '../flags/options.ts'
 import { requireFn } from '../objects.ts'
 import { tooOldError } from '../provenance.ts'
 import type { CliCommand, Session } from '../session.ts'
@@ -69,13 +70,13 @@ export function addQueueControls(calls: CliCommand): void {
   calls
     .command('pause')
     .description("stop starting a function's queued calls; new ones are still accepted")
-    .argument('<app/fn>', 'function, as app/name or just its name')
+    .argument('<app/fn>', fnArgumentHelp)
     .example('fnd calls pause shop/mail', 'running attempts finish')
     .run((session, path: string) => setPause(session, path, true))
   calls
     .command('resume')
     .description("resume a function's queued calls, or those of a paused or held cluster")
-    .argument('[app/fn]', 'function, as app/name or just its name')
+    .argument('[app/fn]', fnArgumentHelp)
     .example('fnd calls resume shop/mail', 'after fnd calls pause')
     .example('fnd calls resume', 'after a restore, on any node')
     .run((session, path: string | undefined) =>

@@ -12,6 +12,7 @@ import {
 import type { WireSchedule } from '../../wire/schedules.ts'
 import { idPattern } from '../backlogs.ts'
 import { readTextFile } from '../env-file.ts'
+import { fnArgumentHelp } from '../flags/options.ts'
 import { requireFn } from '../objects.ts'
 import {
   describeSchedule,
@@ -42,19 +43,19 @@ export function addSchedules(program: CliCommand): void {
   const schedules = program
     .command('schedules')
     .alias('schedule')
-    .description('call functions on a cron schedule')
+    .description('call services and functions on a cron schedule')
     .example(...weekdays)
   schedules
     .command('add')
     .description('add a schedule, or replace the one with the same name')
-    .argument('<app/fn>', 'function, as app/name or just its name')
+    .argument('<app/fn>', fnArgumentHelp)
     .argument('<cron>', '"minute hour day month weekday" in quotes, or @hourly, @daily')
     .option('--zone <zone>', 'time zone, such as Europe/Berlin', 'UTC')
     .option('--name <name>', 'schedule name (default: the next free number)')
     .option('-d, --data <text>', 'request body of each call')
     .addOption(new Option('--data-file <file>', 'read the body from a text file').conflicts('data'))
     .option('-X, --method <method>', 'HTTP method of each call (default: POST)')
-    .option('--path <path>', 'path and query, as the function sees them (default: /)')
+    .option('--path <path>', 'path and query, as the app sees them (default: /)')
     .option('-H, --header <header>', 'request header, as "Name: value"; repeatable', headerLine)
     .addOption(
       new Option(
@@ -72,8 +73,8 @@ export function addSchedules(program: CliCommand): void {
     .command('list', { isDefault: true })
     .alias('ls')
     .description('list schedules and when they run next')
-    .argument('[app/fn]', 'only schedules of this function')
-    .example('fnd schedules ls', 'for all functions')
+    .argument('[app/fn]', 'only schedules of this service or function')
+    .example('fnd schedules ls', 'for all apps')
     .run(list)
   const commands = [
     schedules
@@ -97,8 +98,8 @@ export function addSchedules(program: CliCommand): void {
   ]
   for (const command of commands) {
     command
-      .argument('<app/fn>', 'function, as app/name or just its name')
-      .argument('[name]', 'schedule name; needed if the function has several')
+      .argument('<app/fn>', fnArgumentHelp)
+      .argument('[name]', 'schedule name; needed if there are several')
     command.example(`fnd schedules ${command.name()} shop/report`, 'if it has only one schedule')
   }
 }
@@ -216,7 +217,7 @@ function nextText({ next_at: next, zone, paused, awaits_rollout }: WireSchedule)
 async function list(session: Session, path: string | undefined): Promise<void> {
   const all = await fetchAll(session, path)
   const rows = all.map(one => [one.function, one.name, one.cron, one.zone, nextText(one)])
-  const heading = ['FUNCTION', 'NAME', 'CRON', 'ZONE', 'NEXT']
+  const heading = ['TARGET', 'NAME', 'CRON', 'ZONE', 'NEXT']
   await printTable(session, all, heading, rows, 'no schedules')
   for (const warning of all.flatMap(one => misreadWarnings(one.function, one)))
     session.terminal.note(warning)

@@ -1,4 +1,5 @@
 import type { WireRoute } from '../../wire/functions.ts'
+import { fnArgumentHelp } from '../flags/options.ts'
 import { requireFn } from '../objects.ts'
 import { formatTable } from '../output/table.ts'
 import type { CliCommand } from '../session.ts'
@@ -6,8 +7,8 @@ import type { CliCommand } from '../session.ts'
 export function addRoute(program: CliCommand): void {
   program
     .command('route')
-    .description('show on which node the next call of a function would run, and why')
-    .argument('<app/fn>', 'function, as app/name or just its name')
+    .description('show on which node the next call would run, and why')
+    .argument('<app/fn>', fnArgumentHelp)
     .example('fnd route shop/pay', 'for a call that arrives at this node')
     .example('fnd route shop/pay --url http://10.0.0.2:8080', 'or at another node')
     .run(async (session, path: string) => {

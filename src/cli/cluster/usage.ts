@@ -5,8 +5,8 @@ import type { CliCommand } from '../session.ts'
 export function addUsage(nodes: CliCommand): void {
   nodes
     .command('usage')
-    .description('show the load of each node, and which functions are warm on it')
-    .option('--search <words>', 'only functions whose app/name contains these words')
+    .description('show the load of each node, and what runs on it')
+    .option('--search <words>', 'only rows whose app/name contains these words')
     .example('fnd nodes usage --search shop/', 'where the instances of an app are')
     .run(async (session, { search = '' }: { search?: string }) => {
       const query = { search, limit: 1000 }
@@ -32,7 +32,7 @@ function loadText({ nodes }: WireUsage): string {
 }
 
 function warmText({ nodes, items }: WireUsage): string {
-  if (items.length === 0) return 'no warm functions'
+  if (items.length === 0) return 'no instances are running'
   return formatTable(
     ['INSTANCES OF', ...nodes.map(({ id }) => `NODE ${id}`)],
     items.map(fn => [

@@ -12,7 +12,7 @@ import { envFile } from '../env-file.ts'
 import { overriddenKeys, spacedNameWarnings, unprotectedWarnings } from './input-warnings.ts'
 import { type FnOptions, joinValues, keyJson, keyValue } from './options.ts'
 
-const settingsHeading = 'Function settings:'
+const settingsHeading = 'Service and function settings:'
 const queueHeading = 'Settings for queued calls:'
 
 export function addFnOptions<C extends Command>(command: C): C {

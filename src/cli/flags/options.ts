@@ -5,6 +5,9 @@ import { parseExact } from '../../base/parse/json-text.ts'
 import { parseTimeBound, timeBoundExamples } from '../../base/parse/time-bound.ts'
 import type { EnvFiles } from '../env-file.ts'
 
+export const fnArgumentHelp = 'service or function, as app/name or just its name'
+export const ownerArgumentHelp = 'an app, or a service or function as app/name'
+
 /** For commands that replace instances. The session reads it. */
 export function noWaitOption(): Option {
   return new Option('--no-wait', 'return at once, before the new instances serve')

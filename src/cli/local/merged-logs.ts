@@ -35,6 +35,6 @@ export async function printMergedLogs(session: Session, options: MergedLogsOptio
   } catch (error) {
     // Any other error means that the node or the terminal is gone.
     if (!(error instanceof CliError) || error.reason !== 'failed') return
-    terminal.note(`warning: the output of functions is not shown: ${error.message}`)
+    terminal.note(`warning: the output of apps is not shown: ${error.message}`)
   }
 }

@@ -42,7 +42,7 @@ function requestText(schedule: Schedule): string {
   const { method = 'POST', path = '/', platform } = schedule
   if (isHttpSchedule(schedule)) return `sends ${method} ${path}`
   if (platform === 'cloudflare') return "runs the Worker's scheduled()"
-  return "runs the function's handler, or sends POST /; a GET route needs the method GET"
+  return 'runs the handler, or sends POST /; a GET route needs the method GET'
 }
 
 /** `path` is the function's `app/name`. */

@@ -66,7 +66,7 @@ export async function buildFn(job: CodeJob): Promise<BuiltFn> {
   // Build commands may read any file.
   const inputDir = content?.inputDir ?? (fields.build?.length ? resolve(dir) : undefined)
   const tree = inputDir !== undefined && { inputDir, omitted: content?.omitted ?? [] }
-  const obstacle = fields.schedules && `${file} lists the function's schedules`
+  const obstacle = fields.schedules && `${file} lists its schedules`
   return {
     existing: job.existing,
     code,

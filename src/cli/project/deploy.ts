@@ -13,7 +13,7 @@ import { percentOf } from '../deploy/flags/code-options.ts'
 import { deploy } from '../deploy/pipeline.ts'
 import { projectRequests } from '../deploy/plan/project-request.ts'
 import { hintAtRedis } from '../deploy/plan/redis-hint.ts'
-import { describeProject } from '../deploy/report/project.ts'
+import { describeProject, fetchChangedKinds } from '../deploy/report/project.ts'
 import type { BuiltFn, DeployResult, Target } from '../deploy/types.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
 import { findApp, listFns } from '../objects.ts'
@@ -99,8 +99,9 @@ async function targetOf(
     async report(result) {
       const removed = backlogs.filter(one => isRemoved(one, result))
       queues.push(...removed)
-      if (!session.isJson)
-        await terminal.line(await describeProject(app.name, result, removed, options))
+      if (session.isJson) return
+      const kinds = await fetchChangedKinds(client, app.name, result, storedFns)
+      await terminal.line(await describeProject(app.name, result, { removed, kinds }, options))
     },
   }
 }
@@ -137,7 +138,7 @@ function checkUse(projects: readonly Project[], options: ProjectOptions): void {
   ) {
     throw new CliError(
       'usage',
-      '--name, --path, --start and --host only apply to a single function',
+      '--name, --path, --start and --host only apply to a single service or function',
       {
         hint: 'write them into its func.yaml, or name its directory',
       },

@@ -3,7 +3,6 @@ import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:
 import { join } from 'node:path'
 import { type ScalarTag, stringify } from 'yaml'
 import { CliError } from '../../base/cli-error.ts'
-import { countOf } from '../../base/format.ts'
 import { isExactNumber } from '../../base/parse/json-text.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import { allowFromSetting, isolatedSetting } from '../../model/app-network.ts'
@@ -23,6 +22,7 @@ import type { WireRegistry } from '../../wire/images.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../wire/objects.ts'
 import type { WireSecret } from '../../wire/secrets.ts'
 import { digestKey } from '../deploy/plan/conflicts.ts'
+import { countByKind } from '../fn-kinds.ts'
 import {
   httpEndpoint,
   invokeEndpoint,
@@ -53,17 +53,19 @@ export async function exportApps(
   const apps = only === undefined ? await listApps(client) : [await requireApp(client, only)]
   const dirOf = dirNames(dir)
   const written: { app: string; dir: string; functions: number }[] = []
+  const lines: string[] = []
   for (const app of apps) {
     const own = dirOf(app.name)
     try {
-      written.push({ app: app.name, dir: own, functions: await exportApp(session, app, own) })
+      const fns = await exportApp(session, app, own)
+      written.push({ app: app.name, dir: own, functions: fns.length })
+      lines.push(`${own}: ${await countByKind(client, fns)}`)
     } catch (error) {
       rmSync(own, { recursive: true, force: true })
       throw error
     }
   }
   await warnOfVolumes(session, only === undefined ? undefined : apps[0]?.name)
-  const lines = written.map(one => `${one.dir}: ${countOf(one.functions, 'function')}`)
   await session.print(written, () => lines.join('\n') || 'no apps')
 }
 
@@ -78,7 +80,7 @@ function dirNames(parent: string): (name: string) => string {
   }
 }
 
-async function exportApp(session: Session, app: WireApp, dir: string): Promise<number> {
+async function exportApp(session: Session, app: WireApp, dir: string): Promise<WireFn[]> {
   const { client, terminal } = session
   const fns = await listFns(client, app.id)
   const dirOf = dirNames(dir)
@@ -127,7 +129,7 @@ async function exportApp(session: Session, app: WireApp, dir: string): Promise<n
     terminal.note(
       `not exported: the Redis keys of ${name}; save them with: fnd redis export ${name} <file>`,
     )
-  return fns.length
+  return fns
 }
 
 /** Also names the volumes that have outlived their function. */

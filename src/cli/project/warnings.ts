@@ -12,7 +12,7 @@ export function projectWarnings({ file, fields, fns }: Project, variables: Varia
   ]
   const ofFn = (fn: ProjectFn) =>
     [...conflictsOf(fn.fields), ...mistakesIn(fn.fields)].map(
-      text => `warning: ${fn.file}: function ${fn.name}: ${text}`,
+      text => `warning: ${fn.file}: ${fn.name}: ${text}`,
     )
   const ofApp = mistakesIn(fields).map(text => `warning: ${file}: ${text}`)
   return [...ofApp, ...fns.flatMap(ofFn)]

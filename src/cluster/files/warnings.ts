@@ -70,7 +70,7 @@ export function fileWarnings(facts: FileFacts): Warning[] {
 
 function lostWarning({ census, conf, lost, nameOf }: FileFacts): Warning {
   const unreachable = [...conf.voters, ...conf.learners].filter(id => !census.has(id))
-  const remedy = 'deploy these functions again, and cancel or drop these calls with fnd calls'
+  const remedy = 'deploy this code again, and cancel or drop these calls with fnd calls'
   return {
     code: 'files-missing',
     message: `no ${unreachable.length > 0 ? 'reachable ' : ''}node has ${listText(lost)}`,

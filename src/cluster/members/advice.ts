@@ -81,7 +81,7 @@ function quorumWarnings(
           `${alive} of ${voters.length} voters can be reached from this node, ` +
           `${majority(voters.length)} are needed`,
         hint:
-          'changes are refused without a quorum; deployed functions keep running. Bring back ' +
+          'changes are refused without a quorum; deployed apps keep running. Bring back ' +
           `${listVoters(unreachable)}. Only if they are permanently lost, stop this node ` +
           'and run: fnd recover --data <its data directory>',
       },

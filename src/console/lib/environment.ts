@@ -24,7 +24,11 @@ export function sorted(entries: readonly Entry[]): Entry[] {
 }
 
 /** Names what the function gets instead, as in `a secret of the app`. */
-export function overriderOf(slot: Slot, entries: readonly Entry[]): string | undefined {
+export function overriderOf(
+  slot: Slot,
+  entries: readonly Entry[],
+  fnName: string | undefined,
+): string | undefined {
   const [top] = sorted(entries.filter(one => one.name === slot.name && rankOf(one) > rankOf(slot)))
-  return top && `a ${top.kind} of the ${top.owner}`
+  return top && `a ${top.kind} of ${top.owner === 'app' ? 'the app' : fnName}`
 }

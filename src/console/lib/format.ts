@@ -1,5 +1,6 @@
 /** Numbers, times and bodies as text. Pure. */
 import { countOf } from '../../base/format.ts'
+import { countOfFns } from '../../model/fn-noun.ts'
 
 export const none = '–'
 
@@ -9,6 +10,10 @@ const digits = (value: number) => String(Number(value.toPrecision(value < 100 ? 
 
 export const count = (value: number): string => whole.format(value)
 export const compact = (value: number): string => short.format(value)
+
+export function countedFns(value: number): string {
+  return countOfFns(value, count(value))
+}
 
 export function counted(value: number, word: string): string {
   return countOf(value, word, count(value))

@@ -41,7 +41,7 @@ const headlineStates = { failing: 'calls-failing', behind: 'queue-behind' }
 
 function subjectOf([first, second, ...rest]: readonly string[]): string {
   if (second === undefined) return `${first} is`
-  return `${first} and ${rest.length > 0 ? counted(rest.length + 1, 'other function') : second} are`
+  return `${first} and ${rest.length > 0 ? counted(rest.length + 1, 'other') : second} are`
 }
 
 export interface Headline {
@@ -75,5 +75,5 @@ export function headlineOf(
   const failed = fns.reduce((sum, fn) => sum + fn.queue_failed, 0)
   if (failed > 0)
     return { state: 'failed-calls', title: `The queue holds ${counted(failed, 'failed call')}` }
-  return { state: health, title: 'The cluster is healthy, and no function is failing' }
+  return { state: health, title: 'The cluster is healthy, and nothing is failing' }
 }

@@ -50,7 +50,9 @@ export function useFnNamed(name: string | undefined): Query<WireFnMatch> {
     name ? api('GET /fnd/v1/fns/search', { query: { name } }) : undefined,
   )
   if (data?.count !== 0) return { data: data?.items[0], error }
-  return { error: new ApiError(404, 'fn-not-found', `There is no function named ${name}.`) }
+  return {
+    error: new ApiError(404, 'fn-not-found', `There is no service or function named ${name}.`),
+  }
 }
 
 /** A name that does not exist, or that the token may not see, is a 404. */

@@ -34,7 +34,7 @@ export async function signIn(given: string | undefined): Promise<void> {
   try {
     const found = await request('GET /fnd/v1/whoami')
     if (token.peek() !== given) return
-    if (found.role === 'invoke') return forget('This token can only call functions.')
+    if (found.role === 'invoke') return forget('This token can only make calls.')
     if (given !== undefined) sessionStorage.setItem(key, given)
     rejection.value = undefined
     identity.value = found

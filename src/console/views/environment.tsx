@@ -36,7 +36,7 @@ function targetOf({ app, fn }: Scope, owner: Owner) {
     }
   }
   const { name, id: app_id } = app
-  const effect = `All functions of ${name} restart: their running instances are replaced.`
+  const effect = `Everything in ${name} restarts: its running instances are replaced.`
   return {
     name,
     title: `the app ${name}`,
@@ -133,7 +133,7 @@ function Entries({ scope, kind, all }: EntriesProps) {
     )
   }
   const value = (entry: Entry) => {
-    const overrider = overriderOf(entry, all)
+    const overrider = overriderOf(entry, all, scope.fn?.name)
     return (
       <div class="lines">
         {kind === 'secret' ? (
@@ -179,7 +179,7 @@ function Edit({ scope, kind, all, entry }: EntriesProps & { entry?: Entry }) {
   const choice = useSignal<string>(entry?.owner ?? (scope.fn ? 'function' : 'app'))
   const owner = choice.value === 'app' ? 'app' : 'function'
   const target = targetOf(scope, owner)
-  const overrider = overriderOf({ kind, owner, name: name.value }, all)
+  const overrider = overriderOf({ kind, owner, name: name.value }, all, scope.fn?.name)
   const run = async () => {
     const set = { [name.value]: value.value }
     const config = value.value === '' ? { empty_config: [name.value] } : { config: set }
@@ -192,8 +192,8 @@ function Edit({ scope, kind, all, entry }: EntriesProps & { entry?: Entry }) {
     ? commands.setSecret(target.name, shown)
     : commands.setConfig(target.name, shown, value.value)
   const owners = {
-    function: 'This function',
-    app: `All functions of ${targetOf(scope, 'app').title}`,
+    function: `Only ${scope.fn?.name}`,
+    app: `Everything in ${targetOf(scope, 'app').title}`,
   }
   return (
     <Action title={`Set a ${kind} of ${target.title}`} verb="Save" command={command} run={run}>
@@ -213,7 +213,7 @@ function Edit({ scope, kind, all, entry }: EntriesProps & { entry?: Entry }) {
       )}
       {overrider && (
         <Notice tone="warn">
-          {scope.fn?.name ?? 'Functions'} will not get this value, since {overrider} overrides{' '}
+          {scope.fn?.name ?? 'The app'} will not get this value, since {overrider} overrides{' '}
           {name.value}.
         </Notice>
       )}

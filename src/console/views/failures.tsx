@@ -112,7 +112,7 @@ const callColumns: Column<FailureGroup<CallFailure>>[] = [
     ),
   },
   {
-    title: 'Function',
+    title: 'Target',
     cell: ({ last: { fn } }) => (
       <a class="name" href={hrefWith({ fn, state: 'failed', cursor: '', offset: '' })}>
         {fn}

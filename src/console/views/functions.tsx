@@ -4,7 +4,7 @@ import type { WireRankedFn, WireTop } from '../../wire/history.ts'
 import type { WireApp } from '../../wire/objects.ts'
 import type { WireService } from '../../wire/services.ts'
 import { commands } from '../lib/commands.ts'
-import { count, counted, duration, none, percent } from '../lib/format.ts'
+import { count, countedFns, duration, none, percent } from '../lib/format.ts'
 import { stateOf } from '../lib/problems.ts'
 import { api } from '../state/api.ts'
 import { useCluster } from '../state/cluster.ts'
@@ -51,7 +51,7 @@ function columnsOf(
     return top && <State of={stateOf(found ? [found] : [], own)} />
   }
   return [
-    { title: 'Function', cell: fn => <FnLink name={fn.function} /> },
+    { title: 'Name', cell: fn => <FnLink name={fn.function} /> },
     { title: 'State', cell: state },
     { title: 'Version', cell: fn => <Version fn={fn} /> },
     { title: 'Calls', kind: 'number', cell: figure(fn => count(fn.calls)) },
@@ -72,7 +72,7 @@ function columnsOf(
 
 export function Functions() {
   return (
-    <View title="Functions" command={commands.functions(route.value.params.search)}>
+    <View title="Services and functions" command={commands.functions(route.value.params.search)}>
       <FunctionList />
     </View>
   )
@@ -90,11 +90,11 @@ export function FunctionList({ app }: { app?: WireApp }) {
   if (page.data?.count === 0 && !search && !page.isOutdated)
     return <FirstFunction app={app?.name} />
   return (
-    <section class="card" aria-label="Functions">
+    <section class="card" aria-label="Services and functions">
       <header>
-        <Filter param="search" label="Search functions" isSearch />
+        <Filter param="search" label="Search by name" isSearch />
         <span class="muted end">
-          {page.data && `${counted(page.data.count, 'function')} · figures of the last 15 min`}
+          {page.data && `${countedFns(page.data.count)} · figures of the last 15 min`}
         </span>
       </header>
       <Loaded query={page}>
@@ -104,7 +104,7 @@ export function FunctionList({ app }: { app?: WireApp }) {
               rows={items}
               keyOf={fn => fn.fn_id}
               columns={columnsOf(top.data, services, memoryUse)}
-              empty={<Empty icon="search" title="No function matches" />}
+              empty={<Empty icon="search" title="No name matches" />}
             />
             <Pager total={count} size={size} />
           </>

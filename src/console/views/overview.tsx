@@ -2,7 +2,7 @@ import { isTrouble } from '../../model/services/state.ts'
 import type { WireRankedFn, WireTop } from '../../wire/history.ts'
 import type { WireStatus } from '../../wire/status.ts'
 import { commands } from '../lib/commands.ts'
-import { count, counted, duration, percent, sentence } from '../lib/format.ts'
+import { count, counted, countedFns, duration, percent, sentence } from '../lib/format.ts'
 import { headlineOf, problemOf, withoutStopped } from '../lib/problems.ts'
 import { href } from '../lib/route.ts'
 import { api } from '../state/api.ts'
@@ -48,7 +48,7 @@ function Health({ status, functions }: { status: WireStatus; functions: number |
   const facts = [
     `${alive} of ${counted(voters.length, 'voter')} up`,
     leader === null ? 'No leader' : `Leader ${leader}`,
-    ...(functions === undefined ? [] : [counted(functions, 'function')]),
+    ...(functions === undefined ? [] : [countedFns(functions)]),
   ]
   return (
     <section class={`card health ${toneOf(state)}`} aria-label="Health">
@@ -126,13 +126,13 @@ function Attention({ top }: { top: Query<WireTop> }) {
             rows={all.slice(0, shownMax)}
             keyOf={fn => `${fn.fn_id} ${fn.type}`}
             columns={[
-              { title: 'Function', cell: fn => <FnLink name={fn.function} /> },
+              { title: 'Name', cell: fn => <FnLink name={fn.function} /> },
               { title: 'State', cell: fn => <State of={fn.state} /> },
               { title: 'Why', kind: 'wrap', cell: fn => fn.why },
             ]}
             empty={
               <Empty icon="ok" title="Nothing needs attention">
-                No function is failing, and no queue is behind.
+                Nothing is failing, and no queue is behind.
               </Empty>
             }
           />

@@ -128,7 +128,7 @@ function Sidebar() {
               aria-current={section === current ? 'page' : undefined}
             >
               <Icon name={section} />
-              {capitalised(section)}
+              {section === 'functions' ? 'Services, functions' : capitalised(section)}
             </a>
           ))}
       </nav>
@@ -167,8 +167,8 @@ function Banner() {
       ) : (
         !hasQuorum && (
           <Notice tone="bad" title={`No quorum: ${alive} of ${voters.length} voters reachable.`}>
-            Deployed functions still respond, and you can read logs, charts and settings. Changes,
-            the queue, schedules and access tokens need a quorum.
+            Deployed apps still respond, and you can read logs, charts and settings. Changes, the
+            queue, schedules and access tokens need a quorum.
           </Notice>
         )
       )}

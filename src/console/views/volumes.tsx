@@ -37,7 +37,7 @@ export function Volumes({ app, fn }: { app?: string; fn?: string }) {
             keyOf={one => one.function}
             columns={[
               {
-                title: 'Function',
+                title: 'Name',
                 cell: one =>
                   one.state === 'unused' ? one.function : <FnLink name={one.function} />,
               },

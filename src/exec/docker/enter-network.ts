@@ -38,7 +38,7 @@ export function listenInNetworkOf(pid: number, listen: () => Disposable): Dispos
   using other = openNamespace(`/proc/${pid}/ns/net`)
   // The daemon's process ids mean nothing here if it runs in another PID namespace.
   if (!isHolder(pid)) {
-    const detail = "fnd cannot see the container's processes; set the function's own REDIS_URL"
+    const detail = "fnd cannot see the container's processes; set its own REDIS_URL"
     throw new FndError('redis-unavailable', { detail })
   }
   return isOwnNetwork(other.fd) ? undefined : runInNetwork(other.fd, listen)

@@ -1,4 +1,6 @@
 import { FndError } from '../../base/errors.ts'
+import { nounOf } from '../../model/fn-noun.ts'
+import type { FnSpec } from '../driver.ts'
 
 /** Released CLIs take what follows `check the logs: ` as the reason. */
 export const serviceStartMessages = {
@@ -17,4 +19,10 @@ export function asServiceError(error: FndError): FndError {
 export function nodeMemoryError(reason: string): FndError {
   const failure = { cause: 'node-memory', reason, output: '' } as const
   return new FndError('init-failed', { detail: reason, failure })
+}
+
+/** The rest of its app may still run. */
+export function stoppedError({ isService, staticSite }: FnSpec): FndError {
+  const noun = nounOf({ isService, isStatic: Boolean(staticSite) })
+  return new FndError('fn-stopped', { message: `The ${noun} was stopped by its operator` })
 }

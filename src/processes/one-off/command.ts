@@ -171,7 +171,7 @@ export class OneOffCommand {
 
   #check(): void {
     if (this.#deps.cluster.store.routes.fnById(this.route.fn.id) === undefined) {
-      void this.stop('its function was deleted')
+      void this.stop('its service or function was deleted')
     } else if (performance.now() - this.#lastRequestMs > silenceMsMax) {
       void this.stop(`its caller sent nothing for ${silenceMsMax / 1000} s`)
     }

@@ -306,7 +306,7 @@ test('lost code is reported, and the rest is saved and restored through pipes', 
   })
   const output = await new Response(piped.stderr).text()
   expect({ code: await piped.exited, output }).toMatchObject({ code: 0 })
-  expect(output).toContain('the backup lacks the code of some functions, because no node has it')
+  expect(output).toContain('the backup lacks the code of some apps, because no node has it')
   expect(output).toContain(`bundle:${hash}`)
   await node.stop()
   wipe(node)

@@ -129,13 +129,13 @@ test('reports a wrong clock, and every node names the same one', async () => {
 
 test('reports a node that lacks the isolation that another requires', async () => {
   await restartN2('setpriv', '--bounding-set=-sys_admin', '--inh-caps=-sys_admin', binary)
-  const message = /n2 \(node 2\): functions run without isolation.* set on n1/
+  const message = /n2 \(node 2\): apps run without isolation.* set on n1/
   await expectWarning(n3, 'isolation-missing', message, 'CAP_SYS_ADMIN')
 })
 
 test('reports an unreachable Docker daemon', async () => {
   await restartN2('env', `DOCKER_HOST=unix://${dir}/docker.sock`, binary)
-  const message = /n2 \(node 2\): functions in containers cannot start/
+  const message = /n2 \(node 2\): containers cannot start/
   await expectWarning(n1, 'docker-unreachable', message, 'start the daemon')
 })
 

@@ -54,7 +54,7 @@ test('a link signs in, and an empty server explains the first deploy', async () 
   const settings = { attempts: 1, 'schedule.daily': { cron: '0 7 1 1 *' } }
   pay = await node.deploy('pay', { source: source(1) }, { app: 'shop', settings })
   await tab.revisit()
-  await tab.sees('1 function', tab.card('Health'))
+  await tab.sees('1 service or function', tab.card('Health'))
 })
 
 test('a used link is refused, and a second tab gets the session of the first', async () => {
@@ -96,9 +96,9 @@ test('config, secrets and a test request', async () => {
   await tab.act('Set secret', 'fnd secrets set shop/pay KEY', 'Set KEY', secret)
   await tab.button('Remove secret KEY').waitFor()
   const shared = { Name: 'KEY', Value: 'open', 'Applies to': 'app' }
-  const says = ['All functions of shop restart', 'since a secret of the function overrides KEY']
+  const says = ['Everything in shop restarts', 'since a secret of shop/pay overrides KEY']
   await tab.act('Set variable', 'fnd config set shop KEY=open', 'Set KEY, but', shared, says)
-  await tab.sees('Overridden by a secret of the function', tab.card('Config'))
+  await tab.sees('Overridden by a secret of shop/pay', tab.card('Config'))
   expect((await node.api('GET', `/v2/apps/${pay.appId}`)).config).toEqual({ KEY: 'open' })
   await tab.act('Set secret', 'fnd secrets set shop KEY', 'Set KEY, but', shared)
   await tab.sees('From the app', tab.card('Secrets'))
@@ -224,7 +224,7 @@ test('a queue is paused, and its calls are cancelled and redriven together', asy
   await tab.page.keyboard.press('Enter')
   await tab.act('Cancel', `fnd calls cancel ${ids[0]}`, 'Cancelled: 1 call')
   await tab.go('/queue?fn=shop/typo&state=waiting')
-  await tab.sees('There is no function named shop/typo')
+  await tab.sees('There is no service or function named shop/typo')
   expect(await tab.button('Cancel all').count()).toBe(0)
   await tab.go('/queue?fn=shop/pay&state=waiting')
   await tab.act('Cancel all', 'fnd calls cancel shop/pay --state waiting', 'Cancelled: 2 calls')
@@ -422,7 +422,7 @@ test('nodes are drained and made leader, and the join command is shown', async (
   await tab.act('Enable Redis', 'fnd redis enable shop', 'Connections')
   await post(pay.url, '')
   await tab.go('/cluster')
-  await tab.card('Warm functions').locator('tr', { hasText: 'shop/pay' }).waitFor()
+  await tab.card('Running instances').locator('tr', { hasText: 'shop/pay' }).waitFor()
   await tab.sees('shop', tab.card('Redis'))
   await tab.sees('No certificates')
   await tab.sees(/free$/, tab.row('n3'))
@@ -450,7 +450,7 @@ test('1,000 functions are paged and searched', async () => {
   await own.button('Next').click()
   await own.sees('51–100 of 1,000')
   expect(await own.page.locator('tbody tr').count()).toBe(50)
-  await own.page.getByLabel('Search functions').fill('MANY9 f99')
+  await own.page.getByLabel('Search by name').fill('MANY9 f99')
   await own.page.getByRole('link', { name: 'many9/f99' }).waitFor()
 })
 

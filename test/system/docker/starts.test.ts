@@ -89,6 +89,14 @@ test('a skipped entry point is named, and --entrypoint uses it', async () => {
   expect(await work.get('/t/entered/web/')).toBe('word=prepared')
 })
 
+test.each(['--init', '--no-init'])('a missing --entrypoint is explained, with %s', async flag => {
+  await makeImage('missing', [`CMD ${serve}`])
+  for (const program of ['/absent', 'absent']) {
+    const message = await work.fails(deployOf('missing', `--entrypoint ${program} ${flag}`))
+    expect(message).toContain('check the path in --entrypoint')
+  }
+})
+
 test('with many layers, --disk counts what is written, but not a change of owner', async () => {
   const files = { '/app/lib/large': 'x'.repeat(6e6) }
   await makeImage('layered', [`CMD chown -R node /app && exec ${serve}`], files)

@@ -154,7 +154,7 @@ test('two functions with different methods share a path, and can be redeployed',
   const moved = await deploySource('list.js', code('list'), '--app', 'rest', '--path', '/things')
   expect(await responses(moved)).toEqual(['list', 'added'])
   const third = await fnd('deploy', 'add.js', '--app', 'rest', '--name', 'c', '--path', '/things')
-  expect(third.stderr).toContain('another function of app rest already uses this path')
+  expect(third.stderr).toContain('another trigger of app rest already uses this path')
 })
 
 test("a function's host name takes all paths, and other hosts still reach fnd", async () => {

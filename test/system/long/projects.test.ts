@@ -72,11 +72,11 @@ test('an error in one function leaves the whole project unchanged', async () => 
   })
   const mistakes = {
     'code: bad.ts': /^1 .*function b does not start.*no database/s,
-    'code: none.ts': /^2 .*function b: cannot deploy .*none.ts: no such file/,
-    'code: b.ts, path: /a/:id': /function b: another trigger already uses \/a\/:id/,
-    'code: b.ts, memory: 99999': /function b: memory/,
+    'code: none.ts': /^2 .*error: b: cannot deploy .*none.ts: no such file/,
+    'code: b.ts, path: /a/:id': /error: b: another trigger already uses \/a\/:id/,
+    'code: b.ts, memory: 99999': /error: b: memory/,
     'code: b.ts, memory: lots': /^2 .*app.yaml:2: functions.b.memory must be a whole number/,
-    'code: b.ts, schedules: { x: often }': /function b: fnd.io\/schedule.x/,
+    'code: b.ts, schedules: { x: often }': /error: b: fnd.io\/schedule.x/,
     'code: b.ts, config: { K: $UNSET }': /\$UNSET is not set/,
     'code: b.ts, expects: { config: [{ name: DB, required: true }] }': /b needs DB/,
     'code: b.ts, build: exit 3': /exit code 3/,

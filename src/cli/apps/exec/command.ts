@@ -1,5 +1,6 @@
 /** `fnd exec`: runs a one-off command on the server, connected to this process's streams. */
 import { CliError, CommandExit } from '../../../base/cli-error.ts'
+import { fnArgumentHelp } from '../../flags/options.ts'
 import { requireFn } from '../../objects.ts'
 import { isUnknownRoute, tooOldError } from '../../provenance.ts'
 import type { CliCommand, Session } from '../../session.ts'
@@ -13,7 +14,7 @@ export function addExec(program: CliCommand): void {
     .command('exec')
     .description("run a one-off command with a service's code, config and secrets")
     .usage('[options] <app/fn> -- <command...>')
-    .argument('<app/fn>', 'web service or function, as app/name or just its name')
+    .argument('<app/fn>', fnArgumentHelp)
     .argument('<command...>', 'a program and its arguments, or one quoted shell command line')
     .example('fnd exec shop/web -- sh', 'a shell in a new sandbox')
     .example('fnd exec shop/web -- node import.js < rows.csv', 'a script that reads a local file')

@@ -5,6 +5,7 @@ import { ageText, sizeText } from '../../../volumes/texts.ts'
 import type { WireVolumeSnapshot } from '../../../wire/volumes.ts'
 import { requireNode } from '../../cluster/nodes.ts'
 import { confirmLoss, yesOption } from '../../confirm.ts'
+import { fnArgumentHelp } from '../../flags/options.ts'
 import { formatTable, printTable } from '../../output/table.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { printForOwners } from '../owners.ts'
@@ -18,7 +19,7 @@ interface Confirmed {
 export function addVolumes(program: CliCommand): void {
   const volumes = program
     .command('volumes')
-    .description('list, move, restore and copy the directories that functions keep')
+    .description('list, move, restore and copy the directories that apps keep')
     .example('fnd deploy . --volume data', 'keep the directory data')
     .example('fnd volumes', 'the node, size and last snapshot of each')
   const add = (name: string, description: string, example: string, effect: string) => {
@@ -28,7 +29,7 @@ export function addVolumes(program: CliCommand): void {
       .example(`fnd volumes ${name} ${example}`, effect)
     return ['list', 'snapshots', 'cp'].includes(name)
       ? command
-      : command.argument('<app/fn>', 'function, as app/name or just its name')
+      : command.argument('<app/fn>', fnArgumentHelp)
   }
   add('list', 'list volumes with their node, size and last snapshot', '--json', 'as JSON')
     .alias('ls')
@@ -40,7 +41,7 @@ export function addVolumes(program: CliCommand): void {
     'before a risky change',
   ).run(snapshot)
   add('snapshots', 'list the snapshots of a volume', 'shop/web', 'oldest first')
-    .argument('[app/fn]', 'function, as app/name or just its name (default: all)')
+    .argument('[app/fn]', `${fnArgumentHelp} (default: all)`)
     .run(listSnapshots)
   add(
     'restore',
@@ -122,7 +123,7 @@ async function list(session: Session): Promise<void> {
     takenText(one.last_snapshot),
     one.problem === undefined ? one.state : `${one.state}: ${one.problem}`,
   ])
-  const heading = ['FUNCTION', 'PATH', 'NODE', 'SIZE', 'LAST SNAPSHOT', 'STATE']
+  const heading = ['NAME', 'PATH', 'NODE', 'SIZE', 'LAST SNAPSHOT', 'STATE']
   await session.print(items, () =>
     rows[0]
       ? formatTable(heading, rows)

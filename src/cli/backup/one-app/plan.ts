@@ -143,8 +143,8 @@ export function describeLosses(saved: SavedApp, present: PresentApp): string[] {
   for (const fn of present.fns) {
     lines.push(
       surplus.includes(fn)
-        ? `deletes the function ${name}/${fn.name} and its queued calls, because the backup lacks it`
-        : `replaces the function ${name}/${fn.name}`,
+        ? `deletes ${name}/${fn.name} and its queued calls, because the backup lacks it`
+        : `replaces ${name}/${fn.name}`,
     )
   }
   const mounted = mountedVolumes(saved).map(({ fnName }) => fnName)

@@ -22,6 +22,7 @@ import type { WireApp } from '../../../wire/objects.ts'
 import { describeKeys } from '../../apps/losses.ts'
 import type { FndClient } from '../../client.ts'
 import { confirmLoss } from '../../confirm.ts'
+import { countByKind } from '../../fn-kinds.ts'
 import { findApp, listFns, listTriggers } from '../../objects.ts'
 import type { Session } from '../../session.ts'
 import type { OpenedPoint } from '../point.ts'
@@ -100,7 +101,10 @@ export async function restoreApp(
   const volumes = mountedVolumes(saved).length
   const stopped = toStart.length === 0 && fns.size > 0
   const parts = [
-    countOf(fns.size, 'function'),
+    await countByKind(
+      client,
+      [...fns.values()].map(one => one.fn),
+    ),
     countOf(volumes, 'volume'),
     countOf(keys, 'Redis key'),
   ]
@@ -230,7 +234,7 @@ function warningsOf({ head }: UnpackedBackup, saved: SavedApp): string[] {
       ),
     ...saved.volumes
       .filter(one => !mounted.includes(one))
-      .map(({ fnName }) => `no function mounted the volume ${name}/${fnName}, so it is left out`),
+      .map(({ fnName }) => `nothing mounted the volume ${name}/${fnName}, so it is left out`),
   ]
 }
 

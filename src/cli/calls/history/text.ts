@@ -48,7 +48,7 @@ function problemText(fn: WireRankedFn, nowMs: number): string {
 export function topText({ items, count, until }: WireTop, window: string): string {
   if (count === 0) return `no calls in the last ${window}`
   const table = formatTable(
-    ['FUNCTION', 'CALLS', 'ERRORS', 'P50', 'P99', 'COLD', 'WAIT', 'QUEUE', 'PROBLEM'],
+    ['NAME', 'CALLS', 'ERRORS', 'P50', 'P99', 'COLD', 'WAIT', 'QUEUE', 'PROBLEM'],
     items.map(fn => [
       fn.function,
       String(fn.calls),

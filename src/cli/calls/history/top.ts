@@ -26,14 +26,14 @@ const redrawMs = 2000
 export function addTop(program: CliCommand): void {
   program
     .command('top')
-    .description('show calls, errors, latency and queues live, the worst function first')
+    .description('show calls, errors, latency and queues live, the worst first')
     .argument('[app]', 'app name')
     .option('--window <duration>', 'period to cover, from 1m to 24h', '5m')
-    .option('-n, --limit <count>', 'number of functions to show', wholeNumber(1), 50)
+    .option('-n, --limit <count>', 'number of rows to show', wholeNumber(1), 50)
     .option('--once', 'print once, as when the output is not a terminal')
-    .example('fnd top', 'which function is failing right now?')
+    .example('fnd top', 'what is failing right now?')
     .example('fnd top shop --window 1h', 'one app, over the last hour')
-    .example('fnd top --json -n 1', 'the worst function, for a script')
+    .example('fnd top --json -n 1', 'the worst one, for a script')
     .run(async (session, name: string | undefined, options: TopOptions) => {
       const { client, terminal, host, isJson } = session
       const app_id = name === undefined ? undefined : (await requireApp(client, name)).id

@@ -2,7 +2,7 @@ import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
 import { stoppedSetting } from '../../../model/services/stopped.ts'
 import { yesOption } from '../../confirm.ts'
-import { noWaitOption } from '../../flags/options.ts'
+import { fnArgumentHelp, noWaitOption } from '../../flags/options.ts'
 import { requireFn } from '../../objects.ts'
 import type { CliCommand } from '../../session.ts'
 
@@ -20,8 +20,8 @@ export function addRestart(program: CliCommand): void {
   program
     .command('restart')
     .expects('running')
-    .description("replace a function's instances and workers, without a pause")
-    .argument('<app/fn>', 'function, as app/name or just its name')
+    .description('replace instances and workers, without a pause')
+    .argument('<app/fn>', fnArgumentHelp)
     .option('--stop-first', 'stop the old instances at once; calls wait for the new ones')
     .addOption(noWaitOption())
     .option(...yesOption)

@@ -8,12 +8,12 @@ import { yesOption } from '../../confirm.ts'
 import { listFns, requireApp, requireFn } from '../../objects.ts'
 import type { CliCommand, Session } from '../../session.ts'
 
-const targetHelp = 'all functions of an app, or one as app/name'
+const targetHelp = 'a whole app, or one service or function as app/name'
 
 export function addStop(program: CliCommand): void {
   program
     .command('stop')
-    .description('turn off an app or a function, and keep its volume and settings')
+    .description('turn off an app, service or function, and keep its volume and settings')
     .argument('<app[/fn]>', targetHelp)
     .option(...yesOption)
     .example('fnd stop shop', 'visitors get 503, queued calls wait, and workers end')
@@ -25,7 +25,7 @@ export function addStop(program: CliCommand): void {
 export function addStart(program: CliCommand): void {
   program
     .command('start')
-    .description('start an app or a function that was stopped')
+    .description('start an app, service or function that was stopped')
     .argument('<app[/fn]>', targetHelp)
     .showHelpAfterError('to start the server, run: fnd serve')
     .example('fnd start shop', 'returns when its services and workers run')
@@ -80,6 +80,6 @@ async function findTargets(
   }
   const app = await requireApp(client, target)
   const fns = await listFns(client, app.id)
-  if (fns.length === 0) throw new CliError('not-found', `the app ${app.name} has no functions`)
+  if (fns.length === 0) throw new CliError('not-found', `the app ${app.name} is empty`)
   return { app, fns }
 }

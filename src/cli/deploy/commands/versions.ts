@@ -7,7 +7,7 @@ import { isScheduleKey, schedulePrefix } from '../../../model/schedules/schedule
 import { describeVersionChanges } from '../../../model/version-changes.ts'
 import type { WireVersion } from '../../../wire/versions.ts'
 import { printForAllOwners } from '../../apps/owners.ts'
-import { noWaitOption } from '../../flags/options.ts'
+import { fnArgumentHelp, noWaitOption } from '../../flags/options.ts'
 import { requireFn } from '../../objects.ts'
 import type { ShownAnnotations } from '../../output/schedule-text.ts'
 import { formatTable } from '../../output/table.ts'
@@ -26,8 +26,8 @@ interface History {
 export function addVersions(program: CliCommand): void {
   program
     .command('versions')
-    .description('list the versions of a function and their URLs')
-    .argument('[app/fn]', 'function, as app/name or just its name (default: all)')
+    .description('list the versions of a service or function, and their URLs')
+    .argument('[app/fn]', `${fnArgumentHelp} (default: all)`)
     .example('fnd versions shop/pay', 'newest first')
     .run(async (session, path: string | undefined) => {
       if (path === undefined) return listAll(session)
@@ -38,7 +38,7 @@ export function addVersions(program: CliCommand): void {
     .command('rollback')
     .expects('running')
     .description('roll back to an earlier version, with its config and limits')
-    .argument('<app/fn>', 'function, as app/name or just its name')
+    .argument('<app/fn>', fnArgumentHelp)
     .argument(
       '[version]',
       'version or code hash (default: the last one that served)',
@@ -55,7 +55,7 @@ export function addVersions(program: CliCommand): void {
   program
     .command('traffic')
     .description('show or set how calls are split between versions')
-    .argument('<app/fn>', 'function, as app/name or just its name')
+    .argument('<app/fn>', fnArgumentHelp)
     .argument('[version=percent...]', 'shares to set; the current version gets the rest', share)
     .addOption(noWaitOption())
     .example('fnd traffic shop/pay v7=10%', 'send one call in ten to v7')

@@ -89,7 +89,7 @@ function addressOf(source: string): string {
 }
 
 export function pathConflictError(app: string, cause?: unknown): CliError {
-  return new CliError('failed', `another function of app ${app} already uses this path`, {
+  return new CliError('failed', `another trigger of app ${app} already uses this path`, {
     hint: 'choose another with --path, or none with --no-trigger',
     code: 'trigger-source-exists',
     cause,

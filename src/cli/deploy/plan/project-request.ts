@@ -3,9 +3,11 @@
  * commands and trial starts only for the functions that change.
  */
 
+import { nounOf } from '../../../model/fn-noun.ts'
 import { startOrderOf } from '../../../model/services/order.ts'
 import type { BodyOf } from '../../../wire/client.ts'
 import type { FndClient } from '../../client.ts'
+import { kindOfUpload } from '../../fn-kinds.ts'
 import { findApp } from '../../objects.ts'
 import { isUnknownRoute, tooOldError } from '../../provenance.ts'
 import type { Session } from '../../session.ts'
@@ -64,7 +66,7 @@ async function send(
     send: () => client.open('POST /fnd/v1/projects', { body }),
     blame: name => {
       const fn = fns.find(one => one.name === name)
-      return fn && { ...fn, subject: `function ${name}` }
+      return fn && { ...fn, subject: `${nounOf(kindOfUpload(fn))} ${name}` }
     },
   })
   if (!response.ok) {

@@ -1,26 +1,62 @@
 /** Describes the result of the deploy of a project. */
 
+import { type FnKind, nounOf } from '../../../model/fn-noun.ts'
 import type { WireBacklog } from '../../../wire/calls.ts'
 import type { ProjectChange } from '../../../wire/deploys.ts'
+import type { WireFn } from '../../../wire/objects.ts'
 import { processNotes } from '../../apps/processes.ts'
 import { describeRemoval } from '../../backlogs.ts'
+import type { FndClient } from '../../client.ts'
+import { fetchKind, kindOfUpload } from '../../fn-kinds.ts'
 import { privateNotes } from '../../limits/text.ts'
+import { findExisting } from '../../objects.ts'
 import { describeScheduleWrite } from '../../output/schedule-text.ts'
 import { printable } from '../../output/terminal-text.ts'
 import type { DeployOptions, DeployResult } from '../types.ts'
 import { hostNotes, prefixNotes, tcpNotes } from './addresses.ts'
 
+/** By `app/name`. */
+type Kinds = ReadonlyMap<string, FnKind | undefined>
+
+interface ProjectFacts {
+  /** The queues of the functions that are removed. */
+  readonly removed: readonly WireBacklog[]
+  readonly kinds: Kinds
+}
+
+/** `before` has the app's functions before the deploy, which include those that it removes. */
+export async function fetchChangedKinds(
+  client: FndClient,
+  app: string,
+  { changes, fns }: DeployResult,
+  before: readonly WireFn[],
+): Promise<Kinds> {
+  const kindOf = async (name: string): Promise<FnKind | undefined> => {
+    const uploaded = fns.find(one => one.name === name)
+    const known = uploaded && kindOfUpload(uploaded)
+    if (known !== undefined) return known
+    const stored = uploaded
+      ? (await findExisting(client, { app, name })).fn
+      : before.find(one => one.name === name)
+    return stored && fetchKind(client, stored)
+  }
+  const kinds = new Map<string, FnKind | undefined>()
+  for (const { kind, name } of changes)
+    if (kind === 'function') kinds.set(name, await kindOf(name.slice(app.length + 1)))
+  return kinds
+}
+
 export async function describeProject(
   app: string,
   result: DeployResult,
-  removed: readonly WireBacklog[],
+  { removed, kinds }: ProjectFacts,
   { prune: isPruned, isDry }: DeployOptions,
 ): Promise<string> {
   const schedules = result.fns.map(({ name, stored, annotations: sent }) =>
     describeScheduleWrite(`${app}/${name}`, { stored, sent, isPruned, omitsUnchanged: true }),
   )
   const notes = [...removed.flatMap(describeRemoval), ...(await Promise.all(schedules)).flat()]
-  return [describeChanges(app, result, isDry), ...notes].join('\n')
+  return [describeChanges(app, result, kinds, isDry), ...notes].join('\n')
 }
 
 const signs = { create: '+', update: '~', delete: '-', keep: ' ' }
@@ -36,10 +72,13 @@ function asPossibility(change: ProjectChange): ProjectChange {
 function describeChanges(
   name: string,
   { changes, functions }: DeployResult,
+  kinds: Kinds,
   isDry = false,
 ): string {
-  const line = ({ action, kind, name, details }: ProjectChange) =>
-    `${signs[action]} ${kind} ${name}${details.length > 0 ? ': ' : ''}${details.join(', ')}`
+  const line = ({ action, kind, name, details }: ProjectChange): string => {
+    const noun = kind === 'function' ? nounOf(kinds.get(name)) : kind
+    return `${signs[action]} ${noun} ${name}${details.length > 0 ? ': ' : ''}${details.join(', ')}`
+  }
   const applied = changes.filter(({ action }) => action !== 'keep').map(line)
   const kept = changes
     .filter(({ action }) => action === 'keep')

@@ -44,8 +44,13 @@ export function withMisfits(error: CliError, misfits: readonly Misfit[]): CliErr
 
 const functionHint =
   'if it needs variables, set them with --config; to deploy it anyway, pass --no-check'
+/** What Docker's init, podman's init and the container runtimes print for a missing program. */
+const missingProgram = /\bexec(?: \S+ failed| pid1)?: .*no such file|executable file .*not found/i
+const missingProgramHint =
+  'the image lacks that program or its interpreter; check the path in --entrypoint, --start or the Dockerfile'
 /** By the error's code, or by what the function has printed. */
 const functionHints = [
+  [missingProgram, missingProgramHint],
   [
     /read-only file system/i,
     "a function's files are read-only: write below /tmp, keep a directory with --volume, or deploy a web service with --start",
@@ -147,6 +152,7 @@ function hintFor(
   if (private_port !== undefined || namesPrivatePort(reason)) return tcpHint
   if (cause === 'no-response' && exposed.length === 1)
     return `if it is a database or speaks no HTTP, pass --tcp ${exposed[0]}; ${slowHint}`
+  if (runtime === containerRuntime && missingProgram.test(output)) return missingProgramHint
   if (runtime === containerRuntime) return pidOneHintFor(output) ?? containerHints[cause]
   const hint = causeHints[cause]
   if (/^(?:out-of-memory|disk-full|no-runtime|other-port)$/.test(cause)) return hint

@@ -25,7 +25,7 @@ export async function buildAndUpload(
   } catch (cause) {
     if (!isLabelled || !(cause instanceof CliError)) throw cause
     const { reason, message, hint, files } = cause
-    throw new CliError(reason, `function ${name}: ${message}`, { files, hint, cause })
+    throw new CliError(reason, `${name}: ${message}`, { files, hint, cause })
   }
 }
 

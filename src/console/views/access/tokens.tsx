@@ -94,8 +94,8 @@ export function Tokens() {
 
 const roles = {
   read: 'read: status, logs and settings, without their values',
-  invoke: 'invoke: call functions',
-  deploy: 'deploy: change apps, functions and queues',
+  invoke: 'invoke: make calls',
+  deploy: 'deploy: change apps and queues',
   admin: 'admin: everything',
 }
 const lifetimes = {

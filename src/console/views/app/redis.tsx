@@ -16,7 +16,7 @@ function enable({ id, name }: WireApp): void {
   ask({
     title: `Enable Redis for ${name}?`,
     verb: 'Enable',
-    text: 'Its functions get REDIS_URL, and their running instances are replaced.',
+    text: 'The app gets REDIS_URL, and its running instances are replaced.',
     command: commands.enableRedis(name),
     run: () =>
       request('PUT /fnd/v1/apps/:app_id/redis', { app_id: id }).then(() => 'Enabled Redis'),

@@ -66,7 +66,7 @@ function WarmMap({ usage }: { usage: Query<WireUsage> }) {
   })
   return (
     <Card
-      title="Warm functions"
+      title="Running instances"
       note="Instances by node"
       actions={<Filter param="search" label="Search" isSearch />}
     >
@@ -77,10 +77,10 @@ function WarmMap({ usage }: { usage: Query<WireUsage> }) {
               rows={items}
               keyOf={fn => fn.fn_id}
               columns={[
-                { title: 'Function', cell: fn => <FnLink name={fn.function} /> },
+                { title: 'Name', cell: fn => <FnLink name={fn.function} /> },
                 ...(nodes.data?.items ?? []).map(columnOf),
               ]}
-              empty={<Empty title="No warm functions">A call starts an instance.</Empty>}
+              empty={<Empty title="No instances are running">A call starts an instance.</Empty>}
             />
             <Pager total={count} size={size} />
           </>

@@ -54,7 +54,7 @@ export function FunctionView({ name }: { name: string }) {
   return (
     <View
       title={name}
-      parent={{ title: 'Functions', href: href(['functions']) }}
+      parent={{ title: 'Services and functions', href: href(['functions']) }}
       command={commands.showFn(name)}
       actions={
         <>
@@ -92,7 +92,7 @@ function Tabs({ fn, runtime }: { fn: WireFnMatch; runtime: Runtime }) {
   const tab = currentTab(tabs)
   return (
     <div class="stack">
-      <TabBar label="Function" tabs={tabs} hasCharts={showsCalls} />
+      <TabBar label="Details" tabs={tabs} hasCharts={showsCalls} />
       <StateNotices fnId={fn.fn_id} />
       <RolloutNotice rollout={details.data?.rollout} />
       {tab === 'activity' && (

@@ -1,8 +1,9 @@
 /** What matters of a service that holds state, such as a database. */
 import type { ComponentChildren } from 'preact'
+import { nounOf } from '../../../model/fn-noun.ts'
 import type { RunningFn, WireFnMatch } from '../../../wire/functions.ts'
 import { hasVolume } from '../../lib/fn-page.ts'
-import { count, none } from '../../lib/format.ts'
+import { capitalised, count, none } from '../../lib/format.ts'
 import { api } from '../../state/api.ts'
 import { useCluster } from '../../state/cluster.ts'
 import { hrefWith } from '../../state/location.ts'
@@ -25,7 +26,7 @@ export function StatefulFigures({ fn, details }: { fn: WireFnMatch; details: Run
     ...(hasVolume(details) && { 'Last snapshot': <LastSnapshot name={fn.function} /> }),
   }
   return (
-    <Card title={details.is_service ? 'Service' : 'Function'}>
+    <Card title={capitalised(nounOf({ isService: details.is_service }))}>
       <dl class="figures wide">
         {Object.entries(figures).map(([name, value]) => (
           <div key={name}>

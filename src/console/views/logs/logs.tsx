@@ -110,7 +110,7 @@ export function Logs() {
           {buffer =>
             lines.length === 0 ? (
               <Empty icon="logs" title="No lines match">
-                {isLive && 'New lines appear here as functions print them.'}
+                {isLive && 'New lines appear here as apps print them.'}
               </Empty>
             ) : (
               <Lines {...{ buffer, selected, onSelect }} search={params.search} />
@@ -154,7 +154,7 @@ function Filters({ onSearched }: { onSearched: () => void }) {
     <header>
       <Filter param="search" label="Search text" isSearch onDone={onSearched} />
       <Filter param="app" label="App" suggests="app" />
-      <Filter param="fn" label="Function" suggests="function" />
+      <Filter param="fn" label="Service or function" suggests="function" />
       <Filter param="call" label="Call id" />
       <select
         aria-label="Time"

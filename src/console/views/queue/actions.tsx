@@ -14,7 +14,7 @@ const changes = {
   redrive: {
     verb: 'Redrive',
     done: 'Queued again',
-    effect: 'The function runs again with the same input, so its effects may be repeated.',
+    effect: 'The call runs again with the same input, so its effects may be repeated.',
   },
   cancel: {
     verb: 'Cancel',
@@ -69,7 +69,7 @@ interface BulkProps {
 export function BulkButton({ change, filter, params }: BulkProps) {
   const { verb, done, effect } = changes[change]
   const key = filter.key ? ` with the key ${filter.key}` : ''
-  const scope = `all ${filter.state} calls of ${filter.fn ?? 'all functions'}${key}`
+  const scope = `all ${filter.state} calls of ${filter.fn ?? 'all apps'}${key}`
   const onClick = () =>
     ask({
       title: `${verb} ${scope}?`,

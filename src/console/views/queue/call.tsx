@@ -70,7 +70,7 @@ function Summary({ call }: { call: WireCall }) {
       <Facts
         of={[
           ['Id', <code key="id">{call.call_id}</code>],
-          ['Function', call.function ? <FnLink name={call.function} /> : call.fn_id],
+          ['Target', call.function ? <FnLink name={call.function} /> : call.fn_id],
           [
             'Key',
             call.key && (

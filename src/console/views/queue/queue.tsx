@@ -49,7 +49,7 @@ export function Queue() {
         <Loaded query={history}>
           {data => <Depth history={data} rows={queues.data && rows} ages={ages} />}
         </Loaded>
-        <Card title="Queues" actions={fn && <a href={hrefWith({ fn: '' })}>All functions</a>}>
+        <Card title="Queues" actions={fn && <a href={hrefWith({ fn: '' })}>All queues</a>}>
           <Loaded query={queues}>{() => <Backlogs rows={rows} ages={ages} />}</Loaded>
         </Card>
       </div>
@@ -101,7 +101,7 @@ function Backlogs({ rows, ages }: { rows: WireBacklog[]; ages: Ages }) {
     )
   const columns: (Column<WireBacklog> | false)[] = [
     {
-      title: 'Function',
+      title: 'Target',
       cell: one => (
         <span class="row">
           <a class="name" href={hrefWith({ fn: nameOf(one), cursor: '', offset: '' })}>
@@ -129,7 +129,7 @@ function Backlogs({ rows, ages }: { rows: WireBacklog[]; ages: Ages }) {
         rows={sorted.slice(offset, offset + backlogsMax)}
         keyOf={one => one.fn_id}
         columns={columns}
-        empty={<Empty title="No function has queued calls" />}
+        empty={<Empty title="No calls are queued" />}
       />
       <Pager total={rows.length} size={backlogsMax} />
     </>
@@ -149,7 +149,7 @@ const columns: Column<WireCall>[] = [
     ),
   },
   { title: 'State', cell: call => <State of={call.state} /> },
-  { title: 'Function', cell: call => <span class="name">{call.function ?? call.fn_id}</span> },
+  { title: 'Target', cell: call => <span class="name">{call.function ?? call.fn_id}</span> },
   { title: 'Attempts', kind: 'number minor', cell: call => call.attempts.length },
   {
     title: 'Last error',
@@ -188,7 +188,7 @@ function Calls({ fnIds }: { fnIds: Query<string> }) {
           ))}
       </header>
       <header>
-        <Filter param="fn" label="Function" suggests="function" />
+        <Filter param="fn" label="Service or function" suggests="function" />
         <Filter param="key" label="Key" />
         <form class="filter end" onSubmit={openCall}>
           <input name="id" aria-label="Open call by id" placeholder="Open call by id" />

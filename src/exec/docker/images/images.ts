@@ -274,7 +274,7 @@ export class Images {
     } catch (cause) {
       if (pin === undefined || !(cause instanceof FndError)) throw cause
       if (!/^(image|pull|pulls)-/.test(cause.code) || cause.code === 'pull-timeout') throw cause
-      const note = `; the function is pinned to ${pin}, which the daemon does not have`
+      const note = `; it is pinned to ${pin}, which the daemon does not have`
       throw new FndError(cause.code, { detail: `${cause.detail}${note}: deploy it again`, cause })
     }
     const nowMs = this.#options.clock.monotonicMs()
