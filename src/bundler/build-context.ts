@@ -1,7 +1,8 @@
 /** Hashes what a Docker build sees of a directory, so that a change is found without a build. */
 import { createReadStream, type Dirent, readdirSync, readlinkSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { isVersionControl } from './directory/rules.ts'
+import { isBackupOrItsKey } from './backup-files.ts'
+import { isInstalled, isVersionControl } from './directory/rules.ts'
 import { type DockerIgnore, readDockerIgnore } from './dockerignore.ts'
 import { isDataDir } from './files.ts'
 
@@ -20,6 +21,14 @@ export async function hashBuildContext(
     if (!isLeftOut(path)) hasher.update(`${path}\0${await describeEntry(join(dir, path), entry)}\0`)
   }
   return hasher.digest('hex')
+}
+
+/** The backups of fnd and their keys that a build can copy, relative to `dir`. */
+export function backupsInContext(dir: string, dockerfile: string): string[] {
+  return [...entriesBelow(dir, '', ignoreRulesOfBuild(dir, dockerfile))]
+    .filter(([path, entry]) => entry.isFile() && !isInstalled(`/${path}`))
+    .map(([path]) => path)
+    .filter(path => isBackupOrItsKey(join(dir, path)))
 }
 
 function* entriesBelow(

@@ -3,7 +3,9 @@ import { existsSync, realpathSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import { isWholeApp } from '../model/manifests/manifest.ts'
+import { isBackupOrItsKey } from './backup-files.ts'
 import type { BundleContent } from './bundle.ts'
+import type { LeftOutReason } from './directory/rules.ts'
 import type { NativeOptions } from './native/misfits.ts'
 import { type Overrides, withOverrides } from './overrides.ts'
 import { isNodeScript } from './script.ts'
@@ -68,6 +70,7 @@ export async function buildBundleContent(
     content = bundleService(path, mode, facts, { ...options, envFiles, config })
   } else {
     content = withoutFiles(await bundleFunction(path, options), file => envFiles.includes(file))
+    content = leaveOut(content, 'backup of fnd, or its key', isBackupOrItsKey)
   }
   const isDetected = mode.kind === 'function' && facts !== undefined && !asksForFunction(options)
   const notes = [
@@ -88,16 +91,21 @@ async function withDockerIgnore(path: string, content: BundleContent): Promise<B
   // The listing of a service or site has left them out already, unless they were asked for.
   const lean = isWholeApp(content.manifest)
     ? content
-    : withoutFiles(content, ignoredDeploymentFiles(dir))
-  const removed = [...new Set(content.files).difference(new Set(lean.files))].map(
-    ({ path }) => path,
-  )
-  const notes = [
-    ...(content.notes ?? []),
-    ...(removed.length === 0 ? [] : [`left out (deployment file): ${removed.join(', ')}`]),
-    ...dockerIgnoreWarnings(dir, lean),
-  ]
-  return { ...lean, notes }
+    : leaveOut(content, 'deployment file', ignoredDeploymentFiles(dir))
+  return { ...lean, notes: [...(lean.notes ?? []), ...dockerIgnoreWarnings(dir, lean)] }
+}
+
+/** Removes files from a function, with a note that names them. */
+function leaveOut(
+  content: BundleContent,
+  reason: LeftOutReason,
+  isLeftOut: (file: string) => boolean,
+): BundleContent {
+  const lean = withoutFiles(content, isLeftOut)
+  const removed = [...new Set(content.files).difference(new Set(lean.files))]
+  if (removed.length === 0) return content
+  const note = `left out (${reason}): ${removed.map(({ path }) => path).join(', ')}`
+  return { ...lean, notes: [...(content.notes ?? []), note] }
 }
 
 /** With an older node in the cluster, code is deployed as that node's release would deploy it. */

@@ -2,6 +2,8 @@
 import * as is from '../base/shape.ts'
 
 export const offsiteSecretsOwner = 'offsite secrets'
+/** A key file has this text, and then the key as 64 hex digits. */
+export const offsiteKeyPrefix = 'fnd-offsite-key-'
 
 export interface BucketAddress {
   /** `s3://bucket/prefix` */

@@ -1,7 +1,9 @@
 /** A backup holds a volume as it was, or says that it does not. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { buildBundleContent } from '../../src/bundler/content.ts'
+import { buildInputsOf, buildWarnings } from '../../src/cli/deploy/build/inputs.ts'
 import { Fnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { Ledger, ledgerFiles } from '../volumes/ledger.ts'
@@ -41,6 +43,42 @@ test('damaged packs are made again from the live files', async () => {
   await user.ok(`restore repaired --data ${restored.dataDir}`)
   await restored.start()
   await ledger.check(restored)
+})
+
+test('no kind of deploy takes a backup or an off-site key from its directory', async () => {
+  using project = new Workspace(fnd, {
+    'index.html': 'page',
+    'run.sh': '#!/bin/sh\n',
+    Dockerfile: 'FROM scratch\nCOPY . .\n',
+    'bucket.txt': `fnd-offsite-key-${'0a'.repeat(32)}\r\n`,
+    'unrelated.backup': 'x'.repeat(1024),
+  })
+  await project.ok('backup monday')
+  chmodSync(join(project.dir, 'run.sh'), 0o755)
+  const kinds = [
+    { mode: 'static' },
+    { start: './run.sh' },
+    { exec: true, entry: 'run.sh' },
+  ] as const
+  for (const options of kinds) {
+    const { files, notes } = await buildBundleContent(project.dir, options)
+    const paths = files.map(({ path }) => path).join()
+    expect(paths).toContain('unrelated.backup')
+    expect(paths).not.toMatch(/monday|bucket/)
+    expect(notes).toContain('left out (backup of fnd, or its key): bucket.txt, monday')
+  }
+
+  project.write({ '.dockerignore': 'bucket.txt' })
+  const build = {
+    ...buildInputsOf({}, {}),
+    image: '',
+    owner: '',
+    dir: project.dir,
+    file: 'Dockerfile',
+  }
+  expect(buildWarnings(build, { config: {}, last: undefined })).toEqual([
+    expect.stringContaining('can copy the secret monday'),
+  ])
 })
 
 test('a check accepts only an intact file', async () => {

@@ -4,6 +4,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import ignore, { type Ignore } from 'ignore'
 import { withLineFeeds } from '../../base/text.ts'
+import { isBackupOrItsKey } from '../backup-files.ts'
 import { ignoresCase, isFileManagerData, slashed } from '../platform.ts'
 
 export type LeftOutReason =
@@ -14,6 +15,7 @@ export type LeftOutReason =
   | 'file manager data'
   | 'tokens of fnd login'
   | 'data directory of fnd'
+  | 'backup of fnd, or its key'
   | 'socket, pipe or device'
   | 'dotfile'
   | 'project file'
@@ -71,6 +73,7 @@ export function defaultReason(
   if (isInstalled(slashed(below, platform))) return undefined
   if (name.startsWith('.env') && !existsSync(join(path, 'pyvenv.cfg'))) return 'environment file'
   if (keyStores.test(name)) return 'private key'
+  if (isFile && isBackupOrItsKey(path)) return 'backup of fnd, or its key'
   const isKey = isFile && maybeKeys.test(name) && readFileSync(path).includes('PRIVATE KEY-----')
   return isKey ? 'private key' : undefined
 }

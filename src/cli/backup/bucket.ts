@@ -8,6 +8,7 @@ import {
   type BucketAddress,
   type BucketCredentials,
   offsiteKeyPattern,
+  offsiteKeyPrefix,
 } from '../../model/offsite.ts'
 import { locateBucket } from '../../offsite/bucket/address.ts'
 import { sizeText } from '../../volumes/texts.ts'
@@ -17,7 +18,6 @@ import type { Terminal } from '../terminal.ts'
 
 export const endpointHelp = 'URL of the S3-compatible store (default: Amazon S3)'
 
-const keyPrefix = 'fnd-offsite-key-'
 const noteEveryMs = 5000
 
 export function bucketOf(
@@ -38,7 +38,7 @@ export function bucketOf(
 export function ensureKeyFile(path: string): boolean {
   if (existsSync(path)) return false
   try {
-    createOnce(path, `${keyPrefix}${randomBytes(32).toString('hex')}\n`)
+    createOnce(path, `${offsiteKeyPrefix}${randomBytes(32).toString('hex')}\n`)
     return true
   } catch (cause) {
     throw new CliError('usage', `cannot create the key file ${path} (${Object(cause).code})`)
@@ -48,13 +48,13 @@ export function ensureKeyFile(path: string): boolean {
 export function readKeyFile(path: string): string {
   let key: string
   try {
-    key = readFileSync(path, 'utf8').trim().replace(keyPrefix, '')
+    key = readFileSync(path, 'utf8').trim().replace(offsiteKeyPrefix, '')
   } catch (cause) {
     throw new CliError('usage', `cannot read the key file ${path} (${Object(cause).code})`)
   }
   if (offsiteKeyPattern.test(key)) return key
   throw new CliError('usage', `${path} is not a key file from fnd offsite enable`, {
-    hint: `such a file has one line: ${keyPrefix} and 64 hex digits`,
+    hint: `such a file has one line: ${offsiteKeyPrefix} and 64 hex digits`,
   })
 }
 

@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
 import { lenientTextOf } from '../../../base/text.ts'
-import { ignoreRulesOfBuild } from '../../../bundler/build-context.ts'
+import { backupsInContext, ignoreRulesOfBuild } from '../../../bundler/build-context.ts'
 import { isBelow, relativePath } from '../../../bundler/platform.ts'
 import type { Variables } from '../../project/variables.ts'
 import type { BuildFlags } from '../flags/code-options.ts'
@@ -95,7 +95,7 @@ export function buildWarnings(build: ImageBuild, { config, last }: StoredBuild):
     ...(last?.target === undefined || target !== undefined
       ? []
       : [`the last build had --target ${last.target}, and this one builds the last stage`]),
-    ...exposedSecrets(build).map(
+    ...[...exposedSecrets(build), ...backupsInContext(dir, file)].map(
       path => `the build can copy the secret ${path} into the image; list it in .dockerignore`,
     ),
   ].map(text => `warning: ${text}`)
