@@ -111,6 +111,7 @@ export function hostClashMessage(
   const name = app === undefined || visit.sees(app.name) ? path : 'another app'
   return (
     `Another trigger already uses this host: ${host.name}${host.path} belongs to ${name}. ` +
-    'Choose another name, or first deploy its owner with --no-host'
+    'Choose another name, or first deploy its owner with --no-host. ' +
+    'If the trigger was added by hand, remove it with fnd triggers rm'
   )
 }

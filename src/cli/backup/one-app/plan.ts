@@ -15,7 +15,12 @@ import {
 } from '../../../model/routing/hosts.ts'
 import { methodsOverlap } from '../../../model/routing/methods.ts'
 import { stoppedSetting } from '../../../model/services/stopped.ts'
-import { invokeKeyHashOf, invokeKeySetting, restoringSetting } from '../../../model/settings.ts'
+import {
+  invokeKeyHashOf,
+  invokeKeySetting,
+  privateSetting,
+  restoringSetting,
+} from '../../../model/settings.ts'
 import { volumeSettings, volumesSetting } from '../../../model/volume-settings.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
 
@@ -146,6 +151,11 @@ export function describeLosses(saved: SavedApp, present: PresentApp): string[] {
         ? `deletes ${name}/${fn.name} and its queued calls, because the backup lacks it`
         : `replaces ${name}/${fn.name}`,
     )
+  }
+  for (const { fn } of saved.fns) {
+    const now = present.fns.find(one => one.name === fn.name)
+    if (now?.annotations?.[privateSetting] === true && fn.annotations[privateSetting] !== 'true')
+      lines.push(`makes ${name}/${fn.name} public, because it is not private in the backup`)
   }
   const mounted = mountedVolumes(saved).map(({ fnName }) => fnName)
   for (const fn of present.fns) {
