@@ -39,6 +39,7 @@ const everyday: readonly (readonly [string, string, number?])[] = [
   ['volumes rm shop/db --yes', 'still mounts it', 1],
   ['stop shop/db', 'shop/db'],
   ['call shop/db', 'The service was stopped', 1],
+  ['call shop/db', 'fnd start', 1],
   ['top --once', 'shop/db'],
   ['status --ignore disk-low', '1 stopped'],
   ['start shop', 'shop/db'],

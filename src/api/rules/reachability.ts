@@ -4,6 +4,7 @@ import { describeGaps } from '../../model/firewall-gaps.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { tcpPortsOf } from '../../model/private-ports.ts'
 import { serviceNameOf } from '../../model/services/names.ts'
+import { isStopped } from '../../model/services/stopped.ts'
 import type { NetworkSurvey, NodeNetwork } from '../../network/survey.ts'
 import type { AppState, Transition } from '../../store/state/transition.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
@@ -75,7 +76,7 @@ function portNotices(
   nodes: readonly NodeNetwork[],
 ): string[] {
   const addresses = tcpPortsOf(fn).map(port => `${name}:${port}`)
-  if (addresses.length === 0) return []
+  if (addresses.length === 0 || isStopped(fn)) return []
   const without = nodes.filter(({ gaps }) => gaps.node !== undefined)
   return without.length === 0
     ? [`within ${app.name}, connect to ${addresses.join(' and ')}`]

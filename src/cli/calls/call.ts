@@ -1,6 +1,7 @@
 import { InvalidArgumentError, Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { explainCallError } from '../../base/format.ts'
+import { tryParseJson } from '../../base/parse/json-text.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import { strictTextOf } from '../../base/text.ts'
 import { bodyFrom, detectContentType } from '../body.ts'
@@ -196,7 +197,9 @@ function hintFor({ status, headers }: Response, callId: string | null): string {
 function callFailure(response: Response, callId: string | null, text: string): CliError {
   const message = explainCallError(messageOf(text) || response.statusText)
   const id = callId === null ? '' : ` (call ${callId})`
-  const hint = hintFor(response, callId)
+  // Its Retry-After is meant for crawlers; waiting starts nothing.
+  const isStopped = Object(tryParseJson(text)).code === 'fn-stopped'
+  const hint = isStopped ? 'start it with: fnd start <app>' : hintFor(response, callId)
   return new CliError(exitReasonOf(response.status), `${response.status} ${message}${id}`, {
     hint,
   })
