@@ -8,8 +8,8 @@ const computing = /^test\/system\/(store\/|long\/(sim|store-crash|forms|platform
 const sleeping =
   /^test\/(system\/long\/(scale-hint|autoscaler)|cluster\/members\/members|logs\/syslog\/sender)\./
 /** Folders with long files start first, so that no file is left running alone at the end. */
-const slow =
-  /^test\/(cluster-e2e|deploy|docs|e2e|sim|system\/(cluster|console|services?|tls|upgrade))\b/
+const slowSystem = 'cluster|console|recipes|services?|tls|upgrade'
+const slow = new RegExp(`^test/(cluster-e2e|deploy|docs|e2e|sim|system/(${slowSystem}))\\b`)
 /** Functions run in the sandbox only under root, so both tiers have the tests that depend on it. */
 const sandboxed =
   /^test\/e2e\/(bad-jobs|errors|instances|life|limits|listener|odd-bundles|recall|samples|slices)\./

@@ -23,8 +23,11 @@ const fileTimeoutMs = 15 * 60_000
 const testTimeoutMs = 120_000
 const idlePeriodMs = 400
 
-/** Chromium aborts its requests whenever another test adds a network interface. */
-const ownNetworkFolders = /^test\/system\/(console|clients)\//
+/**
+ * Chromium aborts its requests whenever another test adds a network interface, and the apps of the
+ * recipes must not reach the internet. The recipe for a domain boots a machine without a network.
+ */
+const ownNetworkFolders = /^test\/system\/(console\/|clients\/|recipes\/(?!domain))/
 const inOwnNetwork = ['unshare', '--net', 'sh', '-c', 'ip link set lo up && exec "$@"', 'sh']
 
 interface Outcome {

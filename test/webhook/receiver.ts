@@ -5,12 +5,14 @@ export class Receiver implements AsyncDisposable {
   readonly messages: Message[] = []
   status = 200
   authorization: string | null = null
+  contentType: string | null = null
   readonly #server = Bun.serve({
     hostname: '127.0.0.1',
     port: 0,
     fetch: async request => {
       const message = (await request.json()) as Message
       this.authorization = request.headers.get('authorization')
+      this.contentType = request.headers.get('content-type')
       if (this.status === 200) this.messages.push(message)
       return new Response(request.url, { status: this.status })
     },

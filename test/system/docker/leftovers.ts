@@ -1,6 +1,6 @@
 /** Finds and removes the resources of a test's Docker daemon, from this run or an earlier one. */
 import { spawnSync } from 'node:child_process'
-import { readdirSync, readFileSync, rmSync } from 'node:fs'
+import { readdirSync, readFileSync, readlinkSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
@@ -23,11 +23,15 @@ interface Owner {
   readonly pid: number
   readonly startTime: string
   readonly bridge?: string
+  /** In another network namespace, the bridge's name may belong to another test. */
+  readonly network: string
 }
+
+const network = readlinkSync('/proc/self/ns/net')
 
 /** The ownership marker that a test writes beside resources that it creates on the host. */
 export function ownerText(more: { readonly bridge?: string } = {}): string {
-  return JSON.stringify({ pid: process.pid, startTime: startTimeOf(process.pid), ...more })
+  return JSON.stringify({ pid: process.pid, startTime: startTimeOf(process.pid), network, ...more })
 }
 
 /**
@@ -121,9 +125,10 @@ export function removeDaemonDir(dir: string): void {
   killContainers(dir)
   killUntilGone(dir, () => programsOf(dir))
   unmountBelow(dir)
-  const owner = ownerOf(dir)
-  const bridge = owner === '' ? undefined : (JSON.parse(owner) as Owner).bridge
-  if (bridge !== undefined) spawnSync('ip', ['link', 'del', bridge])
+  const owner = JSON.parse(ownerOf(dir) || '{}') as Partial<Owner>
+  if (owner.bridge !== undefined && owner.network === network) {
+    spawnSync('ip', ['link', 'del', owner.bridge])
+  }
   rmSync(dir, { recursive: true, force: true })
 }
 

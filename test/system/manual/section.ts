@@ -5,7 +5,7 @@ import { join } from 'node:path'
 /** The reader's own values, by the placeholder or example that each replaces. */
 export type Values = Readonly<Record<string, string>>
 
-function fillIn(script: string, values: Values): string {
+export function fillIn(script: string, values: Values): string {
   let filled = script
   for (const [placeholder, value] of Object.entries(values)) {
     // Otherwise a changed example would send the command to a path or host outside the test.

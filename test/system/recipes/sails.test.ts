@@ -5,20 +5,21 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { cli, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { binary, type Fnd } from '../../e2e/fnd.ts'
-import { examplesOf } from '../../e2e/project.ts'
 import { until } from '../../until.ts'
 import { generated, offline, shell } from '../services/generate.ts'
+import { Page } from './page.ts'
 
-const page = examplesOf('docs/recipes/sails.md')
+const page = new Page('sails')
 const waitMs = 240_000
-const configure = page.get('configure.sh') ?? ''
-/** On a busy machine, Sails may take longer to start than the default allows. */
-const deploy = `${page.get('deploy.sh')?.trimEnd()} --start-timeout 4m`
+const configure = page.take('Deploying')
+const deploy = page.take('Deploying')
 /** The generator is downloaded first, so that it can run without a network. */
-const generate = (page.get('generate.sh') ?? '').replace(
-  /^npx (\S+)/m,
-  (_, name) => `npm exec --yes --package ${name} -- true\n${offline} npx --offline ${name}`,
-)
+const generate = page
+  .take('The app')
+  .replace(
+    /^npx (\S+)/m,
+    (_, name) => `npm exec --yes --package ${name} -- true\n${offline} npx --offline ${name}`,
+  )
 
 interface SocketState {
   readonly isConnected: boolean
@@ -59,12 +60,12 @@ test('visitors stay logged in and connected', async () => {
   cleanup.defer(() => rmSync(dir, { recursive: true, force: true }))
   const app = join(dir, 'shop')
   await shell(
-    `cp -a ${await generated('scaling', generate)}/shop .
+    `cp -a ${await generated('sails', generate)}/shop .
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90 -keyout key.pem \\
       -out cert.pem -subj /CN=shop.example.com -addext subjectAltName=DNS:shop.example.com`,
     dir,
   )
-  writeFileSync(join(app, 'config/routes.js'), page.get('config/routes.js') ?? '')
+  writeFileSync(join(app, 'config/routes.js'), page.file('config/routes.js'))
   symlinkSync(binary, join(dir, 'fnd'))
 
   const cert = join(dir, 'cert.pem')
@@ -131,4 +132,5 @@ test('visitors stay logged in and connected', async () => {
   await broadcast('after-the-deploy', other)
   expect(Object.keys(await outcomes())).toEqual(['known'])
   expect(await visitors.call<string[]>('wrong')).toEqual([])
+  page.expectAllUsed()
 }, 900_000)

@@ -1,5 +1,5 @@
 /** Makes applications with their frameworks' own tools. The installs need the npm registry. */
-import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
+import { mkdirSync } from 'node:fs'
 
 /** Runs the command that follows in a network that has only loopback. */
 export const offline = `unshare --net sh -c 'ip link set lo up && exec "$@"' sh`
@@ -26,13 +26,24 @@ export async function shell(script: string, cwd: string): Promise<string> {
   return output
 }
 
-/** Returns the directory in which the script has run. It is kept for later runs. */
+/** Arguments: the directory and the script. */
+const generateOnce = `
+  [ -d "$1" ] && exit
+  rm -rf "$1.new"
+  mkdir "$1.new"
+  cd "$1.new"
+  sh -ec "$2"
+  mv "$1.new" "$1"`
+
+/**
+ * Returns the directory in which the script has run. It is kept for later runs, and for test files
+ * that run at the same time. The script gets the runner's network, because a test may have none.
+ */
 export async function generated(name: string, script: string): Promise<string> {
-  const dir = `/var/cache/fnd-tests/${name}-${Bun.hash(script).toString(16)}`
-  if (existsSync(dir)) return dir
-  const unfinished = `${dir}.new`
-  rmSync(unfinished, { recursive: true, force: true })
-  await shell(script, unfinished)
-  renameSync(unfinished, dir)
+  const cache = '/var/cache/fnd-tests'
+  const dir = `${cache}/${name}-${Bun.hash(script).toString(16)}`
+  const command = ['flock', '-o', `${dir}.lock`, 'sh', '-ec', generateOnce, 'sh', dir, script]
+  const words = command.map(word => `'${word.replaceAll("'", `'\\''`)}'`)
+  await shell(`nsenter --net --target ${process.ppid} ${words.join(' ')}`, cache)
   return dir
 }
