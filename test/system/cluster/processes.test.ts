@@ -76,6 +76,14 @@ async function workers(count: number, isWanted = (_: Process) => true): Promise<
   }, `${count} workers run`)
 }
 
+/** Deploys from a new directory, so that no file of another test decides what runs. */
+async function deployWorkers(word: string, count: number): Promise<void> {
+  const project = `name: shop\nprocesses: { worker: ${count} }\n`
+  using own = new Workspace(cluster.node(1), { ...files, 'shop/func.yaml': project })
+  await own.ok(deploy(word))
+  await workers(count)
+}
+
 /** Polls, because a command leaves out the nodes that respond late. */
 const printed = (line: string, text: string) =>
   until(async () => (await work.ok(line)).includes(text), `fnd ${line} prints ${text}`)
@@ -167,9 +175,10 @@ test('a project runs release for a canary, but not without a change or in a roll
 })
 
 test('workers are spread, scaled, restarted, and replaced after a change', async () => {
+  await deployWorkers('four', 2)
   await work.ok('secrets set shop TOKEN=other')
-  await logged('worker.1 works on two with other')
-  await logged('worker.2 works on two with other')
+  await logged('worker.1 works on four with other')
+  await logged('worker.2 works on four with other')
   const before = await workers(2)
   await work.ok('fns scale shop/shop worker=3')
   const all = await workers(3)

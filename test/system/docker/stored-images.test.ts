@@ -23,6 +23,7 @@ let builder: Daemon
 let other: Daemon
 let cluster: LocalCluster
 let work: Workspace
+let firstDeployOutput: string
 
 beforeAll(async () => {
   builder = resources.use(await Daemon.start())
@@ -33,6 +34,11 @@ beforeAll(async () => {
   cluster = resources.use(await LocalCluster.prepare(3, envOf))
   await cluster.node(0).start()
   work = resources.use(new Workspace(cluster.node(0)))
+  work.write({
+    'site/Dockerfile': 'FROM busybox:1\nCOPY large /\nCOPY page /\nCMD ["/bin/cat", "/page"]',
+    'site/large': randomBytes(1e6),
+  })
+  firstDeployOutput = await deploySite('one', cluster.node(0))
 })
 
 afterAll(() => resources.disposeAsync())
@@ -50,11 +56,7 @@ async function deploySite(page: string, server: Fnd): Promise<string> {
 }
 
 test("a Dockerfile deploys, and so does an image that only the server's daemon has", async () => {
-  work.write({
-    'site/Dockerfile': 'FROM busybox:1\nCOPY large /\nCOPY page /\nCMD ["/bin/cat", "/page"]',
-    'site/large': randomBytes(1e6),
-  })
-  expect(await deploySite('one', cluster.node(0))).toContain('COPY page')
+  expect(firstDeployOutput).toContain('COPY page')
   expect(await call(cluster.node(0), 'site')).toBe('one')
   await work.ok('deploy --image fn-static:1 --app shop --name echo', withoutDocker)
 })
