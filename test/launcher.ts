@@ -115,8 +115,11 @@ export class Launcher {
   }
 }
 
-/** Below the ephemeral range, where an outgoing connection may take a port at any time. */
-const [portMin, portMax] = [20_000, 32_000]
+/**
+ * Below the ephemeral range, where an outgoing connection may take a port at any time. The range is
+ * no wider than 10,000, because a server opens its console that far above its own port.
+ */
+const [portMin, portMax] = [22_000, 32_000]
 /** Keeps the garbage collector from closing them. */
 const portLocks: Server[] = []
 
@@ -137,6 +140,11 @@ export async function freePort(): Promise<number> {
     if ((await isFree(port)) && (await isFree(port + 1))) return port
   }
   throw new Error(`every port from ${portMin} to ${portMax} is reserved or in use`)
+}
+
+/** For a node that joins. With port 0 it announces a port, which another test may bind first. */
+export async function reservePeerPort(): Promise<Variables> {
+  return { FND_PEER_LISTEN: `127.0.0.1:${await freePort()}` }
 }
 
 async function isFree(port: number): Promise<boolean> {

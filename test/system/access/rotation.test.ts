@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { binary, type Deployed, Fnd } from '../../e2e/fnd.ts'
+import { reservePeerPort } from '../../launcher.ts'
 import { until } from '../../until.ts'
 
 setDefaultTimeout(180_000)
@@ -123,8 +124,14 @@ test('a node that was down follows by a snapshot', async () => {
 test('a node joins afterwards, but not with a revoked token', async () => {
   const [revoked, valid] = [await work.json('token'), await work.json('token')]
   await work.ok(`token revoke ${revoked.token}`)
+  const peerPort = await reservePeerPort()
   const nodeWith = ({ token }: { token: string }) =>
-    new Fnd({ ...env, FND_JOIN: n3.environment.FND_ADVERTISE ?? '', FND_JOIN_TOKEN: token })
+    new Fnd({
+      ...env,
+      ...peerPort,
+      FND_JOIN: n3.environment.FND_ADVERTISE ?? '',
+      FND_JOIN_TOKEN: token,
+    })
   await using refused = nodeWith(revoked)
   await expect(refused.start()).rejects.toThrow('was revoked')
   await using joined = nodeWith(valid)

@@ -21,6 +21,7 @@ import { StateDb } from '../../../src/store/state/db.ts'
 import { queriesOf } from '../../../src/store/state/kinds.ts'
 import { clusterTimeoutMs, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { binary, Fnd, programOf, rssBytes } from '../../e2e/fnd.ts'
+import { reservePeerPort } from '../../launcher.ts'
 import { until } from '../../until.ts'
 import { killedAtEachStep } from '../store/strace.ts'
 import {
@@ -318,7 +319,7 @@ test('lost code is reported, and the rest is saved and restored through pipes', 
 test('a leader that leaves finishes its calls, and says why it cannot restart', async () => {
   await using cluster = await LocalCluster.start(3)
   const member = String(cluster.node(1).environment.FND_PEER_LISTEN)
-  await using fourth = await Fnd.start({ FND_JOIN: member, FND_PEER_LISTEN: '127.0.0.1:0' })
+  await using fourth = await Fnd.start({ FND_JOIN: member, ...(await reservePeerPort()) })
   const slow = 'export default async () => { await Bun.sleep(3000); return "done" }'
   const deployed = await cluster.node(0).deploy('slow', { source: slow })
   await cluster.waitUntilConverged()

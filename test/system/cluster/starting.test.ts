@@ -3,6 +3,7 @@
 import { expect, setDefaultTimeout, test } from 'bun:test'
 import { clusterTimeoutMs, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Fnd, header, parseRawResponse, RawConnection } from '../../e2e/fnd.ts'
+import { reservePeerPort } from '../../launcher.ts'
 import { until } from '../../until.ts'
 
 setDefaultTimeout(180_000)
@@ -78,7 +79,11 @@ test('a lagging node never returns 404 for a function that exists', async () => 
   await expectSuccessOrRetry(third, missed)
 
   const { items } = await first.api('GET', '/fnd/v1/nodes')
-  await using joiner = await Fnd.start({ ...env, FND_JOIN: items[0].address })
+  await using joiner = await Fnd.start({
+    ...env,
+    ...(await reservePeerPort()),
+    FND_JOIN: items[0].address,
+  })
   await expectSuccessOrRetry(joiner, missed)
   expect((await fetch(`${joiner.url}/t/shop/none`)).status).toBe(404)
   expect((await fetch(`${joiner.url}/none`, { headers: { host: 'no.example' } })).status).toBe(404)

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs'
 import { connect } from 'node:tls'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
-import { freePort } from '../../launcher.ts'
+import { freePort, reservePeerPort } from '../../launcher.ts'
 import { cli, curl, deploy, listenersAt, run } from '../../tls/clients.ts'
 import { until } from '../../until.ts'
 import { startPebble } from './pebble.ts'
@@ -36,8 +36,8 @@ test('a cluster shares challenges and certificates, also after losing its leader
   )
 
   const join = { ...pebble.env, FND_JOIN: peer }
-  await using second = await Fnd.start({ ...join, ...acme(httpPort) })
-  await using third = await Fnd.start({ ...join, ...acme(0) })
+  await using second = await Fnd.start({ ...join, ...acme(httpPort), ...(await reservePeerPort()) })
+  await using third = await Fnd.start({ ...join, ...acme(0), ...(await reservePeerPort()) })
   const voters = async () => (await on(first, 'nodes', 'list')).out.match(/leader|voter/g)?.length
   await until(async () => (await voters()) === 3, 'there are three voters')
   expect(first.logText().match(/cannot obtain/g)).toHaveLength(1)
