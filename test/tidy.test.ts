@@ -202,6 +202,20 @@ describe('imports', () => {
     expect(violations).toEqual([])
   })
 
+  test('the only package that every command loads is the parser of its arguments', () => {
+    const loaded = new Set(['src/main.ts'])
+    const transpiler = new Bun.Transpiler({ loader: 'ts' })
+    for (const file of loaded) {
+      if (!file.endsWith('.ts')) continue
+      for (const { kind, path } of transpiler.scanImports(textOf(file))) {
+        if (kind !== 'import-statement') continue
+        loaded.add(path.startsWith('.') ? join(dirname(file), path) : path)
+      }
+    }
+    const packages = [...loaded].filter(name => !/^(src\/|node:|package\.json$)/.test(name))
+    expect(packages).toEqual(['commander'])
+  })
+
   test('the console imports only pure helpers and the types of routes from the rest of src', () => {
     const isOwn = (path: string) => path.startsWith('src/console/')
     const isWireType = ({ from, isTypeOnly }: Import) => isTypeOnly && from.startsWith('src/wire/')

@@ -8,7 +8,6 @@ import type { BundleContent } from './bundle.ts'
 import type { LeftOutReason } from './directory/rules.ts'
 import type { NativeOptions } from './native/misfits.ts'
 import { type Overrides, withOverrides } from './overrides.ts'
-import { isNodeScript } from './script.ts'
 import {
   asksForFunction,
   decideMode,
@@ -144,6 +143,7 @@ async function bundleFunction(path: string, options: CodeOptions): Promise<Bundl
     throw new CliError('usage', `--entry selects a file in a directory, and ${path} is a file`)
   }
   const { findEntryFile } = await import('./entry.ts')
+  const { isNodeScript } = await import('./script.ts')
   const entry = findEntryFile(options.entry === undefined ? path : resolve(path, options.entry))
   if (!/\.[cm]?[jt]sx?$/i.test(entry) && !isNodeScript(entry)) {
     throw new CliError('usage', `${options.entry ?? path} is neither TypeScript nor JavaScript`, {

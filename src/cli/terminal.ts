@@ -1,5 +1,6 @@
 import { fstatSync, statSync } from 'node:fs'
 import type { Writable } from 'node:stream'
+import { isatty } from 'node:tty'
 import { Interrupts } from './interrupts.ts'
 import { plainText } from './output/terminal-text.ts'
 
@@ -7,7 +8,8 @@ import { plainText } from './output/terminal-text.ts'
 export class Terminal {
   readonly isOutTty: boolean = process.stdout.isTTY === true
   readonly isErrTty: boolean = process.stderr.isTTY === true
-  readonly isInTty: boolean = process.stdin.isTTY === true
+  /** Few commands read their input, and the first use of `process.stdin` builds its stream. */
+  readonly isInTty: boolean = isatty(0)
   readonly interrupts = new Interrupts(text => this.note(text))
   /** The current progress line, which `progress` replaces and other output clears. */
   #progress = ''
