@@ -29,6 +29,8 @@ const root = import.meta.dir
 /** An entry point of its own, because it shares the addon and other assets with the program. */
 const executorThread = 'src/redis/replication/thread.ts'
 const runtimeMain = 'src/runtime/main.ts'
+/** These two are entry points too, because they start often and then have bytecode. */
+const volumeThread = 'src/volumes/disk/thread.ts'
 const diskThread = 'src/store/disk/thread.ts'
 
 type Libc = 'glibc' | 'musl'
@@ -222,11 +224,9 @@ async function programsPlugin({ isClient }: Target): Promise<BunPlugin> {
         ${JSON.stringify(await bundled('src/exec/service/package-manager/main.ts'))}`,
       'src/redis/replication/thread-source.ts': `export const executorThreadUrl =
         './${executorThread}'`,
-      'src/store/disk/thread-source.ts': await threadModule('diskThreadUrl', diskThread),
-      'src/volumes/disk/thread-source.ts': await threadModule(
-        'volumeThreadUrl',
-        'src/volumes/disk/thread.ts',
-      ),
+      'src/store/disk/thread-source.ts': `export const diskThreadUrl = () => './${diskThread}'`,
+      'src/volumes/disk/thread-source.ts': `export const volumeThreadUrl = () =>
+        './${volumeThread}'`,
       'src/offsite/thread-source.ts': await threadModule(
         'bucketThreadUrl',
         'src/offsite/thread.ts',
@@ -306,13 +306,14 @@ export async function build(options: BuildOptions): Promise<void> {
   const suffix = commandVersion === undefined ? '' : `+commands.${commandVersion}`
   const programs = await programsPlugin(target)
   const { os, cpu, isClient } = target
+  const threads = [executorThread, diskThread, volumeThread].map(path => join(root, path))
   mkdirSync(dirname(outfile), { recursive: true })
   // Written beside its place and renamed: a running fnd keeps the file it was started from.
   const scratch = mkdtempSync(`${outfile}.partial-`)
   const partial = join(scratch, `fnd${extensionOf(target)}`)
   try {
     const built = await Bun.build({
-      entrypoints: isClient ? [entry] : [entry, join(root, executorThread)],
+      entrypoints: isClient ? [entry] : [entry, ...threads],
       root,
       target: 'bun',
       format: 'esm',

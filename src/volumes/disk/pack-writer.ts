@@ -1,6 +1,5 @@
 /** Appends chunks to new packs. They are hashed and flushed later, while the app runs. */
 
-import { randomInt } from 'node:crypto'
 import { appendFileSync, mkdirSync, renameSync, rmSync, statSync, utimesSync } from 'node:fs'
 import { join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
@@ -107,7 +106,8 @@ export class PackWriter implements PackSink, Disposable {
     this.#drain()
     const hasFullPack = this.#mode === 'writing' && this.#ids.length > 0
     if (this.flushesEarly && hasFullPack) fsyncFile(this.#pathOf(this.#id))
-    this.#id = randomInt(2 ** 48 - 1)
+    // Loading `node:crypto` would take almost half of the start of this thread.
+    this.#id = crypto.getRandomValues(Buffer.alloc(6)).readUIntBE(0, 6)
     this.#ids.push(this.#id)
     this.#offset = 0
   }

@@ -14,7 +14,6 @@ import {
   statSync,
   writeSync,
 } from 'node:fs'
-import { zstdDecompressSync } from 'node:zlib'
 import { FndError } from '../../../base/errors.ts'
 import { hashFile } from '../../../base/files/hash-file.ts'
 import { indexBytesMax, invalid, parsePage, parseRoot, rootBytesMax, rootIdOf } from './entries.ts'
@@ -47,6 +46,8 @@ export function checkSpace(layout: Pick<Layout, 'dir'>, bytes: number, freeBytes
 
 /** Stores the objects of a block without flushing them. Returns the block's size. */
 export function writeBlock(layout: Layout, compressed: Uint8Array, freeBytesMin: number): number {
+  // Loading this module takes a third of the start of a disk thread, and most never need it.
+  const { zstdDecompressSync } = process.getBuiltinModule('node:zlib')
   let block: Buffer
   try {
     block = zstdDecompressSync(compressed, {
