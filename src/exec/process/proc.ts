@@ -109,8 +109,16 @@ export interface ProcessEntry {
   readonly session: number
 }
 
+/** The parent of the kernel's threads. In a pid namespace, an ordinary process has this pid. */
+const kthreadd = 2
+/** `PF_KTHREAD` in field 9 of proc(5). */
+const kernelThreadFlag = 0x200000
+
+/** Leaves out the kernel's threads, which are most of the processes of a small server. */
 export function allPids(): number[] {
-  return numbersIn('/proc')
+  const flags = Number(statFields(`/proc/${kthreadd}/stat`)[6])
+  const ofKernel = new Set((flags & kernelThreadFlag) === 0 ? [] : childrenOf(kthreadd))
+  return numbersIn('/proc').filter(pid => !ofKernel.has(pid))
 }
 
 export function scanProcesses(pids = allPids()): ProcessEntry[] {
