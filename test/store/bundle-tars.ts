@@ -22,7 +22,7 @@ export async function tarOf(
   tar.finalize()
   const chunks: Uint8Array[] = []
   for await (const chunk of tar) chunks.push(chunk as Uint8Array)
-  return Uint8Array.from(Buffer.concat(chunks))
+  return new Uint8Array(Buffer.concat(chunks))
 }
 
 export const nameOf = (tar: Uint8Array) =>

@@ -60,7 +60,7 @@ describe('a bundle', () => {
       '444',
       '444',
     ])
-    expect(Uint8Array.from(readFileSync(join(bundle.dir, 'lib/deep/tool')))).toEqual(large)
+    expect(new Uint8Array(readFileSync(join(bundle.dir, 'lib/deep/tool')))).toEqual(large)
     expect(statSync(join(bundle.dir, 'empty')).size).toBe(0)
     expect(readdirSync(dir.path).sort()).toEqual(namesOf(hash))
     expect(bundles.get(hash)).toBe(bundle)
@@ -206,7 +206,7 @@ describe('hostile tars', () => {
     header.fill(' ', 148, 156)
     const sum = header.reduce((total, byte) => total + byte, 0)
     header.write(`${sum.toString(8).padStart(6, '0')}\0 `, 148)
-    const tar = Uint8Array.from(Buffer.concat([header, Buffer.alloc(7_000_000, '9')]))
+    const tar = new Uint8Array(Buffer.concat([header, Buffer.alloc(7_000_000, '9')]))
     let read = 0
     async function* counted() {
       for await (const piece of inPieces(tar, 100_000)) {
@@ -312,7 +312,7 @@ describe('the manifest', () => {
 async function bytesOf(chunks: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   const parts: Uint8Array[] = []
   for await (const chunk of chunks) parts.push(chunk)
-  return Uint8Array.from(Buffer.concat(parts))
+  return new Uint8Array(Buffer.concat(parts))
 }
 
 describe('the tar', () => {

@@ -27,7 +27,7 @@ describe('a deploy', () => {
     await until(() => world.holders(hash).length === 4, 'the learners have the bundle')
     expect(world.holders(hash)).toEqual([1, 2, 4, 5])
     const kept = readFileSync(join(world.member(4).dir, `${hash}.tar`))
-    expect(Uint8Array.from(kept)).toEqual(tar)
+    expect(new Uint8Array(kept)).toEqual(tar)
   })
 
   test('on a single node sends no requests', async () => {

@@ -96,7 +96,9 @@ class Disk {
 
 /** Any two writes differ in every sector. */
 function contents(number: number, length: number): Uint8Array {
-  return Uint8Array.from({ length }, (_, at) => (number * 31 + at * 7) % 251)
+  const bytes = new Uint8Array(length)
+  for (let at = 0; at < length; at++) bytes[at] = (number * 31 + at * 7) % 251
+  return bytes
 }
 
 const lengths = fc.oneof(
@@ -267,7 +269,7 @@ describe('a write that the disk lost', () => {
           for (const length of before) disk.append(length)
           disk.settleAll()
           // The disk acknowledges the write, but returns the old contents.
-          const older = disk.files.map(file => Uint8Array.from(file))
+          const older = disk.files.map(file => new Uint8Array(file))
           for (const length of after) disk.append(length)
           const { live, settled } = disk
           if (live.length < 2) return

@@ -105,7 +105,7 @@ describe('a journal file', () => {
     const path = join(dir.path, 'log-1.journal')
     const good = readFileSync(path)
     for (let sector = 0; sector < 9; sector++) {
-      const bad = Uint8Array.from(good)
+      const bad = new Uint8Array(good)
       const at = sector * sectorBytes + ((sector * 61) % sectorBytes)
       bad[at] = (bad[at] ?? 0) ^ 0x08
       writeFileSync(path, bad)
