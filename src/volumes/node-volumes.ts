@@ -74,6 +74,8 @@ export class NodeVolumes implements AsyncDisposable {
   setAside: readonly { readonly name: string; readonly dir: string }[] = []
   readonly #adoption: Adoption
   readonly #creating = new Map<string, Promise<void>>()
+  /** The first election follows the opening of the store, however long that took. */
+  readonly #openedMs = performance.now()
   readonly #resources = new DisposableStack()
 
   constructor(deps: NodeVolumesDeps, routes: ReadonlyMap<string, FnRoute>) {
@@ -228,8 +230,8 @@ export class NodeVolumes implements AsyncDisposable {
     if (whyFull !== undefined) return new FndError('volume-full', { detail: whyFull })
     if (home?.problem) return new FndError('volume-unavailable', { detail: home.problem })
     const isCutOff = (home?.isFenced ?? true) && this.deps.cluster.store.member.lead === 0
-    if (!isCutOff || this.reconciler.isInDoubt || performance.now() < holdMs)
-      return new FndError('volume-busy')
+    const isStarting = performance.now() - this.#openedMs < holdMs
+    if (!isCutOff || this.reconciler.isInDoubt || isStarting) return new FndError('volume-busy')
     return new FndError('volume-unavailable', { detail: 'its node cannot reach a majority' })
   }
 
