@@ -38,8 +38,9 @@ const lists = [
     { name: 'redis', program: 'cts.json', args: [binary], wrapper: '.ci/redis-cases.mjs' },
     faultsCheck('input'),
     { name: 'cases', program: 'run.mjs', args: [binary] },
+    faultsCheck('background'),
   ],
-  ['production', 'background', 'offsite'].map(faultsCheck),
+  ['production', 'offsite'].map(faultsCheck),
   ['services', 'edge', 'data'].map(faultsCheck),
   ['uptime', 'http', 'scaling'].map(faultsCheck),
   [
