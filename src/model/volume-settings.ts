@@ -1,8 +1,8 @@
 /** What a function's settings say about its volume. */
 
+import type { Rollout } from './deploys/rollout.ts'
 import { annotationKeyOf, defaultsOf, functionSettings, readSettings } from './function-settings.ts'
 import type { Annotations, App, Fn } from './objects.ts'
-import type { Rollout } from './rollout.ts'
 
 export const volumesSetting = annotationKeyOf(functionSettings.volume.paths)
 

@@ -1,5 +1,5 @@
 /** Finds the functions whose instances a command replaces. */
-import { instanceIdentityOf } from '../model/rollout.ts'
+import { instanceIdentityOf } from '../model/deploys/rollout.ts'
 import { stoppedSetting } from '../model/services/stopped.ts'
 import type { Command } from '../store/state/commands.ts'
 import type { FnChange } from '../store/state/transition.ts'

@@ -4,7 +4,7 @@
  * Neither needs a history, so any node may be killed at any time.
  */
 import type { Holding } from '../exec/pool/holding.ts'
-import type { Rollout, RolloutStep } from '../model/rollout.ts'
+import type { Rollout, RolloutStep } from '../model/deploys/rollout.ts'
 import type { RolloutDecision } from '../store/state/kinds/rollouts.ts'
 import { isUndecided, mergeWorkers, type WorkerReport, workerFailureOf } from './workers.ts'
 

@@ -2,7 +2,7 @@
  * The workers' part in a rollout. Pure. Two copies of a worker must not overlap, so the new version
  * is tried in place of the old one, which starts again if the rollout fails.
  */
-import type { RolloutFailure } from '../model/rollout.ts'
+import type { RolloutFailure } from '../model/deploys/rollout.ts'
 
 /** A worker has started once it has run for this long. */
 export const workerTrialMs = 5000

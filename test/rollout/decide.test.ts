@@ -1,6 +1,6 @@
 /** What the simulation does not reach: long outages, and workers that were down or lack room. */
 import { expect, test } from 'bun:test'
-import type { Rollout } from '../../src/model/rollout.ts'
+import type { Rollout } from '../../src/model/deploys/rollout.ts'
 import { decide, homeWaitMs, type NodeReport } from '../../src/rollout/decide.ts'
 import type { WorkerReport } from '../../src/rollout/workers.ts'
 import { partOf } from '../sim/control/partial.ts'

@@ -3,9 +3,9 @@
  * Its deploy is stored first, and then checks the real start in the same way.
  */
 import { FndError } from '../../base/errors.ts'
+import type { RecentTrials } from '../../model/deploys/recent-trials.ts'
 import { commandsSetting } from '../../model/images/service.ts'
 import type { App, Fn } from '../../model/objects.ts'
-import type { RecentTrials } from '../../model/recent-trials.ts'
 import { holdsState } from '../../model/services/stateful.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import type { StartQuery, StartResult } from '../../uptime/start-results.ts'

@@ -1,8 +1,8 @@
 /** Reads everything that belongs to one app from the rows of a backup. */
 
 import { FndError } from '../../base/errors.ts'
+import { served } from '../../model/deploys/rollout.ts'
 import { type App, type Fn, ownerOfLogin, type Trigger } from '../../model/objects.ts'
-import { served } from '../../model/rollout.ts'
 import type { StoredSnapshot } from '../../model/volume.ts'
 import type { SecretBox } from '../../store/secrets.ts'
 import { apps } from '../../store/state/kinds/apps.ts'

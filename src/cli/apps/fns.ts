@@ -1,7 +1,7 @@
 import { shortImageReference } from '../../base/format.ts'
+import { rolloutText } from '../../model/deploys/rollout-text.ts'
 import { nounOf } from '../../model/fn-noun.ts'
 import { dataWarning } from '../../model/manifests/service.ts'
-import { rolloutText } from '../../model/rollout-text.ts'
 import type { RunningFn } from '../../wire/functions.ts'
 import type { WireApp, WireFn } from '../../wire/objects.ts'
 import type { WireService } from '../../wire/services.ts'

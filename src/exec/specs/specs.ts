@@ -1,9 +1,9 @@
 /** Finds the code of a route, and builds the spec that its calls run on. */
 
+import { served } from '../../model/deploys/rollout.ts'
 import { imageServiceOf } from '../../model/images/service.ts'
 import { anyArchitecture } from '../../model/images/stored-image.ts'
 import { serviceDefaults } from '../../model/manifests/service.ts'
-import { served } from '../../model/rollout.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { fnSettings } from '../../model/settings.ts'
 import { joinPaths, pathsAnnotation, volumeSettings } from '../../model/volume-settings.ts'

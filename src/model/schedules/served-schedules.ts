@@ -1,6 +1,7 @@
 /** Decides which schedules run while a rollout keeps the old version serving. Pure. */
+
+import type { Rollout } from '../deploys/rollout.ts'
 import type { Fn } from '../objects.ts'
-import type { Rollout } from '../rollout.ts'
 import { type Schedule, schedulesOf } from './schedule.ts'
 
 /**

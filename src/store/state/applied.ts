@@ -1,6 +1,6 @@
 import type { ErrorCode } from '../../base/errors.ts'
+import type { Rollout } from '../../model/deploys/rollout.ts'
 import type { App, Fn, Node, Trigger } from '../../model/objects.ts'
-import type { Rollout } from '../../model/rollout.ts'
 
 /** The result of a command: the resulting object, or a conflict. Its JSON is in the state hash. */
 export type Outcome =

@@ -1,5 +1,5 @@
+import type { Rollout } from '../../model/deploys/rollout.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
-import type { Rollout } from '../../model/rollout.ts'
 import type { Outcome } from './applied.ts'
 import type { Command } from './commands.ts'
 import type { Queries } from './kinds.ts'

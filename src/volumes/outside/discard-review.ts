@@ -3,7 +3,7 @@
 import { FndError } from '../../base/errors.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ExecParts } from '../../exec/parts.ts'
-import { served } from '../../model/rollout.ts'
+import { served } from '../../model/deploys/rollout.ts'
 import { pathsOutside, volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
 import type { WireDiscard } from '../../wire/services.ts'
 import { adoptionNotices } from '../path-notices.ts'

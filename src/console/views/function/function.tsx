@@ -1,4 +1,4 @@
-import { rolloutText } from '../../../model/rollout-text.ts'
+import { rolloutText } from '../../../model/deploys/rollout-text.ts'
 import type { RunningFn, WireFnMatch } from '../../../wire/functions.ts'
 import type { WireTrigger } from '../../../wire/objects.ts'
 import type { ResultOf } from '../../../wire/routes.ts'

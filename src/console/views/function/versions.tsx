@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals'
 import { shortImage } from '../../../base/format.ts'
-import { describeVersionChanges } from '../../../model/version-changes.ts'
+import { describeVersionChanges } from '../../../model/deploys/version-changes.ts'
 import type { WireFnMatch } from '../../../wire/functions.ts'
 import type { WireVersion } from '../../../wire/versions.ts'
 import { commands } from '../../lib/commands.ts'

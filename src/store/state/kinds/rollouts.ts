@@ -4,7 +4,7 @@
  */
 
 import * as is from '../../../base/shape.ts'
-import type { Previous, Rollout } from '../../../model/rollout.ts'
+import type { Previous, Rollout } from '../../../model/deploys/rollout.ts'
 import type { Applied, Change } from '../applied.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { type CommandOf, conflict, done, rule } from '../kind.ts'
