@@ -95,6 +95,7 @@ export class Machine implements AsyncDisposable {
   readonly #cgroups = ownCgroups().map(group => join(group, basename(this.#dir)))
   readonly #name: string
   readonly #options: MachineOptions
+  readonly #commands = new Set<Bun.Subprocess>()
   #nspawn: Bun.Subprocess
   /** The pid of the machine's systemd, as this process sees it. */
   #init = ''
@@ -137,6 +138,11 @@ export class Machine implements AsyncDisposable {
 
   /** Shuts the machine down in order, and boots it again. */
   async reboot(): Promise<void> {
+    // A shutdown briefly stops every process. nsenter then stops itself, misses the SIGCONT because
+    // it is outside the machine, and keeps the machine from exiting by not reaping its child.
+    using _resuming = setInterval(() => {
+      for (const command of this.#commands) command.kill('SIGCONT')
+    }, 200)
     await this.attempt('systemctl poweroff')
     await this.#nspawn.exited
     this.#init = ''
@@ -175,7 +181,9 @@ export class Machine implements AsyncDisposable {
     const child = Bun.spawn(['nsenter', '-t', this.#init, '-a', 'env', '-i', ...env, ...bash], {
       stdio: [stdin, 'pipe', 'ignore'],
     })
+    this.#commands.add(child)
     const [code, text] = await Promise.all([child.exited, child.stdout.text()])
+    this.#commands.delete(child)
     return { code, text: text.trim() }
   }
 
