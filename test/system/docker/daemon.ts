@@ -277,7 +277,10 @@ interface Bridge {
 function addBridge(): Bridge {
   for (let number = 0; number < 250; number += 1) {
     const name = `${bridgePrefix}${number}`
-    const added = spawnSync('ip', ['link', 'add', 'name', name, 'type', 'bridge'], {
+    // Like docker0, it gets a MAC address of its own. Otherwise it uses that of a container's link,
+    // and when that container goes, the others send their responses to an address that is gone.
+    const mac = `02:00:0a:d5:${number.toString(16).padStart(2, '0')}:01`
+    const added = spawnSync('ip', ['link', 'add', 'name', name, 'address', mac, 'type', 'bridge'], {
       encoding: 'utf8',
       env: environment,
     })

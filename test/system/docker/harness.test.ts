@@ -60,6 +60,18 @@ describe('registry', () => {
 })
 
 describe('daemon', () => {
+  test('the gateway keeps its MAC address while containers come and go', async () => {
+    const { bridge } = JSON.parse(readFileSync(join(daemon.dir, 'owner.json'), 'utf8'))
+    const address = () => readFileSync(`/sys/class/net/${bridge}/address`, 'utf8')
+    const before = address()
+    await makeImages(daemon.docker, ['fn-never'])
+    const container = await daemon.docker.createContainer({ Image: 'fn-never:1' })
+    await container.start()
+    expect(address()).toBe(before)
+    await container.remove({ force: true })
+    expect(address()).toBe(before)
+  })
+
   test('a client with a certificate is served over TCP, and no other', async () => {
     await using other = await Daemon.start({ tls: true })
     const url = new URL(other.tcpHost ?? '')

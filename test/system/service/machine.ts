@@ -213,7 +213,9 @@ export class Machine implements AsyncDisposable {
 
   /** Makes this machine 10.0.0.1 and the switch of the others, which get the next addresses. */
   async connectAll(others: readonly Machine[]): Promise<void> {
-    await this.run('ip link add lan up type bridge; ip address add 10.0.0.1/24 dev lan')
+    // Without its own MAC address, a bridge uses that of a link, and loses it with that machine.
+    await this.run('ip link add lan address 02:00:0a:00:00:01 up type bridge')
+    await this.run('ip address add 10.0.0.1/24 dev lan')
     for (const [at, other] of others.entries()) {
       await $`ip link add eth${at} netns ${this.#init} type veth peer name lan netns ${other.#init}`
       await this.run(`ip link set eth${at} up master lan`)
