@@ -100,9 +100,10 @@ export class Traffic {
 
   async #call(number: number): Promise<void> {
     const target = this.#targets[number % this.#targets.length]
+    const isListed = (member: Member) => !this.#withdrawn.has(member)
+    const polled = [...this.#ready].filter(isListed)
     // If no node is ready, the polls are probably unreliable, so try all nodes.
-    const candidates = this.#ready.size > 0 ? [...this.#ready] : this.#members
-    const ready = candidates.filter(member => !this.#withdrawn.has(member))
+    const ready = polled.length > 0 ? polled : this.#members.filter(isListed)
     // Rotate so that each function is called through each node.
     const first = Math.floor(number / this.#targets.length)
     if (target === undefined) throw new Error('there is nothing to call')
