@@ -1,6 +1,8 @@
 /** A sample of the simulation. test/system/long/sim.test.ts runs many more seeds. */
 import { expect, test } from 'bun:test'
+import { ownCommandVersion } from '../../src/store/state/codec.ts'
 import { allCommands } from '../store/sample.ts'
+import { newestSetting } from './control/oracle.ts'
 import { runSeed } from './run-seed.ts'
 import { controlSeeds, fileSeeds, queueSeeds, redisSeeds } from './sim.ts'
 import { World } from './world.ts'
@@ -25,6 +27,10 @@ test('a clock that stops advancing is reported, and does not hang the run', () =
   const again = () => world.after(0, again)
   again()
   expect(() => world.runUntil(1, () => undefined)).toThrow('time stands still')
+})
+
+test('the simulated clients use the newest command version, so the upgrade gate is tested', () => {
+  expect(newestSetting.since).toBe(ownCommandVersion)
 })
 
 test('the control plane keeps its invariants with every kind of command, and replays', () => {

@@ -11,6 +11,7 @@ import { ownerOfSecret } from '../../../src/store/state/kinds/secrets.ts'
 import { aFn, allCommands } from '../../store/sample.ts'
 import type { Prng } from '../prng.ts'
 import { noChunks } from './host.ts'
+import { newestSetting } from './oracle.ts'
 import type { ControlWorld, Plane } from './plane.ts'
 
 export const serviceApp = 'services'
@@ -78,7 +79,7 @@ export class ControlClients {
     ])
     const id = this.#prng.pick(serviceIds)
     // Every other change also has a setting of the newest version, which the gate must hold back.
-    const newest = ++this.#settingChanges % 2 === 0 ? { 'fnd.io/keep-prefix': 'true' } : {}
+    const newest = ++this.#settingChanges % 2 === 0 ? { [newestSetting.name]: 'false' } : {}
     const patch = { annotations: { ...annotations, ...newest } }
     await state.propose({ type: 'fn.update', id, atMs: 1, patch })
   }

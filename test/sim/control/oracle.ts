@@ -20,9 +20,12 @@ import type { Host } from './host.ts'
 /** The simulation numbers each forwarded command, in a field that the product passes on. */
 type Tagged = Command & { readonly tag?: number }
 
+/** A boolean setting that only the current command version has. */
+export const newestSetting = { name: 'fnd.io/init', since: 9 }
+
 /** What the clients write that older releases misread. It does not use the product's table. */
 const versionOfText = {
-  'fnd.io/keep-prefix': 8,
+  [newestSetting.name]: newestSetting.since,
   'fnd.io/always-on': 7,
   'fnd.io/processes': 6,
   'bundle:': 6,
