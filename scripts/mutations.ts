@@ -7,12 +7,14 @@
  * `npm run mutations` runs all of them, `npm run mutations -- --only 3,8` a selection. Both print a
  * summary table.
  */
-import { rmSync } from 'node:fs'
+import { readFileSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { copySources, mutate } from './mutation-copy.ts'
 import { mutations, type Suite } from './mutation-list.ts'
 
 const seedsMax = 600
+const suiteMsMax = 15 * 60_000
 
 interface Detection {
   /** Undefined if the simulation found a violation. */
@@ -52,41 +54,61 @@ function runTests(...filters: string[]): string[] {
   return ['test', '--timeout=120000', '--bail', ...filters]
 }
 
-function simulateFrom(seed: number): string[] {
-  return ['scripts/simulate.ts', '--from', `${seed}`, '--count', `${seedsMax}`, '--until-failure']
+function simulateFrom(seed: number, count = seedsMax): string[] {
+  return ['scripts/simulate.ts', '--from', `${seed}`, '--count', `${count}`, '--until-failure']
 }
 
 function raftTestPath(name: string): string {
   return `test/raft/${name}.test.ts`
 }
 
-/** Resolves to undefined if every test of the suite passed. */
-async function run(dir: string, suite: Suite): Promise<Detection | undefined> {
-  const child = Bun.spawn([process.execPath, ...commands[suite]], {
+/** Resolves to undefined if no test of the suite failed. */
+async function run(
+  dir: string,
+  suite: Suite,
+  command = commands[suite],
+): Promise<Detection | undefined> {
+  const child = Bun.spawn([process.execPath, ...command], {
     cwd: dir,
     stdin: 'ignore',
     stdout: 'pipe',
     stderr: 'pipe',
     env: { ...process.env, NO_COLOR: '1' },
   })
-  const timer = setTimeout(() => child.kill('SIGKILL'), 15 * 60_000)
+  let isTimeout = false
+  const timer = setTimeout(() => {
+    isTimeout = true
+    child.kill('SIGKILL')
+  }, suiteMsMax)
   const [out, err, code] = await Promise.all([
     new Response(child.stdout).text(),
     new Response(child.stderr).text(),
     child.exited,
   ])
   clearTimeout(timer)
-  if (code === 0) return undefined
+  // On a slow machine, a simulation runs out of time before it runs out of seeds.
+  const isSearchOver = isTimeout && command.includes('--until-failure')
+  if (code === 0 || isSearchOver) return undefined
   const text = out + err
-  const seedFailure = /after (\d+) seeds: (seed \d+ failed[^\n]*)/.exec(text)
+  const seedFailure = /after \d+ seeds: (seed \d+) (failed[^\n]*)/.exec(text)
   if (seedFailure !== null)
-    return { caughtBy: `simulation, ${seedFailure[1]} seeds`, detail: seedFailure[2] ?? '' }
+    return { caughtBy: `simulation, ${seedFailure[1]}`, detail: seedFailure[2] ?? '' }
   const testFailure = /^\(fail\) ([^\n]*)/m.exec(text)
   return {
     failedSuite: suite,
     caughtBy: suite,
     detail: testFailure?.[1] ?? `exit code ${code}: ${text.trim().slice(-200)}`,
   }
+}
+
+/** Tries the seed that seeds.txt has for a mutation, which saves the search for a rare one. */
+async function runKnownSeed(dir: string, number: string): Promise<Detection | undefined> {
+  const seeds = readFileSync(join(import.meta.dir, '../test/sim/seeds.txt'), 'utf8')
+  const seed = new RegExp(`^(\\d+) finds mutation ${number}$`, 'm').exec(seeds)?.[1]
+  if (seed === undefined) return undefined
+  const found = await run(dir, 'simulation', simulateFrom(Number(seed), 1))
+  if (found === undefined) console.log(`seed ${seed} no longer finds ${number}; update seeds.txt`)
+  return found
 }
 
 const passingSuites = new Set<Suite>()
@@ -113,11 +135,8 @@ async function main(): Promise<number> {
     for (const mutation of chosen) mutate(dir, mutation)()
     for (const mutation of chosen) {
       const restore = mutate(dir, mutation)
-      let found: Detection | undefined
-      for (const suite of mutation.suites) {
-        found = await run(dir, suite)
-        if (found !== undefined) break
-      }
+      let found = await runKnownSeed(dir, mutation.number)
+      for (const suite of mutation.suites) found ??= await run(dir, suite)
       restore()
       if (found === undefined) survivors += 1
       else await checkPassesUnchanged(dir, found)
