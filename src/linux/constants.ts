@@ -212,6 +212,7 @@ export const IP_TRANSPARENT = 19
 export const IPV6_V6ONLY = 26
 export const TCP_INFO = 11
 export const TCP_ESTABLISHED = 1
+export const FIONREAD = 0x541b
 
 // netdevice(7), packet(7) and rtnetlink(7)
 export const SIOCGIFFLAGS = 0x8913

@@ -8,6 +8,7 @@ import { readdirSync } from 'node:fs'
 import {
   AF_INET,
   AF_INET6,
+  FIONREAD,
   IP_TRANSPARENT,
   IPPROTO_IP,
   IPPROTO_TCP,
@@ -51,14 +52,17 @@ export class Connections {
       this.#syscall('setsockopt', fd, SOL_SOCKET, SO_ATTACH_FILTER, filter, filter.byteLength)
     }
     const endMs = performance.now() + drainMsMax
-    // The first pause lets handshakes that have begun finish.
-    do await Bun.sleep(pollMs)
-    while (this.#closeIdle(awaitingPorts()) > 0 && performance.now() < endMs)
+    do {
+      // The first pause lets handshakes that have begun finish.
+      await Bun.sleep(pollMs)
+      // Responses are written after the timers of a turn, and until then look like silence.
+      await new Promise(resolve => setImmediate(resolve))
+    } while (this.#closeIdle(awaitingPorts()) > 0 && performance.now() < endMs)
     // A transparent socket may send from an address that the machine no longer has. So the response
     // of a slow call still arrives, as far as it needs no acknowledgement.
     const ports = awaitingPorts()
     for (const fd of this.#open()) {
-      if (this.#isEstablished(fd) && !ports.has(this.#peerPortOf(fd))) continue
+      if (this.#isEstablished(fd) && !this.#awaitsResponse(fd, ports)) continue
       this.#syscall('setsockopt', fd, IPPROTO_IP, IP_TRANSPARENT, Int32Array.of(1), 4)
     }
   }
@@ -75,6 +79,13 @@ export class Connections {
 
   #isEstablished(fd: number): boolean {
     return this.#option(fd, IPPROTO_TCP, TCP_INFO, 1)[0] === TCP_ESTABLISHED
+  }
+
+  /** After this process has stalled, a request may be old and yet unknown to the HTTP server. */
+  #awaitsResponse(fd: number, awaitingPorts: ReadonlySet<number>): boolean {
+    const unreadBytes = Int32Array.of(0)
+    this.#syscall('ioctl', fd, FIONREAD, unreadBytes)
+    return unreadBytes[0] !== 0 || awaitingPorts.has(this.#peerPortOf(fd))
   }
 
   #peerPortOf(fd: number): number {
@@ -96,7 +107,7 @@ export class Connections {
       const info = this.#option(fd, IPPROTO_TCP, TCP_INFO, 56)
       if (info[0] !== TCP_ESTABLISHED) return false
       const [sentAgoMs, receivedAgoMs] = [info.readUInt32LE(44), info.readUInt32LE(52)]
-      const hasResponded = !awaitingPorts.has(this.#peerPortOf(fd))
+      const hasResponded = !this.#awaitsResponse(fd, awaitingPorts)
       const isIdle = hasResponded && Math.min(sentAgoMs, receivedAgoMs) >= idleMsMin
       return !isIdle || this.#syscall('shutdown', fd, SHUT_WR) < 0
     }).length

@@ -39,6 +39,10 @@ export class Switch implements AsyncDisposable {
     throw new Error('cannot create TAP devices: this needs root and /dev/net/tun')
   }
 
+  get pid(): number {
+    return this.#process.pid
+  }
+
   /** Sets the link from `from` to `to`; the other direction stays as it is. */
   set(from: number, to: number, { loss, delayMs, jitterMs }: Link): void {
     this.#process.stdin.write(`${from} ${to} ${loss} ${delayMs} ${jitterMs}\n`)

@@ -3,6 +3,7 @@
  */
 
 import { connect } from 'node:net'
+import { getPriority, setPriority } from 'node:os'
 import { until } from '../../until.ts'
 import { run } from '../chaos/hosts.ts'
 import { Cluster, type Member } from '../chaos/member.ts'
@@ -85,6 +86,19 @@ export class VirtualIpCluster implements AsyncDisposable {
     if (text?.includes('\nfnd_virtual_ip_held 1') !== true) return undefined
     const neighbor = run(['ip', 'neighbour', 'show', host.replace(/[[\]]/g, '')])
     return `m${Number(/lladdr 02:00:00:00:00:(\d\d)/.exec(neighbor)?.[1])}`
+  }
+
+  /**
+   * Lets this process and the switch run before the servers and other tests. A client that waits
+   * 200 ms for a core looks idle, and a handover rightly closes its connection.
+   */
+  prioritizeClients(): Disposable {
+    const restore = new DisposableStack()
+    for (const pid of [process.pid, this.cluster.machines.network.pid]) {
+      restore.adopt(getPriority(pid), before => setPriority(pid, before))
+      setPriority(pid, -15)
+    }
+    return restore
   }
 
   /** Cuts a machine off from the others and from the clients, or connects it again. */

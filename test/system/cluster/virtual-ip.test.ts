@@ -80,6 +80,7 @@ describe('on an interface', () => {
       idle.resume().write(request)
       return new Promise(resolve => idle.on('end', () => resolve('closed')).on('error', resolve))
     })
+    using _ = net.prioritizeClients()
     const clients = [net.v4, net.v6].flatMap(host => [
       startClient(host, true),
       startClient(host, false),
