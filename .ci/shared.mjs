@@ -14,6 +14,7 @@ const root = join(import.meta.dirname, '..')
 const binary = 'dist/fnd'
 
 process.env.npm_config_ignore_scripts = 'true'
+process.env.PATH = `${join(import.meta.dirname, 'bin')}:${process.env.PATH}`
 
 const isInstall = process.argv.includes('--install')
 /** The runner sets a sample up again whenever its files change. */
@@ -54,7 +55,7 @@ const zooCheck = { name: 'zoo', program: 'run.mjs', args: [binary, ...zoo] }
 const appsCheck = { name: 'zoo', title: 'apps', program: 'run.mjs', args: [binary, ...apps] }
 /** Runs alone: it counts fnd's CPU time during a request, which grows if its client starves. */
 const containmentCheck = faultsCheck('containment')
-/** Runs alone: its Docker daemon gets 2 s to stop, and a mount that is left fails the cleanup. */
+/** Runs alone: its Docker daemon gets only 2 s to stop. */
 const containersCheck = faultsCheck('containers')
 /** Runs alone: it starts Docker daemons too, and one of its cases counts the free memory. */
 const databasesCheck = faultsCheck('databases')
