@@ -36,7 +36,7 @@ test('a handover closes an idle connection, but not one whose request is unread'
   expect(await response).toBe('response')
 })
 
-test('a node that stalls during a handover still sends the response that it has ready', async () => {
+test('a node that stalls during a handover still sends its pending response', async () => {
   const drained = Promise.withResolvers<void>()
   using server = Bun.listen({
     hostname,
