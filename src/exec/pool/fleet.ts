@@ -8,7 +8,14 @@
 import { assert, type ErrorCode } from '../../base/errors.ts'
 import { guessOf } from './estimates.ts'
 import { InstanceList, type InstanceState } from './instance.ts'
-import { Estimate, expectedWaitMs, type Pressure, runSamplesMin, startMsDefault } from './scale.ts'
+import {
+  Estimate,
+  expectedWaitMs,
+  type Pressure,
+  runSamplesMin,
+  startMsDefault,
+  toleratedWaitMs,
+} from './scale.ts'
 import { Spread } from './spread.ts'
 
 export type PoolInstance<C extends object> = InstanceState<Fleet<C>>
@@ -514,7 +521,8 @@ export class Fleet<C extends object> {
       waitingMs: this.waiting === 0 ? 0 : nowMs - this.waitingSinceMs,
       pressedMs: 0,
     }
-    if ((expectedWaitMs(pressure) ?? 0) <= pressure.startMs) this.pressedSinceMs = undefined
+    const waitMs = expectedWaitMs(pressure) ?? 0
+    if (waitMs <= toleratedWaitMs(pressure)) this.pressedSinceMs = undefined
     else {
       this.pressedSinceMs ??= nowMs
       pressure.pressedMs = nowMs - this.pressedSinceMs

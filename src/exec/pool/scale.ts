@@ -3,10 +3,12 @@
  *
  * An instance costs memory and a cold start, so it is started only for existing work: more calls
  * wait than the starting instances will take, and the expected wait (waiting × run time ÷ slots)
- * is longer than a start. Run time is wall time, which does not distinguish computing from I/O,
- * and more instances than cores help only with I/O. Two rules keep CPU-bound functions small:
- * very short calls, and calls that got slower as instances were added, need a sustained backlog
- * before they get another instance beyond those that calls spread over (`spread.ts`).
+ * is longer than a start, or is noticeable and does not go away.
+ *
+ * Run time is wall time, which does not distinguish computing from I/O, and more instances than
+ * cores help only with I/O. Two rules keep CPU-bound functions small: very short calls, and calls
+ * that got slower as instances were added, need a sustained backlog before they get another
+ * instance beyond those that calls spread over (`spread.ts`).
  */
 import { backoffMs } from '../../base/time/backoff.ts'
 
@@ -87,7 +89,7 @@ export interface Pressure {
   readonly startMs: number
   /** How long there have been waiting calls without a break. */
   readonly waitingMs: number
-  /** How long the expected wait has been above `startMs` without a break. */
+  /** How long the expected wait has been above `toleratedWaitMs` without a break. */
   readonly pressedMs: number
 }
 
@@ -96,6 +98,16 @@ export function expectedWaitMs(p: Pressure): number | undefined {
   const runMs = p.oldestMs >= stalledMs ? Math.max(p.runMs ?? 0, p.oldestMs) : p.runMs
   if (runMs === undefined || p.instances === 0) return undefined
   return Math.max(p.earlierWaitMs ?? 0, (p.waiting * runMs) / (p.instances * p.concurrency))
+}
+
+/**
+ * The longest expected wait that is not worth an instance. A burst that ends before a start does
+ * gains nothing from it. A backlog that outlasts a start delays every later call too, so a slow
+ * start is then no reason to let them wait.
+ */
+export function toleratedWaitMs({ startMs, waitingMs }: Pressure): number {
+  const isSustained = waitingMs > Math.max(backlogMsMin, startMs)
+  return isSustained ? Math.min(startMs, settleMs) : startMs
 }
 
 export function wantsStart(p: Pressure): boolean {
@@ -107,7 +119,7 @@ export function wantsStart(p: Pressure): boolean {
   // With one call at a time, the function idles while a response and the next call are in transit,
   // so while calls never stop waiting a second core is worth a start, however short each wait is.
   const isLasting = p.concurrency === 1 && p.waitingMs > lastingMs
-  if (waitMs <= p.startMs) return hasRoom && isLasting
+  if (waitMs <= toleratedWaitMs(p)) return hasRoom && isLasting
   if (hasRoom) return true
   if (p.oldestWaitMs < settleMs) return false
   if (p.isSaturated) {

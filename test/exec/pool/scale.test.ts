@@ -27,6 +27,17 @@ const base: Pressure = {
 /** 1,000 callers of a JavaScript hello. */
 const packed = { width: 1, instances: 1, concurrency: 100, waiting: 900, runMs: 3, startMs: 25 }
 const sustained = { runMs: 1, waiting: 30, instances: 1 }
+/** Calls that wait for I/O on a small node, where each waits 170 ms and a start takes longer. */
+const slowStart = {
+  width: 1,
+  instances: 3,
+  concurrency: 4,
+  waiting: 4,
+  runMs: 500,
+  runMsUncrowded: 500,
+  startMs: 460,
+  waitingMs: 2001,
+}
 const saturated = { isSaturated: true, waiting: 1000, pressedMs: 10_001 }
 
 describe('wantsStart', () => {
@@ -60,6 +71,11 @@ describe('wantsStart', () => {
     ['one call at a time, but not for long', { ...sustained, waitingMs: 1000 }, false],
     ['one call at a time, at its width', { ...sustained, waitingMs: 9999, instances: 2 }, false],
     ['many calls at a time', { ...sustained, waitingMs: 9999, concurrency: 5 }, false],
+    ['slow start: the backlog lasts', slowStart, true],
+    ['slow start: it may be a burst', { ...slowStart, waitingMs: 2000 }, false],
+    ['slow start: the backlog is younger than a start', { ...slowStart, startMs: 9000 }, false],
+    ['slow start: the wait is hardly noticeable', { ...slowStart, waiting: 2 }, false],
+    ['slow start: the cores are saturated', { ...slowStart, isSaturated: true }, false],
     ['stretched for long', { runMs: 80, waiting: 1000, pressedMs: 2001 }, true],
   ]
   for (const [title, given, expected] of rows) {
