@@ -1,10 +1,13 @@
 /**
  * `npm run bench:scale` grows a cluster of small nodes from one to five, and compares the work that
  * it completes with that of one node, and with nginx in front of the same nodes. Needs root.
+ *
+ * The single node is a separate server that runs the same load during the same seconds, because the
+ * speed of a shared machine can double from one minute to the next.
  */
 import { parseArgs } from 'node:util'
 import { type Figure, printFigures } from './figures.ts'
-import { table } from './fnd.ts'
+import { median, table } from './fnd.ts'
 import { startNginx } from './front.ts'
 import { type Load, loads, Running } from './scale/loads.ts'
 import { SmallNodes } from './scale/nodes.ts'
@@ -30,14 +33,31 @@ const settleMs = 1500
 const joinSMax = 60
 
 await using nodes = new SmallNodes()
+await using single = new SmallNodes()
 
 const sum = (counts: readonly number[]) => counts.reduce((total, count) => total + count, 0)
 
-/** Calls a second, by where they enter. The function is new, and must spread in the warm-up. */
-async function ratesOf(load: Load, wanted: readonly string[]): Promise<number[]> {
+/** The calls a second that each node completes. */
+async function measure(side: SmallNodes): Promise<number[]> {
+  const before = await side.completed()
+  const fromMs = performance.now()
+  await Bun.sleep(1000 * Number(values.seconds))
+  const after = await side.completed()
+  const seconds = (performance.now() - fromMs) / 1000
+  return after.map((count, at) => (count - (before[at] ?? 0)) / seconds)
+}
+
+interface Comparison {
+  readonly singleRate: number
+  readonly ratio: number
+}
+
+/** One comparison for each entry. The function is new, and must spread in the warm-up. */
+async function compare(load: Load): Promise<Comparison[]> {
   const { members, first } = nodes
   const servers = members.map(({ port }) => `127.0.0.1:${port}`)
   await using nginx = await startNginx(first.dir, servers, '')
+  await using baseline = await Running.deploy(single, load)
   await using running = await Running.deploy(nodes, load)
   const { target } = nginx.side
   const urlsOf: Record<string, string[]> = {
@@ -45,20 +65,19 @@ async function ratesOf(load: Load, wanted: readonly string[]): Promise<number[]>
     all: members.map(({ url }) => url),
     nginx: 'port' in target ? [`http://127.0.0.1:${target.port}`] : [],
   }
-  const rates: number[] = []
+  const comparisons: Comparison[] = []
   // nginx would only see the requests that enqueue, so it is no baseline for queued calls.
-  for (const entry of wanted.filter(one => one !== 'nginx' || !load.isQueued)) {
+  for (const entry of entries.filter(one => one !== 'nginx' || !load.isQueued)) {
     running.start(urlsOf[entry] ?? [], members.length)
-    await Bun.sleep(rates.length === 0 ? 1000 * Number(values['warm-up']) : settleMs)
-    const before = await nodes.completed()
-    const fromMs = performance.now()
-    await Bun.sleep(1000 * Number(values.seconds))
-    const counts = (await nodes.completed()).map((count, at) => count - (before[at] ?? 0))
-    rates.push((1000 * sum(counts)) / (performance.now() - fromMs))
-    console.log(`${load.name} at ${entryNames[entry]}, by node: ${counts.join(' ')}`)
-    await running.stop()
+    baseline.start([single.first.url], 1)
+    await Bun.sleep(comparisons.length === 0 ? 1000 * Number(values['warm-up']) : settleMs)
+    const [rates, [singleRate = 0]] = await Promise.all([measure(nodes), measure(single)])
+    comparisons.push({ singleRate, ratio: sum(rates) / singleRate })
+    const byNode = rates.map(rate => rate.toFixed(1)).join(' ')
+    console.log(`${load.name} at ${entryNames[entry]}: ${byNode}; alone: ${singleRate.toFixed(1)}`)
+    await Promise.all([running.stop(), baseline.stop()])
   }
-  return rates
+  return comparisons
 }
 
 /** Adds a node while callers reach only the others. Returns the time from its start. */
@@ -86,8 +105,7 @@ async function joinUnder(load: Load): Promise<Figure> {
 }
 
 await nodes.add()
-const alone = new Map<Load, number>()
-for (const load of chosen) alone.set(load, (await ratesOf(load, ['one']))[0] ?? 0)
+await single.add()
 const figures: Figure[] = []
 const rows: (string | number)[][] = []
 for (const size of sizes) {
@@ -96,10 +114,10 @@ for (const size of sizes) {
     const load = chosen[[0, 2, 4, 1][nodes.members.length - 1] ?? 0] ?? chosen[0]
     if (load !== undefined) figures.push(await joinUnder(load))
   }
-  for (const [load, baseRate] of alone) {
-    const rates = await ratesOf(load, entries)
-    const ratios = entries.map((_, at) => (rates[at] ?? Number.NaN) / baseRate)
-    rows.push([load.name, size, baseRate, ...ratios])
+  for (const load of chosen) {
+    const comparisons = await compare(load)
+    const ratios = entries.map((_, at) => comparisons[at]?.ratio ?? Number.NaN)
+    rows.push([load.name, size, median(comparisons.map(one => one.singleRate)), ...ratios])
     figures.push({
       name: `${load.name} on ${size} nodes`,
       value: ratios[entries.indexOf('all')] ?? Number.NaN,
