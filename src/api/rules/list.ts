@@ -33,10 +33,11 @@ export function rulesWith(facts: Facts, reviewFiles?: FileReview, survey?: Netwo
     checkLimits: all => void limits.flatMap(rule => all.flatMap(one => rule(one, facts))),
     reviewUnchanged: async app => (survey ? networkNotices(app, [], facts, survey) : []),
     async review(all, author) {
-      const notices = rules.flatMap(rule => all.flatMap(one => rule(one, facts)))
-      notices.push(...all.flatMap(one => allowedApps(one, facts, author)))
+      const notices: string[] = []
+      for (const rule of rules) for (const one of all) notices.push(...rule(one, facts))
+      for (const one of all) notices.push(...allowedApps(one, facts, author))
       const fns = all.flatMap(one => one.fns)
-      notices.push(...((await reviewFiles?.(fns, author.asksFirst)) ?? []))
+      if (reviewFiles && fns.length > 0) notices.push(...(await reviewFiles(fns, author.asksFirst)))
       if (survey) for (const one of all) notices.push(...(await reviewNetwork(one, facts, survey)))
       return [notices, endingSteps(fns.filter(isWritten))]
     },

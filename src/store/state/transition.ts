@@ -86,11 +86,15 @@ function targetOf({ routes }: Stored, step: Command): { appId: string; fnId: str
 export function readApp({ routes, state }: Stored, appId: string): AppState | undefined {
   const app = state.app(appId)
   if (app === undefined) return undefined
-  const split = new Set(state.splitFns())
+  let split: ReadonlySet<string> | undefined
+  const isSplit = (fnId: string): boolean => {
+    split ??= new Set(state.splitFns())
+    return split.has(fnId)
+  }
   const fns = routes.fnsOfApp(appId).map((route): [string, FnState] => {
     const { fn } = route
     const canaries = () =>
-      (split.has(fn.id) ? state.versions(fn) : [])
+      (isSplit(fn.id) ? state.versions(fn) : [])
         .filter(one => !one.isCurrent && one.percent > 0)
         .map(one => asVersion(fn, one))
     return [fn.id, { ...route, wanted: fn, canaries }]

@@ -96,6 +96,7 @@ export function secretsFor(rows: Rows, appId: string, fnId: string): Secret[] {
 }
 
 function secretsOf(rows: Rows, { appId, fnId }: SecretScope): Secret[] {
-  const sql = 'SELECT * FROM secrets WHERE app_id = ? AND fn_id = ? ORDER BY name'
-  return rows.all(sql, appId, fnId).map(secretFrom)
+  // Every change of an app reads this, and with `ORDER BY` the query took several times as long.
+  const found = rows.all('SELECT * FROM secrets WHERE app_id = ? AND fn_id = ?', appId, fnId)
+  return found.map(secretFrom).sort((a, b) => (a.name < b.name ? -1 : 1))
 }
