@@ -9,6 +9,7 @@ import type { ContainerCreateOptions, ContainerInfo, ContainerInspectInfo } from
 import { assert, FndError } from '../../base/errors.ts'
 import { SingleFlight } from '../../base/serial.ts'
 import type { DockerConfig } from '../../config/docker.ts'
+import { isSystemError } from '../../linux/errors.ts'
 import type { FnSpec } from '../driver.ts'
 import { pauseProgram } from '../host/pause-program.ts'
 import { isOperational } from './container.ts'
@@ -43,8 +44,12 @@ export interface NetworksOptions {
 }
 
 const holderImage = 'fnd.io/network-holder:1'
-/** Docker's minimum; the holder itself needs a few pages. */
-const holderMemoryBytes = 6 * 1024 * 1024
+/**
+ * The holder needs one thread and a few pages. But the limits already bind `runc init`, which
+ * precedes it, has several threads and 4 MB, and aborts if it cannot start a further thread.
+ */
+const holderMemoryBytes = 32 * 1024 * 1024
+const holderThreadsMax = 64
 /** Delay before a spare is replaced, so that the start that took it gets the CPU first. */
 const refillMs = 500
 const failuresMax = 3
@@ -89,7 +94,7 @@ export class Networks {
   }
 
   /** A network that is connected before its container starts. */
-  async takeConnected(spec: FnSpec, hostName?: string): Promise<Network> {
+  async takeConnected(spec: FnSpec, hostName?: string, isLastTry = false): Promise<Network> {
     const spare = this.#takeSpare(hostName)
     const holder = spare ?? (await this.#createHolder(hostName))
     const network = this.#held(holder)
@@ -101,9 +106,10 @@ export class Networks {
       return connect(network, spec, info)
     } catch (cause) {
       network.release()
-      // The holder of a spare network may be gone.
-      if (spare !== undefined) return this.takeConnected(spec)
-      throw cause
+      // A spare holder may be gone, and a new one can fail after Docker has reported its start.
+      const mayRetry = !isLastTry && (isOperational(cause) || isSystemError(cause))
+      if (spare === undefined && !mayRetry) throw cause
+      return this.takeConnected(spec, hostName, isLastTry || spare === undefined)
     }
   }
 
@@ -323,7 +329,7 @@ function holderOptions(about: {
       SecurityOpt: ['no-new-privileges'],
       Memory: holderMemoryBytes,
       MemorySwap: holderMemoryBytes,
-      PidsLimit: 2,
+      PidsLimit: holderThreadsMax,
       // podman's defaults are the kernel's maxima, which not every root may set.
       Ulimits: Object.entries({ nofile: 256, nproc: about.processesMax }).flatMap(([Name, max]) =>
         max === undefined ? [] : { Name, Soft: max, Hard: max },

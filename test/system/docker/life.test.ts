@@ -17,6 +17,7 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { instanceLabel, nodeLabel } from '../../../src/exec/docker/container-spec.ts'
+import { listenInNetworkOf } from '../../../src/exec/docker/enter-network.ts'
 import { socketDirName } from '../../../src/exec/docker/socket-dirs.ts'
 import type { Driver, FnSpec } from '../../../src/exec/driver.ts'
 import { Collector, call, noSignal, refusal, specOf } from '../../contract/driver.ts'
@@ -163,6 +164,28 @@ test('an operator may remove containers, and the image of the network holders', 
   await daemon.docker.getImage('fnd.io/network-holder:1').remove({ force: true })
   await (await driver.start(spec, 'y', noSignal)).stop(0)
   await until(async () => (await holders()).length === 1, 'the image is recreated')
+})
+
+test('a network holder that exits during its start is replaced once', async () => {
+  const driver = await driverOn()
+  let exitsLeft = 1
+  const listenInside = (pid: number) => {
+    if (exitsLeft > 0) {
+      exitsLeft -= 1
+      process.kill(pid, 'SIGKILL')
+      while (existsSync(`/proc/${pid}/ns/net`)) Bun.sleepSync(5)
+    }
+    return listenInNetworkOf(pid, () => new DisposableStack())
+  }
+  const spec = small('fn-static:1', { listenInside })
+  await driver.prepare(spec)
+  const instance = await driver.start(spec, 'x', noSignal)
+  expect(await (await call(instance)).text()).toBe('hello')
+  await instance.stop(0)
+
+  exitsLeft = 3
+  await refusal(driver.start(spec, 'y', noSignal))
+  expect(exitsLeft).toBe(1)
 })
 
 test('legacy formats: a call succeeds even if its pooled network is gone', async () => {
