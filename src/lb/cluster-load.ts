@@ -76,6 +76,8 @@ const oftenCalls = 500
 const oftenMs = 5000
 /** Only shorter calls count: a stream or a long poll gains nothing from saving the hop. */
 const briefMs = 1000
+/** A node whose queued calls end within this time keeps up with them. */
+const shortBatchMs = 100
 
 interface RendezvousOrder {
   readonly epoch: number
@@ -184,7 +186,11 @@ export class ClusterLoad {
   /** Undefined when no node is left to try. */
   place(fn: FnFootprint, request: PlacementRequest): Decision | undefined {
     const order = this.#orderOf(fn)
-    const history = { isOften: order.forwarded >= oftenCalls, waitedMs: request.waitedMs }
+    const history = {
+      isOften: order.forwarded >= oftenCalls,
+      waitedMs: request.waitedMs,
+      isInShortBatch: isInShortBatch(request),
+    }
     const choice = chooseNode(this.#candidatesFor(fn, request), request.random, history)
     if (choice?.why === 'often' || request.nowMs - order.sinceMs > oftenMs) {
       order.forwarded = 0
@@ -301,6 +307,15 @@ export class ClusterLoad {
     this.#orders.set(fn.id, order)
     return order
   }
+}
+
+/**
+ * Queued calls are placed in batches, so for a moment their node has far more than any other. To
+ * split a short batch between busy nodes costs messages and commits, and no caller gains from it.
+ */
+function isInShortBatch({ own, unfinished }: PlacementRequest): boolean {
+  const runMs = own?.runMs ?? 0
+  return unfinished !== undefined && runMs > 0 && runMs < shortBatchMs
 }
 
 /** The calls of a function on this node. Many queued ones are placed before the pool sees them. */

@@ -90,13 +90,15 @@ export interface CallHistory {
   /** How long the call has waited, on a node or in the durable queue. */
   readonly waitedMs?: number | undefined
   readonly hasMoved?: boolean
+  /** It is a queued call, and this node finishes those that it has within a moment. */
+  readonly isInShortBatch?: boolean
 }
 
 /** Undefined if no node is eligible. */
 export function chooseNode(
   candidates: readonly NodeCandidate[],
   random: number,
-  { isOften = false, waitedMs = 0 }: CallHistory = {},
+  { isOften = false, waitedMs = 0, isInShortBatch = false }: CallHistory = {},
 ): Choice | undefined {
   const local = candidates.find(isLocal)
   const standing = local === undefined ? 'full' : standingOf(local)
@@ -113,7 +115,8 @@ export function chooseNode(
   if (local !== undefined && standing === 'crowded') {
     if (warm !== undefined && shouldOffload(local, warm, random)) return { to: warm, why: 'warm' }
     const here = placeCrowded(candidates, random, local)
-    const other = here?.why === 'warm-here' ? lessLoadedThan(local, candidates) : undefined
+    if (here?.why !== 'warm-here' || isInShortBatch) return here
+    const other = lessLoadedThan(local, candidates)
     return other === undefined ? here : { to: other, why: 'warm' }
   }
   if (warm !== undefined) return { to: warm, why: 'warm' }

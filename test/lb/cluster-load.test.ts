@@ -283,3 +283,12 @@ test('a burst of queued calls stays on its node, and a lasting backlog spreads',
     1, 2,
   ])
 })
+
+test('busy nodes share slow queued calls and synchronous ones, but not a short batch', () => {
+  const nodes = new Nodes(2)
+  nodes.report(1, { busy: 1 })
+  nodes.report(2, { busy: 1 }, { f: { free: 100 } })
+  expect(nodes.place({ own: { free: 100, runMs: 20 }, unfinished: 10 })?.to).toBe(1)
+  expect(nodes.place({ own: { free: 100, runMs: 200 }, unfinished: 10 })?.to).toBe(2)
+  expect(nodes.place({ own: { free: 90, running: 10, runMs: 20 } })?.to).toBe(2)
+})
