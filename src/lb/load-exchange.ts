@@ -27,6 +27,7 @@ export class LoadExchange {
   readonly #reporter = new LoadReporter()
   /** For each peer: whether a report is in flight, and whether it has all earlier ones. */
   readonly #peers = new Map<number, { isBusy: boolean; isInSync: boolean }>()
+  readonly #sending = new Set<Promise<void>>()
   #reportedMs = Number.NEGATIVE_INFINITY
 
   constructor(deps: LoadExchangeDeps) {
@@ -55,6 +56,15 @@ export class LoadExchange {
     for (const id of ids) this.#syncPeer(id, report)
   }
 
+  /** Resolves when each peer has received the present load, or sending it has failed. */
+  async flush(): Promise<void> {
+    this.tick()
+    await Promise.all(this.#sending)
+    // A peer to which an earlier report was in flight gets the present one only now.
+    this.tick()
+    await Promise.all(this.#sending)
+  }
+
   /**
    * Records a peer's report. Returns false to request a full one: this node may have restarted
    * since the last, or not have known the sender yet.
@@ -81,7 +91,8 @@ export class LoadExchange {
     if (reports.length === 0) return
     state.isBusy = true
     state.isInSync = true
-    void this.#send(id, reports, state)
+    const sending = this.#send(id, reports, state).finally(() => this.#sending.delete(sending))
+    this.#sending.add(sending)
   }
 
   async #send(

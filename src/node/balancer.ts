@@ -5,7 +5,7 @@ import { FndError } from '../base/errors.ts'
 import type { IdSource } from '../base/ids.ts'
 import { systemClock } from '../base/time/clock.ts'
 import { PacedTimer } from '../base/time/paced-timer.ts'
-import { pollUntil } from '../base/time/wait.ts'
+import { pollUntil, withTimeout } from '../base/time/wait.ts'
 import type { PeerCalls } from '../cluster/link/handlers.ts'
 import type { PeerStatus } from '../cluster/link/peers.ts'
 import { loadMethod, warmMethod } from '../cluster/load-methods.ts'
@@ -70,6 +70,8 @@ const revisionMsMax = 10_000
 const pollMs = 20
 /** Bounds the wait for load reports, because an unresponsive node never sends one. */
 const firstReportsTimeoutMs = 3000
+/** An unresponsive node delays a hand-off by at most this time. */
+const flushTimeoutMs = 2000
 /** Nodes with an older command version send no load reports. */
 const reportsSince = 4
 const pinsSince = 6
@@ -141,7 +143,7 @@ export function openBalancer(
       ...warmMethod.serve(async hot => {
         await prewarm(invocations, store, hot)
         // The other nodes must learn of the new instances before the sender stops accepting calls.
-        exchange.tick()
+        await withTimeout(systemClock, exchange.flush(), flushTimeoutMs)
       }),
     },
   })
