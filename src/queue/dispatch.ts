@@ -55,6 +55,7 @@ export interface Placement {
   /** Returns undefined if only the nodes in `avoid` could run it. */
   place(fnId: string, avoid: readonly number[], waitedMs: number): number | undefined
   leased(lease: Lease): void
+  /** Called once for each lease, when it no longer takes a slot on its node. */
   released(lease: Lease): void
 }
 
@@ -241,7 +242,9 @@ export class Dispatch {
   /** The attempt has ended, so another may start while its result is being committed. */
   markRecording(lease: Lease, waitMs = 0): void {
     if (lease.readiness) this.#readyTimes.ran(lease.fnId, lease.readiness, waitMs)
-    this.#laneOf(lease.fnId).recording.add(lease)
+    const { recording } = this.#laneOf(lease.fnId)
+    if (!recording.has(lease)) this.#placement.released(lease)
+    recording.add(lease)
     this.wake(lease.fnId)
   }
 
@@ -264,10 +267,10 @@ export class Dispatch {
   release(lease: Lease, how: 'recorded' | 'returned'): void {
     if (this.#leases.get(lease.id) !== lease) return
     this.#leases.delete(lease.id)
-    this.#placement.released(lease)
     const lane = this.#laneOf(lease.fnId)
     lane.leases -= 1
-    lane.recording.delete(lease)
+    const wasRecording = lane.recording.delete(lease)
+    if (!wasRecording) this.#placement.released(lease)
     if (lane.avoid.length > 0) lane.avoid = lane.avoid.filter(node => node !== lease.node)
     if (lease.isAborted) {
       lane.aborted.delete(lease)

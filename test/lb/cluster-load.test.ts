@@ -1,5 +1,7 @@
 import { describe, expect, test } from 'bun:test'
 import { ClusterLoad } from '../../src/lb/cluster-load.ts'
+import { Dispatch, type Lease, type Placement } from '../../src/queue/dispatch.ts'
+import { memoryQueue } from '../queue/memory-queue.ts'
 import { fn, Nodes } from './nodes.ts'
 
 /**
@@ -291,4 +293,27 @@ test('busy nodes share slow queued calls and synchronous ones, but not a short b
   expect(nodes.place({ own: { free: 100, runMs: 20 }, unfinished: 10 })?.to).toBe(1)
   expect(nodes.place({ own: { free: 100, runMs: 200 }, unfinished: 10 })?.to).toBe(2)
   expect(nodes.place({ own: { free: 90, running: 10, runMs: 20 } })?.to).toBe(2)
+})
+
+test('a backlog spreads from the leader, although its calls end one at a time', () => {
+  const nodes = new Nodes(2)
+  nodes.report(1, { busy: 1 })
+  const queue = memoryQueue()
+  queue.keep(200)
+  let unfinished = 0
+  const own = { free: 1, running: 99, runMs: 3000 }
+  const placement: Placement = {
+    limitsOf: () => ({ runningMax: 100 }),
+    place: () => 1,
+    leased: () => void unfinished++,
+    released: () => void unfinished--,
+  }
+  const dispatch = new Dispatch(1, queue, placement)
+  const first = dispatch.grant(0, 200)[0] as Lease
+  dispatch.markRecording(first)
+  expect(nodes.place({ own, unfinished, waitedMs: 3000 })).toMatchObject({ prewarm: 2 })
+  // A node repeats its report if the commit fails.
+  dispatch.markRecording(first)
+  dispatch.release(first, 'recorded')
+  expect(unfinished).toBe(99)
 })
