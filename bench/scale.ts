@@ -25,6 +25,11 @@ const sizes = values.nodes.split(',').map(Number)
 const entries = ['one', 'all', 'nginx']
 const entryNames: Record<string, string> = { all: 'all nodes', one: 'one node', nginx: 'nginx' }
 const targets: Record<number, number> = { 3: 2.4, 5: 4.5 }
+/**
+ * The entry that has a target is measured this many times as long as the others. A small node
+ * completes about 15 calls a second, and the ratio of a few seconds varies by a quarter.
+ */
+const longerForTarget = 6
 /** A node has its fair share when it runs this much of an equal part, over `windowS`. */
 const fairMin = 0.8
 const windowS = 3
@@ -38,10 +43,10 @@ await using single = new SmallNodes()
 const sum = (counts: readonly number[]) => counts.reduce((total, count) => total + count, 0)
 
 /** The calls a second that each node completes. */
-async function measure(side: SmallNodes): Promise<number[]> {
+async function measure(side: SmallNodes, entry: string): Promise<number[]> {
   const before = await side.completed()
   const fromMs = performance.now()
-  await Bun.sleep(1000 * Number(values.seconds))
+  await Bun.sleep(1000 * Number(values.seconds) * (entry === 'all' ? longerForTarget : 1))
   const after = await side.completed()
   const seconds = (performance.now() - fromMs) / 1000
   return after.map((count, at) => (count - (before[at] ?? 0)) / seconds)
@@ -71,7 +76,10 @@ async function compare(load: Load): Promise<Comparison[]> {
     running.start(urlsOf[entry] ?? [], members.length)
     baseline.start([single.first.url], 1)
     await Bun.sleep(comparisons.length === 0 ? 1000 * Number(values['warm-up']) : settleMs)
-    const [rates, [singleRate = 0]] = await Promise.all([measure(nodes), measure(single)])
+    const [rates, [singleRate = 0]] = await Promise.all([
+      measure(nodes, entry),
+      measure(single, entry),
+    ])
     comparisons.push({ singleRate, ratio: sum(rates) / singleRate })
     const byNode = rates.map(rate => rate.toFixed(1)).join(' ')
     console.log(`${load.name} at ${entryNames[entry]}: ${byNode}; alone: ${singleRate.toFixed(1)}`)
