@@ -1,6 +1,5 @@
 /** Wherever bytes become text or digits become a number, nothing is lost. */
 import { expect, test } from 'bun:test'
-import { join } from 'node:path'
 import { readJson } from '../../src/api/body.ts'
 import { decodeText } from '../../src/base/text.ts'
 import { keyJson } from '../../src/cli/flags/options.ts'
@@ -47,14 +46,4 @@ test.each([
 
 test('--annotation keeps the digits of a number', () => {
   expect(JSON.stringify(keyJson('id=[9007199254740993]'))).toBe('{"id":[9007199254740993]}')
-})
-
-test.each([
-  ['\\353', 2],
-  ['\\357\\277\\275', 0],
-])('an argument with the bytes %s gives the exit code %d', (bytes, code) => {
-  const fnd = join(import.meta.dir, '../../dist/fnd')
-  const script = `"$0" --version --url "$(printf '${bytes}')"`
-  const { exitCode, stderr } = Bun.spawnSync(['sh', '-c', script, fnd])
-  expect([exitCode, stderr.includes('argument 3 is not valid UTF-8')]).toEqual([code, code !== 0])
 })

@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { hostsOf, wildcardOf } from '../../src/model/routing/hosts.ts'
 import { type Client, clientOf, tarOf } from '../api/access/server.ts'
-import { randomFrom } from '../e2e/fnd.ts'
+import { randomFrom } from '../random.ts'
 import { rounds, seed } from '../seed.ts'
 import { type Actor, actors, apps, type Dice, type Model, nextStep } from './admin-model/model.ts'
 import { oddRequest, type Values } from './admin-model/odd.ts'

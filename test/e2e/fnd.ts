@@ -427,14 +427,3 @@ export function parseRawResponse(text: string): RawResponse {
 export function header(rawResponse: RawResponse, name: string): string | undefined {
   return rawResponse.headers.find(([own]) => own === name)?.[1]
 }
-
-/** Returns a seeded generator of numbers in [0, 1) (mulberry32), which `FND_SEED` can replay. */
-export function randomFrom(seed: number): () => number {
-  let state = seed
-  return () => {
-    state = (state + 0x6d2b79f5) | 0
-    let mixed = Math.imul(state ^ (state >>> 15), 1 | state)
-    mixed = (mixed + Math.imul(mixed ^ (mixed >>> 7), 61 | mixed)) ^ mixed
-    return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32
-  }
-}

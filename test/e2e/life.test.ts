@@ -3,9 +3,10 @@
 import { describe, expect, test } from 'bun:test'
 import { Workspace } from '../deploy/workspace.ts'
 import { isAlive } from '../processes.ts'
+import { randomFrom } from '../random.ts'
 import { seed } from '../seed.ts'
 import { until } from '../until.ts'
-import { binary, descendants, type Fnd, RawConnection, randomFrom } from './fnd.ts'
+import { binary, descendants, type Fnd, RawConnection } from './fnd.ts'
 import { expectNothingLeft, sleeper, sleepFor, startFnd } from './life-setup.ts'
 
 describe('SIGTERM', () => {

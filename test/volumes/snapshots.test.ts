@@ -36,7 +36,7 @@ import { findLargest, removeMatches } from '../../src/volumes/disk/cleanup.ts'
 import { chunkBytes, partBytes } from '../../src/volumes/disk/format.ts'
 import { snapshotsToDrop } from '../../src/volumes/retention.ts'
 import { totalBytes } from '../../src/volumes/texts.ts'
-import { randomFrom } from '../e2e/fnd.ts'
+import { randomFrom } from '../random.ts'
 
 let base = ''
 const at = (name: string, dir = 'home') => join(base, dir, 'files/data', name)

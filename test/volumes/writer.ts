@@ -6,7 +6,7 @@ import { dlopen, type Pointer, ptr, toArrayBuffer } from 'bun:ffi'
 import { randomBytes } from 'node:crypto'
 import * as fs from 'node:fs'
 import { libcName } from '../../src/linux/libc.ts'
-import { randomFrom } from '../e2e/fnd.ts'
+import { randomFrom } from '../random.ts'
 
 const libc = dlopen(libcName(), {
   mmap: { args: ['ptr', 'u64', 'int', 'int', 'int', 'i64'], returns: 'ptr' },

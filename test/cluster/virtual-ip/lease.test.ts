@@ -6,7 +6,7 @@ import {
   rankOf,
   yieldsTo,
 } from '../../../src/cluster/virtual-ip/lease.ts'
-import { randomFrom } from '../../e2e/fnd.ts'
+import { randomFrom } from '../../random.ts'
 
 const leaseMs = 800
 const tickMs = 100

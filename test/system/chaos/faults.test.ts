@@ -4,7 +4,7 @@
  */
 
 import { expect, test } from 'bun:test'
-import { randomFrom } from '../../e2e/fnd.ts'
+import { randomFrom } from '../../random.ts'
 import { seed } from '../../seed.ts'
 import { until } from '../../until.ts'
 import { Cluster } from './member.ts'

@@ -1,7 +1,7 @@
 /** Runs rounds of faults while Redis clients use every node, and checks each round's history. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { randomFrom } from '../../e2e/fnd.ts'
+import { randomFrom } from '../../random.ts'
 import {
   checkRedisHistory,
   type RedisInput,

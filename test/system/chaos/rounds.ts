@@ -3,7 +3,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { randomFrom } from '../../e2e/fnd.ts'
+import { randomFrom } from '../../random.ts'
 import { until } from '../../until.ts'
 import { FileLoad } from './file-load.ts'
 import type { Cluster } from './member.ts'

@@ -1,7 +1,8 @@
 /** Malformed HTTP never causes a 5xx or a crash, and fnd keeps responding. */
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { type Deployed, Fnd, openSockets, RawConnection, randomFrom } from '../../e2e/fnd.ts'
+import { type Deployed, Fnd, openSockets, RawConnection } from '../../e2e/fnd.ts'
+import { randomFrom } from '../../random.ts'
 import { seed } from '../../seed.ts'
 import { until } from '../../until.ts'
 

@@ -4,7 +4,7 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { randomFrom } from '../../../e2e/fnd.ts'
+import { randomFrom } from '../../../random.ts'
 import { until } from '../../../until.ts'
 import type { Cluster, Member } from '../member.ts'
 import { shuffled } from '../rounds.ts'

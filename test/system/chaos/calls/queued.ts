@@ -2,7 +2,7 @@
  * Queued calls from many clients while nodes, leaders included, are killed, partitioned and paused.
  */
 
-import { randomFrom } from '../../../e2e/fnd.ts'
+import { randomFrom } from '../../../random.ts'
 import { until } from '../../../until.ts'
 import type { Cluster, Member } from '../member.ts'
 import { faults } from './faults.ts'

@@ -1,5 +1,5 @@
 /** Sends calls through a cluster during a series of faults, and evaluates each round separately. */
-import { randomFrom } from '../../../e2e/fnd.ts'
+import { randomFrom } from '../../../random.ts'
 import { until } from '../../../until.ts'
 import { Cluster } from '../member.ts'
 import { shuffled } from '../rounds.ts'
