@@ -13,6 +13,7 @@ import { examplesOf } from '../e2e/project.ts'
 import { enqueue, stateOf, waitForResult } from '../e2e/queued.ts'
 import { until } from '../until.ts'
 import { ShellBlocks } from './shell-blocks.ts'
+import { runSteps, storyMs } from './story.ts'
 
 const names = ['web-apps', 'functions', 'changes', 'background', 'projects', 'team']
 const pages = names.map(name => `docs/guide/${name}.md`)
@@ -67,7 +68,7 @@ async function waitForMail(body: string): Promise<void> {
   }, `mail gets ${body}`)
 }
 
-test('web apps', async () => {
+async function deployWebApps(): Promise<void> {
   const service = 'A service with a migration and a worker'
   expect(await run(service)).toEndWith('You asked for /about')
   expect(await run(service)).toContain('server.mjs')
@@ -77,38 +78,38 @@ test('web apps', async () => {
   await run('Keep state outside the instance')
   expect(await work.ok('exec shop/site -- env')).toContain('REDIS_URL=redis://')
   await until(async () => (await work.ok('logs shop/site')).includes('working'), 'a worker runs')
-})
+}
 
-test('functions', async () => {
+async function deployFunctions(): Promise<void> {
   expect(await run('Write and call one')).toMatch(/"charged":30.*"charged":30.*charging 30/s)
   expect(await run('Handle HTTP yourself')).toEndWith(
     '{"method":"POST","pathname":"/orders/7","text":"abc"}',
   )
   expect(await run('Set its limits')).toContain('256 MiB')
-})
+}
 
-test('config, secrets and versions', async () => {
+async function changeConfigAndVersions(): Promise<void> {
   expect(await run('Config and secrets')).toMatch(/DB_PASSWORD.*"currency":"EUR"/s)
   expect(await run('Try a new version')).toContain('/t/shop@v2-')
   expect(await run('Try a new version')).toContain('"paid":30')
   expect(await run('Roll back')).toContain('{"charged":30,"currency":"EUR"}')
-})
+}
 
-test('a queued call', async () => {
+async function queueCall(): Promise<void> {
   expect(await run('Background work')).toContain('{"order":7}')
-})
+}
 
-test('a job after an upload', async () => {
+async function runJobAfterUpload(): Promise<void> {
   await run('A job after an upload')
   expect(await Bun.file(join(work.dir, 'small.jpg')).bytes()).toEqual(photo.subarray(0, 100_000))
-})
+}
 
-test('a nightly report', async () => {
+async function scheduleReport(): Promise<void> {
   expect(await run('A nightly report')).toContain('at 02:30')
   await waitForMail('sales')
-})
+}
 
-test('a webhook', async () => {
+async function receiveWebhook(): Promise<void> {
   for (const status of [202, 200]) {
     await run('A webhook that must not be lost')
     const response = await fetch(payment(), { method: 'POST', body: 'paid' })
@@ -117,46 +118,46 @@ test('a webhook', async () => {
     expect(await resultOf({ location })).toBe('payment POST paid')
   }
   expect(await work.get(payment())).toBe('payment GET ')
-})
+}
 
-test('one at a time per customer', async () => {
+async function orderCallsByCustomer(): Promise<void> {
   const ids = (await run('One at a time per customer')).trim().split('\n')
   const [charge, refund] = await Promise.all(ids.map(id => waitForResult(node, { id })))
   expect([charge?.state, refund?.state]).toEqual(['done', 'done'])
   expect(Date.parse(refund?.attempts[0]?.started_at ?? '')).toBeGreaterThanOrEqual(
     Date.parse(charge?.attempts[0]?.ended_at ?? ''),
   )
-})
+}
 
-test('handling failures', async () => {
+async function handleFailures(): Promise<void> {
   const call = await enqueue(payment(), 'invalid')
   await waitForResult(node, call)
   expect(await run('Handling failures', { id: call.id })).toContain('1 call enqueued again')
   expect(await Bun.file(join(work.dir, 'input.json')).text()).toBe('invalid')
   await waitForMail('invalid')
-})
+}
 
-test('holding calls during an outage', async () => {
+async function holdCalls(): Promise<void> {
   const call = await enqueue(payment(), '', { 'fnd-key': 'customer-17', 'fnd-delay': '1h' })
   expect(await run('Holding calls during an outage')).toMatch(/is paused.*is resumed/s)
   expect((await stateOf(node, call)).state).toBe('cancelled')
   expect(await resultOf(await enqueue(payment(), 'next'))).toBe('payment POST next')
-})
+}
 
-test('renaming a function that has calls', async () => {
+async function renameFunction(): Promise<void> {
   await work.ok('calls pause shop/payment')
   const call = await enqueue(payment(), 'late')
   expect(await run('Renaming a function that has calls')).toContain('leaves 1 unfinished call')
   expect(await resultOf(call)).toBe('billing POST late')
-})
+}
 
-test('projects', async () => {
+async function deployProject(): Promise<void> {
   await run('Deploy it')
   expect(await work.get('/t/shop/mail')).toBe('404')
   expect(await run('Stages')).toEndWith('{"currency":"XTS"}')
-})
+}
 
-test('people and pipelines', async () => {
+async function manageTokens(): Promise<void> {
   const loggedIn = { FND_URL: '', FND_TOKEN: '' }
   const token = (await run('Create tokens')).trim()
   expect(await run('Log in', loggedIn)).toContain('role admin')
@@ -165,8 +166,31 @@ test('people and pipelines', async () => {
   expect(await work.get('/t/shop/orders/7/pay', { method: 'POST' })).toBe('401')
   expect(await run('Replace a token', loggedIn)).toContain('shop/pay')
   expect(await work.fails(`apps list --token ${token}`)).toStartWith('4 ')
-})
+}
 
-test('no block was left out', () => {
+function expectAllBlocksUsed(): void {
   expect(blocks.remaining).toEqual([])
-})
+}
+
+test(
+  'every block of the guide works, in the order of its pages',
+  async () => {
+    await runSteps([
+      deployWebApps,
+      deployFunctions,
+      changeConfigAndVersions,
+      queueCall,
+      runJobAfterUpload,
+      scheduleReport,
+      receiveWebhook,
+      orderCallsByCustomer,
+      handleFailures,
+      holdCalls,
+      renameFunction,
+      deployProject,
+      manageTokens,
+      expectAllBlocksUsed,
+    ])
+  },
+  storyMs,
+)

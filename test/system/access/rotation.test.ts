@@ -1,4 +1,4 @@
-/** Rotation with crashes, absent nodes, joins and backups. The tests build on each other. */
+/** Rotation with crashes, absent nodes, joins and backups. */
 import { Database } from 'bun:sqlite'
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { mkdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs'
@@ -8,6 +8,7 @@ import { Workspace } from '../../deploy/workspace.ts'
 import { binary, type Deployed, Fnd } from '../../e2e/fnd.ts'
 import { reservePeerPort } from '../../launcher.ts'
 import { until } from '../../until.ts'
+import { runSteps, storyMs } from '../story.ts'
 
 setDefaultTimeout(180_000)
 
@@ -61,7 +62,8 @@ afterAll(async () => {
   await cluster[Symbol.asyncDispose]()
 })
 
-test('instances and URLs outlast a rotation, and an absent node follows by the log', async () => {
+/** Instances and URLs outlast a rotation, and an absent node follows by the log. */
+async function rotateWithAbsentNode(): Promise<void> {
   await n3.stop('SIGKILL')
   const before = await call(n1)
   const headers = { 'fn-invoke-type': 'detached', 'fnd-delay': '1h' }
@@ -91,9 +93,10 @@ test('instances and URLs outlast a rotation, and an absent node follows by the l
     const where = [join(node.dataDir, 'store'), node.logPath]
     expect(Bun.spawnSync(['grep', '-rlF', '-e', n1.token, '-e', newKey, ...where]).exitCode).toBe(1)
   }
-})
+}
 
-test('3,000 secrets are re-encrypted although the node dies and a secret is set', async () => {
+/** 3,000 secrets are re-encrypted although the node dies and a secret is set. */
+async function crashDuringRotation(): Promise<void> {
   await cluster.waitUntilHealthy()
   const ids = await Promise.all(Array.from({ length: 30 }, (_, at) => n1.appId(`app${at}`)))
   await Promise.all(ids.map(id => setSecrets(n1, id, secretsOf(100, 'x'))))
@@ -105,9 +108,10 @@ test('3,000 secrets are re-encrypted although the node dies and a secret is set'
   await n2.start()
   for (const node of cluster.nodes) await until(() => prefixesAt(node) === 'k2', 'all is new')
   await expectNewInstance(n2, 'after-crash')
-})
+}
 
-test('a node that was down follows by a snapshot', async () => {
+/** A node that was down follows by a snapshot. */
+async function followBySnapshot(): Promise<void> {
   await n3.stop()
   await work.ok('rotate secrets-key')
   await work.ok('rotate admin-token')
@@ -119,9 +123,10 @@ test('a node that was down follows by a snapshot', async () => {
   await until(() => n3.token === n1.token && keyOf(n3) === keyOf(n1), 'the files are rewritten')
   await until(() => n3.logText().includes('installed a snapshot'), 'it has needed a snapshot')
   await expectNewInstance(n3, 'by-snapshot')
-})
+}
 
-test('a node joins afterwards, but not with a revoked token', async () => {
+/** A node joins afterwards, but not with a revoked token. */
+async function joinAfterRotation(): Promise<void> {
   const [revoked, valid] = [await work.json('token'), await work.json('token')]
   await work.ok(`token revoke ${revoked.token}`)
   const peerPort = await reservePeerPort()
@@ -140,9 +145,10 @@ test('a node joins afterwards, but not with a revoked token', async () => {
   await until(async () => (await fetch(`${joined.url}/readyz`)).ok, 'it has caught up')
   await expectNewInstance(joined, 'joined')
   expect(await work.json('token list')).toMatchObject([{ id: valid.id, uses: 1 }])
-})
+}
 
-test('the command prints the new token although the response is lost', async () => {
+/** The command prints the new token although the response is lost. */
+async function loseResponse(): Promise<void> {
   using proxy = Bun.serve({
     hostname: '127.0.0.1',
     port: 0,
@@ -156,9 +162,10 @@ test('the command prints the new token although the response is lost', async () 
   expect([code, stdout]).toEqual([0, `${n1.token}\n`])
   expect(n1.token).not.toBe(old)
   expect(stderr).toContain('the response was lost')
-})
+}
 
-test('backups from before and after restore, and a wrong key stops a rotation', async () => {
+/** Backups from before and after restore, and a wrong key stops a rotation. */
+async function restoreBackups(): Promise<void> {
   await work.ok('backup after.backup')
   for (const name of ['after', 'before']) {
     await using node = new Fnd(env)
@@ -178,9 +185,10 @@ test('backups from before and after restore, and a wrong key stops a rotation', 
       unreadable: 3,
     })
   }
-})
+}
 
-test('a file that cannot be written is reported, and a recovery writes it', async () => {
+/** A file that cannot be written is reported, and a recovery writes it. */
+async function recoverUnwritableFile(): Promise<void> {
   const obstacle = join(n2.dataDir, 'admin.token.partial')
   mkdirSync(obstacle)
   const token = (await work.ok('rotate admin-token')).trim()
@@ -193,4 +201,20 @@ test('a file that cannot be written is reported, and a recovery writes it', asyn
   expect(n2.token).toBe(token)
   await n2.start('env', ['-u', 'FND_JOIN', binary])
   await expectNewInstance(n2, 'recovered')
-})
+}
+
+test(
+  'keys are rotated through crashes, a join, backups and a recovery',
+  async () => {
+    await runSteps([
+      rotateWithAbsentNode,
+      crashDuringRotation,
+      followBySnapshot,
+      joinAfterRotation,
+      loseResponse,
+      restoreBackups,
+      recoverUnwritableFile,
+    ])
+  },
+  storyMs,
+)

@@ -5,6 +5,7 @@ import { Workspace } from '../../deploy/workspace.ts'
 import { binary } from '../../e2e/fnd.ts'
 import { isAlive } from '../../processes.ts'
 import { until } from '../../until.ts'
+import { runSteps, storyMs } from '../story.ts'
 
 /** Stands for the app's database. It records migrations, and holds them while `gate` is closed. */
 const migrations: string[] = []
@@ -99,7 +100,8 @@ const warned = (code: string, isWanted = true) =>
     `the warning ${code} ${isWanted ? 'appears' : 'ends'}`,
   )
 
-test('release runs once, before the check, and its failure changes nothing', async () => {
+/** Release runs once, before the check, and its failure changes nothing. */
+async function releaseOnce(): Promise<void> {
   const first = await work.run(deploy('one'))
   expect(first, first.stderr).toMatchObject({ code: 0 })
   expect(first.stderr).toContain('release of shop: node migrate.mjs\n  migrating to one\n')
@@ -110,9 +112,10 @@ test('release runs once, before the check, and its failure changes nothing', asy
   expect((await work.json('fns show shop/shop')).config.WORD).toBe('one')
   expect(await work.fails(`${deploy('x')} --host localhost.localdomain`)).toContain('own host name')
   expect(migrations).toEqual(['one none', 'bad s3cret'])
-})
+}
 
-test('a second deploy waits for a release whose client has gone', async () => {
+/** A second deploy waits for a release whose client has gone. */
+async function waitForAbandonedRelease(): Promise<void> {
   migrations.length = 0
   const open = Promise.withResolvers<void>()
   gate = open.promise
@@ -139,9 +142,10 @@ test('a second deploy waits for a release whose client has gone', async () => {
   await logged('migrated to lost')
   await cluster.waitUntilConverged()
   expect(await work.get('/t/shop/shop')).toBe('two')
-})
+}
 
-test('another node shows an abandoned release, and aborts it', async () => {
+/** Another node shows an abandoned release, and aborts it. */
+async function abortRelease(): Promise<void> {
   gate = new Promise(() => {})
   using elsewhere = new Workspace(cluster.node(2), files)
   const stuck = elsewhere.start(`${deploy('stuck')} --name shop`)
@@ -151,15 +155,17 @@ test('another node shows an abandoned release, and aborts it', async () => {
   await work.ok('abort shop')
   await warned('release-running', false)
   gate = undefined
-})
+}
 
-test('a release that takes too long is stopped', async () => {
+/** A release that takes too long is stopped. */
+async function timeOutRelease(): Promise<void> {
   gate = new Promise(() => {})
   expect(await work.fails(`${deploy('slow')} --release-timeout 1`)).toContain('more than 1 s')
   gate = undefined
-})
+}
 
-test('a project runs release for a canary, but not without a change or in a rollback', async () => {
+/** A project runs release for a canary, but not without a change or in a rollback. */
+async function releaseCanary(): Promise<void> {
   migrations.length = 0
   work.write({ 'shop/func.yaml': 'name: shop\nprocesses: { worker: 2 }\n' })
   await work.ok(`diff shop --config WORD=three`)
@@ -172,9 +178,10 @@ test('a project runs release for a canary, but not without a change or in a roll
   await work.ok('rollback shop/shop')
   await logged('worker.2 finished three')
   expect(migrations).toEqual(['three s3cret', 'three s3cret'])
-})
+}
 
-test('workers are spread, scaled, restarted, and replaced after a change', async () => {
+/** Workers are spread, scaled, restarted, and replaced after a change. */
+async function scaleWorkers(): Promise<void> {
   await deployWorkers('four', 2)
   await work.ok('secrets set shop TOKEN=other')
   await logged('worker.1 works on four with other')
@@ -194,7 +201,7 @@ test('workers are spread, scaled, restarted, and replaced after a change', async
   await work.ok('fns scale shop/shop worker=0')
   await workers(0)
   await until(() => !all.some(one => isAlive(one.pid)), 'the workers have exited')
-})
+}
 
 test('a service without web has no trigger, and status warns of its problems', async () => {
   expect(await work.json('deploy jobs --no-check')).toMatchObject({
@@ -226,7 +233,8 @@ test("release and workers reach the app's Redis", async () => {
   await work.ok('fns rm counts/counts')
 })
 
-test('workers leave a drained node, and a frozen one until it returns', async () => {
+/** Workers leave a drained node, and a frozen one until it returns. */
+async function moveWorkers(): Promise<void> {
   await work.ok('fns scale shop/shop worker=3')
   const spread = await workers(3)
   const idOf = async (at: number) => (await cluster.node(at).api('GET', '/fnd/v1/status')).node_id
@@ -245,4 +253,23 @@ test('workers leave a drained node, and a frozen one until it returns', async ()
   const pids = [...stranded, ...after].map(one => one.pid)
   await until(() => pids.filter(isAlive).length === 3, 'the doubles have stopped')
   expect((await workers(3)).map(one => one.name)).toEqual(['worker.1', 'worker.2', 'worker.3'])
-})
+  await cluster.waitUntilConverged()
+  await work.ok(`nodes undrain ${last}`)
+  await cluster.waitUntilHealthy()
+}
+
+test(
+  "an app's releases and workers go through deploys, changes and the loss of nodes",
+  async () => {
+    await runSteps([
+      releaseOnce,
+      waitForAbandonedRelease,
+      abortRelease,
+      timeOutRelease,
+      releaseCanary,
+      scaleWorkers,
+      moveWorkers,
+    ])
+  },
+  storyMs,
+)

@@ -1,6 +1,7 @@
-/** The console in Chromium, on three real nodes. The tests build on each other, in order. */
+/** The console in Chromium, on three real nodes. */
+// biome-ignore-all lint/style/noExcessiveLinesPerFile: the steps of one story share its state
 
-import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import type { Browser } from 'playwright-core'
 import { rowPx } from '../../../src/console/lib/log-layout.ts'
 import { cli, type LocalCluster } from '../../cluster-e2e/local-cluster.ts'
@@ -9,6 +10,7 @@ import { binary, type Deployed, Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { startBrowser } from '../clients/browser.ts'
 import { startNginx } from '../clients/nginx.ts'
+import { runSteps, storyMs } from '../story.ts'
 import { deployMany, enqueue, loginLink, source, startCluster, startRelay } from './setup.ts'
 import { Tab } from './tab.ts'
 
@@ -35,7 +37,7 @@ beforeAll(async () => {
   base = link.replace(/#.*/, '')
   tab = await Tab.open(browser, link)
 })
-afterEach(() => expect(tab.problems.splice(0)).toEqual([]))
+const expectNoProblems = () => expect(tab.problems.splice(0)).toEqual([])
 afterAll(async () => {
   await Promise.all([browser?.close(), cluster?.[Symbol.asyncDispose]()])
 })
@@ -46,7 +48,8 @@ const post = async (url: string, body: string) =>
 const newToken = async (name: string, role: string, app?: string): Promise<string> =>
   (await node.api('POST', '/fnd/v1/tokens', { name, role, app })).token
 
-test('a link signs in, and an empty server explains the first deploy', async () => {
+/** A link signs in, and an empty server explains the first deploy. */
+async function signInByLink(): Promise<void> {
   await tab.sees('fnd deploy hello.ts')
   expect(tab.page.url()).toBe(`${base}#/`)
   expect(await tab.page.context().cookies()).toEqual([])
@@ -55,9 +58,10 @@ test('a link signs in, and an empty server explains the first deploy', async () 
   pay = await node.deploy('pay', { source: source(1) }, { app: 'shop', settings })
   await tab.revisit()
   await tab.sees('1 service or function', tab.card('Health'))
-})
+}
 
-test('a used link is refused, and a second tab gets the session of the first', async () => {
+/** A used link is refused, and a second tab gets the session of the first. */
+async function shareSession(): Promise<void> {
   const link = await loginLink(node)
   await using first = await Tab.open(browser, link)
   await first.sees('Overview')
@@ -70,7 +74,7 @@ test('a used link is refused, and a second tab gets the session of the first', a
   await first.signIn('wrong')
   await first.sees('not valid')
   expect([...(await first.violations('light')), ...(await first.violations('dark'))]).toEqual([])
-})
+}
 
 test('with --no-auth there is no sign-in, and the first deploy works as shown', async () => {
   await using open = new Fnd()
@@ -85,7 +89,8 @@ test('with --no-auth there is no sign-in, and the first deploy works as shown', 
   expect(await Bun.spawn(['bash', '-c', script], options).stdout.text()).toContain('Hello!')
 })
 
-test('config, secrets and a test request', async () => {
+/** Config, secrets and a test request. */
+async function editConfigAndSecrets(): Promise<void> {
   await tab.go('/functions/shop/pay?tab=settings')
   const variable = { Name: 'NOTE', Value: 'a b' }
   await tab.act('Set variable', "fnd config set shop/pay 'NOTE=a b'", 'Set NOTE', variable)
@@ -124,9 +129,10 @@ test('config, secrets and a test request', async () => {
   expect(await address.getAttribute('rel')).toBe('noopener noreferrer')
   await tab.go('/functions/shop/pay?tab=settings')
   await tab.act('Remove secret KEY', 'fnd secrets unset shop/pay KEY', 'No secrets')
-})
+}
 
-test("an app's config keeps its line ends, and a quota and limits are edited", async () => {
+/** An app's config keeps its line ends, and a quota and limits are edited. */
+async function editAppAndLimits(): Promise<void> {
   const path = `/v2/apps/${pay.appId}`
   await node.api('PUT', path, { config: { PEM: 'a\r\nb' } })
   await tab.go('/apps')
@@ -144,9 +150,10 @@ test("an app's config keeps its line ends, and a quota and limits are edited", a
   const command = 'fnd fns update shop/pay --memory 192 --max-instances 9'
   await tab.act('Edit limits', command, '192 MiB', { 'Memory (MiB)': '192', 'Max instances': '9' })
   await tab.sees(/^9$/, tab.card('Limits'))
-})
+}
 
-test('a rollback and a traffic split', async () => {
+/** A rollback and a traffic split. */
+async function rollBackAndSplit(): Promise<void> {
   const image = await node.upload({ source: source(2) })
   await node.api('POST', '/fnd/v1/deploys', { app: 'shop', name: 'pay', image })
   await tab.go('/functions/shop/pay?tab=versions')
@@ -164,9 +171,10 @@ test('a rollback and a traffic split', async () => {
   await tab.act('End canary', 'fnd rollback shop/pay v1', 'v1 now gets all calls', {}, ['are kept'])
   await tab.sees('100%', tab.row('v1'))
   await tab.act('Promote v2', 'fnd traffic shop/pay v2=100%', 'v2 now gets all calls')
-})
+}
 
-test("a service's crashing process is shown", async () => {
+/** A service's crashing process is shown. */
+async function showCrashingProcess(): Promise<void> {
   using work = new Workspace(node, { 'jobs/Procfile': 'worker: exit 3' })
   await work.ok('deploy jobs --app site --name jobs --no-check')
   const [{ fn_id: id }] = (await node.api('GET', '/fnd/v1/fns/search?name=site/jobs')).items
@@ -184,9 +192,10 @@ test("a service's crashing process is shown", async () => {
     .click()
   await tab.sees('bundle.upload', tab.row('site/jobs'))
   await node.api('DELETE', `/v2/fns/${id}`)
-})
+}
 
-test('a failing job is found, and redriven as it is and with edited input', async () => {
+/** A failing job is found, and redriven as it is and with edited input. */
+async function redriveFailedJob(): Promise<void> {
   failed = await enqueue(node, pay.id, 'bad card', { 'fnd-key': 'order-7' })
   await finished(failed)
   const other = await enqueue(node, pay.id, 'bad address')
@@ -214,9 +223,10 @@ test('a failing job is found, and redriven as it is and with edited input', asyn
   await tab.act('Redrive', `fnd calls redrive ${other}`, 'Queued again')
   await tab.sees('bad address', tab.card('Response'))
   await tab.act('Delete', `fnd calls drop ${other}`, 'Deleted: 1 call')
-})
+}
 
-test('a queue is paused, and its calls are cancelled and redriven together', async () => {
+/** A queue is paused, and its calls are cancelled and redriven together. */
+async function manageQueue(): Promise<void> {
   await tab.go('/queue?fn=shop/pay')
   await tab.act('Pause the queue of shop/pay', 'fnd calls pause shop/pay', 'Paused the queue')
   const ids = await Promise.all(['a', 'b', 'c'].map(body => enqueue(node, pay.id, body)))
@@ -234,9 +244,10 @@ test('a queue is paused, and its calls are cancelled and redriven together', asy
   for (const id of ids) expect((await finished(id)).state).toBe('done')
   await tab.go('/queue?fn=shop/pay&state=done')
   await tab.act('Delete all', 'fnd calls drop shop/pay --state done', 'Deleted: 4 calls')
-})
+}
 
-test('a schedule is run, paused and resumed', async () => {
+/** A schedule is run, paused and resumed. */
+async function manageSchedule(): Promise<void> {
   await tab.go('/schedules')
   await tab.sees(/^At 07:00, on day 1 of the month/)
   const name = 'schedule daily of shop/pay'
@@ -244,9 +255,10 @@ test('a schedule is run, paused and resumed', async () => {
   await tab.sees(/^Done ·/, tab.row('daily'))
   await tab.act(`Pause: ${name}`, 'fnd schedules pause shop/pay daily', 'Paused schedule')
   await tab.act(`Resume: ${name}`, 'fnd schedules resume shop/pay daily', 'Resumed schedule')
-})
+}
 
-test('hostile names, values and log lines are text', async () => {
+/** Hostile names, values and log lines are text. */
+async function showHostileText(): Promise<void> {
   const image = await node.upload({ source: source(2) })
   const [app, name] = oddName.split('/')
   const fields = { app, name, image, config: { [markup.replaceAll('=', '')]: markup } }
@@ -269,9 +281,10 @@ test('hostile names, values and log lines are text', async () => {
   await tab.sees(`got ${markup}`, tab.page.getByRole('listbox'))
   expect(await tab.page.locator('.line .ansi-red').textContent()).toBe('red\ufffd')
   expect(await tab.page.locator('#root img, #root script, .line a').count()).toBe(0)
-})
+}
 
-test('logs follow all nodes, filter, pause and download', async () => {
+/** Logs follow all nodes, filter, pause and download. */
+async function followLogs(): Promise<void> {
   await tab.go('/logs?app=shop')
   await tab.page.getByLabel('Search text').fill('TAIL')
   await tab.sees('No lines match')
@@ -298,9 +311,10 @@ test('logs follow all nodes, filter, pause and download', async () => {
   expect(await Bun.file(await (await downloading).path()).text()).toMatch(/tail one\n.*tail two\n$/)
   await tab.go('/logs?app=shop&until=2020-01-01T00:00:00Z')
   await tab.sees('No lines match')
-})
+}
 
-test('tokens are created and revoked, and the audit log shows it', async () => {
+/** Tokens are created and revoked, and the audit log shows it. */
+async function manageTokens(): Promise<void> {
   await tab.go('/access')
   const command = 'fnd tokens create guest --role read --ttl 90d'
   await tab.act('Create token', command, 'Store it now', { Name: 'guest' })
@@ -316,7 +330,7 @@ test('tokens are created and revoked, and the audit log shows it', async () => {
   await tab.sees('No records match')
   await guest.revisit()
   await guest.sees('Your session has ended')
-})
+}
 
 const views = () => [
   '/',
@@ -332,7 +346,8 @@ const views = () => [
   '/access',
 ]
 
-test("a read-only token of one app is offered no change, behind a proxy's prefix", async () => {
+/** A read-only token of one app is offered no change, behind a proxy's prefix. */
+async function browseReadOnly(): Promise<void> {
   const strip =
     'if ($uri !~ ^/ops/) { return 410; } rewrite ^/ops(/.*) $1 break; proxy_buffering off;'
   await using nginx = await startNginx(Number(new URL(base).port), strip)
@@ -351,9 +366,10 @@ test("a read-only token of one app is offered no change, behind a proxy's prefix
   await reader.sees('need the role admin')
   await reader.go('/apps/site')
   await reader.sees('Your token is limited to the app shop')
-})
+}
 
-test('every view is accessible in both themes, and fits a phone', async () => {
+/** Every view is accessible in both themes, and fits a phone. */
+async function checkAccessibility(): Promise<void> {
   for (const view of views()) {
     await tab.go(view)
     expect([...(await tab.violations('light')), ...(await tab.violations('dark'))], view).toEqual(
@@ -376,9 +392,10 @@ test('every view is accessible in both themes, and fits a phone', async () => {
   expect(text?.height).toBeGreaterThan(5 * rowPx)
   expect(await line.getAttribute('style')).toBe(`min-height: ${whole?.height}px;`)
   await tab.page.setViewportSize({ width: 1280, height: 720 })
-})
+}
 
-test('the keyboard is enough, and a refresh keeps the form and the focus', async () => {
+/** The keyboard is enough, and a refresh keeps the form and the focus. */
+async function useKeyboard(): Promise<void> {
   const { keyboard } = tab.page
   await tab.go('/')
   await keyboard.press('/')
@@ -399,9 +416,10 @@ test('the keyboard is enough, and a refresh keeps the form and the focus', async
   await tab.sees('fnd config set shop/pay HALF_DONE=')
   await keyboard.press('Escape')
   await tab.hasFocus(tab.button('Set variable'))
-})
+}
 
-test('100,000 log lines keep the document small', async () => {
+/** 100,000 log lines keep the document small. */
+async function loadManyLogLines(): Promise<void> {
   const loud = await node.deploy('loud', { source: source(2) })
   for (let at = 0; at < 10; at++) await post(loud.url, 'flood')
   await tab.go('/logs?fn=e2e/loud')
@@ -415,9 +433,10 @@ test('100,000 log lines keep the document small', async () => {
   expect(await tab.page.locator('.line').count()).toBeLessThan(100)
   await tab.button('Jump to the end').click()
   await tab.sees(/^line \d*0000$/, list)
-})
+}
 
-test('nodes are drained and made leader, and the join command is shown', async () => {
+/** Nodes are drained and made leader, and the join command is shown. */
+async function manageNodes(): Promise<void> {
   await tab.go('/apps/shop?tab=storage')
   await tab.act('Enable Redis', 'fnd redis enable shop', 'Connections')
   await post(pay.url, '')
@@ -438,7 +457,7 @@ test('nodes are drained and made leader, and the join command is shown', async (
   await tab.act(`Make leader: n${next}`, `fnd nodes transfer ${next}`, `n${next} is the leader`)
   await tab.act('Add node', 'fnd join-tokens create --ttl 1h', 'FND_JOIN_TOKEN=')
   await tab.button('Done').click()
-})
+}
 
 test('1,000 functions are paged and searched', async () => {
   // Writing them on three nodes would triple the cost, and a search reads only one.
@@ -454,7 +473,8 @@ test('1,000 functions are paged and searched', async () => {
   await own.page.getByRole('link', { name: 'many9/f99' }).waitFor()
 })
 
-test('a killed node is named, with its warning and remedy', async () => {
+/** A killed node is named, with its warning and remedy. */
+async function killNode(): Promise<void> {
   await cluster.node(2).stop('SIGKILL')
   await tab.go('/cluster')
   await tab.sees('Down', tab.card('Nodes').locator('tr', { hasText: 'n3' }))
@@ -465,9 +485,10 @@ test('a killed node is named, with its warning and remedy', async () => {
     return warnings.find(({ nodes }: { nodes?: number[] }) => nodes?.includes(3))?.code
   })
   await tab.sees(/fnd /, tab.page.locator('.warning', { hasText: code }))
-})
+}
 
-test('without a quorum it loads and says what works, and stale data is marked', async () => {
+/** Without a quorum it loads and says what works, and stale data is marked. */
+async function loseQuorum(): Promise<void> {
   await cluster.node(1).stop('SIGKILL')
   const health = async () => (await node.api('GET', '/fnd/v1/status')).cluster.health
   await until(async () => (await health()) === 'no-quorum', 'the quorum is lost')
@@ -493,4 +514,35 @@ test('without a quorum it loads and says what works, and stale data is marked', 
   await tab.revisit()
   await tab.sees('Some data is stale')
   await tab.sees('The cluster has no quorum')
-})
+}
+
+test(
+  'an operator uses every view, from the first deploy to the loss of the quorum',
+  async () => {
+    await runSteps(
+      [
+        signInByLink,
+        shareSession,
+        editConfigAndSecrets,
+        editAppAndLimits,
+        rollBackAndSplit,
+        showCrashingProcess,
+        redriveFailedJob,
+        manageQueue,
+        manageSchedule,
+        showHostileText,
+        followLogs,
+        manageTokens,
+        browseReadOnly,
+        checkAccessibility,
+        useKeyboard,
+        loadManyLogLines,
+        manageNodes,
+        killNode,
+        loseQuorum,
+      ],
+      { afterEach: expectNoProblems },
+    )
+  },
+  storyMs,
+)

@@ -10,6 +10,7 @@ import type { Fnd } from '../../e2e/fnd.ts'
 import { open } from '../../ports/tcp-client.ts'
 import { until } from '../../until.ts'
 import { startBrowser } from '../clients/browser.ts'
+import { runSteps, storyMs } from '../story.ts'
 import { binaryOf, releaseOf } from '../upgrade/releases.ts'
 import { databaseFiles } from './database.ts'
 import { loginLink, startCluster } from './setup.ts'
@@ -64,7 +65,8 @@ async function visit(hash: string): Promise<void> {
   await tab.revisit()
 }
 
-test("a database's page has its address and figures, and nothing about calls", async () => {
+/** A database's page has its address and figures, and nothing about calls. */
+async function showFigures(): Promise<void> {
   const clients = [await connect(), await connect()]
   await work.ok('volumes snapshot shop/db')
   await visit('/functions/shop/db')
@@ -88,16 +90,25 @@ test("a database's page has its address and figures, and nothing about calls", a
   await tab.page.setViewportSize({ width: 1280, height: 720 })
   for (const client of clients) client.destroy()
   await tab.sees(/^0$/, figureOf('Connections'))
-})
+}
 
-test('a crash counts as a restart, and a restart by command does not', async () => {
+/** A crash counts as a restart, and a restart by command does not. */
+async function countRestarts(): Promise<void> {
   await work.ok('restart shop/db')
   const client = await connect()
   client.write('crash')
   await tab.sees(/^1$/, figureOf('Restarts'))
   await tab.sees(/It last ended .*3/, tab.card('Service'))
   client.destroy()
-})
+}
+
+test(
+  "a database's page shows its figures, and counts its crashes",
+  async () => {
+    await runSteps([showFigures, countRestarts])
+  },
+  storyMs,
+)
 
 test("stderr is marked for a function's handler, and not for a service", async () => {
   await work.ok('deploy pay.js --app shop --name pay --min-instances 1')
@@ -112,7 +123,8 @@ test("stderr is marked for a function's handler, and not for a service", async (
   expect(await marked.filter({ hasText: 'LOG:' }).count()).toBe(0)
 })
 
-test('a service that also serves HTTP, or has only a volume, keeps its calls', async () => {
+/** A service that also serves HTTP, or has only a volume, keeps its calls. */
+async function showCalls(): Promise<void> {
   await work.ok('deploy db --app shop --name admin --tcp 5432 --volume data --config PAGE=1')
   await work.ok('deploy blog --app shop --name blog --volume data --always-on')
   await visit('/functions/shop/admin')
@@ -122,16 +134,25 @@ test('a service that also serves HTTP, or has only a volume, keeps its calls', a
   await figureOf('Restarts').waitFor()
   expect(await figureNames()).toEqual(['State', 'Memory', 'Restarts', 'Last snapshot'])
   expect(await tab.card('Private addresses').count()).toBe(0)
-})
+}
 
-test('the list has the memory in use beside the limit, also of workers', async () => {
+/** The list has the memory in use beside the limit, also of workers. */
+async function listMemory(): Promise<void> {
   await work.ok('deploy jobs --app shop --name jobs --memory 200')
   await work.ok('stop shop/blog')
   await visit('/functions')
   await tab.sees(/^([5-9]\d|1\d\d) of 256 MiB$/, tab.row('shop/db'))
   await tab.sees(/^\d+ of 200 MiB$/, tab.row('shop/jobs'))
   await tab.sees(/^– of 512 MiB$/, tab.row('shop/blog'))
-})
+}
+
+test(
+  'services of other kinds show their calls and their memory',
+  async () => {
+    await runSteps([showCalls, listMemory])
+  },
+  storyMs,
+)
 
 test("a token of another app learns nothing of a function's memory", async () => {
   await work.ok('apps create other')
@@ -155,6 +176,10 @@ test('on an older node, a database has its memory, and no figure is made up', as
   await user.ok('volumes move shop/db 2')
   const runsThere = async () => (await user.json('fns show shop/db')).instances[0]?.node === 2
   await until(runsThere, 'the database runs on the older node', 60_000)
+  using restore = new DisposableStack()
+  restore.adopt(tab, shared => {
+    tab = shared
+  })
   tab = await Tab.open(browser, await loginLink(mixed.node(0)))
   await visit('/functions/shop/db')
   await tab.sees('once all nodes are upgraded', tab.card('Service'))
@@ -163,4 +188,5 @@ test('on an older node, a database has its memory, and no figure is made up', as
   expect(await tab.card('Calls').count()).toBe(0)
   // The page would report that its cluster is gone.
   await tab.page.close()
+  expect(tab.problems).toEqual([])
 }, 1_200_000)

@@ -12,6 +12,7 @@ import { binary, Fnd } from '../../e2e/fnd.ts'
 import { examplesOf } from '../../e2e/project.ts'
 import { until } from '../../until.ts'
 import { ShellBlocks } from '../shell-blocks.ts'
+import { runSteps, storyMs } from '../story.ts'
 import { Daemon } from './daemon.ts'
 import { makeServiceImages } from './service-images.ts'
 
@@ -111,13 +112,15 @@ function findDatabase(): Promise<{ at: number; id: string }> {
   return until(find, 'one database runs', waitMs)
 }
 
-test('the project deploys, and every node takes orders', async () => {
+/** The project deploys, and every node takes orders. */
+async function deployProject(): Promise<void> {
   expect(await follow('Deploy it')).toContain('"item":"tea"')
   acknowledged.push('tea')
   for (const node of cluster.nodes) await expectAllShipped(node)
-})
+}
 
-test('a redeploy sends one layer, and leaves the database running', async () => {
+/** A redeploy sends one layer, and leaves the database running. */
+async function redeployWeb(): Promise<void> {
   const before = await findDatabase()
   await whileOrdering(cluster.node(1), async () => {
     expect(await follow('Change it')).toContain(': 0.0 MB were new')
@@ -125,16 +128,18 @@ test('a redeploy sends one layer, and leaves the database running', async () => 
   const isNew = async () => (await work.ok('logs store/web')).includes('the store is open')
   await until(isNew, 'the new version logs', waitMs)
   expect(await findDatabase()).toEqual(before)
-})
+}
 
-test("a drain of the database's node loses no order", async () => {
+/** A drain of the database's node loses no order. */
+async function drainDatabaseNode(): Promise<void> {
   const { at } = await findDatabase()
   await whileOrdering(cluster.node((at + 1) % 3), () => work.ok(`nodes drain n${at}`))
   expect((await findDatabase()).at).not.toBe(at)
   await work.ok(`nodes undrain n${at}`)
-})
+}
 
-test('a crash of the database and its node loses no order', async () => {
+/** A crash of the database and its node loses no order. */
+async function crashDatabaseNode(): Promise<void> {
   const { at, id } = await findDatabase()
   await whileOrdering(cluster.node((at + 1) % 3), async () => {
     await cluster.node(at).stop('SIGKILL')
@@ -142,9 +147,10 @@ test('a crash of the database and its node loses no order', async () => {
     await cluster.node(at).start()
     await cluster.waitUntilHealthy()
   })
-})
+}
 
-test('a backup restores the stack on a machine without its images', async () => {
+/** A backup restores the stack on a machine without its images. */
+async function restoreBackup(): Promise<void> {
   await follow('Back it up')
   expect(blocks.remaining).toEqual([])
   await Promise.all(cluster.nodes.map(node => node.stop('SIGKILL')))
@@ -154,4 +160,18 @@ test('a backup restores the stack on a machine without its images', async () => 
   await work.ok(`restore store.backup --data ${restored.dataDir}`)
   await restored.start()
   await expectAllShipped(restored).finally(() => restored.stop())
-})
+}
+
+test(
+  'the stack keeps every order through a redeploy, a drain, a crash and a restore',
+  async () => {
+    await runSteps([
+      deployProject,
+      redeployWeb,
+      drainDatabaseNode,
+      crashDatabaseNode,
+      restoreBackup,
+    ])
+  },
+  storyMs,
+)

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { seed as commitSeed } from '../../seed.ts'
 import { runSeed } from '../../sim/run-seed.ts'
 import { fileSeeds, queueSeeds, redisSeeds, type SimResult } from '../../sim/sim.ts'
+import { runSteps, storyMs } from '../story.ts'
 
 // Unlike most test files, this one runs long enough to repay early compilation.
 Bun.unsafe.setJITPolicy(1)
@@ -163,14 +164,16 @@ function rareEvents(): string[] {
 
 const startedMs = performance.now()
 
-test('seeds that once failed pass', () => {
+/** Seeds that once failed pass. */
+function runFailedSeeds(): void {
   const text = readFileSync(join(import.meta.dir, '../../sim/seeds.txt'), 'utf8')
   const found = text.split('\n').flatMap(line => /^\d+/.exec(line)?.[0] ?? [])
   expect(found.length).toBeGreaterThan(0)
   for (const seed of found) runCounted(Number(seed))
-}, 600_000)
+}
 
-test('the fixed seeds keep every invariant, and cover the important events', () => {
+/** The fixed seeds keep every invariant, and cover the important events. */
+function runFixedSeeds(): void {
   for (const first of [0, queueSeeds, fileSeeds, redisSeeds]) {
     for (let at = 1; at <= seedsPerKind; at++) runCounted(first + at)
   }
@@ -178,7 +181,15 @@ test('the fixed seeds keep every invariant, and cover the important events', () 
     runCounted(seed)
   }
   expect(rareEvents()).toEqual([])
-}, 600_000)
+}
+
+test(
+  'the fixed seeds and those that once failed pass, and cover the important events',
+  async () => {
+    await runSteps([runFailedSeeds, runFixedSeeds])
+  },
+  storyMs,
+)
 
 test('the seeds of this commit pass', () => {
   const endMs = performance.now() + commitSeedsMs

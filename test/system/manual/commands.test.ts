@@ -1,8 +1,9 @@
 /** The manual's commands that delete or replace an app's data while the cluster runs. */
-import { afterAll, beforeAll, beforeEach, expect, test } from 'bun:test'
+import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { enqueue, stateOf, waitForResult } from '../../e2e/queued.ts'
 import { freePort } from '../../launcher.ts'
 import { until } from '../../until.ts'
+import { runSteps, storyMs } from '../story.ts'
 import { Operator } from './operator.ts'
 import { Section } from './section.ts'
 import { Shop } from './shop.ts'
@@ -14,7 +15,6 @@ beforeAll(async () => {
   await operator.startCluster()
   await shop.deploy()
 }, 300_000)
-beforeEach(() => shop.write())
 afterAll(() => operator[Symbol.asyncDispose]())
 
 const paymentEntry = 'functions:\n  payment:\n    code: payment.ts\n'
@@ -23,13 +23,15 @@ const volumes = (heading: string) => new Section('topics/volumes.md', heading)
 const redis = (heading: string) => new Section('topics/redis.md', heading)
 const background = (heading: string) => new Section('guide/background.md', heading)
 
-test('a volume moves while the app writes', async () => {
+/** A volume moves while the app writes. */
+async function moveVolume(): Promise<void> {
   await shop.writeDuring(operator.run(volumes('Moving').command('volumes move')))
   expect(await operator.volumes()).toMatchObject([{ node_name: 'n2' }])
   await shop.check()
-})
+}
 
-test('a snapshot is restored, and the restore is undone', async () => {
+/** A snapshot is restored, and the restore is undone. */
+async function restoreSnapshot(): Promise<void> {
   const restoring = volumes('Restoring a snapshot')
   const restore = (number: string) =>
     operator.run(restoring.block('restore', { 12: number }), confirmed)
@@ -42,9 +44,10 @@ test('a snapshot is restored, and the restore is undone', async () => {
   const listed = await operator.run(restoring.command('volumes snapshots'))
   await restore(/^ *(\d+) .*restore/m.exec(listed)?.[1] ?? '')
   await shop.check()
-})
+}
 
-test('snapshots are deleted, and a later one still has their rows', async () => {
+/** Snapshots are deleted, and a later one still has their rows. */
+async function deleteSnapshots(): Promise<void> {
   const numbers: string[] = []
   for (let count = 0; count < 2; count++) {
     numbers.push(await operator.snapshot())
@@ -59,9 +62,10 @@ test('snapshots are deleted, and a later one still has their rows', async () => 
   expect(listed).not.toMatch(new RegExp(`^ *(${numbers.join('|')}) `, 'm'))
   await operator.run(`fnd volumes restore shop/web ${last} --yes`)
   await shop.check()
-})
+}
 
-test('files are copied in and out, and a saved database replaces the live one', async () => {
+/** Files are copied in and out, and a saved database replaces the live one. */
+async function copyFiles(): Promise<void> {
   const copying = volumes('Copying files')
   operator.work.write({ 'data/uploads/logo.png': 'old' })
   await shop.writeDuring(operator.run(copying.command('./data')))
@@ -74,17 +78,19 @@ test('files are copied in and out, and a saved database replaces the live one', 
   await operator.run(copying.command('./data', { './data': './saved' }))
   shop.expected.rows.pop()
   await shop.check()
-})
+}
 
-test('files are deleted by a pattern', async () => {
+/** Files are deleted by a pattern. */
+async function deleteFilesByPattern(): Promise<void> {
   operator.work.write({ 'exports/a.csv': 'a', 'exports/.b.csv': 'b', 'exports/c.txt': 'c' })
   await operator.run('fnd volumes cp exports shop/web:data/exports')
   await shop.writeDuring(operator.run(volumes('Deleting').block('*.csv'), confirmed))
   expect(await operator.run('fnd exec shop/web -- ls -A data/exports')).toBe('c.txt\n')
   await shop.check()
-})
+}
 
-test('one of two paths is deleted, but not a mounted volume', async () => {
+/** One of two paths is deleted, but not a mounted volume. */
+async function deletePath(): Promise<void> {
   const deploy = 'fnd deploy web --app shop --name web --volume data'
   await shop.writeDuring(operator.run(`${deploy} --volume cache && ${deploy}`))
   await operator.run(volumes('Deleting').command('<path>', { '<path>': 'cache' }), confirmed)
@@ -92,9 +98,10 @@ test('one of two paths is deleted, but not a mounted volume', async () => {
   expect(refused).toContain('mount')
   expect(await operator.volumes()).toMatchObject([{ paths: [{ path: 'data' }] }])
   await shop.check()
-})
+}
 
-test('a path is widened, with the files inside and beside it', async () => {
+/** A path is widened, with the files inside and beside it. */
+async function widenPath(): Promise<void> {
   await operator.run('fnd fns update shop/web --volume data --volume content/uploads')
   await shop.shell('printf a > content/uploads/logo; printf b > content/theme')
   const widen = volumes('Adding or changing a path').block('--volume content')
@@ -103,9 +110,10 @@ test('a path is widened, with the files inside and beside it', async () => {
     'ab',
   )
   await shop.check()
-})
+}
 
-test('keys are exported to a Redis server, flushed, and imported from it', async () => {
+/** Keys are exported to a Redis server, flushed, and imported from it. */
+async function exportAndImportKeys(): Promise<void> {
   const port = String(await freePort())
   const url = `redis://127.0.0.1:${port}`
   const command = ['redis-server', '--bind', '127.0.0.1', '--port', port, '--save', '']
@@ -121,9 +129,10 @@ test('keys are exported to a Redis server, flushed, and imported from it', async
   const source = { 'rediss://user:password@cache.example:6380/1': url }
   await operator.run(redis('Import').block('import', source))
   await shop.check()
-})
+}
 
-test('one app is restored through a node that is not its home, and keeps its calls', async () => {
+/** One app is restored through a node that is not its home, and keeps its calls. */
+async function restoreOneApp(): Promise<void> {
   await operator.run('fnd volumes move shop/web n2; fnd backup fnd.backup')
   await shop.write()
   shop.expected.rows.pop()
@@ -135,18 +144,20 @@ test('one app is restored through a node that is not its home, and keeps its cal
   const copy = await fetch(`${operator.server.url}/t/shop-old/web/rows`)
   expect(await copy.json()).toEqual(shop.expected.rows)
   await operator.run('fnd apps rm shop-old --recursive --yes; fnd volumes rm shop-old/web --yes')
-})
+}
 
-test('Redis is disabled, and its keys come back from a file', async () => {
+/** Redis is disabled, and its keys come back from a file. */
+async function disableRedis(): Promise<void> {
   await operator.run('rm -f shop.resp')
   await operator.run(redis('Export').command('redis export'))
   await operator.run(redis('Managing it').command('redis disable'), { answer: 'shop' })
   const source = { 'rediss://user:password@cache.example:6380/1': 'shop.resp' }
   await operator.run(redis('Import').block('import', source))
   await shop.check()
-})
+}
 
-test('an import replaces or keeps the keys that the app has, and leaves its others', async () => {
+/** An import replaces or keeps the keys that the app has, and leaves its others. */
+async function importOverExistingKeys(): Promise<void> {
   const source = { 'rediss://user:password@cache.example:6380/1': 'shop.resp' }
   const load = redis('Import').command('redis import', source)
   await operator.run(`rm shop.resp; ${redis('Export').command('redis export')}`)
@@ -158,9 +169,10 @@ test('an import replaces or keeps the keys that the app has, and leaves its othe
   expect(await shop.read('keys')).toEqual([0, ...others])
   await shop.writeDuring(operator.run(`${load} ${redis('Import').command('--replace')}`))
   await shop.check()
-})
+}
 
-test('a project file disables Redis, after it has said what goes', async () => {
+/** A project file disables Redis, after it has said what goes. */
+async function disableRedisInProject(): Promise<void> {
   const project = (line: string) => ({
     'app.yaml': `name: shop\n${redis('Managing it').command(line)}\n${paymentEntry}`,
   })
@@ -175,14 +187,16 @@ test('a project file disables Redis, after it has said what goes', async () => {
   expect(await shop.read('keys')).toEqual([])
   await operator.run('fnd redis import shop shop.resp')
   await shop.check()
-})
+}
 
-test('a new Redis password keeps the keys', async () => {
+/** A new Redis password keeps the keys. */
+async function rotateRedisPassword(): Promise<void> {
   await operator.run(redis('Managing it').command('redis rotate'))
   await shop.check()
-})
+}
 
-test("one customer's calls are cancelled, and failed calls are dropped", async () => {
+/** One customer's calls are cancelled, and failed calls are dropped. */
+async function cancelAndDropCalls(): Promise<void> {
   const { server } = operator
   const withdrawn = await enqueue(shop.url('payment'), '', { 'fnd-key': 'customer-17' })
   const invalid = await enqueue(shop.url('payment'), 'invalid')
@@ -195,24 +209,27 @@ test("one customer's calls are cancelled, and failed calls are dropped", async (
   await operator.run(background('Handling failures').command('calls drop'))
   expect((await server.request('GET', `/fnd/v1/calls/${invalid.id}`)).status).toBe(404)
   await shop.check()
-})
+}
 
-test('a renamed function gets the waiting calls', async () => {
+/** A renamed function gets the waiting calls. */
+async function renameFunction(): Promise<void> {
   await operator.run(background('Renaming a function that has calls').block('fns rm'))
   await shop.checkCalls()
   await operator.run('fnd deploy payment.ts --app shop')
   await shop.check()
-})
+}
 
-test('a pruned service gets its volume back', async () => {
+/** A pruned service gets its volume back. */
+async function pruneService(): Promise<void> {
   operator.work.write({ 'app.yaml': `name: shop\n${paymentEntry}` })
   await operator.run(new Section('guide/projects.md', 'Deploy it').command('deploy --prune'))
   expect(await operator.volumes()).toMatchObject([{ state: 'unused' }])
   await operator.run('rm app.yaml; fnd deploy web --app shop --name web --volume data')
   await shop.check()
-})
+}
 
-test('a deleted app loses its keys, and keeps its volume until that is deleted', async () => {
+/** A deleted app loses its keys, and keeps its volume until that is deleted. */
+async function deleteAppAndVolume(): Promise<void> {
   const deleteApp = new Section('recipes/sails.md', 'The cluster').command('apps delete')
   await operator.run(deleteApp, { answer: 'shop' })
   await shop.deploy()
@@ -222,4 +239,33 @@ test('a deleted app loses its keys, and keeps its volume until that is deleted',
   await operator.run(deleteApp, { answer: 'shop' })
   await operator.run(volumes('Deleting').command(/rm shop\/web$/), confirmed)
   expect(await operator.volumes()).toEqual([])
-})
+}
+
+test(
+  'an app loses only the data that each command names',
+  async () => {
+    await runSteps(
+      [
+        moveVolume,
+        restoreSnapshot,
+        deleteSnapshots,
+        copyFiles,
+        deleteFilesByPattern,
+        deletePath,
+        widenPath,
+        exportAndImportKeys,
+        restoreOneApp,
+        disableRedis,
+        importOverExistingKeys,
+        disableRedisInProject,
+        rotateRedisPassword,
+        cancelAndDropCalls,
+        renameFunction,
+        pruneService,
+        deleteAppAndVolume,
+      ],
+      { beforeEach: () => shop.write() },
+    )
+  },
+  storyMs,
+)

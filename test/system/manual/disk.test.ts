@@ -1,9 +1,10 @@
 /** The manual's procedures for a full volume or disk. The home, n3, has a small disk. */
-import { afterAll, beforeAll, beforeEach, expect, test } from 'bun:test'
+import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { readdirSync } from 'node:fs'
 import { enqueue } from '../../e2e/queued.ts'
 import { until } from '../../until.ts'
 import { SmallDisk } from '../store/small-disk.ts'
+import { runSteps, storyMs } from '../story.ts'
 import { Operator } from './operator.ts'
 import { Section } from './section.ts'
 import { Shop } from './shop.ts'
@@ -18,7 +19,6 @@ beforeAll(async () => {
   await shop.deploy()
   await operator.run('fnd volumes move shop/web n3')
 }, 300_000)
-beforeEach(() => shop.write())
 afterAll(async () => {
   await disk[Symbol.asyncDispose]()
   await operator[Symbol.asyncDispose]()
@@ -47,15 +47,17 @@ async function outgrowSnapshots(): Promise<string> {
   return filler
 }
 
-test('the limit of a full volume is raised', async () => {
+/** The limit of a full volume is raised. */
+async function raiseVolumeLimit(): Promise<void> {
   await operator.run('fnd fns update shop/web --volume-size 16MiB')
   await fillVolume('20M')
   await operator.run(volumes('Size').command('fns update'))
   await untilResponds(200)
   await shop.check()
-})
+}
 
-test('functions, calls and files are deleted on a disk that an app has filled', async () => {
+/** Functions, calls and files are deleted on a disk that an app has filled. */
+async function freeFullDisk(): Promise<void> {
   const freeing = new Section('topics/monitoring.md', 'Disk space')
   await operator.run('fnd deploy payment.ts --app old')
   const call = await enqueue(shop.url('payment'), 'unwanted')
@@ -67,9 +69,10 @@ test('functions, calls and files are deleted on a disk that an app has filled', 
   await operator.run(volumes('Deleting').block('*.csv'), confirmed)
   await untilResponds(200)
   await shop.check()
-})
+}
 
-test('a restore without room succeeds once the changed files have been copied out', async () => {
+/** A restore without room succeeds once the changed files have been copied out. */
+async function restoreWithoutRoom(): Promise<void> {
   const number = await operator.snapshot()
   const filler = await outgrowSnapshots()
   const written = await shop.shell('cksum < data/exports/new')
@@ -80,9 +83,10 @@ test('a restore without room succeeds once the changed files have been copied ou
   expect(await operator.run('cksum < exports/new')).toBe(written)
   await operator.run(`rm ${filler}`)
   await shop.check()
-})
+}
 
-test('a home without room is left by force, and its files are copied in', async () => {
+/** A home without room is left by force, and its files are copied in. */
+async function leaveFullHome(): Promise<void> {
   const filler = await outgrowSnapshots()
   await shop.write()
   const losing = new Section('topics/recovery.md', 'Losing a node')
@@ -90,9 +94,10 @@ test('a home without room is left by force, and its files are copied in', async 
   await operator.run(`rm ${filler} ${n3.dataDir}/volumes/*/*/files/data/exports/new`)
   await operator.copyInFilesLeftOn(n3)
   await shop.check()
-})
+}
 
-test('a new path gets the files of all nodes, also those that have to wait', async () => {
+/** A new path gets the files of all nodes, also those that have to wait. */
+async function collectFilesOfNewPath(): Promise<void> {
   // A hole takes no space where it is, but is too large to be sent to n3.
   const script = `mkdir -p early late
     test -e early/id || {
@@ -140,4 +145,15 @@ test('a new path gets the files of all nodes, also those that have to wait', asy
   await operator.run(steps.command('recover --data', dir), { answer: 'recover' })
   await n3.start()
   await until(() => hasAllIn('late'), 'the other sets have arrived', 120_000)
-}, 300_000)
+}
+
+test(
+  'an app keeps its writes through the procedures for a full volume or disk',
+  async () => {
+    await runSteps(
+      [raiseVolumeLimit, freeFullDisk, restoreWithoutRoom, leaveFullHome, collectFilesOfNewPath],
+      { beforeEach: () => shop.write() },
+    )
+  },
+  storyMs,
+)

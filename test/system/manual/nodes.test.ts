@@ -1,8 +1,9 @@
 /** The manual's procedures that remove or replace a node, each on the home of a volume. */
 import { Database } from 'bun:sqlite'
-import { afterAll, beforeAll, beforeEach, expect, test } from 'bun:test'
+import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { binary } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
+import { runSteps, storyMs } from '../story.ts'
 import { createNode, Operator } from './operator.ts'
 import { Section } from './section.ts'
 import { Shop } from './shop.ts'
@@ -14,7 +15,6 @@ beforeAll(async () => {
   await operator.startCluster()
   await shop.deploy()
 }, 300_000)
-beforeEach(() => shop.write())
 afterAll(() => operator[Symbol.asyncDispose]())
 
 const [n1, n2, n3] = operator.nodes
@@ -37,7 +37,8 @@ async function bringBackFrom(dataDir: string): Promise<void> {
   })
 }
 
-test('a home with a damaged Raft log joins again, and its files are brought back', async () => {
+/** A home with a damaged Raft log joins again, and its files are brought back. */
+async function rejoinWithDamagedLog(): Promise<void> {
   await makeHome('n2')
   await n2.stop('SIGKILL')
   await operator.run(`truncate -s 4096 ${n2.dataDir}/store/log.mdb`)
@@ -46,18 +47,19 @@ test('a home with a damaged Raft log joins again, and its files are brought back
   await operator.waitForVoters()
   await bringBackFrom(`${n2.dataDir}.old`)
   await shop.check()
-})
+}
 
-test('a home is drained', async () => {
+/** A home is drained. */
+async function drainHome(): Promise<void> {
   await makeHome('n2')
   await shop.writeDuring(operator.run(maintenance.command('nodes drain')))
   expect(await operator.volumes()).not.toMatchObject([{ node_name: 'n2' }])
   await operator.run(maintenance.command('nodes undrain'))
   await operator.waitForVoters()
   await shop.check()
-})
+}
 
-test.each(['nodes rm n3', 'leave'])('a home is removed with fnd %s', async words => {
+async function removeHomeWith(words: string): Promise<void> {
   await makeHome('n3')
   const { url } = words === 'leave' ? n3 : n1
   await shop.writeDuring(operator.run(`FND_URL=${url} ${maintenance.command(words)}`))
@@ -65,9 +67,13 @@ test.each(['nodes rm n3', 'leave'])('a home is removed with fnd %s', async words
   await operator.joinAgain(n3)
   await operator.waitForVoters()
   await shop.check()
-})
+}
 
-test('a lost home is removed by force, and its files are brought back', async () => {
+const removeHome = () => removeHomeWith('nodes rm n3')
+const leaveAsHome = () => removeHomeWith('leave')
+
+/** A lost home is removed by force, and its files are brought back. */
+async function removeLostHome(): Promise<void> {
   await makeHome('n3')
   await n3.stop('SIGKILL')
   await operator.statusShows(/shop\/web.*snapshot/s)
@@ -79,9 +85,10 @@ test('a lost home is removed by force, and its files are brought back', async ()
   await operator.waitForVoters()
   await bringBackFrom(`${n3.dataDir}.old`)
   await shop.check()
-})
+}
 
-test('a node that was rolled back to an older copy is replaced', async () => {
+/** A node that was rolled back to an older copy is replaced. */
+async function replaceOlderCopy(): Promise<void> {
   await makeHome('n2')
   await n3.stop()
   await operator.run(`rsync -a --exclude ballast ${n3.dataDir}/ older/`)
@@ -97,9 +104,10 @@ test('a node that was rolled back to an older copy is replaced', async () => {
   await operator.joinAgain(n3)
   await operator.waitForVoters()
   await shop.check()
-})
+}
 
-test('a clone of the home exits, and the original keeps every write', async () => {
+/** A clone of the home exits, and the original keeps every write. */
+async function startClone(): Promise<void> {
   await makeHome('n3')
   await using clone = await createNode('n3')
   await n3.stop()
@@ -110,9 +118,10 @@ test('a clone of the home exits, and the original keeps every write', async () =
   await shop.writeDuring(clone.exited)
   expect(clone.logText()).toContain(`already runs at ${n3.environment.FND_PEER_LISTEN}`)
   await shop.check()
-})
+}
 
-test('the directory of a home moves to another machine and back', async () => {
+/** The directory of a home moves to another machine and back. */
+async function moveDirectory(): Promise<void> {
   await using other = await createNode('n3')
   for (const [from, to] of [
     [n3, other],
@@ -126,9 +135,10 @@ test('the directory of a home moves to another machine and back', async () => {
     await to.start()
     await shop.check()
   }
-})
+}
 
-test('members that differ are removed, and join again', async () => {
+/** Members that differ are removed, and join again. */
+async function replaceDivergedMembers(): Promise<void> {
   await makeHome('n2')
   // Two different bugs meet the same entry, so that no two members agree.
   for (const [node, bug] of [
@@ -159,9 +169,10 @@ test('members that differ are removed, and join again', async () => {
     !(await operator.run('fnd status --json || true')).includes('state-diverged')
   await until(isAgreed, 'the members agree')
   await shop.check()
-}, 300_000)
+}
 
-test('a wiped home rejoins, and the volume goes on from its last snapshot', async () => {
+/** A wiped home rejoins, and the volume goes on from its last snapshot. */
+async function rejoinWipedHome(): Promise<void> {
   await makeHome('n2')
   await operator.snapshot()
   await n2.stop('SIGKILL')
@@ -174,9 +185,10 @@ test('a wiped home rejoins, and the volume goes on from its last snapshot', asyn
   await operator.waitForVoters()
   await operator.run(losing.block('--force'), { answer: 'shop/web' })
   await shop.check()
-})
+}
 
-test('a failover is acknowledged, and the writes that it left behind are copied in', async () => {
+/** A failover is acknowledged, and the writes that it left behind are copied in. */
+async function acknowledgeFailover(): Promise<void> {
   await operator.run('fnd fns update shop/web --volume-failover')
   await makeHome('n2')
   await n2.stop('SIGKILL')
@@ -187,4 +199,27 @@ test('a failover is acknowledged, and the writes that it left behind are copied 
   await operator.run(failover.command('acknowledge'))
   expect(await operator.run('fnd status || true')).not.toContain('volume-failed-over')
   await shop.check()
-}, 240_000)
+}
+
+test(
+  'an app keeps its writes while nodes are removed and replaced',
+  async () => {
+    await runSteps(
+      [
+        rejoinWithDamagedLog,
+        drainHome,
+        removeHome,
+        leaveAsHome,
+        removeLostHome,
+        replaceOlderCopy,
+        startClone,
+        moveDirectory,
+        replaceDivergedMembers,
+        rejoinWipedHome,
+        acknowledgeFailover,
+      ],
+      { beforeEach: () => shop.write() },
+    )
+  },
+  storyMs,
+)

@@ -1,11 +1,12 @@
 /** The manual's procedures for backups, a lost majority and damaged files. */
 import { Database } from 'bun:sqlite'
-import { afterAll, beforeAll, beforeEach, expect, test } from 'bun:test'
+import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { readFileSync, writeFileSync } from 'node:fs'
 import type { Fnd } from '../../e2e/fnd.ts'
 import { enqueue, stateOf } from '../../e2e/queued.ts'
 import { flip } from '../../store/damage/flip.ts'
 import { until } from '../../until.ts'
+import { runSteps, storyMs } from '../story.ts'
 import { createNode, Operator, startWith } from './operator.ts'
 import { Section } from './section.ts'
 import { Shop } from './shop.ts'
@@ -17,7 +18,6 @@ beforeAll(async () => {
   await operator.startCluster()
   await shop.deploy()
 }, 300_000)
-beforeEach(() => shop.write())
 afterAll(() => operator[Symbol.asyncDispose]())
 
 const [n1, n2, n3] = operator.nodes
@@ -51,23 +51,26 @@ async function restoreAndCheck(words: string, commands: readonly string[] = []):
   })
 }
 
-test('a backup from a node that is not the home is restored', async () => {
+/** A backup from a node that is not the home is restored. */
+async function restoreBackup(): Promise<void> {
   await operator.run('fnd volumes move shop/web n3')
   await shop.write()
   await backUp()
   await restoreAndCheck('restore fnd.backup')
-})
+}
 
-test('after a compromise, a backup is restored and its keys are rotated', async () => {
+/** After a compromise, a backup is restored and its keys are rotated. */
+async function restoreAfterCompromise(): Promise<void> {
   const steps = new Section('../SECURITY.md', 'After a compromise')
   await backUp()
   await restoreAndCheck('restore fnd.backup', [
     steps.command('admin-token'),
     steps.command('secrets-key'),
   ])
-})
+}
 
-test('an encrypted backup is restored', async () => {
+/** An encrypted backup is restored. */
+async function restoreEncryptedBackup(): Promise<void> {
   try {
     await operator.run("gpg --batch --passphrase '' --quick-generate-key ops future-default")
     await operator.run(backups('Making a backup').command('gpg'))
@@ -75,9 +78,10 @@ test('an encrypted backup is restored', async () => {
   } finally {
     await operator.run('gpgconf --kill gpg-agent')
   }
-})
+}
 
-test('a drill runs no queued call until it is resumed', async () => {
+/** A drill runs no queued call until it is resumed. */
+async function runDrill(): Promise<void> {
   const drill = backups('A restore drill')
   await backUp()
   await onSpareNode(async spare => {
@@ -92,9 +96,10 @@ test('a drill runs no queued call until it is resumed', async () => {
     await shop.check()
   })
   await shop.check()
-})
+}
 
-test('a backup without the home is incomplete, and restores the last snapshot', async () => {
+/** A backup without the home is incomplete, and restores the last snapshot. */
+async function restoreIncompleteBackup(): Promise<void> {
   await operator.snapshot()
   await n3.stop('SIGKILL')
   await operator.run('rm -f fnd.backup')
@@ -104,14 +109,15 @@ test('a backup without the home is incomplete, and restores the last snapshot', 
   await operator.run(backups('Checking a backup').block('--check'), { exitCode: 8 })
   await restoreAndCheck('restore fnd.backup')
   await shop.check()
-})
+}
 
-test('a home that has lost its Redis file gets the keys from a peer', async () => {
+/** A home that has lost its Redis file gets the keys from a peer. */
+async function loseRedisFile(): Promise<void> {
   await n3.stop()
   await operator.run(`rm ${n3.dataDir}/store/redis.mdb`)
   await n3.start()
   await shop.check()
-})
+}
 
 /** Overwrites every page of a stopped node's file that contains the word. */
 function destroyPages(node: Fnd, file: string, word: string): void {
@@ -126,16 +132,18 @@ function destroyPages(node: Fnd, file: string, word: string): void {
   writeFileSync(path, bytes)
 }
 
-test('a home with destroyed pages gets its rows from a peer', async () => {
+/** A home with destroyed pages gets its rows from a peer. */
+async function repairPagesFromPeer(): Promise<void> {
   await n3.stop()
   destroyPages(n3, 'state.db', 'payment')
   destroyPages(n3, 'queue.mdb', 'order ')
   destroyPages(n3, 'redis.mdb', 'order:')
   await n3.start()
   await shop.check()
-})
+}
 
-test('code that is damaged on all nodes is deployed again, and its calls have waited', async () => {
+/** Code that is damaged on all nodes is deployed again, and its calls have waited. */
+async function redeployDamagedCode(): Promise<void> {
   await Promise.all(operator.nodes.map(node => node.stop()))
   for (const { dataDir } of operator.nodes)
     await operator.run(`grep -rl invalid ${dataDir}/bundles | xargs sed -i s/invalid/inva1id/`)
@@ -146,9 +154,10 @@ test('code that is damaged on all nodes is deployed again, and its calls have wa
   await until(async () => (await call()).includes('bundle-damaged'), 'the damage is found')
   await operator.run('fnd deploy payment.ts --app shop')
   await shop.check()
-})
+}
 
-test('a damaged CA is copied from another member', async () => {
+/** A damaged CA is copied from another member. */
+async function copyCa(): Promise<void> {
   await n3.stop()
   await operator.run(`echo damaged > ${n3.dataDir}/cluster/ca.key`)
   await expect(n3.start()).rejects.toThrow('ca.key')
@@ -156,9 +165,10 @@ test('a damaged CA is copied from another member', async () => {
   await operator.run(recovery('Key files').block('rsync', values))
   await n3.start()
   await shop.check()
-})
+}
 
-test('a lost majority is recovered, with the rows that only the home has', async () => {
+/** A lost majority is recovered, with the rows that only the home has. */
+async function recoverLostMajority(): Promise<void> {
   const steps = recovery('When a majority is lost')
   // After a linearizable read, n1 has every acknowledged entry and can be the chosen node.
   await n1.api('GET', '/v2/apps')
@@ -180,9 +190,10 @@ test('a lost majority is recovered, with the rows that only the home has', async
   for (const node of [n2, n3]) await operator.joinAgain(node)
   await operator.waitForVoters()
   await shop.check()
-})
+}
 
-test('a secrets key that all nodes have lost is replaced', async () => {
+/** A secrets key that all nodes have lost is replaced. */
+async function replaceSecretsKey(): Promise<void> {
   const keyFiles = recovery('Key files')
   await Promise.all(operator.nodes.map(node => node.stop()))
   await operator.run(keyFiles.command('openssl', dirOf(n1)))
@@ -191,10 +202,11 @@ test('a secrets key that all nodes have lost is replaced', async () => {
   await operator.waitForVoters()
   await operator.run(keyFiles.command('redis rotate'))
   await shop.check()
-})
+}
 
 // From here on, n1 is a single node.
-test('the guide replaces a data directory with the newest complete backup', async () => {
+/** The guide replaces a data directory with the newest complete backup. */
+async function restoreNewestBackup(): Promise<void> {
   await operator.run('mkdir nightly; fnd backup nightly/1.backup')
   await shop.write()
   await operator.run('fnd backup nightly/2.backup; touch nightly/3.backup.incomplete')
@@ -205,9 +217,10 @@ test('the guide replaces a data directory with the newest complete backup', asyn
   await operator.run(`sudo() { "$@"; }; systemctl() { :; }\n${block}`)
   await n1.start()
   await shop.check()
-})
+}
 
-test('a secrets key is restored from a backup', async () => {
+/** A secrets key is restored from a backup. */
+async function restoreSecretsKey(): Promise<void> {
   await backUp()
   await shop.write()
   await n1.stop()
@@ -215,15 +228,16 @@ test('a secrets key is restored from a backup', async () => {
   await operator.run(recovery('Key files').block('tar ', dirOf(n1)))
   await n1.start()
   await shop.check()
-})
+}
 
-test('a single node replaces its lost secrets key and CA', async () => {
+/** A single node replaces its lost secrets key and CA. */
+async function replaceKeysOfSingleNode(): Promise<void> {
   await n1.stop()
   await operator.run(`cd ${n1.dataDir}; rm secrets.key cluster/ca.key cluster/ca.crt`)
   await n1.start()
   await operator.run(recovery('Key files').command('redis rotate'))
   await shop.check()
-})
+}
 
 async function recoverRows(): Promise<string> {
   const recover = recovery('Damaged rows').command('fnd recover', dirOf(n1))
@@ -232,7 +246,8 @@ async function recoverRows(): Promise<string> {
   return output
 }
 
-test('a single node drops a damaged function, call and key, and keeps the rest', async () => {
+/** A single node drops a damaged function, call and key, and keeps the rest. */
+async function dropDamagedRows(): Promise<void> {
   const mark = 'to-be-damaged'
   await operator.run(`redis-cli -u "$(fnd redis url shop)" set mark ${mark}`)
   await operator.run(`fnd config set shop/web MARK=${mark}`)
@@ -242,9 +257,10 @@ test('a single node drops a damaged function, call and key, and keeps the rest',
   expect(await recoverRows()).toContain('function shop/web')
   await operator.run('fnd deploy web --app shop --name web --volume data')
   await shop.check()
-})
+}
 
-test('the files of a volume whose row is damaged are copied into a new one', async () => {
+/** The files of a volume whose row is damaged are copied into a new one. */
+async function replaceDamagedVolume(): Promise<void> {
   await n1.stop()
   {
     using db = new Database(`${n1.dataDir}/store/state.db`)
@@ -254,9 +270,10 @@ test('the files of a volume whose row is damaged are copied into a new one', asy
   expect(await shop.read('rows')).toEqual([])
   await operator.copyInFilesLeftOn(n1)
   await shop.check()
-})
+}
 
-test('a single node drops a destroyed page of Redis keys, and keeps the rest', async () => {
+/** A single node drops a destroyed page of Redis keys, and keeps the rest. */
+async function dropDestroyedPage(): Promise<void> {
   await operator.run(new Section('topics/redis.md', 'Export').command('redis export'))
   await n1.stop()
   destroyPages(n1, 'redis.mdb', 'order:')
@@ -266,4 +283,33 @@ test('a single node drops a destroyed page of Redis keys, and keeps the rest', a
   await operator.run(`rm ${n1.dataDir}/store/redis.mdb${suffix}`)
   await operator.run('fnd redis import shop shop.resp --replace')
   await shop.check()
-})
+}
+
+test(
+  'an app keeps its writes through restores, recoveries and repairs',
+  async () => {
+    await runSteps(
+      [
+        restoreBackup,
+        restoreAfterCompromise,
+        restoreEncryptedBackup,
+        runDrill,
+        restoreIncompleteBackup,
+        loseRedisFile,
+        repairPagesFromPeer,
+        redeployDamagedCode,
+        copyCa,
+        recoverLostMajority,
+        replaceSecretsKey,
+        restoreNewestBackup,
+        restoreSecretsKey,
+        replaceKeysOfSingleNode,
+        dropDamagedRows,
+        replaceDamagedVolume,
+        dropDestroyedPage,
+      ],
+      { beforeEach: () => shop.write() },
+    )
+  },
+  storyMs,
+)

@@ -1,7 +1,8 @@
-/** Which points are kept and chosen while a volume is broken. The tests build on each other. */
+/** Which points are kept and chosen while a volume is broken. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import type { WireOffsite } from '../../../src/wire/offsite.ts'
 import { Fnd } from '../../e2e/fnd.ts'
+import { runSteps, storyMs } from '../story.ts'
 import { Site, serverEnv, untilWarns, withLogin } from './site.ts'
 import { S3Store } from './store.ts'
 import { liveThroughWeek } from './week.ts'
@@ -38,12 +39,14 @@ async function shopAt(flags: string, server = node): Promise<string> {
   return summary
 }
 
-test("the healthy app has its history, and hears nothing of the other's volume", async () => {
+/** The healthy app has its history, and hears nothing of the other's volume. */
+async function restoreHealthyApp(): Promise<void> {
   expect(await shopAt('')).toBe(summaries[6] ?? '')
   for (const days of [1, 6]) expect(await shopAt(`--at ${days}d`)).toBe(summaries[6 - days] ?? '')
-})
+}
 
-test('attempts to complete the backup add no copies of a point', async () => {
+/** Attempts to complete the backup add no copies of a point. */
+async function retryBackup(): Promise<void> {
   await site.ok(`offsite enable ${site.bucket}`, withLogin)
   const attempt = async (): Promise<WireOffsite['points']> => {
     expect(await site.fails('offsite run')).toMatch(/^8 .*volume tool\/tool/s)
@@ -53,9 +56,10 @@ test('attempts to complete the backup add no copies of a point', async () => {
   expect(points[0]).toMatchObject({ is_complete: false, incomplete_apps: ['tool'] })
   expect(await attempt()).toEqual(points)
   expect(await site.ok('offsite')).toContain('incomplete for tool, manual')
-})
+}
 
-test('a cluster from an older point prunes no newer one until the release', async () => {
+/** A cluster from an older point prunes no newer one until the release. */
+async function continueFromOlderPoint(): Promise<void> {
   const { points: original }: WireOffsite = await site.json('offsite')
   await node.stop()
   await using server = await site.restore('--at 2d')
@@ -78,4 +82,12 @@ test('a cluster from an older point prunes no newer one until the release', asyn
   const released: WireOffsite = await site.json('offsite release', { server })
   expect(released.points.filter(point => point.is_protected)).toEqual([])
   await untilWarns(server)
-})
+}
+
+test(
+  'the points of a week with a broken volume are restored and kept',
+  async () => {
+    await runSteps([restoreHealthyApp, retryBackup, continueFromOlderPoint])
+  },
+  storyMs,
+)

@@ -1,5 +1,5 @@
-/** One node and its bucket, from the first point to a successor. The tests build on each other. */
-import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+/** One node and its bucket, from the first point to a successor. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -7,6 +7,7 @@ import type { WireOffsite } from '../../../src/wire/offsite.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { Receiver } from '../../webhook/receiver.ts'
+import { runSteps, storyMs } from '../story.ts'
 import { Site, serverEnv, untilWarns, withLogin } from './site.ts'
 import { credentials, S3Store } from './store.ts'
 
@@ -24,15 +25,15 @@ beforeAll(async () => {
   await site.deploy()
 })
 
-afterEach(() => {
-  store.inject = undefined
-})
-
 afterAll(async () => {
   site[Symbol.dispose]()
   await node[Symbol.asyncDispose]()
   await store[Symbol.asyncDispose]()
 })
+
+function clearFaults(): void {
+  store.inject = undefined
+}
 
 async function uploadedBy(work: () => Promise<unknown>): Promise<number> {
   const before = store.uploadedBytes
@@ -47,7 +48,8 @@ function objectsOfVolume(): string[] {
   return store.list('prefix/objects').filter(isFull)
 }
 
-test('enable tests the bucket, and creates the key file', async () => {
+/** Enable tests the bucket, and creates the key file. */
+async function enableBackups(): Promise<void> {
   const enable = `offsite enable ${site.bucket}`
   const env = { ...credentials, AWS_SECRET_ACCESS_KEY: 'wrong' }
   expect(await site.fails(enable)).toMatch(/^2 .*AWS_ACCESS_KEY_ID/s)
@@ -68,9 +70,10 @@ test('enable tests the bucket, and creates the key file', async () => {
     'the first point is made',
     60_000,
   )
-})
+}
 
-test('a point uploads only what has changed, and --at restores an earlier one', async () => {
+/** A point uploads only what has changed, and --at restores an earlier one. */
+async function uploadOnlyChanges(): Promise<void> {
   const first = await site.change('PLAIN-WORD', 9e6)
   const time = (await site.save()).points[0]?.created_at
   expect(await uploadedBy(() => site.change('second'))).toBeLessThan(300_000)
@@ -84,9 +87,10 @@ test('a point uploads only what has changed, and --at restores an earlier one', 
   expect(await site.fails(`restore ${site.bucket} --check --at 2001-01-01`, withLogin)).toContain(
     `${time}`,
   )
-})
+}
 
-test('a change of only Redis, the queue, a volume or the config makes a point', async () => {
+/** A change of only Redis, the queue, a volume or the config makes a point. */
+async function saveEachKindOfChange(): Promise<void> {
   site.write({ 'job.ts': 'export default () => ""', note: 'text' })
   await site.ok('deploy job.ts --app shop')
   await site.save()
@@ -98,9 +102,10 @@ test('a change of only Redis, the queue, a volume or the config makes a point', 
   ]) {
     expect(await uploadedBy(() => site.ok(line)), line).toBeGreaterThan(0)
   }
-})
+}
 
-test('neither the bucket nor any output reveals a secret', async () => {
+/** Neither the bucket nor any output reveals a secret. */
+async function expectNoSecrets(): Promise<void> {
   const key = readFileSync(join(site.dir, 'backup.key'), 'utf8').trim().slice(-64)
   const paths = new Bun.Glob('**').scanSync({ cwd: store.dir, absolute: true })
   const stored = Array.from(paths, path => path + readFileSync(path, 'latin1')).join()
@@ -112,9 +117,10 @@ test('neither the bucket nor any output reveals a secret', async () => {
   ].join()
   const secrets = [key, credentials.AWS_SECRET_ACCESS_KEY, node.token, 'PLAIN-WORD']
   expect(secrets.filter(secret => (stored + shown).includes(secret))).toEqual([])
-})
+}
 
-test('a wrong key or prefix is named, and changes nothing', async () => {
+/** A wrong key or prefix is named, and changes nothing. */
+async function refuseWrongKey(): Promise<void> {
   const wrong = site.bucket.replace('backup.key', 'other.key')
   expect(await site.fails(`offsite enable ${wrong}`, withLogin)).toContain('opens no backup')
   expect(existsSync(join(site.dir, 'other.key'))).toBe(false)
@@ -125,9 +131,10 @@ test('a wrong key or prefix is named, and changes nothing', async () => {
   const elsewhere = `restore ${site.bucket.replace('prefix', 'pre')} --data copy`
   expect(await site.fails(elsewhere, withLogin)).toContain('has no backup point')
   expect(existsSync(join(site.dir, 'copy'))).toBe(false)
-})
+}
 
-test('503s, lost responses and a timeout are retried', async () => {
+/** 503s, lost responses and a timeout are retried. */
+async function retryRequests(): Promise<void> {
   await site.change('retried')
   const seen = new Set<string>()
   store.inject = line => {
@@ -141,9 +148,10 @@ test('503s, lost responses and a timeout are retried', async () => {
     stderr: expect.stringContaining('uploading: '),
   })
   await site.ok(`restore ${site.bucket} --check`, withLogin)
-})
+}
 
-test("requests are signed with the store's time if the clocks differ", async () => {
+/** Requests are signed with the store's time if the clocks differ. */
+async function skewClock(): Promise<void> {
   store.inject = (_, { headers }) => {
     const now = new Date(Date.now() - 600_000)
     const time = `${headers['x-amz-date']}`.replace(/(....)(..)(..T..)(..)/, '$1-$2-$3:$4:')
@@ -151,7 +159,7 @@ test("requests are signed with the store's time if the clocks differ", async () 
     return { status: 403, code: 'RequestTimeTooSkewed', date: now.toUTCString() }
   }
   expect(await uploadedBy(() => site.change('skewed'))).toBeGreaterThan(0)
-})
+}
 
 test('a list has all its pages, also under a prefix that needs escaping', async () => {
   await using store = await S3Store.start()
@@ -165,26 +173,25 @@ test('a list has all its pages, also under a prefix that needs escaping', async 
   expect(store.requests.join()).toContain('continuation-token')
 })
 
-test.each([
-  [/./, 403, 'InvalidAccessKeyId', 'check the credentials'],
-  [/^PUT/, 403, 'QuotaExceeded', 'the bucket is full'],
-])(
-  'a lasting refusal is a warning, and adds no point (%#)',
-  async (pattern, status, code, advice) => {
-    const points = store.list('prefix/points')
-    store.inject = line => (pattern.test(line) ? { status, code } : undefined)
-    await site.change(code)
-    expect(await site.fails('offsite run')).toContain(advice)
-    expect(await site.ok('offsite')).toMatch(new RegExp(`last error .*${code}`))
-    await untilWarns(node, 'offsite-failing')
-    expect(store.list('prefix/points')).toEqual(points)
-    store.inject = undefined
-    await site.save()
-    await untilWarns(node)
-  },
-)
+/** A lasting refusal is a warning, and adds no point. */
+async function refuseRequests(pattern: RegExp, code: string, advice: string): Promise<void> {
+  const points = store.list('prefix/points')
+  store.inject = line => (pattern.test(line) ? { status: 403, code } : undefined)
+  await site.change(code)
+  expect(await site.fails('offsite run')).toContain(advice)
+  expect(await site.ok('offsite')).toMatch(new RegExp(`last error .*${code}`))
+  await untilWarns(node, 'offsite-failing')
+  expect(store.list('prefix/points')).toEqual(points)
+  store.inject = undefined
+  await site.save()
+  await untilWarns(node)
+}
 
-test('a changed and a missing object are named, and the next run repairs them', async () => {
+const refuseCredentials = () => refuseRequests(/./, 'InvalidAccessKeyId', 'check the credentials')
+const refuseUploads = () => refuseRequests(/^PUT/, 'QuotaExceeded', 'the bucket is full')
+
+/** A changed and a missing object are named, and the next run repairs them. */
+async function repairObjects(): Promise<void> {
   const names = objectsOfVolume()
   const [changed = '', missing = ''] = names.map(name => `objects/${name}`)
   const bucket = store.client('prefix')
@@ -207,9 +214,10 @@ test('a changed and a missing object are named, and the next run repairs them', 
   await site.save()
   await site.ok('offsite verify')
   await untilWarns(node)
-})
+}
 
-test('after a kill at any step, the points are intact and the upload goes on', async () => {
+/** After a kill at any step, the points are intact and the upload goes on. */
+async function killAtEachStep(): Promise<void> {
   const makePoint = async () => {
     await node.api('POST', '/v2/apps', { name: `a${randomBytes(6).toHex()}` })
     await (await node.request('POST', '/fnd/v1/offsite/run')).text()
@@ -234,17 +242,19 @@ test('after a kill at any step, the points are intact and the upload goes on', a
   expect(store.uploadedBytes - before).toBeLessThan(8e6)
   const { points } = await site.json('offsite verify')
   expect(points.length).toBeLessThanOrEqual(12 + 12)
-})
+}
 
-test('one app is restored from the bucket', async () => {
+/** One app is restored from the bucket. */
+async function restoreOneApp(): Promise<void> {
   const saved = await site.change('saved')
   const time = (await site.save()).points[0]?.created_at
   await site.change('mistake')
   await site.ok(`restore ${site.bucket} --at ${time} --app shop --yes`, withLogin)
   expect(await site.summaryOn(node)).toBe(saved)
-})
+}
 
-test("the restore of a deleted app points to --at, and reads no other app's volume", async () => {
+/** The restore of a deleted app points to --at, and reads no other app's volume. */
+async function restoreDeletedApp(): Promise<void> {
   await site.ok('deploy job.ts --app small')
   const time = (await site.save()).points[0]?.created_at
   await site.ok('apps rm small --recursive --yes')
@@ -260,15 +270,17 @@ test("the restore of a deleted app points to --at, and reads no other app's volu
     'missing',
   )
   await site.summaryOn(node)
-})
+}
 
-test('a second cluster is refused the prefix', async () => {
+/** A second cluster is refused the prefix. */
+async function refuseSecondCluster(): Promise<void> {
   await using server = await Fnd.start(serverEnv)
   const refusal = await site.fails(`offsite enable ${site.bucket}`, { ...withLogin, server })
   expect(refusal).toContain('--take-over')
-})
+}
 
-test('a restored cluster only reads until it is enabled, and then takes over', async () => {
+/** A restored cluster only reads until it is enabled, and then takes over. */
+async function takeOverBucket(): Promise<void> {
   const last = await site.change('last')
   await site.save()
   store.requests.length = 0
@@ -292,4 +304,31 @@ test('a restored cluster only reads until it is enabled, and then takes over', a
   expect(await site.json('offsite', { server })).toMatchObject({ is_enabled: false })
   await site.ok(`restore ${site.bucket} --check`, withLogin)
   await until(() => receiver.events.includes('+offsite-failing'), 'the webhook is told', 120_000)
-})
+}
+
+test(
+  'a bucket gets points through faults and damage, until a successor takes over',
+  async () => {
+    await runSteps(
+      [
+        enableBackups,
+        uploadOnlyChanges,
+        saveEachKindOfChange,
+        expectNoSecrets,
+        refuseWrongKey,
+        retryRequests,
+        skewClock,
+        refuseCredentials,
+        refuseUploads,
+        repairObjects,
+        killAtEachStep,
+        restoreOneApp,
+        restoreDeletedApp,
+        refuseSecondCluster,
+        takeOverBucket,
+      ],
+      { afterEach: clearFaults },
+    )
+  },
+  storyMs,
+)

@@ -1,9 +1,10 @@
-/** The old server and the one that was restored from it. The tests build on each other. */
+/** The old server and the one that was restored from it. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { Receiver } from '../../webhook/receiver.ts'
+import { runSteps, storyMs } from '../story.ts'
 import { Site, serverEnv, untilWarns, withLogin } from './site.ts'
 import { S3Store } from './store.ts'
 
@@ -50,7 +51,8 @@ async function untilStatusBegins(pattern: RegExp): Promise<void> {
   await until(matches, `the status begins with ${pattern}`, 60_000)
 }
 
-test('a mistaken drill stops no running server, even if that then crashes', async () => {
+/** A mistaken drill stops no running server, even if that then crashes. */
+async function replaceRunningServer(): Promise<void> {
   await replace()
   // The server records every five seconds that it is running.
   await Bun.sleep(6000)
@@ -65,18 +67,20 @@ test('a mistaken drill stops no running server, even if that then crashes', asyn
   expect(await site.ok('status')).not.toContain('replaced')
   await site.ok('offsite release')
   await untilWarns(node)
-})
+}
 
-test('a store that is down at the start only delays the schedule', async () => {
+/** A store that is down at the start only delays the schedule. */
+async function startWithoutStore(): Promise<void> {
   await node.stop()
   store.inject = () => 'hang'
   await node.start()
   await untilScheduleRuns()
   await node.stop()
   store.inject = undefined
-})
+}
 
-test('a server that was down runs no job until an operator decides, and says so', async () => {
+/** A server that was down runs no job until an operator decides, and says so. */
+async function replaceStoppedServer(): Promise<void> {
   await using receiver = new Receiver()
   await node.start()
   await site.ok(`webhook set ${receiver.url}`)
@@ -95,10 +99,18 @@ test('a server that was down runs no job until an operator decides, and says so'
   expect(await site.json('calls resume')).toEqual({ was_paused: true })
   await untilScheduleRuns()
   await untilStatusBegins(/was replaced.*While both run/)
-})
+}
+
+test(
+  'a replaced server holds its jobs only if it was down at the takeover',
+  async () => {
+    await runSteps([replaceRunningServer, startWithoutStore, replaceStoppedServer])
+    await node.stop()
+  },
+  storyMs,
+)
 
 test('a cluster is held if all nodes were down, and not if only its leader was', async () => {
-  await node.stop()
   await using ownStore = await S3Store.start()
   await using cluster = await LocalCluster.start(3, serverEnv)
   using user = new Site(cluster.node(0), ownStore)

@@ -9,6 +9,7 @@ import { makeDeb } from '../../../packaging/deb.ts'
 import { binary } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { serviceImageOf } from '../docker/service-images.ts'
+import { runSteps, storyMs } from '../story.ts'
 import { firstBootMs, Machine } from './machine.ts'
 
 const waitMs = 180_000
@@ -135,46 +136,53 @@ async function farewells(): Promise<number[]> {
   return lists.map(ids => ids.filter(id => id.startsWith('farewell')).length)
 }
 
-test('the first deploy starts each server once', async () => {
+/** The first deploy starts each server once. */
+async function deployProject(): Promise<void> {
   await machine.run('cd shop; fnd deploy')
   await whileWriting(() => Bun.sleep(1000))
   expect((await logOf('db')).match(/ready to accept connections/g)).toHaveLength(1)
   expect((await logOf('broker')).match(/Server startup complete/g)).toHaveLength(1)
-})
+}
 
-test('a restart of the servers keeps their data', async () => {
+/** A restart of the servers keeps their data. */
+async function restartServers(): Promise<void> {
   const before = await databases()
   await whileWriting(() => machine.run('fnd restart shop/db; fnd restart shop/broker'))
   expect((await databases()).filter(one => before.includes(one))).toEqual([])
-})
+}
 
-test('a crash of fnd restarts neither, and is reported', async () => {
+/** A crash of fnd restarts neither, and is reported. */
+async function crashFnd(): Promise<void> {
   await expectNoRestartBy(() => machine.run('kill -9 $(systemctl show fnd -P MainPID)'))
   expect(await machine.run('fnd status')).toContain('crash')
-})
+}
 
-test('an upgrade by fnd service install restarts neither', async () => {
+/** An upgrade by fnd service install restarts neither. */
+async function upgradeByInstall(): Promise<void> {
   await expectNoRestartBy(() => machine.run('./fnd service install'))
-})
+}
 
-test('an upgrade by the package restarts neither', async () => {
+/** An upgrade by the package restarts neither. */
+async function upgradeByPackage(): Promise<void> {
   const architecture = process.arch === 'arm64' ? 'arm64' : 'amd64'
   const deb = await makeDeb({ executable: binary, version: '1.0.0', architecture })
   await machine.run('cat > fnd.deb', new Blob([deb]))
   await expectNoRestartBy(() => machine.run('dpkg -i fnd.deb'))
   await expectNoRestartBy(() => machine.run('/usr/bin/fnd service install'))
   expect(await machine.run('ls /run')).not.toContain('fnd-upgrade')
-})
+}
 
-test('an upgrade with other settings for containers stops them in order', async () => {
+/** An upgrade with other settings for containers stops them in order. */
+async function upgradeWithOtherSettings(): Promise<void> {
   const before = await farewells()
   const install = 'echo FND_MAX_PIDS=60 >> /etc/fnd/fnd.env; /usr/bin/fnd service install'
   await whileWriting(() => machine.run(install))
   expect(await farewells()).toEqual(before.map(count => count + 1))
   expect(await machine.run('journalctl -u fnd -o cat')).toContain('a restart of all containers')
-})
+}
 
-test("a neighbour's leak harms only the neighbour", async () => {
+/** A neighbour's leak harms only the neighbour. */
+async function leakInNeighbour(): Promise<void> {
   const before = await databases()
   await machine.run("fnd deploy leak --app blog --name web --start 'node leak.js' --memory 4096")
   const isEnded = async () => (await machine.run('fnd logs blog/web')).includes('no memory left')
@@ -184,16 +192,36 @@ test("a neighbour's leak harms only the neighbour", async () => {
   })
   expect(failures).toBe(0)
   expect(await databases()).toEqual(before)
-})
+}
 
-test('in a reboot, the client stops before the servers and starts after them', async () => {
+/** In a reboot, the client stops before the servers and starts after them. */
+async function rebootMachine(): Promise<void> {
   const before = await farewells()
   await whileWriting(() => machine.reboot())
   expect(await farewells()).toEqual(before.map(count => count + 1))
   expect(await logOf('db')).not.toContain('not properly shut down')
-})
+}
 
-test('a plain stop leaves no container', async () => {
+/** A plain stop leaves no container. */
+async function stopService(): Promise<void> {
   await machine.run('systemctl stop fnd')
   expect(await machine.run('docker ps -aq')).toBe('')
-})
+}
+
+test(
+  'the databases keep every write through restarts, upgrades, a leak and a reboot',
+  async () => {
+    await runSteps([
+      deployProject,
+      restartServers,
+      crashFnd,
+      upgradeByInstall,
+      upgradeByPackage,
+      upgradeWithOtherSettings,
+      leakInNeighbour,
+      rebootMachine,
+      stopService,
+    ])
+  },
+  storyMs,
+)

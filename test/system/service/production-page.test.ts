@@ -14,6 +14,7 @@ import { Site, serverEnv } from '../offsite/site.ts'
 import { S3Store } from '../offsite/store.ts'
 import { liveThroughWeek } from '../offsite/week.ts'
 import { ShellBlocks } from '../shell-blocks.ts'
+import { runSteps, storyMs } from '../story.ts'
 import { firstBootMs, Machine } from './machine.ts'
 import { checkVolume } from './volume-checks.ts'
 
@@ -56,7 +57,8 @@ afterAll(async () => {
   rmSync(release, { recursive: true, force: true })
 }, slowMs)
 
-test('Install: a function, a web server and a queued call run', async () => {
+/** Install: a function, a web server and a queued call run. */
+async function installService(): Promise<void> {
   expect(await step('Install')).toContain('is ready at http://127.0.0.1:8080')
   expect(await first.run('systemctl is-enabled fnd')).toBe('enabled')
   expect(await step('Install')).toEndWith('Hello')
@@ -65,124 +67,120 @@ test('Install: a function, a web server and a queued call run', async () => {
   expect(checked).toMatch(/ok +isolation: .*namespaces/)
   const id = /fnd calls result (\w+)/.exec(checked)?.[1]
   expect(await first.run(`fnd calls result ${id}`)).toContain('Hello')
-})
+}
 
-test('What to watch: the calls and the deploys show', async () => {
+/** What to watch: the calls and the deploys show. */
+async function watchCalls(): Promise<void> {
   expect(await step('What to watch')).toMatch(/CALLS.*default\/hello.*fn\.deploy/s)
-})
+}
 
-test('Settings: options and hand edits both apply', async () => {
+/** Settings: options and hand edits both apply. */
+async function changeSettings(): Promise<void> {
   await step('Settings')
   const environment = await first.run(`tr '\\0' '\\n' < /proc/${await mainPid()}/environ`)
   expect(environment).toContain('FND_DRAIN_TIMEOUT=60s')
   expect(environment).toContain('FND_NAME=web1')
-})
+}
 
-test(
-  'Off-site backups: an empty machine continues from the bucket',
-  async () => {
-    const endpoint = 'http://127.0.0.1:9000'
-    const [enable, restore] = [blocks.take('Off-site backups'), blocks.take('Off-site backups')]
-    const runWithStore = async (machine: Machine, script: string): Promise<void> => {
-      await machine.put(await condaProgram('rclone'))
-      await machine.run(`mkdir -p s3/bucket
-      systemd-run --collect -u s3 \
-        ./rclone serve s3 /root/s3 --addr 127.0.0.1:9000 --auth-key made-up,secret`)
-      const listens = async () => (await machine.attempt(`curl ${endpoint}`)).code === 0
-      await until(listens, 'the store listens', 60_000)
-      await machine.run(`export AWS_ACCESS_KEY_ID=made-up AWS_SECRET_ACCESS_KEY=secret
-      BUCKET=s3://bucket/prefix ENDPOINT=${endpoint}
-      ${script}`)
-      await machine.run('fnd offsite run; fnd offsite disable; systemctl stop s3; rm rclone')
-    }
-    await runWithStore(first, enable)
-    const saved = await first.run('tar -c s3 backup.key | base64')
-    await second.run('base64 -d | tar -x', new Blob([saved]))
-    await runWithStore(second, restore)
-    expect(await second.run(hello)).toBe('Hello')
-    const reset = 'fnd service uninstall; rm -r /var/lib/fnd /etc/fnd s3 backup.key'
-    await second.run(reset)
+/** Off-site backups: an empty machine continues from the bucket. */
+async function continueFromBucket(): Promise<void> {
+  const endpoint = 'http://127.0.0.1:9000'
+  const [enable, restore] = [blocks.take('Off-site backups'), blocks.take('Off-site backups')]
+  const runWithStore = async (machine: Machine, script: string): Promise<void> => {
+    await machine.put(await condaProgram('rclone'))
+    await machine.run(`mkdir -p s3/bucket
+    systemd-run --collect -u s3 \
+      ./rclone serve s3 /root/s3 --addr 127.0.0.1:9000 --auth-key made-up,secret`)
+    const listens = async () => (await machine.attempt(`curl ${endpoint}`)).code === 0
+    await until(listens, 'the store listens', 60_000)
+    await machine.run(`export AWS_ACCESS_KEY_ID=made-up AWS_SECRET_ACCESS_KEY=secret
+    BUCKET=s3://bucket/prefix ENDPOINT=${endpoint}
+    ${script}`)
+    await machine.run('fnd offsite run; fnd offsite disable; systemctl stop s3; rm rclone')
+  }
+  await runWithStore(first, enable)
+  const saved = await first.run('tar -c s3 backup.key | base64')
+  await second.run('base64 -d | tar -x', new Blob([saved]))
+  await runWithStore(second, restore)
+  expect(await second.run(hello)).toBe('Hello')
+  const reset = 'fnd service uninstall; rm -r /var/lib/fnd /etc/fnd s3 backup.key'
+  await second.run(reset)
 
-    // The same after a week in which one volume could not be saved.
-    await using store = await S3Store.start()
-    await using node = await Fnd.start(serverEnv)
-    using site = new Site(node, store)
-    await site.deploy()
-    const summaries = await liveThroughWeek(site)
-    await second.put(join(site.dir, 'backup.key'))
-    await second.run('mkdir s3; tar -x -C s3', await $`tar -c -C ${store.dir} bucket`.blob())
-    await runWithStore(second, restore)
-    const get = (path: string) => second.run(`curl -fsS http://127.0.0.1:8080/t/${path}`)
-    expect([await get('shop/web/'), await get('tool/tool')]).toEqual([
-      summaries.at(-1) ?? '',
-      'saved',
-    ])
-    await second.run(reset)
-  },
-  firstBootMs,
-)
+  // The same after a week in which one volume could not be saved.
+  await using store = await S3Store.start()
+  await using node = await Fnd.start(serverEnv)
+  using site = new Site(node, store)
+  await site.deploy()
+  const summaries = await liveThroughWeek(site)
+  await second.put(join(site.dir, 'backup.key'))
+  await second.run('mkdir s3; tar -x -C s3', await $`tar -c -C ${store.dir} bucket`.blob())
+  await runWithStore(second, restore)
+  const get = (path: string) => second.run(`curl -fsS http://127.0.0.1:8080/t/${path}`)
+  expect([await get('shop/web/'), await get('tool/tool')]).toEqual([
+    summaries.at(-1) ?? '',
+    'saved',
+  ])
+  await second.run(reset)
+}
 
-test('Reload and restart', async () => {
+async function reloadAndRestart(): Promise<void> {
   await step('Reload and restart')
   expect(await first.run(hello)).toBe('Hello')
-})
+}
 
-test('Upgrade: the new executable serves the old data', async () => {
+/** Upgrade: the new executable serves the old data. */
+async function upgradeExecutable(): Promise<void> {
   await step('Upgrade')
   expect(await first.run(`readlink /proc/${await mainPid()}/exe`)).toBe('/usr/local/bin/fnd')
   expect(await first.run(hello)).toBe('Hello')
-})
+}
 
-test(
-  'Functions in images',
-  async () => {
-    const program = join(release, 'fn-static')
-    const source = join(root, 'test/system/docker/fixtures/fn-static.c')
-    await $`gcc -static -O1 -pthread -o ${program} ${source}`.quiet()
-    await first.put(program)
-    rmSync(program)
-    await first.run(`tar -c fn-static | docker import -c 'ENTRYPOINT ["/fn-static"]' - shout:1`)
-    expect(await step('Functions in images')).toEndWith('hello')
-    expect(await first.run('docker ps --format "{{.Command}}"')).toContain('/fn-static')
-  },
-  slowMs,
-)
+async function runImageFunction(): Promise<void> {
+  const program = join(release, 'fn-static')
+  const source = join(root, 'test/system/docker/fixtures/fn-static.c')
+  await $`gcc -static -O1 -pthread -o ${program} ${source}`.quiet()
+  await first.put(program)
+  rmSync(program)
+  await first.run(`tar -c fn-static | docker import -c 'ENTRYPOINT ["/fn-static"]' - shout:1`)
+  expect(await step('Functions in images')).toEndWith('hello')
+  expect(await first.run('docker ps --format "{{.Command}}"')).toContain('/fn-static')
+}
 
-test('A cluster: a second machine joins and serves the functions', async () => {
+/** A cluster: a second machine joins and serves the functions. */
+async function joinSecondMachine(): Promise<void> {
   await step('Add a node')
   await second.write('join.token', await first.run('cat join.token'))
   expect(await step('Add a node', second)).toMatch(/web1[\s\S]*node2/)
   expect(await second.run(hello)).toBe('Hello')
-})
+}
 
-test(
-  'A cluster: members leave no socket with systemd, and start without their peers',
-  async () => {
-    for (const machine of [first, second]) {
-      const stored = () => machine.run('systemctl show fnd -P NFileDescriptorStore')
-      await until(async () => (await stored()) === '0', 'the descriptor store is empty')
-    }
-    await first.run('systemctl stop fnd')
-    await second.run('systemctl restart fnd')
-    expect(await second.run('systemctl is-active fnd')).toBe('active')
-    await first.run('systemctl start fnd')
-    await until(
-      async () => (await second.attempt('fnd nodes')).code === 0,
-      'the members have reconnected',
-      30_000,
-    )
-  },
-  slowMs,
-)
+/** A cluster: members leave no socket with systemd, and start without their peers. */
+async function restartMembers(): Promise<void> {
+  for (const machine of [first, second]) {
+    const stored = () => machine.run('systemctl show fnd -P NFileDescriptorStore')
+    await until(async () => (await stored()) === '0', 'the descriptor store is empty')
+  }
+  await first.run('systemctl stop fnd')
+  await second.run('systemctl restart fnd')
+  expect(await second.run('systemctl is-active fnd')).toBe('active')
+  await first.run('systemctl start fnd')
+  await until(
+    async () => (await second.attempt('fnd nodes')).code === 0,
+    'the members have reconnected',
+    30_000,
+  )
+}
 
-test('A cluster: a node that leaves is not restarted', async () => {
+/** A cluster: a node that leaves is not restarted. */
+async function leaveCluster(): Promise<void> {
   await second.run('fnd leave')
   const state = () => second.run('systemctl show fnd -P ActiveState')
   await until(async () => (await state()) === 'inactive', 'the service exits', 30_000)
   await second.run('fnd service uninstall; rm -r /var/lib/fnd /etc/fnd')
-})
+}
 
-test('A cluster: a join without a token waits, and says how to approve it', async () => {
+/** A cluster: a join without a token waits, and says how to approve it. */
+async function joinByApproval(): Promise<void> {
   const installing = second.run('./fnd service install --join 10.0.0.1:8081 > out 2>&1')
   const approval = () => second.attempt('grep -om1 "fnd nodes approve .*" out')
   await until(async () => (await approval()).code === 0, 'the node requests approval', 30_000)
@@ -191,73 +189,66 @@ test('A cluster: a join without a token waits, and says how to approve it', asyn
   await installing
   expect(await second.run(hello)).toBe('Hello')
   await second.run('fnd leave; fnd service uninstall; rm -r /var/lib/fnd /etc/fnd')
-})
+}
 
-test('Backups: a restored node serves', async () => {
+/** Backups: a restored node serves. */
+async function restoreBackup(): Promise<void> {
   await step('Backups')
   await step('Backups')
   expect(await first.run(hello)).toBe('Hello')
-})
+}
 
-test('Uninstall: the data stays, and a new installation continues with it', async () => {
+/** Uninstall: the data stays, and a new installation continues with it. */
+async function uninstallService(): Promise<void> {
   await step('Uninstall')
   expect(await first.run('find /usr/local/bin /etc/systemd/system -name "fnd*"')).toBe('')
   expect((await first.attempt(hello)).code).toBe(7)
   await first.run('./fnd service install')
   expect(await first.run(hello)).toBe('Hello')
-})
+}
 
-test(
-  'The Debian package: install, upgrade, remove and purge',
-  async () => {
-    await second.run('rm fnd')
-    for (const name of readdirSync(release)) await second.put(join(release, name))
-    expect(await second.run('sha256sum --strict -c SHA256SUMS')).toMatch(
-      /\.deb: OK\nDockerfile: OK/,
-    )
-    await step('The Debian package', second)
-    await second.run(`dpkg --verify fnd; systemctl is-enabled fnd
-    fnd service install --name packaged
-    echo 'export default () => "Hello"' > hello.ts; fnd deploy hello.ts`)
-    expect(await second.run('find /usr/local/bin /etc/systemd/system -type f -name "fnd*"')).toBe(
-      '',
-    )
-    const shadowing = await second.attempt(`./fnd-${version}-linux-*64 service install`)
-    expect(shadowing).toMatchObject({ code: 1, text: expect.stringContaining('as a package') })
+/** The Debian package: install, upgrade, remove and purge. */
+async function installPackage(): Promise<void> {
+  await second.run('rm fnd')
+  for (const name of readdirSync(release)) await second.put(join(release, name))
+  expect(await second.run('sha256sum --strict -c SHA256SUMS')).toMatch(/\.deb: OK\nDockerfile: OK/)
+  await step('The Debian package', second)
+  await second.run(`dpkg --verify fnd; systemctl is-enabled fnd
+  fnd service install --name packaged
+  echo 'export default () => "Hello"' > hello.ts; fnd deploy hello.ts`)
+  expect(await second.run('find /usr/local/bin /etc/systemd/system -type f -name "fnd*"')).toBe('')
+  const shadowing = await second.attempt(`./fnd-${version}-linux-*64 service install`)
+  expect(shadowing).toMatchObject({ code: 1, text: expect.stringContaining('as a package') })
 
-    const pid = await second.run('systemctl show fnd -P MainPID')
-    await second.run(`dpkg-deb -R fnd_*.deb next; sed -i 's/^Version: .*/&+1/' next/DEBIAN/control
-    dpkg-deb -Znone -b next next.deb; dpkg -i next.deb; rm -r next`)
-    expect(await second.run('systemctl show fnd -P MainPID')).not.toBe(pid)
+  const pid = await second.run('systemctl show fnd -P MainPID')
+  await second.run(`dpkg-deb -R fnd_*.deb next; sed -i 's/^Version: .*/&+1/' next/DEBIAN/control
+  dpkg-deb -Znone -b next next.deb; dpkg -i next.deb; rm -r next`)
+  expect(await second.run('systemctl show fnd -P MainPID')).not.toBe(pid)
+  expect(await second.run(hello)).toBe('Hello')
+
+  for (const removal of ['--remove', '--purge']) {
+    await second.run(`dpkg ${removal} fnd; test ! -e /usr/bin/fnd`)
+    expect((await second.attempt(hello)).code).toBe(7)
+    await second.run('dpkg -i next.deb')
     expect(await second.run(hello)).toBe('Hello')
+    expect(await second.run('fnd nodes')).toContain('packaged')
+  }
+}
 
-    for (const removal of ['--remove', '--purge']) {
-      await second.run(`dpkg ${removal} fnd; test ! -e /usr/bin/fnd`)
-      expect((await second.attempt(hello)).code).toBe(7)
-      await second.run('dpkg -i next.deb')
-      expect(await second.run(hello)).toBe('Hello')
-      expect(await second.run('fnd nodes')).toContain('packaged')
-    }
-  },
-  slowMs,
-)
+/** The Debian package: it takes over from fnd service install. */
+async function takeOverByPackage(): Promise<void> {
+  await second.run(`dpkg --purge fnd; ./fnd-${version}-linux-*64 service install`)
+  expect(await second.run('dpkg -i next.deb')).toContain('run: /usr/bin/fnd service install')
+  await second.run('/usr/bin/fnd service install; rm next.deb; test ! -e /usr/local/bin/fnd')
+  expect(await second.run('systemctl is-enabled fnd')).toBe('enabled')
+  expect(await second.run('readlink /proc/$(systemctl show fnd -P MainPID)/exe')).toBe(
+    '/usr/bin/fnd',
+  )
+  expect(await second.run(hello)).toBe('Hello')
+}
 
-test(
-  'The Debian package: it takes over from fnd service install',
-  async () => {
-    await second.run(`dpkg --purge fnd; ./fnd-${version}-linux-*64 service install`)
-    expect(await second.run('dpkg -i next.deb')).toContain('run: /usr/bin/fnd service install')
-    await second.run('/usr/bin/fnd service install; rm next.deb; test ! -e /usr/local/bin/fnd')
-    expect(await second.run('systemctl is-enabled fnd')).toBe('enabled')
-    expect(await second.run('readlink /proc/$(systemctl show fnd -P MainPID)/exe')).toBe(
-      '/usr/bin/fnd',
-    )
-    expect(await second.run(hello)).toBe('Hello')
-  },
-  slowMs,
-)
-
-test('The install script: it installs the release from a web server', async () => {
+/** The install script: it installs the release from a web server. */
+async function runInstallScript(): Promise<void> {
   await second.run('systemd-run busybox httpd -f -p 127.0.0.1:8000 -h /root; chmod -x fnd-*')
   const url = 'http://127.0.0.1:8000'
   await until(async () => (await second.attempt(`curl -f ${url}/LICENSE`)).code === 0)
@@ -266,74 +257,99 @@ test('The install script: it installs the release from a web server', async () =
   await second.run('dpkg --purge fnd')
   expect(await second.run(`exec 2>&1; ${line}`)).toMatch(/64\.gz\ninstalled \/usr\/local\/bin\/fnd/)
   expect(await second.run('fnd --version')).toContain(version)
-})
+}
 
 async function untilContainerIsUp(): Promise<void> {
   const isUp = async () => (await second.attempt('curl -f 127.0.0.1:9080/readyz')).code === 0
   await until(isUp, 'the container has started', 60_000)
 }
 
-test(
-  'In a container: a function, a web service and a volume work, isolated and with cgroups',
-  async () => {
-    // The machine reaches no registry, so a few of its own files stand in for the base image.
-    // On the machine's own overlay, Docker would copy all files for every layer.
-    await second.run(`mkdir -p /var/lib/docker; mount -t tmpfs none /var/lib/docker
-    systemctl start docker
-    mkdir -p base/tmp; chmod 1777 base/tmp
-    tools='/bin/sh /bin/chmod /bin/grep /bin/mount'
-    libraries=$(ldd /usr/local/bin/fnd $tools | grep -o '/lib[^ ]*' | sort -u)
-    cp -L --parents $tools $libraries base
-    tar -c -C base . | docker import - debian:bookworm-slim
-    rm *.deb`)
-    await step('In a container', second)
-    await untilContainerIsUp()
-    const doctor = await second.run('docker exec fnd fnd doctor')
-    for (const note of ['level namespaces', 'memory: by the kernel', 'cpu: apps have equal']) {
-      expect(doctor).toContain(note)
-    }
-    await second.write('web/server.js', server)
-    await second.run(`docker cp hello.ts fnd:/; docker exec fnd fnd deploy /hello.ts
-    docker cp web fnd:/
-    docker exec fnd fnd deploy /web --app default --start 'LISTEN=3000 node server.js'`)
-    expect(await second.run(hello.replace('8080', '9080'))).toBe('Hello')
-    const evaluate = async (code: string) =>
-      JSON.parse(await second.run('curl -fsS -d @- 127.0.0.1:9080/t/default/web', new Blob([code])))
-    expect(await evaluate('process.getuid()')).toBeGreaterThanOrEqual(0x6000_0000)
-    expect(await evaluate(`fs.readdirSync('/../var/lib/fnd')`)).toBe('ENOENT')
-    const roots = await evaluate(`fs.readFileSync('/etc/ssl/certs/ca-certificates.crt', 'utf8')`)
-    expect(roots).toContain('-----END CERTIFICATE-----\n-----BEGIN CERTIFICATE-----')
-    await checkVolume(second, {
-      fnd: 'docker exec fnd fnd',
-      port: 9080,
-      share: 'docker cp /ledger fnd:/',
-      restart: () => second.run('docker restart fnd').then(untilContainerIsUp),
-    })
-    expect(await second.run('docker stop fnd > /dev/null; docker wait fnd')).toBe('0')
-  },
-  slowMs,
-)
+/** In a container: a function, a web service and a volume work, isolated and with cgroups. */
+async function runInContainer(): Promise<void> {
+  // The machine reaches no registry, so a few of its own files stand in for the base image.
+  // On the machine's own overlay, Docker would copy all files for every layer.
+  await second.run(`mkdir -p /var/lib/docker; mount -t tmpfs none /var/lib/docker
+  systemctl start docker
+  mkdir -p base/tmp; chmod 1777 base/tmp
+  tools='/bin/sh /bin/chmod /bin/grep /bin/mount'
+  libraries=$(ldd /usr/local/bin/fnd $tools | grep -o '/lib[^ ]*' | sort -u)
+  cp -L --parents $tools $libraries base
+  tar -c -C base . | docker import - debian:bookworm-slim
+  rm *.deb`)
+  await step('In a container', second)
+  await untilContainerIsUp()
+  const doctor = await second.run('docker exec fnd fnd doctor')
+  for (const note of ['level namespaces', 'memory: by the kernel', 'cpu: apps have equal']) {
+    expect(doctor).toContain(note)
+  }
+  await second.write('web/server.js', server)
+  await second.run(`docker cp hello.ts fnd:/; docker exec fnd fnd deploy /hello.ts
+  docker cp web fnd:/
+  docker exec fnd fnd deploy /web --app default --start 'LISTEN=3000 node server.js'`)
+  expect(await second.run(hello.replace('8080', '9080'))).toBe('Hello')
+  const evaluate = async (code: string) =>
+    JSON.parse(await second.run('curl -fsS -d @- 127.0.0.1:9080/t/default/web', new Blob([code])))
+  expect(await evaluate('process.getuid()')).toBeGreaterThanOrEqual(0x6000_0000)
+  expect(await evaluate(`fs.readdirSync('/../var/lib/fnd')`)).toBe('ENOENT')
+  const roots = await evaluate(`fs.readFileSync('/etc/ssl/certs/ca-certificates.crt', 'utf8')`)
+  expect(roots).toContain('-----END CERTIFICATE-----\n-----BEGIN CERTIFICATE-----')
+  await checkVolume(second, {
+    fnd: 'docker exec fnd fnd',
+    port: 9080,
+    share: 'docker cp /ledger fnd:/',
+    restart: () => second.run('docker restart fnd').then(untilContainerIsUp),
+  })
+  expect(await second.run('docker stop fnd > /dev/null; docker wait fnd')).toBe('0')
+}
 
-test('In a container: the nodes of the Compose file get the same privileges', async () => {
+/** In a container: the nodes of the Compose file get the same privileges. */
+async function checkComposeFile(): Promise<void> {
   const [{ HostConfig: line }] = JSON.parse(await second.run('docker container inspect fnd'))
   const node = { cap_add: line.CapAdd, security_opt: line.SecurityOpt }
   expect(Bun.YAML.parse(await second.run('cat compose.yaml'))).toMatchObject({
     services: { n1: node, n2: node, n3: node },
   })
-})
+}
+
+/** In a container: with SYS_ADMIN alone functions run, and the hint names what is missing. */
+async function runWithFewerPrivileges(): Promise<void> {
+  await second.run('docker run -d --name weak -p 9080:8080 --cap-add SYS_ADMIN fnd')
+  await untilContainerIsUp()
+  const doctor = await second.run('docker exec weak fnd doctor')
+  expect(doctor).toContain('a test function started and responded')
+  expect(doctor).toMatch(/level process\n.* add --cap-add SYS_PTRACE$/m)
+}
+
+/** Every command of the pages has run. */
+function expectAllBlocksUsed(): void {
+  expect(blocks.remaining).toEqual([])
+}
 
 test(
-  'In a container: with SYS_ADMIN alone functions run, and the hint names what is missing',
+  'every block of the pages works, from the installation to a container',
   async () => {
-    await second.run('docker run -d --name weak -p 9080:8080 --cap-add SYS_ADMIN fnd')
-    await untilContainerIsUp()
-    const doctor = await second.run('docker exec weak fnd doctor')
-    expect(doctor).toContain('a test function started and responded')
-    expect(doctor).toMatch(/level process\n.* add --cap-add SYS_PTRACE$/m)
+    await runSteps([
+      installService,
+      watchCalls,
+      changeSettings,
+      continueFromBucket,
+      reloadAndRestart,
+      upgradeExecutable,
+      runImageFunction,
+      joinSecondMachine,
+      restartMembers,
+      leaveCluster,
+      joinByApproval,
+      restoreBackup,
+      uninstallService,
+      installPackage,
+      takeOverByPackage,
+      runInstallScript,
+      runInContainer,
+      checkComposeFile,
+      runWithFewerPrivileges,
+      expectAllBlocksUsed,
+    ])
   },
-  slowMs,
+  storyMs,
 )
-
-test('every command of the pages has run', () => {
-  expect(blocks.remaining).toEqual([])
-})

@@ -6,12 +6,12 @@ import { join, resolve } from 'node:path'
 import { freePort } from '../../launcher.ts'
 import { until } from '../../until.ts'
 import { ShellBlocks } from '../shell-blocks.ts'
+import { runSteps, storyMs } from '../story.ts'
 
 const root = resolve(import.meta.dir, '../../..')
 const blocks = new ShellBlocks(['README.md', 'docs/guide/first-app.md'])
 const dir = mkdtempSync(join(tmpdir(), 'fnd-readme-'))
 const clone = join(dir, 'fnd')
-const startMsMax = 480_000
 
 let env: Record<string, string | undefined> = {}
 let server: Bun.Subprocess | undefined
@@ -50,59 +50,54 @@ afterAll(async () => {
   rmSync(dir, { recursive: true, force: true })
 })
 
-test(
-  'three commands lead to a running app',
-  async () => {
-    const script = blocks.take('Develop an app')
-    expect(blocks.take('Run it locally')).toBe(script)
-    const [build, init, dev, ...others] = script.trim().split('\n')
-    expect(others).toEqual([])
-    await run(`${build}\n${init}`)
-    const log = join(dir, 'dev.log')
-    await Bun.write(log, '')
-    await using _dev = Bun.spawn(['bash', '-c', `exec ${dev} &> ${log}`], { cwd: clone, env })
-    // It takes another port if 8700 is in use.
-    const printedUrl = async () =>
-      /http:\/\/web\.shop\.localhost:\d+\//.exec(await Bun.file(log).text())?.[0]
-    const url = await until(printedUrl, 'the app is deployed', 60_000)
-    expect(await run(`curl ${url}`)).toBe('Hello, world!\n')
-  },
-  startMsMax,
-)
+/** Three commands lead to a running app. */
+async function developApp(): Promise<void> {
+  const script = blocks.take('Develop an app')
+  expect(blocks.take('Run it locally')).toBe(script)
+  const [build, init, dev, ...others] = script.trim().split('\n')
+  expect(others).toEqual([])
+  await run(`${build}\n${init}`)
+  const log = join(dir, 'dev.log')
+  await Bun.write(log, '')
+  await using _dev = Bun.spawn(['bash', '-c', `exec ${dev} &> ${log}`], { cwd: clone, env })
+  // It takes another port if 8700 is in use.
+  const printedUrl = async () =>
+    /http:\/\/web\.shop\.localhost:\d+\//.exec(await Bun.file(log).text())?.[0]
+  const url = await until(printedUrl, 'the app is deployed', 60_000)
+  expect(await run(`curl ${url}`)).toBe('Hello, world!\n')
+}
 
-test(
-  'npm start serves',
-  async () => {
-    expect(blocks.take('Start a server')).toBe('npm start\n')
-    server = Bun.spawn(['bash', '-c', 'exec npm start'], {
-      cwd: clone,
-      env,
-      stdout: 'inherit',
-      stderr: 'inherit',
-    })
-    for (;;) {
-      const isUp = await fetch(`${env.FND_URL}/healthz`).then(
-        response => response.ok,
-        () => false,
-      )
-      if (isUp) break
-      expect(server.exitCode).toBeNull()
-      await Bun.sleep(100)
-    }
-  },
-  startMsMax,
-)
+async function startServer(): Promise<void> {
+  expect(blocks.take('Start a server')).toBe('npm start\n')
+  server = Bun.spawn(['bash', '-c', 'exec npm start'], {
+    cwd: clone,
+    env,
+    stdout: 'inherit',
+    stderr: 'inherit',
+  })
+  for (;;) {
+    const isUp = await fetch(`${env.FND_URL}/healthz`).then(
+      response => response.ok,
+      () => false,
+    )
+    if (isUp) break
+    expect(server.exitCode).toBeNull()
+    await Bun.sleep(100)
+  }
+}
 
-test('the README leads to a deployed app, a failing job and its cause', async () => {
+/** The README leads to a deployed app, a failing job and its cause. */
+async function findFailingJob(): Promise<void> {
   const heading = 'Deploy, and find out why a job fails'
   const printed = await run(blocks.take(heading) + blocks.take(heading))
   expect(printed).toContain('Hello, world!\n')
   expect(printed).toMatch(/shop\/invoice +failed .* function failed: Error: invoice has no address/)
   expect(printed).toContain('{"order":7}')
   expect(printed).toContain('invoice.ts:2')
-})
+}
 
-test('the remaining commands work as written', async () => {
+/** The remaining commands work as written. */
+async function runRemainingCommands(): Promise<void> {
   const printed = await run(blocks.take('Deploy') + blocks.take('Look around'))
   expect(printed).toMatch(/Hello, world!\n.*GET \//s)
   expect(printed).toContain(`  curl ${env.FND_URL}/t/default/hello\n`)
@@ -110,9 +105,10 @@ test('the remaining commands work as written', async () => {
   expect(printed).toContain('"sum":6')
   expect(printed).toContain('data: tick 5')
   expect(printed).toContain('isolation')
-})
+}
 
-test('a second node joins, and serves a call and the metrics', async () => {
+/** A second node joins, and serves a call and the metrics. */
+async function joinSecondNode(): Promise<void> {
   const peerPort = Number(new URL(env.FND_URL ?? '').port) + 1
   const port = await freePort()
   const take = () =>
@@ -125,4 +121,12 @@ test('a second node joins, and serves a call and the metrics', async () => {
   await until(isReady, 'the second node is ready', 60_000)
   expect(await run(take())).toMatch(/Hello from the cluster.*^fnd_/ms)
   expect(blocks.remaining).toEqual([])
-})
+}
+
+test(
+  'the quick start leads from a fresh clone to a cluster',
+  async () => {
+    await runSteps([developApp, startServer, findFailingJob, runRemainingCommands, joinSecondNode])
+  },
+  storyMs,
+)
