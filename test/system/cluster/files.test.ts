@@ -1,6 +1,6 @@
 /** Deployed code and large bodies survive the membership changes that an operator makes. */
 
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'bun:test'
+import { beforeEach, describe, expect, test } from 'bun:test'
 import { execFileSync } from 'node:child_process'
 import { createHash, randomBytes } from 'node:crypto'
 import { mkdirSync, readdirSync, rmSync } from 'node:fs'
@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { cli, clusterTimeoutMs, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import type { Deployed, Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
+import { shareSetup } from '../shared-setup.ts'
 
 const digestSource = `import { createHash } from 'node:crypto'
 export default { async fetch(request) {
@@ -171,14 +172,13 @@ describe('with a bundle and a body on three nodes', () => {
   let call: Awaited<ReturnType<typeof enqueue>>
   const isComplete = () => cluster.nodes.every(node => filesOn(node).length === 2)
 
-  beforeAll(async () => {
-    cluster = await LocalCluster.start(3)
+  const setup = shareSetup(async resources => {
+    cluster = resources.use(await LocalCluster.start(3))
     ;[first, second, third] = cluster.nodes as [Fnd, Fnd, Fnd]
     const fn = await first.deploy('digest', { source: digestSource })
     call = await enqueue(first, fn, 200_000, '3600')
-  }, 180_000)
+  })
   beforeEach(() => until(isComplete, 'all nodes have both files'))
-  afterAll(() => cluster[Symbol.asyncDispose]())
 
   test('deleted copies are restored without a call or a restart', async () => {
     for (const node of cluster.nodes.slice(0, 2)) removeFiles(node)
@@ -200,6 +200,7 @@ describe('with a bundle and a body on three nodes', () => {
   }, 180_000)
 
   test('a forced removal lists the files that only the lost node had', async () => {
+    setup.discardAfterTest()
     await third.stop('SIGKILL')
     await waitForStatus(first, text => text.includes('cannot be reached'))
     const harmless = await cli(first, 'nodes', 'rm', '3')

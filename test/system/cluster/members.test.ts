@@ -16,6 +16,7 @@ import { seed } from '../../seed.ts'
 import { until } from '../../until.ts'
 import { Cluster, type Member } from '../chaos/member.ts'
 import { healAll } from '../chaos/nemesis.ts'
+import { shareSetup } from '../shared-setup.ts'
 
 setDefaultTimeout(180_000)
 let cluster: Cluster | undefined
@@ -65,7 +66,8 @@ async function idOf(member: Member): Promise<number> {
   return (await until(() => member.status(), `${member.name} has a status`)).node_id
 }
 
-const votersOf = async (member: Member) => (await member.status())?.cluster.voters ?? []
+const votersOf = async (member: Member) =>
+  (await until(() => member.status(), `${member.name} has a status`)).cluster.voters
 
 /** Deploys a function that echoes its body, and returns the path to call it. */
 async function deploy(member: Member): Promise<string> {
@@ -136,14 +138,13 @@ describe('join authorization', () => {
   let first: Member
   let second: Member
 
-  beforeAll(async () => {
-    prepared = await Cluster.prepare(2, seed)
+  const setup = shareSetup(async resources => {
+    prepared = resources.use(await Cluster.prepare(2, seed))
     ;[first, second] = prepared.members as [Member, Member]
     await first.start()
     first.login()
   })
   beforeEach(() => second.wipe())
-  afterAll(() => prepared[Symbol.asyncDispose]())
 
   test('a token of another cluster is refused with an explanation', async () => {
     await using there = await Cluster.prepare(1, seed + 1)
@@ -175,6 +176,7 @@ describe('join authorization', () => {
   })
 
   test('without a token, a remote node waits until it is approved', async () => {
+    setup.discardAfterTest()
     second.spawn(['--join', first.peerAddress])
     const fingerprint = await until(
       () => /fnd nodes approve (\S+?)["\\\s]/.exec(second.logText())?.[1],
@@ -309,11 +311,11 @@ describe('a node departs', () => {
     const shrunk = await startCluster(3)
     const [first, second, third] = shrunk.members as [Member, Member, Member]
     const to = await idOf(second)
-    if ((await shrunk.leader()) !== second) {
+    if ((await shrunk.waitForLeader()) !== second) {
       const moved = await first.cli('nodes', 'transfer', String(to))
       expect({ code: moved.code, stderr: moved.stderr }).toEqual({ code: 0, stderr: '' })
     }
-    expect(await shrunk.leader()).toBe(second)
+    expect(await shrunk.waitForLeader()).toBe(second)
     const dead = await idOf(third)
     await third.kill()
     const isDown = async () =>

@@ -1,6 +1,6 @@
 /** Injects each problem on one node, and reads `fnd status` on another. */
 
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, test } from 'bun:test'
 import { execFileSync } from 'node:child_process'
 import { chmodSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -50,10 +50,19 @@ async function expectWarning(node: TmpfsNode, code: string, message: RegExp, rem
 const healthy = () => until(async () => (await n1.status()).code === 0, 'the cluster is healthy')
 const metricsOf = async (node: TmpfsNode) => (await fetch(`${node.url}/metrics`)).text()
 
+let isN2Wrapped = false
+
 async function restartN2(program = binary, ...flags: string[]): Promise<void> {
   await n2.stop()
   await n2.start(program, flags)
+  isN2Wrapped = program !== binary
 }
+
+beforeEach(async () => {
+  for (const node of cluster.nodes) node.process.kill('SIGCONT')
+  if (isN2Wrapped) await restartN2()
+  await healthy()
+})
 
 test('reports that functions cannot start, even before the first call', async () => {
   const worker = join(n2.dataDir, 'run/worker.js')

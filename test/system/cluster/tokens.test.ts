@@ -1,6 +1,6 @@
 /** Tokens and the audit log on three nodes. */
 
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { beforeEach, expect, setDefaultTimeout, test } from 'bun:test'
 import { samples } from '../../api/access/routes.ts'
 import { createSampleApps, usesUp } from '../../api/access/sample-apps.ts'
 import { clientOf } from '../../api/access/server.ts'
@@ -8,6 +8,7 @@ import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import type { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
+import { shareSetup } from '../shared-setup.ts'
 
 setDefaultTimeout(120_000)
 
@@ -15,16 +16,22 @@ let cluster: LocalCluster
 let leader: Fnd
 let followers: [Fnd, Fnd]
 
-beforeAll(async () => {
-  cluster = await LocalCluster.start(3)
-  const all = await Promise.all(cluster.nodes.map(node => node.api('GET', '/fnd/v1/status')))
-  leader = cluster.node(all.findIndex(({ role }) => role === 'leader'))
+const setup = shareSetup(async resources => {
+  cluster = resources.use(await LocalCluster.start(3))
+})
+// A test that freezes the nodes may cause an election.
+beforeEach(async () => {
+  await cluster.waitUntilHealthy()
+  leader = await until(async () => {
+    const all = await Promise.all(cluster.nodes.map(node => node.api('GET', '/fnd/v1/status')))
+    const leaders = cluster.nodes.filter((_, at) => all[at].role === 'leader')
+    return leaders.length === 1 && leaders[0]
+  }, 'one node leads')
   followers = cluster.nodes.filter(node => node !== leader) as [Fnd, Fnd]
 })
-afterAll(() => cluster[Symbol.asyncDispose]())
 
-async function create(name: string): Promise<string> {
-  const body = { name, role: 'deploy', app: 'shop' }
+async function create(name: string, app = 'shop'): Promise<string> {
+  const body = { name, role: 'deploy', app }
   return (await followers[0].api('POST', '/fnd/v1/tokens', body)).token
 }
 
@@ -36,9 +43,9 @@ async function statusAt(node: Fnd, token: string, method = 'GET', path = '/fnd/v
 const statuses = (token: string) => Promise.all(cluster.nodes.map(node => statusAt(node, token)))
 
 test('every node knows of a token and its revocation, and has the same records', async () => {
-  const token = await create('ci')
+  const token = await create('ci', 'blog')
   expect(await statuses(token)).toEqual([200, 200, 200])
-  const { invokeUrl } = await leader.create('f', 'example/image', { app: 'shop' })
+  const { invokeUrl } = await leader.create('f', 'example/image', { app: 'blog' })
   const headers = { 'fn-invoke-type': 'detached', 'fnd-delay': '1h' }
   const id = (await fetch(invokeUrl, { method: 'POST', headers })).headers.get('fn-call-id')
   expect(await statusAt(followers[1], token, 'DELETE', `/fnd/v1/calls/${id}`)).toBe(200)
@@ -47,7 +54,7 @@ test('every node knows of a token and its revocation, and has the same records',
   await cluster.waitUntilConverged()
   for (const node of cluster.nodes) {
     const { items } = await node.api('GET', '/fnd/v1/audit?actor=ci')
-    expect(items).toMatchObject([{ action: 'calls.cancel', app: 'shop', summary: `call ${id}` }])
+    expect(items).toMatchObject([{ action: 'calls.cancel', app: 'blog', summary: `call ${id}` }])
   }
 })
 
@@ -127,7 +134,7 @@ test('a node that misses a revocation does not accept the token afterwards', asy
 })
 
 test('leaving and removing a node are recorded', async () => {
-  await cluster.waitUntilHealthy()
+  setup.discardAfterTest()
   const { node_id: id } = await followers[0].api('GET', '/fnd/v1/status')
   const retry = (node: Fnd, method: string, path: string) =>
     until(async () => (await node.request(method, path)).ok)

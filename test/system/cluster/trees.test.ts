@@ -34,13 +34,14 @@ function treesOn(node: TmpfsNode): number {
 
 test('a node that missed a redeploy fetches only the change, and serves it', async () => {
   const [first, , third] = nodes
+  const before = treesOn(first)
   const pages = { 'pages/kept': '', 'pages/removed': '', 'pages/folder/removed': '' }
   const own = { Procfile: 'web: node server.js', 'server.js': lister, version: 'one' }
   // Large enough to be hashed on threads, and sent in several frames.
   using workspace = new Workspace(first, { ...packages, ...pages, ...own, data: randomBytes(9e6) })
   const deploy = () => workspace.json('deploy . --app site --name web')
   expect(await textAt((await deploy()).url)).toBe('one folder,kept,removed')
-  await until(() => treesOn(third) === 1, 'the last node has the files', clusterTimeoutMs)
+  await until(() => treesOn(third) === before + 1, 'the last node has the files', clusterTimeoutMs)
 
   await third.stop()
   for (const name of ['removed', 'folder']) {
@@ -49,7 +50,7 @@ test('a node that missed a redeploy fetches only the change, and serves it', asy
   workspace.write({ version: 'two', 'pages/added': '' })
   expect(await textAt((await deploy()).url)).toBe('two added,kept')
   await third.start()
-  await until(() => treesOn(third) === 2, 'the node has the new version', clusterTimeoutMs)
+  await until(() => treesOn(third) === before + 2, 'the node has the new version', clusterTimeoutMs)
   const fetched = await third.currentMetric('fnd_bundles_fetched_bytes_total')
   expect(fetched).toBeLessThan(20_000)
   await third.api('GET', '/v2/apps')
@@ -70,6 +71,6 @@ test('a full disk refuses the upload, which succeeds once there is room', async 
   const { files, ffree } = statfsSync(first.dataDir)
   first.remount(`nr_inodes=${files - ffree + 100}`)
   expect(await workspace.fails(line)).toContain('out of space')
-  first.remount('nr_inodes=4000')
+  first.remount('size=2g,nr_inodes=4000')
   await workspace.ok(line)
 }, 300_000)

@@ -1,14 +1,6 @@
 /** The virtual IP: the compiled binary on machines that are network namespaces. */
 
-import {
-  afterAll,
-  beforeAll,
-  beforeEach,
-  describe,
-  expect,
-  setDefaultTimeout,
-  test,
-} from 'bun:test'
+import { beforeEach, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
@@ -17,6 +9,7 @@ import { isAlive } from '../../processes.ts'
 import { until } from '../../until.ts'
 import { run } from '../chaos/hosts.ts'
 import type { Member } from '../chaos/member.ts'
+import { shareSetup } from '../shared-setup.ts'
 import { port, startClient, VirtualIpCluster } from './virtual-ip-cluster.ts'
 
 setDefaultTimeout(120_000)
@@ -35,16 +28,15 @@ describe('on an interface', () => {
   let net: VirtualIpCluster
   const others = (member: Member) => net.members.filter(one => one !== member) as [Member, Member]
 
-  beforeAll(async () => {
+  const setup = shareSetup(async resources => {
     // The nodes find their own addresses, which must never be the virtual one.
-    net = await VirtualIpCluster.bare(3, { ...longLease, FND_ADVERTISE: '' })
+    net = resources.use(await VirtualIpCluster.bare(3, { ...longLease, FND_ADVERTISE: '' }))
     await net.form()
   })
   beforeEach(async () => {
     for (const member of net.members) if (!member.isRunning) await net.start(member)
     await net.cluster.waitUntilHealthy()
   })
-  afterAll(() => net[Symbol.asyncDispose]())
 
   test('one node holds it, all agree which, and it is never a source address', async () => {
     const holder = await net.waitForHolder()
@@ -178,6 +170,7 @@ describe('on an interface', () => {
   })
 
   test('a node that leaves hands it over', async () => {
+    setup.discardAfterTest()
     const holder = await net.waitForHolder()
     expect(await holder.cli('leave')).toMatchObject({ code: 0 })
     expect(await holder.exited).toBe(0)

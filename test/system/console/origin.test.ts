@@ -55,8 +55,8 @@ let context: BrowserContext
 let pageUrl: string
 let consoleUrl: string
 
-async function openConsole(link: string): Promise<Page> {
-  const page = await context.newPage()
+async function openConsole(link: string, within = context): Promise<Page> {
+  const page = await within.newPage()
   await page.goto(link)
   await page.getByRole('heading', { name: 'Overview' }).waitFor()
   return page
@@ -120,13 +120,16 @@ test("its stored response does not run on the console's origin", async () => {
 })
 
 test('its service worker takes over the main port, but not the console', async () => {
-  const page = await context.newPage()
+  // The worker would also take over the pages of the other tests.
+  await using own = await browser.newContext()
+  own.setDefaultTimeout(100_000)
+  const page = await own.newPage()
   await page.goto(pageUrl)
   await page.evaluate(`navigator.serviceWorker.register('?worker', { scope: '/' })
     .then(() => navigator.serviceWorker.ready).then(() => true)`)
   await page.goto(`${fnd.url}/fnd/console/`)
   expect(await page.content()).toContain('taken over')
-  const signedIn = await openConsole(await loginLink(fnd))
+  const signedIn = await openConsole(await loginLink(fnd), own)
   expect(await signedIn.evaluate('navigator.serviceWorker.controller')).toBeNull()
 })
 

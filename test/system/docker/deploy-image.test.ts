@@ -1,5 +1,5 @@
 /** `fnd deploy --image` and `fnd registries`, against a node with a real daemon and registry. */
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, afterEach, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -90,6 +90,19 @@ const setPassword = (app: string) =>
     `${registry.password}\n`,
   )
 
+async function createAppWithPassword(app: string): Promise<void> {
+  await cli(['apps', 'create', app])
+  expect((await setPassword(app)).exitCode).toBe(0)
+}
+
+function secretsIn(texts: readonly string[]): string[] {
+  const encoded = Buffer.from(`${registry.username}:${registry.password}`).toString('base64')
+  const clear = [registry.password, encoded, 'token-secret', 'dG9rZW4tc2VjcmV0']
+  return clear.filter(secret => texts.some(text => text.includes(secret)))
+}
+
+afterEach(() => expect(secretsIn([...responses, ...logLines])).toEqual([]))
+
 describe('fnd deploy --image', () => {
   test('creates the app, function and trigger as given, and pins the image', async () => {
     await cli(['apps', 'create', 'shop'])
@@ -155,6 +168,7 @@ describe('fnd deploy --image', () => {
   })
 
   test('fails with the message of the registry, and creates no function', async () => {
+    await createAppWithPassword('shop')
     const failed = await cli(['deploy', '--image', `${registry.name}/p/none:1`, '--app', 'shop'])
     expect(failed.exitCode).toBe(1)
     expect(failed.stderr).toContain(`Failed to pull image '${registry.name}/p/none:1'`)
@@ -179,14 +193,14 @@ describe('a call', () => {
   test('runs the image that was deployed, pulled with the credentials of its app', async () => {
     await makeImages(daemon.docker, ['fn-static'])
     const name = await registry.push(daemon.docker, 'fn-static:1', 'p/hello:1')
-    await cli(['apps', 'create', 'calls'])
-    await setPassword('calls')
+    await createAppWithPassword('calls')
     const { json } = await cli(['deploy', '--image', name, '--app', 'calls'])
     const received = await fetch(json.url, { method: 'POST', body: 'abc' })
     expect([received.status, await received.text()]).toEqual([200, 'abc'])
   })
 
   test('reports why the image is unavailable, with a matching status', async () => {
+    await createAppWithPassword('calls')
     const { id } = JSON.parse((await api('GET', '/v2/apps?name=calls')).text).items[0]
     const call = async (image: string, more = {}) => {
       const fn = { app_id: id, name: `f${Bun.randomUUIDv7()}`, image, ...more }
@@ -255,8 +269,7 @@ test("a token for one app deploys its image, and cannot run another app's", asyn
 test('a hung registry blocks only its own function, whose calls report it', async () => {
   await node.stop()
   await start({ FND_WAIT_TIMEOUT: '10s', FND_MAX_STARTS: '1' })
-  await cli(['apps', 'create', 'waits'])
-  await setPassword('waits')
+  await createAppWithPassword('waits')
   const { id } = JSON.parse((await api('GET', '/v2/apps?name=waits')).text).items[0]
   const { name } = await inRegistry('p/slow:1')
   await makeImages(daemon.docker, ['fn-static'])
@@ -305,14 +318,14 @@ describe('credentials of an app', () => {
   })
 
   test('are deleted with the app', async () => {
-    await cli(['apps', 'create', 'brief'])
-    await setPassword('brief')
+    await createAppWithPassword('brief')
     await cli(['apps', 'rm', 'brief'])
     await cli(['apps', 'create', 'brief'])
     expect((await cli(['registries', 'ls', 'brief'])).json).toEqual([])
   })
 
   test('without a secret, or with both kinds, are a usage error', async () => {
+    await cli(['apps', 'create', 'books'])
     expect((await cli(['registries', 'set', 'books', 'r.example'])).exitCode).toBe(2)
     const both = ['--password-stdin', '--identity-token-stdin']
     expect((await cli(['registries', 'set', 'books', 'r.example', ...both])).exitCode).toBe(2)
@@ -321,6 +334,9 @@ describe('credentials of an app', () => {
   })
 
   test('never appear in plain text in a response, log line or file', async () => {
+    await createAppWithPassword('hidden')
+    const setToken = ['registries', 'set', 'hidden', 'r.example', '--identity-token-stdin']
+    expect((await cli(setToken, 'token-secret')).exitCode).toBe(0)
     const { items: apps } = JSON.parse((await api('GET', '/v2/apps')).text)
     for (const { id } of apps) {
       const path = `/fnd/v1/apps/${id}/registries`
@@ -332,32 +348,30 @@ describe('credentials of an app', () => {
     }
     for (const path of ['status', 'doctor', 'images']) await api('GET', `/fnd/v1/${path}`)
     await node.stop()
-    const encoded = Buffer.from(`${registry.username}:${registry.password}`).toString('base64')
-    const clear = [registry.password, encoded, 'token-secret', 'dG9rZW4tc2VjcmV0']
     const files = readdirSync(dataDir, { recursive: true, encoding: 'utf8' })
       .map(name => join(dataDir, name))
       .filter(path => statSync(path).isFile())
     expect(files.length).toBeGreaterThan(4)
     const texts = [...responses, ...logLines, ...files.map(path => readFileSync(path, 'latin1'))]
-    const found = clear.filter(secret => texts.some(text => text.includes(secret)))
-    expect(found).toEqual([])
+    expect(secretsIn(texts)).toEqual([])
     expect(statSync(join(dataDir, 'secrets.key')).mode & 0o777).toBe(0o600)
     expect(statSync(join(dataDir, 'images.json')).mode & 0o777).toBe(0o600)
     await start()
     // They still work after a restart.
     const { name } = await inRegistry('p/later:1')
-    expect((await cli(['deploy', '--image', name, '--app', 'books'])).exitCode).toBe(0)
+    expect((await cli(['deploy', '--image', name, '--app', 'hidden'])).exitCode).toBe(0)
   })
 
   test('encrypted with another key are reported as such, and can be set again', async () => {
+    await createAppWithPassword('lost')
     await node.stop()
     rmSync(join(dataDir, 'secrets.key'))
     await start()
     const { name } = await inRegistry('p/lost:1')
-    const deploy = () => cli(['deploy', '--image', name, '--app', 'books'])
+    const deploy = () => cli(['deploy', '--image', name, '--app', 'lost'])
     const failed = await deploy()
     expect(failed.stderr).toContain('encrypted with a different secrets.key; set them again')
-    await setPassword('books')
+    await setPassword('lost')
     expect((await deploy()).exitCode).toBe(0)
   })
 })

@@ -14,6 +14,7 @@ import { Registry } from './registry.ts'
 let daemon: Daemon
 beforeAll(async () => {
   daemon = await Daemon.start({ bridge: true })
+  await makeImages(daemon.docker, ['fn-static'])
 })
 afterAll(async () => {
   await daemon?.stop()
@@ -23,7 +24,6 @@ describe('registry', () => {
   test('an image is pushed and pulled, with the password and only with it', async () => {
     const { docker, gateway = '' } = daemon
     await using registry = await Registry.start({ address: gateway })
-    await makeImages(docker, ['fn-static'])
     const name = await registry.push(docker, 'fn-static:1', 'team/static:2')
     expect(name).toBe(`${registry.name}/team/static:2`)
     await expect(docker.getImage(name).inspect()).rejects.toThrow('no such image')

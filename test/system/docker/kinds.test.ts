@@ -79,11 +79,14 @@ describe.each([
   })
 
   test('pooled networks are joined, and leave no untagged image', async () => {
+    // The pool is filled once the node has run an image.
+    const image = await loaded('fn-static')
+    expect(await responseOf((await fnd.create('first', image)).url)).toBe('hi')
     const list = () => daemon.docker.listContainers()
     const hasHolders = async () =>
       (await list()).filter(one => one.Names[0]?.includes('fnd-net-')).length >= 2
     await until(hasHolders, 'two network holders run', 30_000)
-    const fn = await fnd.create('joined', `${registry.name}/fn-static:1`)
+    const fn = await fnd.create('joined', image)
     expect(await responseOf(fn.url)).toBe('hi')
     const own = (await list()).find(one => one.Labels['fnd.io/fn-id'] === fn.id)
     const { HostConfig } = await daemon.docker.getContainer(own?.Id ?? '').inspect()
@@ -128,5 +131,7 @@ describe.each([
     expect((await node.images.ensure(specOf(name, { digest }))).id).toBe(id)
     const other = await outcomeOf(node.images.ensure(specOf(name, { digest, appId: 'other' })))
     expect(String(other)).toMatch(/auth/i)
+    // It has no tag, and another test expects no such image.
+    await daemon.docker.getImage(id).remove({ force: true })
   })
 })

@@ -1,5 +1,5 @@
 /** fnd, Docker and all apps share a real limit of 2 GiB, and one app leaks 20 MiB a second. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { containerHeldBytes } from '../../../src/exec/docker/usage.ts'
 import { sizedApp } from '../../deploy/sized-app.ts'
@@ -7,17 +7,17 @@ import { respondsWith, Workspace } from '../../deploy/workspace.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'
 import { MemoryLimit } from '../../memory-limit.ts'
 import { until } from '../../until.ts'
+import { shareSetup } from '../shared-setup.ts'
 import { Daemon } from './daemon.ts'
 import { makeServiceImage } from './service-images.ts'
 
-const resources = new AsyncDisposableStack()
 const image = '--image sized:1 --pull never --mode service'
 const services = ['db', 'site', 'container']
 let fnd: Fnd
 let limitedBinary: string
 let work: Workspace
 
-beforeAll(async () => {
+const setup = shareSetup(async resources => {
   const memoryLimit = resources.use(new MemoryLimit(2048))
   const daemon = resources.use(await Daemon.start({ bridge: true, memoryLimit }))
   const files = { ...sizedApp('small', { web: 0 }), ...sizedApp('db', { web: 750 }) }
@@ -38,9 +38,7 @@ beforeAll(async () => {
   await work.ok('deploy fn.js --app function --name web')
   // It has no instance for most of its calls, so it must be able to start on the full node.
   await work.ok('deploy fn.js --app cold --name web --timeout 1 --idle-timeout 1')
-}, 240_000)
-
-afterAll(() => resources.disposeAsync(), 120_000)
+})
 
 const visit = (app: string, query = '') => work.get(`/t/${app}/web${query}`)
 
@@ -102,9 +100,11 @@ test('an exiting container is not measured as the whole machine', async () => {
   } finally {
     process.kill(shim, 'SIGCONT')
   }
+  await work.ok('apps rm exiting --recursive --yes')
 })
 
 test('a container that fills the host is adopted after a crash', async () => {
+  setup.discardAfterTest()
   await work.ok('apps rm db --recursive --yes')
   await work.ok(`deploy ${image} --app large --name web --memory 4096 --volume /data --timeout 300`)
   const freeMb = async () => (await fnd.api('GET', '/fnd/v1/status')).memory_mb_available

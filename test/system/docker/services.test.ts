@@ -61,7 +61,7 @@ test("Fn's image stays a function although it has an EXPOSE", async () => {
   const { fn_id } = await work.json(deployLine('old', 'exposed:1'))
   expect(await work.get('/t/old/web', { method: 'POST', body: 'echo' })).toBe('echo')
   expect(await fnd.api('GET', `/fnd/v1/fns/${fn_id}`)).toMatchObject({ is_service: false })
-  // A later test kills fnd, which would leave the directory of this function's socket mounted.
+  // Another test kills fnd, which would leave the directory of this function's socket mounted.
   await work.ok('stop old/web')
   const mounts = () => readFile('/proc/self/mountinfo', 'utf8')
   await eventually(async () => !(await mounts()).includes(`${fnd.dataDir}/iofs-`), 'no socket')

@@ -115,6 +115,8 @@ test('with many layers, --disk counts what is written, but not a change of owner
   expect(await work.ok('logs layered/web')).not.toContain('wrote more than')
   await runIn(fn_id, 'cp -p /app/lib/large /app/lib/copy')
   await logs('layered', 'wrote more than 4 MiB')
+  // It would start again, and another test counts the daemon's starts.
+  await work.ok('stop layered/web')
 })
 
 test('an image that cannot start is down, and later gets the defaults of a service', async () => {

@@ -94,7 +94,7 @@ test("Fn, http: the function's status, and the route's limits on its container",
     FN_TMPSIZE: '2',
     FN_FORMAT: 'http',
   })
-  const filters = { label: [`fnd.io/app-id=${await fnd.appId('fn')}`] }
+  const filters = { label: [`fnd.io/app-id=${await fnd.appId('fn')}`], ancestor: ['fn-http:1'] }
   const [listed] = await daemon.docker.listContainers({ filters })
   expect(await daemon.docker.getContainer(listed?.Id ?? '').inspect()).toMatchObject({
     Config: { User: '' },

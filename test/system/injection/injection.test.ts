@@ -2,26 +2,28 @@
  * A bug anywhere outside Raft and storage costs only the work that met it. For each subsystem of a
  * real node, seeded choices of a method throw at their Nth call while one app is at work.
  */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { enqueue, stateOf, waitForResult } from '../../e2e/queued.ts'
 import { rounds } from '../../seed.ts'
 import { temporaryDir } from '../../store/sample.ts'
 import { until } from '../../until.ts'
+import { shareSetup } from '../shared-setup.ts'
+import { runSteps, storyMs } from '../story.ts'
 import { subsystemOf, subsystems, type Workload, workloads } from './subsystems.ts'
 import { type Resources, Target } from './target.ts'
 
 /** `npm run soak -- --only injection` tries other seeds. */
 const seed = Number(process.env.FND_SEED ?? 1)
 const rankOf = (text: string) => Bun.hash.xxHash32(text, seed)
-const dir = temporaryDir()
 let target: Target
 /** How often each workload calls each method. */
 const calls = new Map<Workload, Record<string, number>>()
 let bystanderPid: number | undefined
 let before: Resources
 
-beforeAll(async () => {
-  target = await Target.start(dir.path)
+const setup = shareSetup(async resources => {
+  const dir = resources.use(temporaryDir())
+  target = resources.use(await Target.start(dir.path))
   await target.work()
   for (const workload of workloads) {
     await target.inject()
@@ -35,11 +37,6 @@ beforeAll(async () => {
     const seen = await target.resources()
     return seen.pool.instances === 1 && seen.processes === 1 && seen.containers === 0 && seen
   }, 'only the instance of the other app is left')
-})
-
-afterAll(async () => {
-  await target[Symbol.asyncDispose]()
-  dir[Symbol.dispose]()
 })
 
 async function expectNothingLeft(): Promise<void> {
@@ -71,11 +68,7 @@ test.each(Object.keys(subsystems))(
       await target.inject({ method, nth })
       await target.work(workload)
       if ((await target.inject()).stack !== '') thrown += 1
-      await until(
-        async () => (await target.bystanderPid()) === bystanderPid,
-        'it is the same',
-        9000,
-      )
+      await until(async () => (await target.bystanderPid()) === bystanderPid, 'it is the same')
       await expectNothingLeft()
     }
     await until(async () => (await target.work(workload)) === 0, 'the victim works again')
@@ -104,7 +97,8 @@ test('a service whose process cannot be tracked is stopped', async () => {
   await expectNothingLeft()
 })
 
-test('a queued call runs after a throw at any step of its admission', async () => {
+/** A queued call runs after a throw at any step of its admission. */
+async function throwInAdmission(): Promise<void> {
   const { node, victim } = target
   await target.drainOther()
   let nth = 0
@@ -113,21 +107,23 @@ test('a queued call runs after a throw at any step of its admission', async () =
     expect((await waitForResult(node, await enqueue(victim.url))).state).toBe('done')
   } while ((await target.inject()).stack !== '')
   expect(nth).toBeGreaterThan(3)
-})
+}
 
-test('the faults are logged, counted and shown by the status', async () => {
+/** The faults are logged, counted and shown by the status. */
+async function reportFaults(): Promise<void> {
   await target.drainOther()
   await target.inject({ method: 'exec/pool/pool.ts:Pool.acquire', nth: 'all' })
-  expect((await fetch(target.victim.url)).status).toBe(500)
+  for (let count = 0; count < 6; count++) expect((await fetch(target.victim.url)).status).toBe(500)
   await target.inject()
   const logged = '"operation":"call","app":"victim"'
   await until(() => target.node.logText().includes(logged), 'the fault is logged')
   expect(await target.node.currentMetric('fnd_internal_errors_total')).toBeGreaterThan(5)
   const { cluster } = await target.node.api('GET', '/fnd/v1/status')
   expect(JSON.stringify(cluster.warnings)).toContain('call of the app victim failed')
-})
+}
 
-test('a call whose result cannot be applied waits, and is not lost', async () => {
+/** A call whose result cannot be applied waits, and is not lost. */
+async function throwInResult(): Promise<void> {
   const { node, victim } = target
   // The other node would apply the result, and so stop holding the call.
   await target.drainOther()
@@ -142,11 +138,21 @@ test('a call whose result cannot be applied waits, and is not lost', async () =>
   expect(await target.bystanderPid()).toBe(bystanderPid)
   await target.inject()
   expect((await waitForResult(node, call)).state).toBe('done')
-})
+}
 
-test('a throw inside Raft stops the node, which says what to do', async () => {
+/** A throw inside Raft stops the node, which says what to do. */
+async function throwInRaft(): Promise<void> {
   await target.inject({ method: 'raft/core/core.ts:RaftCore.advance', nth: 1 })
   await target.node.request('POST', '/v2/apps', { name: 'last' }).catch(() => undefined)
   expect(await target.node.process.exited).toBe(1)
   expect(target.node.logText()).toMatch(/injected into raft.*invariant of Raft.*start fnd again/)
-})
+}
+
+test(
+  'a node that runs all calls survives and reports faults, until one is in Raft',
+  async () => {
+    setup.discardAfterTest()
+    await runSteps([throwInAdmission, reportFaults, throwInResult, throwInRaft])
+  },
+  storyMs,
+)

@@ -172,6 +172,7 @@ test("a function's host name takes all paths, and other hosts still reach fnd", 
   ])
   expect(await at('localhost')).toContain('ok')
   expect(await fetchText(`${node.url}/t/default/site/x`)).toBe('/x /t/default/site ')
+  writeFileSync(join(dir, 'plain.js'), plain)
   const other = await fnd('deploy', 'plain.js', '--name', 'rival', '--host', 'shop.example')
   expect(other).toMatchObject({ exitCode: 1 })
   expect(other.stderr).toContain('Another trigger already uses this host')

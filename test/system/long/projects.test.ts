@@ -16,17 +16,20 @@ afterAll(() => fnd[Symbol.asyncDispose]())
 const root = join(import.meta.dir, '../../..')
 const post = { method: 'POST' }
 const server = "require('node:http').createServer((q, s) => s.end(q.url)).listen(process.env.PORT)"
-const index = async () => (await fnd.api('GET', '/fnd/v1/status')).applied_index
+const guideYaml = examplesOf('docs/guide/projects.md').get('app.yaml') ?? ''
+const guideFiles = {
+  'app.yaml': utf16(guideYaml),
+  'pay.ts': respondsWith('pay', 'CURRENCY', 'FN_MEMORY'),
+  'report.ts': respondsWith('report'),
+  'cart/func.yaml': '\ufeffmemory: 200\r\n',
+  'cart/index.js': server,
+}
 
 test('the project of the guide: diff, atomic deploy, redeploy and stage', async () => {
-  const yaml = examplesOf('docs/guide/projects.md').get('app.yaml') ?? ''
-  using work = new Workspace(fnd, {
-    'app.yaml': utf16(yaml),
-    'pay.ts': respondsWith('pay', 'CURRENCY', 'FN_MEMORY'),
-    'report.ts': respondsWith('report'),
-    'cart/func.yaml': '\ufeffmemory: 200\r\n',
-    'cart/index.js': server,
-  })
+  // It counts log entries and audit records, so it cannot share the server.
+  await using fnd = await Fnd.start()
+  const index = async () => (await fnd.api('GET', '/fnd/v1/status')).applied_index
+  using work = new Workspace(fnd, guideFiles)
   expect(await work.ok('diff')).toContain('+ function shop/pay\n+ trigger shop/pay/orders-id-pay')
   expect(await work.fails('diff --exit-code')).toStartWith('1 ')
   // A new cluster raises its command version with a log entry of its own.
@@ -290,6 +293,8 @@ test("another tool's app.yaml does not make a project", async () => {
 })
 
 test('an export deploys to another server, whose export is the same', async () => {
+  using guide = new Workspace(fnd, guideFiles)
+  await guide.ok('deploy')
   using work = new Workspace(fnd, { 'f.ts': respondsWith('f', 'K') })
   await work.ok('deploy f.ts --app moved --config K=$HOME --concurrency 3')
   const config = {

@@ -2,7 +2,7 @@
  * Kills a real process in the middle of its work: nothing acknowledged is lost, and the state
  * matches the log.
  */
-import { afterAll, describe, expect, test } from 'bun:test'
+import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import {
   cpSync,
   existsSync,
@@ -130,16 +130,19 @@ test('a restarted single node immediately serves what it acknowledged', async ()
 
 describe('after a crash', () => {
   /** A directory as the kill left it, with its WAL; each test damages a copy. */
-  const crashed = temporaryDir()
-  const ready = runAndKill(crashed.path, 'c', 80)
+  let crashed: ReturnType<typeof temporaryDir>
+  let acknowledged: string[]
+  beforeAll(async () => {
+    crashed = temporaryDir()
+    acknowledged = await runAndKill(crashed.path, 'c', 80)
+  })
   afterAll(() => crashed[Symbol.dispose]())
 
-  async function copyOfCrashed(dir: string) {
-    const acknowledged = await ready
+  function copyOfCrashed(dir: string) {
     cpSync(crashed.path, dir, { recursive: true })
     const wal = join(dir, 'store', 'state.db-wal')
     expect(statSync(wal).size).toBeGreaterThan(10_000)
-    return { acknowledged, wal, walBytes: statSync(wal).size }
+    return { wal, walBytes: statSync(wal).size }
   }
 
   test.each([
@@ -153,7 +156,7 @@ describe('after a crash', () => {
     ['longer by garbage', (wal: string) => corrupt(wal, statSync(wal).size, 9000)],
   ])('a WAL that was %s is replayed from the log', async (_, damage) => {
     using dir = temporaryDir()
-    const { acknowledged, wal } = await copyOfCrashed(dir.path)
+    const { wal } = copyOfCrashed(dir.path)
     using whole = temporaryDir()
     cpSync(crashed.path, whole.path, { recursive: true })
     const undamaged = await open(whole.path)
@@ -167,7 +170,7 @@ describe('after a crash', () => {
 
   test('a deleted database is rebuilt from a complete log, and refused otherwise', async () => {
     using dir = temporaryDir()
-    const { acknowledged } = await copyOfCrashed(dir.path)
+    copyOfCrashed(dir.path)
     for (const end of ['', '-wal', '-shm']) rmSync(join(dir.path, 'store', `state.db${end}`))
     const log = await openLog(join(dir.path, 'store'))
     const isComplete = log.firstIndex === 1
@@ -180,7 +183,7 @@ describe('after a crash', () => {
 
   test('a database that was overwritten is refused with a reason', async () => {
     using dir = temporaryDir()
-    await copyOfCrashed(dir.path)
+    copyOfCrashed(dir.path)
     for (const end of ['-wal', '-shm']) rmSync(join(dir.path, 'store', `state.db${end}`))
     corrupt(join(dir.path, 'store', 'state.db'), 0, 4096)
     await expect(open(dir.path)).rejects.toThrow(/cannot be opened as a database.*backup/)
@@ -188,7 +191,7 @@ describe('after a crash', () => {
 
   test('a log that was removed is refused with a reason', async () => {
     using dir = temporaryDir()
-    await copyOfCrashed(dir.path)
+    copyOfCrashed(dir.path)
     rmSync(join(dir.path, 'store', 'log.mdb'))
     await expect(open(dir.path)).rejects.toThrow(/the log lost entries/)
   })
@@ -198,7 +201,7 @@ describe('after a crash', () => {
     ['log-0.journal', 0.01],
   ])('a changed byte in %s is either detected or harmless', async (name, share) => {
     using dir = temporaryDir()
-    const { acknowledged } = await copyOfCrashed(dir.path)
+    copyOfCrashed(dir.path)
     const path = join(dir.path, 'store', name)
     const good = readFileSync(path)
     // The journal is written from its start.

@@ -1,16 +1,18 @@
 /** A damaged object costs only what needs it. */
-import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterEach, expect, setDefaultTimeout, test } from 'bun:test'
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { objectsOf, type Point } from '../../../src/offsite/bucket/repository.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
+import { shareSetup } from '../shared-setup.ts'
+import { runSteps, storyMs } from '../story.ts'
 import { Site, serverEnv, withLogin } from './site.ts'
 import { S3Store } from './store.ts'
 
 setDefaultTimeout(240_000)
 
-const node = new Fnd(serverEnv)
+let node: Fnd
 let store: S3Store
 let site: Site
 let older: { time: string; summary: string; point: Point }
@@ -25,10 +27,10 @@ async function savePoint(word: string): Promise<typeof older> {
   return { time, summary, point }
 }
 
-beforeAll(async () => {
-  store = await S3Store.start()
-  await node.start()
-  site = new Site(node, store)
+const setup = shareSetup(async resources => {
+  store = resources.use(await S3Store.start())
+  node = resources.use(await Fnd.start(serverEnv))
+  site = resources.use(new Site(node, store))
   await site.deploy()
   site.write({ 'job.ts': 'export default () => "job"' })
   await site.ok('deploy job.ts --app other')
@@ -39,12 +41,6 @@ beforeAll(async () => {
 
 afterEach(() => {
   store.inject = undefined
-})
-
-afterAll(async () => {
-  site[Symbol.dispose]()
-  await node[Symbol.asyncDispose]()
-  await store[Symbol.asyncDispose]()
 })
 
 /** Loses an object of such a file; if possible, one that the older point does not have. */
@@ -113,7 +109,8 @@ test('the rows: nothing can be restored, and the error names the point that can'
   expect(refusal).not.toContain('--incomplete')
 })
 
-test('the leader finds a changed object on its own, and repairs it', async () => {
+/** The leader finds a changed object on its own, and repairs it. */
+async function repairChangedObject(): Promise<void> {
   const { head, objects } = newest.point
   const code = head.files.find(({ path }) => path.endsWith('.tar'))
   const [{ name = '', bytes = 0 } = {}] = objects[code?.sha256 ?? ''] ?? []
@@ -126,9 +123,10 @@ test('the leader finds a changed object on its own, and repairs it', async () =>
   const isRepaired = async () => typeof (await site.repository.read(name)) !== 'string'
   await until(isRepaired, 'the object is uploaded again', 60_000)
   expect(await site.ok('offsite')).toMatch(/verified +a share/)
-})
+}
 
-test("a new point keeps the bucket's snapshot if the cluster has lost its own", async () => {
+/** A new point keeps the bucket's snapshot if the cluster has lost its own. */
+async function keepSnapshotOfBucket(): Promise<void> {
   await site.deployTool()
   await site.save()
   const dir = join(node.dataDir, 'packs')
@@ -142,10 +140,10 @@ test("a new point keeps the bucket's snapshot if the cluster has lost its own", 
   await using server = await site.restore()
   expect(await site.summaryOn(server)).toBe(summary)
   expect(await site.get(`${server.url}/t/tool/tool`)).toBe('saved')
-})
+}
 
-// It takes the bucket over, and so comes last.
-test('Redis: all else is restored, and the point with the keys is protected', async () => {
+/** Redis: all else is restored, and the point with the keys is protected. */
+async function restoreWithoutRedis(): Promise<void> {
   await site.ok('apps rm tool --recursive --yes')
   await site.ok('volumes rm tool/tool --yes')
   older = await savePoint('older')
@@ -166,4 +164,13 @@ test('Redis: all else is restored, and the point with the keys is protected', as
   expect(points).toContainEqual(
     expect.objectContaining({ created_at: older.time, is_protected: true }),
   )
-})
+}
+
+test(
+  'later points repair damage, and keep what only the bucket has',
+  async () => {
+    setup.discardAfterTest()
+    await runSteps([repairChangedObject, keepSnapshotOfBucket, restoreWithoutRedis])
+  },
+  storyMs,
+)

@@ -240,4 +240,5 @@ test('DUMP and RESTORE move streams with their groups in both directions', async
     ])
     expect(textOf(back[2])).toBe(textOf(expected))
   }
+  await peer.send([['config', 'set', 'sanitize-dump-payload', 'no']])
 })

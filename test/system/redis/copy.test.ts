@@ -24,7 +24,9 @@ beforeAll(async () => {
     'acl setuser mover on >p/w ~* +@read +info +time',
   )
   source = `rediss://mover:p%2Fw@localhost:${port} --source-ca ${ca}`
-  await fnd.api('PUT', `/fnd/v1/apps/${await fnd.appId('shop')}/redis`)
+  for (const app of ['shop', 'partial', 'route']) {
+    await fnd.api('PUT', `/fnd/v1/apps/${await fnd.appId(app)}/redis`)
+  }
 })
 afterAll(() => Promise.all([peer.stop(), fnd[Symbol.asyncDispose]()]))
 
@@ -72,6 +74,7 @@ return found`
 
 test('all types return unchanged from an import and an export', async () => {
   using user = new Workspace(fnd)
+  await run('flushall')
   expect(await evaluate(fill)).toBeNull()
   const expected = await evaluate(describeKeys)
   expect(expected).toHaveLength(12)
@@ -94,7 +97,7 @@ test('all types return unchanged from an import and an export', async () => {
 test('an import names what it does not copy', async () => {
   using user = new Workspace(fnd)
   await run('flushall', 'set a 1', 'setrange huge 2000000 x')
-  const command = `redis import shop ${source}`
+  const command = `redis import partial ${source}`
   expect(await user.fails(command)).toMatch(/^1 not imported: "huge": .*FND_REDIS_MAX_VALUE/)
   expect(await user.fails(command)).toContain('already has 1 key of the source, such as "a"')
   expect(await user.ok(`${command} --match a --replace`)).toContain('replaced 1 key')
@@ -103,7 +106,7 @@ test('an import names what it does not copy', async () => {
 })
 
 test('the route runs nothing of a body that has a bad command', async () => {
-  const url = `${fnd.url}/fnd/v1/apps/${await fnd.appId('shop')}/redis/commands`
+  const url = `${fnd.url}/fnd/v1/apps/${await fnd.appId('route')}/redis/commands`
   const headers = { authorization: `Bearer ${fnd.token}` }
   const post = (body: string) => fetch(url, { method: 'POST', headers, body })
   for (const bad of ['BLPOP k 0\r\n', 'WATCH k\r\n', '*2\r\n$3\r\nGET\r\n', '*x\r\n']) {

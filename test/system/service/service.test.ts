@@ -54,6 +54,7 @@ beforeAll(async () => {
 
 beforeEach(async () => {
   await run(`./fnd service uninstall; systemctl stop other || true
+    ip link delete eth0 || true
     rm -rf /var/lib/fnd /etc/fnd /srv/* /etc/systemd/system/fnd.service.d`)
 })
 
