@@ -27,6 +27,21 @@ for (const [nodes, rounds] of [
   }, 600_000)
 }
 
+/** Whether a value was read both before and after a write that began after `sinceMs`. */
+function hasStaleRead({ history }: Workload, sinceMs: number): boolean {
+  const write = history.find(
+    ({ input, output, invokedAt }) =>
+      input.kind === 'write' && output !== undefined && invokedAt > sinceMs,
+  )
+  if (write === undefined) return false
+  const reads = history.filter(
+    ({ input }) => input.kind === 'read' && input.key === write.input.key,
+  )
+  const earlier = reads.filter(read => read.returnedAt < write.invokedAt)
+  const values = new Set(earlier.map(read => read.output?.before))
+  return reads.some(read => read.invokedAt > write.returnedAt && values.has(read.output?.before))
+}
+
 test('the checker detects stale reads when clients request local consistency', async () => {
   await using cluster = await Cluster.start(3, seed)
   const random = randomFrom(seed)
@@ -38,7 +53,8 @@ test('the checker detects stale reads when clients request local consistency', a
   // The others continue without this node, which does not see their writes.
   const hasLeader = async () => others.includes((await cluster.leader()) ?? leader)
   await until(hasLeader, 'another node leads')
-  await Bun.sleep(1000)
+  const electedMs = performance.now()
+  await until(() => hasStaleRead(workload, electedMs), 'a client reads an overwritten value')
   await healAll(cluster)
   await workload.stop()
   await workload.readAll()

@@ -80,7 +80,7 @@ test('when the daemon is killed, live containers respond and the rest recovers',
   const cold = await fnd.create('cold', 'fn-static:1')
   const process = await fnd.deploy('process', { source: 'export default () => "hi"' })
   await waitUntilServed(warm, 'the first call')
-  const running = invoke(warm, { 'x-do': 'sleep', 'x-ms': '1500' })
+  const running = invoke(warm, { 'x-do': 'sleep', 'x-ms': '5000' })
   await until(async () => (await fnd.describe(warm.id)).busy === 1, 'the call runs')
   await daemon.kill()
   expect(await running).toMatchObject({ status: 200, text: 'slept' })

@@ -153,7 +153,7 @@ test('an image that somebody else removed is dropped from the records', async ()
 })
 
 test('the records survive a restart, and corrupt records fail the start', async () => {
-  const first = nodeWithoutImageBudget()
+  const first = nodeWithoutImageBudget({}, 100_000)
   const { name } = await inRegistry()
   await first.images.ensure(specOf(name))
   await using second = await first.reopen()

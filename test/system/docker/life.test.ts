@@ -114,7 +114,8 @@ describe('a failed start reports its reason and leaves nothing', () => {
     mkdirSync(mistaken, { recursive: true })
     chmodSync(mistaken, 0o777)
     const driver = await driverOn({
-      FND_HOT_START_TIMEOUT_MSECS: '1500',
+      // The function must create its socket within this time.
+      FND_HOT_START_TIMEOUT_MSECS: '10000',
       FND_IOFS_PATH: join(dataDir, 'own'),
       FND_IOFS_DOCKER_PATH: other,
     })

@@ -116,15 +116,16 @@ describe('a pull', () => {
   })
 
   test('from a hung registry fails at its deadline, and blocks no other', async () => {
+    const { name, id } = await privateImage()
     const unresponsive = createServer(() => undefined).listen(0, daemon.gateway)
     await new Promise(resolve => unresponsive.once('listening', resolve))
     const { port } = unresponsive.address() as { port: number }
     await using node = openNode(daemon, {
-      env: { ...auth(), FN_HOT_PULL_TIMEOUT_MSECS: '3000' },
+      // The other pull must fit into this, and the daemon's own TLS timeout is 10 s.
+      env: { ...auth(), FN_HOT_PULL_TIMEOUT_MSECS: '8000' },
     })
     const hung = outcomeOf(node.images.ensure(specOf(`${daemon.gateway}:${port}/x:1`)))
     await until(() => node.images.pulls.length > 0)
-    const { name, id } = await privateImage()
     expect((await node.images.ensure(specOf(name))).id).toBe(id)
     expect(await hung).toMatchObject({
       code: 'pull-timeout',

@@ -55,7 +55,7 @@ test('an app gains no CPU time by more processes or instances', async () => {
 
   expect(await fnd.stop()).toBe(0)
   expect(cgroupsOf(fnd.dataDir)).toEqual([])
-}, 60_000)
+})
 
 test('an instance is throttled at its CPU limit, however it was started', async () => {
   await using fnd = await Fnd.start()
@@ -72,4 +72,4 @@ test('an instance is throttled at its CPU limit, however it was started', async 
     await until(() => /^nr_throttled [1-9]/m.test(read('cpu.stat')), 'it is throttled')
     expect(read('cpu.cfs_quota_us') || read('cpu.max')).toMatch(/^20000\b/)
   }
-}, 60_000)
+})

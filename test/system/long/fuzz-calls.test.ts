@@ -15,7 +15,7 @@ beforeAll(async () => {
     const bytes = request.body === null ? 0 : (await request.bytes()).length
     return new Response('got ' + bytes)
   } }`
-  fn = await fnd.deploy('hello', { source }, { settings: { concurrency: 50 }, timeout: 2 })
+  fn = await fnd.deploy('hello', { source }, { settings: { concurrency: 50 }, timeout: 10 })
   await (await fetch(fn.url)).text()
 })
 
@@ -220,7 +220,9 @@ test('huge heads, endless heads and pipelines do no harm', async () => {
   // Pipelined requests that get an immediate response are served in order. For others the server
   // may close the connection, and RFC 9112 §9.3.2 has the client retry.
   const ready = 'GET /healthz HTTP/1.1\r\nhost: f\r\n\r\n'
-  expect(statuses(await exchange(ready.repeat(200), 500))).toEqual(Array(200).fill(200))
+  using pipeline = new RawConnection(fnd.port).send(ready.repeat(200))
+  await until(() => pipeline.isEnded || statuses(pipeline.text).length >= 200, 'all are served')
+  expect(statuses(pipeline.text)).toEqual(Array(200).fill(200))
   const called = 'POST /t/e2e/hello HTTP/1.1\r\nhost: f\r\ncontent-length: 2\r\n\r\nhi'
   const responses = statuses(await exchange(called.repeat(200), 500))
   expect(responses.every(status => status === 200)).toBe(true)

@@ -111,7 +111,7 @@ describe('instances', () => {
   })
 
   test('stop when they are idle for too long', async () => {
-    const fn = await fnd.deploy('idle', hello('idle'), { idle_timeout: 1 })
+    const fn = await fnd.deploy('idle', hello('idle'), { idle_timeout: 4 })
     await (await fetch(fn.url)).text()
     const [instance] = (await fnd.describe(fn.id)).instances
     expect(instance).toBeDefined()
@@ -131,7 +131,7 @@ describe('instances', () => {
     const first = await small.deploy('first', code)
     const second = await small.deploy('second', code)
     const third = await small.deploy('third', code)
-    const fourth = await small.deploy('fourth', sleeper(600))
+    const fourth = await small.deploy('fourth', sleeper(3000))
     for (const fn of [first, second, third]) await (await fetch(fn.url)).text()
     expect(await (await fetch(fourth.url)).json()).toMatchObject({ most: 1 })
     expect((await small.describe(first.id)).instances).toHaveLength(0)
@@ -199,7 +199,7 @@ describe('a change under load', () => {
   })
 
   test('that deletes the function lets its calls finish, then gives 404', async () => {
-    const fn = await fnd.deploy('doomed', sleeper(2000))
+    const fn = await fnd.deploy('doomed', sleeper(4000))
     const running = Array.from({ length: 3 }, () => fetch(fn.url))
     await until(async () => {
       const { busy, waiting } = await fnd.describe(fn.id)

@@ -1,5 +1,6 @@
 /** The old server and the one that was restored from it. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { statSync } from 'node:fs'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
@@ -55,7 +56,10 @@ async function untilStatusBegins(pattern: RegExp): Promise<void> {
 async function replaceRunningServer(): Promise<void> {
   await replace()
   // The server records every five seconds that it is running.
-  await Bun.sleep(6000)
+  const replacedMs = Date.now()
+  const heartbeat = `${node.dataDir}/offsite-heartbeat`
+  const recordedMs = () => statSync(heartbeat, { throwIfNoEntry: false })?.mtimeMs ?? 0
+  await until(() => recordedMs() > replacedMs + 1000, 'it has run since the takeover')
   await node.stop('SIGKILL')
   await node.start()
   await untilStatusBegins(/was replaced.*run twice/)
