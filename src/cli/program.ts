@@ -83,6 +83,8 @@ export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands
       optionDescription,
     })
     .configureOutput({
+      writeOut: text => host.terminal.outputs.stdout.write(text),
+      getOutHelpWidth: () => host.terminal.outputs.stdout.columns ?? 80,
       writeErr: text => host.terminal.note(text.trimEnd()),
       outputError: (text, write) => {
         const failure = new CliError('usage', text.trim().replace(/^error: /, ''))

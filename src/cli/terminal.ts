@@ -4,25 +4,38 @@ import { isatty } from 'node:tty'
 import { Interrupts } from './interrupts.ts'
 import { plainText } from './output/terminal-text.ts'
 
-/** Standard input, output and error of this process. */
+interface Output extends Writable {
+  readonly isTTY?: boolean
+  readonly columns?: number
+  readonly fd?: number
+}
+
+type Outputs = Readonly<Record<'stdout' | 'stderr', Output>>
+
+/** Standard input, output and error, by default those of this process. */
 export class Terminal {
-  readonly isOutTty: boolean = process.stdout.isTTY === true
-  readonly isErrTty: boolean = process.stderr.isTTY === true
-  /** Few commands read their input, and the first use of `process.stdin` builds its stream. */
-  readonly isInTty: boolean = isatty(0)
+  readonly outputs: Outputs
+  readonly isOutTty: boolean
+  readonly isErrTty: boolean
+  readonly isInTty: boolean
   readonly interrupts = new Interrupts(text => this.note(text))
   /** The current progress line, which `progress` replaces and other output clears. */
   #progress = ''
 
-  constructor() {
+  /** Few commands read their input, and the first use of `process.stdin` builds its stream. */
+  constructor(outputs: Outputs = process, isInTty = isatty(0)) {
+    this.outputs = outputs
+    this.isOutTty = outputs.stdout.isTTY === true
+    this.isErrTty = outputs.stderr.isTTY === true
+    this.isInTty = isInTty
     // Write callbacks also get the error; without a listener the process would crash.
-    process.stdout.on('error', () => undefined)
+    outputs.stdout.on('error', () => undefined)
   }
 
   /** Resolves when the chunk is flushed, so that a slow reader applies backpressure. */
   write(chunk: string | Uint8Array, stream: 'stdout' | 'stderr' = 'stdout'): Promise<void> {
     this.clearProgress()
-    return writeChunk(process[stream], chunk)
+    return writeChunk(this.outputs[stream], chunk)
   }
 
   /** A pipe gets the text unchanged, since it may be a value that a script reads. */
@@ -33,28 +46,29 @@ export class Terminal {
   /** Prints a warning, hint or status message to standard error. */
   note(text: string, { keepsColours = false } = {}): void {
     this.clearProgress()
-    process.stderr.write(`${plainText(text, keepsColours && this.isErrTty)}\n`)
+    this.outputs.stderr.write(`${plainText(text, keepsColours && this.isErrTty)}\n`)
   }
 
   /** Shows a line that the next one replaces. Does nothing unless stderr is a terminal. */
   progress(text: string): void {
     if (!this.isErrTty) return
-    this.#progress = plainText(text).slice(0, (process.stderr.columns ?? 80) - 1)
-    process.stderr.write(`\r\u001b[K${this.#progress}`)
+    this.#progress = plainText(text).slice(0, (this.outputs.stderr.columns ?? 80) - 1)
+    this.outputs.stderr.write(`\r\u001b[K${this.#progress}`)
   }
 
   /** Whether output or errors are being written to this file. */
   writesTo(path: string): boolean {
     const file = statSync(path, { throwIfNoEntry: false })
     if (file === undefined) return false
-    const own = [process.stdout.fd, process.stderr.fd].map(fd => fstatSync(fd))
+    const { stdout, stderr } = this.outputs
+    const own = [stdout.fd, stderr.fd].filter(fd => fd !== undefined).map(fd => fstatSync(fd))
     return own.some(({ dev, ino }) => dev === file.dev && ino === file.ino)
   }
 
   clearProgress(): void {
     if (this.#progress === '') return
     this.#progress = ''
-    process.stderr.write('\r\u001b[K')
+    this.outputs.stderr.write('\r\u001b[K')
   }
 }
 
