@@ -1,13 +1,5 @@
 /** The cluster commands, against the real API over a mock cluster of three nodes. */
-import {
-  afterAll,
-  beforeAll,
-  beforeEach,
-  describe,
-  expect,
-  setDefaultTimeout,
-  test,
-} from 'bun:test'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'bun:test'
 import {
   existsSync,
   mkdirSync,
@@ -24,10 +16,7 @@ import { FndError } from '../../src/base/errors.ts'
 import type { ScaleReport } from '../../src/status/scale.ts'
 import { ClusterFixture } from '../api/cluster-fixture.ts'
 import { type Harness, openApi, token } from '../api/harness.ts'
-import { runCli } from './run-cli.ts'
-
-// Each test starts processes, on a machine that may be busy with others.
-setDefaultTimeout(60_000)
+import { runInProcess } from './in-process.ts'
 
 const cluster = new ClusterFixture()
 let api: Harness
@@ -92,7 +81,7 @@ beforeEach(() => {
 })
 
 const run = (args: string[]) =>
-  runCli(args, { server: { url: `http://127.0.0.1:${listener.port}`, token }, cwd: dir })
+  runInProcess(args, { server: { url: `http://127.0.0.1:${listener.port}`, token }, cwd: dir })
 
 describe('nodes', () => {
   test('without a subcommand, lists the nodes in a table', async () => {

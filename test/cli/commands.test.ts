@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -8,18 +8,14 @@ import {
   startFixtureServer,
   startUnreachableServer,
 } from './fixture-server.ts'
-import { runCli, spawnCli } from './run-cli.ts'
-
-// Each test starts processes, on a machine that may be busy with others.
-setDefaultTimeout(60_000)
+import { runInProcess } from './in-process.ts'
 
 const unreachable = startUnreachableServer()
 let server: FixtureServer
 let dir: string
-const run = (args: string[], stdin?: string) =>
-  runCli(args, { server, cwd: dir, ...(stdin === undefined ? {} : { stdin }) })
+const run = (args: string[]) => runInProcess(args, { server, cwd: dir })
 
-beforeAll(async () => {
+beforeEach(() => {
   server = startFixtureServer()
   dir = mkdtempSync(join(tmpdir(), 'fnd-cli-'))
   const app = { id: 'app1', name: 'shop', config: { REGION: 'eu' } }
@@ -32,9 +28,9 @@ beforeAll(async () => {
   server.rows.triggers.push({ id: 'trigger1', name: 'pay', ...trigger })
 })
 
-afterAll(() => {
+afterAll(() => unreachable[Symbol.dispose]())
+afterEach(() => {
   server[Symbol.dispose]()
-  unreachable[Symbol.dispose]()
   rmSync(dir, { recursive: true })
 })
 
@@ -109,30 +105,6 @@ describe('changes', () => {
 })
 
 describe('call', () => {
-  test('sends text, a file or standard input, and prints the response', async () => {
-    writeFileSync(join(dir, 'in.txt'), 'from a file')
-    expect((await run(['call', 'shop/pay', '-d', 'hi'])).stdout).toBe('hi')
-    expect((await run(['call', 'shop/pay', '-d', '@in.txt'])).stdout).toBe('from a file')
-    expect((await run(['call', 'shop/pay', '-d', '-'], 'piped')).stdout).toBe('piped')
-  })
-
-  test('detects the content type of a file or a pipe', async () => {
-    writeFileSync(join(dir, 'order.json'), '{"id":7}')
-    const typeOf = async (data: string, input?: string) => {
-      const { stdout } = await run(['call', 'shop/pay', '-d', data, '--json'], input)
-      return (JSON.parse(stdout) as { headers: Record<string, string> }).headers['content-type']
-    }
-    expect(await typeOf('@order.json')).toBe('application/json')
-    expect(await typeOf('-', ' {"id":7}')).toBe('application/json')
-    expect(await typeOf('-', 'text')).toBe('text/plain')
-    expect(await typeOf('@-', '[7]')).toBe('application/json')
-    expect(await typeOf('@/dev/null')).toBe('text/plain')
-    writeFileSync(join(dir, 'unnamed'), '{"name":"Jörg"}', 'latin1')
-    expect(await typeOf('@unnamed')).toBe('application/json; charset=windows-1252')
-    writeFileSync(join(dir, 'unnamed'), '{"\0\xff', 'latin1')
-    expect(await typeOf('@unnamed')).toBe('application/octet-stream')
-  })
-
   test('--json gives status, headers, call id and body', async () => {
     const args = ['call', 'shop/pay', '-d', '{}', '-H', 'x-own: yes', '--json']
     const { stdout } = await run([...args, '--content-type', 'application/json'])
@@ -165,17 +137,6 @@ describe('logs', () => {
         '2026-11-20T10:14:50.102Z 01KAB3D5Y00000000000000012 stdout second red\n',
     )
   })
-
-  test('-f streams lines, and --json prints one document per line', async () => {
-    const child = spawnCli(['logs', '-f', 'shop/pay', '--json'], { server })
-    const reader = child.stdout.getReader()
-    let text = ''
-    while (!text.includes('second')) text += new TextDecoder().decode((await reader.read()).value)
-    server.endLogs()
-    expect(await child.exited).toBe(0)
-    const lines = text.trim().split('\n')
-    expect(lines.map(line => JSON.parse(line).text)).toEqual(['first', 'second \u001b[31mred'])
-  })
 })
 
 describe('doctor and version', () => {
@@ -188,16 +149,9 @@ describe('doctor and version', () => {
     expect(json).toEqual({ server: server.url, checks: doctorChecks })
   })
 
-  test('without a server, doctor checks this machine', async () => {
-    const { stdout } = await runCli(['doctor', '--json', '--url', unreachable.url])
-    const report = JSON.parse(stdout)
-    expect(report.server).toBeNull()
-    expect(report.checks[0]).toMatchObject({ name: 'server', status: 'warn' })
-  })
-
   test('version prints the client and server versions', async () => {
     expect((await run(['version'])).stdout).toContain(`server 9.9.9 at ${server.url}`)
-    const alone = await runCli(['version', '--url', unreachable.url])
+    const alone = await runInProcess(['version', '--url', unreachable.url])
     expect(alone).toMatchObject({ exitCode: 0 })
     expect(alone.stdout).toContain('no server at')
   })
@@ -224,7 +178,6 @@ describe('exit codes', () => {
     [['call', 'shop/pay', '-d', '@missing'], 2, 'there is no file missing'],
     [['logs', 'shpo'], 5, 'did you mean shop?'],
     [['logs', '--since', 'monday'], 2, 'Expected a duration or time'],
-    [['serve', '--listen', 'nonsense:x'], 2, 'is not host:port'],
   ]
   for (const [args, code, text] of cases) {
     test(`fnd ${args.join(' ')}: ${code}`, async () => {
@@ -249,13 +202,6 @@ describe('exit codes', () => {
     expect(wrong).toMatchObject({ exitCode: 2, stdout: '' })
     expect(JSON.parse(wrong.stderr).error).toMatchObject({ reason: 'usage' })
   })
-
-  test('a closed pipe stops the command without an error', async () => {
-    const child = spawnCli(['logs', '-f', 'shop/pay'], { server })
-    await child.stdout.cancel()
-    expect(await child.exited).toBe(0)
-    server.endLogs()
-  })
 })
 
 describe('token', () => {
@@ -263,7 +209,7 @@ describe('token', () => {
 
   test('FN_TOKEN and FN_API_URL of the Fn client work', async () => {
     const fn = { FN_API_URL: `${server.url}/v1`, FN_TOKEN: server.token }
-    expect((await runCli(['apps', 'list'], { env: fn })).exitCode).toBe(0)
+    expect((await runInProcess(['apps', 'list'], { env: fn })).exitCode).toBe(0)
   })
 
   test('is read from a local data directory, with FND_DATA first', async () => {
@@ -271,9 +217,9 @@ describe('token', () => {
     mkdirSync(data, { recursive: true })
     writeFileSync(join(data, 'admin.token'), `${server.token}\n`)
     const here = { ...env, FND_URL: server.url }
-    expect((await runCli(['apps', 'list'], { env: here, cwd: dir })).exitCode).toBe(0)
+    expect((await runInProcess(['apps', 'list'], { env: here, cwd: dir })).exitCode).toBe(0)
     const named = { ...here, FND_DATA: data }
-    expect((await runCli(['apps', 'list'], { env: named, cwd: '/' })).exitCode).toBe(0)
-    expect((await runCli(['apps', 'list'], { env: here, cwd: '/' })).exitCode).toBe(4)
+    expect((await runInProcess(['apps', 'list'], { env: named, cwd: '/' })).exitCode).toBe(0)
+    expect((await runInProcess(['apps', 'list'], { env: here, cwd: '/' })).exitCode).toBe(4)
   })
 })

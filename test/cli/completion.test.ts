@@ -1,10 +1,7 @@
 /** The candidates that `fnd complete` offers. test/system/cli runs the scripts in real shells. */
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { type FixtureServer, startFixtureServer, startUnreachableServer } from './fixture-server.ts'
-import { runCli } from './run-cli.ts'
-
-// Each test starts processes, on a machine that may be busy with others.
-setDefaultTimeout(60_000)
+import { runInProcess } from './in-process.ts'
 
 const unreachable = startUnreachableServer()
 let server: FixtureServer
@@ -48,7 +45,7 @@ describe('fnd complete', () => {
   ]
   for (const [words, values, ending] of cases) {
     test(words.join(' '), async () => {
-      const { stdout } = await runCli(['complete', '--', ...words], { server })
+      const { stdout } = await runInProcess(['complete', '--', ...words], { server })
       const lines = stdout.trimEnd().split('\n')
       expect(lines.at(-1)).toBe(`:${ending}`)
       expect(lines.slice(0, -1).map(line => line.split('\t')[0] ?? '')).toEqual(values)

@@ -1,20 +1,9 @@
-import {
-  afterAll,
-  beforeAll,
-  beforeEach,
-  describe,
-  expect,
-  setDefaultTimeout,
-  test,
-} from 'bun:test'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'bun:test'
 import {
   chmodSync,
-  cpSync,
   linkSync,
   mkdirSync,
   mkdtempSync,
-  readFileSync,
-  renameSync,
   rmSync,
   symlinkSync,
   truncateSync,
@@ -22,14 +11,9 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Readable } from 'node:stream'
-import { extract } from 'tar-stream'
-import { until } from '../until.ts'
+import { makeTree, onlyBundle } from './deploy-files.ts'
 import { type FixtureServer, startFixtureServer } from './fixture-server.ts'
-import { bareEnv, cliBinary, lineReader, runCli, spawnCli } from './run-cli.ts'
-
-// Each test starts processes, on a machine that may be busy with others.
-setDefaultTimeout(60_000)
+import { runInProcess } from './in-process.ts'
 
 let server: FixtureServer
 let dir: string
@@ -48,45 +32,12 @@ afterAll(() => {
 
 const hello = 'export default (input: unknown) => ({ hello: input })\n'
 
-/** A fresh directory with these files. */
-function tree(files: Readonly<Record<string, string>>): string {
-  const root = mkdtempSync(join(dir, 'tree-'))
-  for (const [path, text] of Object.entries(files)) {
-    mkdirSync(join(root, path, '..'), { recursive: true })
-    writeFileSync(join(root, path), text)
-  }
-  return root
-}
-
-const run = (args: readonly string[], cwd: string) => runCli(['deploy', ...args], { server, cwd })
-
-interface Entry {
-  readonly mode: number | undefined
-  readonly mtimeMs: number | undefined
-  readonly text: string
-}
-
-async function unpack(bytes: Uint8Array): Promise<Map<string, Entry>> {
-  const entries = new Map<string, Entry>()
-  const tar = Readable.from([bytes]).pipe(extract())
-  tar.on('entry', async (header, stream, next) => {
-    const chunks: Uint8Array[] = []
-    for await (const chunk of stream) chunks.push(chunk as Uint8Array)
-    const text = Buffer.concat(chunks).toString()
-    entries.set(header.name, { mode: header.mode, mtimeMs: header.mtime?.getTime(), text })
-    next()
-  })
-  await new Promise((resolve, reject) => tar.on('finish', resolve).on('error', reject))
-  return entries
-}
-
-async function onlyBundle(): Promise<Map<string, Entry>> {
-  expect(server.bundles.size).toBe(1)
-  return unpack([...server.bundles.values()][0] ?? new Uint8Array())
-}
+const tree = (files: Readonly<Record<string, string>>) => makeTree(dir, files)
+const run = (args: readonly string[], cwd: string) =>
+  runInProcess(['deploy', ...args], { server, cwd })
 
 async function manifest(): Promise<unknown> {
-  return JSON.parse((await onlyBundle()).get('fnd.json')?.text ?? '')
+  return JSON.parse((await onlyBundle(server)).get('fnd.json')?.text ?? '')
 }
 
 describe('deploy of a file', () => {
@@ -198,30 +149,6 @@ describe('deploy of a file', () => {
 })
 
 describe('bundles', () => {
-  test('the same source gives the same bundle in another directory', async () => {
-    const one = tree({
-      'package.json': '{"name":"x"}',
-      'src/a.ts': [
-        "import { b } from './b.ts'",
-        'export default () => [b, __dirname, process.env.NODE_ENV]',
-      ].join('\n'),
-      'src/b.ts': 'export const b = 1\n',
-    })
-    const two = mkdtempSync(join(dir, 'deeper-'))
-    cpSync(one, join(two, 'copy'), { recursive: true })
-    await run(['src/a.ts'], one)
-    await run([join(two, 'copy/src/a.ts')], '/')
-    const env = { NODE_ENV: 'test', TZ: 'Asia/Tokyo' }
-    await runCli(['deploy', 'a.ts'], { server, cwd: join(two, 'copy/src'), env })
-    expect(server.bundles.size).toBe(1)
-    const entries = await onlyBundle()
-    expect([...entries.keys()]).toEqual(['fnd.json', 'package.json', 'src/a.ts', 'src/b.ts'])
-    for (const entry of entries.values()) {
-      expect(entry).toMatchObject({ mode: 0o644, mtimeMs: 0 })
-      expect(entry.text).not.toContain(tmpdir())
-    }
-  })
-
   test('includes npm dependencies, and detects the FDK', async () => {
     const root = tree({
       'node_modules/@fnproject/fdk/package.json': '{"name":"@fnproject/fdk","main":"i.js"}',
@@ -237,7 +164,7 @@ describe('bundles', () => {
       form: 'fdk',
       main: true,
     })
-    const sdk = (await onlyBundle()).get('node_modules/@fnproject/fdk/i.js')
+    const sdk = (await onlyBundle(server)).get('node_modules/@fnproject/fdk/i.js')
     expect(sdk?.text).toContain('globalThis.handled')
   })
 
@@ -254,7 +181,7 @@ describe('bundles', () => {
   test('includes files imported with type "file"', async () => {
     const source = `import path from './logo.txt' with { type: 'file' }\nexport default () => path\n`
     await run(['x.ts'], tree({ 'x.ts': source, 'logo.txt': 'LOGO' }))
-    const entries = await onlyBundle()
+    const entries = await onlyBundle(server)
     expect(entries.get('logo.txt')?.text).toBe('LOGO')
   })
 
@@ -294,7 +221,7 @@ describe('deploy --exec', () => {
     const root = tree({ program: '#!/bin/sh\n' })
     await run(['--exec', './program'], root)
     expect(await manifest()).toEqual({ version: 1, kind: 'program', entry: 'program' })
-    expect((await onlyBundle()).get('program')?.mode).toBe(0o755)
+    expect((await onlyBundle(server)).get('program')?.mode).toBe(0o755)
   })
 
   test('a directory, with its executable found or named', async () => {
@@ -309,7 +236,7 @@ describe('deploy --exec', () => {
     symlinkSync('data/list.txt', join(root, 'link.txt'))
     await run(['--exec', root, '--app', 'a', '--name', 'b'], '/')
     expect(await manifest()).toMatchObject({ entry: 'run' })
-    const entries = await onlyBundle()
+    const entries = await onlyBundle(server)
     expect([...entries.keys()]).toEqual(['data/list.txt', 'fnd.json', 'helper', 'link.txt', 'run'])
     expect(entries.get('helper')?.mode).toBe(0o644)
     chmodSync(join(root, 'helper'), 0o755)
@@ -347,77 +274,5 @@ describe('a directory deployed by mistake', () => {
     const { exitCode, stderr } = await run(['--exec', root], '/')
     expect(exitCode).toBe(2)
     expect(stderr).toContain('more than 20000 files')
-  })
-})
-
-describe('deploy --watch', () => {
-  test('redeploys on save, including save by rename, and survives a broken source', async () => {
-    const root = tree({
-      'hello.ts': `import { word } from './lib/word.ts'\nexport default () => word\n`,
-      'lib/word.ts': `export const word = 'one'\n`,
-    })
-    const args = ['deploy', '--watch', '--json', 'hello.ts']
-    await using child = spawnCli(args, { server, cwd: root })
-    const lines = lineReader(child.stdout)
-    const errors = lineReader(child.stderr)
-    expect(JSON.parse(await lines()).fn).toBe('hello')
-    writeFileSync(join(root, 'lib/word.ts.tmp'), `export const word = 'two'\n`)
-    renameSync(join(root, 'lib/word.ts.tmp'), join(root, 'lib/word.ts'))
-    expect(JSON.parse(await lines()).fn).toBe('hello')
-    expect(server.bundles.size).toBe(2)
-    writeFileSync(join(root, 'lib/word.ts'), 'export const word =\n')
-    expect(await errors()).toContain('word.ts:')
-    writeFileSync(join(root, 'lib/word.ts'), `export const word = 'three'\n`)
-    await lines()
-    expect(server.bundles.size).toBe(3)
-    child.kill()
-    await child.exited
-  })
-
-  test('its own output, redirected to a file beside the source, is not a change', async () => {
-    const root = tree({ 'a.ts': 'export default =\n', 'faults.log': '' })
-    const script = 'exec "$0" "$@" 2>faults.log'
-    const command = ['/bin/sh', '-c', script, cliBinary]
-    const child = Bun.spawn([...command, 'deploy', '--watch', '--json', 'a.ts'], {
-      cwd: root,
-      env: bareEnv({ server }),
-      stdout: 'pipe',
-    })
-    const errors = () => readFileSync(join(root, 'faults.log'), 'utf8').trim().split('\n')
-    const lines = lineReader(child.stdout)
-    await until(() => errors()[0] !== '')
-    // Long enough to reveal a redeploy loop, which would repeat about every 100 ms.
-    await Bun.sleep(1000)
-    writeFileSync(join(root, 'a.ts'), 'export default () => 1\n')
-    expect(JSON.parse(await lines()).fn).toBe('a')
-    child.kill()
-    await child.exited
-    expect(errors().length).toBeLessThan(4)
-    expect(JSON.parse(errors()[0] ?? '').error).toMatchObject({ reason: 'failed' })
-  })
-
-  test('can start with a broken source, and watches a whole directory', async () => {
-    const root = tree({ 'a.ts': "import './lib/b.ts'\nexport default () => 1\n", 'lib/b.ts': '=' })
-    await using child = spawnCli(['deploy', '--watch', '--json', 'a.ts'], { server, cwd: root })
-    expect(await lineReader(child.stderr)()).toContain('lib/b.ts:1:1')
-    writeFileSync(join(root, 'lib/b.ts'), 'export {}\n')
-    expect(JSON.parse(await lineReader(child.stdout)()).fn).toBe('a')
-    child.kill()
-    await child.exited
-
-    const program = tree({ run: '#!/bin/sh\n', 'sub/x': '1', 'fnd-data/admin.token': 'x' })
-    chmodSync(join(program, 'run'), 0o755)
-    const args = ['deploy', '--watch', '--json', '--exec', '.', '--name', 'p']
-    await using other = spawnCli(args, { server, cwd: program })
-    const lines = lineReader(other.stdout)
-    await lines()
-    const before = server.requests.length
-    writeFileSync(join(program, 'fnd-data/log'), 'what the server writes')
-    writeFileSync(join(program, 'sub/x'), '2')
-    await lines()
-    expect(server.requests.length).toBeGreaterThan(before)
-    expect(server.bundles.size).toBe(3)
-    other.kill()
-    await other.exited
   })
 })

@@ -54,7 +54,8 @@ export function startFixtureServer(): FixtureServer {
     idleTimeout: 0,
     fetch: async request => {
       const response = await respond(request, fixture, ends)
-      response.headers.set('fnd-cluster-version', '7')
+      // The mark of an older release. With a version, responses would have to have every field.
+      response.headers.set('fnd-applied-index', '1')
       return response
     },
   })

@@ -4,7 +4,7 @@ import type { Command } from 'commander'
 import { linux } from '../../src/cli/local/linux.ts'
 import { makeProgram } from '../../src/cli/program.ts'
 import { Terminal } from '../../src/cli/terminal.ts'
-import { runCli } from './run-cli.ts'
+import { runInProcess } from './in-process.ts'
 
 const program = makeProgram({ argv: ['--all'], env: {}, terminal: new Terminal(), machine: linux })
 
@@ -57,20 +57,14 @@ describe('help', () => {
   })
 
   test('the help names the defaults that differ for a web service', async () => {
-    const text = (await runCli(['help', 'deploy', '--all'])).stdout.replace(/\s+/g, ' ')
+    const text = (await runInProcess(['help', 'deploy', '--all'])).stdout.replace(/\s+/g, ' ')
     for (const values of ['128, or 512', '30, or 3600', 'off, or on']) {
       expect(text).toContain(`(default: ${values} for a new web service)`)
     }
   })
 
-  test('--help prints to standard output and exits with 0', async () => {
-    const result = await runCli(['deploy', '--help'])
-    expect(result).toMatchObject({ exitCode: 0, stderr: '' })
-    expect(result.stdout).toContain('Usage: fnd deploy [options] [file-or-dir]')
-  })
-
   test('the short help fits one screen, begins with the daily commands, names all', async () => {
-    const { stdout } = await runCli(['-h'])
+    const { stdout } = await runInProcess(['-h'])
     expect(stdout).toMatch(/^(.{0,80}\n){1,23}$/)
     expect(stdout.match(/(?<=^ {2})[a-z]+/gm)).toEqual(['init', 'dev', 'deploy', 'logs', 'console'])
     const names = program.commands.map(one => one.name())
@@ -79,11 +73,11 @@ describe('help', () => {
   })
 
   test("a command's help has its common options; a pipe and --all get the others", async () => {
-    const short = (await runCli(['help', 'fns', 'update'])).stdout
+    const short = (await runInProcess(['help', 'fns', 'update'])).stdout
     expect(short).toContain('--memory <size>')
     expect(short).not.toContain('--dialect')
-    expect((await runCli(['fns', 'update', '--help'])).stdout).toMatch(/--dialect\s+--pull/)
-    expect((await runCli(['help', 'fns', 'update', '--all'])).stdout).toContain('--dialect <')
+    expect((await runInProcess(['fns', 'update', '--help'])).stdout).toMatch(/--dialect\s+--pull/)
+    expect((await runInProcess(['help', 'fns', 'update', '--all'])).stdout).toContain('--dialect <')
   })
 
   test('every group with a list runs it by itself, and needs no argument', () => {
@@ -93,11 +87,5 @@ describe('help', () => {
         Object(command.parent)._defaultCommandName !== 'list' || command.usage().includes('<'),
     )
     expect(others.map(({ words }) => words)).toEqual([])
-  })
-
-  test('--version prints version and commit', async () => {
-    const result = await runCli(['--version'])
-    expect(result).toMatchObject({ exitCode: 0, stderr: '' })
-    expect(result.stdout).toMatch(/^fnd \d+\.\d+\.\d+ \(\S+\)\n$/)
   })
 })

@@ -4,11 +4,11 @@ import type { BundleContent } from '../../src/bundler/bundle.ts'
 import { FndClient } from '../../src/cli/client.ts'
 import { uploadBundle } from '../../src/cli/deploy/upload/bundle.ts'
 import { bundleFilesMax } from '../../src/model/objects.ts'
-import { content } from '../e2e/fnd.ts'
 
 test('a module with too many files is refused before any request', async () => {
   const files = Array.from({ length: bundleFilesMax }, (_, at) => ({ name: `icons/${at}.svg` }))
-  const crowded = { ...content({ source: '' }), files } as unknown as BundleContent
+  const manifest = { version: 1, kind: 'module', entry: 'index.js' }
+  const crowded = { manifest, files, inputs: [] } as unknown as BundleContent
   // Without a client, a request would fail with another error.
   await expect(uploadBundle({} as never, crowded)).rejects.toThrow(
     `the bundle has ${bundleFilesMax + 1} files, and the limit is ${bundleFilesMax}`,

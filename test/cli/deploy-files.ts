@@ -1,0 +1,42 @@
+/** The files that a test deploys, and those that the mock server receives. */
+import { expect } from 'bun:test'
+import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { extract } from 'tar-stream'
+import type { FixtureServer } from './fixture-server.ts'
+
+/** Creates a fresh directory in `dir` with these files. */
+export function makeTree(dir: string, files: Readonly<Record<string, string>>): string {
+  const root = mkdtempSync(join(dir, 'tree-'))
+  for (const [path, text] of Object.entries(files)) {
+    mkdirSync(join(root, path, '..'), { recursive: true })
+    writeFileSync(join(root, path), text)
+  }
+  return root
+}
+
+interface Entry {
+  readonly mode: number | undefined
+  readonly mtimeMs: number | undefined
+  readonly text: string
+}
+
+async function unpack(bytes: Uint8Array): Promise<Map<string, Entry>> {
+  const entries = new Map<string, Entry>()
+  const tar = Readable.from([bytes]).pipe(extract())
+  tar.on('entry', async (header, stream, next) => {
+    const chunks: Uint8Array[] = []
+    for await (const chunk of stream) chunks.push(chunk as Uint8Array)
+    const text = Buffer.concat(chunks).toString()
+    entries.set(header.name, { mode: header.mode, mtimeMs: header.mtime?.getTime(), text })
+    next()
+  })
+  await new Promise((resolve, reject) => tar.on('finish', resolve).on('error', reject))
+  return entries
+}
+
+export async function onlyBundle(server: FixtureServer): Promise<Map<string, Entry>> {
+  expect(server.bundles.size).toBe(1)
+  return unpack([...server.bundles.values()][0] ?? new Uint8Array())
+}
