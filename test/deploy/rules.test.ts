@@ -2,27 +2,31 @@
 /** The rules judge the state that a change leaves, by whichever way it is reached. */
 import { afterAll, expect, setDefaultTimeout, test } from 'bun:test'
 import fc from 'fast-check'
-import { Fnd } from '../e2e/fnd.ts'
+import { openServer } from '../api/access/server.ts'
 import { seeded } from '../seed.ts'
-import { respondsWith, Workspace } from './workspace.ts'
+import { InProcessWorkspace } from './in-process-workspace.ts'
 
 setDefaultTimeout(240_000)
 
-const fnd = await Fnd.start()
-const user = new Workspace(fnd, {
-  'web.ts': respondsWith('one'),
-  'two.ts': respondsWith('two'),
+const fnd = await openServer()
+const user = new InProcessWorkspace(fnd, {
+  'web.ts': "export default () => 'one'",
+  'two.ts': "export default () => 'two'",
   'db/Procfile': 'web: node db.js',
   'db/db.js': `require('net').createServer().listen(5432)
     require('http').createServer((_, response) => response.end()).listen(process.env.PORT)`,
 })
 afterAll(async () => {
-  await fnd[Symbol.asyncDispose]()
+  await fnd.close()
   user[Symbol.dispose]()
 })
 
+async function appIdOf(name: string): Promise<string> {
+  return (await fnd.ok(`GET /v2/apps?name=${name}`)).items[0].id
+}
+
 await user.ok('deploy two.ts --app other --no-check')
-const otherFns = await fnd.api('GET', `/v2/fns?app_id=${await fnd.appId('other')}`)
+const otherFns = await fnd.ok(`GET /v2/fns?app_id=${await appIdOf('other')}`)
 const otherImage: string = otherFns.items[0].image
 
 /** The settings of the function `web`, in an app with Redis and a quota of 256 MiB. */
@@ -39,14 +43,14 @@ let apps = 0
 
 async function createApp(): Promise<string> {
   const app = `shop${++apps}`
-  await fnd.api('POST', '/v2/apps', { name: app })
+  await fnd.ok('POST /v2/apps', { name: app })
   await user.ok(`redis enable ${app}`)
   return app
 }
 
 async function setQuota(app: string): Promise<void> {
   const annotations = { 'fnd.io/memory-quota': 256 }
-  await fnd.api('PUT', `/v2/apps/${await fnd.appId(app)}`, { annotations })
+  await fnd.ok(`PUT /v2/apps/${await appIdOf(app)}`, { annotations })
 }
 
 function verdictOf(output: string): Verdict {
@@ -97,19 +101,23 @@ const ways: Record<string, (app: string, wanted: Wanted) => Promise<Verdict>> = 
   },
   async rollback(app, wanted) {
     await user.ok(`${deploy(app)} ${flagsOf(wanted)}`)
-    const [fn] = (await fnd.api('GET', `/v2/fns?app_id=${await fnd.appId(app)}`)).items
+    const [fn] = (await fnd.ok(`GET /v2/fns?app_id=${await appIdOf(app)}`)).items
     const config = Object.fromEntries(Object.keys(wanted.config).map(name => [name, '']))
-    await fnd.api('PUT', `/v2/fns/${fn.id}`, { image: otherImage, config, memory: 128 })
+    await fnd.ok(`PUT /v2/fns/${fn.id}`, { image: otherImage, config, memory: 128 })
     await setQuota(app)
     // A volume is no part of a version.
     return runAll(`fns update ${app}/web --volume ${wanted.volume}`, `rollback ${app}/web`)
   },
   async "Fn's API"(app, { config, volume, memory }) {
     await Promise.all([user.ok(deploy(app)), setQuota(app)])
-    const [fn] = (await fnd.api('GET', `/v2/fns?app_id=${await fnd.appId(app)}`)).items
+    const [fn] = (await fnd.ok(`GET /v2/fns?app_id=${await appIdOf(app)}`)).items
     const annotations = { 'fnd.io/volumes': volume }
-    const response = await fnd.request('PUT', `/v2/fns/${fn.id}`, { config, memory, annotations })
-    if (!response.ok) return verdictOf(`error: ${Object(await response.json()).message}`)
+    const response = await fnd.send(fnd.root, `PUT /v2/fns/${fn.id}`, {
+      config,
+      memory,
+      annotations,
+    })
+    if (response.status !== 200) return verdictOf(`error: ${response.body.message}`)
     return verdictOf(decodeURIComponent(response.headers.get('fnd-notices') ?? ''))
   },
 }
@@ -177,12 +185,12 @@ test('a volume or a private port ends a canary, which does not come back', async
     expect(stderr).toContain(`warning: the canary of ${name} has ended`)
     const { id } = JSON.parse(stdout)
     const annotations = { 'fnd.io/volumes': '', 'fnd.io/tcp': '' }
-    const response = await fnd.request('PUT', `/v2/fns/${id}`, { annotations })
+    const response = await fnd.send(fnd.root, `PUT /v2/fns/${id}`, { annotations })
     expect([response.status, response.headers.get('fnd-notices') ?? '']).toEqual([
       200,
       expect.not.stringContaining('canary%20of'),
     ])
-    const { items } = await fnd.api('GET', `/fnd/v1/fns/${id}/versions`)
+    const { items } = await fnd.ok(`GET /fnd/v1/fns/${id}/versions`)
     expect(items).toMatchObject([{ percent: 0 }, { percent: 100 }])
   }
 })

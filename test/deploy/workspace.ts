@@ -1,29 +1,17 @@
 /** A user's directory, in which the compiled command line runs against a server. */
 
-import { expect } from 'bun:test'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { bareEnv, type CliOptions } from '../cli/run-cli.ts'
 import { binary, type Fnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
+import { BaseWorkspace, type Files } from './base-workspace.ts'
 
-type Files = Readonly<Record<string, string | Uint8Array>>
-
-export class Workspace implements Disposable {
-  readonly dir = mkdtempSync(join(tmpdir(), 'fnd-workspace-'))
+export class Workspace extends BaseWorkspace<CliOptions> {
   readonly #server: Fnd
 
   constructor(server: Fnd, files: Files = {}) {
+    super(files)
     this.#server = server
-    this.write(files)
-  }
-
-  write(files: Files): void {
-    for (const [name, content] of Object.entries(files)) {
-      mkdirSync(dirname(join(this.dir, name)), { recursive: true })
-      writeFileSync(join(this.dir, name), content)
-    }
   }
 
   async run(line: string, options: CliOptions = {}) {
@@ -68,32 +56,11 @@ export class Workspace implements Disposable {
     }
   }
 
-  async ok(line: string, options?: CliOptions): Promise<string> {
-    const { stdout, stderr, code } = await this.run(line, options)
-    expect(code, `${line}: ${stdout}${stderr}`).toBe(0)
-    return stdout
-  }
-
-  async json(line: string, options?: CliOptions) {
-    return JSON.parse(await this.ok(`${line} --json`, options))
-  }
-
-  /** Returns the exit code and the message. */
-  async fails(line: string, options?: CliOptions): Promise<string> {
-    const { stderr, code } = await this.run(line, options)
-    expect(code, line).not.toBe(0)
-    return `${code} ${stderr}`
-  }
-
   /** Returns the body of a successful response, or else the status. */
   async get(url: string, init?: RequestInit): Promise<string> {
     const response = await fetch(new URL(url, this.#server.url), init)
     const text = await response.text()
     return response.ok ? text : String(response.status)
-  }
-
-  [Symbol.dispose](): void {
-    rmSync(this.dir, { recursive: true, force: true })
   }
 }
 

@@ -9,7 +9,7 @@ import { startNode } from '../../../src/node/node.ts'
 import { buildIndex, completeEntries } from '../../../src/store/bundles/trees/entries.ts'
 import { frameOf, packBlock } from '../../../src/store/bundles/trees/frames.ts'
 import type { WireAuditRecord } from '../../../src/wire/access.ts'
-import { content } from '../../e2e/fnd.ts'
+import { collectFaults } from '../../faults.ts'
 import type { ApiResponse } from '../harness.ts'
 import { checkResponse } from '../responses.ts'
 
@@ -31,6 +31,8 @@ export async function openServer(env: Record<string, string> = {}) {
   if (!read.ok) throw new Error(read.errors.join('; '))
   const umask = process.umask()
   const node = await startNode(read.config, pino({ level: 'silent' }))
+  // The node contains its bugs, which must still fail the test.
+  const faults = collectFaults()
   const root = readFileSync(join(dir, 'data', 'admin.token'), 'utf8').trim()
 
   return {
@@ -38,8 +40,10 @@ export async function openServer(env: Record<string, string> = {}) {
     dataDir: join(dir, 'data'),
     async close() {
       await node.stop()
+      faults[Symbol.dispose]()
       process.umask(umask)
       rmSync(dir, { recursive: true, force: true })
+      if (faults.all.length > 0) throw new Error(`fnd met a bug: ${Bun.inspect(faults.all)}`)
     },
   }
 }
@@ -93,7 +97,12 @@ export function clientOf(url: string, root: string) {
 }
 
 export async function tarOf(word: string) {
-  await using packed = await packBundle(content({ source: `export default () => '${word}'` }))
+  const content = Buffer.from(`export default () => '${word}'`)
+  await using packed = await packBundle({
+    manifest: { version: 1, kind: 'module', entry: 'index.js' },
+    files: [{ path: 'index.js', content, isExecutable: false }],
+    inputs: [],
+  })
   const chunks: Buffer[] = []
   for await (const chunk of packed.chunks()) chunks.push(Buffer.from(chunk))
   return { hash: packed.id, image: `bundle:${packed.id}`, bytes: Buffer.concat(chunks) }

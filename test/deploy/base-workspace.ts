@@ -1,0 +1,51 @@
+import { expect } from 'bun:test'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+
+export type Files = Readonly<Record<string, string | Uint8Array>>
+
+interface Result {
+  readonly stdout: string
+  readonly stderr: string
+  readonly code: number
+}
+
+/** A user's temporary directory. A subclass decides how commands run in it. */
+export abstract class BaseWorkspace<Options> implements Disposable {
+  readonly dir = mkdtempSync(join(tmpdir(), 'fnd-workspace-'))
+
+  constructor(files: Files) {
+    this.write(files)
+  }
+
+  abstract run(line: string, options?: Options): Promise<Result>
+
+  write(files: Files): void {
+    for (const [name, content] of Object.entries(files)) {
+      mkdirSync(dirname(join(this.dir, name)), { recursive: true })
+      writeFileSync(join(this.dir, name), content)
+    }
+  }
+
+  async ok(line: string, options?: Options): Promise<string> {
+    const { stdout, stderr, code } = await this.run(line, options)
+    expect(code, `${line}: ${stdout}${stderr}`).toBe(0)
+    return stdout
+  }
+
+  async json(line: string, options?: Options) {
+    return JSON.parse(await this.ok(`${line} --json`, options))
+  }
+
+  /** Returns the exit code and the message. */
+  async fails(line: string, options?: Options): Promise<string> {
+    const { stderr, code } = await this.run(line, options)
+    expect(code, line).not.toBe(0)
+    return `${code} ${stderr}`
+  }
+
+  [Symbol.dispose](): void {
+    rmSync(this.dir, { recursive: true, force: true })
+  }
+}
