@@ -1,0 +1,178 @@
+/**
+ * Datagrams through the real rules. The host and the containers are network namespaces of this
+ * process, joined by a bridge and with no route to the machine's network.
+ */
+import { afterEach, beforeEach, expect, test } from 'bun:test'
+import { execFileSync } from 'node:child_process'
+import { closeSync, openSync } from 'node:fs'
+import { join } from 'node:path'
+import { systemClock } from '../../../src/base/time/clock.ts'
+import { CLONE_NEWNET } from '../../../src/linux/constants.ts'
+import { Table } from '../../../src/linux/nftables/table.ts'
+import { mustSyscall } from '../../../src/linux/syscall.ts'
+import { LocalApp } from '../../../src/network/local-app.ts'
+import { hostTable } from '../../../src/network/rulesets.ts'
+import { temporaryDir } from '../../store/sample.ts'
+import { until } from '../../until.ts'
+
+const foreignTtl = 63
+const [uidOfA, uidOfB] = [70_001, 70_002]
+let resources: DisposableStack
+let host: Namespace
+
+class Namespace {
+  readonly hostsFile = undefined
+  readonly address: string
+  readonly fd: number
+
+  constructor(number: number) {
+    this.address = `192.0.2.${number}`
+    using _ = rememberNetwork()
+    mustSyscall('unshare', CLONE_NEWNET)
+    this.fd = resources.adopt(openSync('/proc/thread-self/ns/net', 'r'), closeSync)
+  }
+
+  enter<T>(run: () => T): T {
+    using _ = rememberNetwork()
+    mustSyscall('setns', this.fd, CLONE_NEWNET)
+    return run()
+  }
+
+  configure(...commands: string[]): void {
+    this.enter(() => execFileSync('ip', ['-batch', '-'], { input: `${commands.join('\n')}\n` }))
+  }
+
+  /** The rules go by the user who has created a socket. */
+  async openSocket(uid = 0, received: string[] = []) {
+    const socket = await this.enter(() => {
+      process.seteuid?.(uid)
+      try {
+        const data = (_: unknown, bytes: Buffer) => void received.push(String(bytes))
+        return Bun.udpSocket({ hostname: this.address, socket: { data } })
+      } finally {
+        process.seteuid?.(0)
+      }
+    })
+    return resources.adopt(socket, one => one.close())
+  }
+}
+
+/** Disposing of the result returns the thread to its present namespace. */
+function rememberNetwork(): Disposable {
+  const stack = new DisposableStack()
+  const fd = stack.adopt(openSync('/proc/thread-self/ns/net', 'r'), closeSync)
+  stack.defer(() => void mustSyscall('setns', fd, CLONE_NEWNET))
+  return stack
+}
+
+beforeEach(() => {
+  resources = new DisposableStack()
+  host = new Namespace(1)
+  host.configure('link add br0 up type bridge', `address add ${host.address}/24 dev br0`)
+})
+afterEach(() => resources.dispose())
+
+function createContainer(number: number): Namespace {
+  const container = new Namespace(number)
+  const peer = `peer name eth0 netns /proc/${process.pid}/fd/${container.fd}`
+  host.configure(`link add veth${number} up master br0 type veth ${peer}`)
+  container.configure(`address add ${container.address}/24 dev eth0`, 'link set eth0 up')
+  return container
+}
+
+/** The firewall of one run of fnd, with two apps. */
+function startNode() {
+  const node = resources.use(new DisposableStack())
+  const dir = node.use(temporaryDir())
+  const definition = hostTable(`fnd-${crypto.randomUUID()}`, foreignTtl)
+  const table = node.use(host.enter(() => new Table(definition)))
+  const openApp = (appId: string) => {
+    const deps = {
+      appId,
+      table,
+      foreignTtl,
+      clock: systemClock,
+      hostsFile: join(dir.path, appId),
+      listen: () => expect.unreachable(),
+      onEmpty: () => undefined,
+      onFailure: () => expect.unreachable(),
+    }
+    return node.use(new LocalApp(deps, { appName: appId, ports: [], admittedBy: [], hosts: '' }))
+  }
+  return { a: openApp('a'), b: openApp('b'), stop: () => node.dispose() }
+}
+
+const add = (app: LocalApp, container: Namespace) => host.enter(() => app.addContainer(container))
+
+/** A container, or the uid of a process on the host. */
+type Sender = Namespace | number
+
+/** Both senders go on until several datagrams have arrived, since a new link may lose the first. */
+async function expectAccess(target: Namespace, senders: { refused: Sender; admitted: Sender }) {
+  const received: string[] = []
+  const { port } = await target.openSocket(0, received)
+  const sendAll = async () => {
+    for (const [name, from] of Object.entries(senders)) {
+      const socket = await (typeof from === 'number' ? host.openSocket(from) : from.openSocket())
+      try {
+        socket.send(name, port, target.address)
+      } catch (cause) {
+        // The kernel tells a local sender that a rule has dropped its datagram.
+        if (name === 'admitted' || Object(cause).code !== 'EPERM') throw cause
+      }
+    }
+    return received.length >= 5
+  }
+  await until(sendAll, 'the admitted datagrams arrive')
+  expect([...new Set(received)]).toEqual(['admitted'])
+}
+
+test("a process reaches only its own app's container", async () => {
+  const { a, b } = startNode()
+  const target = createContainer(2)
+  add(a, target)
+  a.addProcess(uidOfA)
+  b.addProcess(uidOfB)
+  await expectAccess(target, { refused: uidOfB, admitted: uidOfA })
+})
+
+test('a process stays confined when its predecessor with the same uid is released', async () => {
+  const { a, b } = startNode()
+  const target = createContainer(2)
+  add(a, target)
+  const predecessor = b.addProcess(uidOfB)
+  b.addProcess(uidOfB)
+  predecessor[Symbol.dispose]()
+  await expectAccess(target, { refused: uidOfB, admitted: 0 })
+})
+
+test('an address that is reused before its release belongs to the new app', async () => {
+  const { a, b } = startNode()
+  a.addProcess(uidOfA)
+  b.addProcess(uidOfB)
+  const [sibling, reused] = [createContainer(2), createContainer(3)]
+  add(a, sibling)
+  const exited = add(a, new Namespace(3))
+  add(b, reused)
+  await expectAccess(reused, { refused: uidOfA, admitted: uidOfB })
+  exited[Symbol.dispose]()
+  await expectAccess(reused, { refused: uidOfA, admitted: uidOfB })
+  await expectAccess(sibling, { refused: reused, admitted: uidOfA })
+})
+
+test('a container keeps its peers without fnd, and forgets them at its adoption', async () => {
+  const [target, second, third] = [createContainer(2), createContainer(3), createContainer(4)]
+  const first = startNode()
+  add(first.a, target)
+  add(first.a, second)
+  add(first.b, third)
+  await expectAccess(target, { refused: third, admitted: second })
+  first.stop()
+  await expectAccess(target, { refused: third, admitted: second })
+  // The two addresses have changed hands meanwhile.
+  const { a, b } = startNode()
+  add(a, target)
+  add(b, second)
+  add(a, third)
+  await expectAccess(target, { refused: second, admitted: third })
+})
