@@ -3,7 +3,7 @@
  * which uses keep-alive connections over a unix socket. The sides alternate in each round. The
  * result is the median of the rounds' ratios, because a shared host's speed varies between rounds.
  *
- * npm run bench:apps -- [--rounds N] [--seconds S]
+ * npm run bench -- apps [--rounds N] [--seconds S]
  */
 import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

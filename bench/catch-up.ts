@@ -4,7 +4,7 @@
  * has the leader's applied index and state hash, and until it is a voter. The baseline is a flushed
  * copy of the leader's database on the same file system.
  *
- * npm run bench:catch-up -- [--objects N] [--rounds N]
+ * npm run bench -- catch-up [--objects N] [--rounds N]
  */
 import { closeSync, copyFileSync, fsyncSync, openSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'

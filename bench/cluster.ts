@@ -3,7 +3,7 @@
  * with one etcd and with plain LMDB. All run on loopback and one file system, with default
  * settings. The sides alternate in each round, and the medians are printed.
  *
- * npm run bench:cluster -- [--rounds N] [--seconds S] [--clients 1,64,256]
+ * npm run bench -- cluster [--rounds N] [--seconds S] [--clients 1,64,256]
  *   [--parts cluster,distant,single]: `distant` has a round trip of 10 ms between the members
  *   [--leaders-only]: leaves out the sides other than the two leaders
  *   [--plain-peers]: no TLS between etcd's members; fnd always uses it

@@ -4,7 +4,7 @@
  * fnd, no sandbox). The sides alternate in each round. Every trial needs a new instance, and runs
  * while nothing else is starting.
  *
- * npm run bench:cold -- [--rounds N] [--pause MS]
+ * npm run bench -- cold [--rounds N] [--pause MS]
  */
 
 import { lstatSync, mkdirSync, writeFileSync } from 'node:fs'

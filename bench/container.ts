@@ -4,7 +4,7 @@
  * unmodified Node FDK function are compared with Fn's figures from another machine. The last part
  * measures the cost of pausing idle containers at a steady rate.
  *
- * npm run bench:container -- [--rounds N] [--seconds S] [--connections 1,8,…] [--pause MS]
+ * npm run bench -- container [--rounds N] [--seconds S] [--connections 1,8,…] [--pause MS]
  *   [--parts cold,hot,pause]
  */
 import { mkdtempSync, rmSync } from 'node:fs'

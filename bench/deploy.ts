@@ -2,7 +2,7 @@
  * Measures the deploy of a large web service: the first one against tar, a one-line change against
  * rsync, and the start of an instance against the same command run directly.
  *
- * npm run bench:deploy -- [--rounds N] [--files N] [--megabytes N] [--parts deploy,start]
+ * npm run bench -- deploy [--rounds N] [--files N] [--megabytes N] [--parts deploy,start]
  */
 
 import { appendFileSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'

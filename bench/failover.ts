@@ -6,7 +6,7 @@
  * successes that overlaps the transfer. A probe flushes a file on the same disk throughout, because
  * no member can commit while the disk stalls.
  *
- * npm run bench:failover -- [--trials N] [--sides fnd,etcd]
+ * npm run bench -- failover [--trials N] [--sides fnd,etcd]
  */
 import { parseArgs } from 'node:util'
 import { DiskProbe } from './disk-probe.ts'

@@ -1,11 +1,11 @@
 /**
  * Measures a bare durable append of 512 bytes, from one process and from three on the same disk, as
- * in bench:cluster. It compares a sector of a preallocated file written with O_DSYNC and O_DIRECT
+ * in cluster.ts. It compares a sector of a preallocated file written with O_DSYNC and O_DIRECT
  * (fnd's journal), a page that is written and flushed (etcd's log), and an LMDB transaction with
  * one put into a tree of a few hundred entries, which flushes twice. Ratios are to LMDB, and show
  * what the journal saves.
  *
- * npm run bench:flush -- [--seconds S] [--dir PATH]
+ * npm run bench -- flush [--seconds S] [--dir PATH]
  */
 import { ptr } from 'bun:ffi'
 import {

@@ -3,7 +3,7 @@
  * the second node, and that node directly. The sides alternate in each round. The receiving node is
  * drained, so that it forwards every call.
  *
- * npm run bench:forward -- [--rounds N] [--seconds S] [--connections LIST]
+ * npm run bench -- forward [--rounds N] [--seconds S] [--connections LIST]
  *
  * `--cpu` prints both nodes' CPU time by thread instead, and a profile if `perf` is installed.
  */

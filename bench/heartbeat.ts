@@ -5,7 +5,7 @@
  * event loop stall of the members, of the snapshot's receiver, and of this idle process, which
  * shows the delay that the machine itself causes.
  *
- * npm run bench:heartbeat -- [--megabytes N] [--connections N] [--seconds S]
+ * npm run bench -- heartbeat [--megabytes N] [--connections N] [--seconds S]
  *
  * The metric covers the last minute, so each phase must last at least that long.
  */

@@ -3,7 +3,7 @@
  * and on the socket directly. The sides alternate in each round, so that noise affects them all.
  * It prints the medians, and ratios to nginx.
  *
- * npm run bench:hot -- [--rounds N] [--seconds S]
+ * npm run bench -- hot [--rounds N] [--seconds S]
  */
 import { parseArgs } from 'node:util'
 import { type Figure, printFigures } from './figures.ts'

@@ -3,7 +3,7 @@
  * is in front of the same web service, and serves the same static file. The sides alternate, and a
  * ratio is the median of the rounds' ratios.
  *
- * npm run bench:https -- [--rounds N] [--seconds S] [--parts LIST]
+ * npm run bench -- https [--rounds N] [--seconds S] [--parts LIST]
  *
  * The parts are hello, page, file, static, distant and forwarded.
  */

@@ -2,7 +2,7 @@
  * Measures fnd's own CPU time while its web services get no requests. Every fifth has a volume of
  * 1,000 files, and every tenth a worker.
  *
- * npm run bench:idle -- [--services N,N] [--nodes N] [--megabytes N] [--seconds N]
+ * npm run bench -- idle [--services N,N] [--nodes N] [--megabytes N] [--seconds N]
  */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

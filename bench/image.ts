@@ -2,7 +2,7 @@
  * Measures the deploy of a Dockerfile to a server with another daemon: what a change in the last
  * layer uploads, and the peak memory of the client and the server. Needs root.
  *
- * npm run bench:image -- [--megabytes 300,900]
+ * npm run bench -- image [--megabytes 300,900]
  */
 import { randomBytes } from 'node:crypto'
 import { appendFileSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'

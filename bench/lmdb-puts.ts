@@ -1,5 +1,5 @@
 /**
- * Measures flushed puts into plain LMDB, as the single-node baseline of `bench:cluster`.
+ * Measures flushed puts into plain LMDB, as the single-node baseline of cluster.ts.
  * - `each <n> <ms>`: one transaction and flush per put, in sequence; n is ignored.
  * - `batch <n> <ms>`: n writers in one process, each waiting for its own put.
  * - `serve <port>`: the same behind Bun's HTTP server, until SIGTERM.

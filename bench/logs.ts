@@ -2,7 +2,7 @@
  * Measures what function logs cost: the rate of a function that prints one line for each call, with
  * and without logs on disk, and the memory and delay of a node that searches its logs.
  *
- * npm run bench:logs -- [--rounds N] [--seconds S] [--megabytes M] [--other PATH] [--parts P,P]
+ * npm run bench -- logs [--rounds N] [--seconds S] [--megabytes M] [--other PATH] [--parts P,P]
  */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -3,7 +3,7 @@
  * streams through it; and that of spare runtimes and hot instances. The baselines are a hello
  * server on the same runtime, and nginx.
  *
- * npm run bench:memory -- [--functions N] [--seconds S] [--megabytes N]
+ * npm run bench -- memory [--functions N] [--seconds S] [--megabytes N]
  */
 
 import { mkdirSync, writeFileSync } from 'node:fs'

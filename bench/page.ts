@@ -25,7 +25,7 @@ export function partsOf(page: string): Part[] {
 }
 
 export function commandOf({ name, flags }: Part): string[] {
-  return ['npm', 'run', `bench:${name}`, ...(flags.length > 0 ? ['--', ...flags] : [])]
+  return ['npm', 'run', 'bench', '--', name, ...flags]
 }
 
 function markdownOf([head = [], ...rows]: Table): string {
@@ -43,7 +43,7 @@ export function withResults(
 ): string {
   const tables = part.tableIndexes.map(index => {
     const table = printed.at(index)
-    if (table === undefined) throw new Error(`bench:${part.name} printed no table ${index}`)
+    if (table === undefined) throw new Error(`${part.name} printed no table ${index}`)
     return markdownOf(table)
   })
   const [marker] = part.text.split('\n')

@@ -3,7 +3,7 @@
  * entry; the baseline is a TLS echo of 256 bytes on Bun's sockets, with the same certificates. The
  * sides alternate in each round, and the medians are printed. One way is half of a round trip.
  *
- * npm run bench:peers -- [--rounds N] [--seconds S]
+ * npm run bench -- peers [--rounds N] [--seconds S]
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'

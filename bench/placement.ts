@@ -1,6 +1,7 @@
 /**
- * `npm run bench:placement` replays a trace of real functions in simulated time, and compares fnd's
- * placement with other policies. It uses fnd's own pools and placement, and starts no process.
+ * `npm run bench -- placement` replays a trace of real functions in simulated time, and compares
+ * fnd's placement with other policies. It uses fnd's own pools and placement, and starts no
+ * process.
  */
 import { existsSync } from 'node:fs'
 import { parseArgs } from 'node:util'

@@ -4,7 +4,7 @@
  * database, and with an nginx on each node: with TLS between them, which does the same job, and
  * without, which shows what the second relay costs.
  *
- * npm run bench:ports -- [--rounds N] [--seconds S] [--clients 1,8]
+ * npm run bench -- ports [--rounds N] [--seconds S] [--clients 1,8]
  */
 import { parseArgs } from 'node:util'
 import { sessionPids } from '../src/exec/process/proc.ts'

@@ -2,7 +2,7 @@
  * Measures hot calls of a private function with a rate limit, by a named token, against the same
  * code as an open function. They alternate in each round, on one server.
  *
- * npm run bench:private -- [--rounds N] [--seconds S]
+ * npm run bench -- private [--rounds N] [--seconds S]
  */
 import { parseArgs } from 'node:util'
 import { BenchFnd, helloSource, median, table } from './fnd.ts'

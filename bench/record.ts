@@ -1,5 +1,5 @@
 /**
- * `npm run bench:record -- [NAME...]` runs the benchmarks of docs/internals/benchmarks.md, or those
+ * `npm run bench -- record [NAME...]` runs the benchmarks of docs/internals/benchmarks.md, or those
  * named, and writes their tables into that page.
  */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'

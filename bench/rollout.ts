@@ -2,7 +2,7 @@
  * Measures what callers notice of rollouts: three nodes under load, with a web service that takes
  * 10 s to start, through changes that work and one that does not, and a rolling restart.
  *
- * npm run bench:rollout -- [--start-seconds N] [-- deploy flags; default: --min-instances=1]
+ * npm run bench -- rollout [--start-seconds N] [-- deploy flags; default: --min-instances=1]
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,6 +1,6 @@
 /**
- * `npm run bench:scale` grows a cluster of small nodes from one to five, and compares the work that
- * it completes with that of one node, and with nginx in front of the same nodes. Needs root.
+ * `npm run bench -- scale` grows a cluster of small nodes from one to five, and compares the work
+ * that it completes with that of one node, and with nginx in front of the same nodes. Needs root.
  *
  * The single node is a separate server that runs the same load during the same seconds, because the
  * speed of a shared machine can double from one minute to the next.

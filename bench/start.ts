@@ -2,7 +2,7 @@
  * Measures fnd's startup with 1,000 functions stored, from exec to the first response of /healthz
  * and of a call. The baselines are programs that do nothing.
  *
- * npm run bench:start -- [--rounds N] [--functions N]
+ * npm run bench -- start [--rounds N] [--functions N]
  */
 import { parseArgs } from 'node:util'
 import { printFigures, requestText, timedRequest, timesRow } from './figures.ts'

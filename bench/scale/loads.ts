@@ -1,4 +1,4 @@
-/** The work of `bench:scale`: three kinds of code, each with synchronous and with queued calls. */
+/** The work of scale.ts: three kinds of code, each with synchronous and with queued calls. */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { binary, type Deployed } from '../fnd.ts'

@@ -22,7 +22,7 @@ ${marker}
 | calls/s | 0.9 | |
 
 Measured at commit abc with
-\`npm run bench:hot -- --rounds 5\`.
+\`npm run bench -- hot --rounds 5\`.
 
 ${rest}`)
 })

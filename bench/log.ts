@@ -2,7 +2,7 @@
  * Compares one write of N 256-byte entries to the Raft log with N concurrent, flushed puts into
  * plain LMDB. The sides alternate.
  *
- * npm run bench:log -- [--rounds N] [--bytes N] [--dir PATH]
+ * npm run bench -- log [--rounds N] [--bytes N] [--dir PATH]
  */
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
