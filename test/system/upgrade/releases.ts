@@ -25,7 +25,7 @@ const buildScript = `
   git archive --output "$dir/source.tar" "$1"
   cd "$dir"
   tar -xf source.tar
-  npm ci --ignore-scripts --no-audit --no-fund
+  npm ci --prefer-offline --ignore-scripts --no-audit --no-fund
   FND_COMMIT=$1 node scripts/bun.mjs build.ts
   mv dist/fnd "$2"`
 
@@ -45,6 +45,7 @@ export const recentReleases: readonly Release[] = [
   { commit: '8d0b644', commandVersion: 6 },
   { commit: 'd462eb3', commandVersion: 7 },
   { commit: '2d20a8e', commandVersion: 8 },
+  { commit: 'b939a12', commandVersion: 9 },
 ]
 
 /** From the oldest to the latest. */
