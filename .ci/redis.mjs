@@ -65,6 +65,8 @@ async function countRight(urls, names) {
 }
 
 try {
+  // The two runs below would otherwise both install the libraries.
+  execFileSync('node', [suite, '--install'])
   for (const name of ['a', 'b', 'c']) await startNode(name)
   await until(() => statusOf(nodes[0])?.cluster.voters.length === 3, 'there are three voters')
   const leader = await until(

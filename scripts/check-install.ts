@@ -5,7 +5,7 @@
  */
 import { strictEqual } from 'node:assert'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { getPriority, setPriority, tmpdir } from 'node:os'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { $ } from 'bun'
 import { version } from '../package.json' with { type: 'json' }
@@ -45,17 +45,8 @@ const methods: Record<string, () => Promise<string>> = {
     install(`git+file://${repository}`, '--ignore-scripts=false', `--script-shell=${shell}`),
 }
 
-/** CI gives this script only idle time, in which a server would miss its timeouts. Needs root. */
-function normalPriority(): Disposable | undefined {
-  if (process.getuid?.() !== 0) return undefined
-  const before = getPriority()
-  setPriority(0)
-  return { [Symbol.dispose]: () => setPriority(before) }
-}
-
 async function checkCommand(command: string): Promise<void> {
   strictEqual((await $`${command} run hello.ts -d Ada`.text()).trim(), 'hello Ada')
-  using _ = normalPriority()
   await using server = new Fnd()
   await server.start(command)
   const login = ['--url', server.url, '--token', server.token]

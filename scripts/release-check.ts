@@ -122,7 +122,8 @@ async function runInTurn(chosen: readonly Step[]): Promise<void> {
 }
 
 const due = dueSteps(steps, results, words)
-const tests = due.filter(({ headlines }) => headlines === undefined)
+await runInTurn(due.filter(({ isFirst }) => isFirst))
+const tests = due.filter(({ headlines, isFirst }) => headlines === undefined && !isFirst)
 await Promise.all([
   runInTurn(tests.filter(({ isBackground }) => !isBackground)),
   runInTurn(tests.filter(({ isBackground }) => isBackground)),

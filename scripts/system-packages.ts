@@ -35,7 +35,7 @@ export async function prepareSystem(
   }
   const missing = missingPackages(lists)
   const problems = [
-    ...(isRoot ? [] : ['The system tests need root. Run: sudo npm run test:system']),
+    ...(isRoot ? [] : ['The system tests need root. Run the same command with sudo.']),
     ...(missing.length === 0 ? [] : [`These Debian packages are missing: ${missing.join(' ')}`]),
   ]
   return problems.length === 0 ? undefined : problems.join('\n')

@@ -13,6 +13,8 @@ export interface Step {
   readonly mustMeetTargets?: boolean
   /** Keeps one core busy and starts no cluster, so it can run beside the fault runs. */
   readonly isBackground?: boolean
+  /** Fills the machine and builds the binary again, so it runs before all others. */
+  readonly isFirst?: boolean
 }
 
 /** Rounds go through the kinds of faults in turn, so this many meet each kind. */
@@ -24,6 +26,7 @@ function soak(name: string): Step {
 }
 
 export const steps: readonly Step[] = [
+  { name: 'ci/all', command: 'scripts/ci.ts --all --resume', isFirst: true },
   { name: 'faults/writes', command: `scripts/chaos.ts ${everyFault}` },
   { name: 'faults/redis', command: `scripts/chaos.ts --redis ${everyFault}` },
   { name: 'faults/calls', command: `scripts/chaos.ts --calls ${everyCallFault}` },

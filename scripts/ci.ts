@@ -1,0 +1,104 @@
+/** The program behind `.ci/run`. It needs root, and ends with the line `N passed, N failed`. */
+import { execFileSync } from 'node:child_process'
+import { join } from 'node:path'
+import { Command, Option } from 'commander'
+import { version } from '../package.json' with { type: 'json' }
+import { prepareSystem } from './system-packages.ts'
+import { ciSteps } from './testing/ci-steps.ts'
+import { root } from './testing/command.ts'
+import type { Counts, Job, Step } from './testing/job.ts'
+import { budgets, partCount } from './testing/plan.ts'
+import { type PassedJob, Progress } from './testing/progress.ts'
+import { buildBinary, exitWithCounts, runSteps } from './testing/runner.ts'
+import { hasSharedSuites, sharedSuites } from './testing/shared-suites.ts'
+import { matchesAny } from './testing/test-files.ts'
+import { recordTime } from './testing/times.ts'
+import { UnprivilegedCopy } from './testing/unprivileged.ts'
+
+interface Flags {
+  readonly all?: boolean
+  readonly resume?: boolean
+  readonly part?: string
+  readonly list?: boolean
+  readonly record?: boolean
+}
+
+const program = new Command('.ci/run')
+  .description('Runs npm test, types, lint, the binary tests, and a part of the slow tests.')
+  .argument('[words...]', 'run only the jobs, of any part, whose name contains one of these')
+  .option('--all', 'run every part of the slow tests')
+  .addOption(
+    new Option('--resume', 'continue an --all that failed or was stopped').implies({ all: true }),
+  )
+  .addOption(
+    new Option('--part <number>', 'run this part instead of the one that the commit chooses')
+      .choices(Array.from({ length: partCount }, (_, index) => `${index + 1}`))
+      .conflicts('all'),
+  )
+  .option('--list', 'print the jobs instead of running them')
+  .option('--record', 'write the times of the jobs that pass into test/times.txt')
+  .parse()
+const flags = program.opts<Flags>()
+const words = program.args
+
+function keepJobs(steps: readonly Step[], isKept: (job: Job) => boolean): Step[] {
+  return steps.map(step => ({ ...step, jobs: step.jobs.filter(isKept) }))
+}
+
+function choosePart(commit: string): number | 'all' {
+  if (flags.part !== undefined) return Number(flags.part)
+  if (flags.all || words.length > 0) return 'all'
+  return (Number.parseInt(commit, 16) % partCount) + 1
+}
+
+/** As in the release check, results outlast later commits, but not the version. */
+function openProgress(): Progress | undefined {
+  if (!flags.all || words.length > 0) return undefined
+  const progress = new Progress(join(root, 'dist/ci', `${version}.json`))
+  if (!flags.resume) progress.clear()
+  return progress
+}
+
+function printLeftOut(missing: readonly Job[], earlier: readonly PassedJob[]): void {
+  for (const { name } of missing) console.log(`skip  ${name}: there is no ../shared`)
+  for (const [commit, jobs] of Map.groupBy(earlier, job => job.commit)) {
+    console.log(`${jobs.length} jobs had passed at ${commit}, and were not repeated.`)
+  }
+}
+
+async function main(): Promise<Counts> {
+  const commit = execFileSync('git', ['rev-parse', 'HEAD'], { cwd: root }).toString().slice(0, 8)
+  const part = choosePart(commit)
+  const copy = new UnprivilegedCopy()
+  const chosen = keepJobs(ciSteps(part, copy), ({ name }) => matchesAny(name, words))
+  const jobs = chosen.flatMap(step => step.jobs)
+  const unmatched = words.find(word => !jobs.some(({ name }) => name.includes(word)))
+  if (unmatched) throw new Error(`No job matches ${unmatched}. See: .ci/run --all --list`)
+  if (flags.list) {
+    for (const step of chosen) for (const job of step.jobs) console.log(`${step.name}: ${job.name}`)
+    process.exit(0)
+  }
+  if (part !== 'all') console.log(`Testing ${commit}, with part ${part} of the slow tests.`)
+
+  const problem = await prepareSystem()
+  if (problem !== undefined) throw new Error(problem)
+  await buildBinary()
+  await copy.fill()
+
+  const progress = openProgress()
+  const earlier = jobs.flatMap(({ name }) => progress?.get(name) ?? [])
+  const missing = hasSharedSuites ? [] : jobs.filter(job => sharedSuites.includes(job))
+  const due = keepJobs(chosen, job => !missing.includes(job) && !progress?.get(job.name))
+  const { passed, failed } = await runSteps(due, {
+    budget: part === 'all' ? undefined : budgets.ci,
+    onPassed({ name }, outcome) {
+      progress?.add(name, { passed: outcome.passed, commit })
+      if (flags.record) recordTime(name, outcome)
+    },
+  })
+  if (failed === 0) progress?.clear()
+  printLeftOut(missing, earlier)
+  return { passed: earlier.reduce((sum, job) => sum + job.passed, passed), failed }
+}
+
+await exitWithCounts(main)

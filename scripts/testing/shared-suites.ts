@@ -1,0 +1,79 @@
+/**
+ * The suites in ../shared: etcd's scenarios for the Raft core, the promises of released versions,
+ * sample functions and applications, single cases, and Redis libraries. Each counts as one test.
+ */
+import { existsSync, mkdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { inOwnNetwork, root, runCommand } from './command.ts'
+import type { Job, Outcome, Sharing } from './job.ts'
+import { timeOf } from './times.ts'
+
+const shared = join(root, '../shared')
+const binary = 'dist/fnd'
+const sampleCache = '/var/cache/fnd-tests/samples'
+
+export const hasSharedSuites = existsSync(shared)
+
+async function runSuite(command: readonly string[]): Promise<Outcome> {
+  mkdirSync(sampleCache, { recursive: true })
+  const env = ['env', 'npm_config_ignore_scripts=true', `PATH=${root}/.ci/bin:${process.env.PATH}`]
+  const { code, output, ...time } = await runCommand([...env, ...command])
+  const failed = code !== 0 || /^(WRONG|FAIL) /m.test(output) ? 1 : 0
+  return { ...time, passed: 1 - failed, failed, output, summary: output.split('\n').at(-1) ?? '' }
+}
+
+function suite(title: string, command: readonly string[], sharing: Sharing = 'normal'): Job {
+  const name = `shared/${title}`
+  return { name, sharing, expected: timeOf(name), run: () => runSuite(command) }
+}
+
+/** A suite has one slot of the scheduler, so it runs one case at a time beside other servers. */
+function cases(folder: string, sharing: Sharing = 'normal'): Job {
+  const flags = ['--cases', join(shared, folder), '--jobs', sharing === 'normal' ? '1' : '2']
+  return suite(folder, ['node', join(shared, 'cases/run.mjs'), binary, ...flags], sharing)
+}
+
+/** The runner installs the samples that the cache lacks, which only one run may do at a time. */
+function samples(title: string, folder: string): Job {
+  const flags = ['--cases', join(shared, folder), '--cache', join(sampleCache, title)]
+  const runner = ['node', join(shared, 'zoo/run.mjs'), binary, ...flags]
+  // A function has 5 s to start, which NestJS misses on a fraction of a core. An application has a
+  // minute, and Sails needs a core for half of it.
+  return suite(title, ['flock', '-o', sampleCache, ...runner], 'alone')
+}
+
+/** The check listens on ports below 40000 without asking whether they are free. */
+const withHighClientPorts = [
+  ...inOwnNetwork,
+  ...['sh', '-c', 'echo 40002 59999 > /proc/sys/net/ipv4/ip_local_port_range && exec "$@"', 'sh'],
+]
+const raftShim = ['--', 'node', 'scripts/bun.mjs', 'test/raft/conformance/shim.ts']
+
+export const sharedSuites: readonly Job[] = [
+  suite('released', [...withHighClientPorts, 'node', join(shared, 'released/check.mjs'), binary]),
+  suite('raft', ['node', join(shared, 'raft-conformance/run.mjs'), ...raftShim], 'computing'),
+  suite('redis/commands', ['node', '.ci/redis-cases.mjs', join(shared, 'redis/cts.json'), binary]),
+  suite('redis/libraries', ['node', '.ci/redis.mjs', join(shared, 'redis/run.mjs'), binary]),
+  samples('zoo', 'zoo/cases'),
+  samples('apps', 'apps'),
+  cases('cases'),
+  cases('faults/apart'),
+  cases('faults/background'),
+  cases('faults/containers'),
+  // It counts fnd's CPU time during a request, which grows if its client starves.
+  cases('faults/containment', 'alone'),
+  cases('faults/daily'),
+  cases('faults/data'),
+  // One of its cases counts the free memory.
+  cases('faults/databases', 'alone'),
+  cases('faults/deploys'),
+  cases('faults/edge'),
+  cases('faults/http'),
+  cases('faults/input'),
+  cases('faults/offsite'),
+  cases('faults/production'),
+  cases('faults/scaling'),
+  cases('faults/services'),
+  cases('faults/uptime'),
+  cases('faults/volumes'),
+]

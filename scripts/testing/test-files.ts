@@ -1,0 +1,60 @@
+/** Finds the test files, and sorts them by what they need. */
+import { readFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { Glob } from 'bun'
+import { root } from './command.ts'
+
+/** Tests get the path of the compiled binary only from these modules. */
+const binaryModules = ['test/e2e/fnd.ts', 'test/cli/run-cli.ts']
+
+/** Each file is in exactly one list. */
+export interface TestFiles {
+  /** These import the source, and start no compiled binary. */
+  readonly source: readonly string[]
+  /** The few tests of the binary that `npm test` runs. */
+  readonly smoke: readonly string[]
+  /** These start the binary, as any user. */
+  readonly binary: readonly string[]
+  /** These need root or system packages, or take long. */
+  readonly system: readonly string[]
+}
+
+const transpiler = new Bun.Transpiler({ loader: 'ts' })
+const scanned = new Map(binaryModules.map(path => [path, true]))
+
+/** The recursion ends because the linter forbids import cycles. */
+function needsBinary(path: string): boolean {
+  if (!/^(test|bench|scripts)\/.*\.ts$/.test(path)) return false
+  const result = scanned.get(path) ?? localImportsOf(path).some(needsBinary)
+  scanned.set(path, result)
+  return result
+}
+
+function localImportsOf(path: string): string[] {
+  try {
+    return transpiler
+      .scanImports(readFileSync(join(root, path), 'utf8'))
+      .filter(imported => imported.path.startsWith('.'))
+      .map(imported => join(dirname(path), imported.path))
+  } catch {
+    // The test itself reports a missing module or a syntax error, with its position.
+    return []
+  }
+}
+
+function kindOf(path: string): keyof TestFiles {
+  if (path.startsWith('test/system/')) return 'system'
+  if (path.startsWith('test/smoke/')) return 'smoke'
+  return needsBinary(path) ? 'binary' : 'source'
+}
+
+/** Without words, every name matches. */
+export function matchesAny(name: string, words: readonly string[]): boolean {
+  return words.length === 0 || words.some(word => name.includes(word))
+}
+
+export function findTestFiles(words: readonly string[] = []): TestFiles {
+  const all = [...new Glob('test/**/*.test.ts').scanSync({ cwd: root })].sort()
+  const chosen = all.filter(path => matchesAny(path, words))
+  return { source: [], smoke: [], binary: [], system: [], ...Object.groupBy(chosen, kindOf) }
+}

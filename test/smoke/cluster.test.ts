@@ -1,0 +1,31 @@
+import { expect, test } from 'bun:test'
+import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
+import type { Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
+
+function leaderOf(nodes: readonly Fnd[]): Promise<Fnd> {
+  return until(async () => {
+    const statuses = await Promise.all(nodes.map(node => node.api('GET', '/fnd/v1/status')))
+    return nodes[statuses.findIndex(({ role }) => role === 'leader')]
+  }, 'one of the nodes leads')
+}
+
+test('three nodes that lose their leader keep their functions, and accept new ones', async () => {
+  const env = { FND_ELECTION_TIMEOUT: '2s', FND_HOT_START_TIMEOUT_MSECS: '60000' }
+  await using cluster = await LocalCluster.start(3, env)
+  const leader = await leaderOf(cluster.nodes)
+  await leader.deploy('before', { source: "export default () => 'before'" })
+
+  await leader.stop('SIGKILL')
+  const survivors = cluster.nodes.filter(node => node !== leader)
+  const successor = await leaderOf(survivors)
+  await successor.deploy('after', { source: "export default () => 'after'" })
+
+  for (const node of survivors) {
+    for (const name of ['before', 'after']) {
+      expect(await (await fetch(`${node.url}/t/e2e/${name}`)).text()).toBe(name)
+    }
+  }
+  await leader.start()
+  await cluster.waitUntilConverged()
+})
