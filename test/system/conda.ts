@@ -12,7 +12,9 @@ const installScript = `
   touch "$1/installed"`
 
 /** Returns the path of the program. Its first use installs it from conda-forge. */
-export async function condaProgram(name: 'rclone' | 'redis-server' | 'restic'): Promise<string> {
+export async function condaProgram(
+  name: 'actionlint' | 'rclone' | 'redis-server' | 'restic',
+): Promise<string> {
   const dir = `${cache}/conda-${name}`
   if (!existsSync(`${dir}/installed`)) {
     if (Bun.which('micromamba') === null) throw new Error(`install micromamba, to get ${name}`)

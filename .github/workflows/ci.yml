@@ -1,0 +1,48 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.event_name }}-${{ github.event.pull_request.number || github.sha }}
+  cancel-in-progress: true
+
+jobs:
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    # The system tests install Debian's packages, and create namespaces, cgroups and loop devices.
+    # They also mount overlays, which cannot lie on the container's own overlay.
+    container:
+      image: node:20-bookworm
+      options: --privileged --init --cgroupns=host
+      volumes:
+        - /dev:/dev
+        - /tmp
+        - /var/cache/fnd-tests
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The upgrade tests build the earlier releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Let root use the checkout, which belongs to the runner's user
+        run: chown -R root:root .
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - name: Test the change
+        if: github.event_name == 'push' || github.event_name == 'pull_request'
+        run: .ci/run
+      - name: Run every test
+        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+        run: .ci/run --all
