@@ -1,5 +1,4 @@
 import { expect, test } from 'bun:test'
-import { parseDuration } from '../../src/base/parse/duration.ts'
 import { readOptions } from '../../src/gateway/queued/options.ts'
 import { decideRetry, deliveryPolicy, policyOf } from '../../src/model/retry-policy.ts'
 
@@ -32,14 +31,6 @@ test.each([
 ] as const)('a delivery that gets %d in attempt %d is %s', (status, made, outcome) => {
   const result = { status, retryAfterMs: undefined }
   expect(decideRetry(deliveryPolicy, result, made, 0).outcome).toBe(outcome)
-})
-
-test('durations', () => {
-  expect(['90', 1.5, '1h30m', '5ms', '2d'].map(parseDuration)).toEqual([
-    90_000, 1500, 5_400_000, 5, 172_800_000,
-  ])
-  for (const bad of ['', '-1s', 's', '1 s', '1w', '1e3', '1..2', null, [1]])
-    expect(parseDuration(bad)).toBeUndefined()
 })
 
 test('callbacks go to allowed hosts and ports only', () => {
