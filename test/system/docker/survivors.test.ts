@@ -1,5 +1,5 @@
 /** The containers of services outlive a crash or an upgrade of fnd, and are adopted or stopped. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, test } from 'bun:test'
 import { text } from 'node:stream/consumers'
 import { announceUpgrade } from '../../../src/config/upgrade.ts'
 import { openFilesHardMax } from '../../../src/exec/host/host.ts'
@@ -18,8 +18,9 @@ const server = `#!/bin/sh
 mkdir -p /data
 trap 'sleep 1; echo stopped >> /data/history; exit' TERM
 echo "started on $(hostname)" >> /data/history
+start=$(grep -c started /data/history)
 httpd -p 80 -h /data
-while :; do count=$((count + 1)); echo "line $count."; sleep 0.2; done`
+while :; do count=$((count + 1)); echo "start $start, line $count."; sleep 0.2; done`
 const worker = `#!/bin/sh
 trap exit TERM
 while sleep 0.5; do
@@ -61,7 +62,12 @@ beforeAll(async () => {
   work = resources.use(new Workspace(fnd, { 'app.yaml': project }))
   await work.ok('deploy')
   dbUrl = `http://${(await work.json('fns show shop/db')).tcp[0].address}/history`
+})
+
+beforeEach(async () => {
+  await history()
   expect(await work.get('/t/shop/web/history')).toStartWith('started')
+  await until(async () => (await containers()).length === 3, 'all containers run', waitMs)
 })
 
 afterAll(() => resources.disposeAsync())
@@ -116,15 +122,17 @@ test('a container with state has the limits of a database', async () => {
   expect(shm).toMatch(/^shm +512 /)
 })
 
-test('after a crash, instances and workers are adopted', () =>
-  expectAllAdoptedAfter(() => fnd.stop('SIGKILL')))
-
-test('after an upgrade, instances and workers are adopted', () =>
-  expectAllAdoptedAfter(() => upgrade(fnd)))
-
-test('the log has the lines from the time without fnd', async () => {
-  const numbers = [...(await logOf('db')).matchAll(/line (\d+)\./g)].map(([, n]) => Number(n))
-  expect(numbers.length).toBeGreaterThan(15)
+test.each([
+  ['a crash', () => fnd.stop('SIGKILL')],
+  ['an upgrade', () => upgrade(fnd)],
+])('after %s, instances and workers are adopted, and the log has no gap', async (_, stop) => {
+  await expectAllAdoptedAfter(stop)
+  const starts = (await history()).match(/started/g)?.length
+  const line = new RegExp(`start ${starts}, line (\\d+)\\.`, 'g')
+  const numbers = await until(async () => {
+    const logged = [...(await logOf('db')).matchAll(line)].map(([, n]) => Number(n))
+    return logged.length > 15 && logged
+  })
   expect(numbers).toEqual(numbers.map((_, at) => at + 1))
 })
 
@@ -144,8 +152,10 @@ test('a container that was frozen for a snapshot goes on, and is frozen for the 
 })
 
 test('an adopted container stops in order, and its successor has its host name', async () => {
+  await expectAllAdoptedAfter(() => upgrade(fnd))
+  const earlier = await history()
   await work.ok('restart shop/db')
-  expect(await history()).toBe(`${started}stopped\n${started}`)
+  expect(await history()).toBe(`${earlier}stopped\n${started}`)
 })
 
 test('a start that fails leaves the containers to the next one', async () => {
@@ -164,12 +174,15 @@ test('after a change of the settings, a container stops before its successor sta
   expect(await history()).toBe(`${earlier}stopped\n${started}`)
   const areGone = async () => !(await containers()).some(id => before.includes(id))
   await until(areGone, 'the old containers are gone', waitMs)
+  // The other tests restart it with the default settings.
+  await fnd.stop()
+  await fnd.start()
 })
 
 test('a plain stop right after a crash stops everything in order', async () => {
   const earlier = await history()
   await fnd.stop('SIGKILL')
-  await fnd.start('env', ['FND_MAX_PIDS=77', binary])
+  await fnd.start()
   await until(async () => (await fetch(`${fnd.url}/readyz`)).ok)
   expect(await fnd.stop()).toBe(0)
   expect(await daemon.docker.listContainers({ all: true })).toEqual([])
