@@ -1,6 +1,6 @@
 /**
- * Mutation testing: injects known Raft bugs into a copy of the sources, one at a time, and reports
- * which tests fail. A bug that no test catches is a gap in the tests. The bugs come from the
+ * Mutation testing: injects known bugs into a copy of the sources, one at a time, and reports
+ * which tests fail. A bug that no test catches is a gap in the tests. Raft's bugs come from the
  * literature and from the issue trackers of etcd, openraft, hashicorp and others. A mutation
  * replaces text that must occur exactly once, so that it fails loudly when the code has changed.
  *
@@ -25,6 +25,7 @@ interface Detection {
 
 const raftTests = ['paper', 'election', 'replication', 'reads', 'quorum', 'scenarios']
 
+/** A suite must import the code that it tests, because the binary is not built from the copy. */
 const commands: Readonly<Record<Suite, readonly string[]>> = {
   simulation: simulateFrom(1),
   queue: simulateFrom(2 ** 31 + 1),
@@ -47,6 +48,13 @@ const commands: Readonly<Record<Suite, readonly string[]>> = {
   snapshots: runTests('test/volumes/changes.test.ts'),
   offsite: runTests('test/offsite/bucket.test.ts', 'test/offsite/retention.test.ts'),
   crash: runTests('store-crash', 'test/store/state/db', 'test/system/store/state-db'),
+  adoption: runTests('./test/exec/docker/survivors.test.ts'),
+  survivors: runTests('./test/node/survivors.test.ts'),
+  writeBack: runTests('./test/store/redis-write-back.test.ts'),
+  prune: runTests('./test/offsite/prune.test.ts'),
+  udp: runTests('./test/system/network/udp.test.ts'),
+  shortages: runTests('./test/network/shortages.test.ts'),
+  rules: runTests('./test/api/volume-rules.test.ts', './test/deploy/rules.test.ts'),
 }
 
 /** With Bun's default timeout of 5 s, a slow test would seem to have caught the bug. */
