@@ -16,7 +16,8 @@ test('every benchmark has a program, and a row in bench/README.md', () => {
 
 test('without a name, the command lists the names', async () => {
   const { exitCode, stdout } = await bench()
-  expect([exitCode, `${stdout}`.match(/(?<=^ {2})\S+/gm)]).toEqual([0, names])
+  expect(exitCode).toBe(0)
+  expect([...(`${stdout}`.match(/(?<=^ {2})\S+/gm) ?? [])]).toEqual(names)
 })
 
 test('a file that is no benchmark is refused', async () => {
