@@ -149,6 +149,7 @@ describe('an exchange', () => {
   })
 
   test('streams chunks as they arrive', async () => {
+    const pieces: string[] = []
     httpServer(
       () =>
         new Response(
@@ -156,7 +157,7 @@ describe('an exchange', () => {
             async start(controller) {
               for (const word of ['one', 'two', 'three']) {
                 controller.enqueue(Buffer.from(word))
-                await Bun.sleep(20)
+                await until(() => pieces.includes(word), 'the chunk arrives')
               }
               controller.close()
             },
@@ -165,7 +166,6 @@ describe('an exchange', () => {
     )
     const { pending, ends: outcomes } = send(clientFor())
     const { body } = await pending
-    const pieces: string[] = []
     for await (const piece of body as ReadableStream<Uint8Array>) {
       pieces.push(Buffer.from(piece).toString())
     }
@@ -248,13 +248,15 @@ describe('a broken response', () => {
 describe('an abort', () => {
   test('reaches the server, and rejects the caller once', async () => {
     const gone = Promise.withResolvers<void>()
+    const begun = Promise.withResolvers<void>()
     httpServer(async request => {
       request.signal.addEventListener('abort', () => gone.resolve())
-      await Bun.sleep(5000)
+      begun.resolve()
+      await gone.promise
       return new Response('late')
     })
     const { pending, abort, ends: outcomes } = send(clientFor())
-    await Bun.sleep(30)
+    await begun.promise
     abort('timed-out')
     expect(await failureOf(pending)).toBe('timed-out')
     await gone.promise

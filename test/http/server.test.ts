@@ -203,7 +203,7 @@ describe.each<[string, Partial<ServerOptions>]>([
     await Bun.sleep(100)
     expect(signals[0]?.aborted).toBe(false)
     socket.destroy()
-    await until(() => signals[0]?.aborted === true, 'the request is aborted', 4000)
+    await until(() => signals[0]?.aborted === true, 'the request is aborted')
   })
 
   test('backpressure applies in both directions', async () => {
@@ -212,11 +212,12 @@ describe.each<[string, Partial<ServerOptions>]>([
     let sentMb = 0
     const send = () => ++sentMb < 100 && socket.write(Buffer.alloc(1e6), send)
     send()
+    await until(() => seen.bytes > 0, 'the response has begun')
     await Bun.sleep(700)
     expect(sentMb).toBeWithin(1, 50)
     expect(seen.bytes).toBeWithin(1, 50e6)
     socket.destroy()
-    await until(() => seen.isCancelled, 'the response is finished', 4000)
+    await until(() => seen.isCancelled, 'the response is finished')
   })
 
   test.each([rawRequest('GET /'), rawRequest('POST /', 'content-length: 2\r\n', 'hi')])(

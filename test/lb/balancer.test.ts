@@ -130,7 +130,7 @@ test('when a node is lost, its started calls fail and waiting ones run elsewhere
   const handler: Handler = async (request, node) => {
     if (request.headers.has('x-slow')) {
       hasBegun = true
-      await Bun.sleep(60_000)
+      await new Promise(() => undefined)
     }
     return new Response(`${node}`)
   }
@@ -150,7 +150,7 @@ test('a function is notified when its caller disconnects from another node', asy
   const handler: Handler = async (request, node) => {
     if (request.headers.has('x-slow')) {
       signal = request.signal
-      await Bun.sleep(60_000)
+      await new Promise(() => undefined)
     }
     return new Response(`${node}`)
   }
@@ -192,7 +192,7 @@ test('a draining node first prewarms its functions elsewhere', async () => {
   const slowest = { ms: 0 }
   const endMs = performance.now() + 1000
   const seen = new Set<string>()
-  while (performance.now() < endMs) {
+  while (performance.now() < endMs || seen.size < 2) {
     for (const node of cluster.nodes) {
       const { call, text } = await node.call('f')
       slowest.ms = Math.max(slowest.ms, call.phases(call.respondedMs).startMs)

@@ -1,9 +1,11 @@
-import { describe, expect, test } from 'bun:test'
+import { describe, expect, spyOn, test } from 'bun:test'
 import { readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { FndError } from '../../../src/base/errors.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
 import { isOnMajority } from '../../../src/cluster/files/census.ts'
+import { ReplicationRound } from '../../../src/cluster/files/round.ts'
+import type { ConfState } from '../../../src/raft/core/types.ts'
 import { until } from '../../until.ts'
 import { confOf, limits, sample, World } from './world.ts'
 
@@ -15,6 +17,42 @@ const failure = (promise: Promise<unknown>): Promise<FndError | undefined> =>
       throw error
     },
   )
+
+const quorumMs = 20
+
+/** Its time stands still, so a round times out only in `timeOut`. */
+class FrozenWorld extends World {
+  #nowMs = 0
+
+  constructor(conf: ConfState, count: number) {
+    super(conf, count, { quorumMs })
+    this.clock.monotonicMs = () => this.#nowMs
+  }
+
+  /** Lets the round of `work` time out once every voter has confirmed or refused. */
+  async timeOut(work: () => Promise<unknown>): Promise<FndError | undefined> {
+    using confirmed = spyOn(ReplicationRound.prototype, 'confirm')
+    using refused = spyOn(ReplicationRound.prototype, 'recordRefusal')
+    const hasResponded = (round: ReplicationRound, id: number) =>
+      [confirmed, refused].some(({ mock }) =>
+        mock.calls.some((call, at) => call[0] === id && mock.contexts[at] === round),
+      )
+    const isStuck = (round: ReplicationRound) =>
+      !round.isOver && round.others.every(id => hasResponded(round, id))
+    const failed = failure(work())
+    await until(
+      () =>
+        Bun.peek.status(failed) !== 'pending' ||
+        (refused.mock.contexts as ReplicationRound[]).some(isStuck),
+      'every voter has responded',
+    )
+    await until(() => {
+      this.#nowMs += quorumMs
+      return Bun.peek.status(failed) !== 'pending'
+    }, 'the round is over')
+    return failed
+  }
+}
 
 describe('a deploy', () => {
   test('completes when a majority of the voters has it; the rest get it later', async () => {
@@ -39,27 +77,27 @@ describe('a deploy', () => {
   })
 
   test('through a learner counts only the voters', async () => {
-    await using world = new World(confOf([1, 2, 3], { learners: [4] }), 4, { quorumMs: 1000 })
+    await using world = new FrozenWorld(confOf([1, 2, 3], { learners: [4] }), 4)
     const { hash, stream } = await sample('a')
     world.net.isolate(2)
     world.net.isolate(3)
-    const error = await failure(world.member(4).spread.put(hash, stream(), limits))
+    const error = await world.timeOut(() => world.member(4).spread.put(hash, stream(), limits))
     expect(error).toMatchObject({ code: 'no-quorum', status: 503, retryAfterS: 5 })
     expect(error?.detail).toContain('1 of 3 voters have it and 2 are needed')
     expect(world.holders(hash)).toEqual([1, 4])
   })
 
   test('without a majority reports why, and resumes when it is retried', async () => {
-    await using world = new World(confOf([1, 2, 3]), 3, { quorumMs: 1000 })
+    await using world = new FrozenWorld(confOf([1, 2, 3]), 3)
     const { hash, stream } = await sample('a')
     world.net.isolate(2)
     world.net.isolate(3)
     const { spread } = world.member(1)
-    const error = await failure(spread.put(hash, stream(), limits))
+    const error = await world.timeOut(() => spread.put(hash, stream(), limits))
     expect(error?.code).toBe('no-quorum')
     expect(error?.detail).toContain('1 of 3 voters have it and 2 are needed')
     expect(error?.detail).toContain('node 3: node 3 cannot be reached')
-    expect((await failure(spread.confirm(hash)))?.code).toBe('no-quorum')
+    expect((await world.timeOut(() => spread.confirm(hash)))?.code).toBe('no-quorum')
     world.net.isolate(3, { kind: 'good' })
     expect(await spread.confirm(hash)).toBe(true)
     expect(world.holders(hash)).toEqual([1, 3])
@@ -80,11 +118,11 @@ describe('a deploy', () => {
 
   test('in a joint configuration needs both majorities', async () => {
     const conf = confOf([1, 2, 3], { votersOutgoing: [1, 4, 5] })
-    await using world = new World(conf, 5, { quorumMs: 1000 })
+    await using world = new FrozenWorld(conf, 5)
     const { hash, stream } = await sample('a')
     world.net.isolate(4)
     world.net.isolate(5)
-    const error = await failure(world.member(1).spread.put(hash, stream(), limits))
+    const error = await world.timeOut(() => world.member(1).spread.put(hash, stream(), limits))
     expect(error?.detail).toContain('3 of 3 voters have it and 2 are needed, 1 of 3 voters')
     world.net.isolate(5, { kind: 'good' })
     expect(await world.member(1).spread.confirm(hash)).toBe(true)
@@ -108,7 +146,7 @@ describe('a deploy', () => {
   })
 
   test('does not count a voter that receives a corrupt copy', async () => {
-    await using world = new World(confOf([1, 2, 3]), 3, { quorumMs: 1000 })
+    await using world = new FrozenWorld(confOf([1, 2, 3]), 3)
     const { hash, stream } = await sample('a')
     world.net.isolate(3)
     for (const link of [
@@ -116,7 +154,7 @@ describe('a deploy', () => {
       { kind: 'spoils', at: 520 },
     ] as const) {
       world.net.link(1, 2, link)
-      const error = await failure(world.member(1).spread.put(hash, stream(), limits))
+      const error = await world.timeOut(() => world.member(1).spread.put(hash, stream(), limits))
       expect(error?.code).toBe('no-quorum')
       expect(world.holders(hash)).toEqual([1])
     }

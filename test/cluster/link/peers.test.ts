@@ -151,11 +151,11 @@ describe('a disconnected peer', () => {
       },
     }
     const [first, second] = await pair({ handlers: { calls } })
+    const cut = first.peers.call(2, 'hang', {})
+    await until(() => isCalled)
+    // The connection is open by now, so this call is sent before it can time out.
     const late = await failureOf(first.peers.call(2, 'hang', {}, { timeoutMs: 50 }))
     expect(late.code).toBe('peer-outcome-unknown')
-    const cut = first.peers.call(2, 'hang', {})
-    isCalled = false
-    await until(() => isCalled)
     second.peers.stop()
     expect((await failureOf(cut)).code).toBe('peer-outcome-unknown')
     const after = await failureOf(first.peers.call(2, 'hang', {}))

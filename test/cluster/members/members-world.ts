@@ -4,7 +4,7 @@
  */
 import pino from 'pino'
 import { FndError } from '../../../src/base/errors.ts'
-import { systemClock } from '../../../src/base/time/clock.ts'
+import { systemClock, type TimerClock } from '../../../src/base/time/clock.ts'
 import { Forwarder, type ProposalPort } from '../../../src/cluster/forward.ts'
 import type { PeerHandlers, Peers } from '../../../src/cluster/link/types.ts'
 import { Members } from '../../../src/cluster/members/members.ts'
@@ -23,7 +23,24 @@ interface TestNode {
   readonly calls: PeerHandlers['calls']
 }
 
+/** Real time without the stalls of this process, in which every node would seem to be down. */
+function startSteadyClock(): TimerClock & Disposable {
+  const stepMsMax = 20
+  let readMs = performance.now()
+  // Long after 0, at which a node that is cut off last responded.
+  let steadyMs = 60_000
+  const monotonicMs = () => {
+    const nowMs = performance.now()
+    steadyMs += Math.min(nowMs - readMs, stepMsMax)
+    readMs = nowMs
+    return steadyMs
+  }
+  const stop = systemClock.repeat(stepMsMax / 2, monotonicMs)
+  return { ...systemClock, monotonicMs, [Symbol.dispose]: stop }
+}
+
 export class World implements AsyncDisposable {
+  readonly #clock = startSteadyClock()
   conf: ConfState = {
     voters: [1],
     votersOutgoing: [],
@@ -100,7 +117,7 @@ export class World implements AsyncDisposable {
         mint: lifeMs => ({ token: `fnd-${id}`, expiresMs: lifeMs, address: `10.0.0.${id}:8081` }),
       },
       config,
-      clock: systemClock,
+      clock: this.#clock,
       volumes: () => ({
         lostWith: home => (this.volumeHomes.has(home) ? ['a volume'] : []),
         evacuate: async () => undefined,
@@ -113,7 +130,7 @@ export class World implements AsyncDisposable {
       nodeId: id,
       member,
       peers: this.#peers(id),
-      clock: { ...systemClock, nowMs: () => 1_000_000 + id },
+      clock: { ...this.#clock, nowMs: () => 1_000_000 + id },
       electionTimeoutMs: config.electionTimeoutMs,
       whyLeaderless: () => members.whyLeaderless(),
     })
@@ -236,7 +253,7 @@ export class World implements AsyncDisposable {
             isConnected: !isCut(id) && !this.inboundBlocked.has(id),
             problem: this.inboundBlocked.has(id) ? 'connection refused' : undefined,
             rttMs: 1,
-            lastReceivedMs: isCut(id) ? 0 : performance.now(),
+            lastReceivedMs: isCut(id) ? 0 : this.#clock.monotonicMs(),
             skewMs: 0,
           })),
       call: async (to, method, head, options = {}) => {
@@ -256,5 +273,6 @@ export class World implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     for (const { members } of this.nodes.values()) await members[Symbol.asyncDispose]()
+    this.#clock[Symbol.dispose]()
   }
 }

@@ -87,11 +87,13 @@ test('a truncated or invalid response fails in time', async () => {
     if (breaksOff) setTimeout(() => socket.destroy(), 10)
   })
   const { engine } = engineOn({ DOCKER_HOST: `unix://${path}` })
-  const info = () => engine.request(docker => docker.info(), 300)
-  await expect(info()).rejects.toThrow('no response in 0.3 s')
+  const info = (timeoutMs?: number) => engine.request(docker => docker.info(), timeoutMs)
+  // The first request also negotiates the version, which must not time out.
+  await engine.request(async () => undefined)
+  await expect(info(300)).rejects.toThrow('no response in 0.3 s')
   expect(engine.state.kind).toBe('up')
   response = 'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n{"a":\r\n'
-  await expect(info()).rejects.toThrow('no response in 0.3 s')
+  await expect(info(300)).rejects.toThrow('no response in 0.3 s')
   breaksOff = false
   response = 'HTTP/1.1 500 Bad\r\nContent-Length: 0\r\n\r\n'
   await expect(info()).rejects.toBeInstanceOf(DockerError)

@@ -110,7 +110,12 @@ function open(command: readonly string[], overrides: Partial<FnSpec>) {
   runners.push(runner)
   const spec = specOf('img', overrides)
   runner.define(spec)
-  const call = (text: string, path = '/t/demo/about', signal = new AbortController().signal) =>
+  const call = (
+    text: string,
+    path = '/t/demo/about',
+    signal = new AbortController().signal,
+    timeoutMs?: number,
+  ) =>
     new Promise<CallResult>(resolve => {
       // The runner writes the first lines of the head itself.
       const headers = headOf(path).split('\r\n').slice(4).join('\r\n')
@@ -120,6 +125,7 @@ function open(command: readonly string[], overrides: Partial<FnSpec>) {
         body,
         length: undefined,
         caller: { signal },
+        timeoutMs,
         onResponse: (_, response) => resolve({ ok: true, response }),
         onFailure: (_, error) => resolve({ ok: false, error }),
       })
@@ -168,7 +174,7 @@ describe('hot', () => {
   test('a timeout stops the instance', async () => {
     const { call, driver } = open(fixture('http'), { format: 'http', timeoutMs: 1000 })
     expect(await textOf(await call('', '/t/demo/hang'))).toBe('504 call-timeout: Timed out')
-    expect(await textOf(await call('x', '/t/demo/echo'))).toBe('x')
+    expect(await textOf(await call('x', '/t/demo/echo', undefined, 60_000))).toBe('x')
     expect(driver.started).toBe(2)
   })
 

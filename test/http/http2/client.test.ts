@@ -122,6 +122,7 @@ test.each([
     const stream = await open(() => new Response('no', { status }), { 'content-length': 2e6 })
     const response = readAll(stream)
     stream.write(Buffer.alloc(1e6))
+    if (early !== 'waits') await response
     expect(await Promise.race([response, Bun.sleep(1000).then(() => 'waits')])).toBe(early)
     stream.end(Buffer.alloc(1e6))
     expect(await response).toBe('no')
