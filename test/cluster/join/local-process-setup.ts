@@ -1,17 +1,10 @@
 /** Sets up a listener and a child process that connects to it, to test which are trusted. */
 
-import { afterEach } from 'bun:test'
 import {
   isTrustedLocalProcess,
   type SocketEndpoints,
 } from '../../../src/cluster/join/local-process.ts'
 import { until } from '../../until.ts'
-
-const stops: (() => void)[] = []
-
-afterEach(() => {
-  for (const stop of stops.splice(0)) stop()
-})
 
 /** Starts a listener that records the endpoints of each connection. */
 function listen(hostname: string) {
@@ -27,8 +20,7 @@ function listen(hostname: string) {
       data: () => undefined,
     },
   })
-  stops.push(() => listener.stop(true))
-  return { port: listener.port, seen }
+  return { port: listener.port, seen, [Symbol.dispose]: () => listener.stop(true) }
 }
 
 export async function isClientTrusted(
@@ -36,10 +28,12 @@ export async function isClientTrusted(
   target: string,
   wrapper: readonly string[],
 ) {
-  const { port, seen } = listen(hostname)
+  using listener = listen(hostname)
+  const { port, seen } = listener
   const script = `exec 3<>/dev/tcp/${target}/${port}; sleep 60`
-  const child = Bun.spawn([...wrapper, 'bash', '-c', script], { stdio: ['ignore', 'ignore', 2] })
-  stops.push(() => child.kill())
+  await using _child = Bun.spawn([...wrapper, 'bash', '-c', script], {
+    stdio: ['ignore', 'ignore', 2],
+  })
   await until(() => seen.length === 1, 'the child has connected')
   return await isTrustedLocalProcess(seen[0] as SocketEndpoints)
 }

@@ -1,5 +1,7 @@
-import { expect, jest, spyOn, test } from 'bun:test'
+import { afterEach, expect, jest, spyOn, test } from 'bun:test'
 import { startRedisThread } from '../../../src/redis/replication/thread-client.ts'
+
+afterEach(() => void jest.useRealTimers())
 
 test('a thread is not terminated before it has started, however long that takes', async () => {
   const closed = Promise.withResolvers<void>()
@@ -11,12 +13,11 @@ test('a thread is not terminated before it has started, however long that takes'
     onFault: reportError,
     onStart: closed.resolve,
   }
-  const terminate = spyOn(Worker.prototype, 'terminate')
+  using terminate = spyOn(Worker.prototype, 'terminate')
   jest.useFakeTimers()
   startRedisThread(options, undefined, { output: () => {}, died: () => {} }).stop()
   jest.advanceTimersByTime(60_000)
   jest.useRealTimers()
   await closed.promise
   expect(terminate).not.toHaveBeenCalled()
-  terminate.mockRestore()
 })

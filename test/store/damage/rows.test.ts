@@ -1,6 +1,6 @@
 /** Damaged rows in the real files of one node: found, refused, and dropped by a recovery. */
 import { Database } from 'bun:sqlite'
-import { expect, setDefaultTimeout, test } from 'bun:test'
+import { afterEach, expect, setDefaultTimeout, test } from 'bun:test'
 import { cpSync, existsSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { inspectData, recoverData } from '../../../src/backup/offline.ts'
@@ -16,6 +16,10 @@ import { aFn, allCommands, anApp, aToken, aTrigger, temporaryDir } from '../samp
 import { flip } from './flip.ts'
 
 setDefaultTimeout(120_000)
+
+// The offline commands replace the umask of the process, which other files share.
+const umask = process.umask()
+afterEach(() => void process.umask(umask))
 
 const damaged = expect.objectContaining({ code: 'data-damaged' })
 const page = { after: '', limit: 10 }
