@@ -171,6 +171,7 @@ test('records and logs of synchronous and queued calls', async () => {
 
 test('a call shows in /stats, /1/lb/stats and the metric lines', async () => {
   await create('m', {})
+  await until(async () => (await ask('GET /stats')).body.Running === 0, 'no other call runs')
   const { Complete } = (await ask('GET /stats')).body
   await ask('GET /r/m/x')
   expect(await ask('GET /stats')).toEqual(ok({ Queue: 0, Running: 0, Complete: Complete + 1 }))
@@ -191,24 +192,28 @@ test('a call shows in /stats, /1/lb/stats and the metric lines', async () => {
 })
 
 test('a second node is listed at /1/lb/nodes, and knows the calls of the first', async () => {
-  const { token, address } = await fnd.api('POST', '/fnd/v1/token', {})
+  // The shared server must not be left with a member that is down.
+  await using first = await Fnd.start()
+  const askFirst = clientOf(() => first)
+  await first.upload({ source })
+  const { token, address } = await first.api('POST', '/fnd/v1/token', {})
   await using other = await Fnd.start({ FND_JOIN: address, FND_JOIN_TOKEN: token })
-  const [own, node] = [new URL(fnd.url).host, new URL(other.url).host]
-  const nodes = async () => (await ask('GET /1/lb/nodes')).body.nodes
+  const [own, node] = [new URL(first.url).host, new URL(other.url).host]
+  const nodes = async () => (await askFirst('GET /1/lb/nodes')).body.nodes
   await until(async () => (await nodes())[node] === 'online')
   await other.api('PUT', '/v1/apps/two/routes/x', { route: { image } })
-  const id = (await post('/r/two/x')).headers.get('fn_call_id')
+  const id = (await fetch(`${first.url}/r/two/x`, { method: 'POST' })).headers.get('fn_call_id')
   expect((await other.api('GET', `/v1/apps/two/calls/${id}`)).call.status).toBe('success')
-  expect(await ask('DELETE /1/lb/nodes', { node })).toEqual(ok({ msg: 'node deleted' }))
+  expect(await askFirst('DELETE /1/lb/nodes', { node })).toEqual(ok({ msg: 'node deleted' }))
   expect(await nodes()).toEqual({ [own]: 'online' })
-  expect(await ask('PUT /1/lb/nodes', { node })).toEqual(ok({ msg: 'node added' }))
+  expect(await askFirst('PUT /1/lb/nodes', { node })).toEqual(ok({ msg: 'node added' }))
   expect(Object.keys(await nodes())).toEqual([own, node])
-  expect(await ask('PUT /1/lb/nodes', { node: 'stranger:1' })).toEqual({
+  expect(await askFirst('PUT /1/lb/nodes', { node: 'stranger:1' })).toEqual({
     status: 400,
     body: { msg: expect.stringContaining('--join') },
   })
-  expect((await fetch(`${fnd.url}/1/lb/nodes`)).status).toBe(401)
-  expect((await ask('POST /1/lb/nodes')).status).toBe(405)
+  expect((await fetch(`${first.url}/1/lb/nodes`)).status).toBe(401)
+  expect((await askFirst('POST /1/lb/nodes')).status).toBe(405)
 })
 
 test('metric lines as JSON, also for a call that finds no free slot', async () => {

@@ -88,6 +88,8 @@ test('a test request reaches a private or keyed function, which sees no credenti
   ]) {
     expect((await node.request('POST', `/fnd/v1/fns/${fn.id}/test`, body)).status).toBe(400)
   }
+  await node.api('PUT', `/v2/apps/${fn.appId}`, { annotations: { 'fnd.io/invoke-key': '' } })
+  await ok('fns', 'update', 'e2e/echo', '--no-private')
 })
 
 test('a body is bounded in size and time', async () => {

@@ -74,12 +74,13 @@ describe('a private function', () => {
   })
 
   test('answers a preflight without running, and lets a page read its 401', async () => {
+    await deploy('shop/page', { private: true })
     const origin = { origin: 'https://site.example' }
     const asks = {
       'access-control-request-method': 'PUT',
       'access-control-request-headers': 'authorization',
     }
-    const { status, headers } = await server.send('', 'OPTIONS /t/shop/pay', undefined, {
+    const { status, headers } = await server.send('', 'OPTIONS /t/shop/page', undefined, {
       ...origin,
       ...asks,
     })
@@ -88,7 +89,7 @@ describe('a private function', () => {
       headers.get('access-control-allow-headers'),
       headers.get('fn-call-id'),
     ]).toEqual([204, 'authorization', null])
-    const refused = await server.send('', 'OPTIONS /t/shop/pay', undefined, origin)
+    const refused = await server.send('', 'OPTIONS /t/shop/page', undefined, origin)
     expect([refused.status, refused.headers.get('access-control-allow-origin')]).toEqual([401, '*'])
   })
 
@@ -164,14 +165,19 @@ describe('a rate limit', () => {
 })
 
 describe('a memory quota', () => {
-  let ci: string
-  let appId: string
   const quota = (mb: unknown) => ({ annotations: settings({ 'memory-quota': mb }) })
 
+  /** Creates an app with the function `f`, and a token that may deploy to it. */
+  async function createApp(name: string, quotaMb: number) {
+    const { id } = await server.ok('POST /v2/apps', { name, ...quota(quotaMb) })
+    await deploy(`${name}/f`, {}, { memory: 128 })
+    return { appId: id, ci: await server.token(`ci-${name}`, 'deploy', name) }
+  }
+
   test('is for admins to set, change and remove, by any route', async () => {
-    ci = await server.token('ci', 'deploy', 'small')
+    const ci = await server.token('ci', 'deploy', 'small')
     expect(await statusOf(ci, 'POST /v2/apps', { name: 'small', ...quota(9) })).toBe(403)
-    appId = (await work.json('apps create small --memory-quota 0.25g')).id
+    const appId = (await work.json('apps create small --memory-quota 0.25g')).id
     for (const mb of [512, '', null]) {
       expect(await statusOf(ci, `PUT /v2/apps/${appId}`, quota(mb))).toBe(403)
       expect(await statusOf(ci, 'PATCH /v1/apps/small', { app: quota(mb) })).toBe(403)
@@ -189,19 +195,20 @@ describe('a memory quota', () => {
   })
 
   test('refuses what could never fit, with the fix', async () => {
+    const { appId, ci } = await createApp('tight', 256)
     const refusal = async (...args: Parameters<typeof deploy>) =>
       (await deploy(...args)).body.message
-    expect(await refusal('small/g', {}, { memory: 512 })).toContain('--memory-quota 512MiB')
-    expect(await refusal('small/g', { 'min-instances': 2 })).toContain('needs 384 MiB')
+    expect(await refusal('tight/g', {}, { memory: 512 })).toContain('--memory-quota 512MiB')
+    expect(await refusal('tight/g', { 'min-instances': 2 })).toContain('needs 384 MiB')
     const tree = treeOf({})
     await uploadTree(server, server.root, tree)
     const workers = { image: tree.image, memory: 100 }
-    expect(await refusal('small/w', { processes: 'worker=2' }, workers)).toContain(
+    expect(await refusal('tight/w', { processes: 'worker=2' }, workers)).toContain(
       '200 MiB for processes',
     )
-    const { fn } = (await deploy('small/g', {}, { memory: 256 })).body
+    const { fn } = (await deploy('tight/g', {}, { memory: 256 })).body
     expect(await statusOf(server.root, `PUT /v2/apps/${appId}`, quota(128))).toBe(409)
-    await deploy('small/g', {}, { memory: 128 })
+    await deploy('tight/g', {}, { memory: 128 })
     await server.ok(`PUT /v2/apps/${appId}`, quota(128))
     const rollback = [`PUT /fnd/v1/fns/${fn.id}/traffic`, { shares: { 1: 100 } }] as const
     expect((await server.send(ci, ...rollback)).body.code).toBe('quota-too-small')
@@ -210,11 +217,13 @@ describe('a memory quota', () => {
   })
 
   test('with room for one instance, functions take turns and a redeploy works', async () => {
-    expect(await statusOf('', 'GET /t/small/f')).toBe(200)
-    expect((await server.send('', 'GET /t/small/g')).text).toContain('one')
-    await deploy('small/g', {}, { image: two.image })
-    expect((await server.send('', 'GET /t/small/g')).text).toContain('two')
+    const { ci } = await createApp('single', 128)
+    await deploy('single/g', {}, { memory: 128 })
+    expect(await statusOf('', 'GET /t/single/f')).toBe(200)
+    expect((await server.send('', 'GET /t/single/g')).text).toContain('one')
+    await deploy('single/g', {}, { image: two.image })
+    expect((await server.send('', 'GET /t/single/g')).text).toContain('two')
     expect(await work.ok('apps list', as(ci))).toContain('128 of 128 MiB')
-    expect(await work.ok('apps show small')).toContain('128 MiB on node 1')
+    expect(await work.ok('apps show single')).toContain('128 MiB on node 1')
   })
 })

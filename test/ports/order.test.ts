@@ -42,7 +42,7 @@ let cluster: LocalCluster
 let work: Workspace
 let address: string
 
-beforeAll(async () => {
+async function setUp(): Promise<void> {
   cluster = await LocalCluster.prepare(3)
   await cluster.node(0).start()
   work = new Workspace(cluster.node(0), {
@@ -55,12 +55,28 @@ beforeAll(async () => {
   await work.ok('deploy --no-check')
   address = (await work.json('fns show shop/db')).tcp[0].address
   await eventsUntil(0, ['web started', 'worker.1 started'])
-})
+}
 
-afterAll(async () => {
+async function tearDown(): Promise<void> {
   work[Symbol.dispose]()
   await cluster[Symbol.asyncDispose]()
-})
+}
+
+beforeAll(setUp)
+afterAll(tearDown)
+
+/** What tests leave behind: no events to come, late stops, late starts too, or a drained node. */
+const states = ['settled', 'stopping', 'starting', 'drained'] as const
+let leftState = 0
+
+/** Replaces the cluster if another test has disturbed it more than this one will. */
+async function prepareToLeave(state: (typeof states)[number]): Promise<void> {
+  if (leftState > states.indexOf(state)) {
+    await tearDown()
+    await setUp()
+  }
+  leftState = states.indexOf(state)
+}
 
 /** The events after `sinceMs` in the order of their times, once all of `awaited` are among them. */
 function eventsUntil(sinceMs: number, awaited: readonly string[]): Promise<string[]> {
@@ -73,6 +89,7 @@ function eventsUntil(sinceMs: number, awaited: readonly string[]): Promise<strin
 }
 
 async function expectOrderThrough(restart: () => Promise<unknown>): Promise<void> {
+  await prepareToLeave('settled')
   const sinceMs = Date.now()
   await restart()
   const events = await eventsUntil(sinceMs, ['web started', 'worker.1 started'])
@@ -93,6 +110,7 @@ test('in fnd stop and fnd start', () =>
   }))
 
 test("a change of the app's config starts the new clients after the new database", async () => {
+  await prepareToLeave('stopping')
   const sinceMs = Date.now()
   await work.ok('config set shop COLOUR=blue')
   const events = await eventsUntil(sinceMs, ['web started', 'worker.1 started'])
@@ -103,6 +121,7 @@ test("a change of the app's config starts the new clients after the new database
 })
 
 test('a database that cannot start does not hold up its clients', async () => {
+  await prepareToLeave('starting')
   await work.ok('stop shop/db')
   await work.ok('fns update shop/db --config BROKEN=1 --start-timeout 600')
   await work.fails('start shop/db')
@@ -114,6 +133,7 @@ test('a database that cannot start does not hold up its clients', async () => {
 })
 
 test('in a drain', async () => {
+  await prepareToLeave('drained')
   for (const node of cluster.nodes.slice(1)) await node.start()
   await cluster.waitUntilHealthy()
   const sinceMs = Date.now()

@@ -10,14 +10,11 @@ import { deploy } from './clients.ts'
 import { localhostFiles, localhostPem } from './localhost.ts'
 
 const plainPort = await freePort()
+const tls = { FND_TLS_CERT_FILE: localhostFiles.cert, FND_TLS_KEY_FILE: localhostFiles.key }
 let fnd: Fnd
 
 beforeAll(async () => {
-  fnd = await Fnd.start({
-    FND_TLS_CERT_FILE: localhostFiles.cert,
-    FND_TLS_KEY_FILE: localhostFiles.key,
-    FND_REDIRECT_LISTEN: `127.0.0.1:${plainPort}`,
-  })
+  fnd = await Fnd.start({ ...tls, FND_REDIRECT_LISTEN: `127.0.0.1:${plainPort}` })
 })
 afterAll(() => fnd[Symbol.asyncDispose]())
 
@@ -39,19 +36,19 @@ test('the redirect keeps the query as it was sent', async () => {
   expect(await readAll(socket)).toContain(`https://localhost:${fnd.port}/hook?name=O'Neil\r\n`)
 })
 
-// This one stops the server, so it comes last.
 test('the first GOAWAY of a stopping node refuses no request in transit', async () => {
-  const session = connectHttp2(`https://localhost:${fnd.port}`, { ca: localhostPem.ca })
+  await using node = await Fnd.start(tls)
+  const session = connectHttp2(`https://localhost:${node.port}`, { ca: localhostPem.ca })
   // A body that never comes keeps the connection in use, however slow the stop is.
   const unfinished = session.request({
     ':method': 'POST',
     ':path': '/v2/apps',
-    authorization: `Bearer ${fnd.token}`,
+    authorization: `Bearer ${node.token}`,
     expect: '100-continue',
   })
   unfinished.on('error', () => {})
   await once(unfinished, 'continue')
-  const stopped = fnd.stop()
+  const stopped = node.stop()
   const [, lastStreamId] = await once(session, 'goaway')
   session.destroy()
   expect([lastStreamId, await stopped]).toEqual([2 ** 31 - 1, 0])

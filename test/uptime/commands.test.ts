@@ -110,6 +110,8 @@ test('a first deploy fails for a broken worker, and warns of one-off types', asy
   expect(warnings).toContain('fnd fns scale once/once seed=0')
   expect(warnings).toContain('fnd fns scale once/once migrate=0')
   expect(await warningsOf('fns scale once/once seed=0 migrate=0')).not.toContain('warning')
+  // It would show as down in the status of other tests.
+  await work.ok('apps rm bad --recursive --yes')
 })
 
 test('a stop holds schedules, and outlasts all but an export', async () => {

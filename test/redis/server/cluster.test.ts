@@ -1,5 +1,5 @@
 /** Pub/sub, client lists and passwords across three nodes of the compiled binary. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, test } from 'bun:test'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { until } from '../../until.ts'
 import { TestClient } from './client.ts'
@@ -8,11 +8,18 @@ setDefaultTimeout(120_000)
 
 let cluster: LocalCluster
 let path: string
+/** The nodes that a test has left stopped. */
+const stopped: number[] = []
 
 beforeAll(async () => {
   cluster = await LocalCluster.start(3)
   path = `/fnd/v1/apps/${await cluster.node(0).appId('shop')}/redis`
   await until(async () => (await cluster.node(0).request('PUT', path)).ok, 'Redis is enabled')
+})
+beforeEach(async () => {
+  if (stopped.length === 0) return
+  await Promise.all(stopped.splice(0).map(at => cluster.node(at).start()))
+  await cluster.waitUntilHealthy()
 })
 afterAll(() => cluster?.[Symbol.asyncDispose]())
 
@@ -115,7 +122,8 @@ test('a node without a leader still serves pub/sub', async () => {
   const url = await urlAt(0)
   using writer = await TestClient.open(url)
   await writer.pipeline('FLUSHDB', 'SET a 1')
-  for (const at of [1, 2]) await cluster.node(at).stop('SIGKILL')
+  stopped.push(1, 2)
+  for (const at of stopped) await cluster.node(at).stop('SIGKILL')
   await until(async () => (await cluster.node(0).metric('fnd_raft_has_leader')) === 0)
   using subscriber = await TestClient.open(url)
   using publisher = await TestClient.open(url)

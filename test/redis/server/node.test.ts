@@ -23,10 +23,10 @@ const fnd = new Fnd({
 beforeAll(() => fnd.start())
 afterAll(() => fnd[Symbol.asyncDispose]())
 
-async function enable(app: string): Promise<string> {
-  const path = `/fnd/v1/apps/${await fnd.appId(app)}/redis`
-  await fnd.api('PUT', path)
-  return (await fnd.api('GET', `${path}/url`)).url
+async function enable(app: string, node = fnd): Promise<string> {
+  const path = `/fnd/v1/apps/${await node.appId(app)}/redis`
+  await node.api('PUT', path)
+  return (await node.api('GET', `${path}/url`)).url
 }
 
 const failed = (code: string) => expect.stringMatching(new RegExp(`^-${code}`))
@@ -38,21 +38,23 @@ export default async () => String(await redis.incr('calls'))`
 
 describe('the command line', () => {
   test('enables, describes, rotates, flushes and disables', async () => {
-    using work = new Workspace(fnd)
-    const fn = await fnd.deploy(
+    // No other app may have enabled Redis.
+    await using node = await Fnd.start({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
+    using work = new Workspace(node)
+    const fn = await node.deploy(
       'env',
       { source: respondsWith('url', 'REDIS_URL') },
       { app: 'life' },
     )
     expect(await work.get(fn.url)).toBe('url undefined')
     expect(await work.fails('redis url life')).toContain('fnd redis enable')
-    expect(existsSync(join(fnd.dataDir, 'redis.port'))).toBe(false)
+    expect(existsSync(join(node.dataDir, 'redis.port'))).toBe(false)
 
     await work.ok('redis enable life')
     const url = (await work.ok('redis url life')).trim()
     expect(url).toMatch(/^redis:\/\/default:\w{48}@127\.0\.0\.1:\d+$/)
     expect(await work.get(fn.url)).toBe(`url ${url}`)
-    expect(await enable('life')).toBe(url)
+    expect(await enable('life', node)).toBe(url)
     using first = await TestClient.open(url)
     await first.call('SET', 'a', '1')
     expect(await work.ok('redis info life')).toMatch(/keys +1\n.*\nconnections +1\n/)
@@ -61,7 +63,7 @@ describe('the command line', () => {
     await work.ok('redis rotate life')
     await first.closed()
     await expect(TestClient.open(url)).rejects.toThrow('WRONGPASS')
-    const rotated = await enable('life')
+    const rotated = await enable('life', node)
     expect(await work.get(fn.url)).toBe(`url ${rotated}`)
     using second = await TestClient.open(rotated)
     expect(await second.call('GET', 'a')).toBe('1')
@@ -73,9 +75,9 @@ describe('the command line', () => {
     expect(await work.get(fn.url)).toBe('url undefined')
     using refused = new TestClient(rotated)
     expect(await refused.call('PING')).toBeUndefined()
-    using third = await TestClient.open(await enable('life'))
+    using third = await TestClient.open(await enable('life', node))
     expect(await third.call('GET', 'a')).toBeNull()
-    await fnd.api('DELETE', `/v2/apps/${fn.appId}`)
+    await node.api('DELETE', `/v2/apps/${fn.appId}`)
     await third.closed()
   })
 
