@@ -141,9 +141,10 @@ describe('http', () => {
   })
 
   test('output between calls makes the container unfit', async () => {
-    const { client, bridge } = openHot('http')
-    const head = headOf('/t/demo/late')
+    const { client, bridge, child } = openHot('http')
+    const head = headOf('/t/demo/signalled')
     expect((await call(client, { head, body: Buffer.from('a') })).body.toString()).toBe('a')
+    child.kill('SIGUSR2')
     expect(await bridge.broken).toBe('unexpected output between calls')
   })
 
