@@ -161,7 +161,7 @@ export class Home {
       this.#start('switch', () => this.#turns.run(() => this.#switchVersion()))
     }
     const lease = nextLease(volume, users.settingsOf(name).failsOver)
-    if (lease) this.#start('lease', () => view.change(volume, { do: 'lease', lease }))
+    if (lease) this.#start('lease', () => this.#changeLease(volume, lease))
     if (phase === 'open' && gate.wasUsed && this.#now() >= this.#snapshotDueMs) {
       this.#start('snapshot', () => this.#snapshotInLane())
     }
@@ -248,6 +248,13 @@ export class Home {
       })
       this.#jobs.delete(job)
     })
+  }
+
+  async #changeLease(volume: Volume, lease: Volume['lease']): Promise<void> {
+    const { cluster, view } = this.#deps
+    // A lease runs from the last linearizable read, which nothing has renewed while it was off.
+    if (volume.lease === 'off') await cluster.readBarrier.linearize()
+    await view.change(volume, { do: 'lease', lease })
   }
 
   async #arrive(volume: Volume): Promise<void> {

@@ -1,4 +1,5 @@
 import { expect, test } from 'bun:test'
+import { leaseMs } from '../../../src/volumes/decide.ts'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { until } from '../../until.ts'
@@ -35,4 +36,22 @@ test('a failover is audited, and warns until acknowledged unless the home had sa
   expect((await user.run('status')).code).toBe(6)
   await user.ok('volumes acknowledge shop/web')
   await cluster.waitUntilHealthy()
+}, 400_000)
+
+test('turning failover on through another node does not restart the service', async () => {
+  await using cluster = await LocalCluster.start(3, { FND_ELECTION_TIMEOUT: '5s' })
+  using user = new Workspace(cluster.node(0), {
+    Procfile: ledgerFiles.Procfile,
+    'server.js': `const id = crypto.randomUUID()
+      require('http').createServer((_, response) => response.end(id)).listen(process.env.PORT)`,
+  })
+  await user.ok('deploy . --app shop --name web --volume data --idle-timeout 600')
+  await user.ok('volumes move shop/web 3')
+  const id = await user.get('/t/shop/web/')
+  expect(id).toHaveLength(36)
+  // The home's last linearizable read must be older than a lease.
+  await Bun.sleep(leaseMs + 3000)
+  await user.ok('fns update shop/web --volume-failover')
+  await Bun.sleep(2000)
+  expect(await user.get('/t/shop/web/')).toBe(id)
 }, 400_000)
