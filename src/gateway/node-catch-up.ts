@@ -28,7 +28,10 @@ const pollMs = 10
 
 export class NodeCatchUp implements CatchUp {
   starting: Promise<void> | undefined
-  /** Resolves when this node has caught up after its start, and knows its peers' instances. */
+  /**
+   * Resolves when this node has caught up after its start, and knows its peers' instances. It also
+   * resolves if a former member reaches no majority, which then serves from the state that it has.
+   */
   readonly current: Promise<void>
   readonly #cluster: CatchUpCluster
   readonly #balancing: LoadReports

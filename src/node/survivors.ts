@@ -2,8 +2,10 @@
  * Decides about the containers that have outlived the previous process of this node. Those of
  * unchanged services get an instance or a worker that adopts them, and the others are stopped.
  */
+import { ignoreOperational } from '../base/errors.ts'
 import { contain, every } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
+import { SingleFlight } from '../base/serial.ts'
 import { isOperational } from '../exec/docker/container.ts'
 import type { ServiceLabel } from '../exec/docker/survivors/label.ts'
 import type { Survivor } from '../exec/docker/survivors/survivor.ts'
@@ -26,7 +28,7 @@ export interface SurvivorsDeps {
   readonly exec: ExecNode
   readonly balancer: Balancer
   readonly processes: Processes
-  /** Resolves when the node knows the current routes, and the instances of its peers. */
+  /** Resolves when the node has caught up, or has found that it reaches no majority. */
   readonly current: Promise<void>
 }
 
@@ -42,6 +44,9 @@ export class SurvivorAdoption implements Disposable {
   readonly #counts = new Map<string, number>()
   /** The timer and the admissions. */
   readonly #resources = new DisposableStack()
+  readonly #reads = new SingleFlight(() =>
+    this.#deps.cluster.readBarrier.linearize().catch(ignoreOperational),
+  )
   #lastWaitingMs = 0
   #isCurrent = false
 
@@ -96,6 +101,7 @@ export class SurvivorAdoption implements Disposable {
     const waiting = exec.docker.driver.survivors.list().filter(one => !one.isStopping)
     if (waiting.length > 0) this.#lastWaitingMs = waitedMs
     else if (waitedMs - this.#lastWaitingMs > measuredAfterMs) this.#resources.dispose()
+    const hasHeardMajority = Number.isFinite(cluster.readBarrier.confirmedMs)
     for (const survivor of waiting) {
       const { label } = survivor
       if (label === undefined) continue
@@ -104,6 +110,7 @@ export class SurvivorAdoption implements Disposable {
         (this.#isCurrent ? this.#whyUnwanted(label, route) : undefined) ??
         this.#whyOverdue(label, route, waitedMs)
       if (reason !== undefined) void this.#stop(survivor, reason)
+      else if (!hasHeardMajority && this.#mayMove(label, route)) void this.#reads.run()
       else if (route && this.#isCurrent && !cluster.safeMode.isOn) this.#adopt(label, route)
     }
   }
@@ -127,12 +134,16 @@ export class SurvivorAdoption implements Disposable {
   }
 
   /** A node that is cut off does not learn that another one has taken over. */
-  #whyOverdue(label: ServiceLabel, route: FnRoute | undefined, waitedMs: number) {
-    const mayMove =
+  #mayMove(label: ServiceLabel, route: FnRoute | undefined): boolean {
+    return (
       route !== undefined &&
       this.#deps.cluster.store.state.nodes().length > 1 &&
       movesWhenNodeIsAway(route.fn, label.process !== 'web')
-    const limitMs = mayMove ? leaseMs : waitMsMax
+    )
+  }
+
+  #whyOverdue(label: ServiceLabel, route: FnRoute | undefined, waitedMs: number) {
+    const limitMs = this.#mayMove(label, route) ? leaseMs : waitMsMax
     return waitedMs < limitMs ? undefined : `it was not adopted within ${limitMs / 1000} s`
   }
 

@@ -1,6 +1,7 @@
 /** What a node does with a surviving container, depending on what has happened without it. */
 import { expect, test } from 'bun:test'
 import { setImmediate } from 'node:timers/promises'
+import { FndError } from '../../src/base/errors.ts'
 import type { Annotations } from '../../src/model/objects.ts'
 import { tcpSetting } from '../../src/model/private-ports.ts'
 import { pathsAnnotation } from '../../src/model/volume-settings.ts'
@@ -18,6 +19,7 @@ const unchanged = {
   nodes: [thisNode, otherNode],
   runsElsewhere: false,
   isSafeMode: false,
+  majority: 'heard' as 'heard' | 'reachable' | 'unreachable',
   catchUp: (): Promise<void> => Promise.resolve(),
 }
 type Situation = Partial<typeof unchanged>
@@ -39,10 +41,18 @@ async function decide(situation: Situation, waitedMs = 500): Promise<string> {
   const outcomes = new Set<string>()
   const adopt = () => outcomes.add('adopts')
   const peer = { isLocal: false, hasInstances: given.runsElsewhere, paused: 0 }
+  const readBarrier = {
+    confirmedMs: given.majority === 'heard' ? 0 : Number.NEGATIVE_INFINITY,
+    async linearize() {
+      if (given.majority === 'unreachable') throw new FndError('no-quorum')
+      this.confirmedMs = 0
+    },
+  }
   using adoption = new SurvivorAdoption({
     log: { info: ({ reason }: { reason: string }) => outcomes.add(reason) },
     cluster: {
       clock,
+      readBarrier,
       nodeId: thisNode,
       safeMode: { isOn: given.isSafeMode },
       store: {
@@ -100,4 +110,13 @@ test.each<[string, Situation, number]>([
   const given = { ...situation, ...cutOff }
   expect(await decide(given, limitMs - 200)).toBe('waits')
   expect(await decide(given, limitMs + 200)).toBe(`it was not adopted within ${limitMs / 1000} s`)
+})
+
+test.each<[string, Situation]>([
+  ['a worker', { process: 'worker.1', annotations: {}, home: undefined }],
+  ['a private port', cache],
+])('%s is adopted only once a majority has responded', async (_, situation) => {
+  const alone = await decide({ ...situation, majority: 'unreachable' }, leaseMs + 200)
+  expect(alone).toBe('it was not adopted within 10 s')
+  expect(await decide({ ...situation, majority: 'reachable' })).toBe('adopts')
 })
