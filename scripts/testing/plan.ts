@@ -6,7 +6,10 @@
  */
 export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
   'both promises': ['test/system/upgrade/promises.test.ts', 'shared/released'],
-  'an upgrade from the last release': ['test/system/upgrade/last-release.test.ts'],
+  'an upgrade from the last release': [
+    'test/system/upgrade/last-release.test.ts',
+    'test/system/upgrade/containers.test.ts',
+  ],
   Docker: ['test/system/docker/stack.test.ts', 'test/system/docker/survivors.test.ts'],
   systemd: ['test/system/service/service.test.ts'],
   'the sandbox': ['test/system/functions/hostile.test.ts'],

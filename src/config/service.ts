@@ -1,4 +1,5 @@
 /** The systemd service: its paths, its settings file, and the variables that systemd passes. */
+import { resolve } from 'node:path'
 import type { Env } from './reader.ts'
 
 export const servicePaths = {
@@ -50,6 +51,10 @@ export function readService(env: Env, pid: number): ServiceConfig {
 }
 
 export type Settings = Readonly<Record<string, string>>
+
+export function dataDirOf(settings: Settings): string {
+  return resolve(servicePaths.stateDir, settings.FND_DATA || '.')
+}
 
 const quotedPart = /'[^']*'|"(?:\\[\s\S]|[^"\\])*"/.source
 /** A comment, or an assignment with its quoted parts and its unquoted rest (systemd.exec(5)). */

@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { contain } from '../base/faults.ts'
 import { fsyncDirSync } from '../base/files/fsync.ts'
 import type { Logger } from '../base/log.ts'
+import { readBootId } from '../linux/boot-id.ts'
 import { isSystemError } from '../linux/errors.ts'
 import type { Warning } from '../model/health.ts'
 import { type Crash, crashOf, outOfMemory } from './crash-cause.ts'
@@ -30,7 +31,7 @@ export class CrashReport implements Disposable {
     this.#dataDir = dataDir
     this.#path = join(dataDir, fileName)
     this.#log = log
-    const bootId = readIfPossible('/proc/sys/kernel/random/boot_id')?.trim() ?? ''
+    const bootId = readBootId() ?? ''
     const record = readIfPossible(this.#path)
     this.#change(() => {
       writeFileSync(this.#path, lineOf('started', `${process.pid} ${bootId}`), { flush: true })

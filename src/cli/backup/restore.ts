@@ -73,6 +73,8 @@ async function restore(session: Session, source: OpenedSource, flags: RestoreFla
     })
   }
   const { losses, ...restored } = await restoreBackup(backup.read(), dataDir, flags.paused === true)
+  const { stopOrphansOf } = await import('../service/orphans.ts')
+  await stopOrphansOf(session, dataDir)
   const done = { ...restored, gaps: [...restored.gaps, ...(point?.gapsFromDamage(losses) ?? [])] }
   await session.print(
     done,

@@ -1,14 +1,20 @@
 /** `fnd service install`: checks the settings, writes the files, and restarts the service. */
 
 import { existsSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { join } from 'node:path'
 import type { Command } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { makeDir } from '../../base/files/fsync.ts'
 import { commit, version } from '../../base/version.ts'
 import { readConfig } from '../../config/config.ts'
 import type { Env } from '../../config/reader.ts'
-import { parseSettings, type Settings, servicePaths, withSettings } from '../../config/service.ts'
+import {
+  dataDirOf,
+  parseSettings,
+  type Settings,
+  servicePaths,
+  withSettings,
+} from '../../config/service.ts'
 import { announceUpgrade } from '../../config/upgrade.ts'
 import { readTextFile } from '../env-file.ts'
 import type { Session } from '../session.ts'
@@ -137,10 +143,6 @@ function givenSettings(command: Command, env: Env): Settings {
   // Copy the token, because deleting its file after the join would make every start fail.
   const token = tokenFile ? { FND_JOIN_TOKEN: readTextFile(tokenFile).trim() } : {}
   return withAbsolutePaths({ ...token, ...variables, ...settingsOfOptions(command) }, process.cwd())
-}
-
-function dataDirOf(settings: Settings): string {
-  return resolve(servicePaths.stateDir, settings.FND_DATA || '.')
 }
 
 /** Throws if the service could not start with these settings. Returns the data directory. */

@@ -50,7 +50,6 @@ export interface ImageSource {
 }
 
 export interface DockerDriverOptions extends LauncherOptions {
-  readonly dataDir: string
   readonly startTimeoutMs: number
   readonly images: ImageSource
   readonly records: ServiceRecords

@@ -19,6 +19,7 @@ import { DockerError } from './engine.ts'
 import { type Network, Networks } from './networks.ts'
 import { userProcessesMaxOn } from './process-limit.ts'
 import type { ContainerStdio } from './stdio/container-stdio.ts'
+import { dataDirLabel, marksOf } from './survivors/data-dir-label.ts'
 import { type ServiceLabel, serviceLabelOf, withServiceLabel } from './survivors/label.ts'
 import { mountsVolume, type SurvivorDeps } from './survivors/survivor.ts'
 import { Survivors } from './survivors/survivors.ts'
@@ -27,6 +28,7 @@ import { ContainerWeights, type Weight } from './weights.ts'
 export interface LauncherOptions extends SurvivorDeps {
   /** Distinguishes this node's containers from those of other nodes on the same daemon. */
   readonly nodeId: string
+  readonly dataDir: string
   readonly config: DockerConfig
   readonly limits: ContainerLimits
   /** No container outlives a change of these. */
@@ -61,6 +63,7 @@ export class ContainerLauncher {
   readonly networks: Networks
   readonly survivors: Survivors
   readonly #options: LauncherOptions
+  readonly #dataDirMarks: string
   /** By `containerId`, from before the container is created until it is removed. */
   readonly #containers = new Map<string, Container | undefined>()
   readonly #specs = new WeakMap<Container, FnSpec>()
@@ -74,6 +77,7 @@ export class ContainerLauncher {
 
   constructor(options: LauncherOptions) {
     this.#options = options
+    this.#dataDirMarks = marksOf(options.dataDir)
     const { engine, config, nodeId, newId, onNotice } = options
     const onGivenUp = (reason: string) => onNotice(`cannot create spare networks: ${reason}`)
     this.networks = new Networks({ engine, config, nodeId, newId, onGivenUp })
@@ -201,6 +205,8 @@ export class ContainerLauncher {
       this.#throwIfClosed()
       const plan = { ...creation.plan, network: network.mode, cpuShares: weight?.shares }
       const options = label ? withServiceLabel(plan, label) : createOptions(plan)
+      // It is not among the options that decide on an adoption, because 0.6.0 did not set it.
+      options.Labels = { ...options.Labels, [dataDirLabel]: this.#dataDirMarks }
       const { id } = await engine.request(docker => docker.createContainer(options))
       container = new Container({ engine, instanceId, id, output, stdout, service })
       this.#containers.set(containerId, container)

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { assert } from '../../../src/base/errors.ts'
 import { readConfig } from '../../../src/config/config.ts'
-import { fnLabel } from '../../../src/exec/docker/container-spec.ts'
+import { fnLabel, nodeLabel } from '../../../src/exec/docker/container-spec.ts'
 import { Engine } from '../../../src/exec/docker/engine.ts'
 import { ContainerLauncher } from '../../../src/exec/docker/launcher.ts'
 import type { ServiceLabel } from '../../../src/exec/docker/survivors/label.ts'
@@ -28,6 +28,7 @@ export class FakeContainer {
   readonly failing = new Set<string>()
   readonly streams: Socket[] = []
   readonly #label: ServiceLabel
+  labels: Record<string, string> = { [nodeLabel]: 'node' }
   networkMode = 'bridge'
   state: 'running' | 'signalled' | 'exited' | 'killed' = 'running'
 
@@ -46,7 +47,11 @@ export class FakeContainer {
 
   /** The fields of both a list and an inspection. */
   toJSON() {
-    const Labels = { [fnLabel]: this.#label.fnId, 'fnd.io/service': JSON.stringify(this.#label) }
+    const Labels = {
+      ...this.labels,
+      [fnLabel]: this.#label.fnId,
+      'fnd.io/service': JSON.stringify(this.#label),
+    }
     return {
       Id: this.id,
       Created: new Date(0),
@@ -61,11 +66,12 @@ export class FakeContainer {
 
 export class FakeDaemon implements AsyncDisposable {
   readonly launcher: ContainerLauncher
+  readonly dataDir = mkdtempSync(join(tmpdir(), 'fnd-daemon-'))
   readonly #containers = new Map<string, FakeContainer>()
   readonly #resources = new DisposableStack()
 
   constructor() {
-    const dir = mkdtempSync(join(tmpdir(), 'fnd-daemon-'))
+    const dir = this.dataDir
     this.#resources.defer(() => rmSync(dir, { recursive: true }))
     const server = createServer(socket => {
       socket.on('error', () => undefined)
@@ -83,6 +89,7 @@ export class FakeDaemon implements AsyncDisposable {
       config,
       limits,
       nodeId: 'node',
+      dataDir: dir,
       serverSettings: '',
       output: { output: () => undefined },
       resumeLog: async () => new DisposableStack(),
@@ -105,10 +112,16 @@ export class FakeDaemon implements AsyncDisposable {
     this.#resources.dispose()
   }
 
+  #list(request: string): FakeContainer[] {
+    const nodeId = new RegExp(`${nodeLabel}=(\\w+)`).exec(request)?.[1]
+    const all = [...this.#containers.values()]
+    return all.filter(({ labels }) => nodeId === undefined || labels[nodeLabel] === nodeId)
+  }
+
   #serve(socket: Socket, head: string): void {
     const [, id, action = 'delete'] = /^\w+ \/containers\/([\w-]+)(?:\/(\w+))?/.exec(head) ?? []
     if (id === undefined) return respond(socket, 200)
-    if (id === 'json') return respond(socket, 200, [...this.#containers.values()])
+    if (id === 'json') return respond(socket, 200, this.#list(decodeURIComponent(head)))
     const container = this.#containers.get(id)
     if (container === undefined) return respond(socket, 404, { message: 'no such container' })
     if (container.failing.has(action)) return respond(socket, 500, { message: `${action} failed` })

@@ -7,7 +7,7 @@ import { stopTimeoutMsOf } from '../../../model/settings.ts'
 import type { OutputSink } from '../../driver.ts'
 import { Container } from '../container.ts'
 import { fnLabel } from '../container-spec.ts'
-import type { Engine } from '../engine.ts'
+import { DockerError, type Engine } from '../engine.ts'
 import type { Network } from '../networks.ts'
 import { type KeptLine, linesBeforeLive, readKeptOutput } from './kept-output.ts'
 import type { ServiceLabel } from './label.ts'
@@ -57,7 +57,6 @@ export class Survivor {
 
   constructor(deps: SurvivorDeps, found: Found) {
     const { info, instanceId, label } = found
-    const { StopSignal } = info.Config as StopConfig
     this.#deps = deps
     this.#found = found
     this.label = label
@@ -78,7 +77,7 @@ export class Survivor {
       instanceId,
       output,
       stdout: undefined,
-      service: { stopSignal: String(StopSignal || 'SIGTERM'), input: undefined },
+      service: { stopSignal: stopSettingsOf(info).stopSignal, input: undefined },
       createdMs: Date.parse(info.Created),
     })
     this.container.markServing()
@@ -115,15 +114,43 @@ export class Survivor {
 
   /** Gives it its stop signal and its timeout. Resolves when it is gone. */
   stop(): Promise<void> {
-    const { Labels, StopTimeout: stopTimeoutS } = this.#found.info.Config as StopConfig
+    const { info } = this.#found
     const timeoutMs =
-      this.#deps.stopTimeoutMsOf(Labels[fnLabel] ?? '') ??
-      stopTimeoutMsOf(stopTimeoutS ? { stopTimeoutS } : {})
+      this.#deps.stopTimeoutMsOf(info.Config.Labels[fnLabel] ?? '') ??
+      stopSettingsOf(info).timeoutMs
     this.#stopping ??= this.container.stop(timeoutMs)
     return this.#stopping
   }
 }
 
+/** The stop signal and the timeout with which a container was created. */
+export function stopSettingsOf(info: ContainerInspectInfo): {
+  stopSignal: string
+  timeoutMs: number
+} {
+  const { StopSignal, StopTimeout: stopTimeoutS } = info.Config as StopConfig
+  return {
+    stopSignal: String(StopSignal || 'SIGTERM'),
+    timeoutMs: stopTimeoutMsOf(stopTimeoutS ? { stopTimeoutS } : {}),
+  }
+}
+
+/** The part of a volume's path that follows the data directory. */
+export const volumePathPattern = /\/volumes\/[^/]+\/\d+\/files\/.*/
+
 export function mountsVolume({ Mounts }: { Mounts?: { Source?: string }[] }): boolean {
-  return Mounts?.some(({ Source = '' }) => /\/volumes\/[^/]+\/\d+\/files\//.test(Source)) === true
+  return Mounts?.some(({ Source = '' }) => volumePathPattern.test(Source)) === true
+}
+
+/** Rejects with `FndError` or `DockerError`. */
+export async function inspectIfPresent(
+  engine: Engine,
+  id: string,
+): Promise<ContainerInspectInfo | undefined> {
+  try {
+    return await engine.request(docker => docker.getContainer(id).inspect())
+  } catch (cause) {
+    if (cause instanceof DockerError && cause.statusCode === 404) return undefined
+    throw cause
+  }
 }

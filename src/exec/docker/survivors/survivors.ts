@@ -11,14 +11,15 @@ import { Lanes } from '../../../base/serial.ts'
 import type { FnSpec } from '../../driver.ts'
 import { isOperational } from '../container.ts'
 import { fnLabel, instanceLabel, nodeLabel } from '../container-spec.ts'
-import { DockerError } from '../engine.ts'
 import type { Networks } from '../networks.ts'
 import { readKeptOutput } from './kept-output.ts'
 import { readServiceLabel, type ServiceLabel } from './label.ts'
-import { mountsVolume, Survivor, type SurvivorDeps } from './survivor.ts'
+import { stopOrphans } from './orphans.ts'
+import { inspectIfPresent, mountsVolume, Survivor, type SurvivorDeps } from './survivor.ts'
 
 export interface SurvivorsDeps extends SurvivorDeps {
   readonly nodeId: string
+  readonly dataDir: string
   readonly networks: Networks
   /** Whether this process has created the container with this instance label. */
   readonly isOwn: (label: string) => boolean
@@ -114,6 +115,8 @@ export class Survivors {
 
   async #find(): Promise<void> {
     const { engine, nodeId } = this.#deps
+    // No volume opens and no service starts before `find` has resolved.
+    await stopOrphans(this.#deps)
     const filters = { label: [`${nodeLabel}=${nodeId}`] }
     const listed = await engine.request(docker => docker.listContainers({ all: true, filters }))
     // The sweep of stray containers reports a server that is no daemon.
@@ -130,7 +133,7 @@ export class Survivors {
 
   async #add({ Id: id }: ContainerInfo, listed: readonly ContainerInfo[]): Promise<void> {
     const { engine, networks, resumeLog, onNotice } = this.#deps
-    const info = await engine.request(docker => docker.getContainer(id).inspect()).catch(ifMissing)
+    const info = await inspectIfPresent(engine, id)
     if (info === undefined) return
     this.#seen.add(id)
     const { Labels, Env } = info.Config
@@ -160,9 +163,4 @@ export class Survivors {
     }
     void survivor.stop()
   }
-}
-
-function ifMissing(cause: unknown): undefined {
-  if (cause instanceof DockerError && cause.statusCode === 404) return undefined
-  throw cause
 }
