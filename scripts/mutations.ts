@@ -48,7 +48,7 @@ const commands: Readonly<Record<Suite, readonly string[]>> = {
   snapshots: runTests('test/volumes/changes.test.ts'),
   offsite: runTests('test/offsite/bucket.test.ts', 'test/offsite/retention.test.ts'),
   crash: runTests('store-crash', 'test/store/state/db', 'test/system/store/state-db'),
-  adoption: runTests('./test/exec/docker/survivors.test.ts'),
+  adoption: runTests('./test/exec/docker/survivors.test.ts', './test/exec/docker/orphans.test.ts'),
   survivors: runTests('./test/node/survivors.test.ts'),
   writeBack: runTests('./test/store/redis-write-back.test.ts'),
   prune: runTests('./test/offsite/prune.test.ts'),

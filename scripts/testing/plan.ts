@@ -13,7 +13,7 @@ export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
   Docker: ['test/system/docker/stack.test.ts', 'test/system/docker/survivors.test.ts'],
   systemd: ['test/system/service/service.test.ts'],
   'the sandbox': ['test/system/functions/hostile.test.ts'],
-  'the firewall': ['test/system/network/apart.test.ts'],
+  'the firewall': ['test/system/network/apart.test.ts', 'test/system/network/udp.test.ts'],
   volumes: [
     'test/system/docker/service-volumes.test.ts',
     'test/system/cluster/volume-failover.test.ts',

@@ -1,6 +1,6 @@
 /** A story is one test whose steps build on each other. */
 
-/** Just below the runner's limit for a whole file. */
+/** Below the runner's limit for a whole file. */
 export const storyMs = 840_000
 
 type Step = () => unknown
