@@ -3,13 +3,14 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { until } from '../until.ts'
 import { type Deployed, Fnd, header, type RawResponse, raw } from './fnd.ts'
+import { holdCalls } from './held-calls.ts'
 
 let fnd: Fnd
 let fn: Deployed
 
 beforeAll(async () => {
-  fnd = await Fnd.start({ FND_HOT_START_TIMEOUT_MSECS: '2000' })
-  fn = await fnd.deploy('contract', { fixture: 'contract.js', form: 'fdk' }, { timeout: 1 })
+  fnd = await Fnd.start({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
+  fn = await fnd.deploy('contract', { fixture: 'contract.js', form: 'fdk' }, { timeout: 60 })
 })
 
 afterAll(() => fnd[Symbol.asyncDispose]())
@@ -37,6 +38,12 @@ async function instance(): Promise<string> {
   const rawResponse = await call('instance')
   expect(rawResponse.status).toBe(200)
   return rawResponse.body
+}
+
+/** Only calls that should time out get a short timeout. The change keeps the instance. */
+async function withShortTimeout(send: () => Promise<RawResponse>): Promise<RawResponse> {
+  await fnd.api('PUT', `/v2/fns/${fn.id}`, { timeout: 1 })
+  return send().finally(() => fnd.api('PUT', `/v2/fns/${fn.id}`, { timeout: 60 }))
 }
 
 const died = 'error receiving function response'
@@ -100,7 +107,7 @@ describe('a function with a failed or invalid response', () => {
     expectFailure(await callWithResponse('garbage\r\n\r\n', '', path), 502, invalid)
     expectFailure(await callWithResponse('', 'close', path), 502, died)
     expectFailure(await call('exit', '', path), 502, died)
-    expectFailure(await call('silent', '', path), 504, 'Timed out')
+    expectFailure(await withShortTimeout(() => call('silent', '', path)), 504, 'Timed out')
   })
 
   test('an invalid non-ASCII Fn-Fdk-Version is harmless', async () => {
@@ -134,7 +141,8 @@ describe('a function with a failed or invalid response', () => {
   for (const [name, bytes, then] of torn) {
     test(`${name} never looks complete to the caller`, async () => {
       for (const path of ['/t/e2e/contract', `/invoke/${fn.id}`]) {
-        const rawResponse = await callWithResponse(bytes, then, path)
+        const send = () => callWithResponse(bytes, then, path)
+        const rawResponse = await (name.endsWith('silence') ? withShortTimeout(send) : send())
         if (rawResponse.status === 200) {
           const length = header(rawResponse, 'content-length')
           const isComplete =
@@ -164,9 +172,13 @@ describe('a function with a failed or invalid response', () => {
 
   test('a timeout gives 504 and stops the instance, and the next call succeeds', async () => {
     const before = await instance()
-    const startedMs = performance.now()
-    expectFailure(await call('silent'), 504, 'Timed out')
-    expect(performance.now() - startedMs).toBeGreaterThan(950)
+    const timedOut = await withShortTimeout(async () => {
+      const startedMs = performance.now()
+      const rawResponse = await call('silent')
+      expect(performance.now() - startedMs).toBeGreaterThan(950)
+      return rawResponse
+    })
+    expectFailure(timedOut, 504, 'Timed out')
     expect(await instance()).not.toBe(before)
   })
 
@@ -220,10 +232,11 @@ describe('a function that fails to start', () => {
   })
 
   test('gives 504 if the start times out', async () => {
-    await fnd.deploy('never', { source: 'await new Promise(() => setInterval(() => {}, 1000))' })
-    const rawResponse = await call('instance', '', '/t/e2e/never')
-    expect(rawResponse.status).toBe(504)
-    expect(JSON.parse(rawResponse.body).message).toBe(
+    await using own = await Fnd.start({ FND_HOT_START_TIMEOUT_MSECS: '2000' })
+    await own.deploy('never', { source: 'await new Promise(() => setInterval(() => {}, 1000))' })
+    const response = await fetch(`${own.url}/t/e2e/never`, { method: 'POST' })
+    expect(response.status).toBe(504)
+    expect(JSON.parse(await response.text()).message).toBe(
       'Container initialization timed out, ' +
         'please ensure you are using the latest fdk / format and check the logs',
     )
@@ -262,8 +275,8 @@ describe('a full node', () => {
     const busy = await small.deploy('busy', code, { memory: 256 })
     // On a slow machine, the start takes longer than a call may wait.
     await until(async () => (await fetch(busy.url)).ok, 'the function is warm')
-    const late = { headers: { 'x-do': 'late', 'x-ms': '2500' } }
-    const running = fetch(busy.url, late)
+    using held = holdCalls()
+    const running = fetch(busy.url, held.init)
     await until(async () => (await small.describe(busy.id)).busy === 1, 'the call runs')
     const other = await small.deploy('other', code, { memory: 128 })
     const refused = await fetch(other.url)
@@ -275,7 +288,8 @@ describe('a full node', () => {
     expect(responses.map(one => one.status)).toEqual([503, 503, 503])
     for (const response of responses) expect(response.headers.get('retry-after')).toBe('15')
     expect(responses.every(one => one.headers.has('fn-call-id'))).toBe(true)
+    held.release()
     expect(await (await running).text()).toBe('late')
-    expect((await fetch(other.url)).status).toBe(200)
+    await until(async () => (await fetch(other.url)).status === 200, 'the other function starts')
   })
 })

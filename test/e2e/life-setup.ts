@@ -21,6 +21,7 @@ export async function startFnd(env: Readonly<Record<string, string>> = {}): Prom
 
 export const sleeper = {
   source: `export default { async fetch(request) {
+    if (request.headers.has('x-until')) await fetch(request.headers.get('x-until'))
     await Bun.sleep(Number(request.headers.get('x-ms') ?? 0))
     return new Response('slept')
   } }`,

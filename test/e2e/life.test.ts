@@ -7,6 +7,7 @@ import { randomFrom } from '../random.ts'
 import { seed } from '../seed.ts'
 import { until } from '../until.ts'
 import { binary, descendants, type Fnd, RawConnection } from './fnd.ts'
+import { holdCalls } from './held-calls.ts'
 import { expectNothingLeft, sleeper, sleepFor, startFnd } from './life-setup.ts'
 
 describe('SIGTERM', () => {
@@ -15,12 +16,14 @@ describe('SIGTERM', () => {
     const fn = await fnd.deploy('sleeper', sleeper)
     await (await fetch(fn.url)).text()
     const children = descendants(fnd.pid)
-    const running = fetch(fn.url, sleepFor(2000))
+    using held = holdCalls()
+    const running = fetch(fn.url, held.init)
     await until(async () => (await fnd.describe(fn.id)).busy === 1, 'the call runs')
     fnd.process.kill('SIGTERM')
     await until(async () => (await fetch(`${fnd.url}/readyz`)).status === 503, 'it is not ready')
     expect(await (await fetch(fn.url, { keepalive: false })).text()).toBe('slept')
     expect(isAlive(fnd.pid)).toBe(true)
+    held.release()
     const result = await running
     expect({ status: result.status, body: await result.text() }).toEqual({
       status: 200,
@@ -33,14 +36,17 @@ describe('SIGTERM', () => {
   })
 
   test('serves calls that wait for their first instance', async () => {
-    const fnd = await startFnd({ FND_SPARE_WORKERS: '0' })
+    using held = holdCalls()
+    const fnd = await startFnd({ FND_SPARE_WORKERS: '0', FND_HOT_START_TIMEOUT_MSECS: '60000' })
     const fn = await fnd.deploy('slow-start', {
-      source: `await Bun.sleep(500)
+      source: `await fetch('${held.url}')
         export default () => 'started'`,
     })
     const waiting = fetch(fn.url)
     await until(async () => (await fnd.describe(fn.id)).waiting === 1, 'the call waits')
     fnd.process.kill('SIGTERM')
+    await until(() => fnd.logText().includes('a second signal'), 'fnd has the signal')
+    held.release()
     const result = await waiting
     expect({ status: result.status, body: await result.text() }).toEqual({
       status: 200,
@@ -123,7 +129,7 @@ describe('SIGTERM', () => {
     const running = fetch(fn.url, sleepFor(20_000)).catch(() => undefined)
     await until(async () => (await fnd.describe(fn.id)).busy === 1, 'the call runs')
     fnd.process.kill('SIGTERM')
-    await Bun.sleep(100)
+    await until(() => fnd.logText().includes('a second signal'), 'fnd has the signal')
     fnd.process.kill('SIGTERM')
     await fnd.process.exited
     expect(fnd.process.exitCode).toBe(143)

@@ -3,6 +3,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { until } from '../until.ts'
 import { type Deployed, Fnd, parseRawResponse, RawConnection, raw } from './fnd.ts'
+import { holdCalls } from './held-calls.ts'
 import { upload } from './transfer.ts'
 
 let fnd: Fnd
@@ -14,8 +15,6 @@ beforeAll(async () => {
     FN_MAX_RESPONSE_SIZE: '200000',
     FN_MAX_HDR_RESPONSE_SIZE: '4096',
     FN_MAX_REQUEST_HEADER_SIZE: '65536',
-    FND_WAIT_TIMEOUT: '2s',
-    FND_MAX_WAITING_PER_FN: '3',
   })
   const settings = { 'max-instances': 1 }
   fn = await fnd.deploy('contract', { fixture: 'contract.js', form: 'fdk' }, { settings })
@@ -34,8 +33,8 @@ function callWithResponse(bytes: string) {
   return call(`x-do: send\r\nx-send: ${Buffer.from(bytes).toString('base64')}\r\n`)
 }
 
-async function expectServed(): Promise<void> {
-  const response = await fetch(fn.url, { method: 'POST', body: 'x'.repeat(100_000) })
+async function expectServed({ url } = fn): Promise<void> {
+  const response = await fetch(url, { method: 'POST', body: 'x'.repeat(100_000) })
   expect(response.status).toBe(200)
   await response.arrayBuffer()
 }
@@ -158,12 +157,18 @@ describe('a response', () => {
 
 describe('waiting calls', () => {
   test('get 503 after FND_WAIT_TIMEOUT, and their number is limited', async () => {
-    const running = fetch(fn.url, { headers: { 'x-do': 'late', 'x-ms': '4000' } })
-    await until(async () => (await fnd.describe(fn.id)).busy === 1, 'the call runs')
+    await using own = await Fnd.start({ FND_WAIT_TIMEOUT: '2s', FND_MAX_WAITING_PER_FN: '3' })
+    const settings = { 'max-instances': 1 }
+    const one = await own.deploy('one', { fixture: 'contract.js', form: 'fdk' }, { settings })
+    // On a slow machine, the start takes longer than a call may wait.
+    await until(async () => (await fetch(one.url)).ok, 'the function is warm')
+    using held = holdCalls()
+    const running = fetch(one.url, held.init)
+    await until(async () => (await own.describe(one.id)).busy === 1, 'the call runs')
     const startedMs = performance.now()
     const outcomes = await Promise.all(
       Array.from({ length: 6 }, async () => {
-        const response = await fetch(fn.url)
+        const response = await fetch(one.url)
         const ms = performance.now() - startedMs
         return { status: response.status, retry: response.headers.get('retry-after'), ms }
       }),
@@ -171,8 +176,9 @@ describe('waiting calls', () => {
     expect(outcomes.map(({ status }) => status)).toEqual(Array(6).fill(503))
     expect(outcomes.map(({ retry }) => retry)).toEqual(Array(6).fill('15'))
     expect(outcomes.filter(({ ms }) => ms >= 1990)).toHaveLength(3)
+    held.release()
     expect(await (await running).text()).toBe('late')
-    await expectServed()
+    await expectServed(one)
   })
 })
 

@@ -3,6 +3,7 @@
 import { describe, expect, test } from 'bun:test'
 import { until } from '../until.ts'
 import { header, openSockets, parseRawResponse, RawConnection } from './fnd.ts'
+import { holdCalls } from './held-calls.ts'
 import { fn, fnd, gib, head, mib, worker } from './stream-setup.ts'
 
 async function seen(): Promise<{ calls: number; open: number; closedEarly: number }> {
@@ -116,7 +117,8 @@ describe('a caller that disconnects', () => {
     const settings = { 'max-instances': 1 }
     const code = { fixture: 'contract.js', form: 'fdk' } as const
     const one = await fnd.deploy('one', code, { settings, timeout: 60 })
-    const running = fetch(one.url, { headers: { 'x-do': 'late', 'x-ms': '1500' } })
+    using held = holdCalls()
+    const running = fetch(one.url, held.init)
     await until(async () => (await fnd.describe(one.id)).busy === 1, 'the call runs')
     const waiting = new RawConnection(fnd.port)
     waiting.send(head('\r\n', 'one', 'GET'))
@@ -127,6 +129,7 @@ describe('a caller that disconnects', () => {
       'the call has left the queue',
     )
     expect((await fnd.describe(one.id)).busy).toBe(1)
+    held.release()
     expect(await (await running).text()).toBe('late')
     const after = await fetch(one.url, { headers: { 'x-do': 'seen' } })
     expect(await after.json()).toMatchObject({ calls: 2 })
