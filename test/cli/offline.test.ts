@@ -1,5 +1,5 @@
 /** `fnd backup`, `restore` and `recover`, against a real server process. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import {
   cpSync,
   existsSync,
@@ -45,15 +45,18 @@ beforeAll(async () => {
   writeFileSync(join(dir, 'hello.ts'), 'export default (input: unknown) => ({ hello: input })\n')
   await start('first')
   expect(await run(['deploy', 'hello.ts', '--app', 'shop'])).toMatchObject({ exitCode: 0 })
+  expect(await run(['backup', 'shop.backup'])).toMatchObject({ exitCode: 0 })
+  await stop()
 })
 
-afterAll(async () => {
+afterEach(async () => {
   server?.kill('SIGKILL')
   await server?.exited
-  rmSync(dir, { recursive: true })
 })
+afterAll(() => rmSync(dir, { recursive: true }))
 
 test('a backup of a running server restores to a new cluster with the same functions', async () => {
+  await start('first')
   const old = await clusterOf()
   const saved = await run(['backup', 'fnd.backup', '--json'])
   expect(saved).toMatchObject({ exitCode: 0, stderr: '' })
@@ -76,7 +79,7 @@ test('a backup of a running server restores to a new cluster with the same funct
 })
 
 test('a damaged backup is refused, and leaves no files', async () => {
-  const bytes = readFileSync(join(dir, 'fnd.backup'))
+  const bytes = readFileSync(join(dir, 'shop.backup'))
   bytes[bytes.length >> 1] = (bytes[bytes.length >> 1] ?? 0) ^ 1
   writeFileSync(join(dir, 'bad.backup'), bytes)
   const refused = await run(['restore', 'bad.backup', '--data', 'third'])
@@ -84,15 +87,16 @@ test('a damaged backup is refused, and leaves no files', async () => {
   expect(refused.stderr).toContain('Invalid backup')
   expect(existsSync(join(dir, 'third', 'store'))).toBe(false)
   // The same directory can therefore be used again.
-  expect((await run(['restore', 'fnd.backup', '--data', 'third'])).exitCode).toBe(0)
+  expect((await run(['restore', 'shop.backup', '--data', 'third'])).exitCode).toBe(0)
 })
 
 test('recover refuses while the server runs, and without confirmation', async () => {
-  const running = await run(['recover', '--data', 'second', '--yes'])
+  await start('first')
+  const running = await run(['recover', '--data', 'first', '--yes'])
   expect(running.exitCode).toBe(1)
   expect(running.stderr).toContain('in use by another fnd')
   await stop()
-  const unconfirmed = await run(['recover', '--data', 'second'])
+  const unconfirmed = await run(['recover', '--data', 'first'])
   expect(unconfirmed.exitCode).toBe(2)
   expect(unconfirmed.stderr).toContain('are lost permanently')
   expect(unconfirmed.stderr).toContain('pass --yes')
@@ -102,17 +106,19 @@ test('recover refuses while the server runs, and without confirmation', async ()
 })
 
 test('recover creates a new cluster from the existing data, and can be repeated', async () => {
-  await start('second')
+  expect((await run(['restore', 'shop.backup', '--data', 'lost'])).exitCode).toBe(0)
+  await start('lost')
+  expect((await run(['apps', 'create', 'more'])).exitCode).toBe(0)
   const before = await clusterOf()
   await stop()
-  cpSync(join(dir, 'second'), join(dir, 'copy'), { recursive: true })
-  for (const data of ['second', 'second', 'copy']) {
+  cpSync(join(dir, 'lost'), join(dir, 'copy'), { recursive: true })
+  for (const data of ['lost', 'lost', 'copy']) {
     const recovered = await run(['recover', '--data', data, '--yes', '--json'])
     expect(recovered.exitCode).toBe(0)
     expect(recovered.stderr).toMatch(/Its log ends at entry \d+ of term \d+/)
     expect(JSON.parse(recovered.stdout).clusterId).not.toBe(before.id)
   }
-  await start('second')
+  await start('lost')
   const after = await clusterOf()
   expect(after.id).not.toBe(before.id)
   expect(after).toMatchObject({ health: 'healthy' })

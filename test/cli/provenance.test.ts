@@ -74,6 +74,7 @@ test('a function that has the host name cannot pass for fnd', async () => {
   for (const method of ['GET', 'DELETE']) {
     await expect(clientAt(proxy).send('/v2/apps', { method })).rejects.toThrow('an app responded')
   }
+  await fnd.api('DELETE', '/v1/apps/shop')
 })
 
 test('a release that marks no response is recognised, with one more request', async () => {

@@ -244,10 +244,16 @@ test('a drained node fails its readiness check until it is undrained', async () 
 
 describe('signals', () => {
   test("SIGTERM stops gracefully, and removes the server's record", async () => {
-    const records = join(dir, 'state', 'fnd', 'servers')
+    const state = join(dir, 'own-state')
+    const options = { cwd: dir, env: { ...env, XDG_STATE_HOME: state } }
+    const started = await startServer(join(dir, 'own-data'), options)
+    await using own = started.process
+    // The server logs its address just before it handles signals.
+    await fetch(`${started.url}/healthz`)
+    const records = join(state, 'fnd', 'servers')
     expect(readdirSync(records)).toHaveLength(1)
-    server.kill('SIGTERM')
-    expect(await server.exited).toBe(0)
+    own.kill('SIGTERM')
+    expect(await own.exited).toBe(0)
     expect(existsSync(records) ? readdirSync(records) : []).toEqual([])
   })
 })

@@ -110,7 +110,8 @@ test('a member replaces damaged files and keys from its peers', async () => {
 
 test('a member replaces a damaged file of a site before it serves it', async () => {
   const [first, second] = [cluster.node(0), cluster.node(1)]
-  const files = { 'index.html': 'a page', 'large.bin': body }
+  // Another test damages every file that contains GOOD, and counts the repairs.
+  const files = { 'index.html': 'a page', 'large.bin': body.replace('GOOD', 'SITE') }
   using work = new Workspace(first, files)
   await work.ok('deploy . --app e2e --name site')
   const objectOf = (text: string) =>
@@ -129,7 +130,8 @@ test('a member replaces a damaged file of a site before it serves it', async () 
 })
 
 test('a clone is refused, a moved node works, and an older copy stays out', async () => {
-  const [first, third] = [cluster.node(0), cluster.node(2)]
+  await using own = await LocalCluster.start(3)
+  const [first, third] = [own.node(0), own.node(2)]
   const address = third.environment.FND_ADVERTISE ?? ''
   await using twin = new Fnd({ FND_PEER_LISTEN: '127.0.0.1:0' })
   // This one claims the address of the original, so only the peers can notice it.

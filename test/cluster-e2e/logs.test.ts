@@ -59,7 +59,10 @@ test('every node returns the logs of all nodes, also for a single call', async (
   for (const [at, node] of cluster.nodes.entries()) calls.push(await call(node, `to ${at}`))
   const withoutOutput = await call(cluster.node(1), '')
   for (const node of cluster.nodes) {
-    const hasArrived = async () => (await linesOf(node, `/fnd/v1/fns/${fn.id}/logs`)).length >= 3
+    const hasArrived = async () => {
+      const all = await linesOf(node, `/fnd/v1/fns/${fn.id}/logs`)
+      return calls.every(id => all.some(line => line.call_id === id))
+    }
     await until(hasArrived, 'all lines have arrived', clusterTimeoutMs)
     const lines = await linesOf(node, `/fnd/v1/fns/${fn.id}/logs?lines=3`)
     expect(lines.map(line => [line.call_id, line.text])).toEqual(

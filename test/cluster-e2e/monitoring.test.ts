@@ -193,17 +193,20 @@ test('fnd top puts the failing function first, and counts a queue once', async (
 })
 
 test('on a terminal, fnd top shows new calls', async () => {
+  await post((await create('live', 'page')).url)
   const node = cluster.node(0)
   let screen = ''
   await using terminal = new Bun.Terminal({ data: (_, bytes) => (screen += Buffer.from(bytes)) })
-  const args = [binary, 'top', 'web', '--url', node.url, '--token', node.token]
+  const args = [binary, 'top', 'live', '--url', node.url, '--token', node.token]
   await using _top = Bun.spawn(args, { env: node.environment, terminal })
-  await until(() => screen.includes('web/page'), 'the first frame is drawn')
-  await post(`${node.url}/t/web/page`, '503')
+  await until(() => screen.includes('live/page'), 'the first frame is drawn')
+  await post(`${node.url}/t/live/page`, '503')
   await until(() => screen.includes('status 503'), 'the error is shown')
 })
 
 test('a stopped node is reported as missing, and has its history when it returns', async () => {
+  const fn = await create('kept', 'page')
+  for (let at = 0; at < 11; at++) await post(urlAt(cluster.node(at % 3), fn), at ? '' : '500')
   const read = (node: Fnd): Promise<WireHistory> => node.api('GET', '/fnd/v1/history')
   const before = await read(cluster.node(0))
   const { node_id: id } = await cluster.node(0).api('GET', '/fnd/v1/status')
@@ -220,4 +223,5 @@ test('a stopped node is reported as missing, and has its history when it returns
   const { calls, errors, p50_ms, last_error_at } = before.total
   expect(calls).toBeGreaterThan(10)
   expect(after.total).toMatchObject({ calls, errors, p50_ms, last_error_at })
+  await cluster.waitUntilHealthy()
 })

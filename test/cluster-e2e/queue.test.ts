@@ -160,5 +160,7 @@ describe('on loopback', () => {
     for (const at of [1, 2]) await cluster.node(at).stop('SIGKILL')
     const response = await detach(urlAt(0))
     expect([response.status, response.headers.has('retry-after')]).toEqual([503, true])
+    for (const at of [1, 2]) await cluster.node(at).start()
+    await cluster.waitUntilHealthy()
   })
 })

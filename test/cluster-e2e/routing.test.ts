@@ -33,12 +33,7 @@ async function drain(id: number): Promise<void> {
   await home.api('POST', `/fnd/v1/nodes/${id}/drain`)
 }
 
-beforeAll(async () => {
-  cluster = await LocalCluster.start(3, { FND_MAX_REQUEST_SIZE: '1000' })
-  home = cluster.node(0)
-  front = cluster.node(2)
-  await drain(2)
-  await drain(3)
+async function deployOnHome(): Promise<void> {
   fn = await home.deploy('pay', { source }, { app: 'shop', timeout: 300, idle_timeout: 600 })
   await cluster.waitUntilConverged()
   for (const node of [home, front]) {
@@ -54,6 +49,15 @@ beforeAll(async () => {
     'a load report arrives',
     clusterTimeoutMs,
   )
+}
+
+beforeAll(async () => {
+  cluster = await LocalCluster.start(3, { FND_MAX_REQUEST_SIZE: '1000' })
+  home = cluster.node(0)
+  front = cluster.node(2)
+  await drain(2)
+  await drain(3)
+  await deployOnHome()
 }, 3 * clusterTimeoutMs)
 afterAll(() => cluster?.[Symbol.asyncDispose]())
 
@@ -110,6 +114,10 @@ test('a call running on a node that freezes gets 502, and the next call succeeds
   } finally {
     home.process.kill('SIGCONT')
   }
+  // The function is now warm on another node too, which the other tests do not expect.
+  await until(async () => (await home.request('GET', '/v2/apps')).ok, 'the node has a leader')
+  await home.api('DELETE', `/v2/fns/${fn.id}`)
+  await deployOnHome()
 })
 
 test('a single node reports its own free memory', async () => {

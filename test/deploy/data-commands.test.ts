@@ -56,12 +56,11 @@ test('a SQLite file is copied with its log, and an export names its volume', asy
 }, 120_000)
 
 test('a database that is written to during its copy replaces nothing', async () => {
-  using user = new Workspace(fnd, ledgerFiles)
+  await using own = await Fnd.start()
+  using user = new Workspace(own, ledgerFiles)
   const ledger = new Ledger()
-  await user.ok('fns rm shop/web')
-  await user.ok('volumes rm shop/web --yes')
   await user.ok('deploy . --app shop --name web --volume data')
-  await ledger.write(fnd)
+  await ledger.write(own)
   using live = new Database(join(user.dir, 'live.db'))
   live.run('CREATE TABLE filler AS SELECT zeroblob(2000000); CREATE TABLE ids AS SELECT 1')
   utimesSync(live.filename, 1, 1)
@@ -74,14 +73,14 @@ test('a database that is written to during its copy replaces nothing', async () 
       yield chunk
     }
   }
-  const upload = fetch(`${fnd.url}/fnd/v1/volumes/shop/web/files?path=data/app.db`, {
+  const upload = fetch(`${own.url}/fnd/v1/volumes/shop/web/files?path=data/app.db`, {
     method: 'PUT',
-    headers: { authorization: `Bearer ${fnd.token}`, 'content-type': 'application/x-tar' },
+    headers: { authorization: `Bearer ${own.token}`, 'content-type': 'application/x-tar' },
     body: streamOf(tar()),
   })
   await expect(upload).rejects.toThrow()
   expect(source.failure?.message).toContain('live.db changed while it was read')
-  await ledger.check(fnd)
+  await ledger.check(own)
 }, 120_000)
 
 test('a file that grows while it is read breaks off its copy', async () => {

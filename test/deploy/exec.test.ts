@@ -162,6 +162,8 @@ test('a deploy does not end a command, and the death of its caller does', async 
   expect(count()).toBeGreaterThanOrEqual(2)
   caller.kill('SIGKILL')
   await ended()
+  work.write(files)
+  await work.ok(`deploy web ${deployFlags}`)
 })
 
 test("a command counts against the app's quota, and ends with its token", async () => {
@@ -175,6 +177,8 @@ test("a command counts against the app's quota, and ends with its token", async 
   await work.ok('tokens revoke ci')
   await ended()
   expect(await caller.exited).toBe(4)
+  const annotations = { 'fnd.io/memory-quota': '' }
+  await server.api('PUT', `/v2/apps/${await server.appId('shop')}`, { annotations })
 })
 
 test('it runs in the files of a function, but not in an image or for a web page', async () => {

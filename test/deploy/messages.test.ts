@@ -21,17 +21,19 @@ afterAll(async () => {
 })
 
 test('config that is set during a canary reaches its instances', async () => {
-  work.write({ 'job.ts': respondsWith('two', 'K') })
-  const { staged } = await work.json('deploy job.ts --no-check --traffic 20%')
+  await work.ok('deploy job.ts --name split --no-check --config K=old')
+  work.write({ 'split.ts': respondsWith('two', 'K') })
+  const { staged } = await work.json('deploy split.ts --name split --no-check --traffic 20%')
   expect(await work.get(staged.url)).toBe('two old')
-  const { stderr } = await work.run('config set default/job K=new')
+  const { stderr } = await work.run('config set default/split K=new')
   expect(stderr).toBe('this applies to v2 (20% of the calls) too\n')
   expect(await work.get(staged.url)).toBe('two new')
 })
 
 test('unsetting a variable that only the canary has names that version', async () => {
-  await work.ok('deploy job.ts --no-check --traffic 20% --config ONLY=1')
-  expect(await work.fails('config unset default/job ONLY')).toMatch(/^5 .*ONLY is set in v\d/)
+  await work.ok('deploy job.ts --name only --no-check')
+  await work.ok('deploy job.ts --name only --no-check --traffic 20% --config ONLY=1')
+  expect(await work.fails('config unset default/only ONLY')).toMatch(/^5 .*ONLY is set in v\d/)
 })
 
 test('headers up to a raised limit reach functions and web services', async () => {
@@ -40,7 +42,7 @@ test('headers up to a raised limit reach functions and web services', async () =
   work.write({ 'site/server.js': server, 'site/package.json': JSON.stringify(start) })
   const site = await work.json('deploy site --no-check')
   const init = { headers: { cookie: 'c'.repeat(48_000) } }
-  expect(await work.get(job.url, init)).toMatch(/^(one|two) /)
+  expect(await work.get(job.url, init)).toBe('one old')
   expect(await work.get(site.url, init)).toBe('site')
 })
 

@@ -1,5 +1,5 @@
 /** Rollouts on a single node, through the command line and the API. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { Fnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { Gate } from './gated-service.ts'
@@ -8,6 +8,11 @@ import { respondsWith, Workspace } from './workspace.ts'
 setDefaultTimeout(120_000)
 const fnd = new Fnd()
 beforeAll(() => fnd.start())
+// A failed rollout would show in the status that another test reads.
+afterEach(async () => {
+  const { items } = await fnd.api('GET', '/v2/apps')
+  for (const { name } of items) await fnd.api('DELETE', `/v1/apps/${name}`)
+})
 afterAll(() => fnd[Symbol.asyncDispose]())
 
 async function deployed(app: string, flags = '') {

@@ -93,6 +93,7 @@ test('it replaces the invoke key, and no function sees a token', async () => {
   for (const filter of ['--grep called', `${id} --lines 5`]) {
     expect(await work.ok(`logs ${filter}`, rival)).toBe('')
   }
+  await node.api('PUT', `/v2/apps/${app_id}`, { annotations: { 'fnd.io/invoke-key': '' } })
 })
 
 test("a project's trial starts and deletions are found by the function's name", async () => {
@@ -140,17 +141,20 @@ test.each(['logs', 'audit', 'history'])('%s reads times like the others', async 
 })
 
 test('it is refused elsewhere, is revoked, and the audit log shows it all', async () => {
-  expect(await work.fails('deploy echo.ts --app bank', ci())).toMatch(
+  const created = await work.json('tokens create old --role deploy --app shop --ttl 90d')
+  const old = { env: { FND_TOKEN: created.token } }
+  await work.ok('deploy echo.ts --app shop --name last --no-check', old)
+  expect(await work.fails('deploy echo.ts --app bank', old)).toMatch(
     /limited to the app shop.*name the token's app/s,
   )
-  expect(await work.ok('tokens list')).toMatch(/^ci +deploy +shop +\d{4}-/m)
-  const following = work.fails('logs -f shop/echo', ci())
-  await work.ok('apps list', ci())
-  await work.ok('tokens revoke ci')
+  expect(await work.ok('tokens list')).toMatch(/^old +deploy +shop +\d{4}-/m)
+  const following = work.fails('logs -f shop/last', old)
+  await work.ok('apps list', old)
+  await work.ok('tokens revoke old')
   expect(await following).toContain('revoked')
-  expect(await work.fails('apps list', ci())).toContain('revoked')
+  expect(await work.fails('apps list', old)).toContain('revoked')
   const text = await work.ok('audit')
-  expect(text).toMatch(/fnd:admin +127.0.0.1 +token.revoke +shop\/ci/)
-  expect(text).toMatch(/ci +127.0.0.1 +refused +bank/)
-  expect(text).toMatch(/ci +127.0.0.1 +fn.deploy +shop\/pay/)
+  expect(text).toMatch(/fnd:admin +127.0.0.1 +token.revoke +shop\/old/)
+  expect(text).toMatch(/old +127.0.0.1 +refused +bank/)
+  expect(text).toMatch(/old +127.0.0.1 +fn.deploy +shop\/last/)
 })

@@ -32,18 +32,19 @@ async function signIn(link: string) {
 }
 
 test('a browser at / is led to a port that opens then, and other clients get JSON', async () => {
+  await using fresh = await Fnd.start()
   const java = 'text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2'
   for (const accept of ['*/*', 'application/json', java]) {
-    const body = await (await visit(shared.url, { accept })).json()
+    const body = await (await visit(fresh.url, { accept })).json()
     expect(body).toEqual({ goto: '/fnd/docs', hello: 'world!' })
   }
-  expect(shared.logText()).not.toContain('for the console')
-  const location = (await visit(shared.url)).headers.get('location') ?? ''
+  expect(fresh.logText()).not.toContain('for the console')
+  const location = (await visit(fresh.url)).headers.get('location') ?? ''
   expect(location).toMatch(/^http:\/\/127\.0\.0\.1:\d+\/fnd\/console\/$/)
-  expect(new URL(location).origin).not.toBe(shared.url)
+  expect(new URL(location).origin).not.toBe(fresh.url)
   expect(await statusOf(location)).toBe(200)
-  expect(await statusOf(`${shared.url}/fnd/console/`)).toBe(404)
-  const proxied = await visit(shared.url, { 'x-forwarded-for': '192.0.2.1' })
+  expect(await statusOf(`${fresh.url}/fnd/console/`)).toBe(404)
+  const proxied = await visit(fresh.url, { 'x-forwarded-for': '192.0.2.1' })
   expect(await proxied.text()).toContain('FND_CONSOLE_URL')
 })
 

@@ -11,6 +11,8 @@ setDefaultTimeout(60_000)
 const source = `export default () => { console.log('paying'); console.error('Card DECLINED'); return 'ok' }`
 let fnd: Fnd
 let pay: Deployed
+/** One test deletes it. */
+let old: Deployed
 let callId: string
 
 beforeAll(async () => {
@@ -21,6 +23,10 @@ beforeAll(async () => {
   await fetch(`${fnd.url}/v2/apps`)
   const read = async () => (await fnd.request('GET', `/fnd/v1/calls/${callId}/log`)).text()
   await until(async () => /paying/.test(await read()) && /DECLINED/.test(await read()))
+  old = await fnd.deploy('old', { source: source.replace('DECLINED', 'EXPIRED') }, { app: 'gone' })
+  await fetch(old.url)
+  const readOld = async () => (await fnd.request('GET', `/fnd/v1/fns/${old.id}/logs`)).text()
+  await until(async () => /paying/.test(await readOld()) && /EXPIRED/.test(await readOld()))
   await fnd.stop()
   await fnd.start()
 }, 60_000)
@@ -44,13 +50,13 @@ test('every route of a call has its log after the restart', async () => {
 })
 
 test("a deleted function's output stays with its app, not with the app's name", async () => {
-  await fnd.api('DELETE', `/v2/fns/${pay.id}`)
-  expect((await cli(fnd, 'logs', 'shop/', '--stderr')).stdout).toMatch(
-    /^\S+ shop\/pay .*DECLINED\n$/,
+  await fnd.api('DELETE', `/v2/fns/${old.id}`)
+  expect((await cli(fnd, 'logs', 'gone/', '--stderr')).stdout).toMatch(
+    /^\S+ gone\/old .*EXPIRED\n$/,
   )
-  await fnd.api('DELETE', `/v2/apps/${pay.appId}`)
-  await fnd.appId('shop')
-  expect(await cli(fnd, 'logs', 'shop')).toMatchObject({ code: 0, stdout: '' })
+  await fnd.api('DELETE', `/v2/apps/${old.appId}`)
+  await fnd.appId('gone')
+  expect(await cli(fnd, 'logs', 'gone')).toMatchObject({ code: 0, stdout: '' })
 })
 
 test('the access log has calls and refused admin requests, without the query', () => {

@@ -117,14 +117,16 @@ describe.each([
   })
 
   test('a connection outlives the timeouts, but not a deploy or its node', async () => {
-    const old = await connect(fn.url)
+    await using own = await Fnd.start(env)
+    const live = await own.deploy('live', { source }, fields)
+    const old = await connect(live.url)
     const change = { config: { VERSION: '2' }, timeout: 2, idle_timeout: 1 }
-    await fnd.api('PUT', `/v2/fns/${fn.id}`, change)
+    await own.api('PUT', `/v2/fns/${live.id}`, change)
     expect(await old.closed).toBe(restart)
-    const { greeting, roundTrip, closed } = await connect(fn.url)
+    const { greeting, roundTrip, closed } = await connect(live.url)
     await Bun.sleep(2200)
     expect([greeting, await roundTrip('still')]).toEqual(['version 2', 'still'])
-    expect([await fnd.stop(), await closed]).toEqual([0, restart])
+    expect([await own.stop(), await closed]).toEqual([0, restart])
   })
 })
 

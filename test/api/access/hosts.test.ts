@@ -88,12 +88,15 @@ test('apps with similar names do not share default names', async () => {
 test('two concurrent updates do not add up to a new name', async () => {
   const line = `PUT /v2/triggers/${trigger.id}`
   const changes = [{ 'fnd.io/default-host': 'fn.example' }, { 'fnd.io/host': '' }]
+  const reset = () =>
+    server.ok(line, { annotations: { 'fnd.io/host': ownHosts, 'fnd.io/default-host': '' } })
   for (let round = 0; round < 5; round++) {
-    await server.ok(line, { annotations: { 'fnd.io/host': ownHosts, 'fnd.io/default-host': '' } })
+    await reset()
     await Promise.all(changes.map(annotations => server.send(ci, line, { annotations })))
     const response = await server.send('', 'GET /version', undefined, { host: 'fn.example' })
     expect(response.body).toHaveProperty('commit')
   }
+  await reset()
 })
 
 test('it takes the names that it was created with, except the one that it came by', async () => {

@@ -210,6 +210,8 @@ describe('the audit log', () => {
   })
 
   test('filters and pages', async () => {
+    await server.token('brief', 'read')
+    await server.ok('DELETE /fnd/v1/tokens/brief')
     const all = await server.audit('action=token')
     expect(all.map(one => one.action)).toContain('token.revoke')
     const page = await server.ok('GET /fnd/v1/audit?action=token&per_page=2')

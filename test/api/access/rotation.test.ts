@@ -32,7 +32,7 @@ async function follow(token: string) {
 }
 
 test('the old token, its JWTs and its streams end; named tokens stay', async () => {
-  const named = await server.token('ci', 'read')
+  const named = (await ok('POST /fnd/v1/tokens', { name: 'ci', role: 'read' })).token
   const signed = jwt.sign({}, admin)
   expect(await statusOf(signed)).toBe(200)
   const { ended } = await follow(admin)

@@ -32,6 +32,18 @@ const unrecorded = [
   'POST /fnd/v1/fns/{fn}/exec/1-unknown/input',
 ]
 
+/** These routes have something to change or show only after another sample. */
+const prerequisites: readonly (readonly [RegExp, string])[] = [
+  [/^PUT .*\/redis$/, 'DELETE /fnd/v1/apps/{appId}/redis'],
+  [/\/redis/, 'PUT /fnd/v1/apps/{appId}/redis'],
+  [/\/drain$|^DELETE \/1\/lb/, 'POST /fnd/v1/nodes/1/undrain'],
+  [/\/undrain$|^PUT \/1\/lb/, 'POST /fnd/v1/nodes/1/drain'],
+  [/^POST .*\/tokens$/, 'DELETE /fnd/v1/tokens/spare'],
+  [/\/tokens\/spare$/, 'POST /fnd/v1/tokens'],
+  [/^DELETE .*\/join-tokens$/, 'POST /fnd/v1/token'],
+  [/^(?!PUT).*\/webhook/, 'PUT /fnd/v1/webhook'],
+]
+
 let server: Server
 const tokens = new Map<string, string>()
 let sampleApps: SampleApps
@@ -50,6 +62,12 @@ function refusalOf([, access]: Sample, caller: (typeof callers)[number], app: st
   if (caller.app === undefined || reach === 'any') return undefined
   if (reach !== 'all' && app === caller.app) return undefined
   return reach === 'code' ? { status: 404, text: '' } : { status: 403, text: 'to the app shop' }
+}
+
+async function sendPrerequisite(line: string): Promise<void> {
+  const [, wanted] = prerequisites.find(([pattern]) => pattern.test(line)) ?? []
+  const sample = samples.find(([one]) => one === wanted)
+  if (sample !== undefined) await sampleApps.send(sample, server.root, 'shop')
 }
 
 test('there is a sample for every route that the node serves', async () => {
@@ -86,6 +104,7 @@ test('a route that is missing from the table is refused, even for the admin toke
 test.each(samples.map(sample => [sample[0], sample] as const))('%s', async (line, sample) => {
   const [need, reach] = sample[1].split(' ')
   const { apps, seed, send, prepare } = sampleApps
+  await sendPrerequisite(line)
   if (need === 'open') await prepare(line, 'shop')
   const anonymous = await send(sample, '', 'shop')
   expect(anonymous.status).toBe(need === 'open' ? 200 : 401)
