@@ -36,7 +36,7 @@ const unrecorded = [
 const prerequisites: readonly (readonly [RegExp, string])[] = [
   [/^PUT .*\/redis$/, 'DELETE /fnd/v1/apps/{appId}/redis'],
   [/\/redis/, 'PUT /fnd/v1/apps/{appId}/redis'],
-  [/\/drain$|^DELETE \/1\/lb/, 'POST /fnd/v1/nodes/1/undrain'],
+  [/\/(drain|readyz)$|^DELETE \/1\/lb/, 'POST /fnd/v1/nodes/1/undrain'],
   [/\/undrain$|^PUT \/1\/lb/, 'POST /fnd/v1/nodes/1/drain'],
   [/^POST .*\/tokens$/, 'DELETE /fnd/v1/tokens/spare'],
   [/\/tokens\/spare$/, 'POST /fnd/v1/tokens'],
