@@ -1,4 +1,4 @@
-import { afterAll, describe, expect, test } from 'bun:test'
+import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { connect } from 'node:net'
 import { Elysia } from 'elysia'
 import { logsApi } from '../../src/api/functions/logs.ts'
@@ -12,30 +12,44 @@ import { loneLogs } from './lone.ts'
 const callId = '01TEST00000000000000000001'
 const encoder = new TextEncoder()
 
-const output = new CallOutput({
-  limits: { callLogBytesMax: 64 << 20, logBytesMax: 1 << 30 },
-  clock: systemClock,
-})
-const api = new Elysia()
-  .onError(({ error, set }) => {
-    set.status = error instanceof FndError ? error.status : 500
-    return { message: String(error) }
-  })
-  .use(
-    routerOf(
-      logsApi({
-        logs: loneLogs(output),
-        hasFn: fnId => fnId.startsWith('f'),
-        readableApps: request => request.headers.get('apps')?.split(','),
-        heartbeatMs: 20,
-      }),
-    ),
-  )
-  .listen({ port: 0, hostname: '127.0.0.1' })
-const port = api.server?.port ?? 0
-const url = `http://127.0.0.1:${port}/fnd/v1`
+const appId = 'A'.repeat(26)
+let output: CallOutput
+let port: number
+let url: string
+let stopServer: () => Promise<unknown>
 
-afterAll(() => api.stop(true))
+// Some tests add lines, and others expect the newest line of the whole log.
+beforeEach(() => {
+  output = new CallOutput({
+    limits: { callLogBytesMax: 64 << 20, logBytesMax: 1 << 30 },
+    clock: systemClock,
+  })
+  const api = new Elysia()
+    .onError(({ error, set }) => {
+      set.status = error instanceof FndError ? error.status : 500
+      return { message: String(error) }
+    })
+    .use(
+      routerOf(
+        logsApi({
+          logs: loneLogs(output),
+          hasFn: fnId => fnId.startsWith('f'),
+          readableApps: request => request.headers.get('apps')?.split(','),
+          heartbeatMs: 20,
+        }),
+      ),
+    )
+    .listen({ port: 0, hostname: '127.0.0.1' })
+  port = api.server?.port ?? 0
+  url = `http://127.0.0.1:${port}/fnd/v1`
+
+  stopServer = () => api.stop(true)
+  output.open('i1', { appId, appName: 'shop', fnId: 'f1', fnName: 'pay' })
+  output.begin('i1', 'f1', callId)
+  for (let line = 0; line < 200; line += 1) write('i1', `line ${line} é\n`)
+})
+
+afterEach(() => stopServer())
 
 function write(instanceId: string, text: string): void {
   void output.output(instanceId, 'stdout', encoder.encode(text))
@@ -47,11 +61,6 @@ function parse(text: string): { text: string; cursor: string }[] {
     .filter(line => line !== '')
     .map(line => JSON.parse(line))
 }
-
-const appId = 'A'.repeat(26)
-output.open('i1', { appId, appName: 'shop', fnId: 'f1', fnName: 'pay' })
-output.begin('i1', 'f1', callId)
-for (let line = 0; line < 200; line += 1) write('i1', `line ${line} é\n`)
 
 describe('stored output', () => {
   test('of a function: the newest lines, one object a line', async () => {

@@ -34,6 +34,7 @@ let isRunning = false
 function enter(dir: string): Disposable {
   if (isRunning) throw new Error('commands share the working directory, so run one at a time')
   const cwd = process.cwd()
+  const umask = process.umask()
   const signals = ['SIGINT', 'SIGTERM'] as const
   const earlier = new Set(signals.flatMap(signal => process.listeners(signal)))
   process.chdir(dir)
@@ -42,6 +43,7 @@ function enter(dir: string): Disposable {
     [Symbol.dispose]() {
       isRunning = false
       process.chdir(cwd)
+      process.umask(umask)
       for (const signal of signals) {
         const added = process.listeners(signal).filter(listener => !earlier.has(listener))
         for (const listener of added) process.off(signal, listener)
