@@ -203,7 +203,8 @@ describe.each<[string, Partial<ServerOptions>]>([
     await Bun.sleep(100)
     expect(signals[0]?.aborted).toBe(false)
     socket.destroy()
-    await until(() => signals[0]?.aborted === true, 'the request is aborted')
+    // After 5 s, the timer of a lingering connection could end it instead.
+    await until(() => signals[0]?.aborted === true, 'the request is aborted', 4000)
   })
 
   test('backpressure applies in both directions', async () => {
@@ -217,7 +218,7 @@ describe.each<[string, Partial<ServerOptions>]>([
     expect(sentMb).toBeWithin(1, 50)
     expect(seen.bytes).toBeWithin(1, 50e6)
     socket.destroy()
-    await until(() => seen.isCancelled, 'the response is finished')
+    await until(() => seen.isCancelled, 'the response is finished', 4000)
   })
 
   test.each([rawRequest('GET /'), rawRequest('POST /', 'content-length: 2\r\n', 'hi')])(

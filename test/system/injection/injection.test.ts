@@ -68,7 +68,11 @@ test.each(Object.keys(subsystems))(
       await target.inject({ method, nth })
       await target.work(workload)
       if ((await target.inject()).stack !== '') thrown += 1
-      await until(async () => (await target.bystanderPid()) === bystanderPid, 'it is the same')
+      await until(
+        async () => (await target.bystanderPid()) === bystanderPid,
+        'it is the same',
+        9000,
+      )
       await expectNothingLeft()
     }
     await until(async () => (await target.work(workload)) === 0, 'the victim works again')
