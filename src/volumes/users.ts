@@ -65,8 +65,9 @@ export class FunctionUsers implements VolumeUsers {
       for (const one of await docker.driver.survivors.keepOnVolume(name, version))
         gate.add(one.container, stopTimeoutMsOf(spec ?? {}))
     } catch (cause) {
-      // A service that needs no daemon must start without one.
-      if (usesDocker || !isOperational(cause)) throw cause
+      // A service that needs no daemon must start without one, but not beside a known writer.
+      const hasOrphan = cause instanceof FndError && cause.code === 'container-refused'
+      if (usesDocker || hasOrphan || !isOperational(cause)) throw cause
     }
     if (usesDocker) await docker.driver.removeVolumeStrays()
   }

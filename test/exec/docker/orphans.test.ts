@@ -8,6 +8,8 @@ import {
   marksOf,
   shareMark,
 } from '../../../src/exec/docker/survivors/data-dir-label.ts'
+import { VolumeGate } from '../../../src/volumes/gate.ts'
+import { FunctionUsers, type UsersDeps } from '../../../src/volumes/users.ts'
 import { until } from '../../until.ts'
 import { FakeDaemon } from './fake-daemon.ts'
 
@@ -17,7 +19,11 @@ function addForeign(daemon: FakeDaemon, nodeId: string, dataDir?: string) {
   return container
 }
 
-const openVolume = ({ launcher }: FakeDaemon) => launcher.survivors.keepOnVolume('shop/db', 'v1')
+/** The volume is one that no container needs, which would open even without a daemon. */
+function openVolume({ launcher }: FakeDaemon): Promise<void> {
+  const deps = { exec: { docker: { driver: launcher } } } as unknown as UsersDeps
+  return new FunctionUsers(deps, new Map()).settleStrays('shop/db', new VolumeGate())
+}
 
 test('the marks fit a renamed directory and its replacement, but not a copy', async () => {
   await using daemon = new FakeDaemon()
@@ -48,12 +54,12 @@ test("a volume opens only when the former node's containers are gone", async () 
 test('a volume stays closed while the daemon cannot stop an orphan', async () => {
   await using daemon = new FakeDaemon()
   const orphan = addForeign(daemon, 'former', daemon.dataDir)
-  orphan.failing.add('kill').add('delete')
+  orphan.failing.add('attach').add('kill').add('delete')
   await expect(openVolume(daemon)).rejects.toThrow(
     `cannot stop the container ${orphan.id.slice(0, 12)}`,
   )
   orphan.exit()
-  expect(await openVolume(daemon)).toEqual([])
+  await expect(openVolume(daemon)).resolves.toBeUndefined()
 })
 
 test('the containers of other nodes on the same daemon are left alone', async () => {

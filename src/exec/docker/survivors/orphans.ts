@@ -5,7 +5,7 @@
  */
 import type { ContainerInfo, ContainerInspectInfo } from 'dockerode'
 import { FndError } from '../../../base/errors.ts'
-import { Container } from '../container.ts'
+import { Container, isOperational } from '../container.ts'
 import { fnLabel, nodeLabel } from '../container-spec.ts'
 import type { Engine } from '../engine.ts'
 import { dataDirLabel, marksOf, mountsVolumeOf, shareMark } from './data-dir-label.ts'
@@ -13,14 +13,17 @@ import { inspectIfPresent, mountsVolume, stopSettingsOf } from './survivor.ts'
 
 export interface OrphanSearch {
   readonly engine: Engine
-  /** The caller holds its lock, which proves that no other fnd runs on it. */
+  /** The caller holds its lock, so no other fnd can work at that path. */
   readonly dataDir: string
   /** The containers of the node that is running are not orphans. */
   readonly nodeId?: string
   readonly onNotice: (detail: string) => void
 }
 
-/** Resolves when none runs. Rejects with `FndError` or `DockerError`. */
+/**
+ * Resolves when none runs. Rejects with `container-refused` if one is known to remain, and with
+ * another `FndError` or a `DockerError` if the daemon fails.
+ */
 export async function stopOrphans(search: OrphanSearch): Promise<void> {
   const { engine } = search
   const filters = { label: [nodeLabel] }
@@ -68,11 +71,14 @@ async function stop({ engine, onNotice }: OrphanSearch, id: string): Promise<voi
   if (!isRunning(info) || !(fnLabel in info.Config.Labels)) return container.remove()
   const name = `the container ${id.slice(0, 12)}, which an earlier run of fnd has left`
   onNotice(`stopping ${name}`)
-  await container.attachToRunning(info.State.Paused)
+  await container.attachToRunning(info.State.Paused).catch(cause => {
+    // Its exit then goes unnoticed, and the stop takes its whole timeout.
+    if (!isOperational(cause)) throw cause
+  })
   await container.stop(timeoutMs)
   // A stop gives up if the daemon fails, and no sweep covers the containers of other nodes.
   if (isRunning(await inspectIfPresent(engine, id)))
-    throw new FndError('docker-unavailable', { detail: `cannot stop ${name}` })
+    throw new FndError('container-refused', { detail: `cannot stop ${name}` })
 }
 
 function isRunning(info: ContainerInspectInfo | undefined): boolean {
