@@ -9,7 +9,7 @@ const usage = [
   '\nbench/README.md has the flags of each benchmark, and the programs that it needs.',
 ].join('\n')
 
-if (name === undefined || name === '--help') {
+if (name === undefined || process.argv.includes('--help')) {
   console.log(usage)
 } else if (Object.hasOwn(benchmarks, name)) {
   const program = join(import.meta.dir, `${name}.ts`)

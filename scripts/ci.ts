@@ -35,7 +35,7 @@ const program = new Command('.ci/run')
       .choices(Array.from({ length: partCount }, (_, index) => `${index + 1}`))
       .conflicts('all'),
   )
-  .option('--list', 'print the jobs instead of running them')
+  .addOption(new Option('--list', 'print the jobs instead of running them').conflicts('resume'))
   .option('--record', 'write the times of the jobs that pass into test/times.txt')
   .parse()
 const flags = program.opts<Flags>()
@@ -72,12 +72,17 @@ async function main(): Promise<Counts> {
   const copy = new UnprivilegedCopy()
   const chosen = keepJobs(ciSteps(part, copy), ({ name }) => matchesAny(name, words))
   const jobs = chosen.flatMap(step => step.jobs)
-  const unmatched = words.find(word => !jobs.some(({ name }) => name.includes(word)))
-  if (unmatched) throw new Error(`No job matches ${unmatched}. See: .ci/run --all --list`)
+  const unmatched = words.find(word => !jobs.some(({ name }) => matchesAny(name, [word])))
+  if (unmatched !== undefined) {
+    const hint = `List them with .ci/run --all --list, or try: npm test -- ${unmatched}`
+    throw new Error(`No job matches ${unmatched}. ${hint}`)
+  }
   if (flags.list) {
     for (const step of chosen) for (const job of step.jobs) console.log(`${step.name}: ${job.name}`)
     process.exit(0)
   }
+  const missing = hasSharedSuites ? [] : jobs.filter(job => sharedSuites.includes(job))
+  if (missing.length === jobs.length) throw new Error('These jobs need the folder ../shared.')
   if (part !== 'all') console.log(`Testing ${commit}, with part ${part} of the slow tests.`)
 
   const problem = await prepareSystem()
@@ -86,9 +91,8 @@ async function main(): Promise<Counts> {
   await copy.fill()
 
   const progress = openProgress()
-  const earlier = jobs.flatMap(({ name }) => progress?.get(name) ?? [])
-  const missing = hasSharedSuites ? [] : jobs.filter(job => sharedSuites.includes(job))
-  const due = keepJobs(chosen, job => !missing.includes(job) && !progress?.get(job.name))
+  const earlier = jobs.flatMap(({ name }) => progress?.get(name, commit) ?? [])
+  const due = keepJobs(chosen, job => !missing.includes(job) && !progress?.get(job.name, commit))
   const { passed, failed } = await runSteps(due, {
     budget: part === 'all' ? undefined : budgets.ci,
     onPassed({ name }, outcome) {

@@ -31,7 +31,9 @@ export async function runCommand(command: readonly string[]): Promise<CommandRes
   const chunks: Uint8Array[] = []
   const timer = setTimeout(() => {
     chunks.push(Buffer.from(`\nerror: killed after ${timeoutMinutes} minutes\n`))
-    child.kill('SIGKILL')
+    // A runner needs SIGTERM to stop what it has started.
+    child.kill('SIGTERM')
+    setTimeout(() => child.kill('SIGKILL'), 10_000).unref()
   }, timeoutMinutes * 60_000)
   const collect = async (stream: ReadableStream<Uint8Array>) => {
     for await (const chunk of stream) chunks.push(chunk)

@@ -7,6 +7,9 @@ export interface PassedJob {
   readonly commit: string
 }
 
+/** Any change can break these, and they are quick, so their results count for one commit only. */
+const repeatedJobs = ['npm test', 'npm run types', 'npm run lint']
+
 export class Progress {
   readonly #path: string
   #jobs: Record<string, PassedJob>
@@ -16,8 +19,10 @@ export class Progress {
     this.#jobs = existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')) : {}
   }
 
-  get(name: string): PassedJob | undefined {
-    return this.#jobs[name]
+  /** Returns the job's result if it still counts at this commit. */
+  get(name: string, commit: string): PassedJob | undefined {
+    const job = this.#jobs[name]
+    return repeatedJobs.includes(name) && job?.commit !== commit ? undefined : job
   }
 
   add(name: string, job: PassedJob): void {

@@ -39,7 +39,7 @@ function samples(title: string, folder: string): Job {
   const runner = ['node', join(shared, 'zoo/run.mjs'), binary, ...flags]
   // A function has 5 s to start, which NestJS misses on a fraction of a core. An application has a
   // minute, and Sails needs a core for half of it.
-  return suite(title, ['flock', '-o', sampleCache, ...runner], 'alone')
+  return suite(title, ['flock', '--no-fork', sampleCache, ...runner], 'alone')
 }
 
 /** The check listens on ports below 40000 without asking whether they are free. */

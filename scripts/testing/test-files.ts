@@ -50,7 +50,7 @@ function kindOf(path: string): keyof TestFiles {
 
 /** Without words, every name matches. */
 export function matchesAny(name: string, words: readonly string[]): boolean {
-  return words.length === 0 || words.some(word => name.includes(word))
+  return words.length === 0 || words.some(word => `./${name}`.includes(word))
 }
 
 export function findTestFiles(words: readonly string[] = []): TestFiles {

@@ -27,9 +27,16 @@ test.each([
 test('a later run finds the jobs that have passed, until they are cleared', () => {
   const path = join(dir, 'ci/progress.json')
   new Progress(path).add('npm test', { passed: 7, commit: 'abc' })
-  expect(new Progress(path).get('npm test')).toEqual({ passed: 7, commit: 'abc' })
+  expect(new Progress(path).get('npm test', 'abc')).toEqual({ passed: 7, commit: 'abc' })
   new Progress(path).clear()
-  expect(new Progress(path).get('npm test')).toBeUndefined()
+  expect(new Progress(path).get('npm test', 'abc')).toBeUndefined()
+})
+
+test('after another commit, a slow job still counts as passed, but npm test does not', () => {
+  const progress = new Progress(join(dir, 'commits.json'))
+  const names = ['shared/zoo', 'npm test']
+  for (const name of names) progress.add(name, { passed: 1, commit: 'abc' })
+  expect(names.filter(name => progress.get(name, 'def'))).toEqual(['shared/zoo'])
 })
 
 test('only a step over its budget gets a warning', () => {
