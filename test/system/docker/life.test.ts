@@ -52,7 +52,9 @@ afterAll(() => daemon[Symbol.asyncDispose]())
 
 async function driverOn(env: Record<string, string> = {}, nodeId = 'me'): Promise<Driver> {
   const settings = { DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0', ...env }
-  const parts = await openDockerDriver({ env: settings, output, nodeId, dataDir })
+  // The lock keeps two running nodes from sharing a data directory.
+  const own = nodeId === 'me' ? dataDir : mkdtempSync(join(dataDir, 'n-'))
+  const parts = await openDockerDriver({ env: settings, output, nodeId, dataDir: own })
   open.push(parts)
   return parts.driver
 }

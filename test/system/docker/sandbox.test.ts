@@ -89,6 +89,7 @@ describe('container options', () => {
     expect(limits.map(name => limitOf(about, name)?.Soft)).toEqual([350, 65_536, 5000, 819_200])
     expect(Config.User).toBe('1000:1000')
     expect(Config.Labels).toEqual({
+      'fnd.io/data-dir': expect.stringMatching(/^[0-9a-f]{32},[0-9a-f]{32}$/),
       [nodeLabel]: expect.stringContaining('test-'),
       [instanceLabel]: `sandbox-${count}`,
       'fnd.io/app-id': 'app-1',
