@@ -50,10 +50,15 @@ afterEach(async () => {
 })
 afterAll(() => daemon[Symbol.asyncDispose]())
 
+/** The lock keeps two running nodes from sharing a data directory. */
+function dataDirOf(nodeId: string): string {
+  return nodeId === 'me' ? dataDir : join(dataDir, nodeId)
+}
+
 async function driverOn(env: Record<string, string> = {}, nodeId = 'me'): Promise<Driver> {
   const settings = { DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0', ...env }
-  // The lock keeps two running nodes from sharing a data directory.
-  const own = nodeId === 'me' ? dataDir : mkdtempSync(join(dataDir, 'n-'))
+  const own = dataDirOf(nodeId)
+  mkdirSync(own, { recursive: true })
   const parts = await openDockerDriver({ env: settings, output, nodeId, dataDir: own })
   open.push(parts)
   return parts.driver
@@ -322,8 +327,9 @@ describe('leftovers of a killed fnd', () => {
       expect(readFileSync(join(victim, 'dir/file'), 'utf8')).toBe('kept')
       const modeOf = (name: string) => statSync(join(victim, name)).mode & 0o777
       expect(['.', 'file', 'dir/file'].map(modeOf)).toEqual([0o711, 0o640, 0o640])
+      const parentOf = (nodeId: string) => env().FND_IOFS_PATH ?? dataDirOf(nodeId)
       const left = () =>
-        ['me', 'other'].flatMap(nodeId => readdirSync(join(dataDir, baseName(nodeId))))
+        ['me', 'other'].flatMap(nodeId => readdirSync(join(parentOf(nodeId), baseName(nodeId))))
       await until(async () => left().length === 0, 'all directories are removed')
     })
   }
