@@ -2,7 +2,7 @@
 import { Command, Option } from 'commander'
 import { prepareSystem } from './system-packages.ts'
 import type { Counts, Step } from './testing/job.ts'
-import { budgets } from './testing/plan.ts'
+import { budgets, unbatchedFiles } from './testing/plan.ts'
 import { buildBinary, exitWithCounts, runSteps } from './testing/runner.ts'
 import { batchesOf, type Slots } from './testing/schedule.ts'
 import { findTestFiles, type TestFiles } from './testing/test-files.ts'
@@ -36,7 +36,9 @@ function stepsOf(files: TestFiles): Step[] {
   const binary = { name: 'binary tests', jobs: files.binary.map(file => fileJob(file, options)) }
   if (flags.system) return [{ name: 'system tests', jobs: systemJobs(files, options) }]
   if (flags.binary) return [binary]
-  const batches = flags.record ? files.source.map(file => [file]) : batchesOf(files.source, timeOf)
+  const single = files.source.filter(file => flags.record || unbatchedFiles.includes(file))
+  const others = files.source.filter(file => !single.includes(file))
+  const batches = [...single.map(file => [file]), ...batchesOf(others, timeOf)]
   return [
     {
       name: 'source tests',

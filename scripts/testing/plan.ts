@@ -48,3 +48,9 @@ export const sandboxedFiles =
  * recipes must not reach the internet. The recipe for a domain boots a machine without a network.
  */
 export const ownNetworkFiles = /^test\/system\/(console\/|clients\/|recipes\/(?!domain))/
+
+/** These measure the memory of their process, which the heap of earlier files would distort. */
+export const unbatchedFiles: readonly string[] = [
+  'test/exec/process/hostile.test.ts',
+  'test/lb/load-reporter.test.ts',
+]
