@@ -4,10 +4,10 @@
  */
 import type { Command } from 'commander'
 import { CliError } from '../base/cli-error.ts'
-import { nearNames } from '../base/near.ts'
 import type { ClientConfig } from '../config/config.ts'
 import type { Check } from '../health/checks.ts'
 import type { LocalTrust } from '../tls/local-trust.ts'
+import { unknownCommand } from './unknown-command.ts'
 
 const onServer = 'run it on a Linux machine; to use a server from here, run: fnd login <url>'
 const instead =
@@ -63,16 +63,4 @@ export function addUnavailable(program: Command, name: ServerCommand): void {
 
 export function isServerCommand(name: string): boolean {
   return Object.hasOwn(serverCommands, name)
-}
-
-/** The names that other tools have for a command. */
-const synonyms = new Map([['functions', ['fns']]])
-
-/** As the default command, `serve` also receives misspelled commands. */
-export function unknownCommand(program: Command, word: string): CliError {
-  const names = program.commands.map(one => one.name())
-  const near = synonyms.get(word) ?? nearNames(word, names)
-  return new CliError('usage', `unknown command ${word}`, {
-    hint: near.length > 0 ? `did you mean ${near.join(' or ')}?` : 'see: fnd --help',
-  })
 }

@@ -58,7 +58,11 @@ import { addCerts } from './server/certs.ts'
 import { addDoctor } from './server/doctor.ts'
 import { CliCommand, type GlobalOptions, type Host } from './session.ts'
 import { isBrokenPipe } from './terminal.ts'
-import { explainUnknownArgument, explainUnknownCommands } from './unknown-command.ts'
+import {
+  checkFirstWord,
+  explainUnknownArgument,
+  explainUnknownCommands,
+} from './unknown-command.ts'
 
 export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands): Command {
   const program = new CliCommand(host, 'fnd')
@@ -242,6 +246,7 @@ export async function runCli(host: Host): Promise<number> {
   const program = makeProgram(host, onlyCommandOf(host.argv))
   try {
     const argv = host.machine?.readArguments(host.argv) ?? host.argv
+    checkFirstWord(program, argv)
     await program.parseAsync(argv, { from: 'user' })
     return exitCodes.ok
   } catch (error) {

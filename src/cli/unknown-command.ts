@@ -1,16 +1,41 @@
-/** Reports a mistyped subcommand, which the default `list` would take as its argument. */
+/** Reports a mistyped command, which the default `serve` or `list` would take as its argument. */
 import type { Command } from 'commander'
 import { CliError } from '../base/cli-error.ts'
 import { nearNames } from '../base/near.ts'
+import { pointerFor } from './foreign-commands.ts'
 
 /** Words that different groups and other tools use for the same action. */
 const synonyms: readonly (readonly string[])[] = [
   ['retry', 'redrive'],
-  ['rm', 'delete', 'remove', 'drop', 'unset', 'revoke'],
+  ['rm', 'delete', 'remove', 'drop', 'destroy', 'unset', 'revoke'],
   ['switch', 'set', 'use'],
   ['get', 'show', 'inspect', 'info'],
   ['add', 'create', 'set'],
 ]
+
+export function unknownCommand(parent: Command, word: string): CliError {
+  const hint = parent.parent === null ? pointerFor(word) : undefined
+  return new CliError('usage', `unknown command ${word}`, { hint: hint ?? nearHint(parent, word) })
+}
+
+function nearHint(parent: Command, word: string): string {
+  // Heroku and Dokku write `config:set`.
+  const [first, second] = word.split(':')
+  const group = second === undefined ? undefined : commandNamed(parent, first)
+  if (group !== undefined) {
+    const meant = meantIn(group, second ?? '')
+    return meant ? `did you mean fnd ${group.name()} ${meant}?` : `see: fnd help ${group.name()}`
+  }
+  const near = nearNames(word, namesIn(parent))
+  return near.length > 0 ? `did you mean ${near.join(' or ')}?` : 'see: fnd --help'
+}
+
+/** Runs before the line is parsed, because `serve` would first complain of its flags. */
+export function checkFirstWord(program: Command, [word = '', ...rest]: readonly string[]): void {
+  const asksForHelp = rest.some(one => ['-h', '--help', '-V', '--version'].includes(one))
+  if (!/^[a-z]/.test(word) || commandNamed(program, word)) return
+  if (!asksForHelp || pointerFor(word)) throw unknownCommand(program, word)
+}
 
 export function explainUnknownCommands(group: Command): void {
   const list = commandNamed(group, 'list')
@@ -57,6 +82,7 @@ function namesIn(group: Command): string[] {
 
 function meantIn(group: Command, word: string): string | undefined {
   const names = namesIn(group)
+  if (names.includes(word)) return word
   const alike = synonyms.filter(words => words.includes(word)).flat()
   return alike.find(name => names.includes(name)) ?? nearNames(word, names)[0]
 }

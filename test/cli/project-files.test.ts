@@ -4,6 +4,7 @@ import { afterAll, expect, test } from 'bun:test'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import { projectDirs } from '../../src/cli/project/find.ts'
 import { loadProject } from '../../src/cli/project/load.ts'
 import { fnRequest } from '../../src/cli/project/request.ts'
 import { unreadProtectionWarnings } from '../../src/cli/project/unread.ts'
@@ -264,4 +265,87 @@ test.each([
   const dir = mkdtempSync(join(root, 'p'))
   for (const file of [name, 'f.ts']) writeFileSync(join(dir, file), text)
   expect(unreadProtectionWarnings(join(dir, deployed))).toHaveLength(count)
+})
+
+const both = `name: a
+services:
+  web: {start: node a.js, host: a.example, memory: 256}
+functions:
+  job: {code: job.ts}
+`
+
+test('services and functions are one list, in which a stage may use either name', () => {
+  expect(load({ 'app.yaml': both })).toMatchObject({ fns: { web: {}, job: {} }, warnings: [] })
+  const stage = 'stages:\n  t: {functions: {web: {memory: 64}}, services: {job: null}}'
+  const { project, warnings } = load({ 'app.yaml': both + stage }, 't')
+  expect(project.fns.map(({ name, fields }) => [name, fields])).toEqual([
+    ['web', { start: 'node a.js', memory: 64 }],
+  ])
+  expect(warnings).toEqual([])
+})
+
+test.each([
+  ['services', 'job'],
+  ['functions', 'web'],
+])('%s: null in a stage removes only that section', (section, left) => {
+  const { fns } = load({ 'app.yaml': `${both}stages:\n  t: {${section}: null}` }, 't')
+  expect(Object.keys(fns)).toEqual([left])
+})
+
+test.each([
+  [`${listed}services:\n  f: {start: a}`, 'f is under both services and functions'],
+  ['services:\n  web: {imgae: a}', 'services.web needs code, exec, start or image'],
+  ['services:\n  web:', 'services.web needs code, exec, start or image'],
+])('%j is refused', (text, message) => {
+  expect(() => project(text)).toThrow(message)
+})
+
+test.each(['[{name: web, image: a}]', '{pay: {url: a}}', 'all'])(
+  "another tool's services: %s is ignored, as it was before fnd had that field",
+  value => {
+    const { fns, warnings } = project(`services: ${value}\n${listed}`)
+    expect(Object.keys(fns)).toEqual(['f'])
+    expect(warnings).toEqual([expect.stringContaining(':2: services is ignored; it must map each')])
+  },
+)
+
+test.each([
+  ['services:\n  web:\n\n# the site\n    start: node a.js', true],
+  ['services:\r\n  db:\r\n    image: postgres\r\n', true],
+  ['services: {web: {code: .}}', true],
+  ['services:\n  pay: {url: a}\nlogo:\n  image: a.png', false],
+  ['services:\n  - name: web\n    image: a', false],
+])('beside plain code, an app.yaml with %j is a project: %p', (text, isProject) => {
+  const dir = mkdtempSync(join(root, 'p'))
+  writeFileSync(join(dir, 'index.js'), 'export default () => 1')
+  writeFileSync(join(dir, 'app.yaml'), `name: a\n${text}`)
+  expect(projectDirs(dir)).toEqual(isProject ? [dir] : [])
+})
+
+test.each(['', 'services:', 'functions: {}'])('a file with %j says that it runs nothing', text => {
+  expect(project(text).warnings).toEqual([
+    expect.stringMatching(/app.yaml has no service or function, so it deploys only the app's sett/),
+  ])
+})
+
+test.each([
+  ['healthcheck: {test: a}', 'write health_path, as in health_path: /up'],
+  ['healthCheckPath: /up', 'write health_path, as in health_path: /up'],
+  ['replicas: 2', 'write min_instances, which applies to each node, or processes for workers'],
+  ['domains: [a.example]', 'did you mean host?'],
+  ['command: a', 'did you mean start?'],
+  ['release: a', 'add a release line to the Procfile, or for an image, write it under commands'],
+  ['secrets: [A]', 'secrets stay out of the file; set them with: fnd secrets set'],
+])("another platform's %s points to fnd's own field", (field, advice) => {
+  expect(func(field).warnings).toEqual([expect.stringContaining(` is ignored; ${advice}`)])
+})
+
+test.each([
+  ['host: a.example', 'it belongs in an entry of services'],
+  ['domain: a.example', 'it belongs in an entry of services; did you mean host?'],
+  ['service: {}', 'did you mean services?'],
+])('%s at the top of app.yaml gets a pointer', (field, advice) => {
+  expect(project(`${field}\n${listed}`).warnings.map(one => one.split('ignored; ')[1])).toEqual([
+    advice,
+  ])
 })

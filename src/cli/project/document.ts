@@ -1,12 +1,12 @@
 /** Reads func.yaml and app.yaml into typed values. Every error names its file, line and field. */
 import { isAlias, isMap, isScalar, isSeq } from 'yaml'
-import { nearNames } from '../../base/near.ts'
 import { parseExact, stringifyExact } from '../../base/parse/json-text.ts'
 import { isApiField, type Setting, type StoredValue } from '../../model/function-settings.ts'
 import { placeOf, protectionAskedBy } from '../../model/protective.ts'
 import { expectedSyntax, parseSetting } from '../../model/setting-texts.ts'
 import { readTextFile } from '../env-file.ts'
 import { Removal } from './stages.ts'
+import { adviceForField } from './unknown-fields.ts'
 import { hasForeignVariable, hasVariable } from './variables.ts'
 import { YamlFile } from './yaml-file.ts'
 
@@ -230,17 +230,31 @@ export function ownMap<T>(value: Reader<T>): Reader<Record<string, T>> {
   }
 }
 
-/** What other tools call a field. */
-const synonyms = new Map([
-  ['timezone', 'zone'],
-  ['time_zone', 'zone'],
-  ['tz', 'zone'],
-  ['env', 'config'],
-  ['environment', 'config'],
-  ['args', 'build_args'],
-])
+function ignore(key: string, yaml: YamlValue, advice: string | undefined): undefined {
+  refuseProtective(key, yaml)
+  warn(yaml, advice === undefined ? 'is ignored' : `is ignored; ${advice}`)
+}
 
-type Readers = Readonly<Record<string, Reader<unknown>>>
+/**
+ * Reads a map whose entries have some of the fields `known`. Any other value is that of another
+ * tool that shares the file, and gets the warning of an unknown field.
+ */
+export function mapIfOwn<T>(
+  value: Reader<T>,
+  known: readonly string[],
+): Reader<Record<string, T> | undefined> {
+  const isOwn = (yaml: YamlValue): boolean =>
+    isEmpty(yaml) ||
+    (isMap(yaml.node) &&
+      namesOf(yaml).some(name => known.includes(name) || adviceForField(name, known)))
+  return yaml => {
+    const all = isMap(yaml.node) ? entries(yaml) : undefined
+    if (all?.length === 0 || all?.some(([, one]) => isOwn(one))) return map(value)(yaml)
+    return ignore('', yaml, 'it must map each name to its fields, as in web: {code: .}')
+  }
+}
+
+export type Readers = Readonly<Record<string, Reader<unknown>>>
 type Values<R extends Readers> = { readonly [K in keyof R]: ReturnType<R[K]> }
 
 /**
@@ -251,6 +265,7 @@ type Values<R extends Readers> = { readonly [K in keyof R]: ReturnType<R[K]> }
 export function fields<R extends Readers, Main extends keyof R & string = never>(
   readers: R,
   main?: Main,
+  adviceForOther?: (key: string) => string | undefined,
 ): Reader<Partial<Values<R>> & Pick<Values<R>, NoInfer<Main>>> {
   return yaml => {
     const values: Record<string, unknown> = {}
@@ -263,11 +278,7 @@ export function fields<R extends Readers, Main extends keyof R & string = never>
         continue
       }
       if (Object.hasOwn(readers, key)) values[key] = removal ?? readers[key]?.(one)
-      else {
-        refuseProtective(key, one)
-        const [near] = nearNames(synonyms.get(key.toLowerCase()) ?? key, Object.keys(readers))
-        warn(one, `is ignored${near ? `; did you mean ${near}?` : ''}`)
-      }
+      else ignore(key, one, adviceForField(key, Object.keys(readers)) ?? adviceForOther?.(key))
     }
     if (main !== undefined && values[main] === undefined) fail(yaml, `needs ${main}`)
     return values as Values<R>

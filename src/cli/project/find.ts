@@ -76,8 +76,16 @@ export function projectDirs(path: string): string[] {
     return funcFilesIn(path).length > 0 ? [path, ...apps] : apps
   }
   // Next to plain code, an app.yaml without functions is a data file of that code.
-  const hasFunctions = /^\s*functions:/m.test(readTextFile(appFile)) || funcFilesIn(path).length > 0
+  const hasFunctions = listsCode(readTextFile(appFile)) || funcFilesIn(path).length > 0
   return hasFunctions || !hasEntry(path) ? [path] : []
+}
+
+/** The files of many other tools have `services` too, so one of its entries must name its code. */
+function listsCode(text: string): boolean {
+  if (/^\s*functions:/m.test(text)) return true
+  const [, section = ''] = /^services:(.*(?:[\r\n]+[ #].*)*)/m.exec(text) ?? []
+  const isList = /^\s*[-[]/.test(section.replace(/#.*/g, ''))
+  return !isList && /[\s{,](?:code|exec|start|image|dockerfile|<<):\s/.test(section)
 }
 
 export function hasEntry(dir: string): boolean {

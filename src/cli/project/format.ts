@@ -19,11 +19,13 @@ import {
   json,
   list,
   map,
+  mapIfOwn,
   namesOf,
   oneOf,
   ownMap,
   pairs,
   type Reader,
+  type Readers,
   setting,
   stages,
   template,
@@ -31,6 +33,7 @@ import {
   verbatim,
   whole,
 } from './document.ts'
+import { adviceForMisplaced } from './unknown-fields.ts'
 
 const hosts = { host: list(text), share_host: flag, redirect_www: flag }
 
@@ -164,10 +167,17 @@ const app = {
   memory_quota: (yaml => parseQuota(text(yaml)) ?? fail(yaml, `must be ${quotaSyntax}`)) as Reader<
     number | ''
   >,
+  services: mapIfOwn(funcFields, [...Object.keys(func), 'stages']),
   functions: map(funcFields),
 }
 
-export const appFile = fields({ ...app, stages: stages(fields(app)) })
+/** The two fields that list what an app runs. Each takes any kind of entry. */
+export const sections = ['services', 'functions'] as const
+
+const appFields = <R extends Readers>(readers: R) =>
+  fields<R, never>(readers, undefined, key => adviceForMisplaced(key, Object.keys(func)))
+
+export const appFile = appFields({ ...app, stages: stages(appFields(app)) })
 
 export type FuncFile = ReturnType<typeof funcFile>
 export type AppFile = ReturnType<typeof appFile>

@@ -8,7 +8,7 @@ import { nameOf } from '../../model/routing/v1-route.ts'
 import { lostLetterWarnings } from '../flags/input-warnings.ts'
 import { type Reader, readDocument } from './document.ts'
 import { appFileAbove, filesHiddenBy, funcFilesIn } from './find.ts'
-import { type AppFile, appFile, type FuncFile, funcFile } from './format.ts'
+import { type AppFile, appFile, type FuncFile, funcFile, sections } from './format.ts'
 import { overlay, Removal, settle } from './stages.ts'
 
 export interface ProjectFn {
@@ -24,8 +24,8 @@ export interface ProjectFn {
 export interface Project {
   readonly name: string
   readonly file: string | undefined
-  readonly fields: Omit<AppFile, 'functions'>
-  /** Whether app.yaml has `functions`, even if that is empty. */
+  readonly fields: Omit<AppFile, 'services' | 'functions'>
+  /** Whether app.yaml has `services` or `functions`, even if that is empty. */
   readonly listsFunctions: boolean
   readonly fns: readonly ProjectFn[]
   /** Whether the directory has the app.yaml, and so contains all functions of the app. */
@@ -63,11 +63,9 @@ export function loadProject(
   // A host name belongs to one app, so a stage that is a separate app inherits no host names.
   const inherited = (own: FuncFile) =>
     stage === undefined || (app ?? name) === appName ? own : withoutHosts(own)
-  const functions = Object.entries(base.functions ?? {}).map(([key, own]) => [key, inherited(own)])
-  const { functions: staged, ...own } = applyStage(
-    base.functions ? { ...base, functions: Object.fromEntries(functions) } : base,
-  )
-  const listed = new Map(staged instanceof Removal ? [] : Object.entries(staged ?? {}))
+  const { services, functions, ...own } = applyStage(base)
+  const ofStage = (stage === undefined ? undefined : base.stages?.[stage]) ?? {}
+  const listed = listedIn(file, base, ofStage, inherited)
   const inFiles = funcFilesIn(dir).map(path => {
     const own = settle(applyStage(inherited(readFile(path, funcFile, warn))))
     const below = relativePath(root, dirname(path))
@@ -85,7 +83,10 @@ export function loadProject(
   })
   for (const name of isWhole ? listed.keys() : []) {
     const merged = inFiles.some(fn => fn.name === name) ? undefined : withListed(name)
-    if (merged) fns.push(listedFn(file as string, name, merged))
+    if (merged) {
+      const section = Object.hasOwn(services ?? {}, name) ? 'services' : 'functions'
+      fns.push(listedFn(file as string, section, name, merged))
+    }
   }
   checkUniqueNames(fns)
   if (stage !== undefined && !stages.has(stage)) {
@@ -100,10 +101,31 @@ export function loadProject(
     name: app ?? name,
     file,
     fields: settle(own),
-    listsFunctions: staged !== undefined,
+    listsFunctions: (services ?? functions) !== undefined,
     fns,
     isWhole,
   }
+}
+
+/** Merges both sections, so that a stage need not use the one that has the inherited entry. */
+function listedIn(
+  file: string | undefined,
+  base: AppFile,
+  stage: AppFile,
+  inherited: (own: FuncFile) => FuncFile,
+): Map<string, FuncFile> {
+  const entriesOf = (fields: AppFile) => {
+    const [first = {}, second = {}] = sections.map(section =>
+      stage[section] instanceof Removal ? undefined : fields[section],
+    )
+    const twice = Object.keys(first).find(name => Object.hasOwn(second, name))
+    if (twice === undefined) return Object.entries({ ...first, ...second })
+    throw new CliError('usage', `${file}: ${twice} is under both services and functions`, {
+      hint: 'keep one entry, or give them different names',
+    })
+  }
+  const below = Object.fromEntries(entriesOf(base).map(([name, own]) => [name, inherited(own)]))
+  return new Map(Object.entries(overlay(below, Object.fromEntries(entriesOf(stage)))))
 }
 
 function readFile<T>(path: string, reader: Reader<T>, warn: (text: string) => void): T {
@@ -122,10 +144,10 @@ function withoutHosts({ host: _, redirect_www: _www, ...fields }: FuncFile): Fun
   return { ...fields, ...(triggers && { triggers }) }
 }
 
-function listedFn(file: string, name: string, fields: FuncFile): ProjectFn {
+function listedFn(file: string, section: string, name: string, fields: FuncFile): ProjectFn {
   if (namesCode(fields)) return { name, file, dir: dirname(file), fields }
-  throw new CliError('usage', `${file}: functions.${name} needs code, exec, start or image`, {
-    hint: `no func.yaml describes a function named ${name}`,
+  throw new CliError('usage', `${file}: ${section}.${name} needs code, exec, start or image`, {
+    hint: `no func.yaml describes a service or function named ${name}`,
   })
 }
 

@@ -15,7 +15,11 @@ export function projectWarnings({ file, fields, fns }: Project, variables: Varia
       text => `warning: ${fn.file}: ${fn.name}: ${text}`,
     )
   const ofApp = mistakesIn(fields).map(text => `warning: ${file}: ${text}`)
-  return [...ofApp, ...fns.flatMap(ofFn)]
+  const nothing =
+    `warning: ${file} has no service or function, so it deploys only the app's settings; ` +
+    'list them under services or functions'
+  const isEmpty = file !== undefined && fns.length === 0
+  return [...ofApp, ...fns.flatMap(ofFn), ...(isEmpty ? [nothing] : [])]
 }
 
 function conflictsOf(fields: FuncFile): string[] {

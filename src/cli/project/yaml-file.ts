@@ -62,7 +62,8 @@ export class YamlFile {
     if (error !== undefined) this.#explain(error)
     const [first, second] = documents.filter(({ contents }) => !isBlank(contents))
     if (second !== undefined) {
-      const fix = 'remove the ---, or list several functions under functions: in app.yaml'
+      const fix =
+        'remove the ---, or list several entries under services: or functions: in app.yaml'
       this.fail(second.range[0], `a second YAML document begins here; ${fix}`)
     }
     this.root = first?.contents ?? null

@@ -78,7 +78,7 @@ export default function hello(input: { name?: string } | undefined, ctx: Context
 
 function service(app: string): Template {
   const project = `${headOf(app)}
-functions:
+services:
   web:
     start: node server.mjs
 `

@@ -1,0 +1,47 @@
+/** Points from the commands of Heroku, Dokku, Fly and Docker to those of fnd. Pure. */
+
+const scale =
+  'for workers: fnd fns scale <app>/<service> worker=3; ' +
+  'for web instances on each node: fnd fns update <app>/<service> --min-instances 2'
+const domains =
+  'fnd apps show <app> lists the domains; to add one, write host in app.yaml, or deploy with --host'
+const databases =
+  'a database is a service, as in: ' +
+  'fnd deploy --image postgres:17 --app <app> --name db --volume /var/lib/postgresql/data --tcp 5432'
+
+const rows: readonly (readonly [words: readonly string[], pointer: string])[] = [
+  [['functions'], 'did you mean fns?'],
+  [['services', 'ls', 'list'], 'fnd fns list shows the services and functions'],
+  [
+    ['ps', 'dyno', 'machine', 'machines'],
+    'fnd fns list shows the state of each service, and fnd fns show <app>/<service> its processes',
+  ],
+  [['scale', 'ps:scale', 'replicas'], scale],
+  [['ps:type', 'ps:resize', 'resource'], 'use: fnd fns update <app>/<service> --memory 1GiB'],
+  [['ps:restart'], 'use: fnd restart <app>/<service>'],
+  [['ps:stop', 'down', 'maintenance'], 'fnd stop <app> stops an app, and fnd start resumes it'],
+  [['ps:start'], 'use: fnd start <app>/<service>'],
+  [['releases', 'release', 'deployments', 'history'], 'use: fnd versions <app>/<service>'],
+  [['releases:rollback'], 'use: fnd rollback <app>/<service>'],
+  [['domains', 'domain'], domains],
+  [['info', 'open', 'inspect'], 'fnd apps show <app> shows an app with its domains'],
+  [['env'], 'use fnd config for variables, and fnd secrets for those that must stay secret'],
+  [['ssh', 'shell', 'enter', 'ps:exec'], 'use: fnd exec <app>/<service> -- sh'],
+  [['cron', 'scheduler'], 'use: fnd schedules'],
+  [['up', 'push', 'launch'], 'use: fnd deploy'],
+  [['storage'], 'use: fnd volumes'],
+  [['letsencrypt'], 'the server gets certificates with --acme, and fnd certs lists them'],
+  [['pg', 'postgres', 'mysql', 'addons'], databases],
+  [['pipelines'], 'a stage of app.yaml is a second app: fnd deploy --stage <name>'],
+  [
+    ['healthcheck', 'checks'],
+    'set a health check with: fnd fns update <app>/<service> --health-path /up',
+  ],
+]
+
+const pointers = new Map(rows.flatMap(([words, pointer]) => words.map(word => [word, pointer])))
+
+/** A word such as `domains:add` has the pointer of its group, unless it has its own. */
+export function pointerFor(word: string): string | undefined {
+  return pointers.get(word) ?? pointers.get(word.replace(/:.*/, ''))
+}
