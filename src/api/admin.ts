@@ -6,6 +6,7 @@ import type { Clock } from '../base/time/clock.ts'
 import type { Config } from '../config/config.ts'
 import { callsBaseOf } from '../http/server/request.ts'
 import { baseOf, idFrom } from '../http/url.ts'
+import type { FnInput } from '../model/inputs.ts'
 import type { App, Fn, Trigger } from '../model/objects.ts'
 import type { Outcome } from '../store/state/applied.ts'
 import type { Reads, State } from '../store/state/state.ts'
@@ -31,6 +32,15 @@ export function withVisit<Deps extends AdminDeps>(deps: Deps, request: Request):
 
 export function stampFrom(deps: AdminDeps, id = deps.ids.next()): Stamp {
   return { id, nowMs: deps.clock.nowMs(), clusterVersion: deps.state.clusterVersion() }
+}
+
+/** For a new function. One that already has secrets must get the id that they are bound to. */
+export function fnStampFrom(
+  deps: AdminDeps,
+  { app_id: appId = '', name = '' }: Pick<FnInput, 'app_id' | 'name'>,
+  id?: string,
+): Stamp {
+  return stampFrom(deps, deps.state.pendingFnId(appId, name) ?? id)
 }
 
 /** The base URL to show in derived annotations. */

@@ -528,6 +528,14 @@ const other = {
     status: 400,
     message: 'An app, service or function can have at most 100 secrets, of 380 KiB in total',
   },
+  'pending-secrets-conflict': {
+    status: 409,
+    message: 'The secrets for the first deploy have changed, or need another id; try again',
+  },
+  'pending-secrets-too-many': {
+    status: 400,
+    message: 'At most 100 services of an app can have secrets before their first deploy',
+  },
   'secret-unreadable': { status: 500, message: 'A secret of the function cannot be read' },
   'fn-id-given': { status: 400, message: 'ID cannot be provided for Fn creation' },
   'fn-app-id-missing': { status: 400, message: 'Missing AppID on Fn' },

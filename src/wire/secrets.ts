@@ -10,6 +10,18 @@ const secretSchema = () =>
   )
 export type WireSecret = Json<typeof secretSchema>
 
+const pendingSecretSchema = () =>
+  t.Object(
+    { function: t.String(), name: t.String(), updated_at: updatedAtSchema },
+    { title: 'PendingSecret', description: 'A secret of a function that is not deployed yet.' },
+  )
+export type WirePendingSecret = Json<typeof pendingSecretSchema>
+
+const pendingParams = t.Object({
+  ...appParams.properties,
+  name: t.String({ description: 'The name that the function will have.' }),
+})
+
 const secretsBody = wireObject(
   {
     set: t.Optional(t.Record(t.String(), t.String(), { description: 'Values by name.' })),
@@ -35,6 +47,22 @@ export const secretRoutes = {
       params: appParams,
       body: secretsBody,
       response: json(listOf(secretSchema), 'The secrets, sorted by name'),
+      errors: [400, 404, 409, 413],
+    },
+    'GET /fnd/v1/apps/:app_id/pending-secrets': {
+      summary: 'List the secrets of functions that are not deployed yet',
+      description: 'Returns their functions, their names and when they were set.',
+      params: appParams,
+      response: json(listOf(pendingSecretSchema), 'The secrets, sorted by function and name'),
+      errors: [404],
+    },
+    'PUT /fnd/v1/apps/:app_id/pending-secrets/:name': {
+      summary: 'Set and remove secrets of a function before its first deploy',
+      description: 'The function gets them when it is created, or at once if it exists.',
+      note: '`set` has values, and `unset` has names.',
+      params: pendingParams,
+      body: secretsBody,
+      response: json(listOf(secretSchema), "The function's secrets, sorted by name"),
       errors: [400, 404, 409, 413],
     },
   }),

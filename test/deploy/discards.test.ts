@@ -1,8 +1,8 @@
 /** Every command that discards a database outside a volume names it, and asks on a terminal. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { bareEnv } from '../cli/run-cli.ts'
-import { binary, Fnd } from '../e2e/fnd.ts'
+import { Fnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
+import { runOnTerminal } from './terminal.ts'
 import { Workspace } from './workspace.ts'
 
 let fnd: Fnd
@@ -20,21 +20,6 @@ const project = {
     fs.writeFileSync('shop.sqlite3', crypto.randomUUID())
     require('http').createServer((_, res) => res.end(fs.readFileSync('shop.sqlite3')))
       .listen(process.env.PORT)`,
-}
-
-/** Types `answer` at each question. Returns the exit code and the screen. */
-async function runOnTerminal({ dir: cwd }: Workspace, line: string, answer: string) {
-  let [screen, answered] = ['', 0]
-  await using terminal = new Bun.Terminal({
-    data(self, bytes) {
-      screen += Buffer.from(bytes)
-      for (; answered < screen.split('to continue').length - 1; answered++)
-        self.write(`${answer}\n`)
-    },
-  })
-  const env = bareEnv({ server: fnd })
-  const code = await Bun.spawn([binary, ...line.split(' ')], { cwd, env, terminal }).exited
-  return { code, screen, questions: answered }
 }
 
 test('on a terminal, each command asks first, and can be declined', async () => {
@@ -59,20 +44,20 @@ test('on a terminal, each command asks first, and can be declined', async () => 
     'volumes cp plain.js shop/web:kept/',
     'nodes drain 1',
   ]) {
-    const { code, screen } = await runOnTerminal(user, line, 'no')
+    const { code, screen } = await runOnTerminal(fnd, user, line, 'no')
     expect(screen, line).toMatch(/discards .* shop\.sqlite3.*Type "discard"/s)
     expect(code, line).toBe(2)
   }
   expect(await user.get('/t/shop/web/')).toBe(database)
   expect(await user.get('/t/shop/plain')).toBe('plain')
 
-  const harmless = await runOnTerminal(user, 'fns update shop/web --timeout 20', 'no')
+  const harmless = await runOnTerminal(fnd, user, 'fns update shop/web --timeout 20', 'no')
   expect(harmless).toMatchObject({ code: 0, questions: 0 })
-  const restore = await runOnTerminal(user, `volumes restore shop/web ${number} --yes`, 'no')
+  const restore = await runOnTerminal(fnd, user, `volumes restore shop/web ${number} --yes`, 'no')
   expect(restore).toMatchObject({ code: 0, questions: 0 })
   expect(restore.screen).toContain('shop.sqlite3')
   expect(await user.get('/t/shop/web/')).not.toBe(database)
-  const stop = await runOnTerminal(user, 'stop shop', 'discard')
+  const stop = await runOnTerminal(fnd, user, 'stop shop', 'discard')
   expect(stop).toMatchObject({ code: 0, questions: 1 })
   expect(stop.screen.split('shop.sqlite3')).toHaveLength(2)
   expect(await user.get('/t/shop/web/')).toBe('503')

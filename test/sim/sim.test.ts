@@ -2,7 +2,7 @@
 import { expect, test } from 'bun:test'
 import { ownCommandVersion } from '../../src/store/state/codec.ts'
 import { allCommands } from '../store/sample.ts'
-import { newestSetting } from './control/oracle.ts'
+import { versionOfText } from './control/oracle.ts'
 import { runSeed } from './run-seed.ts'
 import { controlSeeds, fileSeeds, queueSeeds, redisSeeds } from './sim.ts'
 import { World } from './world.ts'
@@ -30,7 +30,7 @@ test('a clock that stops advancing is reported, and does not hang the run', () =
 })
 
 test('the simulated clients use the newest command version, so the upgrade gate is tested', () => {
-  expect(newestSetting.since).toBe(ownCommandVersion)
+  expect(Math.max(...Object.values(versionOfText))).toBe(ownCommandVersion)
 })
 
 test('the control plane keeps its invariants with every kind of command, and replays', () => {

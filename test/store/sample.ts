@@ -225,6 +225,15 @@ const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kin
     set: { K: 's' },
     unset: [],
   },
+  'secrets.prepare': {
+    type: 'secrets.prepare',
+    appId: 'a',
+    name: 'later',
+    fnId: 'l',
+    atMs: 8,
+    set: { K: 's' },
+    unset: [],
+  },
   'volume.create': { type: 'volume.create', id: 'v', name: 'a/f', home: 1 },
   'volume.change': { type: 'volume.change', id: 'v', revision: 0, change: { do: 'open' } },
   'volume.snapshots.delete': {

@@ -91,10 +91,12 @@ function describeObject(state: Reads, names: Names, step: Command): Description 
 
 function describeOther(state: Reads, names: Names, step: Command): Description {
   switch (step.type) {
-    case 'secrets.update': {
+    case 'secrets.update':
+    case 'secrets.prepare': {
       const set = Object.keys(step.set).map(name => `${name} set`)
       const summary = [...set, ...step.unset.map(name => `${name} removed`)].join(', ')
-      return { app: names.app(step.appId), object: names.fn(step.fnId), summary }
+      const object = step.type === 'secrets.prepare' ? step.name : names.fn(step.fnId)
+      return { app: names.app(step.appId), object, summary }
     }
     case 'registry.set':
       return { app: names.app(step.login.appId), object: step.login.host, summary: '' }

@@ -149,6 +149,8 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'PUT /fnd/v1/fns/:fn_id/secrets': deploy(fn, 'secrets.update'),
   'GET /fnd/v1/apps/:app_id/secrets': read(app),
   'PUT /fnd/v1/apps/:app_id/secrets': deploy(app, 'secrets.update'),
+  'GET /fnd/v1/apps/:app_id/pending-secrets': read(app),
+  'PUT /fnd/v1/apps/:app_id/pending-secrets/:name': deploy(app, 'secrets.update'),
   'GET /fnd/v1/redis': read(limitedByHandler),
   'GET /fnd/v1/apps/:app_id/redis': read(app),
   'PUT /fnd/v1/apps/:app_id/redis': deploy(app, 'redis.enable'),

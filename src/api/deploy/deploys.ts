@@ -24,7 +24,14 @@ import type { Reads } from '../../store/state/state.ts'
 import type { StartResult } from '../../uptime/start-results.ts'
 import type { DeployInput, ProjectTrigger, WireDeploy } from '../../wire/deploys.ts'
 import type { JsonResponse } from '../../wire/route.ts'
-import { type AdminDeps, publicBase, stampFrom, type WithVisit, withVisit } from '../admin.ts'
+import {
+  type AdminDeps,
+  fnStampFrom,
+  publicBase,
+  stampFrom,
+  type WithVisit,
+  withVisit,
+} from '../admin.ts'
 import { type VersionDeps, versionToWire } from '../functions/versions.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import {
@@ -238,7 +245,10 @@ export function newDeployedFn(
   id?: string,
 ): Fn {
   const whole = { ...input, app_id: app.id, annotations: withoutEmpty(input.annotations) }
-  return { ...newFn(whole, stampFrom(deps, id), defaultsFor(deps, input)), shape: app.shape }
+  return {
+    ...newFn(whole, fnStampFrom(deps, whole, id), defaultsFor(deps, input)),
+    shape: app.shape,
+  }
 }
 
 export function newDeployedTrigger(deps: AdminDeps, fn: Fn, wanted: ProjectTrigger): Trigger {

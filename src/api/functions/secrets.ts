@@ -2,10 +2,11 @@
 import { FndError } from '../../base/errors.ts'
 import { ownerOfSecret, type SecretScope } from '../../store/state/kinds/secrets.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
-import { type AdminDeps, requireApp, requireFn } from '../admin.ts'
+import { type AdminDeps, fnStampFrom, requireApp, requireFn } from '../admin.ts'
 import type { Encrypter } from '../deploy/registries.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
+import { checkName } from '../objects/validate.ts'
 
 const valueBytesMax = 64 * 1024
 
@@ -19,16 +20,15 @@ export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }): R
     const fn = requireFn(state, parameter)
     return { appId: fn.appId, fnId: fn.id }
   }
-  const list = (scope: SecretScope) => {
-    const items = state
-      .secrets(scope)
-      .map(one => ({ name: one.name, updated_at: timeText(one.updatedMs) }))
-    return jsonResponse({ items })
-  }
+  const itemsOf = (scope: SecretScope) =>
+    state.secrets(scope).map(one => ({ name: one.name, updated_at: timeText(one.updatedMs) }))
+  const list = (scope: SecretScope) => jsonResponse({ items: itemsOf(scope) })
+  /** `pendingName` is that of a function which does not exist yet. */
   const update = async (
     request: Request,
     scope: SecretScope,
     { set = {}, unset = [] }: SecretsInput,
+    pendingName?: string,
   ) => {
     const sealed = Object.entries(set).map(([name, value]) => {
       checkSecret(name, value)
@@ -36,7 +36,13 @@ export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }): R
     })
     if (sealed.length + unset.length === 0) throw invalid('set and unset are both empty')
     const change = { ...scope, atMs: clock.nowMs(), set: Object.fromEntries(sealed), unset }
-    const outcome = await deps.guard.visitOf(request).propose({ type: 'secrets.update', ...change })
+    const outcome = await deps.guard
+      .visitOf(request)
+      .propose(
+        pendingName === undefined
+          ? { type: 'secrets.update', ...change }
+          : { type: 'secrets.prepare', ...change, name: pendingName },
+      )
     if (!outcome.ok) throw new FndError(outcome.code)
     return list(scope)
   }
@@ -47,6 +53,21 @@ export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }): R
       update(request, appScope(params.app_id), body),
     'PUT /fnd/v1/fns/:fn_id/secrets': ({ params, body, request }) =>
       update(request, fnScope(params.fn_id), body),
+    'GET /fnd/v1/apps/:app_id/pending-secrets': ({ params }) => {
+      const items = state
+        .pendingFns(requireApp(state, params.app_id).id)
+        .flatMap(fn => itemsOf(fn).map(one => ({ function: fn.name, ...one })))
+      return jsonResponse({ items })
+    },
+    'PUT /fnd/v1/apps/:app_id/pending-secrets/:name': ({ params, body, request }) => {
+      const { name } = params
+      const appId = requireApp(state, params.app_id).id
+      checkName(name, 'fn')
+      const [fn] = state.fns({ appId, name }, { after: '', limit: 1 })
+      if (fn !== undefined) return update(request, { appId, fnId: fn.id }, body)
+      const { id: fnId } = fnStampFrom(deps, { app_id: appId, name })
+      return update(request, { appId, fnId }, body, name)
+    },
   }
 }
 

@@ -71,7 +71,7 @@ const isUnset = (text: string | undefined): boolean => text === undefined || tex
 
 const isEmptyJson = (text: string): boolean => text === '""' || text === 'null'
 
-function checkName(name: string, kind: Kind): void {
+export function checkName(name: string, kind: Kind): void {
   const rule = kind === 'fn' ? pathName : wordName
   refuseIf(Buffer.byteLength(name) > nameBytesMax, `${kind}-name-long`, 'name')
   refuseIf(!rule.test(name), `${kind}-name-invalid`, 'name')

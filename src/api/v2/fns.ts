@@ -6,9 +6,9 @@ import {
   type AdminDeps,
   deletedResponse,
   fnOf,
+  fnStampFrom,
   publicBase,
   requireFn,
-  stampFrom,
 } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { defaultsFor, type EnvironmentDeps, fetchBundles } from '../objects/environment.ts'
@@ -34,7 +34,7 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       // The id may be that of a deleted function, whose calls and logs the new one would get.
       if (query.id && visit.app) throw visit.refuseOutside('the id of a function cannot be chosen')
       await fetchBundles(deps, [body])
-      const stamp = { ...stampFrom(deps), ...(query.id && { id: query.id }) }
+      const stamp = { ...fnStampFrom(deps, body), ...(query.id && { id: query.id }) }
       const fn = newFn(body, stamp, defaultsFor(deps, body))
       const app = state.app(fn.appId)
       if (app === undefined) throw new FndError('app-not-found', { field: 'app_id' })

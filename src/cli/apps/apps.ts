@@ -10,6 +10,7 @@ import { type AppWithUse, quotaFields, quotaFlag, withQuotaUse } from '../limits
 import { listApps, listFns, requireApp } from '../objects.ts'
 import { formatFields, formatTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
+import { changeOf, confirmConfigChange } from './database-restarts.ts'
 import { describeKeys, describeSecrets, exportAdvice } from './losses.ts'
 import { allowFromFlag, networkFields, networkOf } from './network.ts'
 
@@ -101,14 +102,16 @@ function addUpdate(apps: CliCommand): void {
   withAppOptions(apps.command('update'))
     .description('change an app; settings that you omit stay unchanged')
     .addOption(noWaitOption())
+    .option(...yesOption)
     .argument('<app>', 'app name')
     .example('fnd apps update shop --config REGION=', 'remove a variable')
     .example('fnd apps update shop --memory-quota 2g', 'limit its memory on each node')
     .example('fnd apps update db --isolated --allow-from shop', 'admit only shop')
     .run(async (session, name: string, options: AppOptions) => {
-      const { id } = await requireApp(session.client, name)
+      const old = await requireApp(session.client, name)
+      await confirmConfigChange(session, old, changeOf(options.config ?? {}))
       const app = await session.client.request('PUT /v2/apps/:app_id', {
-        app_id: id,
+        app_id: old.id,
         body: appFieldsFrom(options),
       })
       await session.print(app, () => `updated app ${name}`)

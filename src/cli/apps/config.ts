@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
 import { shellWord } from '../../base/shell-word.ts'
+import { yesOption } from '../confirm.ts'
 import { type EnvFiles, envFile } from '../env-file.ts'
 import { spacedNameWarnings } from '../flags/input-warnings.ts'
 import { keyValue, noWaitOption, ownerArgumentHelp } from '../flags/options.ts'
@@ -9,6 +10,7 @@ import { listSecrets, requireFn, requireOwnerApp } from '../objects.ts'
 import { printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { canariesOf, noteCanaries, versionsOf } from './canaries.ts'
+import { changeOf, confirmConfigChange } from './database-restarts.ts'
 import { printForAllOwners } from './owners.ts'
 
 type Values = Readonly<Record<string, string>>
@@ -69,6 +71,7 @@ function addWrite(config: CliCommand): void {
     .argument('[KEY=VALUE...]', 'variables to set; they override those of a file', variable)
     .option('--env-file <file>', 'set all variables of a .env file; repeatable', envFile)
     .addOption(noWaitOption())
+    .option(...yesOption)
     .example('fnd config set shop/pay KEY=abc DEBUG=1', 'set two variables')
     .example('fnd config set shop --env-file .env', 'those of a file, in one change')
     .run(async (session, path: string, pairs: Values, options: { envFile?: EnvFiles }) => {
@@ -93,6 +96,7 @@ function addWrite(config: CliCommand): void {
     .argument('<app|app/fn>', ownerArgumentHelp)
     .argument('<key...>', 'variable names')
     .addOption(noWaitOption())
+    .option(...yesOption)
     .example('fnd config unset shop/pay DEBUG', 'remove a variable')
     .run(async (session, path: string, keys: string[]) => {
       const { values, put, fnId } = await targetOf(session, path)
@@ -139,6 +143,7 @@ async function targetOf(session: Session, path: string): Promise<Target> {
     values: object.config ?? {},
     put: async (config, empty = []) => {
       const body = { config, ...(empty.length === 0 ? {} : { empty_config: empty }) }
+      if (fn === undefined) await confirmConfigChange(session, app, changeOf(config, empty))
       const changed = fn
         ? await client.request('PUT /v2/fns/:fn_id', { fn_id: fn.id, body })
         : await client.request('PUT /v2/apps/:app_id', { app_id: app.id, body })

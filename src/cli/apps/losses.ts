@@ -1,6 +1,8 @@
 /** Says what the deletion of an app or of its Redis keys takes with it. */
+import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import type { FndClient } from '../client.ts'
+import { listPendingSecrets } from './secret-owners.ts'
 
 /** Undefined if the app has no keys. */
 export async function describeKeys(client: FndClient, appId: string): Promise<string | undefined> {
@@ -14,7 +16,7 @@ export async function describeKeys(client: FndClient, appId: string): Promise<st
   return redis.keys === null ? 'all Redis keys' : countOf(redis.keys, 'Redis key')
 }
 
-/** Undefined if the app has no secrets of its own. */
+/** Undefined if the app has no secrets, apart from those of deployed functions. */
 export async function describeSecrets(
   client: FndClient,
   appId: string,
@@ -22,8 +24,12 @@ export async function describeSecrets(
   const response = await client.open('GET /fnd/v1/apps/:app_id/secrets', { app_id: appId })
   if (response.status === 404) return undefined
   if (!response.ok) return 'any secrets'
-  const { items } = await response.json()
-  return items.length === 0 ? undefined : countOf(items.length, 'secret')
+  const pending = await listPendingSecrets(client, appId).catch(error => {
+    if (error instanceof CliError) return []
+    throw error
+  })
+  const count = (await response.json()).items.length + pending.length
+  return count === 0 ? undefined : countOf(count, 'secret')
 }
 
 export function exportAdvice(app: string): string {

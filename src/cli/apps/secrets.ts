@@ -1,12 +1,14 @@
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
-import type { SecretsInput } from '../../wire/secrets.ts'
+import { yesOption } from '../confirm.ts'
 import { type EnvFiles, envFile, readTextFile } from '../env-file.ts'
 import { noWaitOption, ownerArgumentHelp } from '../flags/options.ts'
-import { listSecrets, type Owner, requireFn, requireOwnerApp } from '../objects.ts'
+import { listSecrets } from '../objects.ts'
 import { printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
+import { confirmSecretsChange } from './database-restarts.ts'
 import { printForAllOwners } from './owners.ts'
+import { listPendingSecrets, requireSecretOwner } from './secret-owners.ts'
 
 interface SetOptions {
   readonly envFile?: EnvFiles
@@ -26,6 +28,7 @@ export function addSecrets(program: CliCommand): void {
     .argument('[NAME[=VALUE]...]', 'secrets to set; a missing value is read from standard input')
     .option('--env-file <file>', 'set all variables of a .env file; repeatable', envFile)
     .addOption(noWaitOption())
+    .option(...yesOption)
     .example('fnd secrets set shop/pay SIGNING_KEY < key.pem', 'only for pay')
     .example('fnd secrets set shop --env-file .env.production', 'several in one change')
     .run(setSecrets)
@@ -37,7 +40,7 @@ export function addSecrets(program: CliCommand): void {
     .example('fnd secrets list shop/pay', "its own, without the app's")
     .run(async (session, owner: string | undefined) => {
       if (owner === undefined) return listAll(session)
-      const items = await listSecrets(session.client, await requireOwner(session, owner))
+      const items = await (await requireSecretOwner(session, owner)).list()
       const rows = items.map(one => [one.name, one.updated_at])
       await printTable(session, items, ['NAME', 'UPDATED'], rows, 'no secrets')
     })
@@ -48,38 +51,35 @@ export function addSecrets(program: CliCommand): void {
     .argument('<app|app/fn>', ownerArgumentHelp)
     .argument('<name...>', 'secret names')
     .addOption(noWaitOption())
+    .option(...yesOption)
     .example('fnd secrets unset shop DB_PASSWORD', 'remove a secret')
     .run(async (session, owner: string, names: string[]) => {
-      const found = await requireOwner(session, owner)
-      const { items } = await updateSecrets(session, found, { unset: names })
+      const found = await requireSecretOwner(session, owner)
+      if (found.app !== undefined) {
+        // The server refuses a name that is not set, and then nothing restarts.
+        const known = (await found.list()).map(({ name }) => name)
+        if (names.every(name => known.includes(name)))
+          await confirmSecretsChange(session, found.app)
+      }
+      const items = await found.update({ unset: names })
       await session.print(items, () => `removed ${names.join(', ')}`)
     })
 }
 
 function listAll(session: Session): Promise<void> {
+  const { client } = session
   return printForAllOwners(session, {
     heading: ['NAME', 'UPDATED'],
     empty: 'no secrets',
-    itemsOf: ({ app, fn }) =>
-      listSecrets(session.client, fn ? { fn_id: fn.id } : { app_id: app.id }),
+    itemsOf: async ({ app, fn }) => {
+      if (fn !== undefined) return listSecrets(client, { fn_id: fn.id })
+      const pending = (await listPendingSecrets(client, app.id)).map(
+        ({ function: name, ...secret }) => ({ ...secret, owner: `${app.name}/${name}` }),
+      )
+      return [...(await listSecrets(client, { app_id: app.id })), ...pending]
+    },
     rowOf: one => [one.name, one.updated_at],
   })
-}
-
-async function requireOwner({ client }: Session, name: string): Promise<Owner> {
-  return name.includes('/')
-    ? { fn_id: (await requireFn(client, name)).fn.id }
-    : { app_id: (await requireOwnerApp(client, name)).id }
-}
-
-export function updateSecrets(
-  { client }: Pick<Session, 'client'>,
-  owner: Owner,
-  body: SecretsInput,
-) {
-  return 'fn_id' in owner
-    ? client.request('PUT /fnd/v1/fns/:fn_id/secrets', { ...owner, body })
-    : client.request('PUT /fnd/v1/apps/:app_id/secrets', { ...owner, body })
 }
 
 async function setSecrets(
@@ -94,7 +94,7 @@ async function setSecrets(
     })
   }
   const set = { ...options.envFile?.values }
-  const found = await requireOwner(session, owner)
+  const found = await requireSecretOwner(session, owner, { mayBeNew: true })
   for (const word of words) {
     const at = word.indexOf('=')
     if (at < 0) set[word] = await readValue(session, word)
@@ -102,7 +102,8 @@ async function setSecrets(
   }
   const names = Object.keys(set)
   if (names.length === 0) throw new CliError('usage', 'name a secret, or pass --env-file')
-  const { items } = await updateSecrets(session, found, { set })
+  if (found.app !== undefined) await confirmSecretsChange(session, found.app)
+  const items = await found.update({ set })
   // In a file that may have been misread, a name can be a piece of a value.
   const shown = options.envFile?.warnings.length
     ? countOf(names.length, 'secret')

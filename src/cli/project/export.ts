@@ -21,6 +21,7 @@ import { invokeKeySetting } from '../../model/settings.ts'
 import type { WireRegistry } from '../../wire/images.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../wire/objects.ts'
 import type { WireSecret } from '../../wire/secrets.ts'
+import { listPendingSecrets } from '../apps/secret-owners.ts'
 import { digestKey } from '../deploy/plan/conflicts.ts'
 import { countByKind } from '../fn-kinds.ts'
 import {
@@ -122,6 +123,9 @@ async function exportApp(session: Session, app: WireApp, dir: string): Promise<W
     ...(fns.length === 0 && { functions: {} }),
   })
   warnOfEncrypted(session, await listSecrets(client, { app_id: app.id }), `secrets of ${name}`)
+  const pending = await listPendingSecrets(client, app.id)
+  for (const [fn, items] of Map.groupBy(pending, one => one.function))
+    warnOfEncrypted(session, items, `secrets of ${name}/${fn}`)
   const logins = await client.request('GET /fnd/v1/apps/:app_id/registries', { app_id: app.id })
   warnOfEncrypted(session, logins.items, `registry logins of ${name}`)
   if (app.annotations?.[invokeKeySetting]) terminal.note(`not exported: the invoke key of ${name}`)

@@ -24,6 +24,11 @@ export interface ProjectFn {
 export interface Project {
   readonly name: string
   readonly file: string | undefined
+  readonly stage: string | undefined
+  /** The app that the files name without a stage. Unlike `name`, it ignores `--app`. */
+  readonly plainApp: string
+  /** The app that the files name for each stage. */
+  readonly stageApps: ReadonlyMap<string, string>
   readonly fields: Omit<AppFile, 'services' | 'functions'>
   /** Whether app.yaml has `services` or `functions`, even if that is empty. */
   readonly listsFunctions: boolean
@@ -58,8 +63,11 @@ export function loadProject(
     const fix = 'choose one with --app'
     for (const text of lostLetterWarnings(basename(resolve(root)), appName, fix)) warn(text)
   }
-  const stageName = stage === undefined ? appName : base.stages?.[stage]?.name
-  const name = typeof stageName === 'string' ? stageName : `${appName}-${stage}`
+  const appOf = (one: string): string => {
+    const own = base.stages?.[one]?.name
+    return typeof own === 'string' ? own : `${appName}-${one}`
+  }
+  const name = stage === undefined ? appName : appOf(stage)
   // A host name belongs to one app, so a stage that is a separate app inherits no host names.
   const inherited = (own: FuncFile) =>
     stage === undefined || (app ?? name) === appName ? own : withoutHosts(own)
@@ -100,6 +108,9 @@ export function loadProject(
   return {
     name: app ?? name,
     file,
+    stage,
+    plainApp: appName,
+    stageApps: new Map(Array.from(stages, one => [one, appOf(one)])),
     fields: settle(own),
     listsFunctions: (services ?? functions) !== undefined,
     fns,

@@ -1,6 +1,6 @@
 /** Routes as a view of the store: lookups, and the commands that create, update and delete one. */
 
-import { stampFrom, type WithVisit } from '../../api/admin.ts'
+import { fnStampFrom, type WithVisit } from '../../api/admin.ts'
 import { defaultsFor } from '../../api/objects/environment.ts'
 import { checkHostClaim } from '../../api/objects/host-claim.ts'
 import {
@@ -61,7 +61,7 @@ export function planCreate(
   const isTaken = (name: string) => deps.state.fns({ appId: app.id, name }, firstOnly).length > 0
   const names = { app_id: app.id, name: nameOf(path, isTaken) }
   const fields = { ...fnFieldsOf({ ...input, path }, dialect), ...names }
-  const fn = newFn(fields, stampFrom(deps), defaultsFor(deps, fields))
+  const fn = newFn(fields, fnStampFrom(deps, names), defaultsFor(deps, fields))
   const { annotations = {} } = input
   const trigger = newTrigger(
     { ...names, fn_id: fn.id, type: 'http', source: sourceOf(path), annotations },

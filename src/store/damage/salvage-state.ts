@@ -11,7 +11,8 @@ import { describeRow } from './state-check.ts'
 
 const orphansSql = `
 DELETE FROM fns WHERE app_id NOT IN (SELECT id FROM apps);
-DELETE FROM secrets WHERE fn_id <> '' AND fn_id NOT IN (SELECT id FROM fns);`
+DELETE FROM secrets WHERE fn_id <> ''
+  AND fn_id NOT IN (SELECT id FROM fns UNION SELECT fn_id FROM pending_fns);`
 
 /** Derives the packs in use from the snapshots, and replaces a last snapshot that is gone. */
 const volumesSql = `

@@ -62,6 +62,7 @@ const commandNames: Partial<Record<Command['type'], string>> = {
   'fn.traffic': 'function versions',
   'fn.restart': 'restarting a function',
   'secrets.update': 'secrets',
+  'secrets.prepare': 'secrets of a service that is not deployed yet',
   'offsite.enable': 'off-site backups',
   'offsite.disable': 'off-site backups',
   'webhook.set': 'the webhook',

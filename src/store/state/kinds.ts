@@ -15,6 +15,7 @@ import { lastBackup } from './kinds/last-backup.ts'
 import { nodes } from './kinds/nodes.ts'
 import { offsite } from './kinds/offsite.ts'
 import { pause } from './kinds/pause.ts'
+import { pendingFns } from './kinds/pending-fns.ts'
 import { recoveries } from './kinds/recoveries.ts'
 import { redis } from './kinds/redis.ts'
 import { registries } from './kinds/registries.ts'
@@ -38,6 +39,7 @@ const kinds = [
   versions,
   untriedVersions,
   secrets,
+  pendingFns,
   registries,
   certificates,
   nodes,

@@ -119,6 +119,8 @@ export const samples: readonly Sample[] = [
   ['GET /fnd/v1/fns/{fn}/secrets', 'read app'],
   ['PUT /fnd/v1/apps/{appId}/secrets', 'deploy app', secrets],
   ['GET /fnd/v1/apps/{appId}/secrets', 'read app'],
+  ['PUT /fnd/v1/apps/{appId}/pending-secrets/later', 'deploy app', secrets],
+  ['GET /fnd/v1/apps/{appId}/pending-secrets', 'read app'],
   ['GET /fnd/v1/volumes', 'read any'],
   ['GET /fnd/v1/volumes/{app}/f/snapshots', 'read app'],
   ['POST /fnd/v1/volumes/{app}/f/snapshots', 'deploy app'],

@@ -20,11 +20,12 @@ import type { Host } from './host.ts'
 /** The simulation numbers each forwarded command, in a field that the product passes on. */
 type Tagged = Command & { readonly tag?: number }
 
-/** A boolean setting that only the current command version has. */
+/** The boolean setting that needs the latest command version. */
 export const newestSetting = { name: 'fnd.io/init', since: 9 }
 
 /** What the clients write that older releases misread. It does not use the product's table. */
-const versionOfText = {
+export const versionOfText = {
+  'secrets.prepare': 10,
   [newestSetting.name]: newestSetting.since,
   'fnd.io/always-on': 7,
   'fnd.io/processes': 6,

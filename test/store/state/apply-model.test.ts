@@ -154,6 +154,8 @@ class Model {
       case 'fn.traffic':
       case 'secrets.update':
         throw new Error(`${given.type} is tested in versions.test.ts`)
+      case 'secrets.prepare':
+        throw new Error(`${given.type} is tested in pending-fns.test.ts`)
       case 'certificate.set':
       case 'certificate.delete':
       case 'acme.account':

@@ -7,7 +7,11 @@ import type { Trigger } from '../../../model/objects.ts'
 import { hostsOf, shareHostSetting } from '../../../model/routing/hosts.ts'
 import { digestSetting } from '../../../model/settings.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
-import { updateSecrets } from '../../apps/secrets.ts'
+import {
+  listPendingSecrets,
+  updatePendingSecrets,
+  updateSecrets,
+} from '../../apps/secret-owners.ts'
 import type { FndClient } from '../../client.ts'
 import { httpEndpoint, listSecrets, listTriggers, type Owner } from '../../objects.ts'
 import { appUpdate, fnUpdate, type PresentApp, surplusFns, valuesOf } from './plan.ts'
@@ -28,6 +32,7 @@ export async function writeObjects(
   await client.request('PUT /v2/apps/:app_id', { app_id, body: appUpdate(saved.app, app) })
   await writeSecrets(client, { app_id }, saved.secrets)
   await writeLogins(client, app_id, saved)
+  await removePendingSecrets(client, app_id, saved)
   const restored = new Map<string, SavedFn>()
   for (const one of saved.fns) {
     const old = present.fns.find(({ name }) => name === one.fn.name)
@@ -76,8 +81,20 @@ async function writeFn(
 async function writeSecrets(client: FndClient, owner: Owner, set: SecretValues): Promise<void> {
   const names = (await listSecrets(client, owner)).map(({ name }) => name)
   const unset = names.filter(name => !Object.hasOwn(set, name))
-  if (unset.length + Object.keys(set).length > 0)
-    await updateSecrets({ client }, owner, { set, unset })
+  if (unset.length + Object.keys(set).length > 0) await updateSecrets(client, owner, { set, unset })
+}
+
+/** A function that is restored has the id and the secrets of the backup. */
+async function removePendingSecrets(
+  client: FndClient,
+  appId: string,
+  { fns }: SavedApp,
+): Promise<void> {
+  const pending = Map.groupBy(await listPendingSecrets(client, appId), one => one.function)
+  for (const { fn } of fns) {
+    const unset = pending.get(fn.name)?.map(({ name }) => name)
+    if (unset !== undefined) await updatePendingSecrets(client, appId, fn.name, { unset })
+  }
 }
 
 async function writeLogins(client: FndClient, app_id: string, { logins }: SavedApp): Promise<void> {

@@ -17,6 +17,7 @@ import {
 import { type Page, pageOf, type Rows, sortedMap, type Tx } from '../rows.ts'
 import { findApp } from './apps.ts'
 import { recordDeletedFn } from './deleted-fns.ts'
+import { contradictsPendingFn, deletePendingFn } from './pending-fns.ts'
 
 export type FnCommand = CommandOf<typeof rules>
 
@@ -91,6 +92,8 @@ function createFn(tx: Tx, given: Fn): Applied {
   const taken = 'SELECT 1 FROM fns WHERE (app_id = ? AND name = ?) OR id = ?'
   if (tx.get(taken, fn.appId, fn.name, fn.id) !== undefined) return conflict('fn-exists')
   if (hasTooManyAnnotations(fn.annotations)) return conflict('annotation-too-many')
+  if (contradictsPendingFn(tx, { ...fn, fnId: fn.id })) return conflict('pending-secrets-conflict')
+  deletePendingFn(tx, fn.id)
   columns.insert(tx, fn)
   return fnChanged(fn)
 }

@@ -27,7 +27,8 @@ export function mapSealed(
   const at = (table: SealedTable, sealed: string, ...key: string[]) =>
     replace({ table, key, sealed })
   switch (command.type) {
-    case 'secrets.update': {
+    case 'secrets.update':
+    case 'secrets.prepare': {
       const { appId, fnId } = command
       const set = Object.entries(command.set).map(([name, sealed]) => [
         name,

@@ -1,6 +1,7 @@
 /** Environment variables that cannot be read back. Commands and rows hold them encrypted. */
 
 import * as is from '../../../base/shape.ts'
+import type { App } from '../../../model/objects.ts'
 import type { Applied } from '../applied.ts'
 import { columnsOf } from '../columns.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
@@ -8,6 +9,13 @@ import { conflict, done, rule } from '../kind.ts'
 import type { Rows, Tx } from '../rows.ts'
 import { findApp, touchApp } from './apps.ts'
 import { findFn } from './fns.ts'
+import {
+  contradictsPendingFn,
+  deletePendingFn,
+  pendingFnShape,
+  pendingFnsOf,
+  putPendingFn,
+} from './pending-fns.ts'
 
 export type SecretScope = is.Fields<typeof scopeShape>
 const scopeShape = {
@@ -34,6 +42,12 @@ const updateShape = {
   unset: is.array(is.text),
 }
 
+type PendingUpdate = is.Fields<typeof pendingUpdateShape>
+const pendingUpdateShape = { ...updateShape, ...pendingFnShape }
+
+/** Per app. */
+const pendingFnsMax = 100
+
 /** Per scope. Those of an app and a function together fit into the environment of a program. */
 const secretsMax = 100
 const sealedLengthMax = 512 * 1024
@@ -53,6 +67,7 @@ export const secretFrom = columns.read
 
 const rules = {
   'secrets.update': rule(4, updateShape, updateSecrets),
+  'secrets.prepare': rule(10, pendingUpdateShape, prepareSecrets),
 }
 
 const queries = (rows: Rows) => ({
@@ -72,10 +87,33 @@ export function ownerOfSecret({ appId, fnId }: SecretScope, name: string): strin
 }
 
 function updateSecrets(tx: Tx, command: SecretsUpdate): Applied {
-  const { appId, fnId, atMs, set, unset } = command
+  const { appId, fnId } = command
   const app = findApp(tx, appId)
   if (app === undefined) return conflict('app-not-found')
   if (fnId !== '' && findFn(tx, fnId)?.appId !== appId) return conflict('fn-not-found')
+  return writeSecrets(tx, app, command)
+}
+
+/** For a function that does not exist yet. Its id stays reserved while it has a secret. */
+function prepareSecrets(tx: Tx, command: PendingUpdate): Applied {
+  const { appId, name, fnId } = command
+  const app = findApp(tx, appId)
+  if (app === undefined) return conflict('app-not-found')
+  const taken = 'SELECT 1 FROM fns WHERE (app_id = ? AND name = ?) OR id = ?'
+  if (tx.get(taken, appId, name, fnId) !== undefined || contradictsPendingFn(tx, command)) {
+    return conflict('pending-secrets-conflict')
+  }
+  const others = pendingFnsOf(tx, appId).filter(one => one.name !== name)
+  if (others.length >= pendingFnsMax) return conflict('pending-secrets-too-many')
+  const applied = writeSecrets(tx, app, command)
+  if (!applied.outcome.ok) return applied
+  if (secretsOf(tx, command).length > 0) putPendingFn(tx, command)
+  else deletePendingFn(tx, fnId)
+  return applied
+}
+
+function writeSecrets(tx: Tx, app: App, command: SecretsUpdate): Applied {
+  const { appId, fnId, atMs, set, unset } = command
   const after = new Map(secretsOf(tx, command).map(({ name, sealed }) => [name, sealed]))
   for (const name of new Set(unset)) if (!after.delete(name)) return conflict('secret-not-found')
   for (const [name, sealed] of Object.entries(set)) after.set(name, sealed)

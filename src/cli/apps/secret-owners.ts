@@ -1,0 +1,141 @@
+/** Finds whose secrets a command means. A service can have some before its first deploy. */
+import { CliError } from '../../base/cli-error.ts'
+import { nearNames } from '../../base/near.ts'
+import type { WireApp } from '../../wire/objects.ts'
+import type { SecretsInput, WirePendingSecret, WireSecret } from '../../wire/secrets.ts'
+import type { FndClient } from '../client.ts'
+import { findApp, listSecrets, type Owner, requireFn, requireOwnerApp } from '../objects.ts'
+import { isUnknownRoute, tooOldError } from '../provenance.ts'
+import { hasCode } from '../server-errors.ts'
+import type { Session } from '../session.ts'
+
+export interface SecretOwner {
+  /** Set if the secrets are those of an app that exists. */
+  readonly app?: WireApp
+  list(): Promise<readonly WireSecret[]>
+  /** Returns the secrets that it has afterwards. */
+  update(body: SecretsInput): Promise<readonly WireSecret[]>
+}
+
+/**
+ * `path` is an app or `app/name`. With `mayBeNew`, it is enough that the project in this directory
+ * has it. Nothing is created before `update`.
+ */
+export async function requireSecretOwner(
+  session: Session,
+  path: string,
+  { mayBeNew = false } = {},
+): Promise<SecretOwner> {
+  const { client } = session
+  try {
+    if (path.includes('/')) return stored(client, { fn_id: (await requireFn(client, path)).fn.id })
+    const app = await requireOwnerApp(client, path)
+    return { ...stored(client, { app_id: app.id }), app }
+  } catch (error) {
+    if (!(error instanceof CliError) || !hasCode(error, 'app-not-found', 'fn-not-found'))
+      throw error
+    return undeployedOwner(session, path, error, mayBeNew)
+  }
+}
+
+function stored(client: FndClient, owner: Owner): SecretOwner {
+  return {
+    list: () => listSecrets(client, owner),
+    update: async body => (await updateSecrets(client, owner, body)).items,
+  }
+}
+
+export function updateSecrets(client: FndClient, owner: Owner, body: SecretsInput) {
+  return 'fn_id' in owner
+    ? client.request('PUT /fnd/v1/fns/:fn_id/secrets', { ...owner, body })
+    : client.request('PUT /fnd/v1/apps/:app_id/secrets', { ...owner, body })
+}
+
+/** Empty on a server of an older release. */
+export async function listPendingSecrets(
+  client: FndClient,
+  appId: string,
+): Promise<readonly WirePendingSecret[]> {
+  try {
+    return (await client.request('GET /fnd/v1/apps/:app_id/pending-secrets', { app_id: appId }))
+      .items
+  } catch (error) {
+    if (isUnknownRoute(error)) return []
+    throw error
+  }
+}
+
+async function undeployedOwner(
+  session: Session,
+  path: string,
+  notFound: CliError,
+  mayBeNew: boolean,
+): Promise<SecretOwner> {
+  const { client, terminal } = session
+  const [appName = '', name] = path.split('/')
+  const app = await findApp(client, appName)
+  const pending = app === undefined ? [] : await listPendingSecrets(client, app.id)
+  const own = pending.filter(one => one.function === name)
+  if (own.length === 0) {
+    if (!mayBeNew) throw notFound
+    await requireInProject(path, app !== undefined, notFound)
+  }
+  return {
+    list: async () => own.map(({ function: _, ...secret }) => secret),
+    async update(body) {
+      const { id } = app ?? (await client.request('POST /v2/apps', { body: { name: appName } }))
+      if (app === undefined) terminal.note(`created app ${appName}`)
+      if (name === undefined) return stored(client, { app_id: id }).update(body)
+      const items = await updatePendingSecrets(client, id, name, body)
+      if (items.length > 0) terminal.note(`${path} gets its secrets with its first deploy`)
+      return items
+    },
+  }
+}
+
+export async function updatePendingSecrets(
+  client: FndClient,
+  appId: string,
+  name: string,
+  body: SecretsInput,
+): Promise<readonly WireSecret[]> {
+  const route = 'PUT /fnd/v1/apps/:app_id/pending-secrets/:name'
+  try {
+    return (await client.request(route, { app_id: appId, name, body })).items
+  } catch (error) {
+    if (!isUnknownRoute(error)) throw error
+    const advice = 'upgrade fnd on every node, or set them on the app, for all its services'
+    throw tooOldError(client.url, 'for secrets of a service that is not deployed yet', advice)
+  }
+}
+
+/** Throws `notFound`, with a hint that fits, unless the project in this directory has the path. */
+async function requireInProject(path: string, hasApp: boolean, notFound: CliError): Promise<void> {
+  const [app = '', name] = path.split('/')
+  const withHint = (hint: string) =>
+    new CliError(notFound.reason, notFound.message, { hint, cause: notFound })
+  const { namesInProject } = await import('../project/names.ts')
+  let names: readonly string[] | undefined
+  try {
+    names = namesInProject('.', app, hasApp)
+  } catch (error) {
+    if (!(error instanceof CliError)) throw error
+    throw withHint(`${notFound.hint}; the project here cannot be read: ${error.message}`)
+  }
+  if (names !== undefined && (name === undefined || names.includes(name))) return
+  if (name === undefined || (hasApp && notFound.hint?.startsWith('did you mean'))) throw notFound
+  if (names === undefined || names.length === 0) {
+    const advice =
+      'before a first deploy, set secrets in the directory of its app.yaml, or on the app'
+    throw withHint(`${notFound.hint}; ${advice}`)
+  }
+  const near = nearNames(name, names)
+  throw new CliError(
+    'not-found',
+    `the project of ${app} has no service or function named ${name}`,
+    {
+      hint: near.length > 0 ? `did you mean ${near.join(' or ')}?` : `it has: ${names.join(', ')}`,
+      cause: notFound,
+    },
+  )
+}
