@@ -1,6 +1,14 @@
 /** New instances follow the host's /etc. fnd runs with a scratch directory mounted there. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { cpSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import {
+  cpSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { binary, descendants, Fnd } from '../../e2e/fnd.ts'
 import { deployService } from '../../exec/service/setup.ts'
@@ -34,6 +42,21 @@ test('a service sees replaced and new files, and its names resolve', async () =>
   const line = 'id -un; id -gn; id -u ann; ls -d /etc/java*'
   expect(await run(shell(line))).toBe('app\napp\n4321\n/etc/java-99-openjdk\n')
   expect(await before.run(shell('id -un'))).toBe('app\n')
+})
+
+test.each([
+  ['/usr/share/zoneinfo/Europe/Berlin', 'Europe/Berlin'],
+  ['../usr/share/zoneinfo/Europe/Zurich', 'Europe/Zurich'],
+])('with /etc/localtime linked to %s, the time zone is %s', async (target, zone) => {
+  rmSync(join(etc, 'localtime'), { force: true })
+  symlinkSync(target, join(etc, 'localtime'))
+  const expression = 'Intl.DateTimeFormat().resolvedOptions().timeZone'
+  const { run } = await deployService(fnd)
+  expect(await run(expression)).toBe(zone)
+  expect(await run(shell('date -d 2026-01-01 +%z'))).toBe('+0100\n')
+  const source = `export default () => ${expression}`
+  const { id } = await fnd.deploy(zone.slice('Europe/'.length).toLowerCase(), { source })
+  expect(await (await fetch(`${fnd.url}/invoke/${id}`, { method: 'POST' })).text()).toBe(zone)
 })
 
 test('a function does not get a spare from before the change', async () => {

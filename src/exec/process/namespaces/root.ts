@@ -1,7 +1,7 @@
 /** Builds the read-only file system that instances see at level `namespaces`. */
 
 import { closeSync, existsSync, lstatSync, mkdirSync, readlinkSync, realpathSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import {
   AT_EMPTY_PATH,
   AT_FDCWD,
@@ -34,6 +34,7 @@ const readOnlyNoDevAttr = attrOf(MOUNT_ATTR_RDONLY | MOUNT_ATTR_NOSUID | MOUNT_A
 const noDevAttr = attrOf(MOUNT_ATTR_NODEV)
 
 export const systemDirs = ['/usr', '/bin', '/sbin', '/lib', '/lib32', '/lib64', '/libx32', '/nix']
+const localTimePath = '/etc/localtime'
 const devices = ['null', 'zero', 'full', 'random', 'urandom', 'tty']
 const deviceLinks = [
   ['/proc/self/fd', 'fd'],
@@ -105,7 +106,9 @@ export function openTemplate(
     for (let end = 3; end < names.length; end++) {
       script.maybe('mkdirat', AT_FDCWD, join(root, ...names.slice(0, end)), 0o755)
     }
-    addBind(script, realpathSync(path), join(root, path))
+    const zoneFile = path === localTimePath ? linkedZoneFile() : undefined
+    if (zoneFile === undefined) addBind(script, realpathSync(path), join(root, path))
+    else script.must('symlinkat', zoneFile, AT_FDCWD, join(root, path))
   }
   addBind(script, options.fndPath, join(root, '.fnd/fnd'))
   addBind(script, options.runtimePath, join(root, '.fnd/worker.js'))
@@ -137,6 +140,20 @@ export function openTemplate(
     if (fd >= 0) closeSync(fd)
     throw cause
   }
+}
+
+/**
+ * Runtimes take the name of the time zone from the target of this link. Undefined if the host has a
+ * plain file, or if instances could not follow the link.
+ */
+function linkedZoneFile(): string | undefined {
+  if (!lstatSync(localTimePath).isSymbolicLink()) return undefined
+  const isVisible = (path: string) => systemDirs.some(dir => path.startsWith(`${dir}/`))
+  const real = realpathSync(localTimePath)
+  if (!isVisible(real)) return undefined
+  // The zone may itself be a link to another one with the same rules.
+  const named = resolve('/etc', readlinkSync(localTimePath))
+  return isVisible(named) ? named : real
 }
 
 function addSystemDir(script: Script, root: string, dir: string): void {
