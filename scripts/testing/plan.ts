@@ -40,8 +40,10 @@ export const computingFiles =
   /^test\/system\/(store\/|long\/(sim|store-crash|forms|platforms|\w+-model)\.)/
 
 /** Functions run in the sandbox only under root, so these tests also run as system tests. */
-export const sandboxedFiles =
-  /^test\/e2e\/(bad-jobs|errors|instances|life|limits|listener|odd-bundles|recall|samples|slices)\./
+export const sandboxedFiles = new RegExp(
+  '^test/(exec/service/disk|' +
+    'e2e/(bad-jobs|errors|instances|life|limits|listener|odd-bundles|recall|samples|slices))\\.',
+)
 
 /**
  * Chromium aborts its requests whenever another test adds a network interface, and the apps of the

@@ -68,6 +68,12 @@ const apps = {
       'In the last 10 minutes, an instance of a service or a worker was killed at its own `--memory`. It changes the exit code only with `--strict`.',
     remedy: 'Raise `--memory`, or look for a leak.',
   },
+  'service-disk-full': {
+    meaning:
+      'An instance or a worker has used over 80% of its [`--disk`](../topics/services.md#limits). The message names its largest file. It changes the exit code only with `--strict`.',
+    remedy:
+      'Write logs to stdout, delete temporary files, keep data in a volume, or raise `--disk`.',
+  },
   'process-crashing': {
     meaning: 'A [worker](../topics/services.md#workers) exited early three times in a row.',
     remedy: 'Read `fnd logs`. The warning ends when it has run for 30 s.',

@@ -6,6 +6,7 @@ import type { Exit } from '../driver.ts'
 import type { DirectoryWatches } from '../files/directory-watches.ts'
 import { TreeWatch, watchedDirsMax } from '../files/tree-watch.ts'
 import type { OutputReceiver } from '../process/child.ts'
+import { type DiskUse, findNearlyFullLimit, nearlyFullShare } from './disk-use.ts'
 import { OutputExcerpt } from './excerpt.ts'
 import { withoutPreloadFrames } from './frames.ts'
 import { HeldFiles } from './held-files.ts'
@@ -50,6 +51,8 @@ export class ServiceProcess<
   #restsUntilMs: number | undefined
   readonly #excerpt = new OutputExcerpt()
   #isOverDisk = false
+  /** The result of the last scan, if fnd enforces the limit. */
+  #polledUse: DiskUse | undefined
   /** Writes through a memory map cause no event, and can fill the holes of its files. */
   #mayOutgrowUnseen = false
   #timer: ReturnType<typeof setTimeout> | undefined
@@ -93,6 +96,15 @@ export class ServiceProcess<
     if (this.sandboxed.child.hasExited) return undefined
     const finding = this.#search()
     this.#readers = Promise.allSettled([this.#readers, finding])
+    return finding
+  }
+
+  /** Undefined unless it runs, and has used most of `diskMb`. */
+  async findNearlyFullDisk(): Promise<DiskUse | undefined> {
+    if (this.sandboxed.child.hasExited) return undefined
+    if ((this.#polledUse?.share ?? 0) >= nearlyFullShare) return this.#polledUse
+    const finding = findNearlyFullLimit(this.#dirs, this.#options.diskMb, this.#options.cwd)
+    this.#readers = Promise.allSettled([this.#readers, finding]).then(() => undefined)
     return finding
   }
 
@@ -175,7 +187,7 @@ export class ServiceProcess<
 
   async #scan(): Promise<void> {
     const { diskMb, isDiskPolled, onData } = this.#options
-    const { bytes, holeBytes, dataFile, database } = await this.#tree.scan(async () => {
+    const { bytes, holeBytes, largest, dataFile, database } = await this.#tree.scan(async () => {
       const dirs: string[] = []
       const written = await this.#search(path => {
         if (dirs.length <= watchedDirsMax) dirs.push(path)
@@ -185,10 +197,15 @@ export class ServiceProcess<
     this.#mayOutgrowUnseen = bytes + holeBytes > diskMb * 2 ** 20
     this.database = database
     if (dataFile !== undefined && onData?.(dataFile)) this.note(dataWarning(dataFile))
-    if (!isDiskPolled || bytes <= diskMb * 2 ** 20) return
+    if (!isDiskPolled) return
+    const share = bytes / (diskMb * 2 ** 20)
+    this.#polledUse = { share, limitMb: diskMb, largest, stopsAtLimit: true }
+    if (share <= 1) return
     if (this.#isOverDisk || this.sandboxed.child.hasExited) return
     this.#isOverDisk = true
     this.note(`stopping the instance, because it wrote more than ${diskMb} MiB; raise --disk`)
+    // A fast writer never gets the warning, which would have named the file.
+    if (largest !== undefined) this.note(`its largest file is ${largest.path}`)
     const { overDiskGraceMs } = this.#options
     if (overDiskGraceMs === 0) this.sandboxed.kill()
     else void this.sandboxed.stop(overDiskGraceMs)

@@ -113,7 +113,11 @@ function inSandbox(
         // The process has exited already.
         return []
       }
-      const at = (name: string, label: string) => ({ path: `/proc/self/fd/${fd}/${name}`, label })
+      const at = (name: string, label: string) => ({
+        path: `/proc/self/fd/${fd}/${name}`,
+        label,
+        isLimited: true,
+      })
       return [
         copy ?? { ...at('upper', ''), seenAt: '.', overlay: `/proc/${pid}/root/fn` },
         { ...at('home', '~/'), seenAt: sandboxHome },

@@ -20,12 +20,20 @@ export interface WritableDir {
   readonly layers?: ImageLayers
   /** It is for temporary files, and the kernel limits its size, so it needs no regular scans. */
   readonly isUnwatched?: boolean
+  /** It is on the file system whose size is `--disk`. */
+  readonly isLimited?: boolean
   /** Matches the labelled paths of further files that are not data. */
   readonly disposable?: RegExp
 }
 
+export interface WrittenFile {
+  readonly path: string
+  readonly bytes: number
+}
+
 export interface Written {
   bytes: number
+  largest: WrittenFile | undefined
   /** The parts of sparse files that take no space yet. */
   holeBytes: number
   /** A file that is neither a cache nor temporary; a database if there is one. */
@@ -64,6 +72,7 @@ export async function findWritten(
 ): Promise<Written> {
   const written: Written = {
     bytes: 0,
+    largest: undefined,
     holeBytes: 0,
     dataFile: undefined,
     database: undefined,
@@ -86,8 +95,10 @@ export async function findWritten(
       written.holeBytes += Math.max(0, size - blocks * 512)
       written.changedMs = Math.max(written.changedMs, ctimeMs)
       const shown = (label.startsWith(`${cwd}/`) ? label.slice(cwd.length + 1) : label) + name
-      if (size === 0 || !looksLikeData(shown) || top.disposable?.test(shown)) return
       const printable = shown.replace(/\p{Cc}/gu, '?')
+      if (blocks * 512 > (written.largest?.bytes ?? 0))
+        written.largest = { path: printable, bytes: blocks * 512 }
+      if (size === 0 || !looksLikeData(shown) || top.disposable?.test(shown)) return
       written.dataFile ??= printable
       if (isNamedLikeDatabase(name)) written.database ??= printable
       else if (size % pageBytesMin === 0 && headerReads < headerReadsMax) {
