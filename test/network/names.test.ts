@@ -4,9 +4,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { systemClock } from '../../src/base/time/clock.ts'
 import { UidRange } from '../../src/exec/process/uids.ts'
-import { nameAddressOf, namesHost, serviceNameOf } from '../../src/model/services/names.ts'
+import { namesHost, serviceNameOf } from '../../src/model/services/names.ts'
 import { startOrderOf } from '../../src/model/services/order.ts'
 import { hasName, updateContainerHosts, withNames } from '../../src/network/hosts-file.ts'
+import { nameAddressOf } from '../../src/network/name-address.ts'
 import { TakenNames } from '../../src/network/taken-names.ts'
 
 function scratch() {

@@ -1,6 +1,4 @@
 /** The names by which the instances of an app reach its services, as in `db:5432`. Pure. */
-import { createHash } from 'node:crypto'
-import type { Config } from '../objects.ts'
 
 /** The port at which a name leads to the balancer, unless it is a private port. */
 export const httpPort = 80
@@ -15,15 +13,8 @@ export function serviceNameOf(fnName: string): string | undefined {
   return isUsable ? name : undefined
 }
 
-/** The same `seed` gives the same address, unless that is taken. Hosts use 127.0.x.x themselves. */
-export function nameAddressOf(seed: string, taken: ReadonlySet<string>): string {
-  const hash = createHash('sha256').update(seed).digest()
-  const address = `127.${[0, 1, 2].map(at => 1 + (hash.readUInt8(at) % 254)).join('.')}`
-  return taken.has(address) ? nameAddressOf(`${seed}+`, taken) : address
-}
-
 /** Whether a variable has the name as a host: in a URL, before a port, or as in `PGHOST=db`. */
-export function namesHost(config: Config, fnName: string): boolean {
+export function namesHost(config: Readonly<Record<string, string>>, fnName: string): boolean {
   const name = serviceNameOf(fnName)
   if (name === undefined) return false
   const inUrl = `(?://|@)${name}(?::\\d+)?(?:$|[/?,\\s])`
