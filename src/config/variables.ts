@@ -259,7 +259,7 @@ const limits = {
   FND_MAX_LOG_SIZE_BYTES: {
     aliases: ['FN_MAX_LOG_SIZE_BYTES'],
     default: '1MiB',
-    help: 'output kept per call, at most an eighth of `FND_LOG_MEMORY_BYTES`',
+    help: 'output kept per call of a function, at most an eighth of `FND_LOG_MEMORY_BYTES`',
     exceeded: 'the rest is discarded, and the log says so',
   },
   FND_LOG_MEMORY_BYTES: {

@@ -10,6 +10,8 @@ export class InstanceWatch implements InstanceObserver {
   readonly #output: CallOutput
   readonly #syslog: SyslogSender
   readonly #log: Logger
+  /** The instances that fnd has asked to stop, until they are gone. */
+  readonly #stopping = new Set<string>()
   startsTotal = 0
   startFailuresTotal = 0
   evictionsTotal = 0
@@ -39,7 +41,11 @@ export class InstanceWatch implements InstanceObserver {
     switch (event.kind) {
       case 'starting':
         this.startsTotal += 1
-        this.#output.open(instanceId, spec, this.#syslog.copyFor(spec, instanceId))
+        this.#output.open(
+          instanceId,
+          { ...spec, process: spec.isService ? 'web' : undefined },
+          this.#syslog.copyFor(spec, instanceId),
+        )
         return
       case 'ready':
         this.#log.debug({ ...about, pid: event.pid, start_ms: event.startMs }, 'instance ready')
@@ -47,6 +53,7 @@ export class InstanceWatch implements InstanceObserver {
         return
       case 'start-failed':
         this.startFailuresTotal += 1
+        this.#stopping.delete(instanceId)
         this.#output.close(instanceId)
         this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to start')
         this.onStartFailed?.(spec, event.error)
@@ -62,6 +69,7 @@ export class InstanceWatch implements InstanceObserver {
         this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to resume')
         return
       case 'stopping':
+        this.#stopping.add(instanceId)
         if (event.why === 'evicted') this.evictionsTotal += 1
         this.#log.debug({ ...about, why: event.why }, 'stopping instance')
         return
@@ -84,22 +92,24 @@ export class InstanceWatch implements InstanceObserver {
             'connections; close unused files and sockets, or raise FND_MAX_OPEN_FILES',
         )
       case 'gone':
-        this.#output.close(instanceId)
         this.#log.debug({ ...about, reason: event.reason }, 'instance exited')
-        if (stopReasons.test(event.reason)) return
-        // The caller's error is Fn's, and names no cause.
-        void this.#output.output(
-          instanceId,
-          'stderr',
-          Buffer.from(`fnd: the instance ended: ${event.reason}\n`),
-        )
+        return this.#noteExit(instanceId, spec, event.reason)
     }
+  }
+
+  #noteExit(instanceId: string, spec: FnSpec, reason: string): void {
+    this.#output.close(instanceId)
+    // A service is meant to stay up, so any exit that fnd has not asked for is worth a line.
+    const mayBeRegular = this.#stopping.delete(instanceId) || !spec.isService
+    if (mayBeRegular && stopReasons.test(reason)) return
+    // The caller's error is Fn's, and names no cause.
+    this.#output.note(instanceId, `the instance ended: ${reason}`)
   }
 
   /** Writes to the server's log and to the function's. */
   #warn(about: { readonly instance: string }, text: string): void {
     this.#log.warn(about, text)
-    void this.#output.output(about.instance, 'stderr', Buffer.from(`fnd: ${text}\n`))
+    this.#output.note(about.instance, text)
   }
 }
 

@@ -25,6 +25,8 @@ const searchParameters = {
   grep: optional(`Only lines that contain this text, of up to ${grepLengthMax} characters`),
   ignore_case: optional('`1` makes `grep` ignore case'),
   stream: optional('Only `stdout` or `stderr`'),
+  process: optional('Only this process, such as `worker.1`, or this type, such as `worker`'),
+  version: optional('Only the version with this number'),
   before: optional('Only lines before the one with this `cursor`'),
   after: optional('Only lines after the one with this `cursor`'),
   ...newestParameters,
@@ -41,6 +43,8 @@ const logLineSchema = () =>
       app_id: recent(t.String()),
       fn: recent(t.String()),
       fn_id: recent(t.String()),
+      process: recent(t.Nullable(t.String({ description: 'Such as `web` or `worker.1`.' }))),
+      version: recent(t.Nullable(t.Number())),
       call_id: t.String(),
       node: recent(t.Number()),
       time: t.String(),
@@ -55,8 +59,8 @@ export type WireLogLine = Json<typeof logLineSchema>
 const logDescription =
   'Covers all nodes. Each line is a JSON object with app, app_id, fn, fn_id, call_id ' +
   '(empty before the first call of an instance), node, time, stream (stdout or stderr), ' +
-  'text and cursor. Ignore blank lines. `Fnd-Truncated` is set if `lines` left out older ' +
-  'lines, and `Fnd-Missing-Nodes` lists the nodes that did not respond.'
+  'text, cursor, process and version. Ignore blank lines. `Fnd-Truncated` is set if `lines` ' +
+  'left out older lines, and `Fnd-Missing-Nodes` lists the nodes that did not respond.'
 
 export const logRoutes = group({ tag: 'Logs', isCounted: false })({
   'GET /fnd/v1/logs': {

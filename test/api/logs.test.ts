@@ -79,6 +79,8 @@ describe('stored output', () => {
         stream: 'stdout',
         text,
         cursor: expect.any(String),
+        process: null,
+        version: null,
       })),
     )
     expect(parse(await (await fetch(`${url}/fns/f1/logs`)).text()).length).toBe(100)
@@ -141,6 +143,7 @@ describe('searching', () => {
     ['since=1h&until=2h', 'since must be earlier than until'],
     ['until=1h&follow=1', 'follow cannot be combined'],
     ['stream=both', 'stream must be stdout or stderr'],
+    ['version=latest', 'version must be the number of a version'],
     ['before=7', 'before must be the cursor'],
     ['lines=100001', 'from 0 to 100000, or all'],
   ])('refuses %s', async (query, message) => {

@@ -14,6 +14,8 @@ const line = JSON.stringify({
   node: 1,
   time: '',
   stream: 'stdout',
+  process: null,
+  version: 1,
   text: 'line',
 })
 

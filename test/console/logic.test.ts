@@ -142,7 +142,16 @@ test('a log line keeps only colours, and marks literal matches', () => {
 })
 
 test('the buffer of lines is bounded, and knows the latest position', () => {
-  const origin = { app: 'a', app_id: '1', fn: 'f', fn_id: '2', call_id: '', node: 1 }
+  const origin = {
+    app: 'a',
+    app_id: '1',
+    fn: 'f',
+    fn_id: '2',
+    call_id: '',
+    node: 1,
+    process: null,
+    version: 1,
+  }
   const line = (cursor: string) => ({ ...origin, time: '', stream: 'stdout', text: 'a', cursor })
   const buffer = new LineBuffer()
   buffer.add([line('10-1'), ...Array.from({ length: linesMax }, () => line('9-2'))])

@@ -21,6 +21,8 @@ export function logRequestFrom(given: LogParameters, nowMs: number): LogRequest 
     stream: parseStream(given.stream),
     grep: given.grep || undefined,
     ignoresCase: parseSwitch(given, 'ignore_case'),
+    process: given.process || undefined,
+    version: parseVersion(given.version),
   }
   if ((filter.grep?.length ?? 0) > grepLengthMax) {
     throw invalidParameter('grep', `must have at most ${grepLengthMax} characters`)
@@ -50,6 +52,12 @@ function parseStream(text: string | undefined): Stream | undefined {
   if (!text || text === 'stdout' || text === 'stderr')
     return (text || undefined) as Stream | undefined
   throw invalidParameter('stream', 'must be stdout or stderr')
+}
+
+function parseVersion(text: string | undefined): number | undefined {
+  if (!text) return undefined
+  if (/^v?[1-9]\d{0,8}$/.test(text)) return Number(text.replace('v', ''))
+  throw invalidParameter('version', 'must be the number of a version, such as 3')
 }
 
 function parseCursor(given: LogParameters, field: 'after' | 'before'): Cursor | undefined {

@@ -96,6 +96,8 @@ function jsonOf(line: NodeLine): string {
     stream: line.stream,
     text: line.text,
     cursor: line.number === 0 ? undefined : cursorText(line),
+    process: line.process ?? null,
+    version: line.version ?? null,
   }
   return `${JSON.stringify(fields)}\n`
 }

@@ -1,9 +1,11 @@
 import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { originText } from '../../model/log-origin.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import { addTimeOptions } from '../flags/options.ts'
 import { findApp, findBareFn, requireApp, requireFn } from '../objects.ts'
 import { plainText } from '../output/terminal-text.ts'
+import { tooOldError } from '../provenance.ts'
 import { hasCode } from '../server-errors.ts'
 import type { CliCommand, Session } from '../session.ts'
 
@@ -15,6 +17,9 @@ interface LogsOptions {
   readonly grep?: string
   readonly ignoreCase?: true
   readonly stderr?: true
+  readonly process?: string
+  readonly ofVersion?: string
+  readonly showProcess?: true
 }
 
 /** Query parameters; none selects all apps. */
@@ -39,8 +44,20 @@ export function addLogs(program: CliCommand): void {
     .option('--grep <text>', 'only lines that contain this literal text')
     .option('-i, --ignore-case', 'make --grep ignore case')
     .option('--stderr', 'only lines written to stderr')
+    .option(
+      '--process <name>',
+      'only a process or type, such as web, worker.1, release or trial',
+      processName,
+    )
+    .option(
+      '--of-version <number>',
+      'only lines that this version wrote, such as v3',
+      versionNumber,
+    )
+    .option('--show-process', "name each line's process and version, as on a terminal")
     .example('fnd logs -f default/hello', 'follow its output')
     .example('fnd logs -n 20 shop', 'the last 20 lines of an app')
+    .example('fnd logs shop --process worker', 'only its workers')
     .example('fnd logs --since 1d --grep error -i', 'search all apps')
     .example('fnd logs 01KAB3D5Y00000000000000012', 'one call, by its Fn-Call-Id header')
     .run(showLogs)
@@ -49,6 +66,16 @@ export function addLogs(program: CliCommand): void {
 function lineCount(text: string): string {
   if (/^(\d+|all)$/.test(text)) return text
   throw new InvalidArgumentError('Expected a whole number, or all.')
+}
+
+function processName(text: string): string {
+  if (text !== '') return text
+  throw new InvalidArgumentError('Expected a name, such as web or worker.1.')
+}
+
+function versionNumber(text: string): string {
+  if (/^v?[1-9]\d*$/.test(text)) return text.replace('v', '')
+  throw new InvalidArgumentError('Expected the number of a version, such as v3.')
 }
 
 async function showLogs(session: Session, target: string | undefined, options: LogsOptions) {
@@ -68,7 +95,7 @@ async function showLogs(session: Session, target: string | undefined, options: L
   }
   if (!response.ok) throw await session.client.failure(response)
   const namesFns = (selection.fn_id ?? selection.call_id) === undefined
-  const shown = await showAll(session, response, namesFns).catch(async error => {
+  const shown = await showAll(session, response, namesFns, options).catch(async error => {
     throw error?.code === 'ECONNRESET' ? await whyCut(session) : error
   })
   if (options.follow) return
@@ -125,7 +152,14 @@ async function select({ client, terminal }: Session, target?: string): Promise<S
 async function openLogs({ client }: Session, selection: Selection, options: LogsOptions) {
   const { lines, since, until, grep } = options
   const newest = { lines, follow: options.follow && '1' }
-  const filters = { since, until, grep, stream: options.stderr && 'stderr' }
+  const filters = {
+    since,
+    until,
+    grep,
+    stream: options.stderr && 'stderr',
+    process: options.process,
+    version: options.ofVersion,
+  }
   const isPlain = Object.values(filters).every(value => value === undefined)
   if (isPlain && selection.fn_id !== undefined) {
     const input = { fn_id: selection.fn_id, query: newest }
@@ -145,24 +179,47 @@ async function showAll(
   session: Session,
   response: Response & { lines(): AsyncIterable<WireLogLine> },
   namesFns: boolean,
+  options: LogsOptions,
 ): Promise<number> {
+  const isFiltered = (options.process ?? options.ofVersion) !== undefined
+  // Scripts count the columns, and take the rest of the line for what the app has printed.
+  const namesProcess = options.showProcess ?? session.terminal.isOutTty
   const nodes = (response.headers.get('fnd-nodes') ?? '').split(', ')
   let isAlone = nodes.length === 1 && !response.headers.has('fnd-missing-nodes')
   let count = 0
+  const origins = new Set<string>()
   for await (const line of response.lines()) {
+    // An older server ignores those filters, and sends all lines without these fields.
+    if (isFiltered && line.process === undefined) {
+      throw tooOldError(
+        session.client.url,
+        'to filter by process or version',
+        'upgrade it, or leave out --process and --of-version',
+      )
+    }
     // A node may join the cluster while the log is being followed.
     isAlone &&= line.node === undefined || nodes.includes(String(line.node))
     const fn = namesFns && line.fn ? plainText(` ${line.app}/${line.fn}`) : ''
-    await show(session, line, (isAlone ? '' : ` node ${line.node}`) + fn)
+    await show(session, line, (isAlone ? '' : ` node ${line.node}`) + fn, namesProcess)
+    if (line.process) origins.add(originText(line))
     count += 1
   }
+  if (origins.size > 1 && !namesProcess && !session.isJson)
+    session.terminal.note('several processes wrote these lines; to name them, use --show-process')
   return count
 }
 
-async function show(session: Session, line: WireLogLine, origin: string): Promise<void> {
+async function show(
+  session: Session,
+  line: WireLogLine,
+  source: string,
+  namesProcess: boolean,
+): Promise<void> {
   if (session.isJson) return session.terminal.line(JSON.stringify(line))
   const call = line.call_id ? ` ${line.call_id}` : ''
   const { terminal, host } = session
   const text = plainText(line.text.replace(/\n$/, ''), terminal.isOutTty && !host.env.NO_COLOR)
-  await terminal.write(`${line.time}${origin}${call} ${line.stream} ${text}\n`)
+  const origin = namesProcess ? plainText(originText(line)) : ''
+  const label = origin && `[${origin}] `
+  await terminal.write(`${line.time}${source}${call} ${line.stream} ${label}${text}\n`)
 }

@@ -1,6 +1,6 @@
 /**
  * The wire format of log lines between nodes: one JSON array per line. Releases before 0.3.0 send
- * and read only its first five elements. Pure.
+ * and read only its first five elements, and those up to 0.6.0 its first nine. Pure.
  */
 
 import { FndError } from '../../base/errors.ts'
@@ -17,7 +17,7 @@ function textOf(line: LogLine): string {
   const { number, timeMs, stream, callId, text, appId, appName, fnId, fnName } = line
   const isError = stream === 'stderr' ? 1 : 0
   const fields = [number, timeMs, isError, callId, text, appId, appName, fnId, fnName]
-  return `${JSON.stringify(fields)}\n`
+  return `${JSON.stringify([...fields, line.process ?? '', line.version ?? 0])}\n`
 }
 
 export function encodeLines(lines: readonly LogLine[]): Uint8Array {
@@ -43,12 +43,15 @@ export function decodeLines(bytes: Uint8Array, source: LogSource): LogLine[] {
 
 function parseLine(text: string, source: LogSource): LogLine {
   const [number, timeMs, isError, callId, output, ...names] = parseArray(text)
+  const [process = '', version = 0] = names.slice(4)
   const isLine =
     Number.isSafeInteger(number) &&
     Number.isSafeInteger(timeMs) &&
     Math.abs(timeMs as number) <= 8.64e15 &&
     typeof callId === 'string' &&
     typeof output === 'string' &&
+    typeof process === 'string' &&
+    Number.isSafeInteger(version) &&
     names.slice(0, 4).every(name => typeof name === 'string')
   if (!isLine) throw malformedError()
   const [
@@ -65,6 +68,8 @@ function parseLine(text: string, source: LogSource): LogLine {
     appName,
     fnId,
     fnName,
+    process: process || undefined,
+    version: (version as number) || undefined,
     stream: isError === 1 ? 'stderr' : 'stdout',
     text: output,
   }

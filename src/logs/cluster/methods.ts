@@ -14,12 +14,16 @@ const isLogFilter = is.objectOf<LogFilter>({
   stream: is.optional(is.literal('stdout', 'stderr')),
   grep: is.optional(is.text),
   ignoresCase: is.optional(is.boolean),
+  process: is.optional(is.text),
+  version: is.optional(is.count),
 })
+/** Releases up to 0.6.0 do not send it. They would ignore a filter's process and version. */
+const knowsOrigins = is.optional(is.boolean)
 const isRange = is.object({ after: is.count, before: is.count })
 
 export const openLogsMethod = new PeerMethod('logs.open', {
   request: inHead(is.object({ filter: isLogFilter })),
-  response: withBytes(is.object({ lastNumber: is.count, isKnown: is.boolean })),
+  response: withBytes(is.object({ lastNumber: is.count, isKnown: is.boolean, knowsOrigins })),
   timeoutMs: gatherTimeoutMs,
 })
 

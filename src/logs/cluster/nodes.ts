@@ -6,6 +6,7 @@ import { withStallTimeout } from '../../cluster/files/stream.ts'
 import type { Peers } from '../../cluster/link/types.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import {
+  filtersByOrigin,
   type LogFilter,
   type LogLine,
   type LogSource,
@@ -71,7 +72,7 @@ export async function openReader(
 ): Promise<NodeReader> {
   if (node !== deps.nodeId) {
     return openPeer(deps, node, query).catch(cause => {
-      if (!isUnknownMethod(cause)) throw cause
+      if (!isUnknownMethod(cause) || filtersByOrigin(query.filter)) throw cause
       return openOlderPeer(deps, node, query)
     })
   }
@@ -93,7 +94,8 @@ async function openPeer(
   { filter }: LogQuery,
 ): Promise<NodeReader> {
   const opened = await openLogsMethod.call(peers, node, { filter })
-  const { lastNumber, isKnown } = opened.head
+  const { lastNumber, isKnown, knowsOrigins } = opened.head
+  if (filtersByOrigin(filter) && !knowsOrigins) throw new FndError('peer-method-unknown')
   return {
     node,
     lastNumber,
@@ -156,6 +158,8 @@ export async function* tailOf(
   const { filter, after, sinceMs } = request
   if (node === deps.nodeId) return yield* tail(deps.output, request, signal)
   const { fnId = '', callId } = filter
+  // This fails if the node would ignore the filter.
+  if (filtersByOrigin(filter)) await openPeer(deps, node, { filter, lines: 0 })
   const { body, matches } = await tailLogsMethod.open(deps.peers, node, request).then(
     response => ({ ...response, matches: () => true }),
     async cause => {

@@ -28,7 +28,11 @@ export function logHandlers(output: Output): PeerHandlers {
       ...openLogsMethod.serve(({ filter }) => {
         const unfinished = output.unfinished(filter)
         return {
-          head: { lastNumber: output.store.mark(), isKnown: unfinished !== undefined },
+          head: {
+            lastNumber: output.store.mark(),
+            isKnown: unfinished !== undefined,
+            knowsOrigins: true,
+          },
           body: encodeLines(unfinished ?? []),
         }
       }),

@@ -4,17 +4,24 @@
  * Block: u32 magic · u32 CRC-32 of the rest · u32 length of the block · f64 first and f64 last line
  * number · u8 1 for a notice · u16 length of the names · `app/function` · records.
  * Record: u32 length of the text × 2 + (1 for stderr) · f64 number · f64 time · u8 length of the
- * call id · the call id · the text.
+ * call id · u8 length of the process name · u32 version, or 0 · the call id · the process name ·
+ * the text.
+ *
+ * Releases up to 0.6.0 wrote another magic, and records without the process and the version.
  */
-import type { LogSource, Stream } from './log-line.ts'
+import type { LineOrigin, LogSource, Stream } from './log-line.ts'
 
-const magic = 0x314c_4efe
+const magic = 0x324c_4efe
+const olderMagic = 0x314c_4efe
 const at = { sum: 4, length: 8, first: 12, last: 20, isNotice: 28, namesLength: 29, names: 31 }
-const recordHeadBytes = 21
+const inRecord = { number: 4, time: 12, callIdLength: 20, processLength: 21, version: 22 }
+const recordHeadBytes = 26
+const olderRecordHeadBytes = 21
+const processLengthMax = 255
 /** Memory of a block's objects, rounded up. */
 const overheadBytes = 512
 
-export interface NewLine {
+export interface NewLine extends LineOrigin {
   readonly callId: string
   readonly stream: Stream
   readonly timeMs: number
@@ -50,13 +57,16 @@ export class Block {
   }
 
   /** Whether the line can be added without exceeding `bytesMax`. */
-  fits({ callId, bytes }: NewLine, bytesMax: number): boolean {
-    return this.#used + recordHeadBytes + callId.length + bytes.length <= bytesMax
+  fits({ callId, process = '', bytes }: NewLine, bytesMax: number): boolean {
+    return this.#used + recordHeadBytes + callId.length + process.length + bytes.length <= bytesMax
   }
 
-  append({ callId, stream, timeMs, bytes }: NewLine, number: number, bytesMax: number): void {
+  append(line: NewLine, number: number, bytesMax: number): void {
+    const { callId, process = '', version = 0, stream, timeMs, bytes } = line
     const start = this.#used
-    const textAt = start + recordHeadBytes + callId.length
+    const processAt = start + recordHeadBytes + callId.length
+    const processLength = Math.min(process.length, processLengthMax)
+    const textAt = processAt + processLength
     const end = textAt + bytes.length
     if (end > this.#buffer.length) {
       const grown = Buffer.allocUnsafeSlow(Math.max(end, Math.min(end * 2, bytesMax)))
@@ -65,10 +75,13 @@ export class Block {
     }
     const buffer = this.#buffer
     buffer.writeUInt32LE(bytes.length * 2 + (stream === 'stderr' ? 1 : 0), start)
-    buffer.writeDoubleLE(number, start + 4)
-    buffer.writeDoubleLE(timeMs, start + 12)
-    buffer[start + 20] = callId.length
+    buffer.writeDoubleLE(number, start + inRecord.number)
+    buffer.writeDoubleLE(timeMs, start + inRecord.time)
+    buffer[start + inRecord.callIdLength] = callId.length
+    buffer[start + inRecord.processLength] = processLength
+    buffer.writeUInt32LE(version, start + inRecord.version)
     buffer.write(callId, start + recordHeadBytes, 'latin1')
+    if (processLength > 0) buffer.write(process, processAt, processLength, 'latin1')
     buffer.set(bytes, textAt)
     this.#used = end
     if (this.lines === 0) this.first = number
@@ -95,7 +108,9 @@ export class Block {
 export function blockOffsets(bytes: Buffer): { readonly starts: number[]; readonly end: number } {
   const starts: number[] = []
   let end = 0
-  while (end + at.names <= bytes.length && bytes.readUInt32LE(end) === magic) {
+  while (end + at.names <= bytes.length) {
+    const found = bytes.readUInt32LE(end)
+    if (found !== magic && found !== olderMagic) break
     const length = bytes.readUInt32LE(end + at.length)
     if (length < at.names || end + length > bytes.length) break
     starts.push(end)
@@ -111,6 +126,7 @@ export class BlockReader {
   #end = 0
   #record = 0
   #recordEnd = 0
+  #isOlder = false
 
   constructor(bytes: Buffer) {
     this.#bytes = bytes
@@ -121,6 +137,7 @@ export class BlockReader {
     this.#start = start
     this.#end = start + this.#bytes.readUInt32LE(start + at.length)
     this.#recordEnd = this.#namesEnd
+    this.#isOlder = this.#bytes.readUInt32LE(start) === olderMagic
   }
 
   get block(): Buffer {
@@ -163,15 +180,24 @@ export class BlockReader {
   }
 
   get number(): number {
-    return this.#bytes.readDoubleLE(this.#record + 4)
+    return this.#bytes.readDoubleLE(this.#record + inRecord.number)
   }
 
   get timeMs(): number {
-    return this.#bytes.readDoubleLE(this.#record + 12)
+    return this.#bytes.readDoubleLE(this.#record + inRecord.time)
   }
 
   get callId(): string {
-    return this.#bytes.toString('latin1', this.#record + recordHeadBytes, this.#textAt)
+    return this.#bytes.toString('latin1', this.#callIdAt, this.#processAt)
+  }
+
+  get process(): string | undefined {
+    return this.#bytes.toString('latin1', this.#processAt, this.#textAt) || undefined
+  }
+
+  get version(): number | undefined {
+    if (this.#isOlder) return undefined
+    return this.#bytes.readUInt32LE(this.#record + inRecord.version) || undefined
   }
 
   get text(): string {
@@ -182,7 +208,16 @@ export class BlockReader {
     return this.#start + at.names + this.#bytes.readUInt16LE(this.#start + at.namesLength)
   }
 
+  get #callIdAt(): number {
+    return this.#record + (this.#isOlder ? olderRecordHeadBytes : recordHeadBytes)
+  }
+
+  get #processAt(): number {
+    return this.#callIdAt + (this.#bytes[this.#record + inRecord.callIdLength] ?? 0)
+  }
+
   get #textAt(): number {
-    return this.#record + recordHeadBytes + (this.#bytes[this.#record + 20] ?? 0)
+    if (this.#isOlder) return this.#processAt
+    return this.#processAt + (this.#bytes[this.#record + inRecord.processLength] ?? 0)
   }
 }

@@ -10,7 +10,15 @@ export interface LogSource {
   readonly fnName: string
 }
 
-export interface LogLine extends LogSource {
+/** What wrote a line. Releases up to 0.6.0 recorded neither field. */
+export interface LineOrigin {
+  /** Such as `web`, `worker.1`, `release` or `trial`. The instances of a function have no name. */
+  readonly process?: string | undefined
+  /** The number of the function's version. */
+  readonly version?: number | undefined
+}
+
+export interface LogLine extends LogSource, LineOrigin {
   /** `''` for output before the instance's first call. */
   readonly callId: string
   readonly timeMs: number
@@ -36,6 +44,9 @@ export interface LogFilter {
   /** Literal text. */
   readonly grep?: string | undefined
   readonly ignoresCase?: boolean | undefined
+  /** One process, such as `worker.1`, or all of a type, such as `worker`. */
+  readonly process?: string | undefined
+  readonly version?: number | undefined
 }
 
 export const numbersPerMs = 1000
@@ -58,6 +69,16 @@ export function matchesSource(
   return appIds === undefined || appIds.includes(source.appId)
 }
 
+export function filtersByOrigin({ process, version }: LogFilter): boolean {
+  return process !== undefined || version !== undefined
+}
+
+export function matchesOrigin({ process, version }: LogFilter, origin: LineOrigin): boolean {
+  if (version !== undefined && version !== origin.version) return false
+  if (process === undefined || process === origin.process) return true
+  return process === origin.process?.replace(/\.\d+$/, '')
+}
+
 export function matchesTime({ sinceMs = 0, untilMs = Infinity }: LogFilter, timeMs: number) {
   return timeMs >= sinceMs && timeMs < untilMs
 }
@@ -74,6 +95,7 @@ export function lineMatcher(filter: LogFilter): (line: LogLine) => boolean {
   return line =>
     matchesSource(filter, line) &&
     matchesTime(filter, line.timeMs) &&
+    matchesOrigin(filter, line) &&
     (filter.callId === undefined || filter.callId === line.callId) &&
     (filter.stream === undefined || filter.stream === line.stream) &&
     matchesText(line.text)

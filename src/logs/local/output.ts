@@ -6,9 +6,11 @@
  * other line belongs to the instance's newest running call, or to its last call when it is idle,
  * or to no call before the first.
  *
- * No instance can flood fnd: lines are cut, a call's output is limited, storage is bounded (see
- * `LogStore`), and each instance is read at about 10 MB/s once it has used up a burst, by holding
- * back the promise of `output`.
+ * No instance can flood fnd: lines are cut, storage is bounded (see `LogStore`), and each instance
+ * is read at about 10 MB/s once it has used up a burst, by holding back the promise of `output`.
+ *
+ * The output of a function's call is limited too, and its last line ends with it. Neither holds for
+ * a service, which also prints between its requests and beside them.
  */
 
 import { scannedLengthMax } from '../../base/exception-line.ts'
@@ -22,6 +24,7 @@ import type { NewLine } from './block.ts'
 import { Followers } from './follow.ts'
 import { LineSplitter } from './lines.ts'
 import {
+  type LineOrigin,
   type LogFilter,
   type LogLine,
   type LogSource,
@@ -36,6 +39,11 @@ import type { DiskOptions } from './writer.ts'
 
 /** Gets each kept line of one instance, and returns at once. Its bytes are valid until then. */
 export type LineCopy = (line: NewLine) => void
+
+/** What the log needs to know of an instance or another process. */
+export type OutputSource = LogSource &
+  LineOrigin &
+  Partial<Pick<FnSpec, 'image' | 'volume' | 'isService'>>
 
 export interface CallOutputOptions {
   readonly limits: { readonly callLogBytesMax: number; readonly logBytesMax: number }
@@ -93,6 +101,8 @@ class InstanceOutput {
   readonly id: string
   /** Has no function id while the instance's function is unknown. */
   source: LogSource
+  origin: LineOrigin = {}
+  isService = false
   copy: LineCopy | undefined
   /** The paths of its volume. Undefined for an image, which may bring its own /data or /app. */
   mounted: readonly string[] | undefined
@@ -139,6 +149,16 @@ class InstanceOutput {
     }
     this.stdout = state('stdout')
     this.stderr = state('stderr')
+  }
+
+  describeAs({ process, version, isService = false }: OutputSource): void {
+    this.origin = { process, version }
+    this.isService = isService
+  }
+
+  lineOf(callId: string, stream: Stream, timeMs: number, bytes: Uint8Array): NewLine {
+    const { process, version } = this.origin
+    return { process, version, callId, stream, timeMs, bytes }
   }
 
   begin(callId: string): void {
@@ -245,24 +265,27 @@ export class CallOutput implements OutputSink {
    * Must be called before the instance starts, so that its first lines have a function. `copy`
    * also gets every line that is stored.
    */
-  open(
-    instanceId: string,
-    source: LogSource & Partial<Pick<FnSpec, 'image' | 'volume'>>,
-    copy?: LineCopy,
-  ): void {
+  open(instanceId: string, source: OutputSource, copy?: LineCopy): void {
     const instance = this.#getOrCreate(instanceId, sourceOf(source))
+    instance.describeAs(source)
     instance.copy = copy
     if (source.image?.startsWith('bundle:')) instance.mounted = source.volume?.paths ?? []
   }
 
   /** Runs a trial start, whose output is stored only if it fails. */
-  async keepIfFailed<T>(instanceId: string, source: LogSource, run: () => Promise<T>): Promise<T> {
+  async keepIfFailed<T>(
+    instanceId: string,
+    source: OutputSource,
+    run: () => Promise<T>,
+  ): Promise<T> {
+    const trial = { ...source, process: 'trial' }
     const instance = this.#getOrCreate(instanceId, sourceOf({}))
+    instance.describeAs(trial)
     instance.isTrial = true
     try {
       return await run()
     } catch (error) {
-      this.open(instanceId, source)
+      this.open(instanceId, trial)
       throw error
     } finally {
       this.close(instanceId)
@@ -289,6 +312,17 @@ export class CallOutput implements OutputSink {
     instance.stdout.lines.flush()
     instance.stderr.lines.flush()
     this.#retire(instanceId)
+  }
+
+  /** Adds a line of fnd's own. No limit drops it, and it is not joined to an unfinished line. */
+  note(instanceId: string, text: string): void {
+    const instance = this.#instances.get(instanceId) ?? this.#trackUnknown(instanceId)
+    const bytes = encoder.encode(`fnd: ${text}`)
+    const line = instance.lineOf(instance.currentCallId, 'stderr', this.#clock.nowMs(), bytes)
+    this.#exceptions?.read(instanceId, '', bytes)
+    this.#linesTotal += 1
+    if (instance.source.fnId === '') instance.holdBack(line)
+    else this.#publish(instance, line)
   }
 
   /** If this returns a promise, the reader must wait for it (backpressure). */
@@ -363,7 +397,7 @@ export class CallOutput implements OutputSink {
    */
   #flushPreviousCall(instance: InstanceOutput, state: StreamState): void {
     const bytes = state.lines.unfinished
-    if (bytes === undefined) return
+    if (bytes === undefined || instance.isService) return
     const { isContinued } = state.lines
     if (isContinued ? state.isPrefixed : bytes[0] === recordSeparator) return
     const owner = isContinued ? state.callId : (state.begunIn ?? '')
@@ -418,31 +452,31 @@ export class CallOutput implements OutputSink {
   }
 
   #keep(instance: InstanceOutput, { callId, stream }: StreamState, bytes: Uint8Array): void {
-    const timeMs = this.#nowMs
+    const line = instance.lineOf(callId, stream, this.#nowMs, bytes)
     this.#linesTotal += 1
     if (instance.source.fnId === '') {
       this.#discardedBytesTotal += bytes.length
-      return instance.holdBack({ callId, stream, timeMs, bytes })
+      return instance.holdBack(line)
     }
     const cost = lineCostBytes + bytes.length
-    // Output outside any call, such as that of a worker process, has no end to be cut at.
-    const total = callId === '' ? 0 : instance.count(callId, cost)
+    // Output outside any call has no end to be cut at.
+    const total = instance.isService || callId === '' ? 0 : instance.count(callId, cost)
     const bytesMax = this.#callBytesMax
-    if (total <= bytesMax) return this.#publish(instance, { callId, stream, timeMs, bytes })
+    if (total <= bytesMax) return this.#publish(instance, line)
     this.#discardedBytesTotal += bytes.length
     if (total - cost > bytesMax) return
     const text = noticeText(`more than ${bytesMax} bytes of output, the rest is discarded`)
-    this.#publish(instance, { callId, stream, timeMs, bytes: encoder.encode(text) })
+    this.#publish(instance, { ...line, bytes: encoder.encode(text) })
   }
 
-  #publish({ source, copy }: InstanceOutput, line: NewLine): void {
+  #publish({ source, origin, copy }: InstanceOutput, line: NewLine): void {
     const number = this.store.append(source, line)
     copy?.(line)
     const isEchoed = this.#logger?.isLevelEnabled('debug') === true
     if (!isEchoed && !this.followers.has(source)) return
     const { callId, stream, timeMs } = line
     const text = decoder.decode(line.bytes)
-    this.followers.publish({ ...source, callId, timeMs, stream, text, number })
+    this.followers.publish({ ...source, ...origin, callId, timeMs, stream, text, number })
     if (isEchoed) {
       this.#logger?.debug({ user_log: true, fn_id: source.fnId, call_id: callId, stream }, text)
     }
@@ -456,7 +490,8 @@ export class CallOutput implements OutputSink {
       const isNamed = !state.lines.isContinued && prefixOf(bytes, instance) !== undefined
       const text = decoder.decode(isNamed ? bytes.subarray(prefixLength) : bytes)
       const timeMs = this.#clock.nowMs()
-      return [{ ...instance.source, callId, timeMs, stream: state.stream, text, number: 0 }]
+      const { source, origin } = instance
+      return [{ ...source, ...origin, callId, timeMs, stream: state.stream, text, number: 0 }]
     })
   }
 

@@ -8,6 +8,7 @@ import { BlockReader, blockOffsets } from './block.ts'
 import {
   type LogFilter,
   type LogLine,
+  matchesOrigin,
   matchesTime,
   numbersPerMs,
   textMatcher,
@@ -112,11 +113,12 @@ export class PageScan {
   #isFull = false
 
   constructor(request: PageRequest) {
-    const { callId, grep, ignoresCase } = request.filter
+    const { callId, process, grep, ignoresCase } = request.filter
     this.#request = request
     this.#range = request.range
     this.#matchesText = textMatcher(request.filter)
     if (callId !== undefined) this.#blockTests.push(contains(callId))
+    if (process !== undefined) this.#blockTests.push(contains(process))
     // U+FFFD also stands for invalid bytes.
     if (grep === undefined || grep.includes('\ufffd')) return
     const encoding = Buffer.byteLength(grep) === grep.length ? 'latin1' : 'utf8'
@@ -160,9 +162,22 @@ export class PageScan {
       if (!isNotice && filter.stream !== undefined && filter.stream !== stream) continue
       const { callId } = reader
       if (filter.callId !== undefined && filter.callId !== callId) continue
-      const { text } = reader
+      if (!isNotice && !matchesOrigin(filter, reader)) continue
+      const { text, process, version } = reader
       if (!isNotice && !this.#matchesText(text)) continue
-      const line = { appId, appName, fnId, fnName, callId, timeMs, stream, text, number }
+      const line = {
+        appId,
+        appName,
+        fnId,
+        fnName,
+        process,
+        version,
+        callId,
+        timeMs,
+        stream,
+        text,
+        number,
+      }
       this.#lines.push(line)
       this.#weight += weightOf(line)
     }

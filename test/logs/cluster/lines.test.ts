@@ -18,6 +18,8 @@ const anyLine: fc.Arbitrary<LogLine> = fc.record({
   appName: fc.string(),
   fnId: fc.constant('f'),
   fnName: fc.string(),
+  process: fc.constantFrom(undefined, 'web', 'worker.1'),
+  version: fc.constantFrom(undefined, 1, 70_000),
   timeMs: fc.nat(),
   stream: fc.constantFrom('stdout', 'stderr'),
   text: fc.string({ unit: 'grapheme' }),

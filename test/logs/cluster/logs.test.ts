@@ -24,6 +24,11 @@ function worldOf(nodes: number): World {
     const limits = { callLogBytesMax: 2 << 20, logBytesMax: 16 << 20 }
     const clock = { nowMs: () => Date.now(), monotonicMs: () => performance.now() }
     const output = new CallOutput({ limits, clock })
+    output.open(`i${node}`, {
+      ...sourceOf({ fnId: 'f' }),
+      process: `worker.${node}`,
+      version: node,
+    })
     output.begin(`i${node}`, 'f', callId(node))
     outputs.set(node, output)
     const logs = new ClusterLogs({
@@ -122,6 +127,30 @@ describe('logs stored on several nodes', () => {
       const fields = JSON.parse(Buffer.from(response.body).toString())
       expect(fields.slice(2, 5)).toEqual([0, callId(1), 'new'])
     }
+  })
+
+  test('are filtered by process and version on every node', async () => {
+    const { logs, print } = worldOf(3)
+    for (const node of [1, 2, 3]) print(node, 'line')
+    const { lines } = await read(logs, { process: 'worker.2' }, 10)
+    expect(lines).toMatchObject([{ node: 2, process: 'worker.2', version: 2 }])
+    expect(textsOf((await read(logs, { version: 3 }, 10)).lines)).toEqual(['3 line'])
+  })
+
+  test('a node of 0.6.0 names no process, and is missing from a search for one', async () => {
+    const { logs, net } = worldOf(2)
+    const body = encoder.encode('[7,1000,0,"","old","a","shop","f","web"]\n')
+    const calls = {
+      'logs.open': async () => ({
+        head: { lastNumber: 7, isKnown: false },
+        body: new Uint8Array(),
+      }),
+      'logs.page': async () => ({ head: {}, body }),
+    }
+    net.add(2, { calls, uploads: {}, downloads: {} })
+    const { lines } = await ofFn(logs, 'f', 10)
+    expect(lines.map(({ text, process }) => [text, process])).toEqual([['old', undefined]])
+    expect(await read(logs, { process: 'web' }, 10)).toMatchObject({ lines: [], missing: [2] })
   })
 
   test('searches beyond the limit wait for a slot, unless their client leaves', async () => {

@@ -360,3 +360,60 @@ describe('following', () => {
     output.followers.add({ fnId: 'f1' }, () => undefined)()
   })
 })
+
+describe('a service', () => {
+  const web = { ...sourceOf({ fnId: 'f1' }), isService: true, process: 'web', version: 3 }
+
+  test.each(['open', 'finished'])('prints more than a call may, with a request %s', async state => {
+    const { output, write } = capture({ callLogBytesMax: 100 })
+    output.open('i1', web)
+    output.begin('i1', 'f1', a)
+    if (state === 'finished') output.end('i1', a)
+    const lines = Array.from({ length: 50 }, (_, at) => `line ${at}`)
+    for (const line of lines) write('i1', `${line}\n`)
+    expect(texts(await stored(output, {}))).toEqual(lines)
+  })
+
+  test('has a line kept whole when a request arrives in the middle of it', async () => {
+    const { output, write } = capture()
+    output.open('i1', web)
+    write('i1', 'the first half, ')
+    output.begin('i1', 'f1', a)
+    write('i1', 'and the second\n')
+    expect(texts(await stored(output, {}))).toEqual(['the first half, and the second'])
+  })
+
+  test('names the process and version of stored and of followed lines', async () => {
+    const { output, write } = capture()
+    const followed: LogLine[] = []
+    output.followers.add({ process: 'worker' }, lines => void followed.push(...lines))
+    for (const process of ['web', 'worker.1', 'worker.12', 'workers.1']) {
+      output.open(process, { ...web, process })
+      write(process, `${process}\n`)
+    }
+    const trial = output.keepIfFailed('t', { ...web, version: 4 }, async () => {
+      write('t', 'tried\n')
+      throw new Error('it does not start')
+    })
+    await expect(trial).rejects.toThrow('it does not start')
+    const workers = await stored(output, { process: 'worker' })
+    expect(texts(workers)).toEqual(['worker.1', 'worker.12'])
+    expect(followed).toEqual(workers)
+    expect(texts(await stored(output, { process: 'worker.1' }))).toEqual(['worker.1'])
+    expect(await stored(output, { version: 4 })).toMatchObject([
+      { process: 'trial', text: 'tried' },
+    ])
+  })
+})
+
+test("fnd's own line is kept after the call's limit, and on a line of its own", async () => {
+  const { output, write } = capture({ callLogBytesMax: 100 })
+  output.open('i1', sourceOf({ fnId: 'f1' }))
+  output.begin('i1', 'f1', a)
+  write('i1', `${'x'.repeat(200)}\nunfinished`, 'stderr')
+  output.note('i1', 'the instance ended: exit code 1')
+  expect(texts(await ofCall(output, a))).toEqual([
+    '----- more than 100 bytes of output, the rest is discarded -----',
+    'fnd: the instance ended: exit code 1',
+  ])
+})

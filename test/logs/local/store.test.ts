@@ -74,6 +74,24 @@ class Node {
   }
 }
 
+test('a file of 0.6.0 is read beside new ones, and its lines have no process', async () => {
+  const olderFile =
+    '/k5MMa4x2hdhAAAAAACBGCEdGUMEAIEYIR0ZQwAIAHNob3Avd2ViEAAAAAAAgRghHRlDAACAqm23eUIAc3RhcnRpbmcN' +
+    'AAAABACBGCEdGUMAAICqbbd5QgJjMWZhaWxlZA=='
+  const node = new Node()
+  node.nowMs = Date.parse('2026-01-01T00:00:00Z')
+  await Bun.write(join(node.dir, `a.f.${node.nowMs * 1000}.log`), Buffer.from(olderFile, 'base64'))
+  await node.restart()
+  const source = { appId: 'a', appName: 'shop', fnId: 'f', fnName: 'web' }
+  const line = { callId: 'c2', stream: 'stdout', timeMs: node.nowMs } as const
+  node.store.append(source, { ...line, process: 'web', version: 7, bytes: Buffer.from('new') })
+  await node.restart()
+  expect(await node.texts()).toEqual(['starting', 'failed', 'new'])
+  expect(await node.texts({ callId: 'c1', stream: 'stderr' })).toEqual(['failed'])
+  expect(await node.texts({ process: 'web', version: 7 })).toEqual(['new'])
+  expect(node.warnings).toEqual([])
+})
+
 test('lines survive a restart in private files, and every filter applies', async () => {
   const node = new Node()
   node.print('f', 'Größe a.c')
