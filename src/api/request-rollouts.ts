@@ -1,10 +1,12 @@
 /** The rollouts that one admin request starts. It waits for them unless it prefers not to. */
+
 import { holdConnection } from '../http/server/request.ts'
 import type { Fn } from '../model/objects.ts'
 import type { RolloutService } from '../rollout/service.ts'
 import type { Outcome } from '../store/state/applied.ts'
 import type { Command } from '../store/state/commands.ts'
 import type { State } from '../store/state/state.ts'
+import { prefers } from './access/notices.ts'
 
 export class RequestRollouts {
   readonly #service: RolloutService
@@ -28,7 +30,7 @@ export class RequestRollouts {
     if (fns.length === 0) return outcome
     this.#id = command.rollout?.id ?? this.#id
     for (const fn of fns) this.#fns.set(fn.id, fn)
-    if (/\brespond-async\b/i.test(this.#request.headers.get('prefer') ?? '')) return outcome
+    if (prefers(this.#request, 'respond-async')) return outcome
     holdConnection(this.#request)
     this.#state = await this.#service.waitFor([...this.#fns.keys()], this.#request.signal)
     return outcome

@@ -2,6 +2,7 @@
 
 import { dirname } from 'node:path'
 import { shellWord } from '../base/shell-word.ts'
+import { type Notice, type NoticeCode, notice } from '../model/notices.ts'
 import { isWithin } from '../model/volume-settings.ts'
 import type { Unkept } from './outside/unkept.ts'
 
@@ -15,26 +16,32 @@ export function fileAdvice(path: string): string {
 }
 
 /** This is no refusal, because some programs do give a directory such a name. */
-export function fileNotices(added: readonly string[]): string[] {
+export function fileNotices(added: readonly string[]): Notice[] {
   return added
     .filter(path => fileEnding.test(path))
-    .map(
-      path =>
+    .map(path =>
+      notice(
+        'volume-path-is-file',
         `warning: --volume ${shellWord(path)} creates a directory of that name; to keep a file, ` +
-        fileAdvice(path),
+          fileAdvice(path),
+      ),
     )
 }
 
 /** For a path that a change removes. `paths` are those after the change. */
-export function removalNotice(name: string, path: string, paths: readonly string[]): string {
+export function removalNotice(name: string, path: string, paths: readonly string[]): Notice {
   const outer = paths.find(one => isWithin(path, one))
   if (outer !== undefined)
-    return `note: the files in ${path} of ${name} become part of the volume ${outer}`
+    return notice(
+      'volume-path-removed',
+      `note: the files in ${path} of ${name} become part of the volume ${outer}`,
+    )
   const inner = paths.filter(one => isWithin(one, path))
   const exception = inner.length === 0 ? '' : `, except for ${inner.join(' and ')}`
-  return (
+  return notice(
+    'volume-path-removed',
     `note: the volume ${path} of ${name} is no longer mounted${exception}, and its data is kept; ` +
-    `to use it again, deploy with --volume ${shellWord(path)}; to delete it: fnd volumes rm ${shellWord(name)} ${shellWord(path)}`
+      `to use it again, deploy with --volume ${shellWord(path)}; to delete it: fnd volumes rm ${shellWord(name)} ${shellWord(path)}`,
   )
 }
 
@@ -43,24 +50,28 @@ export function adoptionNotices(
   name: string,
   unkept: readonly Unkept[],
   sizes: Readonly<Record<string, number>>,
-): string[] {
-  const notices: string[] = []
+): Notice[] {
+  const notices: Notice[] = []
+  const add = (code: NoticeCode, message: string) => notices.push({ code, message })
   for (const [path, writers] of Map.groupBy(unkept, one => one.path)) {
     const files = `files that ${name} has written in ${path}`
     const sets = writers.filter(({ isUnreadable }) => !isUnreadable).length
     const saved = `saved as ${path}.unmerged-<number>; see fnd volumes`
     if (sets > 0 && (sizes[path] ?? 0) > 0) {
-      notices.push(
+      add(
+        'files-set-aside',
         `warning: the volume has earlier data and keeps it, so the ${files} are ${saved}`,
       )
     } else if (sets > 1) {
-      notices.push(
+      add(
+        'files-set-aside',
         `warning: ${sets} processes of ${name} have their own files in ${path}; the volume ` +
           `takes over the largest set, and the others are ${saved}`,
       )
-    } else if (sets === 1) notices.push(`note: the volume takes over the ${files}`)
+    } else if (sets === 1) add('files-adopted', `note: the volume takes over the ${files}`)
     if (sets < writers.length) {
-      notices.push(
+      add(
+        'files-discarded',
         `warning: this change discards any ${files}, because fnd can read those of a container ` +
           "only as root on the daemon's host",
       )

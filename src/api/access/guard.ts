@@ -80,10 +80,12 @@ export class Guard implements CallTokens {
       })
       .onAfterHandle(async ({ request, responseValue }) => {
         const visit = this.#visits.get(request)
-        if (responseValue instanceof Response) visit?.addHeaders(responseValue.headers)
-        const validity = visit && this.#validityOf(visit.identity)
-        if (visit === undefined || validity === undefined) return undefined
-        return await this.#limitResponse(visit, validity, responseValue)
+        if (visit === undefined) return undefined
+        const value =
+          responseValue instanceof Response ? await visit.addReport(responseValue) : responseValue
+        const validity = this.#validityOf(visit.identity)
+        const limited = validity && (await this.#limitResponse(visit, validity, value))
+        return limited ?? (value === responseValue ? undefined : value)
       })
       .use(instance)
   }

@@ -1,9 +1,13 @@
-/** One admin request: its caller, and the only way in which a handler can change the state. */
+/**
+ * A `Visit` is one authenticated admin request. It knows the caller's rights, and is the only way
+ * in which a handler can change the state.
+ */
 
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { deployAgeHeader, includesRole, type Role } from '../../model/access.ts'
 import { storedHashOf } from '../../model/images/stored-image.ts'
+import type { Notice } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import type { Outcome } from '../../store/state/applied.ts'
@@ -24,6 +28,7 @@ import { overlapWarnings } from '../deploy/overlaps.ts'
 import { RequestRollouts } from '../request-rollouts.ts'
 import type { Auditor } from './auditor.ts'
 import { withWholeHosts } from './host-reach.ts'
+import { prefers, withNotices } from './notices.ts'
 import { whyAdminOnly, whyForeignCode, whyOutside, withoutQuota } from './reach.ts'
 import {
   notFoundCodes,
@@ -52,13 +57,10 @@ export interface Rules {
   review(
     all: readonly Transition[],
     author: Pick<Visit, 'asksFirst' | 'sees'>,
-  ): Promise<[string[], ObjectCommand[]]>
+  ): Promise<[Notice[], ObjectCommand[]]>
   /** The warnings that depend on the nodes, and so can arise without a change. */
-  reviewUnchanged(app: AppState): Promise<string[]>
+  reviewUnchanged(app: AppState): Promise<Notice[]>
 }
-
-/** Proxies limit the size of headers. */
-const noticesMax = 5
 
 export class Visit {
   readonly identity: Identity
@@ -68,7 +70,7 @@ export class Visit {
   readonly rollouts: RequestRollouts
   readonly #deps: VisitDeps
   readonly #route: string
-  readonly #notices: string[] = []
+  readonly #notices: Notice[] = []
   readonly #startedMs = performance.now()
 
   constructor(deps: VisitDeps, identity: Identity, rule: Rule, route: string, parts: RequestParts) {
@@ -154,7 +156,7 @@ export class Visit {
 
   /** The client asks its user before a database is discarded, and then repeats the request. */
   get asksFirst(): boolean {
-    return /\bconfirm-discards\b/i.test(this.parts.request.headers.get('prefer') ?? '')
+    return prefers(this.parts.request, 'confirm-discards')
   }
 
   /** For a request that ends processes without a command. Rejects with `FndError` to refuse it. */
@@ -181,7 +183,7 @@ export class Visit {
     return all
   }
 
-  /** Checks the change, and proposes it with its audit record. The request makes `later` next. */
+  /** Checks the change, and proposes it with its audit record. `later` are the request's next steps. */
   async propose(given: Command, later: readonly ObjectCommand[] = []): Promise<Outcome> {
     const { state, rules } = this.#deps
     const ageMs = this.#deployAgeMs()
@@ -203,7 +205,8 @@ export class Visit {
     if (!outcome.ok && outcome.code === 'token-invalid') throw new FndError(outcome.code)
     if (!outcome.ok) return outcome
     const overlaps = stepsIn(command).flatMap(step => overlapWarnings(state, step, ageMs))
-    this.#notices.push(...notices.filter(one => lasting.includes(one)), ...overlaps)
+    const isLasting = ({ message }: Notice) => lasting.some(one => one.message === message)
+    this.#notices.push(...notices.filter(isLasting), ...overlaps)
     // The outcome of a batch has no object, but the caller expects the function that it updated.
     if (added.length === 0 || !('id' in given)) return outcome
     return { ok: true, object: state.fn(String(given.id)) ?? null }
@@ -215,19 +218,14 @@ export class Visit {
     return Math.floor(beforeMs + performance.now() - this.#startedMs)
   }
 
-  addNotice(text: string): void {
-    this.#notices.push(text)
+  addNotice(notice: Notice): void {
+    this.#notices.push(notice)
   }
 
-  addHeaders(headers: Headers): void {
-    this.rollouts.addHeaders(headers)
-    if (this.#notices.length === 0) return
-    const isWarning = (text: string) => Number(text.startsWith('warning'))
-    const notices = [...new Set(this.#notices)]
-    const shown = notices.toSorted((a, b) => isWarning(b) - isWarning(a)).slice(0, noticesMax)
-    const more = notices.length - shown.length
-    if (more > 0) shown.push(`and ${more} more of these; fnd volumes lists all data that is kept`)
-    headers.set('fnd-notices', encodeURIComponent(shown.join('\n').toWellFormed()))
+  /** Returns the response with the rollouts and the notices of the request's changes. */
+  addReport(response: Response): Promise<Response> {
+    this.rollouts.addHeaders(response.headers)
+    return withNotices(this.parts.request, response, this.#notices)
   }
 
   /** The record for a change that another part proposes. Undefined while there is no audit log. */
@@ -244,7 +242,7 @@ export class Visit {
   /** Like `propose`, but for the admin token it returns undefined if the log cannot be written. */
   proposeIfPossible(command: Command): Promise<Outcome | undefined> {
     const describe = () => this.audit(describeCommand(this.#deps.state, command))
-    return this.propose(command).catch(error => this.#goOnUnrecorded(error, describe()))
+    return this.propose(command).catch(error => this.#continueWithoutRecord(error, describe()))
   }
 
   /** Writes a record in an entry of its own. */
@@ -255,7 +253,7 @@ export class Visit {
       const outcome = await this.#deps.state.propose({ type: 'audit.record', audit })
       if (!outcome.ok) throw new FndError(outcome.code)
     } catch (error) {
-      this.#goOnUnrecorded(error, audit)
+      this.#continueWithoutRecord(error, audit)
     }
   }
 
@@ -263,7 +261,7 @@ export class Visit {
    * Throws the error, except for an admin token that is not known to be rotated: a backup is needed
    * most when the cluster has no quorum or no space.
    */
-  #goOnUnrecorded(error: unknown, audit: Audit | undefined): undefined {
+  #continueWithoutRecord(error: unknown, audit: Audit | undefined): undefined {
     if (!(error instanceof FndError) || error.code === 'token-invalid') throw error
     if (this.identity.token !== undefined) throw error
     this.#deps.log.warn({ audit, reason: error.message }, 'cannot write an audit record')

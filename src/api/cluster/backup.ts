@@ -2,6 +2,7 @@
 
 import type { Backups } from '../../backup/backup.ts'
 import { holdConnection } from '../../http/server/request.ts'
+import { noticesHeader } from '../../model/notices.ts'
 import { type AdminDeps, deletedResponse } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { downloadResponse } from './download.ts'
@@ -37,7 +38,7 @@ export function backupApi(deps: AdminDeps & { readonly backups: Backups }): Rout
         .slice(0, damagedNamedMax)
         .map(gap => `warning: the backup lacks ${gap.slice(0, gapLengthMax)}`)
         .join('\n')
-      if (notices) response.headers.set('fnd-notices', encodeURIComponent(notices.toWellFormed()))
+      if (notices) response.headers.set(noticesHeader, encodeURIComponent(notices.toWellFormed()))
       response.headers.set('fnd-backup-complete', String(length === 0 && !damaged && !notices))
       return response
     },

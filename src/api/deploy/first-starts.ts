@@ -2,9 +2,11 @@
  * A service that holds state has no trial start, because what a start writes cannot be taken back.
  * Its deploy is stored first, and then checks the real start in the same way.
  */
+
 import { FndError } from '../../base/errors.ts'
 import type { RecentTrials } from '../../model/deploys/recent-trials.ts'
 import { commandsSetting } from '../../model/images/service.ts'
+import { notice } from '../../model/notices.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { holdsState } from '../../model/services/stateful.ts'
 import { isStopped } from '../../model/services/stopped.ts'
@@ -67,7 +69,8 @@ export async function checkFirstStart(
     if (asFunction === undefined || failure?.exposed?.length !== 0) throw error
     await turnIntoFunction(deps, fn, asFunction.fn)
     const asService = [failure.reason, failure.output].filter(Boolean).join(': ')
-    deps.visit.addNotice(`warning: ${neitherWarning(asFunction.reason, asService).slice(0, 1000)}`)
+    const warning = neitherWarning(asFunction.reason, asService).slice(0, 1000)
+    deps.visit.addNotice(notice('image-mode-unknown', `warning: ${warning}`))
     return undefined
   }
 }

@@ -4,11 +4,12 @@
  */
 
 import { shellWord } from '../../base/shell-word.ts'
+import { type Notice, notice } from '../../model/notices.ts'
 import type { Command } from '../../store/state/commands.ts'
 import type { Reads } from '../../store/state/state.ts'
 
 /** Call it for each applied step. `ageMs` is how long the deploy took up to the command. */
-export function overlapWarnings(state: Reads, command: Command, ageMs: number): string[] {
+export function overlapWarnings(state: Reads, command: Command, ageMs: number): Notice[] {
   if (command.type !== 'fn.deploy' || (command.percent ?? 100) < 100) return []
   const fn = state.fn(command.id)
   if (fn === undefined) return []
@@ -23,8 +24,8 @@ export function overlapWarnings(state: Reads, command: Command, ageMs: number): 
   const path = `${state.app(fn.appId)?.name}/${fn.name}`
   const author = state.authorOf(fn.id, replaced.number)?.author ?? 'someone'
   const other = `v${replaced.number}`
-  return [
+  const message =
     `warning: v${own.number} of ${path} replaces ${other}, which ${author} deployed after this ` +
-      `deploy began; if ${other} is the newer code, run: fnd rollback ${shellWord(path)} ${other}`,
-  ]
+    `deploy began; if ${other} is the newer code, run: fnd rollback ${shellWord(path)} ${other}`
+  return [notice('deploy-overlap', message)]
 }

@@ -1,5 +1,7 @@
 /** Warns when `allow-from` comes to name a missing app, since whoever creates that is admitted. */
+
 import { appNetworkOf } from '../../model/app-network.ts'
+import { type Notice, notice } from '../../model/notices.ts'
 import type { Transition } from '../../store/state/transition.ts'
 import type { Visit } from '../access/visit.ts'
 import type { Facts } from './rule.ts'
@@ -11,7 +13,7 @@ export function allowedApps(
   { before, after }: Transition,
   { state }: Facts,
   author: Pick<Visit, 'sees'>,
-): string[] {
+): Notice[] {
   if (after === undefined) {
     if (before === undefined) return []
     const { name } = before.app
@@ -31,9 +33,10 @@ export function allowedApps(
   return added.filter(name => !existing.has(name)).map(name => warningOf(after.app.name, name))
 }
 
-function warningOf(app: string, missing: string): string {
-  return (
+function warningOf(app: string, missing: string): Notice {
+  return notice(
+    'allowed-app-missing',
     `warning: ${app} allows connections from the app ${missing}, which does not exist; ` +
-    'an app that is created with that name will be admitted'
+      'an app that is created with that name will be admitted',
   )
 }

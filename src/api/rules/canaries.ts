@@ -1,5 +1,7 @@
 /** A function with a volume or a private port runs only one version. */
+
 import { FndError } from '../../base/errors.ts'
+import { notice } from '../../model/notices.ts'
 import { hasTcpPorts } from '../../model/private-ports.ts'
 import { holdsState } from '../../model/services/stateful.ts'
 import { hasVolume } from '../../model/volume-settings.ts'
@@ -23,10 +25,10 @@ function splitsTraffic(step: Command): boolean {
 /** Released versions accept a volume or a port during a canary, so that is no refusal. */
 export const endedCanary: Rule = forWrittenFns(change => {
   if (!starvesCanary(change)) return []
-  return [
+  const message =
     `warning: the canary of ${change.after.fn.name} has ended, because with a volume ` +
-      'or a private port it runs only its current version',
-  ]
+    'or a private port it runs only its current version'
+  return [notice('canary-ended', message)]
 })
 
 /** The steps that end those canaries. The leader sets their time. */

@@ -3,6 +3,7 @@
 import { ignoreOperational } from '../../base/errors.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ExecParts } from '../../exec/parts.ts'
+import type { Notice } from '../../model/notices.ts'
 import { pathsOutside, volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
 import type { FnChange } from '../../store/state/transition.ts'
 import { databaseNotice, trialDatabasesMethod } from '../../volumes/outside/databases.ts'
@@ -12,7 +13,7 @@ import { serviceOf } from '../objects/deployed-hosts.ts'
 import { enforce, isRollback, isWritten, type WrittenFn } from './rule.ts'
 
 /** Returns notices for the author of the change, and rejects with `FndError` to refuse it. */
-export type FileReview = (changes: readonly FnChange[], asksFirst: boolean) => Promise<string[]>
+export type FileReview = (changes: readonly FnChange[], asksFirst: boolean) => Promise<Notice[]>
 
 export function openFileReview(
   cluster: ClusterParts,
@@ -25,7 +26,7 @@ export function openFileReview(
     ),
   )
   /** Reports the databases that services wrote outside their volumes in the trial start. */
-  const trialDatabases = async (written: readonly WrittenFn[]): Promise<string[]> => {
+  const trialDatabases = async (written: readonly WrittenFn[]): Promise<Notice[]> => {
     const deployed = written.flatMap(({ before, after, steps }) => {
       const { image, annotations } = after.wanted
       const isDeploy = before?.fn.image !== image || steps.some(({ type }) => type === 'fn.deploy')
@@ -48,7 +49,7 @@ export function openFileReview(
   }
 }
 
-async function mountablePaths({ replicator }: ClusterParts, change: WrittenFn): Promise<string[]> {
+async function mountablePaths({ replicator }: ClusterParts, change: WrittenFn): Promise<Notice[]> {
   const { before, after } = change
   const { image, annotations } = after.fn
   const { paths } = volumeSettings(annotations)

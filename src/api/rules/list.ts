@@ -1,5 +1,6 @@
 /** The rules that every change passes, whichever route or command it comes from. */
 
+import type { Notice } from '../../model/notices.ts'
 import type { NetworkSurvey } from '../../network/survey.ts'
 import type { Rules } from '../access/visit.ts'
 import { allowedApps } from './allowed-apps.ts'
@@ -33,7 +34,7 @@ export function rulesWith(facts: Facts, reviewFiles?: FileReview, survey?: Netwo
     checkLimits: all => void limits.flatMap(rule => all.flatMap(one => rule(one, facts))),
     reviewUnchanged: async app => (survey ? networkNotices(app, [], facts, survey) : []),
     async review(all, author) {
-      const notices: string[] = []
+      const notices: Notice[] = []
       for (const rule of rules) for (const one of all) notices.push(...rule(one, facts))
       for (const one of all) notices.push(...allowedApps(one, facts, author))
       const fns = all.flatMap(one => one.fns)

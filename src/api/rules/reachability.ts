@@ -1,6 +1,8 @@
 /** Warns if a node cannot isolate an app, or if the name of a service does not lead to it. */
+
 import { appNetworkOf } from '../../model/app-network.ts'
 import { describeGaps } from '../../model/firewall-gaps.ts'
+import { type Notice, notice } from '../../model/notices.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { tcpPortsOf } from '../../model/private-ports.ts'
 import { serviceNameOf } from '../../model/services/names.ts'
@@ -15,7 +17,7 @@ export async function reviewNetwork(
   { before, after, fns }: Transition,
   facts: Facts,
   survey: NetworkSurvey,
-): Promise<string[]> {
+): Promise<Notice[]> {
   const isIsolated = (state: AppState | undefined) => state && appNetworkOf(state.app).isIsolated
   const written = fns.filter(isWritten).map(change => change.after.wanted)
   const isRelevant = written.length > 0 || (isIsolated(after) && !isIsolated(before))
@@ -28,7 +30,7 @@ export async function networkNotices(
   written: readonly Fn[],
   facts: Facts,
   survey: NetworkSurvey,
-): Promise<string[]> {
+): Promise<Notice[]> {
   const { isIsolated, prefersServiceNames } = appNetworkOf(app)
   const named = (fn: Fn) => {
     const name =
@@ -50,37 +52,40 @@ export async function networkNotices(
   ]
 }
 
-function isolationWarnings(app: App, nodes: readonly NodeNetwork[]): string[] {
+function isolationWarnings(app: App, nodes: readonly NodeNetwork[]): Notice[] {
   return [...Map.groupBy(nodes, ({ gaps }) => describeGaps(gaps))].flatMap(([text, alike]) =>
     text === undefined
       ? []
-      : `warning: ${app.name} cannot be isolated on ${listOf(alike)}: ${text}`,
+      : notice(
+          'isolation-unavailable',
+          `warning: ${app.name} cannot be isolated on ${listOf(alike)}: ${text}`,
+        ),
   )
 }
 
-function clashNotices(app: App, name: string, nodes: readonly NodeNetwork[]): string[] {
+function clashNotices(app: App, name: string, nodes: readonly NodeNetwork[]): Notice[] {
   const clashing = nodes.filter(({ taken }) => taken.includes(name))
   if (clashing.length === 0) return []
   const clash = `the name ${name} already resolves to another host on ${listOf(clashing)}`
-  if (appNetworkOf(app).prefersServiceNames)
-    return [`${clash}; within ${app.name}, it means the service`]
-  return [
-    `warning: ${clash}, which clashes with the service of that name. It keeps its meaning for ` +
-      `${app.name}, because an earlier release created that app; rename the service or the host`,
-  ]
+  const message = appNetworkOf(app).prefersServiceNames
+    ? `${clash}; within ${app.name}, it means the service`
+    : `warning: ${clash}, which clashes with the service of that name. It keeps its meaning for ` +
+      `${app.name}, because an earlier release created that app; rename the service or the host`
+  return [notice('service-name-clash', message)]
 }
 
 function portNotices(
   app: App,
   { name, fn }: { name: string; fn: Fn },
   nodes: readonly NodeNetwork[],
-): string[] {
+): Notice[] {
   const addresses = tcpPortsOf(fn).map(port => `${name}:${port}`)
   if (addresses.length === 0 || isStopped(fn)) return []
   const without = nodes.filter(({ gaps }) => gaps.node !== undefined)
-  return without.length === 0
-    ? [`within ${app.name}, connect to ${addresses.join(' and ')}`]
-    : [`the name ${name} does not resolve on ${listOf(without)}; fnd doctor there says why`]
+  if (without.length === 0)
+    return [notice('service-address', `within ${app.name}, connect to ${addresses.join(' and ')}`)]
+  const message = `the name ${name} does not resolve on ${listOf(without)}; fnd doctor there says why`
+  return [notice('service-name-unresolved', message)]
 }
 
 function listOf(nodes: readonly NodeNetwork[]): string {

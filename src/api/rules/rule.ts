@@ -1,5 +1,7 @@
 /** What a rule is. */
+
 import { FndError } from '../../base/errors.ts'
+import { type Notice, notice } from '../../model/notices.ts'
 import type { SecretBox } from '../../store/secrets.ts'
 import type { Reads } from '../../store/state/state.ts'
 import type { FnChange, FnState, Transition } from '../../store/state/transition.ts'
@@ -14,12 +16,12 @@ export interface Facts extends Pick<EnvironmentDeps, 'bundles'> {
 }
 
 /** Returns notices for the author of the change, or throws `FndError` to refuse it. */
-export type Rule = (transition: Transition, facts: Facts) => string[]
+export type Rule = (transition: Transition, facts: Facts) => Notice[]
 
 export type WrittenFn = FnChange & { readonly after: FnState }
 
 /** Makes a rule that judges each function that the command creates or alters. */
-export function forWrittenFns(rule: (change: WrittenFn, facts: Facts) => string[]): Rule {
+export function forWrittenFns(rule: (change: WrittenFn, facts: Facts) => Notice[]): Rule {
   return ({ fns }, facts) => fns.filter(isWritten).flatMap(change => rule(change, facts))
 }
 
@@ -32,12 +34,12 @@ export function isRollback({ steps }: FnChange): boolean {
 }
 
 /** Runs a check that throws `FndError`. If `onlyWarns`, it returns that as a warning instead. */
-export function enforce({ fn }: FnState, onlyWarns: boolean, check: () => unknown): string[] {
+export function enforce({ fn }: FnState, onlyWarns: boolean, check: () => unknown): Notice[] {
   try {
     check()
     return []
   } catch (error) {
     if (!onlyWarns || !(error instanceof FndError)) throw error
-    return [`warning: ${fn.name} may not work: ${error.message}`]
+    return [notice('may-not-work', `warning: ${fn.name} may not work: ${error.message}`)]
   }
 }

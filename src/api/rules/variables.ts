@@ -1,5 +1,7 @@
 /** Warns of variables that cannot do what their author means, in any config or secret. */
+
 import { StartError } from '../../base/errors.ts'
+import { notice } from '../../model/notices.ts'
 import {
   referencesIn,
   referenceTo,
@@ -31,7 +33,7 @@ export const portReferences: Rule = (transition, facts) => {
     const owner = after.fns.get(one.fnId)?.fn.name ?? `the app ${after.app.name}`
     const subject = `warning: ${one.kind === 'secrets' ? 'the secret ' : ''}${one.name} of ${owner}`
     // A deploy may create the app one step ahead of its services.
-    const notices = (after.fns.size === 0 ? [] : referencesIn({ value }))
+    const messages = (after.fns.size === 0 ? [] : referencesIn({ value }))
       .filter(port => !ports.has(referenceTo(port)))
       .map(
         port =>
@@ -39,8 +41,8 @@ export const portReferences: Rule = (transition, facts) => {
           `with --tcp ${port.port}`,
       )
     if (/\$\{tcp(?:-host|-port)?:/.test(withoutReferences(value)))
-      notices.push(`${subject} has a reference that is not \${tcp:SERVICE:PORT}`)
-    return notices
+      messages.push(`${subject} has a reference that is not \${tcp:SERVICE:PORT}`)
+    return messages.map(message => notice('port-reference-invalid', message))
   })
 }
 
@@ -54,10 +56,10 @@ export const hiddenRedis: Rule = transition => {
   const known = before?.hasRedis() ? urlsOf(before) : []
   const hiding = urls.find(one => !known.some(old => Bun.deepEquals(old, one)))
   if (hiding === undefined) return []
-  return [
+  const message =
     "warning: this REDIS_URL replaces that of the app's Redis in fnd; to use fnd's, remove it " +
-      `with fnd ${hiding.kind} unset`,
-  ]
+    `with fnd ${hiding.kind} unset`
+  return [notice('redis-url-replaced', message)]
 }
 
 /** A restore writes an app piece by piece, so the app counts as created by its last step. */

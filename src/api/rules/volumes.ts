@@ -2,6 +2,7 @@
 
 import { shellWord } from '../../base/shell-word.ts'
 import { annotationKeyOf, functionSettings, readSettings } from '../../model/function-settings.ts'
+import { notice } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
 import { volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
 import type { FnState } from '../../store/state/transition.ts'
@@ -25,10 +26,8 @@ export const addedPaths: Rule = forWrittenFns(({ before, after }) => {
   if (added.length === 0) return []
   const { name, annotations } = after.fn
   const limit = sizeText(volumeSettings(annotations).sizeMb * 2 ** 20)
-  return [
-    `note: ${name} keeps ${added.join(' and ')} in a volume of up to ${limit}; see fnd volumes`,
-    ...fileNotices(added),
-  ]
+  const message = `note: ${name} keeps ${added.join(' and ')} in a volume of up to ${limit}; see fnd volumes`
+  return [notice('volume-added', message), ...fileNotices(added)]
 })
 
 /** A new function either gets the data that is kept under its name, or starts empty beside it. */
@@ -37,12 +36,13 @@ export const keptVolume: Rule = forWrittenFns(({ before, after }, { state }) => 
   const volume = before === undefined && state.volumes().find(one => one.name === name)
   if (!volume) return []
   if (pathsOf(after).length > 0)
-    return [`note: ${name} gets the volume that was kept under this name`]
+    return [notice('volume-reused', `note: ${name} gets the volume that was kept under this name`)]
   const paths =
     Object.keys(volume.last?.sizes ?? {})
       .map(shellWord)
       .join(' --volume ') || '<path>'
-  return [`warning: ${name} does not mount its kept volume; deploy with --volume ${paths}`]
+  const message = `warning: ${name} does not mount its kept volume; deploy with --volume ${paths}`
+  return [notice('volume-not-mounted', message)]
 })
 
 export const diskInMemory: Rule = forWrittenFns(({ before, after: { wanted: fn } }, facts) => {
@@ -50,8 +50,8 @@ export const diskInMemory: Rule = forWrittenFns(({ before, after: { wanted: fn }
   const diskMbOf = (one: Fn) => readSettings(functionSettings.service, one.annotations).diskMb ?? 0
   const isUnchanged = before?.fn.memoryMb === fn.memoryMb && diskMbOf(before.fn) === diskMbOf(fn)
   if (isUnchanged || diskMbOf(fn) <= fn.memoryMb || !facts.isSandboxed()) return []
-  return [
+  const message =
     `warning: ${fn.name} has --disk ${diskMbOf(fn)} and --memory ${fn.memoryMb}, but files ` +
-      'outside a volume count as memory; raise --memory, or use --volume',
-  ]
+    'outside a volume count as memory; raise --memory, or use --volume'
+  return [notice('disk-counts-as-memory', message)]
 })

@@ -5,6 +5,7 @@ import { inBody } from '../../cluster/link/formats.ts'
 import { PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { ExecParts } from '../../exec/parts.ts'
 import type { Warning } from '../../model/health.ts'
+import { type Notice, notice } from '../../model/notices.ts'
 import { volumeAdvice } from './discards.ts'
 
 /** Returns what the last trial start of each function's image wrote, by the function's name. */
@@ -13,8 +14,9 @@ export const trialDatabasesMethod = new PeerMethod('service.trial-databases', {
   response: inBody(is.record(is.text)),
 })
 
-export function databaseNotice(name: string, path: string): string {
-  return `warning: ${describe(name, path)}; to keep it, ${volumeAdvice(path)}`
+export function databaseNotice(name: string, path: string): Notice {
+  const message = `warning: ${describe(name, path)}; to keep it, ${volumeAdvice(path)}`
+  return notice('database-outside-volume', message)
 }
 
 export function databaseWarnings(driver: ExecParts['driver']): Warning[] {

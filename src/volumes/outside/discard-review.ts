@@ -4,6 +4,7 @@ import { FndError } from '../../base/errors.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ExecParts } from '../../exec/parts.ts'
 import { served } from '../../model/deploys/rollout.ts'
+import { type Notice, notice } from '../../model/notices.ts'
 import { pathsOutside, volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
 import type { WireDiscard } from '../../wire/services.ts'
 import { adoptionNotices } from '../path-notices.ts'
@@ -18,7 +19,7 @@ export interface EndedProcesses {
 }
 
 interface Finding {
-  readonly notices: readonly string[]
+  readonly notices: readonly Notice[]
   readonly database: WireDiscard | undefined
 }
 
@@ -37,7 +38,7 @@ export class DiscardReview {
    * Returns the notices for the author of the request. If that author `asksFirst`, it rejects with
    * `FndError` instead of letting a database be discarded.
    */
-  async review(ended: readonly Ending[] | EndedProcesses, asksFirst: boolean): Promise<string[]> {
+  async review(ended: readonly Ending[] | EndedProcesses, asksFirst: boolean): Promise<Notice[]> {
     const findings = await this.#find(ended)
     const warnings = findings.flatMap(({ database }) => database?.warning ?? [])
     if (asksFirst && warnings.length > 0)
@@ -80,7 +81,7 @@ export class DiscardReview {
     const database = lost.find(file => file.isDatabase)
     const named = (database === undefined ? lost : [database]).map(file => file.path)
     const warning = discardNotice(name, named, paths)
-    const notices = lost.length === 0 ? [] : [warning]
+    const notices = lost.length === 0 ? [] : [notice('files-discarded', warning)]
     if (unkept.length > 0) {
       const volume = cluster.store.state.volumes().find(one => one.name === name)
       notices.push(...adoptionNotices(name, unkept, volume?.last?.sizes ?? {}))

@@ -1,0 +1,44 @@
+/** What the author of a change is told besides its result. */
+
+/** Programs decide by these, so none may change. */
+export const noticeCodes = [
+  'allowed-app-missing',
+  'canary-ended',
+  'database-outside-volume',
+  'deploy-overlap',
+  'disk-counts-as-memory',
+  'files-adopted',
+  'files-discarded',
+  'files-set-aside',
+  'image-mode-unknown',
+  'isolation-unavailable',
+  'may-not-work',
+  'port-reference-invalid',
+  'redis-url-replaced',
+  'runtime-switched',
+  'service-address',
+  'service-name-clash',
+  'service-name-unresolved',
+  'volume-added',
+  'volume-not-mounted',
+  'volume-path-is-file',
+  'volume-path-removed',
+  'volume-reused',
+] as const
+
+export type NoticeCode = (typeof noticeCodes)[number]
+
+export interface Notice {
+  readonly code: NoticeCode
+  /** The line that a command prints. */
+  readonly message: string
+}
+
+export function notice(code: NoticeCode, message: string): Notice {
+  return { code, message }
+}
+
+/** With this in `Prefer`, the notices are in the body of the response, and not in a header. */
+export const noticesPreference = 'notices'
+
+export const noticesHeader = 'fnd-notices'
