@@ -3,7 +3,7 @@ import { CliError } from '../base/cli-error.ts'
 import { shellWord } from '../base/shell-word.ts'
 import type { RolloutList, RolloutStatus } from '../wire/versions.ts'
 import type { FndClient, StartedRollouts } from './client.ts'
-import { reportOf, rootWarning } from './deploy/trial/start-failure.ts'
+import { reportOf, rootWarning } from './deploy/commit/start-failure.ts'
 import { RolloutFailure } from './rollout-failure.ts'
 import type { Terminal } from './terminal.ts'
 

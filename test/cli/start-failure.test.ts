@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import type { StartFailure } from '../../src/base/errors.ts'
-import { serviceFailure } from '../../src/cli/deploy/trial/start-failure.ts'
+import { serviceFailure } from '../../src/cli/deploy/commit/start-failure.ts'
 
 function hintOf(cause: StartFailure['cause'], output: string): string | undefined {
   return serviceFailure('chat', { failure: { cause, reason: '', output }, omitted: [] }).hint

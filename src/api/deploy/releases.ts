@@ -15,7 +15,7 @@ import { fetchBundles } from '../objects/environment.ts'
 import { jsonLinesHeaders, jsonResponse } from '../objects/json.ts'
 import { Plan } from '../projects/plan.ts'
 import { checkPlan, enableRedis, type ProjectsApiDeps } from '../projects/routes.ts'
-import { planOf } from './deploys.ts'
+import { planOf } from './single-routes.ts'
 
 const pollMs = 100
 

@@ -10,9 +10,9 @@ import { type EnvironmentDeps, fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { checkInstanceFits } from '../rules/quota.ts'
 import { checkStartCommand } from '../rules/starts.ts'
-import { planFn } from './deploys.ts'
-import type { FirstStartDeps } from './first-starts.ts'
+import type { FirstStartDeps } from './first-start.ts'
 import { detectMode, type ImageMode } from './image-mode.ts'
+import { planFn } from './single-routes.ts'
 
 export function trialsApi(
   deps: AdminDeps & EnvironmentDeps & FirstStartDeps & { readonly tryStart: TryStart },

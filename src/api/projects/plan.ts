@@ -21,7 +21,7 @@ import {
   triggerNameOf,
   widenToPrefix,
   withoutEmpty,
-} from '../deploy/deploys.ts'
+} from '../deploy/single-routes.ts'
 import {
   deployedHosts,
   manifestOf,

@@ -20,10 +20,10 @@ import { type ImageChoices, planImage, removedCommands } from './build/image-mod
 import { buildInputsOf } from './build/inputs.ts'
 import { buildForServer } from './build/local-docker.ts'
 import { namesOf } from './flags/names.ts'
+import { functionRequest } from './old-servers/commit.ts'
 import { hasCommandVersion } from './old-servers/features.ts'
 import { deploy } from './pipeline.ts'
 import { checkConflicts, digestKey, sourceKey, sourceOf } from './plan/conflicts.ts'
-import { functionRequest } from './plan/function-request.ts'
 import { hintAtRedis } from './plan/redis-hint.ts'
 import { reportSingle } from './report/single.ts'
 import type {

@@ -61,7 +61,7 @@ import {
   type FirstStartDeps,
   storedFailure,
   type TriedIds,
-} from './first-starts.ts'
+} from './first-start.ts'
 
 export type DeployDeps = VersionDeps & EnvironmentDeps & FirstStartDeps
 

@@ -3,8 +3,8 @@ import type { App } from '../../model/objects.ts'
 import type { StartResult } from '../../uptime/start-results.ts'
 import type { ProjectChange, ProjectInput } from '../../wire/deploys.ts'
 import type { WithVisit } from '../admin.ts'
-import { type DeployDeps, proposePlan } from '../deploy/deploys.ts'
-import { checkFirstStart, type FirstStart, type Postponed } from '../deploy/first-starts.ts'
+import { checkFirstStart, type FirstStart, type Postponed } from '../deploy/first-start.ts'
+import { type DeployDeps, proposePlan } from '../deploy/single-routes.ts'
 import { Plan, withFnName } from './plan.ts'
 
 /** What the trial starts of a project have found. The maps are by the name of the function. */

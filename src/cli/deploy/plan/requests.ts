@@ -11,9 +11,9 @@ import { kindOfUpload } from '../../fn-kinds.ts'
 import { findApp } from '../../objects.ts'
 import { isUnknownRoute, tooOldError } from '../../provenance.ts'
 import type { Session } from '../../session.ts'
+import { warnOfResponse } from '../old-servers/first-response.ts'
+import { sendTrial } from '../old-servers/node-switch.ts'
 import { deployedFrom } from '../report/deployed.ts'
-import { warnOfResponse } from '../trial/first-response.ts'
-import { sendTrial } from '../trial/trial.ts'
 import type { Committed, DeployRequest, UploadedFn } from '../types.ts'
 
 type ProjectBody = BodyOf<'POST /fnd/v1/projects'>

@@ -11,11 +11,11 @@ import { hasCode } from '../../server-errors.ts'
 import type { Session } from '../../session.ts'
 import { percentOf } from '../flags/code-options.ts'
 import { hostFieldsFrom } from '../flags/hosts.ts'
+import { digestKey, pathConflictError } from '../plan/conflicts.ts'
 import { deployedFrom } from '../report/deployed.ts'
-import { checkFirstResponse } from '../trial/first-response.ts'
-import { sendTrial, type Trial, tryStart } from '../trial/trial.ts'
 import type { DeployRequest, NamedOptions, UploadedFn } from '../types.ts'
-import { digestKey, pathConflictError } from './conflicts.ts'
+import { checkFirstResponse } from './first-response.ts'
+import { sendTrial, type Trial, tryStart } from './node-switch.ts'
 
 export function functionRequest(
   session: Session,
@@ -61,7 +61,7 @@ export function functionRequest(
       const candidate = trial.isPostponed ? { ...fn, subject: 'the service' } : undefined
       const response = await sendTrial(session, { send, blame: () => candidate })
       if (response.status === 404 && candidate === undefined) {
-        const { commitInSteps } = await import('../old-servers/in-steps.ts')
+        const { commitInSteps } = await import('./in-steps.ts')
         return { response, changes: [], functions: [await commitInSteps(client, fn, options)] }
       }
       const deployed = await read(response)

@@ -2,8 +2,8 @@
 import { CliError } from '../../../base/cli-error.ts'
 import type { WireDeploy } from '../../../wire/deploys.ts'
 import type { Session } from '../../session.ts'
-import { rootWarning } from './start-failure.ts'
-import { type Candidate, mayUseNode, runtimeKey, switchNote } from './trial.ts'
+import { rootWarning } from '../commit/start-failure.ts'
+import { type Candidate, mayUseNode, runtimeKey, switchNote } from './node-switch.ts'
 
 export interface FirstResponse {
   readonly deployed: WireDeploy

@@ -9,16 +9,16 @@ import { isStartFailure } from '../../../model/services/start-failure.ts'
 import { fnFieldsFrom } from '../../flags/function-options.ts'
 import { RolloutFailure } from '../../rollout-failure.ts'
 import type { Session } from '../../session.ts'
-import { hasImageServices } from '../old-servers/features.ts'
-import { fnNamedIn } from '../old-servers/messages.ts'
-import type { NamedOptions, UploadedFn } from '../types.ts'
 import {
   functionFailure,
   rootWarning,
   serviceFailure,
   storedText,
   withMisfits,
-} from './start-failure.ts'
+} from '../commit/start-failure.ts'
+import type { NamedOptions, UploadedFn } from '../types.ts'
+import { hasImageServices } from './features.ts'
+import { fnNamedIn } from './messages.ts'
 
 export const runtimeKey = 'fnd.io/runtime'
 
