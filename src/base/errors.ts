@@ -36,6 +36,8 @@ export interface StartFailure {
   readonly exposed?: readonly number[]
   /** The private port that did not become ready. */
   readonly private_port?: number
+  /** How it failed when the deploy tried it again on Node. */
+  readonly on_node?: Omit<StartFailure, 'on_node'>
 }
 
 export interface FndErrorOptions {

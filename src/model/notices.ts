@@ -15,6 +15,7 @@ export const noticeCodes = [
   'may-not-work',
   'port-reference-invalid',
   'redis-url-replaced',
+  'runtime-kept',
   'runtime-switched',
   'service-address',
   'service-name-clash',

@@ -17,16 +17,14 @@ import { scaleApi } from '../api/cluster/scale.ts'
 import { webhookApi } from '../api/cluster/webhook.ts'
 import { sessionsApi } from '../api/console/session-routes.ts'
 import { bundlesApi } from '../api/deploy/bundles.ts'
-import type { Postponed, TriedIds } from '../api/deploy/first-start.ts'
 import { imagesApi } from '../api/deploy/images.ts'
 import { noteApi } from '../api/deploy/note.ts'
 import { platformsApi, sharePlatform } from '../api/deploy/platforms.ts'
 import { registriesApi } from '../api/deploy/registries.ts'
 import { addVolumeBeforeRelease } from '../api/deploy/release-volumes.ts'
 import { releasesApi } from '../api/deploy/releases.ts'
-import { deploysApi } from '../api/deploy/single-routes.ts'
+import { type RecentTrial, singleDeploysApi } from '../api/deploy/single-routes.ts'
 import { treesApi } from '../api/deploy/trees.ts'
-import { trialsApi } from '../api/deploy/trials.ts'
 import { makeUnexpectedErrorHandler } from '../api/errors.ts'
 import { execApi } from '../api/functions/exec.ts'
 import { logsApi } from '../api/functions/logs.ts'
@@ -175,8 +173,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       queries.withRuntimes(query.fn, deps.services.starts.waitFor(query)),
     recordFailedTrial: (app: App, fn: Fn, error: FndError) =>
       deps.services.local.recordFailedTrial(app, fn, error),
-    postponedTrials: new RecentTrials<Postponed>(),
-    triedIds: new RecentTrials<TriedIds>(),
+    recentTrials: new RecentTrials<RecentTrial>(),
     rollouts: deps.rollouts,
     runReleases: deps.processes.runReleases,
     releases: deps.processes.releases,
@@ -207,7 +204,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       appsApi(admin),
       fnsApi(admin),
       triggersApi(admin),
-      deploysApi(admin),
+      singleDeploysApi(admin),
       projectsApi(admin),
       versionsApi(admin),
       rolloutsApi(admin),
@@ -223,7 +220,6 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       treesApi(admin),
       imagesApi(admin),
       nodeApi(admin),
-      trialsApi(admin),
       releasesApi(admin, (visit, fn) => addVolumeBeforeRelease({ cluster, exec }, visit, fn)),
       nodesApi(admin),
       nodeActionsApi(admin),

@@ -76,10 +76,9 @@ const deploySchema = () =>
           {
             status: t.Optional(t.Number({ description: 'The status of its response.' })),
             node: optional('After a 5xx on the embedded runtime: a version of Node to try.'),
+            skipped: optional('Why it had no trial start, such as a lack of memory.'),
           },
-          {
-            description: 'The start of a service that holds state, if the request has checked it.',
-          },
+          { description: 'The start of a web service, if the request has checked it.' },
         ),
       ),
     },
@@ -109,6 +108,13 @@ const fn = wireObject(
     detect: t.Optional(
       t.Boolean({ description: '`check` finds out whether the image is a web service.' }),
     ),
+    try_node: t.Optional(
+      t.Boolean({
+        description:
+          '`check` switches the web service to Node if it fails or responds with 5xx on the ' +
+          'embedded runtime, and works better there.',
+      }),
+    ),
     requires: t.Optional(
       t.Array(t.String(), { description: 'Variables that must be set in config or as secrets.' }),
     ),
@@ -126,6 +132,10 @@ const projectBody = wireObject(
     functions: t.Array(fn),
     redis: flag('Enable or disable Redis. Disabling deletes its keys.'),
     is_whole: flag('The request describes the whole app, not only some of its functions.'),
+    is_single: flag(
+      'The request has one function, and comes from no project file. The function counts as ' +
+        'changed, and `source` selects its trigger by the path.',
+    ),
     prune: flag('Remove everything that the request does not mention.'),
     check: flag(
       'Start each changed bundle once before anything is changed. A service that holds state is ' +
@@ -185,9 +195,10 @@ const trialSchema = () =>
     { title: 'Trial', description: 'A successful trial start.' },
   )
 
-/** `waiting` means that another deploy of the app has its turn. */
+/** `notice` needs `Prefer: notices`. `waiting` means that another deploy of the app has its turn. */
 const releaseEventSchema = () =>
   t.Union([
+    t.Object({ event: t.Literal('notice'), code: t.String(), message: t.String() }),
     t.Object({ event: t.Literal('waiting') }),
     t.Object({ event: t.Literal('started'), fn: t.String(), command: t.String() }),
     t.Object({ event: t.Literal('output'), text: t.String() }),
@@ -237,8 +248,7 @@ export const deployRoutes = {
     'POST /fnd/v1/trials': {
       summary: 'Test that code starts, without deploying it',
       description:
-        'Uses the config that the function would have. `fnd deploy` does this before it changes ' +
-        'the function. A failure returns the error that callers would get; for a web service, ' +
+        'Uses the config that the function would have. A failure returns the error that callers would get; for a web service, ' +
         'its field `failure` has the cause and the output.',
       note: 'For a service that holds state it only responds with `is_postponed`, and `check` in the deploy [checks the real start](../topics/volumes.md#the-first-start). `host` sets the `Host` of the health check.',
       body: fnSchema,

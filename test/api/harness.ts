@@ -16,14 +16,12 @@ import { leaveApi } from '../../src/api/cluster/leave.ts'
 import { fnReportApi, type NodeReports, nodeApi } from '../../src/api/cluster/node.ts'
 import { nodeActionsApi, nodesApi } from '../../src/api/cluster/nodes.ts'
 import { bundlesApi } from '../../src/api/deploy/bundles.ts'
-import type { Postponed, TriedIds } from '../../src/api/deploy/first-start.ts'
 import { type Images, imagesApi } from '../../src/api/deploy/images.ts'
 import { noteApi } from '../../src/api/deploy/note.ts'
 import { registriesApi } from '../../src/api/deploy/registries.ts'
 import { releasesApi } from '../../src/api/deploy/releases.ts'
-import { deploysApi } from '../../src/api/deploy/single-routes.ts'
+import { type RecentTrial, singleDeploysApi } from '../../src/api/deploy/single-routes.ts'
 import { treesApi } from '../../src/api/deploy/trees.ts'
-import { trialsApi } from '../../src/api/deploy/trials.ts'
 import { redisApi } from '../../src/api/functions/redis.ts'
 import { rolloutsApi } from '../../src/api/functions/rollouts.ts'
 import { secretsApi } from '../../src/api/functions/secrets.ts'
@@ -125,7 +123,7 @@ const storeFeatures = [
   appsApi,
   fnsApi,
   triggersApi,
-  deploysApi,
+  singleDeploysApi,
   projectsApi,
   versionsApi,
   rolloutsApi,
@@ -138,7 +136,6 @@ const storeFeatures = [
   treesApi,
   imagesApi,
   nodeApi,
-  trialsApi,
   releasesApi,
   nodesApi,
   nodeActionsApi,
@@ -268,8 +265,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     tryStart: options.tryStart ?? (() => Promise.resolve({ isApp: false })),
     waitForStart: () => Promise.resolve(undefined),
     recordFailedTrial: () => undefined,
-    postponedTrials: new RecentTrials<Postponed>(),
-    triedIds: new RecentTrials<TriedIds>(),
+    recentTrials: new RecentTrials<RecentTrial>(),
     runReleases: () => Promise.resolve(),
     releases: { list: noReleases, abort: noReleases },
     guard,

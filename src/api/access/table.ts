@@ -27,6 +27,8 @@ export interface Rule {
   readonly scope: Scope
   /** The action in the audit log. */
   readonly action?: string
+  /** The action instead, for a project with `is_single`. */
+  readonly singleAction?: string
   /** The route proposes nothing, so its record gets a log entry of its own before it runs. */
   readonly isRecordedFirst?: true
   /** A call's signed URL replaces the token. */
@@ -106,9 +108,15 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
 
   // Deploys.
   'POST /fnd/v1/deploys': deploy(inBody('app', 'name'), 'fn.deploy'),
-  'POST /fnd/v1/projects': deploy(inBody('name', 'name'), 'app.deploy'),
+  'POST /fnd/v1/projects': {
+    ...deploy(inBody('name', 'name'), 'app.deploy'),
+    singleAction: 'fn.deploy',
+  },
   'POST /fnd/v1/deploys/release': first(deploy(inBody('app', 'name'), 'fn.release')),
-  'POST /fnd/v1/projects/release': first(deploy(inBody('name', 'name'), 'app.release')),
+  'POST /fnd/v1/projects/release': {
+    ...first(deploy(inBody('name', 'name'), 'app.release')),
+    singleAction: 'fn.release',
+  },
   'DELETE /fnd/v1/releases/:app': first(deploy(appName, 'app.abort-release')),
   'POST /fnd/v1/trials': first(deploy(inQuery('app', 'name'), 'fn.trial')),
   'PUT /fnd/v1/bundles/:hash': deploy(limitedByHandler, 'bundle.upload'),

@@ -7,7 +7,7 @@ import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { deployAgeHeader, includesRole, type Role } from '../../model/access.ts'
 import { storedHashOf } from '../../model/images/stored-image.ts'
-import type { Notice } from '../../model/notices.ts'
+import { type Notice, noticesPreference } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import type { Outcome } from '../../store/state/applied.ts'
@@ -222,6 +222,11 @@ export class Visit {
     this.#notices.push(notice)
   }
 
+  /** For a streamed response, which writes them itself. Empty if the client expects the header. */
+  takeNoticesForStream(): Notice[] {
+    return prefers(this.parts.request, noticesPreference) ? this.#notices.splice(0) : []
+  }
+
   /** Returns the response with the rollouts and the notices of the request's changes. */
   addReport(response: Response): Promise<Response> {
     this.rollouts.addHeaders(response.headers)
@@ -231,7 +236,7 @@ export class Visit {
   /** The record for a change that another part proposes. Undefined while there is no audit log. */
   audit(
     what: Partial<Description> = {},
-    action = this.rule.action ?? this.#route,
+    action = (this.#singleFn() && this.rule.singleAction) ?? this.rule.action ?? this.#route,
   ): Audit | undefined {
     const { auditor } = this.#deps
     if (!auditor.isOn) return undefined
@@ -276,6 +281,12 @@ export class Visit {
     return new FndError('forbidden', { message, ...(field && { field }) })
   }
 
+  /** The function of a project that stands for the deploy of a file, a directory or an image. */
+  #singleFn(): { readonly name?: unknown } | undefined {
+    const { is_single: isSingle, functions } = Object(this.parts.body)
+    return isSingle === true && this.rule.singleAction ? Object(functions?.[0]) : undefined
+  }
+
   /** What the request names. Only fields that are known to hold no secret are read. */
   #target(): Description {
     const [reference] = referencesOf(this.rule.scope, this.parts)
@@ -283,7 +294,8 @@ export class Visit {
     const { node_id: nodeId, name } = Object(this.parts.params)
     const { name: fnName, image, fingerprint, to } = Object(this.parts.body)
     const node = nodeId ?? to
-    const named = [name, fnName === target?.app ? undefined : fnName, image, fingerprint]
+    const ownName = fnName === target?.app ? undefined : fnName
+    const named = [name, this.#singleFn()?.name, ownName, image, fingerprint]
     const [other = ''] = named.filter(one => typeof one === 'string')
     const object = target?.object || (/^\d+$/.test(String(node)) ? `node ${node}` : other)
     return { app: target?.app ?? '', object, summary: '' }

@@ -22,7 +22,6 @@ export interface UnknownImage {
   /** The function as it would be deployed if it is no service. */
   readonly fn: Fn
   readonly input: FnInput
-  readonly hosts: readonly string[] | undefined
 }
 
 export interface ImageMode extends Trial {
@@ -43,11 +42,11 @@ export interface AsFunction {
 /** Rejects with `FndError` if the image should not be deployed. */
 export async function detectMode(
   deps: ModeDeps,
-  { app, fn, input, hosts }: UnknownImage,
+  { app, fn, input }: UnknownImage,
 ): Promise<ImageMode> {
   const { state, tryStart } = deps
   // This comes first, so that a working function never gets the wider rights of a service.
-  const asFunction = await tryStart(app, withoutEffects(fn), hosts).catch(keepOperational)
+  const asFunction = await tryStart(app, withoutEffects(fn)).catch(keepOperational)
   if (!(asFunction instanceof FndError)) return { isApp: false }
   const fallBack = (reason: string, error = asFunction): ImageMode => {
     if (asFunction.code === 'image-has-volume') throw asFunction
@@ -63,7 +62,7 @@ export async function detectMode(
     memoryMb: memory,
     annotations: { ...fn.annotations, [commandsSetting]: JSON.stringify(ownCommandOnly) },
   }
-  const asService = await tryStart(app, service, hosts).catch(keepOperational)
+  const asService = await tryStart(app, service).catch(keepOperational)
   // Deploys of Fn's images have never depended on a start, for which secrets may be missing yet.
   const mustStart = isNew && fn.image.startsWith(`${ownImageDomain}/`)
   if (asService instanceof FndError) {

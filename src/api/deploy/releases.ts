@@ -5,17 +5,16 @@ import { joinLists } from '../../cluster/link/peer-method.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import type { Fn } from '../../model/objects.ts'
 import type { ReleaseControl, ReleasePlan, RunReleases } from '../../processes/types.ts'
-import type { ReleaseEvent } from '../../wire/deploys.ts'
+import type { ProjectInput, ReleaseEvent } from '../../wire/deploys.ts'
 import type { Visit } from '../access/visit.ts'
 import { withVisit } from '../admin.ts'
 import { missingNodesHeader } from '../cluster/queried-nodes.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
-import { fetchBundles } from '../objects/environment.ts'
 import { jsonLinesHeaders, jsonResponse } from '../objects/json.ts'
 import { Plan } from '../projects/plan.ts'
-import { checkPlan, enableRedis, type ProjectsApiDeps } from '../projects/routes.ts'
-import { planOf } from './single-routes.ts'
+import { checkPlan, draftPlan, enableRedis, type ProjectsApiDeps } from '../projects/routes.ts'
+import { projectOf } from './single-routes.ts'
 
 const pollMs = 100
 
@@ -39,42 +38,35 @@ export function releasesApi(
   beforeRelease?: (visit: Visit, fn: Fn) => Promise<void>,
 ): RouteHandlers {
   const hasRelease = (fn: Fn) => serviceOf(deps, fn)?.processes.release !== undefined
-  const respond = async (request: Request, makePlan: () => ReleasePlan) => {
-    // This throws for a deploy that would be refused, which must not migrate anything.
-    const { fns } = makePlan()
-    if (fns.length === 0) return new Response('{"event":"done"}\n', { headers: jsonLinesHeaders })
+  const release = async (request: Request, input: ProjectInput): Promise<Response> => {
+    const own = withVisit(deps, request)
+    const draft = await draftPlan(own, input)
+    // A deploy that would be refused must not migrate anything.
+    checkPlan(own, draft)
+    const names = (input.dry_run ? [] : draft.changedFns.filter(hasRelease)).map(fn => fn.name)
+    if (names.length > 0 || input.is_single)
+      await own.visit.review({ type: 'batch', commands: draft.commands })
+    if (names.length === 0) return new Response('{"event":"done"}\n', { headers: jsonLinesHeaders })
+    if (draft.redis === 'enable') await enableRedis(own, draft)
+    // The state may change while this deploy waits for its turn.
+    const makePlan = (): ReleasePlan => {
+      const { app, fns, commands } = new Plan(own, input)
+      own.visit.check({ type: 'batch', commands })
+      return { app, fns: fns.filter(({ name }) => names.includes(name)) }
+    }
     holdConnection(request)
-    for (const fn of fns) await beforeRelease?.(withVisit(deps, request).visit, fn)
-    const events = writeJsonLines<ReleaseEvent>(writer => deps.runReleases(makePlan, writer))
+    for (const fn of makePlan().fns) await beforeRelease?.(own.visit, fn)
+    const notices = own.visit.takeNoticesForStream()
+    const events = writeJsonLines<ReleaseEvent>(writer => {
+      for (const notice of notices) writer.write({ event: 'notice', ...notice })
+      return deps.runReleases(makePlan, writer)
+    })
     return new Response(events, { headers: jsonLinesHeaders })
   }
   return {
     'DELETE /fnd/v1/releases/:app': ({ params, request }) =>
       abortReleases(deps.releases, params.app, request),
-    'POST /fnd/v1/deploys/release': async ({ body, request }) => {
-      const own = withVisit(deps, request)
-      await deps.readBarrier.linearize()
-      await fetchBundles(deps, [body])
-      await own.visit.review({ type: 'batch', commands: planOf(own, body).commands })
-      return respond(request, () => {
-        const { app, wanted, commands } = planOf(own, body)
-        own.visit.check({ type: 'batch', commands })
-        return { app, fns: [wanted].filter(hasRelease) }
-      })
-    },
-    'POST /fnd/v1/projects/release': async ({ body, request }) => {
-      const own = withVisit(deps, request)
-      await deps.readBarrier.linearize()
-      await fetchBundles(deps, body.functions)
-      const draft = new Plan(own, body, new Map())
-      checkPlan(own, body, draft)
-      const names = (body.dry_run ? [] : draft.changedFns.filter(hasRelease)).map(fn => fn.name)
-      if (names.length > 0) await own.visit.review({ type: 'batch', commands: draft.commands })
-      if (names.length > 0 && draft.redis === 'enable') await enableRedis(own, draft)
-      return respond(request, () => {
-        const { app, fns } = new Plan(own, body, new Map())
-        return { app, fns: fns.filter(({ name }) => names.includes(name)) }
-      })
-    },
+    'POST /fnd/v1/deploys/release': ({ body, request }) => release(request, projectOf(body)),
+    'POST /fnd/v1/projects/release': ({ body, request }) => release(request, body),
   }
 }

@@ -10,6 +10,7 @@ import { layersSetting } from '../../model/images/stored-image.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
+import { needsNodeMarker, runtimeSetting } from '../../model/services/runtime.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
 import { digestSetting, invokeKeySetting, privateSetting } from '../../model/settings.ts'
 
@@ -44,13 +45,14 @@ export function differences(old: Stored, wanted: Stored): string[] {
   }
   for (const line of keyDifferences(old.config, wanted.config)) lines.push(`config ${line}`)
   for (const line of keyDifferences(old.annotations, wanted.annotations)) {
-    if (networkKeys.some(key => line.startsWith(`${key} `))) continue
+    if (unlistedKeys.some(key => line.startsWith(`${key} `))) continue
     lines.push(line.replace(/^fnd(\.io|-deploy)\//, ''))
   }
   return [...lines, ...networkDifferences(old, wanted)]
 }
 
-const networkKeys = [isolatedSetting, allowFromSetting, serviceNamesMarker]
+/** The markers mean nothing to a reader, and the others have lines of their own. */
+const unlistedKeys = [isolatedSetting, allowFromSetting, serviceNamesMarker, needsNodeMarker]
 
 /** These values are shown, since who is admitted is no secret and is what a reviewer looks for. */
 function networkDifferences(old: Stored, wanted: Stored): string[] {
@@ -78,11 +80,14 @@ function keyDifferences(old: Annotations = {}, wanted: Annotations = {}): string
 /** Extends the input so that it removes the keys that it does not mention. */
 export function withRemovals<T extends Maps>(input: T, old: Stored): T {
   const blanks = (keys: string[]) => Object.fromEntries(keys.map(key => [key, '']))
+  const keys = Object.keys(old.annotations ?? {})
+  const isChosenByDeploy = (key: string) =>
+    key === runtimeSetting && old.annotations?.[key] === '"node"' && keys.includes(needsNodeMarker)
   return {
     ...input,
     config: { ...blanks(Object.keys(old.config ?? {})), ...input.config },
     annotations: {
-      ...blanks(Object.keys(old.annotations ?? {}).filter(isPrunable)),
+      ...blanks(keys.filter(key => isPrunable(key) && !isChosenByDeploy(key))),
       ...input.annotations,
     },
   }

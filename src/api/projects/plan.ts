@@ -6,39 +6,73 @@ import type { App, Fn, Trigger } from '../../model/objects.ts'
 import { hasTcpPorts } from '../../model/private-ports.ts'
 import { hostsOf } from '../../model/routing/hosts.ts'
 import { methodsOverlap } from '../../model/routing/methods.ts'
-import { hiddenValue, invokeKeySetting, triggerSettings } from '../../model/settings.ts'
+import {
+  digestSetting,
+  hiddenValue,
+  invokeKeySetting,
+  triggerSettings,
+} from '../../model/settings.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import { patchedApp } from '../../store/state/kinds/apps.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
 import { Addresses } from '../../store/state/routing/addresses.ts'
 import type { ProjectChange, ProjectFn, ProjectInput, ProjectTrigger } from '../../wire/deploys.ts'
-import { type AdminDeps, stampFrom, type WithVisit } from '../admin.ts'
-import {
-  deployCommand,
-  newDeployedFn,
-  newDeployedTrigger,
-  triggerNameOf,
-  widenToPrefix,
-  withoutEmpty,
-} from '../deploy/single-routes.ts'
+import { type AdminDeps, fnStampFrom, stampFrom, type WithVisit } from '../admin.ts'
 import {
   deployedHosts,
   manifestOf,
   needsTrigger,
   withOwnDefaultHost,
 } from '../objects/deployed-hosts.ts'
-import { checkFnStarts, defaultsFor, type EnvironmentDeps } from '../objects/environment.ts'
+import {
+  checkFnStarts,
+  defaultsFor,
+  type EnvironmentDeps,
+  withServiceDefaults,
+} from '../objects/environment.ts'
 import { checkHostClaim, hostClashMessage } from '../objects/host-claim.ts'
-import { appPatch, newApp, triggerPatch, withDefaults } from '../objects/validate.ts'
+import {
+  appPatch,
+  checkAddress,
+  fnPatch,
+  newApp,
+  newFn,
+  newTrigger,
+  triggerPatch,
+  withDefaults,
+} from '../objects/validate.ts'
 import { differences, withRemovals } from './compare.ts'
+import {
+  checkPathIsFree,
+  findKeptTrigger,
+  triggerNameOf,
+  widenToPrefix,
+} from './default-trigger.ts'
 
 type PlanDeps = WithVisit<AdminDeps & EnvironmentDeps>
 
 const all = { after: '', limit: 2 ** 31 - 1 }
 
+/** The ids of what a plan creates. The container of a trial start has them in its variables. */
+export interface NewIds {
+  readonly appId: string | undefined
+  /** By name. */
+  readonly fnIds: ReadonlyMap<string, string>
+}
+
+/** What earlier steps of the deploy have found or decided. */
+export interface Known {
+  /** By the name of a function: whether its code has its own routes. */
+  readonly isApp?: ReadonlyMap<string, boolean>
+  readonly ids?: NewIds | undefined
+  /** The functions have just been stored, and stay as they are. */
+  readonly onlyTriggers?: boolean
+}
+
 /** Only reads the state. Throws an `FndError` that names the invalid function. */
 export class Plan {
+  readonly input: ProjectInput
   readonly changes: (ProjectChange & { details: string[] })[] = []
   /** The app as it will be. */
   readonly app: App
@@ -48,48 +82,49 @@ export class Plan {
   readonly changedFns: Fn[] = []
   /** Not among the commands, because the functions need Redis already for their trial start. */
   readonly redis: 'enable' | 'disable' | undefined
+  /** By the id of a function: the trigger whose address the deploy reports. */
+  readonly mainTriggerIds = new Map<string, string>()
+  /** By the id of a trigger that the plan changes. */
+  readonly formerSources = new Map<string, string>()
   readonly #deps: PlanDeps
-  readonly #input: ProjectInput
-  readonly #drafted: readonly ObjectCommand[]
+  readonly #known: Known
   readonly #removals: ObjectCommand[] = []
   readonly #writes: ObjectCommand[] = []
   readonly #newTriggers = new Map<Trigger, Fn>()
   /** Ids of the stored triggers that are deleted or changed, and so conflict with nothing. */
   readonly #removedTriggerIds = new Set<string>()
 
-  /**
-   * `isApp` maps a function's name to whether its code has its own routes, if that is known. What
-   * `draft` creates keeps its id, which the container of its trial start already has.
-   */
-  constructor(
-    deps: PlanDeps,
-    input: ProjectInput,
-    isApp: ReadonlyMap<string, boolean>,
-    draft?: Plan,
-  ) {
+  constructor(deps: PlanDeps, input: ProjectInput, known: Known = {}) {
     this.#deps = deps
-    this.#drafted = draft === undefined ? [] : draft.commands
-    this.#input = input
+    this.#known = known
+    this.input = input
     this.app = this.#planApp()
     this.redis = this.#planRedis()
     checkUniqueNames(input.functions, 'functions')
-    const stored = new Map(deps.state.fns({ appId: this.app.id }, all).map(fn => [fn.name, fn]))
+    const appId = this.app.id
     for (const wanted of input.functions) {
+      const { name } = wanted
       try {
-        // The list leaves out a damaged function, which the lookup by name refuses.
-        const { name } = wanted
-        const old = stored.get(name) ?? deps.state.fns({ appId: this.app.id, name }, all)[0]
-        const fn = this.#planFn(wanted, old)
+        const [old] = deps.state.fns({ appId, name }, all)
+        const fn = known.onlyTriggers && old ? old : this.#planFn(wanted, old)
         // Only its start shows whether a service with private ports serves HTTP.
-        const known = hasTcpPorts(fn) ? undefined : wanted.is_app
-        this.#planTriggers(fn, wanted, known ?? isApp.get(name))
+        const isApp = hasTcpPorts(fn) ? undefined : wanted.is_app
+        this.#planTriggers(fn, wanted, isApp ?? known.isApp?.get(name))
       } catch (error) {
-        throw withFnName(wanted.name, error)
+        throw input.is_single ? error : blameFn(input, name, error)
       }
-      stored.delete(wanted.name)
     }
-    if (input.is_whole && input.prune) for (const fn of stored.values()) this.#removeFn(fn)
-    this.#checkAddresses()
+    if (input.is_whole && input.prune) {
+      const names = new Set(input.functions.map(({ name }) => name))
+      for (const fn of deps.state.fns({ appId }, all)) if (!names.has(fn.name)) this.#removeFn(fn)
+    }
+    if (!input.is_single) this.#checkAddresses()
+  }
+
+  get newIds(): NewIds {
+    const fns = this.#writes.filter(one => one.type === 'fn.create').map(({ fn }) => fn)
+    const appId = this.#writes.find(one => one.type === 'app.create')?.app.id
+    return { appId, fnIds: new Map(fns.map(({ name, id }) => [name, id])) }
   }
 
   /** Removals come first, so that addresses can move between functions. */
@@ -103,11 +138,11 @@ export class Plan {
     details: string[] = [],
   ): void {
     const kind = names.length === 0 ? 'app' : names.length === 1 ? 'function' : 'trigger'
-    this.changes.push({ action, kind, name: [this.#input.name, ...names].join('/'), details })
+    this.changes.push({ action, kind, name: [this.input.name, ...names].join('/'), details })
   }
 
   #planApp(): App {
-    const input = this.#input
+    const input = this.input
     const [old] = this.#deps.state.apps({ name: input.name }, all)
     if (
       input.annotations?.[invokeKeySetting] === hiddenValue &&
@@ -120,8 +155,7 @@ export class Plan {
     }
     if (old === undefined) {
       const annotations = withoutEmpty(input.annotations)
-      const drafted = this.#drafted.find(one => one.type === 'app.create')
-      const app = newApp({ ...input, annotations }, stampFrom(this.#deps, drafted?.app.id))
+      const app = newApp({ ...input, annotations }, stampFrom(this.#deps, this.#known.ids?.appId))
       this.#writes.push({ type: 'app.create', app })
       this.#recordChange('create', [])
       return app
@@ -140,7 +174,7 @@ export class Plan {
 
   /** Not even `prune` disables Redis, since that deletes data. */
   #planRedis(): Plan['redis'] {
-    const { redis } = this.#input
+    const { redis } = this.input
     const isEnabled = this.#deps.state.redisApp(this.app.id) !== undefined
     if (redis === undefined || redis === isEnabled) return undefined
     if (this.changes.length === 0) this.#recordChange('update', [])
@@ -150,37 +184,37 @@ export class Plan {
 
   #planFn(wanted: ProjectFn, old: Fn | undefined): Fn {
     const fn = old === undefined ? this.#createFn(wanted) : this.#updateFn(wanted, old)
-    if (fn !== old || this.changes[0]?.kind === 'app') this.changedFns.push(fn)
+    if (fn !== old || this.input.is_single || this.changes[0]?.kind === 'app')
+      this.changedFns.push(fn)
     checkFnStarts(this.#deps, this.app, fn)
     this.fns.push(fn)
     return fn
   }
 
   #createFn(wanted: ProjectFn): Fn {
-    const drafted = this.#drafted
-      .filter(one => one.type === 'fn.create')
-      .find(({ fn }) => fn.name === wanted.name)
-    const fn = newDeployedFn(this.#deps, this.app, wanted, drafted?.fn.id)
+    const input = { ...wanted, app_id: this.app.id, annotations: withoutEmpty(wanted.annotations) }
+    const stamp = fnStampFrom(this.#deps, input, this.#known.ids?.fnIds.get(wanted.name))
+    const fn = { ...newFn(input, stamp, defaultsFor(this.#deps, wanted)), shape: this.app.shape }
     this.#writes.push({ type: 'fn.create', fn })
     this.#recordChange('create', [fn.name])
     return fn
   }
 
   #updateFn(wanted: ProjectFn, old: Fn): Fn {
-    const { prune, percent, dry_run } = this.#input
+    const { prune, percent = 100, dry_run, is_single: isSingle } = this.input
     // A dry run uploads no code, so only the stored function tells which kind it is.
     const defaults = defaultsFor(this.#deps, dry_run ? { ...wanted, image: old.image } : wanted)
-    const command = deployCommand(
-      this.#deps,
-      old,
-      prune ? { ...defaults, ...withRemovals(withDefaults(wanted, defaults), old) } : wanted,
-      percent,
-    )
-    const fn = patchedFn(old, command.patch)
+    const pruned = () => ({ ...defaults, ...withRemovals(withDefaults(wanted, defaults), old) })
+    const input = withServiceDefaults(this.#deps, old, prune ? pruned() : wanted)
+    // `fnPatch` drops an unchanged digest when the image's name changes; a deploy means to keep it.
+    const isPinned = Boolean(input.annotations?.[digestSetting])
+    const patch = fnPatch(input, isPinned ? { ...old, image: input.image || old.image } : old)
+    const fn = patchedFn(old, patch)
     const details = differences(old, fn)
     if (this.#deps.state.rollout(old.id)?.failure) details.push('its failed rollout is tried again')
-    if (details.length === 0) return old
-    this.#writes.push(command)
+    if (details.length === 0 && !isSingle) return old
+    const atMs = this.#deps.clock.nowMs()
+    this.#writes.push({ type: 'fn.deploy', id: old.id, atMs, patch, percent })
     this.#recordChange('update', [fn.name], details)
     return fn
   }
@@ -209,23 +243,24 @@ export class Plan {
       this.#defaultTriggers(fn, input, stored, isApp)
     checkUniqueNames(wanted, 'triggers')
     const unnamed = new Set(stored.filter(old => !wanted.some(({ name }) => name === old.name)))
-    for (const trigger of wanted) {
+    const planned = wanted.map(trigger => {
       const old =
         stored.find(({ name }) => name === trigger.name) ??
         [...unnamed].find(one => isSameAddress(one, trigger))
-      if (old === undefined) this.#createTrigger(fn, trigger)
-      else {
-        unnamed.delete(old)
-        this.#updateTrigger(fn, trigger, old)
-      }
-    }
-    for (const old of this.#input.prune ? unnamed : []) {
+      if (old === undefined) return this.#createTrigger(fn, trigger)
+      unnamed.delete(old)
+      return this.#updateTrigger(fn, trigger, old)
+    })
+    const { prune, is_single: isSingle } = this.input
+    for (const old of prune ? unnamed : []) {
       this.#removeTrigger(old)
       this.#recordChange('delete', [fn.name, old.name], [addressText(old)])
     }
+    const shown = [...planned, ...(prune || isSingle ? [] : unnamed)].sort(byName)
+    const main = shown.find(one => hostsOf(one.annotations).length > 0) ?? shown[0]
+    if (main !== undefined) this.mainTriggerIds.set(fn.id, main.id)
   }
 
-  /** A function that specifies no path keeps its current one, unless it is pruned. */
   #defaultTriggers(
     fn: Fn,
     input: ProjectFn,
@@ -233,12 +268,13 @@ export class Plan {
     isApp: boolean | undefined,
   ): ProjectTrigger[] {
     if (!needsTrigger(this.#deps, fn, { ...input, is_app: isApp })) return []
-    const isPruned = this.#input.prune === true
+    const isPruned = this.input.prune === true
     const name = triggerNameOf(input)
     const old = stored.find(one => one.name === name)
-    const kept = isPruned || input.source !== undefined ? undefined : (old ?? stored[0])
+    const kept = findKeptTrigger(this.input, input, stored)
     const hasOwnPaths = isWholeApp(manifestOf(this.#deps, fn))
-    const isPrefix = hasOwnPaths || (isApp ?? old?.source.endsWith('/*') ?? false)
+    const wasPrefix = !this.input.is_single && old?.source.endsWith('/*') === true
+    const isPrefix = hasOwnPaths || (isApp ?? wasPrefix)
     const source = widenToPrefix(input.source ?? kept?.source ?? `/${input.name}`, isPrefix)
     const annotations = deployedHosts(this.#deps, {
       app: this.app,
@@ -253,23 +289,31 @@ export class Plan {
     return [{ name: kept?.name ?? name, source, annotations }]
   }
 
-  #createTrigger(fn: Fn, wanted: ProjectTrigger): void {
-    const trigger = newDeployedTrigger(this.#deps, fn, wanted)
-    this.#addTrigger(fn, trigger)
+  #createTrigger(fn: Fn, wanted: ProjectTrigger): Trigger {
+    const annotations = withoutEmpty(wanted.annotations)
+    const fields = { ...wanted, app_id: fn.appId, fn_id: fn.id, type: 'http', annotations }
+    const trigger = newTrigger(fields, stampFrom(this.#deps))
+    this.#writeTrigger(fn, trigger, { type: 'trigger.create', trigger })
     this.#recordChange('create', [fn.name, wanted.name], [addressText(trigger)])
+    return trigger
   }
 
-  /** Recreates a changed trigger under the same id, so that two triggers can swap sources. */
-  #updateTrigger(fn: Fn, wanted: ProjectTrigger, old: Trigger): void {
-    const trigger = patchedTrigger(
-      old,
-      triggerPatch(this.#input.prune ? withRemovals(wanted, old) : wanted, old),
-    )
+  #updateTrigger(fn: Fn, wanted: ProjectTrigger, old: Trigger): Trigger {
+    const patch = triggerPatch(this.input.prune ? withRemovals(wanted, old) : wanted, old)
+    const atMs = this.#deps.clock.nowMs()
+    const trigger = { ...patchedTrigger(old, patch), updatedMs: atMs }
     const details = differences(old, trigger)
-    if (details.length === 0) return
-    this.#removeTrigger(old)
-    this.#addTrigger(fn, { ...trigger, updatedMs: this.#deps.clock.nowMs() })
+    if (details.length === 0) return old
+    if (this.input.is_single) {
+      this.#writeTrigger(fn, trigger, { type: 'trigger.update', id: old.id, atMs, patch })
+    } else {
+      // It is created again under the same id, so that two triggers can swap sources.
+      this.#removeTrigger(old)
+      this.#writeTrigger(fn, trigger, { type: 'trigger.create', trigger })
+    }
+    this.formerSources.set(old.id, old.source)
     this.#recordChange('update', [fn.name, trigger.name], details)
+    return trigger
   }
 
   #removeTrigger({ id }: Trigger): void {
@@ -277,9 +321,14 @@ export class Plan {
     this.#removals.push({ type: 'trigger.delete', id })
   }
 
-  #addTrigger(fn: Fn, trigger: Trigger): void {
+  #writeTrigger(fn: Fn, trigger: Trigger, command: ObjectCommand): void {
+    // A single trigger can conflict only with those that are stored.
+    if (this.input.is_single) {
+      checkPathIsFree(this.#deps.state, trigger)
+      checkAddress(this.#deps, trigger)
+    }
     this.#newTriggers.set(trigger, fn)
-    this.#writes.push({ type: 'trigger.create', trigger })
+    this.#writes.push(command)
   }
 
   #checkAddresses(): void {
@@ -303,7 +352,7 @@ export class Plan {
           throw refusal('trigger-host-exists', hostClashMessage(this.#deps, clash))
         checkHostClaim(this.#deps, trigger)
       } catch (error) {
-        throw withFnName(fn.name, error)
+        throw blameFn(this.input, fn.name, error)
       }
       sources.set(trigger.source, [...others, trigger])
       added.put(trigger)
@@ -335,10 +384,20 @@ export function invalid(field: string, message: string): FndError {
   return new FndError('invalid-field', { field, message })
 }
 
-/** Prefixes the error's message with the function's name. */
-export function withFnName(name: string, error: unknown): unknown {
+/** Names the function in the error. The message of a single deploy needs no name. */
+export function blameFn({ is_single }: ProjectInput, name: string, error: unknown): unknown {
   if (!(error instanceof FndError)) return error
-  const { code, field = 'functions', failure } = error
+  const { code, field = is_single ? undefined : 'functions', failure, retryAfterS } = error
   const fn = name.slice(0, 255)
-  return new FndError(code, { field, fn, message: `function ${fn}: ${error.message}`, failure })
+  const message = is_single ? error.message : `function ${fn}: ${error.message}`
+  return new FndError(code, { field, fn, message, failure, ...(retryAfterS && { retryAfterS }) })
+}
+
+/** An empty value removes an annotation, and a new object has none to remove. */
+function withoutEmpty(annotations: object | null | undefined): Record<string, unknown> {
+  return Object.fromEntries(Object.entries(annotations ?? {}).filter(([, value]) => value !== ''))
+}
+
+function byName(a: Trigger, b: Trigger): number {
+  return a.name < b.name ? -1 : 1
 }

@@ -1,84 +1,52 @@
-/** Deploys an app with all its functions in one log entry, or reports what that would change. */
+/**
+ * The server's side of a deploy. A client first uploads the code (`../deploy/`), which is copied to
+ * a majority of the voters, and may run the release commands. Neither changes what serves. It then
+ * sends the project, whose changes are stored in one log entry.
+ */
 
 import { FndError } from '../../base/errors.ts'
-import type { TryStart } from '../../exec/instances/trial.ts'
 import { holdConnection } from '../../http/server/request.ts'
-import { imageServiceOf } from '../../model/images/service.ts'
-import { hostsOf } from '../../model/routing/hosts.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
 import type { ProjectChange, ProjectInput } from '../../wire/deploys.ts'
+import type { JsonResponse } from '../../wire/route.ts'
 import { appOf, type WithVisit, withVisit } from '../admin.ts'
-import { type Postponed, storedFailure } from '../deploy/first-start.ts'
-import { detectMode, type ImageMode, withOwnCommand } from '../deploy/image-mode.ts'
-import { type DeployDeps, deployedToWire, proposePlan } from '../deploy/single-routes.ts'
-import { changeRedis, type RedisDeps, redisCommand } from '../functions/redis.ts'
+import type { ModeDeps } from '../deploy/image-mode.ts'
+import { errorResponseTo } from '../errors.ts'
+import { changeRedis, redisCommand } from '../functions/redis.ts'
 import type { RouteHandlers } from '../handlers.ts'
-import { serviceOf } from '../objects/deployed-hosts.ts'
 import { fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
-import { invalid, Plan, withFnName } from './plan.ts'
-import { checkFirstStarts, type Started } from './starts.ts'
+import { type CommitDeps, commitProject } from './commit.ts'
+import { invalid, Plan } from './plan.ts'
+import { runTrialStarts } from './trial-starts.ts'
 
-export type ProjectsApiDeps = DeployDeps & RedisDeps & { readonly tryStart: TryStart }
+export type ProjectsApiDeps = CommitDeps & ModeDeps
 
 type Deps = WithVisit<ProjectsApiDeps>
 
-const one = { after: '', limit: 1 }
-const all = { after: '', limit: 2 ** 31 - 1 }
-
 export function projectsApi(shared: ProjectsApiDeps): RouteHandlers {
-  const { state, readBarrier } = shared
   return {
     'POST /fnd/v1/projects': async ({ body, request }) => {
       const deps = withVisit(shared, request)
-      await readBarrier.linearize()
-      await fetchBundles(deps, body.functions)
-      const draft = new Plan(deps, body, new Map())
-      const kept = pruneOnlyChanges(deps, body, draft)
+      const draft = await draftPlan(deps, body)
+      const kept = pruneOnlyChanges(deps, draft)
       if (body.dry_run) return jsonResponse({ changes: [...draft.changes, ...kept], functions: [] })
-      checkPlan(deps, body, draft)
-      // The trial starts of many functions can take longer than the connection's idle timeout.
+      checkPlan(deps, draft)
+      // The starts of many functions can take longer than the connection's idle timeout.
       holdConnection(request)
       // The client repeats the request after its question, and nothing should run twice.
       if (deps.visit.asksFirst) await deps.visit.review({ type: 'batch', commands: draft.commands })
       if (draft.redis === 'enable') await enableRedis(deps, draft)
-      const trials = await tryStartAll(deps, body, draft, request.signal)
-      const { isApp, input, warnings } = trials
-      const sources = new Map(
-        state.triggers({ appId: draft.app.id }, all).map(old => [old.id, old.source]),
+      const tried = await runTrialStarts(deps, draft, request.signal)
+      const { changes, functions, error } = await commitProject(deps, tried, draft.newIds)
+      if (error !== undefined) return storedFailure(request, error)
+      // What was stored ahead of the trial starts is no longer a change in the last plan.
+      const ofApp = (draft.redis === 'enable' ? draft.changes : changes).filter(isAppChange)
+      const warnings = [...tried.trials].flatMap(([name, { warning }]) =>
+        warning === undefined ? [] : body.is_single ? warning : `${name}: ${warning}`,
       )
-      const sinceMs = performance.now()
-      const plan = await proposePlan(deps, () => new Plan(deps, input, isApp, draft))
-      const { app } = plan
-      if (plan.redis === 'disable') await changeRedis(deps, 'disable', app.id)
-      if (plan.changedFns.length === 0) await deps.visit.reviewUnchanged(app.id)
-      let started: Started
-      try {
-        started = await checkFirstStarts(deps, app, trials, { sinceMs, signal: request.signal })
-      } catch (error) {
-        return storedFailure(request, error)
-      }
-      const isAppChange = ({ kind }: ProjectChange) => kind === 'app'
-      const changes = [
-        ...(draft.redis === 'enable' ? draft : plan).changes.filter(isAppChange),
-        ...plan.changes.filter(change => !isAppChange(change)),
-        ...started.changes,
-      ]
-      const functions = body.functions.map(({ name }) => {
-        const [fn] = state.fns({ appId: app.id, name }, one)
-        const triggers = state.triggers({ appId: app.id, fnId: fn?.id ?? '' }, all)
-        const trigger = triggers.find(each => hostsOf(each.annotations).length > 0) ?? triggers[0]
-        const wanted = (input === body ? draft : plan).changedFns.find(
-          changed => changed.name === name,
-        )
-        const formerSource = sources.get(trigger?.id ?? '')
-        const start = started.results.get(name)
-        return deployedToWire(deps, request, { fn, trigger, wanted, formerSource, start })
-      })
-      // A deploy that is repeated after a failure changes nothing, and must fail as well.
-      deps.visit.rollouts.includeInCheck(plan.fns.map(({ id }) => id))
       return jsonResponse({
-        changes: [...changes, ...kept],
+        changes: [...ofApp, ...changes.filter(one => !isAppChange(one)), ...kept],
         functions,
         ...(warnings.length > 0 && { warnings }),
       })
@@ -86,14 +54,30 @@ export function projectsApi(shared: ProjectsApiDeps): RouteHandlers {
   }
 }
 
-export function checkPlan(deps: Deps, body: ProjectInput, draft: Plan): void {
+function isAppChange({ kind }: ProjectChange): boolean {
+  return kind === 'app'
+}
+
+/** Unlike a thrown error, this response gets the headers and notices of the stored change. */
+export function storedFailure(request: Request, error: FndError): JsonResponse<never> {
+  return errorResponseTo(request, error) as JsonResponse<never>
+}
+
+/** A plan needs the current state, and the manifests, which decide defaults and paths. */
+export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Plan> {
+  await deps.readBarrier.linearize()
+  await fetchBundles(deps, input.functions)
+  return new Plan(deps, input)
+}
+
+export function checkPlan(deps: Deps, draft: Plan): void {
   if (draft.commands.length > batchMax)
     throw invalid(
       'functions',
       `a deploy can make at most ${batchMax} changes; deploy fewer functions at a time`,
     )
   deps.visit.check({ type: 'batch', commands: draft.commands })
-  checkRequired(deps, body, draft)
+  checkRequired(deps, draft)
 }
 
 /** A new app is created first. Both stay if the deploy fails later. */
@@ -106,8 +90,9 @@ export async function enableRedis(deps: Deps, { app, commands }: Plan): Promise<
 }
 
 /** Lists the changes that only `prune` would make. */
-function pruneOnlyChanges(deps: Deps, input: ProjectInput, plan: Plan): ProjectChange[] {
-  if (input.prune) return []
+function pruneOnlyChanges(deps: Deps, plan: Plan): ProjectChange[] {
+  const { input } = plan
+  if (input.prune || input.is_single) return []
   const planned = new Map(plan.changes.map(change => [change.name, change.details]))
   return prunedChanges(deps, input).flatMap(change => {
     if (change.action === 'create') return []
@@ -120,7 +105,7 @@ function pruneOnlyChanges(deps: Deps, input: ProjectInput, plan: Plan): ProjectC
 
 function prunedChanges(deps: Deps, input: ProjectInput): ProjectChange[] {
   try {
-    return new Plan(deps, { ...input, prune: true }, new Map()).changes
+    return new Plan(deps, { ...input, prune: true }).changes
   } catch (error) {
     // The request may depend on a stored setting that pruning would remove.
     if (!(error instanceof FndError)) throw error
@@ -135,11 +120,7 @@ function prunedChanges(deps: Deps, input: ProjectInput): ProjectChange[] {
   }
 }
 
-function checkRequired(
-  { state }: ProjectsApiDeps,
-  input: ProjectInput,
-  { app, changedFns }: Plan,
-): void {
+function checkRequired({ state }: ProjectsApiDeps, { input, app, changedFns }: Plan): void {
   for (const fn of changedFns) {
     const { requires = [] } = input.functions.find(({ name }) => name === fn.name) ?? {}
     const secrets = state.secretsFor(app.id, fn.id).map(({ name }) => name)
@@ -149,43 +130,4 @@ function checkRequired(
     if (missing !== '')
       throw invalid('requires', `${fn.name} needs ${missing} in config or as a secret`)
   }
-}
-
-/**
- * Gives changed code a trial start. Returns, by name, whether it has its own routes, and the input
- * in which the images that turned out to be web services are marked.
- */
-async function tryStartAll(deps: Deps, body: ProjectInput, plan: Plan, signal: AbortSignal) {
-  const { app } = plan
-  const isApp = new Map<string, boolean>()
-  const warnings: string[] = []
-  const postponed = new Map<string, Postponed>()
-  // An image may yet turn out to be a service.
-  const services = plan.changedFns.filter(
-    fn => !fn.image.startsWith('bundle:') || serviceOf(deps, fn),
-  )
-  const siblings = services.map(({ name }) => name)
-  const tryStart: TryStart = (owner, fn, hosts) => deps.tryStart(owner, fn, hosts, siblings)
-  let input = body
-  for (const fn of body.check ? plan.changedFns : []) {
-    const isKnown = fn.image.startsWith('bundle:') || imageServiceOf(fn) !== undefined
-    const given = body.functions.find(({ name }) => name === fn.name)
-    if (given === undefined || !(isKnown || given.detect)) continue
-    // The code gets the app's secrets, and its failure is shown to the caller.
-    await deps.visit.record({ app: app.name, object: fn.name }, 'fn.trial')
-    const hosts = plan.newHostsOf(fn)
-    const trying = isKnown
-      ? tryStart(app, fn, hosts)
-      : detectMode({ ...deps, tryStart }, { app, fn, input: given, hosts })
-    const trial: ImageMode = await trying.catch(error => Promise.reject(withFnName(fn.name, error)))
-    if (signal.aborted) throw new FndError('client-gone')
-    if (isKnown || trial.isPostponed) isApp.set(fn.name, trial.isApp)
-    if (trial.isPostponed) postponed.set(fn.name, { asFunction: trial.asFunction })
-    if (trial.warning !== undefined) warnings.push(`${fn.name}: ${trial.warning}`)
-    if (trial.isService) {
-      const service = { ...withOwnCommand(given), is_app: true }
-      input = { ...input, functions: input.functions.map(one => (one === given ? service : one)) }
-    }
-  }
-  return { isApp, input, warnings, postponed }
 }

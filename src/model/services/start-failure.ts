@@ -1,7 +1,7 @@
 import type { StartFailure } from '../../base/errors.ts'
 import * as is from '../../base/shape.ts'
 
-export const isStartFailure = is.objectOf<StartFailure>({
+const fields = {
   // A later release may know more causes.
   cause: is.text as is.Check<StartFailure['cause']>,
   reason: is.text,
@@ -12,4 +12,9 @@ export const isStartFailure = is.objectOf<StartFailure>({
   exposed: is.optional(is.array(is.count)),
   private_port: is.optional(is.count),
   node: is.optional(is.text),
+}
+
+export const isStartFailure = is.objectOf<StartFailure>({
+  ...fields,
+  on_node: is.optional(is.objectOf<Omit<StartFailure, 'on_node'>>(fields)),
 })

@@ -1,0 +1,163 @@
+/** Stores a project after its trial starts, checks the real starts, and describes the result. */
+import { FndError } from '../../base/errors.ts'
+import type { Trial } from '../../exec/instances/trial.ts'
+import type { Fn } from '../../model/objects.ts'
+import { describeTcpPorts } from '../../model/private-ports.ts'
+import { processCountsOf } from '../../model/process-types.ts'
+import type { Outcome } from '../../store/state/applied.ts'
+import type { ObjectCommand } from '../../store/state/commands.ts'
+import { contentOf, currentOf, type Version } from '../../store/state/kinds/versions.ts'
+import type { ProjectChange, WireDeploy } from '../../wire/deploys.ts'
+import { type AdminDeps, publicBase, type WithVisit } from '../admin.ts'
+import { changeRedis, type RedisDeps } from '../functions/redis.ts'
+import { type VersionDeps, versionToWire } from '../functions/versions.ts'
+import { serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
+import { appToWire, fnToWire, triggerToWire } from '../objects/json.ts'
+import { type NewIds, Plan } from './plan.ts'
+import { checkRealStarts, type RealStartDeps } from './real-starts.ts'
+import type { TriedProject } from './trial-starts.ts'
+
+export type CommitDeps = VersionDeps & RedisDeps & RealStartDeps
+
+type Deps = WithVisit<CommitDeps>
+
+export interface CommittedProject {
+  readonly changes: readonly ProjectChange[]
+  readonly functions: readonly WireDeploy[]
+  /** Set if a service did not start. The deploy is stored all the same. */
+  readonly error: FndError | undefined
+}
+
+const triesMax = 5
+
+/** Rejects with `FndError` if the change is refused. */
+export async function commitProject(
+  deps: Deps,
+  { input, trials }: TriedProject,
+  ids: NewIds | undefined,
+): Promise<CommittedProject> {
+  const { request } = deps.visit.parts
+  const isApp = new Map<string, boolean>()
+  for (const { name, detect } of input.functions) {
+    const trial = trials.get(name)
+    // The start of a function's image does not show whether it has its own routes.
+    if (trial && (!detect || trial.isService)) isApp.set(name, trial.isApp)
+  }
+  const sinceMs = performance.now()
+  const plan = await proposePlan(deps, () => new Plan(deps, input, { isApp, ids }))
+  if (plan.redis === 'disable') await changeRedis(deps, 'disable', plan.app.id)
+  if (plan.changedFns.length === 0) await deps.visit.reviewUnchanged(plan.app.id)
+  // A later change may replace these while the services start.
+  const stored = plan.fns.map(fn => ({ id: fn.id, name: fn.name, version: versionOf(deps, fn) }))
+
+  const timing = { sinceMs, signal: request.signal }
+  const { results, error } = await checkRealStarts(deps, plan, trials, timing)
+  // Only its start shows whether a service with private ports serves HTTP, and so needs a trigger.
+  const withHttp = input.functions.filter(
+    ({ name }) => results.get(name)?.isApp && !isApp.get(name),
+  )
+  const part = { name: input.name, is_single: input.is_single === true, functions: withHttp }
+  const known = { isApp: new Map(withHttp.map(({ name }) => [name, true])), onlyTriggers: true }
+  const last =
+    withHttp.length > 0 ? await proposePlan(deps, () => new Plan(deps, part, known)) : undefined
+
+  // A deploy that is repeated after a failure changes nothing, and must fail as well.
+  deps.visit.rollouts.includeInCheck(stored.map(({ id }) => id))
+  const functions = (error ? [] : stored).map(({ id, name, version }) => {
+    const trial = trials.get(name)
+    return deployToWire(deps, {
+      fn: requireStored(deps, id),
+      version,
+      triggerId: last?.mainTriggerIds.get(id) ?? plan.mainTriggerIds.get(id),
+      formerSources: plan.formerSources,
+      start: trial?.isPostponed || trial === undefined ? results.get(name) : trial,
+    })
+  })
+  return { changes: [...plan.changes, ...(last?.changes ?? [])], functions, error }
+}
+
+/** Plans again after a conflict, because a concurrent deploy may have created the same objects. */
+async function proposePlan(deps: Deps, makePlan: () => Plan): Promise<Plan> {
+  let before = ''
+  for (let tries = 1; ; tries++) {
+    const plan = makePlan()
+    if (plan.commands.length === 0) return plan
+    const outcome = await propose(deps, plan.commands)
+    if (outcome.ok) return plan
+    const kinds = plan.commands.map(command => command.type).join()
+    if (kinds === before || tries === triesMax) throw new FndError(outcome.code)
+    before = kinds
+  }
+}
+
+async function propose(
+  { state, visit }: WithVisit<AdminDeps>,
+  commands: readonly ObjectCommand[],
+): Promise<Outcome> {
+  try {
+    return await visit.propose({ type: 'batch', commands })
+  } catch (error) {
+    if (!(error instanceof FndError) || error.code !== 'upgrade-pending') throw error
+  }
+  // An older node may support neither batches nor versions. All steps are checked before the first.
+  const steps = commands.map(one =>
+    one.type === 'fn.deploy' && one.percent === 100 ? { ...one, type: 'fn.update' as const } : one,
+  )
+  await state.checkUpgrade(steps)
+  let outcome: Outcome = { ok: true, object: null }
+  for (const step of steps) {
+    if (outcome.ok) outcome = await visit.propose(step)
+  }
+  return outcome
+}
+
+/** A concurrent request may have deleted the function. */
+function requireStored({ state }: Deps, id: string): Fn {
+  const fn = state.fn(id)
+  if (fn === undefined) throw new FndError('fn-not-found')
+  return fn
+}
+
+/** What was deployed may have become a version beside the current one. */
+function versionOf(deps: Deps, wanted: Fn): Version {
+  const versions = deps.state.versions(requireStored(deps, wanted.id))
+  const current = currentOf(versions)
+  const content = contentOf(wanted)
+  return [current, ...versions].find(one => Bun.deepEquals(one.content, content)) ?? current
+}
+
+interface Deployed extends Pick<Plan, 'formerSources'> {
+  readonly fn: Fn
+  /** As it was when the deploy was stored. */
+  readonly version: Version
+  readonly triggerId: string | undefined
+  readonly start: Trial | undefined
+}
+
+function deployToWire(deps: Deps, deployed: Deployed): WireDeploy {
+  const { fn, version, triggerId = '', formerSources, start } = deployed
+  const app = deps.state.app(fn.appId)
+  if (app === undefined) throw new FndError('fn-not-found')
+  const base = publicBase(deps.config, deps.visit.parts.request)
+  const versions = deps.state.versions(fn)
+  const current = currentOf(versions)
+  const trigger = deps.state.trigger(triggerId)
+  const service = serviceOf(deps, fn)
+  const counts = service && processCountsOf(service, fn.annotations)
+  const tcp = service && describeTcpPorts(fn)
+  const hasWeb = takesRequests(deps, fn) && (tcp === undefined || trigger !== undefined)
+  const formerSource = formerSources.get(triggerId)
+  const isWidened = formerSource?.endsWith('/*') === false && trigger?.source.endsWith('/*')
+  const { status, node, skipped } = start ?? {}
+  return {
+    app: appToWire(app),
+    fn: fnToWire(fn, base),
+    trigger: trigger ? triggerToWire(trigger, { base, appName: app.name }) : null,
+    version: versionToWire(deps, fn, version.number === current.number ? current : version, base),
+    ...(counts?.size ? { processes: Object.fromEntries(counts) } : {}),
+    ...(hasWeb ? {} : { has_web: false }),
+    ...(tcp && { tcp }),
+    ...(isWidened && versions.length > 1 ? { widened_from: formerSource } : {}),
+    ...(service && start && { start: { status, node, skipped } }),
+  }
+}

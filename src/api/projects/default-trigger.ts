@@ -1,0 +1,46 @@
+/** The trigger that a function gets if its project lists none. */
+import { FndError } from '../../base/errors.ts'
+import type { Fn, Trigger } from '../../model/objects.ts'
+import { methodsOverlap } from '../../model/routing/methods.ts'
+import type { Reads } from '../../store/state/state.ts'
+import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
+
+/** A function name may contain characters that a trigger name may not. */
+export function triggerNameOf({ name }: Pick<Fn, 'name'>): string {
+  return name.replace(/[^\w-]/g, '-')
+}
+
+/**
+ * The stored trigger that stays in that role. Other triggers may have been added by hand, as for a
+ * second domain. A function that specifies no path keeps its current one, unless it is pruned.
+ */
+export function findKeptTrigger(
+  { is_single: isSingle, prune }: ProjectInput,
+  { name, source }: ProjectFn,
+  stored: readonly Trigger[],
+): Trigger | undefined {
+  const own = stored.find(one => one.name === triggerNameOf({ name }))
+  if (source === undefined) return prune ? undefined : (own ?? stored[0])
+  if (!isSingle) return undefined
+  return stored.find(one => addressOf(one.source) === addressOf(source)) ?? own
+}
+
+export function widenToPrefix(source: string, isApp: boolean): string {
+  return isApp && !source.endsWith('/*') ? `${source.replace(/\/$/, '')}/*` : source
+}
+
+/** Throws `FndError` if the trigger moves to where another function has an exact path or a prefix. */
+export function checkPathIsFree(state: Reads, trigger: Trigger): void {
+  const address = addressOf(trigger.source)
+  const old = state.trigger(trigger.id)
+  if (old !== undefined && addressOf(old.source) === address) return
+  const isTaken = [address, `${address}/`, `${address}/*`]
+    .flatMap(source => state.triggersAt(trigger.appId, source))
+    .some(one => one.fnId !== trigger.fnId && methodsOverlap(one.annotations, trigger.annotations))
+  if (isTaken) throw new FndError('trigger-source-exists', { field: 'source' })
+}
+
+/** `/api` and `/api/*` count as the same address. */
+function addressOf(source: string): string {
+  return source.replace(/\/\*?$/, '')
+}

@@ -1,0 +1,145 @@
+/**
+ * A service that holds state has no trial start, because what a start writes cannot be taken back.
+ * Its deploy is stored first, and then checks the real start in the same way.
+ */
+import { FndError } from '../../base/errors.ts'
+import { commandsSetting } from '../../model/images/service.ts'
+import type { FnInput } from '../../model/inputs.ts'
+import { notice } from '../../model/notices.ts'
+import type { Fn } from '../../model/objects.ts'
+import { needsNodeMarker, onNodeAnnotations, runtimeSetting } from '../../model/services/runtime.ts'
+import { holdsState } from '../../model/services/stateful.ts'
+import { isStopped } from '../../model/services/stopped.ts'
+import type { RolloutService } from '../../rollout/service.ts'
+import type { StartQuery, StartResult } from '../../uptime/start-results.ts'
+import { databaseNotice } from '../../volumes/outside/databases.ts'
+import type { ProjectFn } from '../../wire/deploys.ts'
+import type { AdminDeps, WithVisit } from '../admin.ts'
+import { type AsFunction, neitherWarning } from '../deploy/image-mode.ts'
+import { serviceOf } from '../objects/deployed-hosts.ts'
+import type { EnvironmentDeps } from '../objects/environment.ts'
+import { fnPatch } from '../objects/validate.ts'
+import { blameFn, type Plan } from './plan.ts'
+import { type TriedProject, triedService } from './trial-starts.ts'
+import { type Attempt, attemptOf, type Starter, tryService } from './try-service.ts'
+
+export interface RealStartDeps extends EnvironmentDeps {
+  /** Undefined if no start is to be awaited. Rejects with `FndError` if the start fails. */
+  readonly waitForStart: (query: StartQuery) => Promise<StartResult | undefined>
+  readonly rollouts: Pick<RolloutService, 'waitFor' | 'list'>
+}
+
+type Deps = WithVisit<AdminDeps & RealStartDeps>
+
+type Timing = Pick<StartQuery, 'sinceMs' | 'signal'>
+
+export interface RealStarts {
+  /** By the name of the function. */
+  readonly results: ReadonlyMap<string, StartResult>
+  /** The error of the first service that did not start. */
+  readonly error: FndError | undefined
+}
+
+/** It includes unchanged services, because a project may be deployed again after a failure. */
+export async function checkRealStarts(
+  deps: Deps,
+  plan: Plan,
+  trials: TriedProject['trials'],
+  timing: Timing,
+): Promise<RealStarts> {
+  const { input, app } = plan
+  const results = new Map<string, StartResult>()
+  const check = async (given: ProjectFn): Promise<void> => {
+    const { name } = given
+    const [fn] = deps.state.fns({ appId: app.id, name }, { after: '', limit: 1 })
+    if (fn === undefined || !holdsState(fn) || isStopped(fn)) return
+    if (serviceOf(deps, fn)?.processes.web === undefined) return
+    const { isPostponed, asFunction } = trials.get(name) ?? {}
+    const scope = asFunction ? 'rollout' : isPostponed ? 'start' : 'repair'
+    const service = triedService(input, given)
+    try {
+      const starter = realStarter(deps, { ...timing, fn, scope }, service.mayUseNode)
+      const { result } = await tryService(deps.visit, service, starter)
+      if (result !== undefined) results.set(name, result)
+      if (result?.database !== undefined)
+        deps.visit.addNotice(databaseNotice(`${app.name}/${name}`, result.database))
+    } catch (error) {
+      // An image that exposes a port is meant to be a service, and its data waits for a correction.
+      const failure = error instanceof FndError ? error.failure : undefined
+      if (asFunction === undefined || failure?.exposed?.length !== 0)
+        throw blameFn(input, name, error)
+      const reason = [failure.reason, failure.output].filter(Boolean).join(': ')
+      await turnIntoFunction(deps, fn, asFunction, reason)
+    }
+  }
+  const checks = await Promise.allSettled(input.check ? input.functions.map(check) : [])
+  const error: unknown = checks.find(one => one.status === 'rejected')?.reason
+  if (error !== undefined && !(error instanceof FndError)) throw error
+  return { results, error }
+}
+
+/** Each change of the runtime is stored, and starts the service again on the same files. */
+function realStarter(deps: Deps, query: StartQuery, mayUseNode: boolean): Starter<StartResult> {
+  const { fn } = query
+  const start = async (own: StartQuery): Promise<Attempt<StartResult>> => {
+    const attempt = await attemptOf(deps.waitForStart(own))
+    if (attempt.error) return attempt
+    // Otherwise only the client needs the result of a rollout, and follows it.
+    if (attempt.result === undefined)
+      return mayUseNode && query.scope !== 'repair' ? waitForRollout(deps, own) : attempt
+    // A service that responds is restarted for a try only if it is new, and nobody depends on it.
+    return deps.state.currentVersion(fn).number === 1 ? attempt : { result: attempt.result }
+  }
+  return {
+    start: () => start(query),
+    async startOnNode({ result }) {
+      const sinceMs = performance.now()
+      await updateFn(deps, fn, { annotations: onNodeAnnotations })
+      // If the first start runs, a rollout replaces it, and the status of the second is needed.
+      return start({ ...query, sinceMs, scope: result ? 'rollout' : 'start' })
+    },
+    restoreRuntime() {
+      const runtime: unknown = JSON.parse(fn.annotations[runtimeSetting] ?? '""')
+      return updateFn(deps, fn, {
+        annotations: { [runtimeSetting]: runtime, [needsNodeMarker]: '' },
+      })
+    },
+  }
+}
+
+/** A version that replaces a working one first starts in its rollout. */
+async function waitForRollout(
+  { state, rollouts }: Deps,
+  { fn, signal }: StartQuery,
+): Promise<Attempt<never>> {
+  const rollout = state.rollout(fn.id)
+  if (rollout === undefined || (await rollouts.waitFor([fn.id], signal)) === 'done') return {}
+  // With another id, the failure is that of a later change.
+  const own = (await rollouts.list(fn.appId)).find(
+    one => one.fn_id === fn.id && one.id === rollout.id,
+  )
+  return own?.failure ? { hasFailedRollout: true, node: own.failure.node_version } : {}
+}
+
+async function turnIntoFunction(
+  deps: Deps,
+  fn: Fn,
+  { fn: wanted, reason }: AsFunction,
+  serviceReason: string,
+): Promise<void> {
+  const ofService = [commandsSetting, 'fnd.io/always-on'].filter(key => !wanted.annotations[key])
+  const annotations = Object.fromEntries(ofService.map(key => [key, '']))
+  await updateFn(deps, fn, {
+    memory: wanted.memoryMb,
+    idle_timeout: wanted.idleTimeoutS,
+    annotations,
+  })
+  const warning = neitherWarning(reason, serviceReason).slice(0, 1000)
+  deps.visit.addNotice(notice('image-mode-unknown', `warning: ${warning}`))
+}
+
+async function updateFn({ visit, clock }: Deps, fn: Fn, fields: FnInput): Promise<void> {
+  const patch = fnPatch(fields, fn)
+  const outcome = await visit.propose({ type: 'fn.update', id: fn.id, atMs: clock.nowMs(), patch })
+  if (!outcome.ok) throw new FndError(outcome.code)
+}

@@ -1,0 +1,91 @@
+/** Starts the changed code of a project once, before anything is stored. */
+import { FndError } from '../../base/errors.ts'
+import type { TryStart } from '../../exec/instances/trial.ts'
+import { imageServiceOf } from '../../model/images/service.ts'
+import type { Fn } from '../../model/objects.ts'
+import { onNodeAnnotations } from '../../model/services/runtime.ts'
+import { patchedFn } from '../../store/state/kinds/fns.ts'
+import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
+import type { AdminDeps, WithVisit } from '../admin.ts'
+import { detectMode, type ImageMode, type ModeDeps, withOwnCommand } from '../deploy/image-mode.ts'
+import { serviceOf } from '../objects/deployed-hosts.ts'
+import { fnPatch } from '../objects/validate.ts'
+import { checkStartCommand } from '../rules/starts.ts'
+import { blameFn, type Plan } from './plan.ts'
+import { attemptOf, type TriedService, tryService } from './try-service.ts'
+
+type Deps = WithVisit<AdminDeps & ModeDeps>
+
+export interface TriedProject {
+  /** The request, with the modes of images and the runtimes that the trial starts have found. */
+  readonly input: ProjectInput
+  /** By the name of the function. */
+  readonly trials: ReadonlyMap<string, ImageMode>
+}
+
+/** Rejects with `FndError` if code does not start. */
+export async function runTrialStarts(
+  deps: Deps,
+  plan: Plan,
+  signal: AbortSignal,
+): Promise<TriedProject> {
+  const trials = new Map<string, ImageMode>()
+  const functions: ProjectFn[] = []
+  for (const given of plan.input.functions) {
+    const fn = plan.changedFns.find(({ name }) => name === given.name)
+    if (!plan.input.check || fn === undefined || !(hasKnownMode(fn) || given.detect)) {
+      functions.push(given)
+      continue
+    }
+    // The code gets the app's secrets, and its failure is shown to the caller.
+    await deps.visit.record({ app: plan.app.name, object: fn.name }, 'fn.trial')
+    const wanted = { ...given, detect: !hasKnownMode(fn) }
+    const { trial, found } = await runTrialStart(deps, plan, fn, wanted).catch(error =>
+      Promise.reject(blameFn(plan.input, fn.name, error)),
+    )
+    if (signal.aborted) throw new FndError('client-gone')
+    trials.set(fn.name, trial)
+    functions.push(found)
+  }
+  return { input: { ...plan.input, functions }, trials }
+}
+
+/** `found` is `given` with what the start has revealed. Rejects with `FndError`. */
+export async function runTrialStart(
+  deps: Deps,
+  plan: Plan,
+  fn: Fn,
+  given: ProjectFn,
+  hosts: readonly string[] = plan.newHostsOf(fn),
+): Promise<{ trial: ImageMode; found: ProjectFn }> {
+  const { app } = plan
+  // A TCP server in a single file would fail its trial, with advice that cannot help.
+  if (fn.image.startsWith('bundle:')) checkStartCommand(deps, fn)
+  // An image may yet turn out to be a service.
+  const siblings = plan.changedFns
+    .filter(one => !one.image.startsWith('bundle:') || serviceOf(deps, one))
+    .map(({ name }) => name)
+  const tryStart: TryStart = (owner, tried) => deps.tryStart(owner, tried, hosts, siblings)
+  if (given.detect) {
+    const trial = await detectMode({ ...deps, tryStart }, { app, fn, input: given })
+    return { trial, found: trial.isService ? { ...withOwnCommand(given), is_app: true } : given }
+  }
+  const onNode = { annotations: onNodeAnnotations }
+  const { result, isOnNode } = await tryService(deps.visit, triedService(plan.input, given), {
+    start: () => attemptOf(tryStart(app, fn)),
+    startOnNode: () => attemptOf(tryStart(app, patchedFn(fn, fnPatch(onNode, fn)))),
+  })
+  const annotations = { ...given.annotations, ...onNodeAnnotations }
+  return { trial: result ?? { isApp: false }, found: isOnNode ? { ...given, annotations } : given }
+}
+
+export function triedService({ is_single }: ProjectInput, fn: ProjectFn): TriedService {
+  return {
+    subject: is_single ? 'the service' : `service ${fn.name}`,
+    mayUseNode: fn.try_node === true,
+  }
+}
+
+function hasKnownMode(fn: Fn): boolean {
+  return fn.image.startsWith('bundle:') || imageServiceOf(fn) !== undefined
+}

@@ -1,0 +1,80 @@
+/** Starts a service for its deploy, and switches it to Node if it works better there. */
+import { FndError } from '../../base/errors.ts'
+import type { Trial } from '../../exec/instances/trial.ts'
+import { notice } from '../../model/notices.ts'
+import type { Visit } from '../access/visit.ts'
+
+/** How one start has ended. Without a result or an error, nothing is known about it. */
+export interface Attempt<Result extends Trial> {
+  readonly result?: Result | undefined
+  readonly error?: FndError
+  /** It failed in a rollout, which reports that itself while the old version serves. */
+  readonly hasFailedRollout?: boolean
+  /** After a failure or a 5xx response on the embedded runtime: a version of Node to try. */
+  readonly node?: string | undefined
+}
+
+/** A way to start code: as a trial before the deploy is stored, or for real after that. */
+export interface Starter<Result extends Trial> {
+  start(): Promise<Attempt<Result>>
+  startOnNode(first: Attempt<Result>): Promise<Attempt<Result>>
+  /** Undoes what `startOnNode` has stored. */
+  restoreRuntime?(): Promise<void>
+}
+
+export interface TriedService {
+  /** What notices call it. */
+  readonly subject: string
+  readonly mayUseNode: boolean
+}
+
+/** Rejects with `FndError` if the code does not start. */
+export async function tryService<Result extends Trial>(
+  visit: Pick<Visit, 'addNotice'>,
+  { subject, mayUseNode }: TriedService,
+  starter: Starter<Result>,
+): Promise<{ result: Result | undefined; isOnNode: boolean }> {
+  const first = await starter.start()
+  if (mayUseNode && first.node !== undefined) {
+    const second = await starter.startOnNode(first)
+    const status = first.result?.status
+    const symptom = `${status ? `responds with ${status}` : 'does not start'} on the embedded runtime`
+    if (rankOf(second) > rankOf(first)) {
+      const message =
+        `${subject} runs on Node ${first.node}, because it ${symptom}; ` +
+        'pass --runtime embedded to switch back'
+      visit.addNotice(notice('runtime-switched', message))
+      return { result: second.result, isOnNode: true }
+    }
+    if (first.error && second.error) throw combineFailures(first.error, second.error)
+    await starter.restoreRuntime?.()
+    const message = `${subject} ${symptom}, and Node ${first.node} does not help`
+    visit.addNotice(notice('runtime-kept', message))
+  }
+  if (first.error) throw first.error
+  return { result: first.result, isOnNode: false }
+}
+
+/** Turns the failure of a start into a value. */
+export async function attemptOf<Result extends Trial>(
+  start: Promise<Result | undefined>,
+): Promise<Attempt<Result>> {
+  try {
+    const result = await start
+    return { result, node: result?.node }
+  } catch (error) {
+    if (!(error instanceof FndError)) throw error
+    return { error, node: error.failure?.node }
+  }
+}
+
+/** Frameworks catch what the runtime lacks and respond with 500, so that ranks below a success. */
+function rankOf({ result, error, hasFailedRollout }: Attempt<Trial>): number {
+  if (error || hasFailedRollout) return 0
+  return result?.status === undefined || result.status >= 500 ? 1 : 2
+}
+
+function combineFailures({ failure, message }: FndError, onNode: FndError): FndError {
+  if (failure === undefined || onNode.failure === undefined) return onNode
+  return new FndError(onNode.code, { message, failure: { ...failure, on_node: onNode.failure } })
+}
