@@ -1,8 +1,15 @@
 import { CliError } from '../base/cli-error.ts'
-import { parseExact, tryParseJson } from '../base/parse/json-text.ts'
+import { parseExact, stringifyExact, tryParseJson } from '../base/parse/json-text.ts'
 import { readJsonLines } from '../base/streams/json-lines.ts'
 import type { ClientConfig } from '../config/config.ts'
-import { commitHeader, damageHeader, deployAgeHeader, tokenPrefix } from '../model/access.ts'
+import {
+  commitHeader,
+  damageHeader,
+  deployAgeHeader,
+  featuresHeader,
+  tokenPrefix,
+} from '../model/access.ts'
+import { type Notice, noticesHeader, noticesPreference } from '../model/notices.ts'
 import {
   type InputArguments,
   type ItemOf,
@@ -37,24 +44,17 @@ interface OpenOptions extends Pick<Request, 'signal' | 'headers'> {
   readonly bytes?: Bun.BodyInit | undefined
 }
 
-/** The rollouts that one change has started. */
-export interface StartedRollouts {
-  /** The path that lists them. */
-  readonly path: string
-  /** Older servers send none. */
-  readonly id: string | undefined
-  /** When the change was sent, by `performance.now()`. */
-  readonly sentMs: number
-}
+/** The routes that may replace or stop instances. `changes.ts` sends them, and waits for that. */
+export type RolloutRoute = Extract<
+  RouteKey,
+  | `PUT /v2/${'apps' | 'fns'}/${string}`
+  | 'POST /v2/fns'
+  | `POST /fnd/v1/${'deploys' | 'projects'}`
+  | `${'PUT' | 'POST' | 'DELETE'} ${string}/${'secrets' | 'traffic' | 'restart' | 'stop' | 'start'}`
+  | `${'PUT' | 'POST' | 'DELETE'} ${string}/redis${'' | '/rotate' | '/flush'}`
+>
 
-export interface RunningDeploy {
-  /** By `performance.now()`. */
-  readonly startedMs: number
-  /** The trial start has warned of a 5xx response, so the rollout need not. */
-  hasRootWarning?: boolean
-}
-
-/** What the user should hear of. */
+/** What the client reports to the user, besides results and errors. */
 export interface ClientEvents {
   /** The first request that may change something is about to go to this context. */
   changing(context: string): void
@@ -64,16 +64,10 @@ export interface ClientEvents {
   missing(nodes: string): void
   /** The server has damaged rows, which its lists leave out. */
   damaged(): void
-  /** A change has started, replaced or stopped the processes of these functions. */
-  changed?(fnIds: readonly string[]): void
-  /** What a change has done to the files of a function. */
+  /** A warning or a note about a change. */
   notice?(text: string): void
   /** If set, a change that would discard a database is made only after this has resolved. */
   discarding?(warnings: readonly string[]): Promise<void>
-  /** A change of an app or a function awaits its response, until the result is disposed. */
-  sending(): Disposable
-  /** The response to the change waits for the result. */
-  rollouts(started: StartedRollouts): Promise<void>
 }
 
 /** An HTTP client for one server. It sends the token, and turns failures into `CliError`. */
@@ -83,8 +77,8 @@ export class FndClient {
   callsUrl: string
   /** The git commit that the following changes come from. */
   commit: string | undefined
-  /** The deploy that the following changes belong to. */
-  deploy: RunningDeploy | undefined
+  /** When the deploy began that the following changes belong to, by `performance.now()`. */
+  deployStartedMs: number | undefined
   readonly #config: ClientConfig
   readonly #events: ClientEvents | undefined
   readonly #servers: LocalServers | undefined
@@ -93,6 +87,7 @@ export class FndClient {
   #unannounced: string | undefined
   /** The server's cluster version, once it is known to be fnd. */
   #version: number | undefined
+  #features: readonly string[] = []
 
   constructor(given: ClientConfig, servers?: LocalServers, events?: ClientEvents) {
     const { context, ...located } = servers?.locate(given) ?? given
@@ -122,6 +117,11 @@ export class FndClient {
     return this.accessToken === undefined ? this.#token : undefined
   }
 
+  /** Whether the last response has announced this feature. */
+  hasFeature(name: string): boolean {
+    return this.#features.includes(name)
+  }
+
   /** Returns a client for the same server. */
   withToken(token: string): FndClient {
     return new FndClient({ ...this.#config, token }, this.#servers)
@@ -139,16 +139,12 @@ export class FndClient {
     if (request.isPublic === true) return await this.#fetch(target, request)
     // A change is checked first, because it may hold a secret or end the server.
     if (isChange(request)) this.#version ??= await this.#identify(request)
-    const { response, sentMs } = await this.#sendConfirmed(target, request)
-    const changed = response.headers.get('fnd-changed-fns')
-    if (changed !== null) this.#events?.changed?.(changed.split(','))
-    const notices = response.headers.get('fnd-notices')
-    if (notices !== null) this.#events?.notice?.(decodeURIComponent(notices))
-    const path = response.headers.get('fnd-rollout-path')
-    const id = response.headers.get('fnd-rollout-id') ?? undefined
-    if (path?.startsWith('/fnd/v1/')) await this.#events?.rollouts({ path, id, sentMs })
+    const [response, notices] = await splitNotices(await this.#sendConfirmed(target, request))
+    for (const text of notices) this.#events?.notice?.(text)
     const shown = versionShownBy(response)
     this.#version = shown ?? this.#version
+    if (shown !== undefined)
+      this.#features = response.headers.get(featuresHeader)?.split(/, */) ?? []
     const isBelieved = response.ok || response.status === 404 || response.headers.has('fn-call-id')
     if (shown !== undefined || !isBelieved) return response
     this.#version ??= await this.#identify(request)
@@ -156,22 +152,18 @@ export class FndClient {
     return response
   }
 
-  async #sendConfirmed(target: string, request: Request) {
-    const sendWith = async (headers: Headers) => {
-      using _ = mayRollOut(target, request) ? this.#events?.sending() : undefined
-      const sentMs = performance.now()
-      return { sentMs, response: await this.#fetch(target, { ...request, headers }) }
-    }
-    const headers = new Headers(request.headers)
+  async #sendConfirmed(target: string, request: Request): Promise<Response> {
     // A stream cannot be sent twice, so its command asks beforehand.
     const asksFirst = isChange(request) && !(request.body instanceof ReadableStream)
-    if (!asksFirst || this.#events?.discarding === undefined) return sendWith(headers)
-    const first = await sendWith(new Headers([...headers, ['prefer', 'confirm-discards']]))
-    if (first.response.status !== 409) return first
-    const { code, message } = Object(tryParseJson(await first.response.clone().text()))
+    if (!asksFirst || this.#events?.discarding === undefined) return this.#fetch(target, request)
+    const headers = new Headers(request.headers)
+    headers.append('prefer', 'confirm-discards')
+    const first = await this.#fetch(target, { ...request, headers })
+    if (first.status !== 409) return first
+    const { code, message } = Object(tryParseJson(await first.clone().text()))
     if (code !== 'discards-database') return first
     await this.#events.discarding(String(message).split('\n'))
-    return sendWith(headers)
+    return this.#fetch(target, request)
   }
 
   async #identify({ signal }: Request): Promise<number> {
@@ -187,7 +179,7 @@ export class FndClient {
     const headers = new Headers(request.headers)
     if (request.isPublic !== true && this.commit) headers.set(commitHeader, this.commit)
     if (request.isPublic !== true && isChange(request) && this.#events !== undefined) {
-      headers.append('prefer', 'respond-async')
+      headers.append('prefer', noticesPreference)
     }
     const url = target.startsWith('/') ? `${this.url}${target}` : target
     // A stored token goes only to the URL that it was stored for.
@@ -242,8 +234,8 @@ export class FndClient {
   ): Promise<RouteResponse<Key>> {
     const headers = new Headers(input.headers)
     if (input.body !== undefined) headers.set('content-type', 'application/json')
-    if (this.deploy !== undefined) {
-      headers.set(deployAgeHeader, String(Math.floor(performance.now() - this.deploy.startedMs)))
+    if (this.deployStartedMs !== undefined) {
+      headers.set(deployAgeHeader, String(Math.floor(performance.now() - this.deployStartedMs)))
     }
     const body = input.bytes ?? JSON.stringify(input.body)
     const response = await this.send(path, { method, headers, body, signal: input.signal })
@@ -261,7 +253,10 @@ export class FndClient {
   }
 
   /** Returns the body of a route's successful response, and throws `CliError` for any other. */
-  request<Key extends RouteKey>(key: Key, ...[input]: InputArguments<Key>): Promise<ResultOf<Key>> {
+  request<Key extends Exclude<RouteKey, RolloutRoute>>(
+    key: Key,
+    ...[input]: InputArguments<Key>
+  ): Promise<ResultOf<Key>> {
     return this.#json(targetOf(key, input), input?.body) as Promise<ResultOf<Key>>
   }
 
@@ -273,11 +268,16 @@ export class FndClient {
     if (response.status === 503 && method === 'GET' && !path.includes('consistency=')) {
       return this.#readStale(path, await this.failure(response))
     }
+    return this.read(response)
+  }
+
+  /** Returns the body of a successful response, and throws `CliError` for any other. */
+  async read<Key extends RouteKey>(response: RouteResponse<Key>): Promise<ResultOf<Key>> {
     if (!response.ok) throw await this.failure(response)
-    if (response.status === 204) return undefined
+    if (response.status === 204) return undefined as ResultOf<Key>
     try {
       // A number in an annotation may have more digits than a double.
-      return parseExact(await response.text())
+      return parseExact(await response.text()) as ResultOf<Key>
     } catch (cause) {
       throw this.#notJson(cause)
     }
@@ -362,12 +362,13 @@ function isChange({ method = 'GET' }: Request): boolean {
   return method !== 'GET' && method !== 'HEAD'
 }
 
-const rolloutPaths = [
-  /^\/v2\/(apps|fns)\/[^/]+$/,
-  /^\/fnd\/v1\/(deploys|projects)$/,
-  /^\/fnd\/v1\/(apps|fns)\/[^/]+\/(secrets|traffic|restart|redis|redis\/rotate)$/,
-]
-
-function mayRollOut(path: string, request: Request): boolean {
-  return isChange(request) && rolloutPaths.some(pattern => pattern.test(path))
+/** Takes the notices out of the response, so that the rest is the body that its route defines. */
+async function splitNotices(response: Response): Promise<[Response, string[]]> {
+  if (response.headers.get('preference-applied') !== noticesPreference) {
+    // Older servers and downloads have them in a header.
+    const header = response.headers.get(noticesHeader)
+    return [response, header === null ? [] : [decodeURIComponent(header)]]
+  }
+  const { notices, ...body } = parseExact(await response.text()) as { notices: Notice[] }
+  return [new Response(stringifyExact(body), response), notices.map(({ message }) => message)]
 }

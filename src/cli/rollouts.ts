@@ -1,15 +1,27 @@
 /** Follows the rollouts that a change has started, until the new instances serve. */
+
+import { setTimeout as sleep } from 'node:timers/promises'
 import { CliError } from '../base/cli-error.ts'
 import { shellWord } from '../base/shell-word.ts'
-import type { RolloutList, RolloutStatus } from '../wire/versions.ts'
-import type { FndClient, StartedRollouts } from './client.ts'
+import type { RolloutList, RolloutStatus, RootError } from '../wire/versions.ts'
+import type { FndClient } from './client.ts'
 import { reportOf, rootWarning } from './deploy/commit/start-failure.ts'
-import { RolloutFailure } from './rollout-failure.ts'
-import type { Terminal } from './terminal.ts'
+import type { Session } from './session.ts'
 
-export interface RolloutFlags {
-  readonly wait?: unknown
-  readonly check?: unknown
+/** The rollouts that one change has started. */
+export interface StartedRollouts {
+  /** The path that lists them. */
+  readonly path: string
+  /** Older servers send none. */
+  readonly id: string | undefined
+  /** When the change was sent, by `performance.now()`. */
+  readonly sentMs: number
+}
+
+export interface EndedRollouts {
+  readonly failed: readonly (RolloutStatus & { readonly isSuperseded: boolean })[]
+  /** Of the instances that have started since the change. */
+  readonly rootErrors: readonly RootError[]
 }
 
 const pollMsMax = 250
@@ -18,13 +30,33 @@ const quietMs = 500
 /** How long the server may be unreachable or without a leader. */
 const outageMsMax = 30_000
 
-/** Throws `CliError` if a rollout fails. */
+/**
+ * Throws `CliError` if a rollout fails. The command has already warned that the functions in
+ * `warnedFnIds` respond with 5xx.
+ */
 export async function followRollouts(
-  { client, terminal }: { readonly client: FndClient; readonly terminal: Terminal },
-  { path, id, sentMs }: StartedRollouts,
-  { wait, check }: RolloutFlags,
+  session: Session,
+  started: StartedRollouts | undefined,
+  warnedFnIds: readonly string[] = [],
 ): Promise<void> {
-  if (wait === false) return terminal.note('the rollout goes on; fnd status warns if it fails')
+  const { terminal, flags } = session
+  if (started === undefined) return
+  if (flags.wait === false)
+    return terminal.note('the rollout goes on; fnd status warns if it fails')
+  const { failed, rootErrors } = await waitForRollouts(session, started)
+  const warnings = rootErrors
+    .filter(one => !warnedFnIds.includes(one.fn_id))
+    .map(({ app, fn, status }) => rootWarning(`${app}/${fn}`, status))
+  // Several nodes may report the same.
+  for (const warning of new Set(warnings)) terminal.note(warning)
+  throwIfFailed(failed)
+}
+
+/** Shows the progress until the rollouts have ended. */
+export async function waitForRollouts(
+  { client, terminal, flags }: Session,
+  { path, id, sentMs }: StartedRollouts,
+): Promise<EndedRollouts> {
   const startedMs = performance.now()
   const shown = new Set<string>()
   /** The functions that this change has rolled out. An app's list also has those of others. */
@@ -39,7 +71,7 @@ export async function followRollouts(
     for (const one of items) if (id !== undefined && one.id === id) own.add(one.fn_id)
     // Without a trial start, a first instance may be one that never listens.
     const open = items.filter(
-      ({ state }) => state === 'running' || (state === 'warming' && check !== false),
+      ({ state }) => state === 'running' || (state === 'warming' && flags.check !== false),
     )
     const passedMs = performance.now() - startedMs
     const lines = open.flatMap(one => (one.has_pause || passedMs >= quietMs ? progressOf(one) : []))
@@ -47,11 +79,46 @@ export async function followRollouts(
     for (const line of lines) if (!shown.has(line)) terminal.note(line)
     for (const line of lines) shown.add(line)
     if (open.length === 0) {
-      const warnings = client.deploy?.hasRootWarning ? [] : rootWarnings(list, sentMs)
-      for (const warning of warnings) terminal.note(warning)
-      return throwIfFailed(items, isSuperseded)
+      const failed = items.filter(one => one.failure !== undefined)
+      return {
+        failed: failed.map(one => ({ ...one, isSuperseded: isSuperseded(one) })),
+        rootErrors: (list.root_errors ?? []).filter(
+          one => one.age_ms <= performance.now() - sentMs,
+        ),
+      }
     }
     await Bun.sleep(Math.min(pollMsMax, 20 + passedMs / 10))
+  }
+}
+
+/** Shows the progress of rollouts for which the server waits, until the result is disposed. */
+export function watchRollouts({ client, terminal }: Session, fnIds: readonly string[]) {
+  const ended = new AbortController()
+  const { signal } = ended
+  const shown = new Set<string>()
+  const running = new Map<string, readonly RolloutStatus[]>()
+  const watch = async (fn_id: string): Promise<void> => {
+    while (!signal.aborted) {
+      await sleep(quietMs, undefined, { signal })
+      const response = await client.open('GET /fnd/v1/fns/:fn_id/rollouts', { fn_id, signal })
+      const { items } = response.ok ? await response.json() : { items: [] }
+      const open = items.filter(({ state }) => state === 'running')
+      running.set(fn_id, open)
+      for (const line of open.map(progressOf)) {
+        if (!shown.has(line)) terminal.note(line)
+        shown.add(line)
+      }
+    }
+  }
+  // The request itself reports a server that cannot be reached.
+  for (const id of fnIds) void watch(id).catch(() => undefined)
+  return {
+    /** Undefined while no rollout is known to run. */
+    describeInterruption(): string | undefined {
+      const items = [...running.values()].flat()
+      return items.length === 0 ? undefined : interruptionOf(items)
+    },
+    [Symbol.dispose]: () => ended.abort(),
   }
 }
 
@@ -71,12 +138,6 @@ function interruptionOf(items: readonly RolloutStatus[]): string {
     'the change is stored, and its rollout goes on; fnd status warns if it fails',
     ...(rollbacks.length > 0 ? rollbacks : [general]),
   ].join('\n')
-}
-
-/** Leaves out the instances that started before the change, and the repeats of other nodes. */
-function rootWarnings({ root_errors: errors = [] }: RolloutList, sentMs: number): Set<string> {
-  const recent = errors.filter(({ age_ms: ageMs }) => ageMs <= performance.now() - sentMs)
-  return new Set(recent.map(({ app, fn, status }) => rootWarning(`${app}/${fn}`, status)))
 }
 
 async function poll(client: FndClient, path: string): Promise<RolloutList> {
@@ -129,16 +190,12 @@ export function progressOf({
   return `${app}/${fn}: starting new instances while the old ones serve${where}`
 }
 
-function throwIfFailed(
-  items: readonly RolloutStatus[],
-  isSuperseded: (one: RolloutStatus) => boolean,
-): void {
-  const failed = items.filter(({ failure }) => failure !== undefined)
+function throwIfFailed(failed: EndedRollouts['failed']): void {
   const [first] = failed
   if (first === undefined) return
   const lines = failed.flatMap(one => {
     const { app, fn, failure } = one
-    const change = isSuperseded(one) ? 'the later change' : 'this change'
+    const change = one.isSuperseded ? 'the later change' : 'this change'
     return failure
       ? `${app}/${fn} does not start with ${change}, and keeps running as before: ${reportOf(failure)}`
       : []
@@ -149,5 +206,5 @@ function throwIfFailed(
     ? `; if the health check is wrong: fnd fns update ${shellWord(path)} --health-path <path>`
     : ''
   const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${shellWord(path)}${healthHint}`
-  throw new RolloutFailure(lines.join('\n'), hint, failed)
+  throw new CliError('failed', lines.join('\n'), { hint })
 }

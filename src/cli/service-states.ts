@@ -1,4 +1,5 @@
 /** Makes a command's result depend on whether the services that it has changed then run. */
+
 import { CliError } from '../base/cli-error.ts'
 import { shellWord } from '../base/shell-word.ts'
 import { isOneOffType } from '../model/process-types.ts'
@@ -6,6 +7,7 @@ import { isTrouble, serviceName, serviceText } from '../model/services/state.ts'
 import type { WireService } from '../wire/services.ts'
 import type { FndClient } from './client.ts'
 import { printable } from './output/terminal-text.ts'
+import type { Session } from './session.ts'
 import type { Terminal } from './terminal.ts'
 
 /**
@@ -40,12 +42,14 @@ export async function listServices(
   return (await response.json()).items
 }
 
-/** Throws `CliError` if the expectation is not met. */
+/** Waits until the services have settled. Throws `CliError` if the expectation is not met. */
 export async function checkServices(
-  { client, terminal }: { readonly client: FndClient; readonly terminal: Terminal },
+  { client, terminal, flags }: Session,
   fnIds: readonly string[],
   expectation: Expectation,
 ): Promise<void> {
+  const { wait, check, stopFirst } = flags
+  if (fnIds.length === 0 || wait === false || check === false || stopFirst) return
   using _ = terminal.interrupts.explain(() => 'the change is stored; fnd status shows its result')
   const services = await waitUntilSettled(client, terminal, fnIds)
   const { warnings, failures } = judge(services, expectation)

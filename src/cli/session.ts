@@ -13,8 +13,6 @@ import {
   programSummary,
 } from './help/text.ts'
 import type { Machine } from './machine.ts'
-import type { RolloutFlags } from './rollouts.ts'
-import type { Expectation } from './service-states.ts'
 import type { Terminal } from './terminal.ts'
 
 /** The arguments, environment and terminal of the process, supplied by `main.ts`. */
@@ -26,7 +24,10 @@ export interface Host {
   readonly machine?: Machine<CliCommand, Session>
 }
 
-export interface GlobalOptions extends ContextFlags, RolloutFlags {
+export interface GlobalOptions extends ContextFlags {
+  /** False skips the wait for rollouts. Other commands give the flag other values. */
+  readonly wait?: unknown
+  readonly check?: unknown
   readonly json?: boolean
   /** Such a restart promises only that the old instances stop. */
   readonly stopFirst?: boolean
@@ -41,16 +42,12 @@ export class Session {
   readonly isJson: boolean
   readonly flags: GlobalOptions
   readonly discards: DiscardPrompt
-  readonly #expectation: Expectation
-  /** The functions that the command has changed, and whose states are not checked yet. */
-  readonly #changed = new Set<string>()
   #client: FndClient | undefined
   readonly #warned = new Set<string>()
   /** The missing nodes of the last warning. */
   #missing = ''
 
-  constructor(host: Host, flags: GlobalOptions, expectation: Expectation = 'stored') {
-    this.#expectation = expectation
+  constructor(host: Host, flags: GlobalOptions) {
     this.host = host
     this.terminal = host.terminal
     this.flags = flags
@@ -79,20 +76,14 @@ export class Session {
     return this.#client
   }
 
-  /** Waits for the services that were changed. Throws `CliError` if one is not as promised. */
-  async checkServices(expectation: Expectation = this.#expectation): Promise<void> {
-    const fnIds = [...this.#changed]
-    this.#changed.clear()
-    const { wait, check, stopFirst } = this.flags
-    if (fnIds.length === 0 || wait === false || check === false || stopFirst) return
-    const { checkServices } = await import('./service-states.ts')
-    await checkServices(this, fnIds, expectation)
-  }
-
   /** Prints a command's result: `value` with `--json`, otherwise `text`. */
   async print(value: unknown, text: () => string): Promise<void> {
-    await this.checkServices()
     await this.terminal.line(this.isJson ? JSON.stringify(value, null, 2) : text())
+  }
+
+  /** Leaves out the warnings that the user has already confirmed. */
+  showNotice(text: string): void {
+    for (const line of this.discards.withoutShown(text.split('\n'))) this.terminal.note(line)
   }
 
   #warnOnce(subject: string, text: string): void {
@@ -104,21 +95,10 @@ export class Session {
     const { config } = this
     return new FndClient(config, this.host.machine, {
       changing: context => this.terminal.note(`using context ${context} (${config.url})`),
-      changed: fnIds => {
-        for (const id of fnIds) this.#changed.add(id)
-      },
-      notice: text => {
-        for (const line of this.discards.withoutShown(text.split('\n'))) this.terminal.note(line)
-      },
+      notice: text => this.showNotice(text),
       ...(this.discards.asks && { discarding: warnings => this.discards.confirm(warnings) }),
       stale: reason =>
         this.#warnOnce('stale', `${reason}; showing possibly stale data from ${config.url}`),
-      sending: () =>
-        this.terminal.interrupts.explain(
-          () => 'the server has not responded yet; fnd audit shows whether it made the change',
-        ),
-      rollouts: async started =>
-        (await import('./rollouts.ts')).followRollouts(this, started, this.flags),
       missing: nodes => {
         if (nodes === this.#missing) return
         this.#missing = nodes
@@ -140,7 +120,6 @@ export class CliCommand extends Command {
   readonly #examples: Example[] = []
   #commonOptions: readonly string[] | undefined
   #isSuperseded = false
-  #expectation: Expectation | undefined
 
   constructor(host: Host, name?: string) {
     super(name)
@@ -154,20 +133,10 @@ export class CliCommand extends Command {
   /** Sets the action, which receives a session before its own arguments. */
   run<A extends unknown[]>(action: (session: Session, ...args: A) => Promise<void>): this {
     return this.action(async (...args) => {
-      const session = new Session(
-        this.host,
-        this.optsWithGlobals<GlobalOptions>(),
-        this.#expectation,
-      )
+      const session = new Session(this.host, this.optsWithGlobals<GlobalOptions>())
       // Commander passes the options and the command itself as the last two arguments.
       await action(session, ...(args.slice(0, -1) as A))
     })
-  }
-
-  /** Makes the command fail unless the services that it changes end up like this. */
-  expects(expectation: Expectation): this {
-    this.#expectation = expectation
-    return this
   }
 
   /** Adds a command line to the examples in the help. */

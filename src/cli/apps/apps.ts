@@ -3,6 +3,7 @@ import { networkAnnotations } from '../../model/app-network.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import type { BodyOf } from '../../wire/client.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
+import { changeAndWait } from '../changes.ts'
 import { confirmOnTerminal, yesOption } from '../confirm.ts'
 import { keyJson, keyValue, noWaitOption } from '../flags/options.ts'
 import { countByKind } from '../fn-kinds.ts'
@@ -110,7 +111,7 @@ function addUpdate(apps: CliCommand): void {
     .run(async (session, name: string, options: AppOptions) => {
       const old = await requireApp(session.client, name)
       await confirmConfigChange(session, old, changeOf(options.config ?? {}))
-      const app = await session.client.request('PUT /v2/apps/:app_id', {
+      const app = await changeAndWait(session, 'PUT /v2/apps/:app_id', {
         app_id: old.id,
         body: appFieldsFrom(options),
       })

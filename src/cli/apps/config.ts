@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
 import { shellWord } from '../../base/shell-word.ts'
+import { changeAndWait } from '../changes.ts'
 import { yesOption } from '../confirm.ts'
 import { type EnvFiles, envFile } from '../env-file.ts'
 import { spacedNameWarnings } from '../flags/input-warnings.ts'
@@ -145,8 +146,8 @@ async function targetOf(session: Session, path: string): Promise<Target> {
       const body = { config, ...(empty.length === 0 ? {} : { empty_config: empty }) }
       if (fn === undefined) await confirmConfigChange(session, app, changeOf(config, empty))
       const changed = fn
-        ? await client.request('PUT /v2/fns/:fn_id', { fn_id: fn.id, body })
-        : await client.request('PUT /v2/apps/:app_id', { app_id: app.id, body })
+        ? await changeAndWait(session, 'PUT /v2/fns/:fn_id', { fn_id: fn.id, body })
+        : await changeAndWait(session, 'PUT /v2/apps/:app_id', { app_id: app.id, body })
       const all = { ...config, ...Object.fromEntries(empty.map(name => [name, ''])) }
       if (path.includes('/')) await noteCanaries(session, object.id, { config: all })
       return changed.config ?? {}

@@ -7,6 +7,7 @@ import type { WireApp, WireFn } from '../../wire/objects.ts'
 import type { WireService } from '../../wire/services.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { fetchSummary, historyFields, type Summary } from '../calls/history/summary.ts'
+import { changeAndWait } from '../changes.ts'
 import type { FndClient } from '../client.ts'
 import { addFnOptions, fnFieldsFrom } from '../flags/function-options.ts'
 import { type FnOptions, fnArgumentHelp, noWaitOption } from '../flags/options.ts'
@@ -135,7 +136,7 @@ function addUpdate(fns: CliCommand): void {
       const { app, fn } = await requireFn(session.client, path)
       const image = options.image && (await expandImage(session.client, fn, options.image))
       const fields = { ...fnFieldsFrom(options, { emptyRemoves: true }), image }
-      const changed = await session.client.request('PUT /v2/fns/:fn_id', {
+      const changed = await changeAndWait(session, 'PUT /v2/fns/:fn_id', {
         fn_id: fn.id,
         body: fields,
       })

@@ -1,8 +1,10 @@
 /** `fnd fns scale`, and the process types in the output of other commands. */
+
 import { CliError } from '../../base/cli-error.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
 import type { WireProcessType } from '../../wire/functions.ts'
+import { changeAndWait } from '../changes.ts'
 import type { Deployed } from '../deploy/types.ts'
 import { fetchRunningFn, requireFn } from '../objects.ts'
 import type { CliCommand } from '../session.ts'
@@ -31,7 +33,7 @@ export function addScale(fns: CliCommand): void {
       }
       const text = Array.from(counts, pair => pair.join('=')).join()
       const annotations = { [annotationKeyOf(setting)]: text }
-      await session.client.request('PUT /v2/fns/:fn_id', { fn_id: fn.id, body: { annotations } })
+      await changeAndWait(session, 'PUT /v2/fns/:fn_id', { fn_id: fn.id, body: { annotations } })
       await session.print(
         Object.fromEntries(counts),
         () => `${path} is set to run ${text || 'no processes'}`,

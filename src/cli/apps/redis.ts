@@ -1,5 +1,6 @@
 import { isLoopback } from '../../base/parse/address.ts'
 import type { WireRedis } from '../../wire/redis.ts'
+import { changeAndWait } from '../changes.ts'
 import { confirmOnTerminal, yesOption } from '../confirm.ts'
 import { noWaitOption } from '../flags/options.ts'
 import { requireApp } from '../objects.ts'
@@ -62,7 +63,7 @@ export function addRedis(program: CliCommand): void {
           `This deletes ${keys} of ${app}.\n${exportAdvice(app)}`,
           app,
         )
-      const state = await client.request(route, input)
+      const state = await changeAndWait(session, route, input)
       if (keys !== undefined) terminal.note(`deleted ${keys}`)
       const notes = name === 'enable' ? notConnected(state).map(text => `note: ${text}`) : []
       await session.print(state, () => [done(app), ...notes].join('\n'))

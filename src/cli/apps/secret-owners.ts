@@ -3,6 +3,7 @@ import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
 import type { WireApp } from '../../wire/objects.ts'
 import type { SecretsInput, WirePendingSecret, WireSecret } from '../../wire/secrets.ts'
+import { changeAndWait } from '../changes.ts'
 import type { FndClient } from '../client.ts'
 import { findApp, listSecrets, type Owner, requireFn, requireOwnerApp } from '../objects.ts'
 import { isUnknownRoute, tooOldError } from '../provenance.ts'
@@ -28,9 +29,9 @@ export async function requireSecretOwner(
 ): Promise<SecretOwner> {
   const { client } = session
   try {
-    if (path.includes('/')) return stored(client, { fn_id: (await requireFn(client, path)).fn.id })
+    if (path.includes('/')) return stored(session, { fn_id: (await requireFn(client, path)).fn.id })
     const app = await requireOwnerApp(client, path)
-    return { ...stored(client, { app_id: app.id }), app }
+    return { ...stored(session, { app_id: app.id }), app }
   } catch (error) {
     if (!(error instanceof CliError) || !hasCode(error, 'app-not-found', 'fn-not-found'))
       throw error
@@ -38,17 +39,17 @@ export async function requireSecretOwner(
   }
 }
 
-function stored(client: FndClient, owner: Owner): SecretOwner {
+function stored(session: Session, owner: Owner): SecretOwner {
   return {
-    list: () => listSecrets(client, owner),
-    update: async body => (await updateSecrets(client, owner, body)).items,
+    list: () => listSecrets(session.client, owner),
+    update: async body => (await updateSecrets(session, owner, body)).items,
   }
 }
 
-export function updateSecrets(client: FndClient, owner: Owner, body: SecretsInput) {
+function updateSecrets(session: Session, owner: Owner, body: SecretsInput) {
   return 'fn_id' in owner
-    ? client.request('PUT /fnd/v1/fns/:fn_id/secrets', { ...owner, body })
-    : client.request('PUT /fnd/v1/apps/:app_id/secrets', { ...owner, body })
+    ? changeAndWait(session, 'PUT /fnd/v1/fns/:fn_id/secrets', { ...owner, body })
+    : changeAndWait(session, 'PUT /fnd/v1/apps/:app_id/secrets', { ...owner, body })
 }
 
 /** Empty on a server of an older release. */
@@ -85,7 +86,7 @@ async function undeployedOwner(
     async update(body) {
       const { id } = app ?? (await client.request('POST /v2/apps', { body: { name: appName } }))
       if (app === undefined) terminal.note(`created app ${appName}`)
-      if (name === undefined) return stored(client, { app_id: id }).update(body)
+      if (name === undefined) return stored(session, { app_id: id }).update(body)
       const items = await updatePendingSecrets(client, id, name, body)
       if (items.length > 0) terminal.note(`${path} gets its secrets with its first deploy`)
       return items

@@ -32,7 +32,6 @@ export function addRestore(program: CliCommand): void {
     .option('--at <time>', "the bucket's last point up to this time, such as 2h")
     .option('--incomplete', 'leave out what needs a damaged object of the bucket')
     .option(...yesOption)
-    .expects('running')
     .example('fnd restore fnd.backup --app shop', 'replace one app, and leave the others')
     .example('fnd restore fnd.backup --data ./fnd-data', 'then: fnd --data ./fnd-data')
     .example('fnd restore fnd.backup --data ./drill --paused', 'test a backup beside production')

@@ -1,4 +1,5 @@
 /** The subcommands of `fnd calls` that change calls, or pause and resume them. */
+
 import { Option } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { FndError } from '../../base/errors.ts'
@@ -8,6 +9,7 @@ import { pausedSetting } from '../../model/retry-policy.ts'
 import type { InputOf } from '../../wire/client.ts'
 import { listBacklogs } from '../backlogs.ts'
 import { bodyFrom } from '../body.ts'
+import { changeAndWait } from '../changes.ts'
 import { fnArgumentHelp } from '../flags/options.ts'
 import { requireFn } from '../objects.ts'
 import { tooOldError } from '../provenance.ts'
@@ -185,7 +187,7 @@ async function setPause(session: Session, path: string, isPaused: boolean): Prom
   const { client } = session
   const { app, fn } = await requireFn(client, path)
   const wasPaused = fn.annotations?.[pausedSetting] === true
-  await client.request('PUT /v2/fns/:fn_id', {
+  await changeAndWait(session, 'PUT /v2/fns/:fn_id', {
     fn_id: fn.id,
     body: { annotations: { [pausedSetting]: isPaused || '' } },
   })

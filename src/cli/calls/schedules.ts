@@ -11,6 +11,7 @@ import {
 } from '../../model/schedules/schedule.ts'
 import type { WireSchedule } from '../../wire/schedules.ts'
 import { idPattern } from '../backlogs.ts'
+import { changeAndWait } from '../changes.ts'
 import { readTextFile } from '../env-file.ts'
 import { fnArgumentHelp } from '../flags/options.ts'
 import { requireFn } from '../objects.ts'
@@ -138,12 +139,12 @@ async function requireSchedule(
 
 /** Stores a schedule; `null` removes it. */
 async function store(
-  { client }: Session,
+  session: Session,
   fnId: string,
   name: string,
   value: object | null,
 ): Promise<void> {
-  await client.request('PUT /v2/fns/:fn_id', {
+  await changeAndWait(session, 'PUT /v2/fns/:fn_id', {
     fn_id: fnId,
     body: {
       annotations: { [schedulePrefix + name]: value },

@@ -1,4 +1,4 @@
-/** A file, a directory or an image as an app with one function. */
+/** Turns a file, a directory or an image into a project with one function. */
 
 import { resolve } from 'node:path'
 import { assert } from '../../base/errors.ts'
@@ -19,8 +19,8 @@ import {
 import { type ImageChoices, planImage, removedCommands } from './build/image-mode.ts'
 import { buildInputsOf } from './build/inputs.ts'
 import { buildForServer } from './build/local-docker.ts'
+import { hostFieldsFrom } from './flags/hosts.ts'
 import { namesOf } from './flags/names.ts'
-import { functionRequest } from './old-servers/commit.ts'
 import { hasCommandVersion } from './old-servers/features.ts'
 import { deploy } from './pipeline.ts'
 import { checkConflicts, digestKey, sourceKey, sourceOf } from './plan/conflicts.ts'
@@ -36,9 +36,15 @@ import type {
   Target,
 } from './types.ts'
 
-function singleTarget(session: Session, options: NamedOptions, build: FnSource['build']): Target {
-  const plan: Target['plan'] = async fns => fns.map(fn => functionRequest(session, fn, options))
-  return { app: options.app, fns: [{ name: options.name, build }], plan }
+function singleTarget(options: NamedOptions, build: FnSource['build']): Target {
+  const { app, name, path, trigger } = options
+  const fields = {
+    ...fnFieldsFrom(options),
+    ...hostFieldsFrom(options),
+    ...(path !== undefined && { source: path.replace(/^\/*/, '/') }),
+    ...(!trigger && { triggers: [] }),
+  }
+  return { app: { name: app, is_single: true }, fns: [{ name, fields, build }] }
 }
 
 export function deploySingle(
@@ -49,7 +55,7 @@ export function deploySingle(
 ): Promise<DeployResult> {
   const startedMs = performance.now()
   const options = { ...flags, ...namesOf(path, flags, text => session.terminal.note(text)) }
-  const target = singleTarget(session, options, () => {
+  const target = singleTarget(options, () => {
     if (flags.image !== undefined) return fromImage(session, flags.image, options)
     if (dockerfile !== undefined) return fromDockerfile(session, path, dockerfile, options)
     return fromFiles(session, path, options, flags)
@@ -65,7 +71,7 @@ export async function deployBundle(
   options: NamedOptions,
 ): Promise<Deployed> {
   const existing = await findExisting(session.client, options)
-  const target = singleTarget(session, options, async () => fromBundle(existing, bundle, options))
+  const target = singleTarget(options, async () => fromBundle(existing, bundle, options))
   const [deployed] = (await deploy(session, [target], options)).functions
   assert(deployed, 'the deploy has one function')
   return deployed

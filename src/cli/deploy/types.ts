@@ -2,11 +2,13 @@
 
 import type { BundleContent } from '../../bundler/bundle.ts'
 import type { CodeOptions } from '../../bundler/content.ts'
+import type { BodyOf } from '../../wire/client.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
-import type { RouteResponse } from '../client.ts'
+import type { Change } from '../changes.ts'
 import type { FnOptions } from '../flags/options.ts'
 import type { Existing } from '../objects.ts'
 import type { ShownAnnotations } from '../output/schedule-text.ts'
+import type { Expectation } from '../service-states.ts'
 import type { ImagePlan } from './build/image-mode.ts'
 import type { BuildFlags } from './flags/code-options.ts'
 import type { Adoption } from './plan/schedules.ts'
@@ -41,6 +43,8 @@ export interface DeployOptions
   readonly push?: boolean
   /** Report the changes without making them. */
   readonly isDry?: boolean
+  /** By default, a service that does not run afterwards only gets a warning. */
+  readonly expectation?: Expectation
 }
 
 /** The flags for one function, after its names were resolved. */
@@ -82,17 +86,19 @@ export interface Deployed {
   readonly note?: string
 }
 
-/** An app with the functions to deploy. A file, a directory or an image has one. */
+export type ProjectBody = BodyOf<'POST /fnd/v1/projects'>
+
+/** A project: an app with the functions to deploy. A file, a directory or an image has one. */
 export interface Target {
-  readonly app: string
+  readonly app: Omit<ProjectBody, 'functions'>
   readonly fns: readonly FnSource[]
-  /** Returns the requests in the order in which they are sent. The last covers all functions. */
-  readonly plan: (fns: readonly UploadedFn[]) => Promise<readonly DeployRequest[]>
   readonly report?: (result: DeployResult) => Promise<void>
 }
 
 export interface FnSource {
   readonly name: string
+  /** Its part of the request, except what depends on the code. */
+  readonly fields: Partial<ProjectBody['functions'][number]>
   /** Whether notes and errors begin with its name. */
   readonly isLabelled?: boolean
   readonly build: () => Promise<BuiltFn>
@@ -114,8 +120,9 @@ export interface ImageCode {
   readonly transfer?: { readonly pull: string | undefined; readonly isBuilt: boolean | undefined }
 }
 
-export interface UploadedFn {
-  readonly name: string
+export interface UploadedFn extends Pick<FnSource, 'name' | 'fields'> {
+  /** Undefined for a new function. */
+  readonly storedId: string | undefined
   readonly sources: Sources
   /** The function's annotations before the deploy. */
   readonly stored: ShownAnnotations
@@ -123,30 +130,27 @@ export interface UploadedFn {
   /** The files of a bundle. */
   readonly content?: BundleContent
   readonly imageMode?: ImagePlan['mode'] | undefined
-  /** The requests send these. A trial start adds what it finds out, such as a need for Node. */
+  /** The requests send these. For an old server, the client adds what a trial start finds. */
   readonly annotations: Record<string, unknown>
 }
 
-/** Adapts one atomic change to a route of the server. */
+/** One atomic change. */
 export interface DeployRequest {
-  readonly app: string
+  readonly body: ProjectBody
+  /** In the order of `body.functions`. */
   readonly fns: readonly UploadedFn[]
-  /** Absent in a dry run. */
-  readonly openReleaseCommands?: (
-    signal: AbortSignal,
-  ) => Promise<RouteResponse<`POST /fnd/v1/${'deploys' | 'projects'}/release`>>
-  /** Absent if the route runs the trial starts itself. */
-  readonly tryStart?: () => Promise<void>
-  /** Returns when the rollouts of the change have ended. */
-  readonly commit: () => Promise<Committed>
 }
 
-export interface Committed {
-  readonly response: Response
+export interface Stored {
   readonly changes: readonly ProjectChange[]
   readonly functions: readonly Deployed[]
 }
 
-export interface DeployResult extends Omit<Committed, 'response'> {
+export interface Committed extends Stored, Change {
+  /** The services of whose 5xx response the command has warned. */
+  readonly warnedFnIds: readonly string[]
+}
+
+export interface DeployResult extends Stored {
   readonly fns: readonly UploadedFn[]
 }

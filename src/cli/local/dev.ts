@@ -1,9 +1,11 @@
 /** `fnd dev`: `fnd deploy --watch` to a private node, with Redis, secrets and merged logs. */
+
 import { existsSync, statSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
+import { changeAndFollow } from '../changes.ts'
 import { prepareDeploy } from '../deploy/commands/deploy.ts'
 import { namesOf } from '../deploy/flags/names.ts'
 import type { DeployOptions } from '../deploy/types.ts'
@@ -162,12 +164,13 @@ class DevRun {
       (await findApp(client, name)) ?? (await client.request('POST /v2/apps', { body: { name } }))
     const before = this.#apps.secretsOf(name)
     this.#apps.set(name, before)
-    if (hasRedis) await client.request('PUT /fnd/v1/apps/:app_id/redis', { app_id: id })
+    if (hasRedis)
+      await changeAndFollow(this.#session, 'PUT /fnd/v1/apps/:app_id/redis', { app_id: id })
     const isUnchanged = Bun.deepEquals(this.#secrets.get(id) ?? {}, env.values)
     const skipped = Object.keys(env.values).filter(one => notForCode.test(one))
     const set = Object.entries(env.values).filter(([one]) => !skipped.includes(one))
     const update = (body: SecretsInput) =>
-      client.request('PUT /fnd/v1/apps/:app_id/secrets', { app_id: id, body })
+      changeAndFollow(this.#session, 'PUT /fnd/v1/apps/:app_id/secrets', { app_id: id, body })
     const items = await listSecrets(client, { app_id: id })
     const unset = items
       .map(one => one.name)

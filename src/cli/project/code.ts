@@ -9,6 +9,7 @@ import { statOf } from '../../bundler/trace/references.ts'
 import { isCode } from '../../bundler/trace/source.ts'
 import { manifestOf } from '../../bundler/trace/trace.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
+import { runtimeSetting } from '../../model/services/runtime.ts'
 import {
   builtImageName,
   chooseDockerfile,
@@ -20,7 +21,6 @@ import { type ImagePlan, planImage } from '../deploy/build/image-mode.ts'
 import { findLocalImage } from '../deploy/build/local-docker.ts'
 import { buildProject, packageOf } from '../deploy/build/scripts.ts'
 import { buildFlagIn } from '../deploy/flags/code-options.ts'
-import { runtimeKey } from '../deploy/old-servers/node-switch.ts'
 import { digestKey } from '../deploy/plan/conflicts.ts'
 import type { BuiltFn, DeployOptions } from '../deploy/types.ts'
 import { watchedFiles } from '../deploy/watch.ts'
@@ -71,7 +71,7 @@ export async function buildFn(job: CodeJob): Promise<BuiltFn> {
     existing: job.existing,
     code,
     // Fn's `runtime` names a language. Only the code of a web service passes the setting on.
-    annotations: { ...job.annotations, [runtimeKey]: undefined, ...annotations },
+    annotations: { ...job.annotations, [runtimeSetting]: undefined, ...annotations },
     schedules: { declared: content?.schedules ?? [], obstacle },
     sources: { inputs, files: [], ...tree },
   }
@@ -198,7 +198,7 @@ async function fromFiles(job: CodeJob): Promise<FnCode> {
   const limit = job.annotations[formatKey] === 'default' && { 'fnd.io/max-concurrency': '' }
   const format = job.annotations[formatKey] === undefined ? '' : 'http-stream'
   const isService = content.manifest.kind === 'service'
-  const runtime = isService && { [runtimeKey]: job.annotations[runtimeKey] }
+  const runtime = isService && { [runtimeSetting]: job.annotations[runtimeSetting] }
   const annotations = { [digestKey]: '', [buildKey]: '', [formatKey]: format, ...limit, ...runtime }
   return { code: { content }, annotations }
 }

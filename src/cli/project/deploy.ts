@@ -2,17 +2,14 @@
 
 import { resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
-import { isWholeApp } from '../../model/manifests/manifest.ts'
 import type { WireBacklog } from '../../wire/calls.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
 import { describeKeys, exportAdvice } from '../apps/losses.ts'
 import { listBacklogs } from '../backlogs.ts'
 import { confirmOnTerminal } from '../confirm.ts'
 import { pathWarning } from '../deploy/flags/address-check.ts'
-import { percentOf } from '../deploy/flags/code-options.ts'
 import { deploy } from '../deploy/pipeline.ts'
 import { hintAtRedis } from '../deploy/plan/redis-hint.ts'
-import { projectRequests } from '../deploy/plan/requests.ts'
 import { describeProject, fetchChangedKinds } from '../deploy/report/project.ts'
 import type { BuiltFn, DeployResult, Target } from '../deploy/types.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
@@ -58,7 +55,7 @@ async function targetOf(
   queues: WireBacklog[],
 ): Promise<Target> {
   const { client, terminal, host } = session
-  const { prune, check, isDry } = options
+  const { prune, isDry } = options
   const variables = { ...host.env, ...options.envFile?.values }
   // With --no-trigger, it is no mistake that a path or a host is ignored.
   const routed = project.fns.map(one => withFlags(one, { ...options, trigger: true }))
@@ -79,23 +76,10 @@ async function targetOf(
     }
     return { name, isLabelled: true, build, fields }
   })
-  let backlogs: readonly WireBacklog[] = []
+  const backlogs = prune || isDry ? await listBacklogs(client) : []
   return {
-    app: app.name,
+    app,
     fns,
-    async plan(uploaded) {
-      if (prune || isDry) backlogs = await listBacklogs(client)
-      const functions = uploaded.map(({ name, image, annotations, content, imageMode }, at) => ({
-        ...fns[at]?.fields,
-        name,
-        image,
-        annotations,
-        ...((isWholeApp(content?.manifest) || imageMode === 'service') && { is_app: true }),
-        ...(imageMode === 'detect' && { detect: true }),
-      }))
-      const body = { ...app, functions, prune, check, dry_run: isDry, percent: percentOf(options) }
-      return projectRequests(session, uploaded, body)
-    },
     async report(result) {
       const removed = backlogs.filter(one => isRemoved(one, result))
       queues.push(...removed)

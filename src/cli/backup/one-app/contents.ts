@@ -15,6 +15,7 @@ import { openAppKeys } from '../../apps/redis-copy/app-keys.ts'
 import { quoteKey, runCopy } from '../../apps/redis-copy/reporting.ts'
 import { ReplyReader, type Send } from '../../apps/redis-copy/resp.ts'
 import { Source } from '../../apps/redis-copy/source.ts'
+import { changeAndFollow } from '../../changes.ts'
 import type { FndClient } from '../../client.ts'
 import { uploadTar } from '../../deploy/upload/bundle.ts'
 import { ProgressBar } from '../../deploy/upload/progress.ts'
@@ -93,11 +94,11 @@ export async function sendKeys(
 ): Promise<number> {
   const { client } = session
   if (redis === undefined) {
-    await client.request('DELETE /fnd/v1/apps/:app_id/redis', { app_id })
+    await changeAndFollow(session, 'DELETE /fnd/v1/apps/:app_id/redis', { app_id })
     return 0
   }
-  await client.request('PUT /fnd/v1/apps/:app_id/redis', { app_id })
-  await client.request('POST /fnd/v1/apps/:app_id/redis/flush', { app_id })
+  await changeAndFollow(session, 'PUT /fnd/v1/apps/:app_id/redis', { app_id })
+  await changeAndFollow(session, 'POST /fnd/v1/apps/:app_id/redis/flush', { app_id })
   const keys = backup.keysOf(redis)
   if (keys === undefined) return 0
   let failures = 0

@@ -7,13 +7,11 @@ import type { Trigger } from '../../../model/objects.ts'
 import { hostsOf, shareHostSetting } from '../../../model/routing/hosts.ts'
 import { digestSetting } from '../../../model/settings.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
-import {
-  listPendingSecrets,
-  updatePendingSecrets,
-  updateSecrets,
-} from '../../apps/secret-owners.ts'
+import { listPendingSecrets, updatePendingSecrets } from '../../apps/secret-owners.ts'
+import { changeAndFollow } from '../../changes.ts'
 import type { FndClient } from '../../client.ts'
 import { httpEndpoint, listSecrets, listTriggers, type Owner } from '../../objects.ts'
+import type { Session } from '../../session.ts'
 import { appUpdate, fnUpdate, type PresentApp, surplusFns, valuesOf } from './plan.ts'
 
 /** By the id that the function has in the cluster. */
@@ -21,49 +19,55 @@ export type RestoredFns = ReadonlyMap<string, SavedFn>
 
 /** Functions are updated in place, so that they keep their queued calls, versions and logs. */
 export async function writeObjects(
-  client: FndClient,
+  session: Session,
   app: WireApp,
   saved: SavedApp,
   present: PresentApp,
 ): Promise<RestoredFns> {
+  const { client } = session
   const app_id = app.id
   for (const { id } of surplusFns(saved, present))
     await client.request('DELETE /v2/fns/:fn_id', { fn_id: id })
-  await client.request('PUT /v2/apps/:app_id', { app_id, body: appUpdate(saved.app, app) })
-  await writeSecrets(client, { app_id }, saved.secrets)
+  await changeAndFollow(session, 'PUT /v2/apps/:app_id', {
+    app_id,
+    body: appUpdate(saved.app, app),
+  })
+  await writeSecrets(session, { app_id }, saved.secrets)
   await writeLogins(client, app_id, saved)
   await removePendingSecrets(client, app_id, saved)
   const restored = new Map<string, SavedFn>()
   for (const one of saved.fns) {
     const old = present.fns.find(({ name }) => name === one.fn.name)
-    if (old !== undefined) await endCanary(client, old.id)
-    const { id } = await writeFn(client, app_id, one, old)
-    await writeSecrets(client, { fn_id: id }, one.secrets)
+    if (old !== undefined) await endCanary(session, old.id)
+    const id = await writeFn(session, app_id, one, old)
+    await writeSecrets(session, { fn_id: id }, one.secrets)
     restored.set(id, one)
   }
   await writeTriggers(client, app_id, restored)
   return restored
 }
 
-async function endCanary(client: FndClient, fn_id: string): Promise<void> {
-  const { items } = await client.request('GET /fnd/v1/fns/:fn_id/versions', { fn_id })
+async function endCanary(session: Session, fn_id: string): Promise<void> {
+  const { items } = await session.client.request('GET /fnd/v1/fns/:fn_id/versions', { fn_id })
   const current = items.find(one => one.current)
   if (current === undefined || current.percent === 100) return
   const body = { shares: { [current.version]: 100 } }
-  await client.request('PUT /fnd/v1/fns/:fn_id/traffic', { fn_id, body })
+  await changeAndFollow(session, 'PUT /fnd/v1/fns/:fn_id/traffic', { fn_id, body })
 }
 
+/** Returns the id of the function. */
 async function writeFn(
-  client: FndClient,
+  session: Session,
   app_id: string,
   { fn }: SavedFn,
   old: WireFn | undefined,
-): Promise<WireFn> {
+): Promise<string> {
   const body = fnUpdate(fn, old, Date.now())
   if (old === undefined) {
     // Callers of /invoke know the function by its id.
     const query = { id: fn.id || undefined }
-    return client.request('POST /v2/fns', { query, body: { ...body, app_id, name: fn.name } })
+    const input = { query, body: { ...body, app_id, name: fn.name } }
+    return (await changeAndFollow(session, 'POST /v2/fns', input)).result.id
   }
   // An update to another image name drops the digest and the layers if it repeats them.
   const pins = [digestSetting, layersSetting]
@@ -73,15 +77,20 @@ async function writeFn(
   if (fn.image !== old.image && repeatsPin) {
     const annotations = Object.fromEntries(pins.map(key => [key, '']))
     const unpinned = { image: fn.image, annotations }
-    await client.request('PUT /v2/fns/:fn_id', { fn_id: old.id, body: unpinned })
+    await changeAndFollow(session, 'PUT /v2/fns/:fn_id', { fn_id: old.id, body: unpinned })
   }
-  return client.request('PUT /v2/fns/:fn_id', { fn_id: old.id, body })
+  await changeAndFollow(session, 'PUT /v2/fns/:fn_id', { fn_id: old.id, body })
+  return old.id
 }
 
-async function writeSecrets(client: FndClient, owner: Owner, set: SecretValues): Promise<void> {
-  const names = (await listSecrets(client, owner)).map(({ name }) => name)
+async function writeSecrets(session: Session, owner: Owner, set: SecretValues): Promise<void> {
+  const names = (await listSecrets(session.client, owner)).map(({ name }) => name)
   const unset = names.filter(name => !Object.hasOwn(set, name))
-  if (unset.length + Object.keys(set).length > 0) await updateSecrets(client, owner, { set, unset })
+  if (unset.length + Object.keys(set).length === 0) return
+  const body = { set, unset }
+  if ('fn_id' in owner)
+    await changeAndFollow(session, 'PUT /fnd/v1/fns/:fn_id/secrets', { ...owner, body })
+  else await changeAndFollow(session, 'PUT /fnd/v1/apps/:app_id/secrets', { ...owner, body })
 }
 
 /** A function that is restored has the id and the secrets of the backup. */

@@ -20,10 +20,12 @@ import { isStopped } from '../../../model/services/stopped.ts'
 import { restoringSetting } from '../../../model/settings.ts'
 import type { WireApp } from '../../../wire/objects.ts'
 import { describeKeys } from '../../apps/losses.ts'
+import { changeAndFollow, switchFns } from '../../changes.ts'
 import type { FndClient } from '../../client.ts'
 import { confirmLoss } from '../../confirm.ts'
 import { countByKind } from '../../fn-kinds.ts'
 import { findApp, listFns, listTriggers } from '../../objects.ts'
+import { checkServices } from '../../service-states.ts'
 import type { Session } from '../../session.ts'
 import type { OpenedPoint } from '../point.ts'
 import type { OpenedSource } from '../source.ts'
@@ -95,8 +97,8 @@ export async function restoreApp(
   // By then, the newest point may be one of the partly restored app.
   const retry = `run the same command again${isPoint ? `, with --at ${createdAt}` : ''}`
   const { fns, keys } = await replaceApp(session, backup, saved, retry)
-  const toStart = isCopy ? [] : [...fns].filter(([, { fn }]) => !isStopped(fn))
-  for (const [fn_id] of toStart) await client.request('POST /fnd/v1/fns/:fn_id/start', { fn_id })
+  const toStart = isCopy ? [] : [...fns].flatMap(([id, { fn }]) => (isStopped(fn) ? [] : id))
+  const started = await switchFns(session, 'start', toStart)
 
   const volumes = mountedVolumes(saved).length
   const stopped = toStart.length === 0 && fns.size > 0
@@ -126,7 +128,7 @@ export async function restoreApp(
   if (stopped) lines.push(`It is stopped. Start it with: fnd start ${shellWord(name)}`)
   const result = { app: name, created_at: createdAt, functions: fns.size, volumes, keys, stopped }
   // The data has been replaced even if a service then does not start.
-  await session.checkServices().catch(cause => {
+  await checkServices(session, started, 'running').catch(cause => {
     terminal.note(lines.join('\n'))
     throw cause
   })
@@ -168,23 +170,19 @@ async function replaceApp(
   const { name } = saved.app
   // The app may have changed while the question was open.
   const present = await findPresent(client, name)
-  await session.discards.confirmAhead(
-    client,
-    present.fns.map(({ id }) => id),
-  )
-  const app = await markAsRestoring(client, saved, present)
+  const presentIds = present.fns.map(({ id }) => id)
+  await session.discards.confirmAhead(client, presentIds)
+  const app = await markAsRestoring(session, saved, present)
   const unfinished = `${name} is partly restored and stays stopped; ${retry}`
   using _ = terminal.interrupts.explain(() => unfinished)
   try {
-    for (const { id } of present.fns)
-      await client.request('POST /fnd/v1/fns/:fn_id/stop', { fn_id: id })
-    await session.checkServices('stopped')
-    const fns = await writeObjects(client, app, saved, present)
+    await checkServices(session, await switchFns(session, 'stop', presentIds), 'stopped')
+    const fns = await writeObjects(session, app, saved, present)
     await sendVolumes(session, backup, saved)
     const keys = await sendKeys(session, backup, saved, app.id)
     const body = { annotations: { [restoringSetting]: '' } }
-    await client.request('PUT /v2/apps/:app_id', { app_id: app.id, body })
-    await session.checkServices('stopped')
+    await changeAndFollow(session, 'PUT /v2/apps/:app_id', { app_id: app.id, body })
+    await checkServices(session, [...fns.keys()], 'stopped')
     return { fns, keys }
   } catch (cause) {
     terminal.note(unfinished)
@@ -193,15 +191,16 @@ async function replaceApp(
 }
 
 /** A cluster with a node of an older release refuses this first change. */
-function markAsRestoring(
-  client: FndClient,
+async function markAsRestoring(
+  session: Session,
   { app: { name, shape } }: SavedApp,
   { app }: PresentApp,
 ): Promise<WireApp> {
   const annotations = { [restoringSetting]: true }
-  return app === undefined
-    ? client.request('POST /v2/apps', { body: { name, shape, annotations } })
-    : client.request('PUT /v2/apps/:app_id', { app_id: app.id, body: { annotations } })
+  if (app === undefined)
+    return session.client.request('POST /v2/apps', { body: { name, shape, annotations } })
+  const input = { app_id: app.id, body: { annotations } }
+  return (await changeAndFollow(session, 'PUT /v2/apps/:app_id', input)).result
 }
 
 async function findPresent(client: FndClient, name: string): Promise<PresentApp> {

@@ -19,7 +19,6 @@ import { percentage } from './versions.ts'
 export function addDeploy(program: CliCommand): void {
   const command = program
     .command('deploy')
-    .expects('running')
     .summary('deploy a project, web service, static site, function or image')
     .commonOptions(
       '--app',
@@ -118,7 +117,7 @@ async function deployAny(
   path: string | undefined,
   options: DeployOptions,
 ): Promise<void> {
-  const { deploy } = await prepareDeploy(session, path, options)
+  const { deploy } = await prepareDeploy(session, path, { ...options, expectation: 'running' })
   if (options.watch !== true) {
     await deploy()
     return
@@ -168,7 +167,7 @@ export async function prepareDeploy(
   // A build changes the watched files, so it runs only once.
   let build = options.build === true
   const once: PreparedDeploy['deploy'] = async (onBuild, ofProjects) => {
-    session.client.deploy = { startedMs: startsMs.pop() ?? performance.now() }
+    session.client.deployStartedMs = startsMs.pop() ?? performance.now()
     session.client.commit = commits.pop() ?? (await gitCommitOf(source, session.host.env))
     if (dirs.length === 0) {
       const { deploySingle } = await import('../single.ts')

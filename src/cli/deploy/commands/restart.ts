@@ -1,6 +1,7 @@
 import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
 import { stoppedSetting } from '../../../model/services/stopped.ts'
+import { changeAndWait } from '../../changes.ts'
 import { yesOption } from '../../confirm.ts'
 import { fnArgumentHelp, noWaitOption } from '../../flags/options.ts'
 import { requireFn } from '../../objects.ts'
@@ -19,7 +20,6 @@ function resultOf(path: string, { stopFirst, wait }: RestartOptions): string {
 export function addRestart(program: CliCommand): void {
   program
     .command('restart')
-    .expects('running')
     .description('replace instances and workers, without a pause')
     .argument('<app/fn>', fnArgumentHelp)
     .option('--stop-first', 'stop the old instances at once; calls wait for the new ones')
@@ -37,7 +37,12 @@ export function addRestart(program: CliCommand): void {
         })
       }
       const body = { stop_first: options.stopFirst === true }
-      await client.request('POST /fnd/v1/fns/:fn_id/restart', { fn_id: fn.id, body })
+      await changeAndWait(
+        session,
+        'POST /fnd/v1/fns/:fn_id/restart',
+        { fn_id: fn.id, body },
+        'running',
+      )
       const result = { app: app.name, fn: fn.name, fn_id: fn.id }
       await session.print(result, () => resultOf(path, options))
     })

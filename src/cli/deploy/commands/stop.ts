@@ -1,11 +1,14 @@
 /** `fnd stop` and `fnd start`. */
+
 import { CliError } from '../../../base/cli-error.ts'
 import { stopGroupsOf } from '../../../model/services/order.ts'
 import { stoppedSetting } from '../../../model/services/stopped.ts'
 import type { WireApp, WireFn } from '../../../wire/objects.ts'
+import { switchFns } from '../../changes.ts'
 import type { FndClient } from '../../client.ts'
 import { yesOption } from '../../confirm.ts'
 import { listFns, requireApp, requireFn } from '../../objects.ts'
+import { checkServices } from '../../service-states.ts'
 import type { CliCommand, Session } from '../../session.ts'
 
 const targetHelp = 'a whole app, or one service or function as app/name'
@@ -18,7 +21,6 @@ export function addStop(program: CliCommand): void {
     .option(...yesOption)
     .example('fnd stop shop', 'visitors get 503, queued calls wait, and workers end')
     .example('fnd stop shop/admin', 'only one of its services')
-    .expects('stopped')
     .run((session, target: string) => change(session, target, 'stop'))
 }
 
@@ -29,32 +31,19 @@ export function addStart(program: CliCommand): void {
     .argument('<app[/fn]>', targetHelp)
     .showHelpAfterError('to start the server, run: fnd serve')
     .example('fnd start shop', 'returns when its services and workers run')
-    .expects('running')
     .run((session, target: string) => change(session, target, 'start'))
 }
 
 async function change(session: Session, target: string, verb: 'stop' | 'start'): Promise<void> {
   const { app, fns } = await findTargets(session.client, target)
-  const changeAll = async (some: readonly WireFn[]): Promise<void> => {
-    for (const { id } of some)
-      await session.client.request(`POST /fnd/v1/fns/:fn_id/${verb}`, { fn_id: id })
-  }
   // Clients need their database from their start until they have finished their work.
-  const groups = stopGroupsOf(fns)
-  if (verb === 'start') await changeAll(groups.reverse().flat())
-  else {
-    const stopInOrder = async ([group = [], ...later]: readonly WireFn[][]): Promise<void> => {
-      await changeAll(group)
-      if (later.length === 0) return
-      try {
-        await session.checkServices()
-      } finally {
-        await stopInOrder(later)
-      }
-    }
-    const fnIds = fns.map(({ id }) => id)
-    await session.discards.confirmAhead(session.client, fnIds)
-    await stopInOrder(groups)
+  const groups = stopGroupsOf(fns).map(group => group.map(({ id }) => id))
+  if (verb === 'start') {
+    const started = await switchFns(session, 'start', groups.reverse().flat())
+    await checkServices(session, started, 'running')
+  } else {
+    await session.discards.confirmAhead(session.client, groups.flat())
+    await stopInOrder(session, groups)
   }
   const results = fns.map(fn => ({
     app: app.name,
@@ -68,6 +57,20 @@ async function change(session: Session, target: string, verb: 'stop' | 'start'):
     return was_stopped ? `${path} was already stopped` : `stopped ${path}`
   })
   await session.print(results, () => lines.join('\n'))
+}
+
+/** A group that does not stop fails the command, but the later ones are stopped all the same. */
+async function stopInOrder(
+  session: Session,
+  [fnIds, ...later]: readonly string[][],
+): Promise<void> {
+  if (fnIds === undefined) return
+  const stopped = await switchFns(session, 'stop', fnIds)
+  try {
+    await checkServices(session, stopped, 'stopped')
+  } finally {
+    await stopInOrder(session, later)
+  }
 }
 
 async function findTargets(

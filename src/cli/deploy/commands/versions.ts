@@ -7,10 +7,12 @@ import { describeVersionChanges } from '../../../model/deploys/version-changes.t
 import { isScheduleKey, schedulePrefix } from '../../../model/schedules/schedule.ts'
 import type { WireVersion } from '../../../wire/versions.ts'
 import { printForAllOwners } from '../../apps/owners.ts'
+import { changeAndFollow } from '../../changes.ts'
 import { fnArgumentHelp, noWaitOption } from '../../flags/options.ts'
 import { requireFn } from '../../objects.ts'
 import type { ShownAnnotations } from '../../output/schedule-text.ts'
 import { formatTable } from '../../output/table.ts'
+import { checkServices, type Expectation } from '../../service-states.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { checkStillCurrent } from '../commit/superseded.ts'
 
@@ -36,7 +38,6 @@ export function addVersions(program: CliCommand): void {
     })
   program
     .command('rollback')
-    .expects('running')
     .description('roll back to an earlier version, with its config and limits')
     .argument('<app/fn>', fnArgumentHelp)
     .argument(
@@ -50,7 +51,7 @@ export function addVersions(program: CliCommand): void {
     .run(async (session, path: string, given: number | string | undefined) => {
       const history = await historyOf(session, path)
       const version = typeof given === 'string' ? newestWith(history, given) : given
-      await setShares(session, history, { [version ?? rollbackTarget(history)]: 100 })
+      await setShares(session, history, { [version ?? rollbackTarget(history)]: 100 }, 'running')
     })
   program
     .command('traffic')
@@ -62,7 +63,7 @@ export function addVersions(program: CliCommand): void {
     .example('fnd traffic shop/pay v7=100%', 'make it the current version')
     .run(async (session, path: string, shares: Shares) => {
       const history = await historyOf(session, path)
-      if (Object.keys(shares).length > 0) await setShares(session, history, shares)
+      if (Object.keys(shares).length > 0) await setShares(session, history, shares, 'stored')
       else await printShares(session, history)
     })
 }
@@ -116,7 +117,12 @@ function rollbackTarget({ path, versions }: History): number {
   })
 }
 
-async function setShares(session: Session, history: History, shares: Shares): Promise<void> {
+async function setShares(
+  session: Session,
+  history: History,
+  shares: Shares,
+  expectation: Expectation,
+): Promise<void> {
   const kept = history.versions.map(one => `v${one.version}`)
   const unknown = Object.keys(shares).find(version => !kept.includes(`v${version}`))
   if (unknown !== undefined) {
@@ -126,15 +132,16 @@ async function setShares(session: Session, history: History, shares: Shares): Pr
   }
   const target = history.versions.find(one => shares[one.version] === 100)
   if (target !== undefined) noteChanges(session, history, target)
-  const response = await session.client.request('PUT /fnd/v1/fns/:fn_id/traffic', {
-    fn_id: history.fnId,
-    body: {
-      shares,
-    },
-  })
+  const input = { fn_id: history.fnId, body: { shares } }
+  const { result, changed } = await changeAndFollow(
+    session,
+    'PUT /fnd/v1/fns/:fn_id/traffic',
+    input,
+  )
   if (target !== undefined) await checkStillCurrent(session.client, history, target.version)
   await noteUndoneSchedules(session, history)
-  await printShares(session, { ...history, versions: response.items })
+  await checkServices(session, changed, expectation)
+  await printShares(session, { ...history, versions: result.items })
 }
 
 function noteChanges({ terminal }: Session, { versions }: History, target: WireVersion): void {

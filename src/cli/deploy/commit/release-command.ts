@@ -1,8 +1,12 @@
 /** Has the server run a Procfile's `release` command, and shows its output. */
+
 import { CliError } from '../../../base/cli-error.ts'
+import { singleProjectsFeature } from '../../../model/access.ts'
 import { commandsSetting } from '../../../model/images/service.ts'
 import type { ReleaseEvent } from '../../../wire/deploys.ts'
+import { sendChange } from '../../changes.ts'
 import { printable } from '../../output/terminal-text.ts'
+import { followRollouts } from '../../rollouts.ts'
 import type { Session } from '../../session.ts'
 import { releaseCauseIn } from '../old-servers/messages.ts'
 import type { DeployRequest, UploadedFn } from '../types.ts'
@@ -17,11 +21,14 @@ function hasReleaseCommand({ content, annotations }: UploadedFn): boolean {
  * deploys of the app wait.
  */
 export async function afterReleaseCommands<T>(
-  { client, terminal }: Pick<Session, 'client' | 'terminal'>,
-  { app, fns, openReleaseCommands }: DeployRequest,
+  session: Session,
+  request: DeployRequest,
   deploy: () => Promise<T>,
 ): Promise<T> {
-  if (openReleaseCommands === undefined || !fns.some(hasReleaseCommand)) return deploy()
+  const { client, terminal } = session
+  const { body, fns } = request
+  const app = body.name
+  if (body.dry_run || !fns.some(hasReleaseCommand)) return deploy()
   const turn = new AbortController()
   using _ = { [Symbol.dispose]: () => turn.abort() }
   let hasRun = false
@@ -30,8 +37,10 @@ export async function afterReleaseCommands<T>(
       ? `${app} was not deployed, but its release command goes on; stop it with: fnd abort ${app}`
       : `${app} was not deployed`,
   )
-  const response = await openReleaseCommands(turn.signal)
+  const { response, rollouts } = await openRelease(session, request, turn.signal)
   if (!response.ok || response.body === null) throw await client.failure(response)
+  // The server may first have enabled Redis, or added a volume.
+  await followRollouts(session, rollouts)
   const events = response.lines()
   let unfinished = ''
   for (;;) {
@@ -44,6 +53,7 @@ export async function afterReleaseCommands<T>(
     }
     if (line === undefined || line.event === 'failed') throw failureOf(line)
     if (line.event === 'done') break
+    if (line.event === 'notice') session.showNotice(line.message)
     if (line.event === 'waiting')
       terminal.note(
         `waiting for another deploy of this app; if its release command is stuck: fnd abort ${app}`,
@@ -57,6 +67,14 @@ export async function afterReleaseCommands<T>(
     if (hasRun) terminal.note('the release command has run, and fnd cannot undo its effects')
     throw error
   }
+}
+
+async function openRelease(session: Session, request: DeployRequest, signal: AbortSignal) {
+  const { body } = request
+  if (body.is_single && !session.client.hasFeature(singleProjectsFeature))
+    return (await import('../old-servers/commit.ts')).openOldRelease(session, request, signal)
+  const describe = () => `${body.name} was not deployed`
+  return sendChange(session, 'POST /fnd/v1/projects/release', { body, signal }, describe)
 }
 
 function failureOf(line: Extract<ReleaseEvent, { event: 'failed' }> | undefined): CliError {

@@ -22,13 +22,12 @@ export async function checkStillCurrent(
 /** `checkStillCurrent` for the functions in the response to a deploy. */
 export async function checkStillDeployed(
   client: FndClient,
-  { response, functions }: Committed,
+  { rollouts, functions }: Committed,
 ): Promise<void> {
-  const rollouts = response.headers.get('fnd-rollout-path')
   // Without a rollout the command has not waited, and the response is up to date.
-  if (rollouts === null) return
+  if (rollouts === undefined) return
   for (const { app, fn, app_id: appId, fn_id: fnId, version, staged } of functions) {
-    const hasWaited = rollouts.includes(fnId) || rollouts.includes(appId)
+    const hasWaited = rollouts.path.includes(fnId) || rollouts.path.includes(appId)
     if (!hasWaited || version === undefined || staged !== undefined) continue
     await checkStillCurrent(client, { path: `${app}/${fn}`, fnId }, version)
   }

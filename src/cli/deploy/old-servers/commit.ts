@@ -1,73 +1,153 @@
 /**
- * The adapter for `POST /fnd/v1/deploys`. That route matches the trigger by its path, and takes the
- * function for changed, so the release command and the trial start run in every deploy.
+ * Deploys to servers up to 0.6.0. They know no project with `is_single`, which becomes a trial start
+ * and a deploy of its function, and they leave the switch to Node to the client.
  */
 
+import { CliError } from '../../../base/cli-error.ts'
+import { assert } from '../../../base/errors.ts'
+import { commandsSetting, ownCommandOnly } from '../../../model/images/service.ts'
 import type { BodyOf } from '../../../wire/client.ts'
-import type { WireDeploy } from '../../../wire/deploys.ts'
-import type { RouteResponse } from '../../client.ts'
-import { fnFieldsFrom } from '../../flags/function-options.ts'
-import { hasCode } from '../../server-errors.ts'
+import type { ResultOf } from '../../../wire/routes.ts'
+import { type Change, sendChange } from '../../changes.ts'
+import { isUnknownRoute, tooOldError } from '../../provenance.ts'
+import { waitForRollouts } from '../../rollouts.ts'
 import type { Session } from '../../session.ts'
-import { percentOf } from '../flags/code-options.ts'
-import { hostFieldsFrom } from '../flags/hosts.ts'
-import { digestKey, pathConflictError } from '../plan/conflicts.ts'
-import { deployedFrom } from '../report/deployed.ts'
-import type { DeployRequest, NamedOptions, UploadedFn } from '../types.ts'
-import { checkFirstResponse } from './first-response.ts'
-import { sendTrial, type Trial, tryStart } from './node-switch.ts'
+import {
+  type FailedDeploy,
+  type ProjectResult,
+  readFailure,
+  readResult,
+} from '../commit/response.ts'
+import { startsOnlyForReal } from '../plan/stateful.ts'
+import type { Committed, DeployRequest, ProjectBody } from '../types.ts'
+import { hasImageServices } from './features.ts'
+import { commitInSteps } from './in-steps.ts'
+import { fnNamedIn } from './messages.ts'
+import { type Attempt, sendWithNodeSwitch, type Trouble } from './node-switch.ts'
 
-export function functionRequest(
+type Trial = Partial<ResultOf<'POST /fnd/v1/trials'>>
+
+type Stored = Change & { readonly result: ProjectResult }
+
+export async function commitOnOldServer(
   session: Session,
-  fn: UploadedFn,
-  options: NamedOptions,
-): DeployRequest {
+  request: DeployRequest,
+): Promise<Committed> {
   const { client } = session
-  const { app, path } = options
-  let trial: Trial = {}
-  const bodyOf = (isApp = trial.isApp === true): BodyOf<'POST /fnd/v1/deploys'> => ({
-    ...fnFieldsFrom(options),
-    ...hostFieldsFrom(options),
-    app,
-    name: fn.name,
-    image: fn.image,
-    // An empty value removes the digest of the previous image.
-    annotations: { [digestKey]: '', ...fn.annotations },
-    percent: percentOf(options),
-    is_app: isApp,
-    has_trigger: options.trigger,
-    ...(path !== undefined && { source: path.replace(/^\/*/, '/') }),
-    ...(trial.isPostponed && { check: true }),
+  const isSingle = request.body.is_single
+  const trial = isSingle ? await tryStart(session, request) : {}
+  try {
+    const { result, ...change } = await sendWithNodeSwitch(session, request, () =>
+      isSingle ? sendSingle(session, request, trial) : sendProject(session, request),
+    )
+    return readResult(session, request, result, change)
+  } catch (error) {
+    const isNotFound = error instanceof CliError && error.reason === 'not-found'
+    if (!(isSingle ? isNotFound && !trial.is_postponed : isUnknownRoute(error))) throw error
+    if (!isSingle)
+      throw tooOldError(client.url, 'for projects', 'upgrade it, or name the file of a function')
+    const deployed = await commitInSteps(session, deployBodyOf(request), request.fns[0]?.content)
+    return { changes: [], functions: [deployed], changed: [], rollouts: undefined, warnedFnIds: [] }
+  }
+}
+
+export function openOldRelease(session: Session, request: DeployRequest, signal: AbortSignal) {
+  return sendChange(session, 'POST /fnd/v1/deploys/release', {
+    body: deployBodyOf(request),
+    signal,
   })
-  const send = () => client.open('POST /fnd/v1/deploys', { body: bodyOf() })
-  const read = async (response: RouteResponse<'POST /fnd/v1/deploys'>): Promise<WireDeploy> => {
-    if (response.ok) return response.json()
-    const failure = await client.failure(response)
-    throw hasCode(failure, 'trigger-source-exists') ? pathConflictError(app, failure) : failure
+}
+
+/** Trial starts add to the annotations of the uploaded functions. */
+function projectBodyOf({ body, fns }: DeployRequest): ProjectBody {
+  const functions = body.functions.map((one, at) => ({
+    ...one,
+    annotations: { ...one.annotations, ...fns[at]?.annotations },
+  }))
+  return { ...body, functions }
+}
+
+function deployBodyOf(request: DeployRequest): BodyOf<'POST /fnd/v1/deploys'> {
+  const { name: app, percent, functions } = projectBodyOf(request)
+  assert(functions[0], 'the project has one function')
+  const { triggers, detect: _, try_node: _tryNode, ...fn } = functions[0]
+  return { ...fn, app, percent, has_trigger: triggers === undefined }
+}
+
+async function tryStart(session: Session, request: DeployRequest): Promise<Trial> {
+  const { client, terminal } = session
+  const [fn] = request.fns
+  if (fn === undefined || !request.body.check || fn.imageMode === 'function') return {}
+  const isUnknown = fn.imageMode === 'detect'
+  if (isUnknown && !(await hasImageServices(client))) return {}
+  using _ = terminal.interrupts.explain(() => 'nothing was deployed')
+  const trial = await sendWithNodeSwitch<Trial>(session, request, async () => {
+    const { app, host, ...body } = deployBodyOf(request)
+    const hosts = [host || []].flat().map(one => one.toLowerCase().replace(/\/.*/s, ''))
+    const query = { app, detect: isUnknown ? 'true' : undefined, host: hosts.join() || undefined }
+    const response = await client.open('POST /fnd/v1/trials', { query, body })
+    // The first release has no trial starts.
+    if (response.status === 404 && !isUnknown) return { result: {}, troubles: [], isStored: false }
+    if (!response.ok) return { failed: await failureOf(session, response, fn.name) }
+    const result = await response.json()
+    const { status = 0, node, skipped } = result
+    const troubles = status >= 500 || skipped ? [{ fn: fn.name, node, status }] : []
+    return { result, troubles, isStored: false }
+  })
+  if (trial.is_service) fn.annotations[commandsSetting] = ownCommandOnly
+  return isUnknown ? { ...trial, is_app: trial.is_service } : trial
+}
+
+async function sendSingle(
+  session: Session,
+  request: DeployRequest,
+  { is_app: isApp, is_postponed: isPostponed, status, skipped, warning }: Trial,
+): Promise<Attempt<Stored>> {
+  const body = { ...deployBodyOf(request), is_app: isApp === true, check: isPostponed }
+  const { response, ...change } = await sendChange(session, 'POST /fnd/v1/deploys', { body })
+  // If the trial start was postponed, the deploy fails as that would have.
+  const blamed = isPostponed ? body.name : undefined
+  if (!response.ok) return { failed: await failureOf(session, response, blamed) }
+  const deployed = await response.json()
+  const functions = [isPostponed ? deployed : { ...deployed, start: { status, skipped } }]
+  const result = { changes: [], functions, warnings: warning === undefined ? [] : [warning] }
+  return findTroubles(session, request, { ...change, result })
+}
+
+async function sendProject(session: Session, request: DeployRequest): Promise<Attempt<Stored>> {
+  const body = projectBodyOf(request)
+  const { response, ...change } = await sendChange(session, 'POST /fnd/v1/projects', { body })
+  if (!response.ok) return { failed: await failureOf(session, response, undefined) }
+  return findTroubles(session, request, { ...change, result: await response.json() })
+}
+
+async function failureOf(
+  { client }: Session,
+  response: Response,
+  fn: string | undefined,
+): Promise<FailedDeploy> {
+  const failed = await readFailure(client, response)
+  if (response.status < 500) return failed
+  return { ...failed, fn: failed.fn ?? fn ?? fnNamedIn(failed.error.message) }
+}
+
+/** A service that holds state shows its troubles in its real start, or in its rollout. */
+async function findTroubles(
+  session: Session,
+  { fns }: DeployRequest,
+  stored: Stored,
+): Promise<Attempt<Stored>> {
+  // A service that responds is restarted for a try only if it is new, and nobody depends on it.
+  const troubles: Trouble[] = stored.result.functions.flatMap(({ fn, version, start = {} }) => {
+    const { status = 0, node } = start
+    return status < 500
+      ? []
+      : { fn: fn.name, status, node: version.version === 1 ? node : undefined }
+  })
+  if (stored.rollouts && session.flags.wait !== false && fns.some(startsOnlyForReal)) {
+    const { failed, rootErrors } = await waitForRollouts(session, stored.rollouts)
+    troubles.push(...failed.map(({ fn, failure }) => ({ fn, node: failure?.node_version })))
+    troubles.push(...rootErrors)
   }
-  return {
-    app,
-    fns: [fn],
-    openReleaseCommands: signal =>
-      client.open('POST /fnd/v1/deploys/release', {
-        body: bodyOf(fn.imageMode === 'service'),
-        signal,
-      }),
-    async tryStart() {
-      if (options.check && fn.imageMode !== 'function') trial = await tryStart(session, fn, options)
-    },
-    async commit() {
-      // If the trial start was postponed, the deploy fails as that would have.
-      const candidate = trial.isPostponed ? { ...fn, subject: 'the service' } : undefined
-      const response = await sendTrial(session, { send, blame: () => candidate })
-      if (response.status === 404 && candidate === undefined) {
-        const { commitInSteps } = await import('./in-steps.ts')
-        return { response, changes: [], functions: [await commitInSteps(client, fn, options)] }
-      }
-      const deployed = await read(response)
-      const first = { deployed, response, resend: () => send().then(read) }
-      const final = candidate ? await checkFirstResponse(session, candidate, first) : deployed
-      return { response, changes: [], functions: [deployedFrom(client, final)] }
-    },
-  }
+  return { result: stored, troubles, isStored: true }
 }

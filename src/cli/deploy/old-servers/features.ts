@@ -11,6 +11,7 @@ import {
   staticSites,
   webServices,
 } from '../../../store/bundles/features.ts'
+import type { BodyOf } from '../../../wire/client.ts'
 import type { FndClient } from '../../client.ts'
 import { tooOldError } from '../../provenance.ts'
 
@@ -24,12 +25,12 @@ const closedPathsVersion = 9
 export function checkOldestServerRuns(
   url: string,
   content: BundleContent | undefined,
-  { host, path, traffic }: { host?: unknown; path?: string; traffic?: unknown },
+  { host, source, percent }: BodyOf<'POST /fnd/v1/deploys'>,
 ): void {
   const unsupported = new Set([
-    ...(traffic === undefined ? [] : ['function versions']),
+    ...(percent === undefined ? [] : ['function versions']),
     ...(host === undefined ? [] : ['host names']),
-    ...(/(?:^|\/)[*:]/.test(path ?? '') ? ['path patterns'] : []),
+    ...(/(?:^|\/)[*:]/.test(source ?? '') ? ['path patterns'] : []),
     ...(content === undefined ? [] : newerFeaturesOf(content)),
   ])
   if (unsupported.size === 0) return

@@ -3,9 +3,11 @@
  * trigger atomically.
  */
 
+import type { BundleContent } from '../../../bundler/bundle.ts'
+import type { BodyOf } from '../../../wire/client.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
+import { changeAndWait } from '../../changes.ts'
 import type { FndClient } from '../../client.ts'
-import { fnFieldsFrom } from '../../flags/function-options.ts'
 import {
   endpointOf,
   findApp,
@@ -15,20 +17,24 @@ import {
   listTriggers,
 } from '../../objects.ts'
 import { hasCode } from '../../server-errors.ts'
+import type { Session } from '../../session.ts'
 import { digestKey, pathConflictError } from '../plan/conflicts.ts'
-import type { Deployed, NamedOptions, UploadedFn } from '../types.ts'
+import type { Deployed } from '../types.ts'
 import { checkOldestServerRuns } from './features.ts'
+
+type DeployBody = BodyOf<'POST /fnd/v1/deploys'>
 
 /** Creates or updates the app, the function and its trigger. */
 export async function commitInSteps(
-  client: FndClient,
-  code: UploadedFn,
-  options: NamedOptions,
+  session: Session,
+  body: DeployBody,
+  content: BundleContent | undefined,
 ): Promise<Deployed> {
-  checkOldestServerRuns(client.url, code.content, options)
-  const app = await ensureApp(client, options.app)
-  const fn = await putFn(client, app, options, code)
-  const trigger = options.trigger ? await putTrigger(client, app, fn, options) : undefined
+  const { client } = session
+  checkOldestServerRuns(client.url, content, body)
+  const app = await ensureApp(client, body.app)
+  const fn = await putFn(session, app, body)
+  const trigger = body.has_trigger ? await putTrigger(client, app, fn, body.source) : undefined
   const source = trigger?.source
   return {
     app: app.name,
@@ -62,26 +68,26 @@ async function createOrFind<T>(create: Promise<T>, find: () => Promise<T | undef
   }
 }
 
-async function putFn(
-  client: FndClient,
-  app: WireApp,
-  options: NamedOptions,
-  { image, annotations: { [digestKey]: digest, ...others } }: UploadedFn,
-): Promise<WireFn> {
+async function putFn(session: Session, app: WireApp, wanted: DeployBody): Promise<WireFn> {
+  const { name = '', image, memory, timeout, idle_timeout, config, empty_config } = wanted
+  const { [digestKey]: digest, ...others } = wanted.annotations ?? {}
   const sent = digest ? { ...others, [digestKey]: digest } : others
-  const fields = { image, ...fnFieldsFrom(options), annotations: sent }
+  const fields = { image, memory, timeout, idle_timeout, config, empty_config, annotations: sent }
   const update = async (): Promise<WireFn | undefined> => {
-    const old = await findFn(client, app.id, options.name)
+    const old = await findFn(session.client, app.id, name)
     if (old === undefined) return undefined
     // An empty value removes the digest of the previous image.
     const isStale = !digest && old.annotations?.[digestKey] !== undefined
     const own = isStale ? { annotations: { [digestKey]: '', ...sent } } : {}
-    await client.request('PUT /v2/fns/:fn_id', { fn_id: old.id, body: { ...fields, ...own } })
+    await changeAndWait(session, 'PUT /v2/fns/:fn_id', {
+      fn_id: old.id,
+      body: { ...fields, ...own },
+    })
     // As in Fn, the response to PUT has no derived annotations.
     return old
   }
-  const body = { app_id: app.id, name: options.name, ...fields }
-  return (await update()) ?? createOrFind(client.request('POST /v2/fns', { body }), update)
+  const body = { app_id: app.id, name, ...fields }
+  return (await update()) ?? createOrFind(changeAndWait(session, 'POST /v2/fns', { body }), update)
 }
 
 /** These servers have no path patterns, so the source is never widened to a prefix. */
@@ -89,18 +95,17 @@ async function putTrigger(
   client: FndClient,
   app: WireApp,
   fn: WireFn,
-  options: NamedOptions,
+  source: string | undefined,
 ): Promise<WireTrigger> {
-  const source = options.path?.replace(/^\/*/, '/')
   const isWanted = (one: WireTrigger) => source === undefined || one.source === source
   const existing = await listTriggers(client, app.id, fn.id)
   const same = existing.find(isWanted)
   if (same !== undefined) return same
-  const named = existing.find(one => one.name === options.name)
+  const named = existing.find(one => one.name === fn.name)
   try {
     if (named === undefined) {
-      const fields = { app_id: app.id, fn_id: fn.id, type: 'http', name: options.name }
-      const body = { ...fields, source: source ?? `/${options.name}` }
+      const fields = { app_id: app.id, fn_id: fn.id, type: 'http', name: fn.name }
+      const body = { ...fields, source: source ?? `/${fn.name}` }
       return await createOrFind(client.request('POST /v2/triggers', { body }), async () => {
         return (await listTriggers(client, app.id, fn.id)).find(isWanted)
       })

@@ -1,82 +1,83 @@
-/**
- * The adapter for `POST /fnd/v1/projects`. That route matches triggers by name, and runs release
- * commands and trial starts only for the functions that change.
- */
+/** Turns an app and its uploaded code into the bodies for `POST /fnd/v1/projects`. */
 
-import { nounOf } from '../../../model/fn-noun.ts'
+import { isWholeApp } from '../../../model/manifests/manifest.ts'
 import { startOrderOf } from '../../../model/services/order.ts'
-import type { BodyOf } from '../../../wire/client.ts'
+import { runtimeSetting } from '../../../model/services/runtime.ts'
 import type { FndClient } from '../../client.ts'
-import { kindOfUpload } from '../../fn-kinds.ts'
 import { findApp } from '../../objects.ts'
-import { isUnknownRoute, tooOldError } from '../../provenance.ts'
 import type { Session } from '../../session.ts'
-import { warnOfResponse } from '../old-servers/first-response.ts'
-import { sendTrial } from '../old-servers/node-switch.ts'
-import { deployedFrom } from '../report/deployed.ts'
-import type { Committed, DeployRequest, UploadedFn } from '../types.ts'
+import { commit } from '../commit/commit.ts'
+import { percentOf } from '../flags/code-options.ts'
+import type { DeployOptions, DeployRequest, ProjectBody, Target, UploadedFn } from '../types.ts'
+import { digestKey } from './conflicts.ts'
+import { startsInRollout } from './stateful.ts'
 
-type ProjectBody = BodyOf<'POST /fnd/v1/projects'>
-
-/** Release commands and trial starts may need the private ports, so their services go first. */
-export async function projectRequests(
+/**
+ * Release commands and trial starts may need the private ports, so their services go first. The
+ * last request covers all functions.
+ */
+export async function planRequests(
   session: Session,
+  target: Target,
   fns: readonly UploadedFn[],
-  body: ProjectBody,
+  options: DeployOptions,
 ): Promise<DeployRequest[]> {
-  const whole = projectRequest(session, fns, body)
+  const body = bodyOf(session, target, fns, options)
   const servers = body.dry_run || fns.length === 1 ? [] : startOrderOf(body.functions)
-  if (servers.length === 0) return [whole]
+  if (servers.length === 0) return [{ body, fns }]
   // This also refuses a mistake anywhere in the project before a database is touched.
-  const { changes } = await send(session, fns, { ...body, dry_run: true })
+  const { changes } = await commit(session, { body: { ...body, dry_run: true }, fns })
   // Redis is enabled before a release command, and would restart the database in the middle of it.
   const enablesRedis = body.redis === true && !(await hasRedis(session.client, body.name))
   const changed = changes.filter(({ action }) => action !== 'keep').map(({ name }) => name)
   const part = { ...body, is_whole: false, redis: body.redis || undefined }
-  return servers
+  const early = servers
     .filter(fn => enablesRedis || changed.includes(`${body.name}/${fn.name}`))
-    .map(fn => projectRequest(session, fns, { ...part, functions: [fn] }))
-    .concat(whole)
+    .map(fn => ({
+      body: { ...part, functions: [fn] },
+      fns: fns.filter(({ name }) => name === fn.name),
+    }))
+  return [...early, { body, fns }]
+}
+
+function bodyOf(
+  { flags }: Session,
+  { app }: Target,
+  fns: readonly UploadedFn[],
+  options: DeployOptions,
+): ProjectBody {
+  const functions = fns.map(fn => {
+    const { fields, name, image, annotations, content, imageMode } = fn
+    // To try Node, the server would have to wait for the rollout.
+    const mustNotWait = flags.wait === false && startsInRollout(fn)
+    return {
+      ...fields,
+      name,
+      image,
+      // An empty value removes the digest of the previous image.
+      annotations: app.is_single ? { [digestKey]: '', ...annotations } : annotations,
+      ...((isWholeApp(content?.manifest) || imageMode === 'service') && { is_app: true }),
+      ...(imageMode === 'detect' && { detect: true }),
+      ...(mayUseNode(fn) && !mustNotWait && { try_node: true }),
+    }
+  })
+  const { prune, check, isDry } = options
+  return { ...app, functions, prune, check, dry_run: isDry, percent: percentOf(options) }
+}
+
+/** The user has chosen no runtime, and the service is in JavaScript. */
+function mayUseNode({ content, annotations }: UploadedFn): boolean {
+  if (annotations[runtimeSetting] || content?.manifest.kind !== 'service') return false
+  const { cwd, processes } = content.manifest
+  const manifest = cwd === undefined ? 'package.json' : `${cwd}/package.json`
+  return (
+    /\bnode\b/.test(Object.values(processes).join()) ||
+    content.files.some(file => file.path === manifest)
+  )
 }
 
 async function hasRedis(client: FndClient, name: string): Promise<boolean> {
   const app = await findApp(client, name)
   if (app === undefined) return false
   return (await client.request('GET /fnd/v1/apps/:app_id/redis', { app_id: app.id })).enabled
-}
-
-function projectRequest(
-  session: Session,
-  fns: readonly UploadedFn[],
-  body: ProjectBody,
-): DeployRequest {
-  const openReleaseCommands = (signal: AbortSignal) =>
-    session.client.open('POST /fnd/v1/projects/release', { body, signal })
-  const commit = () => send(session, fns, body)
-  return { app: body.name, fns, commit, ...(!body.dry_run && { openReleaseCommands }) }
-}
-
-async function send(
-  session: Session,
-  fns: readonly UploadedFn[],
-  body: ProjectBody,
-): Promise<Committed> {
-  const { client } = session
-  const response = await sendTrial(session, {
-    send: () => client.open('POST /fnd/v1/projects', { body }),
-    blame: name => {
-      const fn = fns.find(one => one.name === name)
-      return fn && { ...fn, subject: `${nounOf(kindOfUpload(fn))} ${name}` }
-    },
-  })
-  if (!response.ok) {
-    const failure = await client.failure(response)
-    if (!isUnknownRoute(failure)) throw failure
-    throw tooOldError(client.url, 'for projects', 'upgrade it, or name the file of a function')
-  }
-  const { changes, functions, warnings = [] } = await response.json()
-  for (const text of warnings) session.terminal.note(`warning: ${text}`)
-  for (const one of functions)
-    warnOfResponse(session, `${one.app.name}/${one.fn.name}`, one, response)
-  return { response, changes, functions: functions.map(one => deployedFrom(client, one)) }
 }

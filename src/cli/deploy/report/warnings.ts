@@ -9,12 +9,12 @@ import type { DeployOptions, DeployResult, Target } from '../types.ts'
 
 export async function warnOfResult(
   session: Session,
-  { app }: Target,
+  { app: { name: app } }: Target,
   { fns, functions }: DeployResult,
   targets: readonly Target[],
   { prune }: DeployOptions,
 ): Promise<void> {
-  const deployed = targets.flatMap(one => one.fns.map(({ name }) => `${one.app}/${name}`))
+  const deployed = targets.flatMap(one => one.fns.map(({ name }) => `${one.app.name}/${name}`))
   for (const { name, stored, annotations, content, imageMode } of fns) {
     const result = functions.find(({ fn }) => fn === name)
     for (const text of result?.staged ? stagedScheduleWarnings(stored, annotations) : [])

@@ -10,7 +10,7 @@ import { provideImage } from './image.ts'
 
 export async function buildAndUpload(
   session: Session,
-  { name, isLabelled, build }: FnSource,
+  { name, fields, isLabelled, build }: FnSource,
   options: DeployOptions,
 ): Promise<UploadedFn> {
   try {
@@ -21,7 +21,8 @@ export async function buildAndUpload(
     const code = await upload(session, built, options)
     const adopted =
       schedules && (await adoptSchedules(session, { ...schedules, stored }, options, label))
-    return { ...code, name, stored, sources, annotations: { ...adopted, ...code.annotations } }
+    const annotations = { ...adopted, ...code.annotations }
+    return { ...code, name, fields, storedId: existing.fn?.id, stored, sources, annotations }
   } catch (cause) {
     if (!isLabelled || !(cause instanceof CliError)) throw cause
     const { reason, message, hint, files } = cause
@@ -33,7 +34,7 @@ async function upload(
   session: Session,
   { existing, code, annotations }: BuiltFn,
   { isDry }: DeployOptions,
-): Promise<Omit<UploadedFn, 'name' | 'stored' | 'sources'>> {
+): Promise<Pick<UploadedFn, 'image' | 'content' | 'imageMode' | 'annotations'>> {
   if ('content' in code) {
     await checkStaysService(session.client, existing, code.content)
     return { ...code, image: await uploadBundle(session, code.content, isDry), annotations }

@@ -38,7 +38,7 @@ async function runImport(session: Session, dialect: Dialect, flags: Flags): Prom
   const apps = await readApps({ url: flags.from, token }, name => flags.app?.includes(name) ?? true)
   const missing = flags.app?.find(name => !apps.some(app => app.name === name))
   if (missing !== undefined) throw new CliError('not-found', `${flags.from} has no app ${missing}`)
-  const options = { client: session.client, dialect, isDryRun: flags.dryRun === true }
+  const options = { session, dialect, isDryRun: flags.dryRun === true }
   const results: Result[] = []
   for (const app of apps) {
     session.terminal.progress(`importing ${app.name}`)

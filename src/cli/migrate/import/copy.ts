@@ -1,4 +1,5 @@
 /** Brings an app in fnd up to date with its source, through API v2. It deletes no object. */
+
 import { CliError } from '../../../base/cli-error.ts'
 import { FndError } from '../../../base/errors.ts'
 import { idForm } from '../../../base/ids.ts'
@@ -12,8 +13,9 @@ import {
 } from '../../../model/routing/v1-route.ts'
 import type { Dialect } from '../../../model/settings.ts'
 import type { WireFn, WireTrigger } from '../../../wire/objects.ts'
-import type { FndClient } from '../../client.ts'
+import { changeAndWait } from '../../changes.ts'
 import { findApp, listFns, listTriggers } from '../../objects.ts'
+import type { Session } from '../../session.ts'
 import { differenceOf } from './difference.ts'
 import type { SourceApp } from './source.ts'
 
@@ -27,7 +29,7 @@ export interface Result {
 }
 
 export interface CopyOptions {
-  readonly client: FndClient
+  readonly session: Session
   readonly dialect: Dialect
   readonly isDryRun: boolean
 }
@@ -64,7 +66,8 @@ export class AppCopy {
   }
 
   async run(): Promise<readonly Result[]> {
-    const { client, dialect } = this.#options
+    const { dialect } = this.#options
+    const { client } = this.#options.session
     const { name, shape, fns, routes } = this.#source
     const { config, annotations, syslog_url } = appFieldsOf(this.#source, dialect)
     const present = await findApp(client, name)
@@ -191,11 +194,11 @@ export class AppCopy {
   async #create(step: Step): Promise<string> {
     const body = { ...differenceOf(step.wanted(), {}).patch, ...step.fixed }
     const isIdKept = idForm.test(step.id ?? '')
-    const { client, isDryRun } = this.#options
+    const { session, isDryRun } = this.#options
     const query = { id: isIdKept ? step.id : undefined }
     const created = isDryRun
       ? undefined
-      : await client.request(`POST /v2/${step.kind}s`, { query, body })
+      : await changeAndWait(session, `POST /v2/${step.kind}s`, { query, body })
     this.#report(
       step,
       'created',
@@ -212,10 +215,10 @@ export class AppCopy {
   }
 
   #put({ kind }: Step, id: string, body: object): Promise<unknown> {
-    const { client } = this.#options
-    if (kind === 'app') return client.request('PUT /v2/apps/:app_id', { app_id: id, body })
-    if (kind === 'fn') return client.request('PUT /v2/fns/:fn_id', { fn_id: id, body })
-    return client.request('PUT /v2/triggers/:trigger_id', { trigger_id: id, body })
+    const { session } = this.#options
+    if (kind === 'app') return changeAndWait(session, 'PUT /v2/apps/:app_id', { app_id: id, body })
+    if (kind === 'fn') return changeAndWait(session, 'PUT /v2/fns/:fn_id', { fn_id: id, body })
+    return session.client.request('PUT /v2/triggers/:trigger_id', { trigger_id: id, body })
   }
 
   #report({ kind, name }: Pick<Step, 'kind' | 'name'>, outcome: Result['outcome'], why: string) {

@@ -1,0 +1,78 @@
+/**
+ * Sends the changes that may replace instances. The server responds once a change is stored, and
+ * names what is left to wait for: its rollouts, and then the states of its services.
+ */
+import type { InputOf } from '../wire/client.ts'
+import type { ResultOf, RouteKey } from '../wire/routes.ts'
+import type { RouteResponse } from './client.ts'
+import { followRollouts, type StartedRollouts } from './rollouts.ts'
+import { checkServices, type Expectation } from './service-states.ts'
+import type { Session } from './session.ts'
+
+/** What a stored change has set off. */
+export interface Change {
+  /** The ids of the services whose states show its result. */
+  readonly changed: readonly string[]
+  readonly rollouts: StartedRollouts | undefined
+}
+
+export const unansweredText =
+  'the server has not responded yet; fnd audit shows whether it made the change'
+
+/** Returns the response, whatever its status, and waits for nothing else. */
+export async function sendChange<Key extends RouteKey>(
+  { client, terminal }: Session,
+  key: Key,
+  input: InputOf<Key> & { readonly signal?: AbortSignal },
+  describeInterruption = () => unansweredText,
+): Promise<Change & { readonly response: RouteResponse<Key> }> {
+  using _ = terminal.interrupts.explain(describeInterruption)
+  const sentMs = performance.now()
+  const options = { ...input, headers: { prefer: 'respond-async' } }
+  const response = await client.open(key, ...([options] as never))
+  const { headers } = response
+  const path = headers.get('fnd-rollout-path')
+  const id = headers.get('fnd-rollout-id') ?? undefined
+  return {
+    response,
+    changed: headers.get('fnd-changed-fns')?.split(',') ?? [],
+    rollouts: path?.startsWith('/fnd/v1/') ? { path, id, sentMs } : undefined,
+  }
+}
+
+/** For one of several changes. Throws `CliError` if it is refused, or if a rollout fails. */
+export async function changeAndFollow<Key extends RouteKey>(
+  session: Session,
+  key: Key,
+  input: InputOf<Key>,
+): Promise<Change & { readonly result: ResultOf<Key> }> {
+  const { response, ...change } = await sendChange(session, key, input)
+  const result = await session.client.read(response)
+  await followRollouts(session, change.rollouts)
+  return { ...change, result }
+}
+
+/** Like `changeAndFollow`, and then checks the services. */
+export async function changeAndWait<Key extends RouteKey>(
+  session: Session,
+  key: Key,
+  input: InputOf<Key>,
+  expectation: Expectation = 'stored',
+): Promise<ResultOf<Key>> {
+  const { result, changed } = await changeAndFollow(session, key, input)
+  await checkServices(session, changed, expectation)
+  return result
+}
+
+/** Stops or starts the functions in this order. Returns the ids to pass to `checkServices`. */
+export async function switchFns(
+  session: Session,
+  verb: 'stop' | 'start',
+  fnIds: readonly string[],
+): Promise<string[]> {
+  const route = `POST /fnd/v1/fns/:fn_id/${verb}` as const
+  const changed: string[] = []
+  for (const id of fnIds)
+    changed.push(...(await changeAndFollow(session, route, { fn_id: id })).changed)
+  return changed
+}

@@ -1,0 +1,33 @@
+/** Sends a project. The server tries its code, stores it, and checks the real starts. */
+import { singleProjectsFeature } from '../../../model/access.ts'
+import { sendChange, unansweredText } from '../../changes.ts'
+import { watchRollouts } from '../../rollouts.ts'
+import type { Session } from '../../session.ts'
+import { startsInRollout, startsOnlyForReal } from '../plan/stateful.ts'
+import type { Committed, DeployRequest } from '../types.ts'
+import { explainFailure, readFailure, readResult } from './response.ts'
+
+/** Returns before the rollouts have ended. Throws `CliError` if code does not start. */
+export async function commit(session: Session, request: DeployRequest): Promise<Committed> {
+  const { client } = session
+  if (!client.hasFeature(singleProjectsFeature))
+    return (await import('../old-servers/commit.ts')).commitOnOldServer(session, request)
+  const { body, fns } = request
+  const isChecked = body.check === true && !body.dry_run
+  // The server waits for these rollouts, because their failure may call for a start on Node.
+  const awaited = fns.filter((fn, at) => body.functions[at]?.try_node && startsInRollout(fn))
+  using watch = watchRollouts(session, isChecked ? awaited.flatMap(fn => fn.storedId ?? []) : [])
+  const interruption =
+    isChecked && !fns.some(startsOnlyForReal)
+      ? 'nothing was deployed, unless the trial start had just ended; fnd audit shows that'
+      : unansweredText
+  const describe = () => watch.describeInterruption() ?? interruption
+  const { response, ...change } = await sendChange(
+    session,
+    'POST /fnd/v1/projects',
+    { body },
+    describe,
+  )
+  if (!response.ok) throw explainFailure(request, await readFailure(client, response))
+  return readResult(session, request, await client.read(response), change)
+}
