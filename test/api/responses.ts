@@ -1,8 +1,9 @@
 /** Checks real responses against the definitions of their routes. The server itself never does. */
-import type { TSchema } from 'elysia'
+import { noticeCodes } from '../../src/model/notices.ts'
+import { type TSchema, t } from 'elysia'
 import { type TypeCheck, TypeCompiler } from 'elysia/type-system'
 import { lbMessageSchema, v1ErrorSchema } from '../../src/wire/compat.ts'
-import { errorSchema, recentMark } from '../../src/wire/fields.ts'
+import { errorSchema, oneOf, recentMark } from '../../src/wire/fields.ts'
 import { type RouteDefinition, statusesOf } from '../../src/wire/route.ts'
 import { adminRoutes } from '../../src/wire/routes.ts'
 
@@ -66,6 +67,24 @@ function violationsOf(
   return text.split('\n').flatMap(line => (line === '' ? [] : problemsOf(schema, line, release)))
 }
 
+const noticesSchema = () =>
+  t.Array(t.Object({ code: oneOf(noticeCodes), message: t.String() }), { minItems: 1 })
+
+/** The body of any route may have notices, which take the place of an empty one. */
+function violationsWithNotices(
+  route: RouteDefinition,
+  response: Response,
+  text: string,
+  release: Release,
+): string[] {
+  const { notices, ...body } = JSON.parse(text)
+  const isEmpty = statusesOf(route).includes(204) && Object.keys(body).length === 0
+  return [
+    ...problemsOf(noticesSchema, JSON.stringify(notices), release),
+    ...(isEmpty ? [] : violationsOf(route, response, JSON.stringify(body), release)),
+  ]
+}
+
 /** Throws if the response is not what the route of this request declares. */
 export function checkResponse(
   method: string,
@@ -77,7 +96,8 @@ export function checkResponse(
   const line = `${method} ${target.split('?', 1)[0]}`
   const found = routes.find(({ pattern }) => pattern.test(line))
   if (found === undefined || method === 'HEAD') return
-  const violations = violationsOf(found.route, response, text, release)
+  const check = response.headers.has('preference-applied') ? violationsWithNotices : violationsOf
+  const violations = check(found.route, response, text, release)
   if (violations.length === 0) return
   const shown = `${response.status} ${text.slice(0, 2000)}`
   throw new Error(`${found.key} breaks its definition: ${violations.join('; ')}\n${shown}`)

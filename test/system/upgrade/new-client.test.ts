@@ -1,7 +1,8 @@
 import { expect, test } from 'bun:test'
+import { deployAs, expectedEnd, type Sample } from '../../deploy/runtime-samples.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
-import { allReleases, binaryOf } from './releases.ts'
+import { allReleases, binaryOf, releaseOf } from './releases.ts'
 
 test.each([...allReleases])(
   'this client deploys to a server of $commit',
@@ -30,3 +31,21 @@ test.each([...allReleases])(
   },
   600_000,
 )
+
+test('this client switches to Node itself for a server that does not', async () => {
+  await using fnd = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
+  await fnd.start(await binaryOf(releaseOf('b939a12')))
+  const cases: ['directory' | 'project', Sample][] = [
+    ['directory', { onBun: 'errs', onNode: 'works' }],
+    ['directory', { onBun: 'errs', onNode: 'exits' }],
+    ['directory', { onBun: 'exits', onNode: 'exits' }],
+    ['project', { onBun: 'exits', onNode: 'errs' }],
+    ['project', { onBun: 'errs', onNode: 'works', hasVolume: true }],
+    ['directory', { onBun: 'errs', onNode: 'errs', hasVolume: true }],
+    ['directory', { onBun: 'exits', onNode: 'works', hasVolume: true }],
+    ['directory', { onBun: 'exits', onNode: 'works', hasVolume: true, isUpdate: true }],
+    ['project', { onBun: 'exits', onNode: 'exits', hasVolume: true, isUpdate: true }],
+  ]
+  for (const [way, sample] of cases)
+    expect(await deployAs(fnd, way, sample), JSON.stringify(sample)).toEqual(expectedEnd(sample))
+}, 600_000)
