@@ -1,8 +1,8 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: config refers to ports in this form
 import { afterAll, expect, test } from 'bun:test'
 import { noticeCodes } from '../../src/model/notices.ts'
-import { openServer } from './access/server.ts'
 import { InProcessWorkspace } from '../deploy/in-process-workspace.ts'
+import { openServer } from './access/server.ts'
 
 const fnd = await openServer()
 afterAll(() => fnd.close())

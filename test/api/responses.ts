@@ -1,7 +1,8 @@
 /** Checks real responses against the definitions of their routes. The server itself never does. */
-import { noticeCodes } from '../../src/model/notices.ts'
+
 import { type TSchema, t } from 'elysia'
 import { type TypeCheck, TypeCompiler } from 'elysia/type-system'
+import { noticeCodes } from '../../src/model/notices.ts'
 import { lbMessageSchema, v1ErrorSchema } from '../../src/wire/compat.ts'
 import { errorSchema, oneOf, recentMark } from '../../src/wire/fields.ts'
 import { type RouteDefinition, statusesOf } from '../../src/wire/route.ts'

@@ -41,7 +41,11 @@ function sourceOf(version: string, onBun: Behaviour, onNode: Behaviour): string 
 
 let apps = 0
 
-export async function deployAs(fnd: Fnd, way: 'directory' | 'project', sample: Sample): Promise<End> {
+export async function deployAs(
+  fnd: Fnd,
+  way: 'directory' | 'project',
+  sample: Sample,
+): Promise<End> {
   const { onBun, onNode, hasVolume, isUpdate, runtime } = sample
   const app = `${way}${++apps}`
   const web = { code: 'site', memory: 128, runtime, ...(hasVolume && { volumes: ['data'] }) }
@@ -60,7 +64,10 @@ export async function deployAs(fnd: Fnd, way: 'directory' | 'project', sample: S
   const text = await response.text()
   // Otherwise its instance would use memory for the rest of the test.
   await user.run(`apps rm ${app} --recursive`)
-  return { code, call: [200, 500].includes(response.status) ? `${response.status} ${text}` : 'down' }
+  return {
+    code,
+    call: [200, 500].includes(response.status) ? `${response.status} ${text}` : 'down',
+  }
 }
 
 export async function deployBothWays(fnd: Fnd, sample: Sample) {
