@@ -2,13 +2,7 @@ import { CliError } from '../base/cli-error.ts'
 import { parseExact, stringifyExact, tryParseJson } from '../base/parse/json-text.ts'
 import { readJsonLines } from '../base/streams/json-lines.ts'
 import type { ClientConfig } from '../config/config.ts'
-import {
-  commitHeader,
-  damageHeader,
-  deployAgeHeader,
-  featuresHeader,
-  tokenPrefix,
-} from '../model/access.ts'
+import { commitHeader, damageHeader, deployAgeHeader, tokenPrefix } from '../model/access.ts'
 import { type Notice, noticesHeader, noticesPreference } from '../model/notices.ts'
 import {
   type InputArguments,
@@ -87,7 +81,6 @@ export class FndClient {
   #unannounced: string | undefined
   /** The server's cluster version, once it is known to be fnd. */
   #version: number | undefined
-  #features: readonly string[] = []
 
   constructor(given: ClientConfig, servers?: LocalServers, events?: ClientEvents) {
     const { context, ...located } = servers?.locate(given) ?? given
@@ -117,9 +110,9 @@ export class FndClient {
     return this.accessToken === undefined ? this.#token : undefined
   }
 
-  /** Whether the last response has announced this feature. */
-  hasFeature(name: string): boolean {
-    return this.#features.includes(name)
+  /** As the last response has shown it; 0 for a server that shows none. */
+  get clusterVersion(): number {
+    return this.#version ?? 0
   }
 
   /** Returns a client for the same server. */
@@ -143,8 +136,6 @@ export class FndClient {
     for (const text of notices) this.#events?.notice?.(text)
     const shown = versionShownBy(response)
     this.#version = shown ?? this.#version
-    if (shown !== undefined)
-      this.#features = response.headers.get(featuresHeader)?.split(/, */) ?? []
     const isBelieved = response.ok || response.status === 404 || response.headers.has('fn-call-id')
     if (shown !== undefined || !isBelieved) return response
     this.#version ??= await this.#identify(request)

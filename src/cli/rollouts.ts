@@ -20,7 +20,7 @@ export interface StartedRollouts {
 
 export interface EndedRollouts {
   readonly failed: readonly (RolloutStatus & { readonly isSuperseded: boolean })[]
-  /** Of the instances that have started since the change. */
+  /** The 5xx responses of instances that have started since the change. */
   readonly rootErrors: readonly RootError[]
 }
 

@@ -26,11 +26,5 @@ export function joinTokenKeyOf(token: string): { readonly id: string; readonly s
 /** Marks the responses of fnd's own routes, so that a client can tell them from any others. */
 export const clusterVersionHeader = 'fnd-cluster-version'
 
-/** Lists what this node's API can do, where an older one would silently ignore a field. */
-export const featuresHeader = 'fnd-features'
-
-/** A project may have `is_single` and `try_node`. */
-export const singleProjectsFeature = 'single-projects'
-
 /** Marks the API's responses while the node has damaged rows, which lists leave out. */
 export const damageHeader = 'fnd-data-damaged'

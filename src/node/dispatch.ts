@@ -17,12 +17,7 @@ import { serviceHandler } from '../gateway/service-calls.ts'
 import { triggerFastPath } from '../gateway/triggers.ts'
 import type { Handler } from '../http/server/response.ts'
 import { pathOf } from '../http/url.ts'
-import {
-  clusterVersionHeader,
-  damageHeader,
-  featuresHeader,
-  singleProjectsFeature,
-} from '../model/access.ts'
+import { clusterVersionHeader, damageHeader } from '../model/access.ts'
 import type { Store } from '../store/replica.ts'
 import type { FnRoute } from '../store/state/state.ts'
 
@@ -71,7 +66,6 @@ function withMark({ state, scrubber }: Store, router: Fetch): Fetch {
   const respond = async (request: Request): Promise<Response> => {
     const response = await router(request)
     response.headers.set(clusterVersionHeader, String(state.clusterVersion()))
-    response.headers.set(featuresHeader, singleProjectsFeature)
     if (scrubber.hasNewDamage || scrubber.damage.length > 0) response.headers.set(damageHeader, '1')
     return response
   }

@@ -195,7 +195,7 @@ const trialSchema = () =>
     { title: 'Trial', description: 'A successful trial start.' },
   )
 
-/** `notice` needs `Prefer: notices`. `waiting` means that another deploy of the app has its turn. */
+/** `notice` needs `Prefer: notices`. `waiting` means that another deploy has its turn. */
 const releaseEventSchema = () =>
   t.Union([
     t.Object({ event: t.Literal('notice'), code: t.String(), message: t.String() }),
@@ -248,8 +248,8 @@ export const deployRoutes = {
     'POST /fnd/v1/trials': {
       summary: 'Test that code starts, without deploying it',
       description:
-        'Uses the config that the function would have. A failure returns the error that callers would get; for a web service, ' +
-        'its field `failure` has the cause and the output.',
+        'Uses the config that the function would have. A failure returns the error that callers ' +
+        'would get; for a web service, its field `failure` has the cause and the output.',
       note: 'For a service that holds state it only responds with `is_postponed`, and `check` in the deploy [checks the real start](../topics/volumes.md#the-first-start). `host` sets the `Host` of the health check.',
       body: fnSchema,
       query: t.Object({

@@ -52,12 +52,12 @@ test('other clients get the usual body, and the first five in a header', async (
 })
 
 test('a command prints every notice, and keeps them out of its result', async () => {
-  await createFn('printed')
-  using user = new InProcessWorkspace(fnd)
+  using user = new InProcessWorkspace(fnd, { 'db.ts': 'export default () => 1' })
+  await user.ok('deploy db.ts --app printed --volume data --volume uploads --no-check')
   const flags = names.map(name => `--config ${name}=\${tcp:gone:5432}`).join(' ')
-  const { stdout, stderr } = await user.run(`fns update printed/db ${flags} --volume /data --json`)
+  const { stdout, stderr } = await user.run(`fns update printed/db ${flags} --volume data --json`)
   expect(stderr.match(/has no service gone/g)).toHaveLength(names.length)
-  expect(stderr).toContain('the volume /uploads of printed/db is no longer mounted')
+  expect(stderr).toContain('the volume uploads of printed/db is no longer mounted')
   expect(JSON.parse(stdout)).not.toHaveProperty('notices')
 })
 

@@ -32,10 +32,12 @@ export function expectedEnd({ onBun, onNode, hasVolume, isUpdate, runtime }: Sam
 }
 
 function sourceOf(version: string, onBun: Behaviour, onNode: Behaviour): string {
-  return `const [runtime, behaviour] = process.versions.bun ? ['bun', '${onBun}'] : ['node', '${onNode}']
+  return `const runtime = process.versions.bun ? 'bun' : 'node'
+    const behaviour = runtime === 'bun' ? '${onBun}' : '${onNode}'
+    const status = behaviour === 'errs' ? 500 : 200
     if (behaviour === 'exits') process.exit(3)
     require('http')
-      .createServer((_, response) => response.writeHead(behaviour === 'errs' ? 500 : 200).end('${version} ' + runtime))
+      .createServer((_, response) => response.writeHead(status).end('${version} ' + runtime))
       .listen(process.env.PORT)`
 }
 

@@ -1,4 +1,4 @@
-/** A service ends on the same runtime, with the same status and exit code, however it is deployed. */
+/** However a service is deployed, it ends with the same runtime, status and exit code. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import fc from 'fast-check'
 import { Fnd } from '../e2e/fnd.ts'

@@ -183,7 +183,7 @@ export class Visit {
     return all
   }
 
-  /** Checks the change, and proposes it with its audit record. `later` are the request's next steps. */
+  /** Checks the change, and proposes it with its audit record. The steps in `later` follow it. */
   async propose(given: Command, later: readonly ObjectCommand[] = []): Promise<Outcome> {
     const { state, rules } = this.#deps
     const ageMs = this.#deployAgeMs()

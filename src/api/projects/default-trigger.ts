@@ -29,7 +29,7 @@ export function widenToPrefix(source: string, isApp: boolean): string {
   return isApp && !source.endsWith('/*') ? `${source.replace(/\/$/, '')}/*` : source
 }
 
-/** Throws `FndError` if the trigger moves to where another function has an exact path or a prefix. */
+/** Throws `FndError` if the trigger moves to the path or the prefix of another function. */
 export function checkPathIsFree(state: Reads, trigger: Trigger): void {
   const address = addressOf(trigger.source)
   const old = state.trigger(trigger.id)

@@ -38,7 +38,8 @@ export async function tryService<Result extends Trial>(
   if (mayUseNode && first.node !== undefined) {
     const second = await starter.startOnNode(first)
     const status = first.result?.status
-    const symptom = `${status ? `responds with ${status}` : 'does not start'} on the embedded runtime`
+    const outcome = status ? `responds with ${status}` : 'does not start'
+    const symptom = `${outcome} on the embedded runtime`
     if (rankOf(second) > rankOf(first)) {
       const message =
         `${subject} runs on Node ${first.node}, because it ${symptom}; ` +

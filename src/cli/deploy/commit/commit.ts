@@ -1,8 +1,9 @@
 /** Sends a project. The server tries its code, stores it, and checks the real starts. */
-import { singleProjectsFeature } from '../../../model/access.ts'
+
 import { sendChange, unansweredText } from '../../changes.ts'
 import { watchRollouts } from '../../rollouts.ts'
 import type { Session } from '../../session.ts'
+import { takesSingleProjects } from '../old-servers/features.ts'
 import { startsInRollout, startsOnlyForReal } from '../plan/stateful.ts'
 import type { Committed, DeployRequest } from '../types.ts'
 import { explainFailure, readFailure, readResult } from './response.ts'
@@ -10,7 +11,7 @@ import { explainFailure, readFailure, readResult } from './response.ts'
 /** Returns before the rollouts have ended. Throws `CliError` if code does not start. */
 export async function commit(session: Session, request: DeployRequest): Promise<Committed> {
   const { client } = session
-  if (!client.hasFeature(singleProjectsFeature))
+  if (!(await takesSingleProjects(client)))
     return (await import('../old-servers/commit.ts')).commitOnOldServer(session, request)
   const { body, fns } = request
   const isChecked = body.check === true && !body.dry_run

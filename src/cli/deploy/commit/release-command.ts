@@ -1,13 +1,13 @@
 /** Has the server run a Procfile's `release` command, and shows its output. */
 
 import { CliError } from '../../../base/cli-error.ts'
-import { singleProjectsFeature } from '../../../model/access.ts'
 import { commandsSetting } from '../../../model/images/service.ts'
 import type { ReleaseEvent } from '../../../wire/deploys.ts'
 import { sendChange } from '../../changes.ts'
 import { printable } from '../../output/terminal-text.ts'
 import { followRollouts } from '../../rollouts.ts'
 import type { Session } from '../../session.ts'
+import { takesSingleProjects } from '../old-servers/features.ts'
 import { releaseCauseIn } from '../old-servers/messages.ts'
 import type { DeployRequest, UploadedFn } from '../types.ts'
 
@@ -71,7 +71,7 @@ export async function afterReleaseCommands<T>(
 
 async function openRelease(session: Session, request: DeployRequest, signal: AbortSignal) {
   const { body } = request
-  if (body.is_single && !session.client.hasFeature(singleProjectsFeature))
+  if (body.is_single && !(await takesSingleProjects(session.client)))
     return (await import('../old-servers/commit.ts')).openOldRelease(session, request, signal)
   const describe = () => `${body.name} was not deployed`
   return sendChange(session, 'POST /fnd/v1/projects/release', { body, signal }, describe)

@@ -1,6 +1,6 @@
 /**
- * Deploys to servers up to 0.6.0. They know no project with `is_single`, which becomes a trial start
- * and a deploy of its function, and they leave the switch to Node to the client.
+ * Deploys to servers up to 0.6.0. They know no project with `is_single`, which becomes a trial
+ * start and a deploy of its function, and they leave the switch to Node to the client.
  */
 
 import { CliError } from '../../../base/cli-error.ts'

@@ -21,6 +21,8 @@ const oldestServerVersion = 3
 const siteRulesVersion = 8
 /** The command version of the first servers that close the paths which those protect. */
 const closedPathsVersion = 9
+/** The command version of the first servers that take every deploy as a project. */
+const singleProjectsVersion = 10
 
 export function checkOldestServerRuns(
   url: string,
@@ -67,6 +69,13 @@ export function withServerChecks<T extends CodeOptions>(client: FndClient, optio
     closesSitePaths: () => hasCommandVersion(client, closedPathsVersion),
     platforms: () => platformsOf(client),
   }
+}
+
+/** Older servers would ignore `is_single` and `try_node`, and any node may get the request. */
+export async function takesSingleProjects(client: FndClient): Promise<boolean> {
+  if (client.clusterVersion >= singleProjectsVersion) return true
+  // A new cluster raises its version only a moment after its start.
+  return client.clusterVersion > 0 && hasCommandVersion(client, singleProjectsVersion)
 }
 
 /** Older servers run images only as functions. */
