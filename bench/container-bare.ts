@@ -49,6 +49,8 @@ export async function startBare(
 }
 
 const bareSpec = {
+  purpose: 'instance',
+  process: 'web',
   key: '',
   fnId: '',
   fnName: '',

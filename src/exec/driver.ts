@@ -6,9 +6,10 @@ import type { Secret } from '../store/state/kinds/secrets.ts'
 import type { VolumeMount, VolumeSpec } from './files/volume.ts'
 import type { InstanceNetwork } from './network.ts'
 import type { ThreadReading } from './pool/blocking.ts'
+import type { Purpose } from './start/policy.ts'
 import type { SiteSpec } from './static/spec.ts'
 
-/** Everything needed to start an instance. Two specs with the same `key` may share instances. */
+/** Describes the instances of a function. Two specs with the same `key` may share instances. */
 export interface FnSpec {
   /** SHA-256 over all that an instance depends on: image, config, memory and the like. */
   readonly key: string
@@ -37,23 +38,9 @@ export interface FnSpec {
   readonly secrets?: readonly Secret[]
   /** The encrypted Redis password, if the instance gets `REDIS_URL` from this node. */
   readonly redis?: string
-  /** Set at a start. Opens a port in a container's network, given a process in that network. */
-  readonly listenInside?: (pid: number) => Disposable | undefined
-  /** Set at a start, unless it has no network or fnd cannot enter that. */
-  readonly appNetwork?: InstanceNetwork
-  /** Set at a start. Where visitors reach a web service now, for its health checks. */
-  readonly site?: () => Site
-  /** Set at a start that is charged by its use. Gets the process as soon as it exists. */
-  readonly onSpawn?: (process: MeasuredProcess) => void
-  /** Set with `onSpawn`: the memory that its heap is sized for, which fits the node. */
-  readonly heapMb?: number
-  /** Set at the start of a service with private ports. */
-  readonly hasTrigger?: boolean
-  /** It has a volume or a private port; see `model/services/stateful.ts`. */
+  /** It has a volume or a private port. `start/policy.ts` says what follows from that. */
   readonly holdsState?: boolean
   readonly volume?: VolumeSpec
-  /** Set at a start, if it has a volume. */
-  readonly mount?: VolumeMount
   /** Calls that one instance takes at a time. */
   readonly concurrency: number
   /** It is a web service, so `timeoutMs` limits silence. */
@@ -82,8 +69,6 @@ export interface FnSpec {
   readonly nodeRange?: string
   /** For an image: the architecture that a node's daemon must have. */
   readonly architecture?: string
-  /** The instance is started only to see whether it works. */
-  readonly isTrial?: true
   /** When the image is fetched from its registry. */
   readonly pull: 'missing' | 'always' | 'never'
   /** Pins the image (`sha256:<hex>`) regardless of its tag; absent: follow the tag. */
@@ -94,6 +79,27 @@ export interface FnSpec {
   readonly pauseAfterMs: number
   /** The syslog receiver that gets a copy of the output; '' for none. */
   readonly syslogUrl: string
+}
+
+/** A spec with what the steps of `start/steps.ts` have added for one start. */
+export interface StartSpec extends FnSpec {
+  readonly purpose: Purpose
+  /** `web`, a worker's name such as `worker.1`, `release` or `exec`. */
+  readonly process: string
+  /** Set if it has a volume. */
+  readonly mount?: VolumeMount
+  /** Opens a port in a container's network, given a process in that network. */
+  readonly listenInside?: (pid: number) => Disposable | undefined
+  /** Set unless it has no network, or fnd cannot enter that. */
+  readonly appNetwork?: InstanceNetwork
+  /** Where visitors reach a web service now, for its health checks. */
+  readonly site?: () => Site
+  /** Set if it is charged by its use. Gets the process as soon as it exists. */
+  readonly onSpawn?: (process: MeasuredProcess) => void
+  /** Set with `onSpawn`: the memory that its heap is sized for, which fits the node. */
+  readonly heapMb?: number
+  /** Set for a service with private ports. */
+  readonly hasTrigger?: boolean
 }
 
 export interface Site {
@@ -127,6 +133,11 @@ export interface Exit {
 export function exitText({ code, signal, outOfMemory, nodeMemory, failedCheck }: Exit): string {
   if (failedCheck !== undefined) return `a failed health check (${failedCheck})`
   return nodeMemory ?? (outOfMemory ? 'out of memory' : (signal ?? `exit code ${code}`))
+}
+
+/** A process that fnd has stopped for a reason has failed, whatever its exit code is. */
+export function hasFailed({ code, nodeMemory, failedCheck }: Exit): boolean {
+  return code !== 0 || (nodeMemory ?? failedCheck) !== undefined
 }
 
 /** Avoids the words "out of memory", at which released CLIs advise raising `--memory`. */
@@ -209,7 +220,7 @@ export interface Driver extends AsyncDisposable {
    * Starts an instance and resolves when it accepts calls. Rejects with `FndError`
    * `init-failed` or `init-timeout`, after removing whatever was started.
    */
-  start(spec: FnSpec, instanceId: string, signal: AbortSignal): Promise<Instance>
+  start(spec: StartSpec, instanceId: string, signal: AbortSignal): Promise<Instance>
   /** The isolation that this node enforces, for `fnd doctor` and the function's JSON. */
   isolation(spec?: FnSpec): Isolation
 }

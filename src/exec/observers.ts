@@ -103,7 +103,7 @@ export type InstanceEvent = {
   | { readonly kind: 'overdue'; readonly callId: string; readonly isCancelled: boolean }
   | { readonly kind: 'interrupted'; readonly callId: string; readonly reason: string }
   | { readonly kind: 'out-of-files'; readonly limit: number }
-  | { readonly kind: 'gone'; readonly reason: string }
+  | { readonly kind: 'gone'; readonly reason: string; readonly isFailure: boolean }
 )
 
 /** An event without the fields that identify its instance. */

@@ -3,15 +3,14 @@ import type { FnRoute } from '../store/state/state.ts'
 import type { DockerRuntime } from './docker/open.ts'
 import type { FnSpec } from './driver.ts'
 import type { VolumeMount, VolumeSpec } from './files/volume.ts'
-import type { InstanceOrder } from './instances/lifecycle.ts'
 import type { Invocations } from './invocations.ts'
-import type { Reservation } from './memory/node-memory.ts'
 import type { ProcessDriver } from './process/driver.ts'
 import type { FunctionProbe } from './process/probe.ts'
 import type { Runner } from './runner.ts'
-import type { CommandOptions } from './service/running.ts'
-import type { ServiceProcess } from './service/service-process.ts'
 import type { Specs } from './specs/specs.ts'
+import type { Purpose } from './start/policy.ts'
+import type { Starter } from './start/starter.ts'
+import type { StartOrder } from './start/steps.ts'
 
 /** What features need to know about functions with a volume. Promises reject with `FndError`. */
 export interface VolumeAccess {
@@ -40,19 +39,9 @@ export interface ExecParts {
   readonly invocations: Invocations
   readonly specs: Specs
   readonly probe: FunctionProbe
-  readonly order: InstanceOrder
+  readonly order: StartOrder
+  readonly starter: Starter
   /** Whether its containers go on running, because fnd stops only for an upgrade. */
-  staysRunning(spec: FnSpec, isWorker: boolean): boolean
-  /**
-   * Starts a process type of a web service, without a port, and logs its output as the function's,
-   * unless it is a one-off command. `reservation` measures it. Rejects with `FndError`.
-   */
-  startProcess(
-    route: FnRoute,
-    type: string,
-    options?: Partial<CommandOptions> & {
-      readonly mount?: VolumeMount | undefined
-      readonly reservation?: Reservation | undefined
-    },
-  ): Promise<ServiceProcess>
+  staysRunning(spec: FnSpec, purpose: Purpose): boolean
+  newId(): string
 }

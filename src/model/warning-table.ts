@@ -75,8 +75,9 @@ const apps = {
       'Write logs to stdout, delete temporary files, keep data in a volume, or raise `--disk`.',
   },
   'process-crashing': {
-    meaning: 'A [worker](../topics/services.md#workers) exited early three times in a row.',
-    remedy: 'Read `fnd logs`. The warning ends when it has run for 30 s.',
+    meaning:
+      'A [worker](../topics/services.md#workers) has exited three times, at most five minutes apart.',
+    remedy: 'Read `fnd logs`. The warning ends after a run of at least 30 s.',
   },
   'process-unplaced': {
     meaning: 'No active node has the memory or the runtime for a worker.',

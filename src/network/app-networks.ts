@@ -10,7 +10,7 @@ import { contain } from '../base/faults.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import { whyNetworksAreClosed } from '../exec/docker/enter-network.ts'
 import { isNameOnNetworks } from '../exec/docker/network-names.ts'
-import type { FnSpec } from '../exec/driver.ts'
+import type { FnSpec, StartSpec } from '../exec/driver.ts'
 import type { ContainerNetwork, InstanceNetwork } from '../exec/network.ts'
 import { isSystemError } from '../linux/errors.ts'
 import type { Element } from '../linux/nftables/messages.ts'
@@ -77,7 +77,7 @@ export class AppNetworks implements Disposable {
   }
 
   /** Adds the network of its app to the spec of a start. */
-  async connect(spec: FnSpec): Promise<FnSpec> {
+  async connect(spec: StartSpec): Promise<StartSpec> {
     const { config, exec, ports } = this.#deps
     if (spec.network === 'none') return spec
     const isContainer = !exec.driver.takes(spec.image)

@@ -12,7 +12,8 @@ import type { Config } from '../config/config.ts'
 import { containerSettingsOf } from '../config/upgrade.ts'
 import { openDocker } from '../exec/docker/open.ts'
 import type { ResumeLog } from '../exec/docker/survivors/survivor.ts'
-import type { Driver, FnSpec } from '../exec/driver.ts'
+import type { FnSpec } from '../exec/driver.ts'
+import type { VolumeMount } from '../exec/files/volume.ts'
 import { availableCores, Cores, openFilesHardMax } from '../exec/host/host.ts'
 import { openHostMemory } from '../exec/host/host-memory.ts'
 import { KeptTrials } from '../exec/instances/kept-trials.ts'
@@ -24,9 +25,12 @@ import type { ExecParts } from '../exec/parts.ts'
 import { ProcessDriver } from '../exec/process/driver.ts'
 import { FunctionProbe } from '../exec/process/probe.ts'
 import { Runner } from '../exec/runner.ts'
-import { addSecrets, credentialsOf } from '../exec/specs/secrets.ts'
+import { credentialsOf, envWithSecrets } from '../exec/specs/secrets.ts'
 import { siteOf } from '../exec/specs/site.ts'
 import { bundleHashOf, Specs } from '../exec/specs/specs.ts'
+import { type Purpose, policyOf } from '../exec/start/policy.ts'
+import { Starter } from '../exec/start/starter.ts'
+import { startStepsOf } from '../exec/start/steps.ts'
 import { SiteCalls } from '../exec/static/calls.ts'
 import type { SiteDeps } from '../exec/static/sites.ts'
 import type { Balancer } from '../lb/balancer.ts'
@@ -158,33 +162,33 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       log,
     }),
   )
-  const mountVolume = async (spec: FnSpec, isOneOff: boolean): Promise<FnSpec> =>
-    spec.volume === undefined || spec.mount !== undefined
-      ? spec
-      : { ...spec, mount: await volumes.mount(spec, isOneOff) }
-  const addOwnUrls = async (spec: FnSpec): Promise<FnSpec> => {
-    const url = (await deps.ownUrls)?.[driver.takes(spec.image) ? 'process' : 'container']
-    const env = url === undefined ? spec.env : { FND_URL: url, ...spec.env }
-    return { site: () => siteOf(spec, store, config), ...spec, env }
-  }
-  /** The steps before every start of an instance, a worker or a command. */
-  const completeSpec = async (given: FnSpec, isOneOff = false): Promise<FnSpec> => {
-    let spec = await mountVolume(given, isOneOff)
-    store.quarantine.throwIfDamaged(spec.appId, spec.fnId)
-    cluster.safeMode.throwIfOn()
-    spec = await addOwnUrls(spec)
-    spec = addSecrets(spec, secrets)
-    spec = await deps.redis.connect(spec)
-    spec = await deps.ports.connect(spec)
-    return deps.networks().connect(spec)
-  }
-  const drivers = [driver, docker.driver].map(one => withStartSteps(one, completeSpec))
+  const steps = startStepsOf({
+    memory: () => runner.memory,
+    order: () => order,
+    mountVolume: (spec, mayWait) => volumes.mount(spec, mayWait),
+    checkNode({ appId, fnId }) {
+      store.quarantine.throwIfDamaged(appId, fnId)
+      cluster.safeMode.throwIfOn()
+    },
+    ownUrlFor: async ({ image }) =>
+      (await deps.ownUrls)?.[driver.takes(image) ? 'process' : 'container'],
+    siteOf: (spec, hosts) => siteOf(spec, store, config, hosts),
+    decryptSecrets: spec => envWithSecrets(spec, secrets),
+    connectRedis: spec => deps.redis.connect(spec),
+    connectPorts: spec => deps.ports.connect(spec),
+    connectNetwork: spec => deps.networks().connect(spec),
+    openLog(id, spec) {
+      output.open(id, spec, syslog.copyFor(spec, id))
+      return { [Symbol.dispose]: () => output.close(id) }
+    },
+  })
+  const starter = new Starter([driver, docker.driver], steps)
 
-  const staysRunning = (spec: FnSpec, isWorker = false): boolean => {
-    if (!deps.lifecycle().isUpgrading || !spec.isService || driver.takes(spec.image)) return false
+  const staysRunning = (spec: FnSpec, purpose: Purpose): boolean => {
+    const outlivesFnd = policyOf(spec, purpose).outlivesFnd && !driver.takes(spec.image)
     const route = store.routes.fnById(spec.fnId)
-    if (route === undefined) return false
-    return store.state.nodes().length === 1 || !movesWhenNodeIsAway(route.fn, isWorker)
+    if (!deps.lifecycle().isUpgrading || !outlivesFnd || route === undefined) return false
+    return store.state.nodes().length === 1 || !movesWhenNodeIsAway(route.fn, purpose === 'worker')
   }
 
   const cpus = availableCores()
@@ -195,14 +199,14 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   const hostMemory = openHostMemory()
   const capMb = Math.floor((config.exec.memoryBytesMax || Number.POSITIVE_INFINITY) / 2 ** 20)
   const keptTrials = new KeptTrials()
-  const runner = new Runner({
+  const runner: Runner = new Runner({
     keptTrials,
     hostMemory,
     clock: systemClock,
     ids,
-    drivers,
-    order: () => exec.order,
-    staysRunning,
+    starter,
+    order: () => order,
+    staysRunning: spec => staysRunning(spec, 'instance'),
     pool: {
       memoryMbMax: Math.min(hostMemory.usableMb, capMb),
       startsMax: config.exec.startsMax === 0 ? 2 * cpus : config.exec.startsMax,
@@ -271,18 +275,20 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   })
   store.versions.onChange((id, after) => invocations.routeChanged(id, after))
 
-  const order = opening.use(
+  const order: ServiceOrder = opening.use(
     new ServiceOrder({
       cluster,
       exec: () => exec,
       balancer: deps.balancer,
       isStopping: () => deps.lifecycle().isStopping,
-      variablesOf: spec => addSecrets(spec, secrets).env,
+      variablesOf: spec => envWithSecrets(spec, secrets),
     }),
   )
   const resources = opening.move()
   const exec: ExecNode = {
     order,
+    starter,
+    newId,
     staysRunning,
     volumes,
     driver,
@@ -307,25 +313,10 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       // A running instance of the same image and settings shows all that a trial would.
       const isPinnedFunction = !spec.isService && !!spec.digest && !driver.takes(spec.image)
       if (isPinnedFunction && runner.holdingOf(spec.key).ready > 0) return { isApp: false }
-      const site = () => siteOf(spec, store, config, hosts)
-      const trialDeps = { drivers, newId, memory, output, kept: keptTrials }
-      const start = (more = {}) => tryStart({ ...spec, site, ...more }, trialDeps)
+      const trialDeps = { starter, newId, memory, output, kept: keptTrials }
+      const start = (mount?: VolumeMount) => tryStart({ spec, hosts, mount }, trialDeps)
       using _names = deps.networks().planNames(app.id, siblings)
-      return await (spec.volume ? volumes.tryOnCopy(spec, mount => start({ mount })) : start())
-    },
-    async startProcess(route, type, { id = newId(), mount, reservation, ...options } = {}) {
-      const plain = specs.of(route)
-      const spec = await completeSpec(
-        { ...(reservation?.measure(plain) ?? plain), ...(mount && { mount }) },
-        'oneOff' in options,
-      )
-      const starter = driver.takes(spec.image) ? driver : docker.driver
-      if (options.oneOff) return starter.startCommand(spec, type, { id, ...options })
-      output.open(id, spec, syslog.copyFor(spec, id))
-      const starting = starter.startCommand(spec, type, { id, ...options })
-      const close = () => output.close(id)
-      void starting.then(({ exited }) => exited).then(close, close)
-      return starting
+      return await (spec.volume ? volumes.tryOnCopy(spec, start) : start())
     },
     loadFunctions() {
       store.routes.replay(({ fnId, after }) => updateRoute(fnId, after))
@@ -333,19 +324,6 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     [Symbol.asyncDispose]: () => resources.disposeAsync(),
   }
   return exec
-}
-
-/** Completes the spec of each start, so that only the driver sees decrypted secrets. */
-function withStartSteps(driver: Driver, completeSpec: (spec: FnSpec) => Promise<FnSpec>): Driver {
-  return {
-    name: driver.name,
-    takes: image => driver.takes(image),
-    prepare: spec => driver.prepare(spec),
-    describeFetch: spec => driver.describeFetch?.(spec),
-    start: async (spec, id, signal) => driver.start(await completeSpec(spec), id, signal),
-    isolation: spec => driver.isolation(spec),
-    [Symbol.asyncDispose]: () => driver[Symbol.asyncDispose](),
-  }
 }
 
 function siteDepsOf({ store, replicator }: ClusterNode): SiteDeps {

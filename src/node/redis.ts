@@ -1,7 +1,7 @@
 /** Loads the Redis service when an app first uses it, and gives instances their `REDIS_URL`. */
 import type { RedisReports } from '../api/functions/redis.ts'
 import { FndError } from '../base/errors.ts'
-import type { FnSpec } from '../exec/driver.ts'
+import type { StartSpec } from '../exec/driver.ts'
 import type { RedisNodeDeps, RedisService } from '../redis/service.ts'
 import type { RedisReport } from '../wire/redis.ts'
 import type { WireRedisStatus } from '../wire/status.ts'
@@ -26,7 +26,7 @@ export class RedisNode implements RedisReports, AsyncDisposable {
   }
 
   /** Adds what an instance needs to reach Redis. Rejects with `FndError`. */
-  async connect(spec: FnSpec): Promise<FnSpec> {
+  async connect(spec: StartSpec): Promise<StartSpec> {
     return spec.redis === undefined ? spec : (await this.#ready()).connect(spec)
   }
 

@@ -1,7 +1,7 @@
 /** Private ports as the rest of the node sees them. Their code is loaded when an app has one. */
 
 import { contain } from '../base/faults.ts'
-import type { FnSpec } from '../exec/driver.ts'
+import type { FnSpec, StartSpec } from '../exec/driver.ts'
 import type { ContainerNetwork } from '../exec/network.ts'
 import {
   admits,
@@ -38,7 +38,7 @@ export class LazyPorts implements AsyncDisposable {
   }
 
   /** Adds what an instance needs to reach its app's ports. Its `env` includes the secrets. */
-  async connect(spec: FnSpec): Promise<FnSpec> {
+  async connect(spec: StartSpec): Promise<StartSpec> {
     const usesPorts = this.hasPortsFor(spec) || referencesIn(spec.env).length > 0
     if (this.#isClosed || !usesPorts) return spec
     const env = resolveReferences(spec.appId, spec.env)

@@ -8,13 +8,15 @@ import { withTimeout } from '../base/time/wait.ts'
 import type { Download } from '../cluster/link/peer-stream.ts'
 import { exitText } from '../exec/driver.ts'
 import type { VolumeMount } from '../exec/files/volume.ts'
+import type { OutputReceiver } from '../exec/process/child.ts'
+import type { ServiceProcess } from '../exec/service/service-process.ts'
+import { waitToReplace } from '../exec/start/memory-wait.ts'
 import { defaultsOf, functionSettings, readSettings } from '../model/function-settings.ts'
 import { imageServiceOf } from '../model/images/service.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { ReleaseEvent } from '../wire/deploys.ts'
-import { type MemoryWait, reserveWhenFree, waitToReplace } from './memory-wait.ts'
 import { runReleaseMethod } from './release-method.ts'
 import type { RunningReleases } from './running-releases.ts'
 import type { ProcessesDeps, ReleasePlan } from './types.ts'
@@ -129,21 +131,50 @@ export function serveRelease(deps: RunDeps, route: FnRoute): Download {
   return { head: {}, body }
 }
 
-async function runHere(deps: RunDeps, route: FnRoute, writer: Writer) {
+async function runHere(
+  deps: RunDeps,
+  route: FnRoute,
+  writer: Writer,
+): Promise<Failure | undefined> {
   if (deps.runningReleases.isClosed)
     return { message: 'its node is stopping; deploy again when it is back' }
   using release = deps.runningReleases.add(route, writer.signal)
-  const run = (mount?: VolumeMount) =>
-    runCommand(deps, route, writer, { mount, signal: release.signal })
-  if (!hasVolume(route)) return await run()
-  const shortage = await waitToReplace(memoryWaitOf(deps.exec, route, writer, release.signal))
-  if (release.signal.aborted) return aborted
-  if (shortage !== undefined) return { message: shortage, cause: 'node-memory' }
+  const { exec } = deps
+  const spec = exec.specs.of(route)
+  const { signal } = release
+  const memoryWait = {
+    timeoutMs: releaseTimeoutSOf(route) * 1000,
+    onWait: (text: string) => writer.write({ event: 'output', text }),
+  }
+  // A client that goes away cancels the waits, but not the command: half a migration is worse.
+  const waiting = AbortSignal.any([signal, writer.signal])
+  const run = async (mount?: VolumeMount) => {
+    const process = await exec.starter.startCommand(
+      {
+        spec,
+        purpose: 'release',
+        process: 'release',
+        id: exec.newId(),
+        signal: waiting,
+        memoryWait,
+        mount,
+      },
+      { onOutput: outputTo(writer) },
+    )
+    return supervise(process, route, signal)
+  }
   try {
-    return await deps.exec.volumes.alone(route, run)
+    if (!hasVolume(route)) return await run()
+    const { memory } = exec.runner
+    await waitToReplace({ ...memoryWait, memory, spec, type: 'release', signal: waiting })
+    return signal.aborted ? aborted : await exec.volumes.alone(route, run)
   } catch (error) {
-    if (error instanceof FndError) return { message: error.message }
-    throw error
+    if (!(error instanceof FndError)) throw error
+    if (signal.aborted) return aborted
+    const message = error.code.startsWith('volume-')
+      ? error.message
+      : (error.detail ?? error.message)
+    return { message, ...(error.code === 'exec-no-room' && { cause: 'node-memory' }) }
   }
 }
 
@@ -152,59 +183,29 @@ function releaseTimeoutSOf({ fn }: FnRoute): number {
   return { ...defaultsOf(section), ...readSettings(section, fn.annotations) }.releaseTimeoutS
 }
 
-function memoryWaitOf(
-  exec: ProcessesDeps['exec'],
-  route: FnRoute,
-  writer: Writer,
-  signal: AbortSignal,
-): MemoryWait {
-  return {
-    memory: exec.runner.memory,
-    spec: exec.specs.of(route),
-    type: 'release',
-    timeoutMs: releaseTimeoutSOf(route) * 1000,
-    isCancelled: () => writer.signal.aborted || signal.aborted,
-    onWait: text => writer.write({ event: 'output', text }),
+function outputTo(writer: Writer): OutputReceiver {
+  const decoders = { stdout: new TextDecoder(), stderr: new TextDecoder() }
+  return (stream, chunk) => {
+    const text = decoders[stream].decode(chunk, { stream: true })
+    if (!writer.isBacklogged) writer.write({ event: 'output', text })
   }
 }
 
-/** A client that goes away does not stop the command: half a migration is worse than a whole. */
-async function runCommand(
-  { exec }: ProcessesDeps,
+/** Waits for the command to exit, and stops it at its timeout or on `signal`. */
+async function supervise(
+  process: ServiceProcess,
   route: FnRoute,
-  writer: Writer,
-  { mount, signal }: { readonly mount: VolumeMount | undefined; readonly signal: AbortSignal },
-) {
+  signal: AbortSignal,
+): Promise<Failure | undefined> {
   const releaseTimeoutS = releaseTimeoutSOf(route)
-  const reservation = await reserveWhenFree(memoryWaitOf(exec, route, writer, signal))
-  if (typeof reservation === 'string')
-    return signal.aborted ? aborted : { message: reservation, cause: 'node-memory' }
-  using _ = reservation
+  const ended = Promise.race([process.exited, abortOf(signal)])
+  const exit = await withTimeout(systemClock, ended, releaseTimeoutS * 1000)
+  if (exit?.nodeMemory !== undefined) return { message: exit.nodeMemory }
+  if (hasVolume(route) && exit?.signal === 'SIGKILL' && !exit.outOfMemory)
+    return { message: 'it was killed; check with fnd volumes whether its volume is full' }
+  if (exit?.code === 0) return undefined
+  if (exit) return { message: exitText(exit), ...(exit.outOfMemory && { cause: 'out-of-memory' }) }
+  await process.stop(stopTimeoutMsOf(fnSettings(route.fn.annotations)))
   if (signal.aborted) return aborted
-  const decoders = { stdout: new TextDecoder(), stderr: new TextDecoder() }
-  try {
-    const process = await exec.startProcess(route, 'release', {
-      env: { FND_PROCESS: 'release' },
-      mount,
-      reservation,
-      onOutput: (stream, chunk) => {
-        const text = decoders[stream].decode(chunk, { stream: true })
-        if (!writer.isBacklogged) writer.write({ event: 'output', text })
-      },
-    })
-    const ended = Promise.race([process.exited, abortOf(signal)])
-    const exit = await withTimeout(systemClock, ended, releaseTimeoutS * 1000)
-    if (exit?.nodeMemory !== undefined) return { message: exit.nodeMemory }
-    if (mount !== undefined && exit?.signal === 'SIGKILL' && !exit.outOfMemory)
-      return { message: 'it was killed; check with fnd volumes whether its volume is full' }
-    if (exit?.code === 0) return undefined
-    if (exit)
-      return { message: exitText(exit), ...(exit.outOfMemory && { cause: 'out-of-memory' }) }
-    await process.stop(stopTimeoutMsOf(fnSettings(route.fn.annotations)))
-    if (signal.aborted) return aborted
-    return { message: `it ran for more than ${releaseTimeoutS} s; raise --release-timeout` }
-  } catch (error) {
-    if (error instanceof FndError) return { message: error.detail ?? error.message }
-    throw error
-  }
+  return { message: `it ran for more than ${releaseTimeoutS} s; raise --release-timeout` }
 }

@@ -1,20 +1,22 @@
 /** Keeps the processes running that were assigned to this node, each in its current version. */
 
-import { FndError, ignoreOperational } from '../base/errors.ts'
+import { FndError } from '../base/errors.ts'
 import { backoffMs } from '../base/time/backoff.ts'
 import type { TimerClock } from '../base/time/clock.ts'
 import { withTimeout } from '../base/time/wait.ts'
-import { exitText, type FnSpec } from '../exec/driver.ts'
+import { exitText } from '../exec/driver.ts'
 import { lastGraceMsMax } from '../exec/instances/stops.ts'
 import type { Reservation } from '../exec/memory/node-memory.ts'
 import { readIfRunning } from '../exec/process/sandboxed-process.ts'
 import type { ServiceProcess } from '../exec/service/service-process.ts'
+import { CrashTracker, stableMs } from '../exec/start/crashes.ts'
 import { keyOf, type ProcessId } from '../lb/process-assignment.ts'
 import { workersRouteOf } from '../model/deploys/rollout.ts'
+import { processTypeOf } from '../model/process-name.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import { hasVolume } from '../model/volume-settings.ts'
-import { processTypeOf, type WorkerReport, workerTrialMs } from '../rollout/workers.ts'
+import { type WorkerReport, workerTrialMs } from '../rollout/workers.ts'
 import type { ProcessReport } from './reports.ts'
 import type { Formation, ProcessesDeps } from './types.ts'
 
@@ -29,9 +31,8 @@ interface Supervised {
   readonly report: ProcessReport
   /** The key of the spec that it runs. */
   version: string | undefined
-  /** Consecutive runs that ended early. */
-  crashes: number
-  firstCrashMs: number
+  /** Those of its version. */
+  crashes: CrashTracker
   /** The present run has lasted long enough for a rollout. */
   hasStarted: boolean
   /** The last run of this version, if it ended early. */
@@ -48,8 +49,6 @@ interface Supervised {
 const startCheckMs = 500
 const backoffMsMin = 500
 const backoffMsMax = 60_000
-/** A run of this length ends a crash loop. */
-const stableMs = 30_000
 
 function isWanted({ route, counts }: Formation, name: string): boolean {
   if (isStopped(route.fn)) return false
@@ -59,9 +58,9 @@ function isWanted({ route, counts }: Formation, name: string): boolean {
 
 function reportOf(one: Supervised, nowMs: number): ProcessReport {
   const upMs = one.report.state === 'running' ? nowMs - one.startedMs : undefined
-  const crashes = (upMs ?? 0) >= stableMs ? 0 : one.crashes
-  const failingMs = crashes > 0 ? nowMs - one.firstCrashMs : undefined
-  return { ...one.report, crashes, upMs, failingMs, hasStarted: one.hasStarted }
+  const series = one.crashes.current(upMs === undefined ? [] : [upMs], nowMs)
+  const failingMs = series && nowMs - series.firstMs
+  return { ...one.report, crashes: series?.count ?? 0, upMs, failingMs, hasStarted: one.hasStarted }
 }
 
 export class Supervisor {
@@ -118,8 +117,7 @@ export class Supervisor {
     const one: Supervised = {
       report: { fnId, name, state: 'starting', pid: null, restarts: 0, lastExit: null },
       version: undefined,
-      crashes: 0,
-      firstCrashMs: 0,
+      crashes: new CrashTracker(),
       hasStarted: false,
       startedMs: 0,
       isRemoved: false,
@@ -180,7 +178,7 @@ export class Supervisor {
     for (let formation = current(); formation !== undefined; ) {
       const { memoryMb } = formation.route.fn
       const { runner, specs, docker } = this.#deps.exec
-      const [type = ''] = one.report.name.split('.')
+      const type = processTypeOf(one.report.name)
       const spec = specs.of(formation.route)
       // A container that has outlived fnd has its memory already.
       const isAdmitted = docker.driver.survivors.hasProcess(spec, one.report.name)
@@ -204,7 +202,7 @@ export class Supervisor {
     const { promise: interrupted, resolve } = Promise.withResolvers<undefined>()
     const version = this.#versionOf(formation)
     if (version !== one.version) {
-      one.crashes = 0
+      one.crashes = new CrashTracker()
       one.earlyEnd = undefined
     }
     one.version = version
@@ -216,10 +214,9 @@ export class Supervisor {
     const { reason } = end
     const ranMs = this.#clock.monotonicMs() - one.startedMs
     one.earlyEnd = ranMs < stableMs ? { ...end, ranMs } : undefined
-    one.crashes = ranMs < stableMs ? one.crashes + 1 : 1
-    if (one.crashes === 1) one.firstCrashMs = this.#clock.monotonicMs()
+    one.crashes.record({ ...end, ranMs }, this.#clock.monotonicMs())
     Object.assign(report, { state: 'backoff', lastExit: reason, restarts: report.restarts + 1 })
-    const delayMs = backoffMs(one.crashes, backoffMsMin, backoffMsMax)
+    const delayMs = backoffMs(one.crashes.earlyEnds, backoffMsMin, backoffMsMax)
     const text = `${report.name} ended with ${reason}; restarting it in ${delayMs / 1000} s`
     this.#deps.log.warn({ app: app.name, fn: fn.name, fn_id: fn.id }, text)
     this.#note(report, text)
@@ -233,21 +230,23 @@ export class Supervisor {
     interrupted: Promise<undefined>,
   ): Promise<End | undefined> {
     const { report } = one
-    const type = processTypeOf(report.name)
     report.state = 'starting'
     const { exec } = this.#deps
+    const starting = new AbortController()
+    void interrupted.then(() => starting.abort())
     try {
       const spec = exec.specs.of(route)
-      const mustWait = exec.order.serverAwaitedBy(spec, report.name) !== undefined
-      if (mustWait && !(await this.#waitForServers(spec, report.name, interrupted)))
-        return undefined
-      if (!exec.docker.driver.survivors.hasProcess(spec, report.name))
-        this.#note(report, `starting ${report.name}`)
-      const env = { FND_PROCESS: report.name }
-      const process = await exec.startProcess(route, type, {
-        env,
-        isWorker: true,
+      const process = await exec.starter.startCommand({
+        spec,
+        purpose: 'worker',
+        process: report.name,
+        id: exec.newId(),
+        signal: starting.signal,
         reservation: one.reservation,
+        onPrepared: () => {
+          if (exec.docker.driver.survivors.hasProcess(spec, report.name)) return
+          this.#note(report, `starting ${report.name}`)
+        },
       })
       one.startedMs = this.#clock.monotonicMs()
       one.process = process
@@ -259,30 +258,18 @@ export class Supervisor {
         if (stopReason) this.#note(report, `stopped ${report.name}, because ${stopReason}`)
         return { reason: exitText(exit), output: process.output(), isFailure: exit.code !== 0 }
       }
-      if (exec.staysRunning(spec, true)) return undefined
+      if (exec.staysRunning(spec, 'worker')) return undefined
       report.state = 'stopping'
       this.#note(report, `stopping ${report.name}, because ${this.#whyStopped(one)}`)
       const { fn } = this.#formations.get(report.fnId)?.route ?? route
-
       await this.#stopProcess(report, process, stopTimeoutMsOf(fnSettings(fn.annotations)))
       return undefined
     } catch (error) {
       if (!(error instanceof FndError)) throw error
+      if (starting.signal.aborted) return undefined
       const { reason = error.detail ?? error.message, output = '' } = error.failure ?? {}
       return { reason, output, isFailure: true }
     }
-  }
-
-  /** False if the wait was interrupted. */
-  async #waitForServers(
-    spec: FnSpec,
-    name: string,
-    interrupted: Promise<undefined>,
-  ): Promise<boolean> {
-    const waiting = new AbortController()
-    void interrupted.then(() => waiting.abort())
-    const waited = this.#deps.exec.order.waitForServers(spec, waiting.signal, name)
-    return (await waited.then(() => true, ignoreOperational)) === true
   }
 
   /** Counts checks instead of time, because an exit is noticed late while the node is stalled. */

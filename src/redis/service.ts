@@ -21,7 +21,7 @@ import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Config } from '../config/config.ts'
 import { listenInNetworkOf, whyNetworksAreClosed } from '../exec/docker/enter-network.ts'
-import type { FnSpec } from '../exec/driver.ts'
+import type { StartSpec } from '../exec/driver.ts'
 import { hasOwnRedisUrl } from '../exec/specs/secrets.ts'
 import type { OpenAddresses } from '../health/addresses.ts'
 import type { SafeMode } from '../health/safe-mode.ts'
@@ -141,7 +141,7 @@ export class RedisService implements AsyncDisposable {
     await catchUpMethod.gather(peers, readBarrier.appliedIndex)
   }
 
-  connect(spec: FnSpec): FnSpec {
+  connect(spec: StartSpec): StartSpec {
     // Redis may have been disabled since the spec was made; the instance is then replaced.
     if (!this.#generations.has(spec.appId)) return spec
     const { url, local_url } = this.urls(spec.appId, '')

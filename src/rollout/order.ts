@@ -6,9 +6,10 @@ import { FndError, ignoreOperational } from '../base/errors.ts'
 import { pollUntil } from '../base/time/wait.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { FnSpec } from '../exec/driver.ts'
-import type { InstanceOrder } from '../exec/instances/lifecycle.ts'
 import type { ExecParts } from '../exec/parts.ts'
-import { webOptionsOf } from '../exec/service/web.ts'
+import { startTimeoutMsOf } from '../exec/service/web.ts'
+import { type Purpose, policyOf } from '../exec/start/policy.ts'
+import type { StartOrder } from '../exec/start/steps.ts'
 import type { Balancer } from '../lb/balancer.ts'
 import { handOffTimeoutMs } from '../lb/drain.ts'
 import { hasTcpPorts } from '../model/private-ports.ts'
@@ -28,12 +29,12 @@ export interface OrderDeps {
 
 interface LocalProcess {
   readonly spec: FnSpec
-  readonly isWorker: boolean
+  readonly purpose: Purpose
 }
 
 const pollMs = 50
 
-export class ServiceOrder implements InstanceOrder, Disposable {
+export class ServiceOrder implements StartOrder, Disposable {
   readonly #deps: OrderDeps
   /** Since when starts have found a server down, by the id of its function. */
   readonly #downSinceMs = new Map<string, number>()
@@ -48,8 +49,7 @@ export class ServiceOrder implements InstanceOrder, Disposable {
     // A container that outlived fnd is running already.
     if (!spec.isService || exec.docker.driver.survivors.hasProcess(spec, process)) return undefined
     const servers = this.#serversOf(spec)
-    const startMsOf = (route: FnRoute) =>
-      webOptionsOf(exec.invocations.specOf(route)).startTimeoutMs
+    const startMsOf = (route: FnRoute) => startTimeoutMsOf(exec.invocations.specOf(route))
     // They may have to start one after the other.
     const waitMsMax = servers.reduce((sum, route) => sum + startMsOf(route), 0)
     return servers.filter(route => this.#isExpected(route, waitMsMax))[0]?.fn.name
@@ -104,12 +104,11 @@ export class ServiceOrder implements InstanceOrder, Disposable {
     if (this.#isClosed) return []
     const isDrained = cluster.store.state.node(cluster.nodeId)?.state !== 'active'
     if (!isStopping() && !isDrained) return []
-    return this.#localProcesses().filter(({ spec, isWorker }) => {
+    return this.#localProcesses().filter(({ spec, purpose }) => {
       if (spec.fnId === server.fnId) return false
       const isClient = () => this.#serversOf(spec).some(({ fn }) => fn.id === server.fnId)
-      // On a drained node, other instances stay until they are idle.
-      if (!isStopping()) return (isWorker || spec.holdsState) && isClient()
-      if (exec().staysRunning(spec, isWorker)) return false
+      if (!isStopping()) return policyOf(spec, purpose).leavesDrainedNode && isClient()
+      if (exec().staysRunning(spec, purpose)) return false
       // The processes of other apps can connect too.
       return spec.service?.tcpPorts === undefined || isClient()
     })
@@ -118,8 +117,8 @@ export class ServiceOrder implements InstanceOrder, Disposable {
   #localProcesses(): LocalProcess[] {
     const { runner, driver } = this.#deps.exec()
     return [
-      ...runner.runningSpecs().map(spec => ({ spec, isWorker: false })),
-      ...driver.records.workers().map(spec => ({ spec, isWorker: true })),
+      ...runner.runningSpecs().map(spec => ({ spec, purpose: 'instance' as const })),
+      ...driver.records.workers().map(spec => ({ spec, purpose: 'worker' as const })),
     ]
   }
 

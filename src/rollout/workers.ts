@@ -2,7 +2,9 @@
  * The workers' part in a rollout. Pure. Two copies of a worker must not overlap, so the new version
  * is tried in place of the old one, which starts again if the rollout fails.
  */
+
 import type { RolloutFailure } from '../model/deploys/rollout.ts'
+import { processTypeOf } from '../model/process-name.ts'
 
 /** A worker has started once it has run for this long. */
 export const workerTrialMs = 5000
@@ -63,9 +65,4 @@ export function workerFailureOf(
     return { node: worker.node, reason }
   }
   return undefined
-}
-
-/** `worker` for `worker.2`. */
-export function processTypeOf(name: string): string {
-  return name.replace(/\.\d+$/, '')
 }

@@ -2,15 +2,13 @@
  * Remembers how the instances of each function have started and ended on this node. The pool knows
  * only the present, in which a service that dies every few seconds mostly looks healthy. Pure.
  */
+
 import { FndError } from '../base/errors.ts'
 import type { FnFigures } from '../cluster/instances.ts'
 import type { InstanceEvent } from '../exec/observers.ts'
+import { CrashTracker, extend, type Series, stableMs } from '../exec/start/crashes.ts'
 import type { Failures, InstanceReport } from './report.ts'
 
-/** A crash loop ends with a run of this length, and twice that of the last one that crashed. */
-const stableMs = 30_000
-/** Crashes that are further apart are not a loop. */
-const crashGapMsMax = 300_000
 /** The current version, the previous one, and some canaries. */
 const versionsMax = 12
 
@@ -20,18 +18,11 @@ interface Instance {
   sinceMs: number
 }
 
-interface Series {
-  readonly count: number
-  readonly reason: string
-  readonly firstMs: number
-  readonly lastMs: number
-}
-
 interface Version {
   /** A start has been ended for the node's memory since the last one that succeeded. */
   wasTooLarge?: boolean
   failedStarts?: Series | undefined
-  crashes?: Series | undefined
+  readonly crashes: CrashTracker
 }
 
 export class InstanceHistory {
@@ -67,12 +58,14 @@ export class InstanceHistory {
       this.#recordFailedStart(version, event.error, nowMs)
     } else if (kind === 'stopping') {
       if (instance.phase === 'ready') this.#endedMs = nowMs
-      if (this.#isStable(nowMs - instance.sinceMs)) version.crashes = undefined
+      version.crashes.recordStop(nowMs - instance.sinceMs)
       instance.phase = 'stopping'
       if (event.why === 'unfit') this.#countRestart('fnd replaced it after a failure', nowMs)
     } else if (kind === 'gone') {
-      version.crashes = extend(recent(version.crashes, nowMs), event.reason, nowMs)
-      this.#lastCrash = { atMs: nowMs, afterMs: nowMs - instance.sinceMs }
+      const { reason, isFailure } = event
+      const ranMs = nowMs - instance.sinceMs
+      version.crashes.record({ reason, ranMs, isFailure }, nowMs)
+      this.#lastCrash = { atMs: nowMs, afterMs: ranMs }
       this.#endedMs = nowMs
       this.hasFailed = true
       this.#countRestart(event.reason, nowMs)
@@ -119,7 +112,6 @@ export class InstanceHistory {
       own.filter(one => one.phase === phase).map(({ sinceMs }) => nowMs - sinceMs)
     const upMs = agesIn('ready')
     const { failedStarts, crashes } = this.#versions.get(key) ?? {}
-    const hasRecovered = upMs.length > 0 && upMs.every(ms => this.#isStable(ms))
     const crash = this.#lastCrash
     return {
       upMs,
@@ -128,17 +120,13 @@ export class InstanceHistory {
       endedAgeMs: this.#endedMs === undefined ? undefined : nowMs - this.#endedMs,
       failedStarts: withAges(failedStarts, nowMs),
       anyFailedStarts: withAges(this.#failedStarts, nowMs),
-      crashes: hasRecovered ? undefined : withAges(recent(crashes, nowMs), nowMs),
+      crashes: withAges(crashes?.current(upMs, nowMs), nowMs),
       crashedAfterMs: crash && nowMs - crash.atMs < stableMs ? crash.afterMs : undefined,
     }
   }
 
-  #isStable(upMs: number): boolean {
-    return upMs >= Math.max(stableMs, 2 * (this.#lastCrash?.afterMs ?? 0))
-  }
-
   #versionOf(key: string): Version {
-    const version = this.#versions.get(key) ?? {}
+    const version = this.#versions.get(key) ?? { crashes: new CrashTracker() }
     this.#versions.delete(key)
     this.#versions.set(key, version)
     const [oldest = ''] = this.#versions.keys()
@@ -150,15 +138,6 @@ export class InstanceHistory {
 /** An error's detail may be the app's output, which must not reach a warning or the webhook. */
 function reasonOf({ failure, code }: FndError): string {
   return failure?.reason ?? new FndError(code).message
-}
-
-function extend(series: Series | undefined, reason: string, nowMs: number): Series {
-  const { count = 0, firstMs = nowMs } = series ?? {}
-  return { count: count + 1, reason, firstMs, lastMs: nowMs }
-}
-
-function recent(crashes: Series | undefined, nowMs: number): Series | undefined {
-  return crashes && nowMs - crashes.lastMs < crashGapMsMax ? crashes : undefined
 }
 
 function withAges(series: Series | undefined, nowMs: number): Failures | undefined {

@@ -3,6 +3,7 @@
  * service that holds state has no trial start, so this is where its deploy learns what a trial
  * would show.
  */
+
 import { FndError, ignoreOperational, isErrorCode } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
 import { sleep } from '../base/time/wait.ts'
@@ -14,6 +15,7 @@ import type { FnSpec } from '../exec/driver.ts'
 import type { Trial } from '../exec/instances/trial.ts'
 import type { InstanceEvent } from '../exec/observers.ts'
 import type { ExecParts } from '../exec/parts.ts'
+import { policyOf } from '../exec/start/policy.ts'
 import { withoutRollout } from '../model/deploys/rollout.ts'
 import type { Fn } from '../model/objects.ts'
 import { hasTcpPorts } from '../model/private-ports.ts'
@@ -102,8 +104,9 @@ export class StartResults {
   }
 
   record(event: InstanceEvent): void {
-    const { fnId, key, holdsState } = event.spec
-    if (!holdsState || this.#cluster.store.routes.fnById(fnId) === undefined) return
+    const { fnId, key } = event.spec
+    const isTried = policyOf(event.spec, 'trial').trial !== 'none'
+    if (isTried || this.#cluster.store.routes.fnById(fnId) === undefined) return
     const last = this.#last.get(fnId) ?? {}
     const ended = { key, atMs: performance.now() }
     if (event.kind === 'ready') last.ready = { ...ended, status: event.status }

@@ -122,8 +122,8 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
     return (await service.settled(volumeNameOf(route))).home
   }
 
-  async mount(spec: FnSpec, isOneOff: boolean): Promise<VolumeMount> {
-    return (await this.#load()).service.mount(spec, isOneOff)
+  async mount(spec: FnSpec, mayWait: boolean): Promise<VolumeMount> {
+    return (await this.#load()).service.mount(spec, mayWait)
   }
 
   async alone<T>(route: FnRoute, run: (mount: VolumeMount) => Promise<T>): Promise<T> {

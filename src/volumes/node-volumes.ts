@@ -216,9 +216,9 @@ export class NodeVolumes implements AsyncDisposable {
   }
 
   /** A full volume admits only one-off commands, which can make room. */
-  admits({ name, version }: VolumeSpec, isOneOff = false): boolean {
+  admits({ name, version }: VolumeSpec, mayWait = false): boolean {
     const isOpen = this.reconciler.homes.get(name)?.gate.version === version
-    return isOpen && (isOneOff || this.whyFull(name) === undefined)
+    return isOpen && (mayWait || this.whyFull(name) === undefined)
   }
 
   /** Why a call cannot start here. With `volume-busy`, it is offered again. */
@@ -235,16 +235,16 @@ export class NodeVolumes implements AsyncDisposable {
     return new FndError('volume-unavailable', { detail: 'its node cannot reach a majority' })
   }
 
-  async mount(spec: FnSpec, isOneOff: boolean): Promise<VolumeMount> {
+  async mount(spec: FnSpec, mayWait: boolean): Promise<VolumeMount> {
     const { volume } = spec
     assert(volume !== undefined, 'the spec has a volume')
-    const isOpen = () => this.admits(volume, isOneOff)
-    if (isOneOff)
+    const isOpen = () => this.admits(volume, mayWait)
+    if (mayWait)
       await pollUntil(this.deps.cluster.clock, isOpen, { ...waitOptions, timeoutMs: 15_000 })
     const home = this.reconciler.homes.get(volume.name)
     if (home === undefined) throw this.refusalOf(volume)
     if (isOpen()) await this.#adoption.stopDonors(spec)
-    await (isOneOff ? this.space.protectLogFromCommand(home) : this.space.protectLog())
+    await (mayWait ? this.space.protectLogFromCommand(home) : this.space.protectLog())
     if (home.volume === undefined) throw new FndError('volume-busy')
     if (!isOpen()) throw this.refusalOf(volume)
     return mountOf(this.deps, spec, this.dirs.dirOf(home.first), home.gate, this.#adoption)

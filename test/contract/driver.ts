@@ -5,7 +5,7 @@
  */
 
 import { afterEach, describe, expect, test } from 'bun:test'
-import type { Driver, FnSpec, Instance, OutputSink } from '../../src/exec/driver.ts'
+import type { Driver, Instance, OutputSink, StartSpec } from '../../src/exec/driver.ts'
 import type { Exchanger, FnResponse } from '../../src/http/client/exchange.ts'
 import { commandOf, isAlive, processIds } from '../processes.ts'
 import { until } from '../until.ts'
@@ -45,9 +45,11 @@ export class Collector implements OutputSink {
   }
 }
 
-export function specOf(image: string, overrides: Partial<FnSpec> = {}): FnSpec {
+export function specOf(image: string, overrides: Partial<StartSpec> = {}): StartSpec {
   const { env, ...rest } = overrides
   return {
+    purpose: 'instance',
+    process: 'web',
     key: 'key',
     fnId: 'fn-1',
     fnName: 'hello',
@@ -136,9 +138,9 @@ export function testDriver(under: DriverUnderTest): void {
     open.driver = under.open({ output, startTimeoutMs })
     return open.driver
   }
-  const spec = (env: Record<string, string> = {}, rest: Partial<FnSpec> = {}) =>
+  const spec = (env: Record<string, string> = {}, rest: Partial<StartSpec> = {}) =>
     specOf(under.image, { memoryMb: under.memoryMb, ...rest, env })
-  const startInstance = async (env: Record<string, string> = {}, rest: Partial<FnSpec> = {}) => {
+  const startInstance = async (env: Record<string, string> = {}, rest: Partial<StartSpec> = {}) => {
     count += 1
     const id = `instance-${count}`
     const driver = await (open.driver ?? driverWith())
@@ -161,7 +163,7 @@ export function testDriver(under: DriverUnderTest): void {
   })
 }
 
-type StartInstance = (env?: Record<string, string>, rest?: Partial<FnSpec>) => Promise<Instance>
+type StartInstance = (env?: Record<string, string>, rest?: Partial<StartSpec>) => Promise<Instance>
 
 function testCalls(startInstance: StartInstance): void {
   test('an instance echoes the request body', async () => {
@@ -255,7 +257,7 @@ function testSockets(startInstance: StartInstance): void {
 interface StartTests {
   readonly driverWith: (startTimeoutMs?: number) => Promise<Driver>
   readonly started: StartInstance
-  readonly spec: (env?: Record<string, string>, rest?: Partial<FnSpec>) => FnSpec
+  readonly spec: (env?: Record<string, string>, rest?: Partial<StartSpec>) => StartSpec
   readonly under: DriverUnderTest
 }
 

@@ -7,6 +7,7 @@ import { Runner } from '../../src/exec/runner.ts'
 import { specOf } from '../contract/driver.ts'
 import { until } from '../until.ts'
 import { TestDataDir } from './process/process-driver.ts'
+import { starterOf } from './start/plain-starter.ts'
 
 const testDir = new TestDataDir()
 afterAll(() => testDir.remove())
@@ -23,7 +24,7 @@ test('a reverted version is used again, and keeps its instance', async () => {
   const runner = new Runner({
     clock: systemClock,
     ids: new IdSource(systemClock, { machine: 1n, counter: 0 }),
-    drivers: [processes],
+    starter: starterOf(processes),
     pool: {
       memoryMbMax: 4096,
       startsMax: 4,

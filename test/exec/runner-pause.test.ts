@@ -5,12 +5,13 @@ import { readFileSync } from 'node:fs'
 import { FndError } from '../../src/base/errors.ts'
 import { IdSource } from '../../src/base/ids.ts'
 import { systemClock } from '../../src/base/time/clock.ts'
-import type { Driver, FnSpec, Instance } from '../../src/exec/driver.ts'
+import type { Driver, FnSpec, Instance, StartSpec } from '../../src/exec/driver.ts'
 import { Runner } from '../../src/exec/runner.ts'
 import type { FnResponse } from '../../src/http/client/exchange.ts'
 import { specOf } from '../contract/driver.ts'
 import { until } from '../until.ts'
 import { TestDataDir } from './process/process-driver.ts'
+import { starterOf } from './start/plain-starter.ts'
 
 const testDir = new TestDataDir()
 afterAll(() => testDir.remove())
@@ -45,7 +46,7 @@ class FreezingDriver implements Driver {
   prepare(spec: FnSpec): Promise<void> {
     return this.#driver.prepare(spec)
   }
-  async start(spec: FnSpec, id: string, signal: AbortSignal): Promise<Instance> {
+  async start(spec: StartSpec, id: string, signal: AbortSignal): Promise<Instance> {
     const instance = await this.#driver.start(spec, id, signal)
     const send = async (what: 'pause' | 'resume') => {
       await this.#freezer.until
@@ -71,7 +72,7 @@ async function open(changes: Partial<FnSpec> = {}) {
   const runner = new Runner({
     clock: systemClock,
     ids: new IdSource(systemClock, { machine: 1n, counter: 0 }),
-    drivers: [new FreezingDriver(processes, freezer)],
+    starter: starterOf(new FreezingDriver(processes, freezer)),
     pool: {
       memoryMbMax: 4096,
       startsMax: 4,

@@ -25,6 +25,7 @@ import type { ClusterNode } from '../../src/node/cluster/cluster.ts'
 import type { FnRoute } from '../../src/store/state/state.ts'
 import { introduce, isConnectedToAll, startPeer, type TestPeer } from '../cluster/harness.ts'
 import { specOf } from '../contract/driver.ts'
+import { starterOf } from '../exec/start/plain-starter.ts'
 import { aFn, anApp } from '../store/sample.ts'
 import { until } from '../until.ts'
 
@@ -126,7 +127,7 @@ export class TestNode implements AsyncDisposable {
     this.runner = new Runner({
       clock: systemClock,
       ids,
-      drivers: [this.driver],
+      starter: starterOf(this.driver),
       headBytesMax: 65_536,
       bodyBytesMax: 0,
       pool: {

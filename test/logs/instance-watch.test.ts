@@ -29,7 +29,7 @@ test.each([
   const instance = { instanceId: 'i1', spec }
   watch.event({ ...instance, kind: 'starting' })
   if (how === 'on request') watch.event({ ...instance, kind: 'stopping', why: 'idle' })
-  watch.event({ ...instance, kind: 'gone', reason })
+  watch.event({ ...instance, kind: 'gone', isFailure: true, reason })
   const range = { after: 0, before: store.mark() + 1 }
   const pages = pagesOf(output, { filter: {}, range, isBackward: false, linesMax: 10 })
   const texts = (await Array.fromAsync(pages)).flat().map(({ text }) => text)

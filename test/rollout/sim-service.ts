@@ -106,13 +106,15 @@ export class SimWorkers {
         volumes: node.volumes,
         logSourceOf: () => undefined,
         docker: { driver: { survivors: { hasProcess: () => false } } },
-        order: { serverAwaitedBy: () => undefined },
+        newId: () => '',
         staysRunning: () => false,
         runner: { memory: { reserve: () => ({ [Symbol.dispose]: () => undefined }) } },
-        startProcess: async (route, _type, options) => {
-          const spec = specs.of(route)
-          const start = async () => this.#start(options?.env?.FND_PROCESS ?? '', spec)
-          return node.volumes.gateOf(route)?.pass(0)(start) ?? start()
+        starter: {
+          startCommand: async ({ spec, process }) => {
+            const start = async () => this.#start(process, spec)
+            const route = node.routes.fnById(spec.fnId)
+            return (route && node.volumes.gateOf(route)?.pass(0)(start)) ?? start()
+          },
         },
       },
     })

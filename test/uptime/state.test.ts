@@ -14,7 +14,8 @@ const error = new FndError('init-failed', { detail: 'password=hunter2' })
 function node(events: string, atS: number, key = 'v1') {
   const history = new InstanceHistory()
   for (const [kind, second] of events.split(' ').map(one => one.split('@'))) {
-    const event = { kind, instanceId: 'a', spec: { key: 'v1' }, reason: 'exit code 1', error }
+    const end = { reason: 'exit code 1', isFailure: true, error }
+    const event = { kind, instanceId: 'a', spec: { key: 'v1' }, ...end }
     history.record(event as unknown as InstanceEvent, Number(second) * 1000)
   }
   return { instances: history.report(key, atS * 1000) }

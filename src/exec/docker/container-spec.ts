@@ -7,11 +7,11 @@ import { resolve } from 'node:path'
 import type { ContainerCreateOptions, HostConfig } from 'dockerode'
 import type { DockerConfig } from '../../config/docker.ts'
 import { hostNameOf } from '../../model/services/stateful.ts'
-import type { FnSpec } from '../driver.ts'
+import type { FnSpec, StartSpec } from '../driver.ts'
 import { cpuPeriodUs, cpuQuotaUs } from '../host/cpu-quota.ts'
 import { openFilesMaxFor } from '../instances/open-files.ts'
-import { oomScoreOf } from '../memory/oom-scores.ts'
 import { servicePidsFactor } from '../service/running.ts'
+import { policyOf } from '../start/policy.ts'
 import type { EngineFacts } from './engine.ts'
 
 export const nodeLabel = 'fnd.io/node'
@@ -27,7 +27,7 @@ export interface ContainerLimits {
 }
 
 export interface ContainerPlan {
-  readonly spec: FnSpec
+  readonly spec: StartSpec
   /** Equals the instance's id, unless the instance has several containers. */
   readonly containerId: string
   /** The node that owns the container. */
@@ -87,7 +87,7 @@ const dockerShmMb = 64
 export const containerUid = 1000
 
 /** Without root, fnd can read a volume's files only if they are its own. */
-function uidOf({ mount }: FnSpec): number {
+function uidOf({ mount }: StartSpec): number {
   return mount?.uid ?? containerUid
 }
 
@@ -123,7 +123,8 @@ export function isOldRoute({ route, format }: FnSpec): boolean {
 
 /** Undefined for a container that holds no state, and so may have any name. */
 export function fixedHostNameOf({ spec, env }: Pick<ContainerPlan, 'spec' | 'env'>) {
-  return spec.holdsState ? hostNameOf(spec.fnName, env.FND_PROCESS) : undefined
+  const { hasFixedHostName } = policyOf(spec, spec.purpose)
+  return hasFixedHostName ? hostNameOf(spec.fnName, env.FND_PROCESS) : undefined
 }
 
 function ownHostNameOf(plan: ContainerPlan): string | undefined {
@@ -221,7 +222,8 @@ function hostConfig(plan: ContainerPlan): HostConfig {
     ...(plan.service === undefined && functionPrivilegesOf(plan)),
     Memory: spec.memoryMb * mib,
     MemorySwap: spec.memoryMb * mib,
-    OomScoreAdj: oomScoreOf(spec),
+    // Workers keep the score of 0.6.0, because another would restart them at an upgrade.
+    OomScoreAdj: policyOf(spec, spec.purpose === 'worker' ? 'instance' : spec.purpose).oomScore,
     ...(milliCpus && { CpuPeriod: cpuPeriodUs, CpuQuota: cpuQuotaUs(milliCpus) }),
     ...(plan.cpuShares && { CpuShares: plan.cpuShares }),
     PidsLimit: limits.pidsMax,

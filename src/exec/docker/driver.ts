@@ -15,7 +15,7 @@ import { backgroundClock } from '../../base/time/clock.ts'
 import { Client } from '../../http/client/client.ts'
 import type { ExchangeLimits } from '../../http/client/exchange.ts'
 import { isSystemError } from '../../linux/errors.ts'
-import type { Driver, FnSpec, Instance, Isolation } from '../driver.ts'
+import type { Driver, FnSpec, Instance, Isolation, StartSpec } from '../driver.ts'
 import { openListenerDir } from '../instances/listener.ts'
 import type { ServiceRecords } from '../service/records.ts'
 import type { CommandOptions } from '../service/running.ts'
@@ -154,7 +154,7 @@ export class DockerDriver implements Driver {
     }
   }
 
-  async start(spec: FnSpec, instanceId: string, signal: AbortSignal): Promise<Instance> {
+  async start(spec: StartSpec, instanceId: string, signal: AbortSignal): Promise<Instance> {
     if (this.#isClosed) throw new FndError('shutting-down')
     if (spec.isService) return this.withServices(all => all.startWeb(spec, instanceId, signal))
     const { engine, images, responseLimits } = this.#options
@@ -190,8 +190,7 @@ export class DockerDriver implements Driver {
     }
   }
 
-  /** Starts a process type of a web service, without a port. Rejects with `FndError`. */
-  startCommand(spec: FnSpec, type: string, options: CommandOptions): Promise<ServiceProcess> {
+  startCommand(spec: StartSpec, type: string, options: CommandOptions): Promise<ServiceProcess> {
     return this.withServices(all => all.startCommand(spec, type, options))
   }
 
@@ -234,7 +233,7 @@ export class DockerDriver implements Driver {
   }
 
   async #startStream(
-    request: { readonly spec: FnSpec; readonly instanceId: string; readonly image: string },
+    request: { readonly spec: StartSpec; readonly instanceId: string; readonly image: string },
     dir: SocketDir,
     signal: AbortSignal,
   ): Promise<Instance> {

@@ -3,7 +3,8 @@
 import type { ContainerInfo } from 'dockerode'
 import { FndError } from '../../base/errors.ts'
 import type { DockerConfig } from '../../config/docker.ts'
-import type { FnSpec, OutputSink } from '../driver.ts'
+import type { OutputSink, StartSpec } from '../driver.ts'
+import { policyOf } from '../start/policy.ts'
 import { Container, isOperational } from './container.ts'
 import {
   type ContainerLimits,
@@ -38,7 +39,7 @@ export interface LauncherOptions extends SurvivorDeps {
 }
 
 export interface LaunchRequest {
-  readonly spec: FnSpec
+  readonly spec: StartSpec
   /** The instance under which its output is logged. */
   readonly instanceId: string
   /** Unique to the container; an instance may have several. */
@@ -66,7 +67,7 @@ export class ContainerLauncher {
   readonly #dataDirMarks: string
   /** By `containerId`, from before the container is created until it is removed. */
   readonly #containers = new Map<string, Container | undefined>()
-  readonly #specs = new WeakMap<Container, FnSpec>()
+  readonly #specs = new WeakMap<Container, StartSpec>()
   /** Those that a later process of fnd can adopt. */
   readonly #adoptable = new WeakSet<Container>()
   /** Stopped containers whose files a volume is about to get, by Docker's id. */
@@ -99,8 +100,8 @@ export class ContainerLauncher {
   }
 
   /** The running containers of functions that serve more than one call. */
-  running(): [Container, FnSpec][] {
-    const found: [Container, FnSpec][] = []
+  running(): [Container, StartSpec][] {
+    const found: [Container, StartSpec][] = []
     for (const container of this.#containers.values()) {
       if (container === undefined || container.exit !== undefined) continue
       const spec = this.#specs.get(container)
@@ -163,7 +164,7 @@ export class ContainerLauncher {
     plan: ContainerPlan,
     label: ServiceLabel,
   ): Promise<Container | undefined> {
-    const survivor = await this.survivors.take(label, !spec.holdsState && label.process === 'web')
+    const survivor = await this.survivors.take(label, policyOf(spec, spec.purpose).mayOverlap)
     if (survivor === undefined) return undefined
     const { container, network } = survivor
     const weight = this.#weightOf(plan)
@@ -341,7 +342,7 @@ export class ContainerLauncher {
   }
 }
 
-function needsHolder({ listenInside, appNetwork }: FnSpec): boolean {
+function needsHolder({ listenInside, appNetwork }: StartSpec): boolean {
   return listenInside !== undefined || appNetwork?.needsHolder === true
 }
 

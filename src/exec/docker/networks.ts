@@ -10,7 +10,7 @@ import { assert, FndError } from '../../base/errors.ts'
 import { SingleFlight } from '../../base/serial.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import { isSystemError } from '../../linux/errors.ts'
-import type { FnSpec } from '../driver.ts'
+import type { StartSpec } from '../driver.ts'
 import { pauseProgram } from '../host/pause-program.ts'
 import { isOperational } from './container.ts'
 import { instanceLabel, labelsOf } from './container-spec.ts'
@@ -86,7 +86,7 @@ export class Networks {
     return this.#waiting.length
   }
 
-  take(spec: FnSpec, hostName?: string): Network {
+  take(spec: StartSpec, hostName?: string): Network {
     if (spec.network === 'none') return networkOf('none', () => undefined)
     const holder = this.#takeSpare(hostName)
     if (holder !== undefined) return this.#held(holder)
@@ -94,7 +94,7 @@ export class Networks {
   }
 
   /** A network that is connected before its container starts. */
-  async takeConnected(spec: FnSpec, hostName?: string, isLastTry = false): Promise<Network> {
+  async takeConnected(spec: StartSpec, hostName?: string, isLastTry = false): Promise<Network> {
     const spare = this.#takeSpare(hostName)
     const holder = spare ?? (await this.#createHolder(hostName))
     const network = this.#held(holder)
@@ -114,7 +114,7 @@ export class Networks {
   }
 
   /** Connects the network of a container that has started, unless it has exited again. */
-  async connectRunning(network: Network, spec: FnSpec, containerId: string): Promise<void> {
+  async connectRunning(network: Network, spec: StartSpec, containerId: string): Promise<void> {
     if (spec.appNetwork === undefined && spec.listenInside === undefined) return
     const [, id = containerId] = /^container:(.*)/.exec(network.mode) ?? []
     try {
@@ -300,7 +300,7 @@ function networkOf(mode: string, onRelease: () => void): Network {
 }
 
 /** Gives a network the rules, names and ports of its app. `owner` is the container that has it. */
-function connect(network: Network, spec: FnSpec, owner: ContainerInspectInfo): Network {
+function connect(network: Network, spec: StartSpec, owner: ContainerInspectInfo): Network {
   const { mode, resources } = network
   if (mode.startsWith('container:')) resources.use(spec.listenInside?.(owner.State.Pid))
   resources.use(spec.appNetwork?.addContainer(openNetworkOf(owner, resources)))

@@ -6,32 +6,25 @@ import type { IdSource } from '../../base/ids.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { ExchangeLimits } from '../../http/client/exchange.ts'
 import type { ActiveCall, RunningInstance } from '../calls/active-call.ts'
-import { type Driver, exitText, type FnSpec, type Instance } from '../driver.ts'
+import { exitText, type FnSpec, hasFailed, type Instance } from '../driver.ts'
 import type { NodeMemory, Reservation } from '../memory/node-memory.ts'
 import type { InstanceEventBody, InstanceObserver } from '../observers.ts'
 import type { Effect, InstanceId, Pool } from '../pool/pool.ts'
+import { policyOf } from '../start/policy.ts'
+import type { Starter } from '../start/starter.ts'
+import type { StartOrder } from '../start/steps.ts'
 import type { KeptTrials } from './kept-trials.ts'
 import { asServiceError, nodeMemoryError } from './service-error.ts'
-import { Stops } from './stops.ts'
-
-/** Keeps servers, which are services with a private port, running for as long as their clients. */
-export interface InstanceOrder {
-  /** The name of a server that has to start first; undefined if there is none. */
-  serverAwaitedBy(spec: FnSpec, worker?: string): string | undefined
-  /** Resolves when there is none. Rejects with `FndError` if `signal` is aborted first. */
-  waitForServers(spec: FnSpec, signal: AbortSignal, worker?: string): Promise<void>
-  /** On a node that stops or drains: resolves when the clients that leave it have stopped. */
-  waitForClients(spec: FnSpec): Promise<void>
-}
+import { failureGraceMsOf, Stops } from './stops.ts'
 
 export interface LifecycleOptions extends ExchangeLimits {
-  readonly order?: () => InstanceOrder
+  readonly order?: () => Omit<StartOrder, 'waitForServers'>
   /** Whether its containers go on running, because fnd stops only for an upgrade. */
   readonly staysRunning?: (spec: FnSpec) => boolean
   readonly keptTrials?: Pick<KeptTrials, 'take'>
   readonly clock: Clock
   readonly ids: IdSource
-  readonly drivers: readonly Driver[]
+  readonly starter: Starter
   readonly instances: InstanceObserver
 }
 
@@ -96,7 +89,7 @@ export class Lifecycle {
     this.running.set(id, running)
     this.#emit(running, { kind: 'starting' })
     const memory = spec.isService ? this.#owner.memory.follow(id, spec) : undefined
-    const started = await this.#startWithDriver(running, memory, kept)
+    const started = await this.#startOrTake(running, memory, kept)
     const nowMs = this.#now()
     const isAborted = running.starting.signal.aborted
     if (started instanceof FndError) {
@@ -121,7 +114,8 @@ export class Lifecycle {
    * A pull or the start of a database may take minutes, so a start that waits for one stops
    * counting against the limit of parallel starts.
    */
-  async #prepare({ id, spec, starting }: RunningInstance, driver: Driver): Promise<void> {
+  async #startNew(running: RunningInstance, reservation?: Reservation): Promise<Instance> {
+    const { id, spec, name, starting } = running
     const fetching = (isFetching: boolean) =>
       this.#owner.changePool(() => this.#pool.fetching(id, isFetching, this.#now()), spec)
     let isLong = false
@@ -130,13 +124,22 @@ export class Lifecycle {
       fetching(true)
     }, fetchingFromMs)
     try {
-      await driver.prepare(spec)
-      if (spec.isService) await this.#options.order?.().waitForServers(spec, starting.signal)
+      return await this.#options.starter.startInstance({
+        spec,
+        purpose: 'instance',
+        process: 'web',
+        id: name,
+        signal: starting.signal,
+        reservation,
+        // Not after a failure: the pool would start another instance before it learns of that.
+        onPrepared() {
+          clearTimeout(timer)
+          if (isLong) fetching(false)
+        },
+      })
     } finally {
       clearTimeout(timer)
     }
-    // Skipped on failure: the pool would start another instance before it learns of the failure.
-    if (isLong) fetching(false)
   }
 
   /** The ready instances of a spec, for display. */
@@ -153,37 +156,26 @@ export class Lifecycle {
   describeFetch(spec: FnSpec): string | undefined {
     const server = this.#options.order?.().serverAwaitedBy(spec)
     if (server !== undefined) return `it starts after ${server}, which is not ready yet`
-    return this.#options.drivers
-      .find(candidate => candidate.takes(spec.image))
-      ?.describeFetch?.(spec)
+    return this.#options.starter.describeFetch(spec)
   }
 
-  async #startWithDriver(
+  async #startOrTake(
     running: RunningInstance,
     memory: Reservation | undefined,
     kept: Instance | undefined,
   ): Promise<Instance | FndError> {
-    const { spec, name, starting } = running
-    const { drivers, headBytesMax, bodyBytesMax } = this.#options
+    const { spec } = running
+    const { headBytesMax, bodyBytesMax } = this.#options
     let instance = kept
     try {
-      const driver = drivers.find(candidate => candidate.takes(spec.image))
-      if (driver === undefined) {
-        return new FndError('image-driver-missing', {
-          detail: `'${spec.image}': no driver on this node runs such images`,
-        })
-      }
       await this.stops.makeWayFor(spec, this.#owner.memory.roomForStopsMb)
-      if (instance === undefined) {
-        await this.#prepare(running, driver)
-        instance = await driver.start(memory?.measure(spec) ?? spec, name, starting.signal)
-      }
+      instance ??= await this.#startNew(running, memory)
       memory?.markReady()
       if (memory?.isRevoked) throw nodeMemoryError(exitText(await instance.exited))
       running.client = instance.connect({ headBytesMax, bodyBytesMax })
       return instance
     } catch (cause) {
-      if (instance !== undefined) await kill(instance, spec)
+      if (instance !== undefined) await stopAfterFailure(instance, spec)
       const error = asFndError(cause, unitOf('instance start', spec))
       return spec.isService ? asServiceError(error) : error
     }
@@ -192,9 +184,10 @@ export class Lifecycle {
   /** Waits for an instance to exit, for whatever reason. */
   async #watch(running: RunningInstance, instance: Instance, memory?: Reservation): Promise<void> {
     const { id, spec } = running
-    let reason = 'internal error'
+    let end = { reason: 'internal error', isFailure: true }
     try {
-      reason = exitText(await instance.exited)
+      const exit = await instance.exited
+      end = { reason: exitText(exit), isFailure: hasFailed(exit) }
     } catch (cause) {
       reportFault(cause, unitOf('instance stop', spec))
     }
@@ -202,7 +195,7 @@ export class Lifecycle {
     this.running.delete(id)
     this.#pauses.forget(id)
     memory?.[Symbol.dispose]()
-    this.#emit(running, { kind: 'gone', reason })
+    this.#emit(running, { kind: 'gone', ...end })
     this.#owner.changePool(() => this.#pool.gone(id, this.#now()), spec)
   }
 
@@ -212,7 +205,8 @@ export class Lifecycle {
     if (running === undefined) return
     const { order, staysRunning } = this.#options
     // A database that is starting may be in the middle of a long recovery.
-    const isWorthKeeping = running.instance !== null || running.spec.holdsState
+    const isWorthKeeping =
+      running.instance !== null || policyOf(running.spec, 'instance').alwaysStopsGracefully
     if (why === 'draining' && isWorthKeeping && staysRunning?.(running.spec)) return
     if (running.instance?.tcp !== undefined && (why === 'draining' || why === 'idle'))
       await order?.().waitForClients(running.spec)
@@ -237,7 +231,7 @@ export class Lifecycle {
       })
     } catch (cause) {
       reportFault(cause, unitOf('instance stop', running.spec))
-      await kill(instance, running.spec)
+      await stopAfterFailure(instance, running.spec)
     }
   }
 
@@ -278,9 +272,9 @@ export class Lifecycle {
   }
 }
 
-async function kill(instance: Instance, spec: FnSpec): Promise<void> {
+async function stopAfterFailure(instance: Instance, spec: FnSpec): Promise<void> {
   try {
-    await instance.stop(0)
+    await instance.stop(failureGraceMsOf(spec, 'instance'))
   } catch (cause) {
     reportFault(cause, unitOf('instance stop', spec))
   }

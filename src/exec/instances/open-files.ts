@@ -2,10 +2,11 @@
 
 import { isSystemError } from '../../linux/errors.ts'
 import type { ActiveCall, RunningInstance } from '../calls/active-call.ts'
-import type { FnSpec } from '../driver.ts'
+import type { StartSpec } from '../driver.ts'
 import type { InstanceObserver } from '../observers.ts'
 import { extraCallsMax } from '../pool/overbooking.ts'
 import { reachedFileLimit } from '../process/proc.ts'
+import { policyOf } from '../start/policy.ts'
 
 /** The node's limit is meant for up to this many calls at a time. */
 const baseConcurrency = 100
@@ -29,8 +30,11 @@ export function openFilesMaxFor({ concurrency = 1, isDatabase }: FileUse, nodeMa
 }
 
 /** The `FileUse` of a service's processes, which may get calls beyond their `concurrency`. */
-export function fileUseOfService({ concurrency, mayOverbook, holdsState }: FnSpec): FileUse {
-  return { concurrency: concurrency + (mayOverbook ? extraCallsMax : 0), isDatabase: holdsState }
+export function fileUseOfService(spec: StartSpec): FileUse {
+  return {
+    concurrency: spec.concurrency + (spec.mayOverbook ? extraCallsMax : 0),
+    isDatabase: policyOf(spec, spec.purpose).needsManyFiles,
+  }
 }
 
 /** A call takes two of fnd's own files, and a third of them is left for everything else. */

@@ -11,6 +11,7 @@ import type { RunningInstance } from '../calls/active-call.ts'
 import type { FnSpec, Instance } from '../driver.ts'
 import type { CutOff } from '../observers.ts'
 import { chooseToHurry } from '../pool/eviction.ts'
+import { type Purpose, policyOf } from '../start/policy.ts'
 
 /** Time between SIGTERM and SIGKILL for an instance that failed, or has to make way. */
 export const shortGraceMs = 500
@@ -34,18 +35,14 @@ export interface StopRequest {
   readonly onCutOff: (cutOff: CutOff) => void
 }
 
-/** The time to stop for an instance that has failed. A kill would cost a database a recovery. */
-export function forcedGraceMsOf(spec: FnSpec, usualMs: number): number {
-  return getsWholeTimeout(spec) ? stopTimeoutMsOf(spec) : usualMs
+/** The time to stop for a process that has failed. `usualMs` is that of a disposable one. */
+export function failureGraceMsOf(spec: FnSpec, purpose: Purpose, usualMs = 0): number {
+  return policyOf(spec, purpose).alwaysStopsGracefully ? stopTimeoutMsOf(spec) : usualMs
 }
 
 /** The most that these instances add to a shutdown, if they have to stop one after the other. */
 export function extraStopMsOf(specs: readonly FnSpec[]): number {
-  return specs.reduce((sum, spec) => sum + forcedGraceMsOf(spec, 0), 0)
-}
-
-function getsWholeTimeout({ isService, holdsState, isTrial }: FnSpec): boolean {
-  return isService === true && holdsState === true && !isTrial
+  return specs.reduce((sum, spec) => sum + failureGraceMsOf(spec, 'instance'), 0)
 }
 
 export class Stops {
@@ -69,7 +66,7 @@ export class Stops {
 
   /** Spares those that hold state. `memory/relief.ts` ends these when there is no time left. */
   hurryForMemory(stops: Iterable<Stop> = this.#all.values()): void {
-    for (const stop of stops) if (!stop.holdsState) stop.hurry(shortGraceMs, 'memory')
+    for (const stop of stops) if (!stop.isEndedLast) stop.hurry(shortGraceMs, 'memory')
   }
 
   /** Waits for the stops that a start depends on. `roomMb` is what these may use beside it. */
@@ -79,7 +76,7 @@ export class Stops {
     const mayOverflow = all.reduce((sum, { spec }) => sum + spec.memoryMb, 0) > roomMb
     const inTheWay = mayOverflow ? chooseToHurry(all, roomMb) : []
     this.hurryForMemory(inTheWay)
-    const stopsMs = inTheWay.map(stop => (stop.holdsState ? stopTimeoutMsOf(stop.spec) : 0))
+    const stopsMs = inTheWay.map(stop => (stop.isEndedLast ? stopTimeoutMsOf(stop.spec) : 0))
     // A predecessor may be saving what the new instance will load.
     const own = all.filter(stop => stop.spec.fnId === fnId && !stop.hasBackgroundWork)
     const allDone = (stops: Stop[]) => Promise.all(stops.map(({ done }) => done))
@@ -113,8 +110,8 @@ class Stop {
     this.done = this.#run()
   }
 
-  get holdsState(): boolean {
-    return this.spec.holdsState === true
+  get isEndedLast(): boolean {
+    return policyOf(this.spec, 'instance').isEndedLast
   }
 
   get isHurried(): boolean {
@@ -136,7 +133,7 @@ class Stop {
 
   /** Leaves the instance at most `graceMs` from now. */
   hurry(graceMs: number, cause: Cause): void {
-    if (getsWholeTimeout(this.spec)) return
+    if (policyOf(this.spec, 'instance').alwaysStopsGracefully) return
     const passedMs = this.#signalledMs === undefined ? 0 : performance.now() - this.#signalledMs
     const isShorter = passedMs + graceMs < this.#graceMs
     if (isShorter) this.#graceMs = passedMs + graceMs

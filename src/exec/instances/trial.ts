@@ -2,13 +2,15 @@
 
 import { FndError } from '../../base/errors.ts'
 import type { App, Fn } from '../../model/objects.ts'
-import type { Driver, FnSpec } from '../driver.ts'
+import type { FnSpec } from '../driver.ts'
 import type { NodeMemory } from '../memory/node-memory.ts'
+import { policyOf } from '../start/policy.ts'
+import type { Starter, StartRequest } from '../start/starter.ts'
 import type { KeptTrials } from './kept-trials.ts'
 
 export interface TrialDeps {
   readonly memory: Pick<NodeMemory, 'reserve'>
-  readonly drivers: readonly Driver[]
+  readonly starter: Starter
   readonly newId: () => string
   readonly kept: Pick<KeptTrials, 'keep'>
   readonly output: {
@@ -32,7 +34,7 @@ export interface Trial {
 
 /** What such a start writes cannot be taken back, and a second copy may disturb the first. */
 export function postponeTrial(spec: FnSpec): Trial | undefined {
-  if (!spec.isService || !spec.holdsState) return undefined
+  if (policyOf(spec, 'trial').trial !== 'none') return undefined
   const skipped = 'a service with a volume or a private port is started only for real'
   return { isApp: spec.service?.tcpPorts === undefined, skipped, isPostponed: true }
 }
@@ -48,15 +50,18 @@ export type TryStart = (
   siblings?: readonly string[],
 ) => Promise<Trial>
 
+type TrialRequest = Pick<StartRequest, 'spec' | 'hosts' | 'mount' | 'reservation'>
+
 /** Rejects with `FndError` if the instance does not become ready. */
-export async function tryStart(spec: FnSpec, deps: TrialDeps): Promise<Trial> {
-  if (!spec.isService) return startOnce(spec, deps)
+export async function tryStart(request: TrialRequest, deps: TrialDeps): Promise<Trial> {
+  const { spec } = request
+  if (!spec.isService) return startOnce(request, deps)
   // The service may still fit in place of its old version, or on another node.
   const skipped = { isApp: true, skipped: 'the node has no memory for another instance' }
   using reservation = deps.memory.reserve(spec, 'web')
   if (reservation === undefined) return skipped
   try {
-    return await startOnce(reservation.measure(spec), deps, reservation.markReady)
+    return await startOnce({ ...request, reservation }, deps)
   } catch (error) {
     if (error instanceof FndError && reservation.isRevoked) return skipped
     throw error
@@ -64,25 +69,24 @@ export async function tryStart(spec: FnSpec, deps: TrialDeps): Promise<Trial> {
 }
 
 async function startOnce(
-  spec: FnSpec,
-  { drivers, newId, output, kept }: TrialDeps,
-  onReady?: () => void,
+  request: TrialRequest,
+  { starter, newId, output, kept }: TrialDeps,
 ): Promise<Trial> {
-  const driver = drivers.find(one => one.takes(spec.image))
-  if (driver === undefined) throw new FndError('image-driver-missing', { detail: spec.image })
-  await driver.prepare(spec)
+  const { spec, reservation } = request
   const id = newId()
   const { signal } = new AbortController()
+  const start = () =>
+    starter.startInstance({ ...request, purpose: 'trial', process: 'web', id, signal })
   if (!spec.isService && !spec.image.startsWith('bundle:')) {
     // This only finds the image's mode. Every web service fails it, so a failure is not logged.
-    const instance = await driver.start(spec, id, signal)
-    // The volume of a trial is only a copy.
-    await (spec.holdsState ? instance.stop(0) : kept.keep(spec, instance))
+    const instance = await start()
+    const isReusable = policyOf(spec, 'trial').trial === 'reusable'
+    await (isReusable ? kept.keep(spec, instance) : instance.stop(0))
     return { isApp: false }
   }
   return output.keepIfFailed(id, spec, async () => {
-    const instance = await driver.start({ ...spec, isTrial: true }, id, signal)
-    onReady?.()
+    const instance = await start()
+    reservation?.markReady()
     await instance.stop(0)
     return { isApp: instance.isApp === true, status: instance.status }
   })

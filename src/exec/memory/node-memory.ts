@@ -4,7 +4,7 @@
  */
 
 import type { Warning } from '../../model/health.ts'
-import type { Exit, FnSpec, MeasuredProcess } from '../driver.ts'
+import type { Exit, FnSpec, MeasuredProcess, StartSpec } from '../driver.ts'
 import type { HostMemory } from '../host/host-memory.ts'
 import { Estimates, guessOf } from '../pool/estimates.ts'
 import type { InstanceId } from '../pool/pool.ts'
@@ -33,7 +33,7 @@ export interface Reservation extends Disposable {
   /** Its process was ended for the node's memory, so another needs a new reservation. */
   readonly isRevoked: boolean
   /** Returns the spec with which to start the process, so that it is measured. */
-  measure(spec: FnSpec): FnSpec
+  measure(spec: StartSpec): StartSpec
   /** A web process accepts requests, so its size is known. This may revoke the reservation. */
   markReady(): void
 }

@@ -1,9 +1,11 @@
 /** Ends processes to free memory: those that `overflow.ts` chooses, and workers for a service. */
-import { stopTimeoutMsOf } from '../../model/settings.ts'
+
 import type { ActiveCall, RunningInstance } from '../calls/active-call.ts'
 import { nodeMemoryReason } from '../calls/interruption.ts'
+import { failureGraceMsOf } from '../instances/stops.ts'
 import type { InstanceId, Pool } from '../pool/pool.ts'
 import type { Standing } from '../pool/room.ts'
+import { policyOf } from '../start/policy.ts'
 import type { Budget } from './budget.ts'
 import type { FunctionUse } from './function-use.ts'
 import type { Meter } from './meter.ts'
@@ -94,11 +96,12 @@ export class Relief {
       const end = () => void this.#deps.pool.replace(id, true, nowMs)
       return [{ role: standing, usedMb: functions.mbOf(id), ...noGrowth, end }]
     }
+    const { isEndedLast } = policyOf(spec, 'instance')
     if (standing === undefined) {
       // It keeps its stop timeout while there is time, and then still goes last.
-      return spec.holdsState && !budget.hasTime ? this.#candidate(meter, 'stateful', id) : []
+      return isEndedLast && !budget.hasTime ? this.#candidate(meter, 'stateful', id) : []
     }
-    if (spec.holdsState && standing !== 'extra') return this.#candidate(meter, 'stateful', id)
+    if (isEndedLast && standing !== 'extra') return this.#candidate(meter, 'stateful', id)
     if (standing !== 'last') return this.#candidate(meter, 'extra', id)
     return this.#candidate(meter, meter.isNewcomer(nowMs) ? 'newcomer' : 'last', id)
   }
@@ -108,9 +111,9 @@ export class Relief {
     const { budget } = this.#measured
     const end = (): void => {
       if (id !== undefined) this.#deps.interrupt(id, nodeMemoryReason)
-      const isOrderly = id !== undefined && meter.spec.holdsState && budget.hasTime
+      const isOrderly = id !== undefined && budget.hasTime
       const detail = `it used ${Math.round(meter.usedMb)} of the node's ${budget.totalMb} MiB`
-      meter.end(detail, isOrderly ? stopTimeoutMsOf(meter.spec) : 0)
+      meter.end(detail, isOrderly ? failureGraceMsOf(meter.spec, 'instance') : 0)
     }
     return [{ role, ...budget.growthOf(meter), end }]
   }

@@ -33,7 +33,7 @@ export function chooseVictims<V extends Candidate>(candidates: V[], needMb: numb
 export interface Stopping {
   readonly isHurried: boolean
   readonly hasBackgroundWork: boolean
-  readonly holdsState?: boolean
+  readonly isEndedLast?: boolean
   usedMb(): number
 }
 
@@ -45,7 +45,7 @@ export interface Stopping {
 export function chooseToHurry<S extends Stopping>(oldestFirst: readonly S[], roomMb: number): S[] {
   const rank = (one: S) => {
     if (one.isHurried) return 0
-    return one.holdsState ? 3 : one.hasBackgroundWork ? 2 : 1
+    return one.isEndedLast ? 3 : one.hasBackgroundWork ? 2 : 1
   }
   const sized = oldestFirst.map(one => ({ one, mb: one.usedMb(), rank: rank(one) }))
   let excessMb = sized.reduce((sum, { mb }) => sum + mb, 0) - roomMb

@@ -6,6 +6,7 @@
 // biome-ignore-all lint/style/noExcessiveLinesPerFile: its lists and counts change together
 
 import { assert, type ErrorCode } from '../../base/errors.ts'
+import { policyOf } from '../start/policy.ts'
 import { guessOf } from './estimates.ts'
 import { InstanceList, type InstanceState } from './instance.ts'
 import {
@@ -31,7 +32,7 @@ export interface Demand {
   readonly memoryMb: number
   /** Its instances are charged by their use, and the last one is protected; see `room.ts`. */
   readonly isService?: boolean
-  /** The last instance of such a service gives way to nothing. */
+  /** See `start/policy.ts`. */
   readonly holdsState?: boolean
   readonly isIsolated?: boolean
   /** `fnd stop` has turned it off. */
@@ -178,7 +179,7 @@ export class Fleet<C extends object> {
 
   /** The idle instances that give way to the first instance of another function. */
   get yielding(): number {
-    return this.demand.holdsState ? this.evictable : this.surplus
+    return policyOf(this.demand, 'instance').keepsLastInstance ? this.evictable : this.surplus
   }
 
   /** The charges of the first `count` of `unused`. Allocates nothing. */

@@ -4,6 +4,7 @@
  * An app at its quota makes room only among its own instances. Its functions that have none get
  * their first one in the order in which their calls arrived, and the others yield for that.
  */
+import { policyOf } from '../start/policy.ts'
 import type { Fleet, PoolInstance } from './fleet.ts'
 
 /** Returns an app's quota on this node; Infinity if it has none. */
@@ -209,7 +210,8 @@ export class Quotas<C extends object> {
 }
 
 function keptOf<C extends object>({ isRetired, demand }: Fleet<C>): number {
-  return isRetired ? 0 : Math.max(demand.instancesMin, demand.holdsState ? 1 : 0)
+  const { keepsLastInstance } = policyOf(demand, 'instance')
+  return isRetired ? 0 : Math.max(demand.instancesMin, keepsLastInstance ? 1 : 0)
 }
 
 function sinceMsOf<C extends object>({ firstWaiter }: Fleet<C>): number {

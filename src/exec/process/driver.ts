@@ -14,7 +14,7 @@ import type { Manifest } from '../../model/manifests/manifest.ts'
 import type { ServiceManifest } from '../../model/manifests/service.ts'
 import type { SiteManifest } from '../../model/manifests/site.ts'
 import type { RuntimeJob } from '../../runtime/main.ts'
-import type { Driver, FnSpec, Instance, Isolation, OutputSink } from '../driver.ts'
+import type { Driver, FnSpec, Instance, Isolation, OutputSink, StartSpec } from '../driver.ts'
 import { removeTree } from '../files/remove-tree.ts'
 import { HostNode } from '../host/host-node.ts'
 import { ServiceRecords } from '../service/records.ts'
@@ -149,7 +149,7 @@ export class ProcessDriver implements Driver {
     this.#bundleOf(spec)
   }
 
-  async start(spec: FnSpec, instanceId: string, signal: AbortSignal): Promise<Instance> {
+  async start(spec: StartSpec, instanceId: string, signal: AbortSignal): Promise<Instance> {
     if (this.#closing !== undefined) throw new FndError('shutting-down')
     const deadlineMs = performance.now() + this.#options.config.startTimeoutMs
     const { manifest, ...files } = this.#bundleOf(spec)
@@ -172,7 +172,12 @@ export class ProcessDriver implements Driver {
     const sandboxed = writable?.sandboxed ?? (await this.#startProcess(spec, bundle, instanceId))
     try {
       const endpoint = await waitUntilReady(sandboxed, deadlineMs, signal, spec.env.FND_URL)
-      if (writable && manifest.writable && spec.isTrial && sandboxed.port() !== undefined) {
+      if (
+        writable &&
+        manifest.writable &&
+        spec.purpose === 'trial' &&
+        sandboxed.port() !== undefined
+      ) {
         // It may listen before it has loaded its code, so the trial sends it a request.
         const web = { id: instanceId, port: Number(spec.env.PORT ?? programEnv.PORT), signal }
         return await this.#withServices(all => all.serve(writable, spec, web))
@@ -194,9 +199,11 @@ export class ProcessDriver implements Driver {
     }
   }
 
-  /** Starts a process type of a web service, without a port. Rejects with `FndError`. */
-  async startCommand(spec: FnSpec, type: string, options: CommandOptions): Promise<ServiceProcess> {
-    await this.prepare(spec)
+  async startCommand(
+    spec: StartSpec,
+    type: string,
+    options: CommandOptions,
+  ): Promise<ServiceProcess> {
     const { manifest: own, ...files } = this.#bundleOf(spec)
     // A one-off command is a process type of its own, which a function can have too.
     const processes = options.oneOff && { [type]: options.oneOff.line }
@@ -292,7 +299,11 @@ export class ProcessDriver implements Driver {
     return bundle
   }
 
-  async #startProcess(spec: FnSpec, bundle: FunctionBundle, id: string): Promise<SandboxedProcess> {
+  async #startProcess(
+    spec: StartSpec,
+    bundle: FunctionBundle,
+    id: string,
+  ): Promise<SandboxedProcess> {
     checkEnv({ ...bundle.manifest.env, ...spec.env })
     let sandboxed: SandboxedProcess | undefined
     try {
@@ -309,7 +320,7 @@ export class ProcessDriver implements Driver {
     }
   }
 
-  async #startWritable(spec: FnSpec, bundle: FunctionBundle, id: string): Promise<HostProcess> {
+  async #startWritable(spec: StartSpec, bundle: FunctionBundle, id: string): Promise<HostProcess> {
     const isProgram = bundle.manifest.kind === 'program'
     checkEnv({ ...bundle.manifest.env, ...spec.env })
     const started = await this.#withServices(all =>
@@ -323,7 +334,7 @@ export class ProcessDriver implements Driver {
     return started
   }
 
-  #startModule(spec: FnSpec, bundle: FunctionBundle): SandboxedProcess {
+  #startModule(spec: StartSpec, bundle: FunctionBundle): SandboxedProcess {
     // The runtime reads its compiler options only at startup, so a spare cannot use a tsconfig.
     const { tsconfig } = bundle.manifest
     const atStart = startEnvOf(bundle.manifest, this.#moduleEnv(spec, bundle))
@@ -346,7 +357,7 @@ export class ProcessDriver implements Driver {
     return { ...moduleEnv, PATH: path, ...manifest.env, ...spec.env }
   }
 
-  #moduleSpec(spec: FnSpec, bundle: FunctionBundle, root: string): Omit<ProcessSpec, 'name'> {
+  #moduleSpec(spec: StartSpec, bundle: FunctionBundle, root: string): Omit<ProcessSpec, 'name'> {
     const { tsconfig } = bundle.manifest
     const atStart = startEnvOf(bundle.manifest, this.#moduleEnv(spec, bundle))
     return this.#runtimeSpec(bundle.dir, spec.network, spec.memoryMb * mib, {
@@ -369,7 +380,7 @@ export class ProcessDriver implements Driver {
   }
 
   /** Claims a spare and attaches the bundle. Undefined if there is none, or it just exited. */
-  #claimSpare(spec: FnSpec, fnDir: string): SandboxedProcess | undefined {
+  #claimSpare(spec: StartSpec, fnDir: string): SandboxedProcess | undefined {
     const spare = this.#spares.claim(spec.memoryMb)
     if (spare === undefined) return undefined
     try {
@@ -425,7 +436,7 @@ export class ProcessDriver implements Driver {
   }
 
   #programSpec(
-    spec: FnSpec,
+    spec: StartSpec,
     bundle: FunctionBundle,
     root: string,
     env?: Env,

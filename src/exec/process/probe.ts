@@ -7,7 +7,7 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { FnResponse } from '../../http/client/exchange.ts'
 import { Bundles } from '../../store/bundles/bundles.ts'
-import type { Driver, FnSpec, Instance } from '../driver.ts'
+import type { Driver, Instance, StartSpec } from '../driver.ts'
 import type { RunnableBundle, RunnableBundles } from './driver.ts'
 
 const timeoutMs = 7000
@@ -20,8 +20,10 @@ const files = {
 /** No deployed bundle can have this name, which is not a hash. */
 const bundleName = 'probe'
 
-const spec: FnSpec = {
+const spec: StartSpec = {
   key: 'probe',
+  purpose: 'instance',
+  process: 'web',
   fnId: 'probe',
   fnName: 'probe',
   appId: 'fnd',

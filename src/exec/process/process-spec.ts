@@ -1,5 +1,5 @@
 /** What a sandboxed process is started with, and what its host offers. */
-import type { FnSpec } from '../driver.ts'
+import type { StartSpec } from '../driver.ts'
 import { type FileUse, openFilesMaxFor } from '../instances/open-files.ts'
 import type { Cgroups } from './cgroups/cgroup.ts'
 import type { Reaper } from './child.ts'
@@ -20,7 +20,7 @@ export interface ProcessHost {
 }
 
 /** Decides its share of the CPU, and what it can connect to. */
-export type Owner = Pick<FnSpec, 'appId' | 'milliCpus' | 'appNetwork'>
+export type Owner = Pick<StartSpec, 'appId' | 'milliCpus' | 'appNetwork'>
 
 export interface ProcessSpec
   extends Pick<ChildSpec, 'path' | 'argv' | 'cwd' | 'fnDir' | 'network' | 'mounts'>,
@@ -45,7 +45,7 @@ export interface ProcessSpec
   readonly hasLifeline?: boolean
   readonly stdio?: Stdio | undefined
   readonly pidsMax?: number
-  /** One of `memory/oom-scores.ts`; absent: that of an instance. */
+  /** One of `oomScores`; absent: that of an instance. */
   readonly oomScore?: number
   /** The owner of its volume, which it shares with the function's other processes. */
   readonly sharedUid?: number | undefined

@@ -1,9 +1,10 @@
 /** Tracks the running commands of services in both drivers, and what this node learns from them. */
 
 import { functionSettings } from '../../model/function-settings.ts'
-import type { FnSpec, OutputSink } from '../driver.ts'
+import { processTypeOf } from '../../model/process-name.ts'
+import type { FnSpec, OutputSink, StartSpec } from '../driver.ts'
 import { DirectoryWatches } from '../files/directory-watches.ts'
-import { forcedGraceMsOf } from '../instances/stops.ts'
+import { failureGraceMsOf } from '../instances/stops.ts'
 import type { Habit } from './endpoint.ts'
 import type { CommandOptions } from './running.ts'
 import type { ServiceProcess, ServiceProcessOptions } from './service-process.ts'
@@ -26,10 +27,7 @@ export class ServiceRecords implements Disposable {
   #watches: DirectoryWatches | undefined
   readonly #memories = new Map<string, Memory>()
   /** Without trials and one-off commands. */
-  readonly #running = new Map<ServiceProcess, FnSpec>()
-  readonly #workers = new WeakSet<ServiceProcess>()
-  /** The process type of each one that is not a web instance. */
-  readonly #types = new WeakMap<ServiceProcess, string>()
+  readonly #running = new Map<ServiceProcess, StartSpec>()
   /** The last trial of each `app/fn`, if it wrote a database outside its volumes. */
   readonly #trialDatabases = new Map<string, { readonly image: string; readonly path: string }>()
 
@@ -39,11 +37,11 @@ export class ServiceRecords implements Disposable {
 
   /** Logs the output of the process that `create` returns, and tracks it until it exits. */
   follow<Process extends ServiceProcess>(
-    spec: FnSpec,
-    { id, oneOff, onOutput, isWorker, env }: CommandOptions,
+    spec: StartSpec,
+    { id, oneOff, onOutput }: CommandOptions,
     create: (options: CommonOptions) => Process,
   ): Process {
-    const memory = spec.isTrial || oneOff ? undefined : this.#memoryOf(spec)
+    const memory = spec.purpose === 'trial' || oneOff ? undefined : this.#memoryOf(spec)
     const onData = (path: string) => {
       if (memory === undefined || memory.dataFile !== undefined) return false
       memory.dataFile = path
@@ -53,22 +51,20 @@ export class ServiceRecords implements Disposable {
     const started = create({
       watches: this.#watches,
       diskMb: spec.service?.diskMb ?? functionSettings.service.diskMb.default,
-      overDiskGraceMs: forcedGraceMsOf(spec, 0),
+      overDiskGraceMs: failureGraceMsOf(spec, spec.purpose),
       onData: memory && onData,
       onOutput: async (stream, chunk) => {
-        const logged = oneOff ? undefined : this.#output.output(id, stream, chunk)
+        const logged = spec.purpose === 'exec' ? undefined : this.#output.output(id, stream, chunk)
         await Promise.all([logged, onOutput?.(stream, chunk)])
       },
     })
     if (memory !== undefined) this.#running.set(started, spec)
-    if (isWorker) this.#workers.add(started)
-    if (env?.FND_PROCESS) this.#types.set(started, env.FND_PROCESS.replace(/\.\d+$/, ''))
     void started.exited.then(() => this.#running.delete(started))
     return started
   }
 
-  habitOf(spec: FnSpec): Habit {
-    return spec.isTrial ? {} : this.#memoryOf(spec).habit
+  habitOf(spec: StartSpec): Habit {
+    return spec.purpose === 'trial' ? {} : this.#memoryOf(spec).habit
   }
 
   /** Searches a function's processes of these types, or of all, and prefers a database. */
@@ -93,8 +89,8 @@ export class ServiceRecords implements Disposable {
   #processesOf(fnId: string, types: readonly string[] | undefined): ServiceProcess[] {
     return [...this.#running]
       .filter(([, spec]) => spec.fnId === fnId)
+      .filter(([, spec]) => types?.includes(processTypeOf(spec.process)) ?? true)
       .map(([running]) => running)
-      .filter(running => types?.includes(this.#types.get(running) ?? 'web') ?? true)
   }
 
   /** Looks for a database that the running processes of this spec hold outside their volume. */
@@ -117,7 +113,7 @@ export class ServiceRecords implements Disposable {
 
   /** The spec of each running worker. */
   workers(): FnSpec[] {
-    return this.running().flatMap(([process, spec]) => (this.#workers.has(process) ? spec : []))
+    return [...this.#running.values()].filter(({ purpose }) => purpose === 'worker')
   }
 
   trialDatabaseOf(name: string, image: string): string | undefined {

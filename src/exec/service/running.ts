@@ -12,9 +12,8 @@ export interface CommandOptions {
   readonly id: string
   /** These override the config. */
   readonly env?: Env
-  readonly isWorker?: boolean
   readonly onOutput?: OutputReceiver
-  /** Set for a command of `fnd exec`. Its output is not logged, since it may hold secrets. */
+  /** Set for a command of `fnd exec`. */
   readonly oneOff?: {
     /** The command for a shell, and as its caller gave it. */
     readonly line: string

@@ -12,12 +12,11 @@ import { FndError } from '../../base/errors.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import { defaultsOf, functionSettings } from '../../model/function-settings.ts'
 import type { ServiceManifest } from '../../model/manifests/service.ts'
-import type { FnSpec, Instance } from '../driver.ts'
+import type { Instance, StartSpec } from '../driver.ts'
 import type { VolumeMount } from '../files/volume.ts'
 import { fitsNode, type HostNode, noNodeError } from '../host/host-node.ts'
 import { fileUseOfService } from '../instances/open-files.ts'
-import { forcedGraceMsOf } from '../instances/stops.ts'
-import { oomScoreOf } from '../memory/oom-scores.ts'
+import { failureGraceMsOf } from '../instances/stops.ts'
 import { type Env, headSizeFlag, runtimeHeadBytes } from '../process/environment.ts'
 import { withHeapSizes } from '../process/languages/heaps.ts'
 import { phpEnv } from '../process/languages/php.ts'
@@ -26,6 +25,7 @@ import type { ProcessSpec } from '../process/process-spec.ts'
 import type { Sandbox } from '../process/sandbox.ts'
 import type { SandboxedProcess } from '../process/sandboxed-process.ts'
 import { freePort } from '../process/sockets/binds.ts'
+import { policyOf } from '../start/policy.ts'
 import { BoundEndpoint } from './bound-endpoint.ts'
 import {
   nodeMounts,
@@ -116,7 +116,7 @@ export class Services {
 
   /** Rejects with `FndError` or a system error. */
   async startWeb(
-    spec: FnSpec,
+    spec: StartSpec,
     bundle: ServiceBundle,
     id: string,
     signal: AbortSignal,
@@ -130,16 +130,17 @@ export class Services {
     const options = { id, env: { PORT: String(port) }, freePort: fixed ? undefined : port }
     // The cache would take up too much of a small `--disk`.
     const hasSpace = (spec.service?.diskMb ?? defaults.diskMb) >= defaults.diskMb
-    const fillsCache = hasSpace && !spec.isTrial
+    const isTrial = spec.purpose === 'trial'
+    const fillsCache = hasSpace && !isTrial
     const process = await this.start(spec, bundle, 'web', { ...options, fillsCache })
     try {
       const instance = await this.serve(process, spec, { id, port, signal })
-      if (spec.isTrial) await this.#deps.records.searchTrial(spec, process)
+      if (isTrial) await this.#deps.records.searchTrial(spec, process)
       const tmp = fillsCache ? process.workspace.tmpOnHost() : undefined
       if (tmp !== undefined) await this.#caches.collect(spec.key, tmp)
       return instance
     } catch (cause) {
-      await process.stop(forcedGraceMsOf(spec, 0))
+      await process.stop(failureGraceMsOf(spec, spec.purpose))
       throw cause
     }
   }
@@ -147,7 +148,7 @@ export class Services {
   /** Waits until the process serves HTTP. Rejects with `FndError`; the caller must then stop it. */
   async serve(
     process: HostProcess,
-    spec: FnSpec,
+    spec: StartSpec,
     { port, ...options }: Pick<WebOptions, 'id' | 'signal'> & { readonly port: number },
   ): Promise<Instance> {
     const habit = this.#deps.records.habitOf(spec)
@@ -162,7 +163,7 @@ export class Services {
 
   /** Starts the command of a process type. Rejects with `FndError` or a system error. */
   async start(
-    spec: FnSpec,
+    spec: StartSpec,
     bundle: ServiceBundle,
     type: string,
     { env, freePort, fillsCache = false, ...options }: StartOptions,
@@ -178,7 +179,7 @@ export class Services {
     const node = spec.service?.runtime === 'node' ? await this.#findNode(manifest) : undefined
     const mounted = node !== undefined && this.#isNamespaced ? nodeMounts(node) : undefined
     const nodeDir = mounted ? `${sandboxNodeDir}/bin` : node && dirname(node)
-    const cache = spec.isTrial ? undefined : this.#caches.find(spec.key)
+    const cache = spec.purpose === 'trial' ? undefined : this.#caches.find(spec.key)
     const sharedCacheDir = cache !== undefined && this.#isNamespaced ? sandboxCacheDir : cache
     const stdio = options.oneOff?.stdio
     const tools = {
@@ -222,7 +223,7 @@ export class Services {
         hasStdin: false,
         needsInit: true,
         isShell: true,
-        oomScore: oomScoreOf(spec, type),
+        oomScore: policyOf(spec, spec.purpose).oomScore,
         mayListen: spec.network === 'host',
         freePort,
       }
@@ -234,7 +235,7 @@ export class Services {
 
   /** Starts a process in a workspace of its own. Rejects with `FndError` or a system error. */
   async run(
-    spec: FnSpec,
+    spec: StartSpec,
     { dir, base }: BundleFiles,
     { cwd, tools = {}, hasLastScan = false, ...options }: RunOptions,
     specOf: (workspace: Workspace) => Omit<ProcessSpec, 'name'>,

@@ -3,7 +3,7 @@ import { connect } from 'node:net'
 import { FndError } from '../../base/errors.ts'
 import type { TcpAddress } from '../../http/client/client.ts'
 import { PlainClient } from '../../http/client/plain.ts'
-import type { FnSpec, Instance } from '../driver.ts'
+import type { Instance, StartSpec } from '../driver.ts'
 import { readIfRunning } from '../process/sandboxed-process.ts'
 import { listeningPorts } from '../process/sockets/listeners.ts'
 import type { Endpoint } from './endpoint.ts'
@@ -26,7 +26,7 @@ const httpWaitMs = { usual: 1000, withTrigger: 15_000 }
 /** Waits until the process serves. Rejects with `FndError`; the caller must then stop it. */
 export function startInstance(
   process: ServiceProcess,
-  spec: FnSpec,
+  spec: StartSpec,
   options: InstanceOptions,
 ): Promise<Instance> {
   const ports = spec.isService ? spec.service?.tcpPorts : undefined
@@ -47,7 +47,7 @@ class TcpService {
     this.#options = options
   }
 
-  async start(spec: FnSpec): Promise<Instance> {
+  async start(spec: StartSpec): Promise<Instance> {
     const { endpoint, port: httpPort, healthPath, startTimeoutMs } = this.#options
     const deadlineMs = performance.now() + startTimeoutMs
     for (const port of this.#ports) await this.#waitForPort(port, deadlineMs)
@@ -97,7 +97,7 @@ class TcpService {
     throw this.#process.error('no-response', reason, { private_port: port })
   }
 
-  async #servesHttp({ service, hasTrigger }: FnSpec): Promise<boolean> {
+  async #servesHttp({ service, hasTrigger }: StartSpec): Promise<boolean> {
     const { endpoint, port, healthPath } = this.#options
     if ((healthPath ?? service?.port) !== undefined) return true
     const usualMs = this.#hasPostgres ? 0 : httpWaitMs.usual

@@ -3,9 +3,9 @@
 import { FndError } from '../../base/errors.ts'
 import type { TcpAddress } from '../../http/client/client.ts'
 import { PlainClient } from '../../http/client/plain.ts'
-import { defaultsOf, functionSettings } from '../../model/function-settings.ts'
-import type { FnSpec, Instance } from '../driver.ts'
-import { forcedGraceMsOf } from '../instances/stops.ts'
+import { functionSettings } from '../../model/function-settings.ts'
+import type { FnSpec, Instance, StartSpec } from '../driver.ts'
+import { failureGraceMsOf } from '../instances/stops.ts'
 import { readIfRunning } from '../process/sandboxed-process.ts'
 import type { Endpoint, Habit } from './endpoint.ts'
 import { describeOrigin, Probe, type ProbeResult } from './probe.ts'
@@ -18,7 +18,7 @@ export interface WebOptions {
   /** Identifies its config and secrets. The first start with new ones gets a request. */
   readonly key: string
   readonly healthPath: string | undefined
-  readonly site: FnSpec['site']
+  readonly site: StartSpec['site']
   /** Whether it must respond to a request even without a health path. */
   readonly isChecked: boolean
   readonly startTimeoutMs: number
@@ -36,19 +36,22 @@ const probeMsMax = 10_000
 /** For a start that a call may be waiting for: half of a call's default timeout. */
 const badGatewayMsMax = 15_000
 
+export function startTimeoutMsOf({ service }: FnSpec): number {
+  return (service?.startTimeoutS ?? functionSettings.service.startTimeoutS.default) * 1000
+}
+
 /** The options that follow from the spec. */
 export function webOptionsOf(
-  spec: FnSpec,
+  spec: StartSpec,
 ): Omit<WebOptions, 'id' | 'endpoint' | 'habit' | 'signal'> {
-  const { healthPath, startTimeoutS } = { ...defaultsOf(functionSettings.service), ...spec.service }
   return {
-    healthPath,
+    healthPath: spec.service?.healthPath,
     site: spec.site,
     key: spec.key,
-    isChecked: spec.isTrial === true || spec.isStandby === true,
-    startTimeoutMs: startTimeoutS * 1000,
+    isChecked: spec.purpose === 'trial' || spec.isStandby === true,
+    startTimeoutMs: startTimeoutMsOf(spec),
     callTimeoutMs: spec.timeoutMs,
-    failedGraceMs: forcedGraceMsOf(spec, retryMs),
+    failedGraceMs: failureGraceMsOf(spec, spec.purpose, retryMs),
     fndUrl: spec.env.FND_URL,
   }
 }

@@ -8,8 +8,9 @@ import type { FnRoute, Reads } from '../../store/state/state.ts'
 import type { AppCredentials } from '../docker/images/credentials.ts'
 import type { FnSpec } from '../driver.ts'
 
-export function addSecrets(spec: FnSpec, box: SecretBox): FnSpec {
-  if (spec.secrets === undefined) return spec
+/** The spec's variables together with its secrets. Throws `FndError`. */
+export function envWithSecrets(spec: FnSpec, box: SecretBox): FnSpec['env'] {
+  if (spec.secrets === undefined) return spec.env
   const values = spec.secrets.map(secret => {
     const owner = ownerOfSecret(secret, secret.name)
     const value = decrypt(box, secret.sealed, owner, 'secret-unreadable')
@@ -17,7 +18,7 @@ export function addSecrets(spec: FnSpec, box: SecretBox): FnSpec {
     const detail = `${secret.name} was encrypted with a different secrets.key; set it again`
     throw new FndError('secret-unreadable', { detail })
   })
-  return { ...spec, env: { ...spec.env, ...Object.fromEntries(values) } }
+  return { ...spec.env, ...Object.fromEntries(values) }
 }
 
 /** Whether config or a secret gives the function a Redis other than its app's. */

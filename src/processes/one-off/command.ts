@@ -12,12 +12,13 @@ import { lastGraceMsMax } from '../../exec/instances/stops.ts'
 import type { Reservation } from '../../exec/memory/node-memory.ts'
 import type { OutputReceiver } from '../../exec/process/child.ts'
 import { type CommandInput, Stdio } from '../../exec/process/stdio.ts'
+import type { CommandOptions } from '../../exec/service/running.ts'
 import type { ServiceProcess } from '../../exec/service/service-process.ts'
+import type { StartRequest } from '../../exec/start/starter.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import { fnSettings, stopTimeoutMsOf } from '../../model/settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { ExecEvent, ExecInput, ExecRequest } from '../../wire/exec.ts'
-import { reserveWhenFree } from '../memory-wait.ts'
 import type { ProcessesDeps } from '../types.ts'
 import type { Pace } from './pace.ts'
 
@@ -42,7 +43,7 @@ export class OneOffCommand {
   /** Set while output waits for the caller. */
   #drained: PromiseWithResolvers<void> | undefined
   #isEnding = false
-  #isStopped = false
+  readonly #stopping = new AbortController()
   #stdio: CommandInput | undefined
   #inputBytes = 0
   /** Set until the command has room for all input that was accepted. */
@@ -64,13 +65,12 @@ export class OneOffCommand {
   async run(id: string, { command, terminal }: ExecRequest, reserved?: Reservation): Promise<void> {
     let timer: Disposable | undefined
     try {
-      using reservation = reserved ?? (await this.#waitForMemory())
+      using reservation = reserved
       using stdio = new Stdio(terminal)
-      const process = await this.#deps.exec.startProcess(this.route, 'exec', {
-        env: { FND_PROCESS: 'exec', ...(terminal && { TERM: terminal.type ?? 'xterm' }) },
+      const process = await this.#start(reservation, {
+        ...(terminal && { env: { TERM: terminal.type ?? 'xterm' } }),
         oneOff: { line: lineOf(command), words: command, terminal, stdio },
         onOutput: this.#onOutput,
-        reservation,
       })
       stdio.closeChildFd()
       this.#stdio = process.sandboxed.input ?? stdio
@@ -90,19 +90,26 @@ export class OneOffCommand {
     }
   }
 
-  async #waitForMemory(): Promise<Reservation> {
-    const { runner, specs } = this.#deps.exec
-    const result = await reserveWhenFree({
-      memory: runner.memory,
+  async #start(
+    reservation: Reservation | undefined,
+    options: Omit<CommandOptions, 'id'>,
+  ): Promise<ServiceProcess> {
+    const { starter, specs, newId } = this.#deps.exec
+    const onWait = (line: string) =>
+      this.#writer.write({ event: 'stderr', data: Buffer.from(line).toBase64() })
+    const request: StartRequest = {
       spec: specs.of(this.route),
-      type: 'exec',
-      timeoutMs: memoryWaitMs,
-      isCancelled: () => this.#isStopped,
-      onWait: line => this.#writer.write({ event: 'stderr', data: Buffer.from(line).toBase64() }),
+      purpose: 'exec',
+      process: 'exec',
+      id: newId(),
+      signal: this.#stopping.signal,
+      reservation,
+      memoryWait: { timeoutMs: memoryWaitMs, onWait },
+    }
+    return starter.startCommand(request, options).catch(async cause => {
+      if (!(cause instanceof FndError) || !request.signal.aborted) throw cause
+      throw new FndError(cause.code, { detail: await this.#stopped.promise })
     })
-    if (typeof result !== 'string') return result
-    const detail = this.#isStopped ? await this.#stopped.promise : result
-    throw new FndError('exec-no-room', { detail })
   }
 
   /** Accepts the data if it is next and the earlier data is written. Returns the new offset. */
@@ -129,13 +136,13 @@ export class OneOffCommand {
 
   /** Resolves when its processes are gone. */
   stop(reason: string): Promise<void> {
-    this.#isStopped = true
+    this.#stopping.abort()
     this.#stopped.resolve(reason)
     return this.#finished.promise
   }
 
   readonly #onOutput: OutputReceiver = async (event, chunk) => {
-    if (!this.#isStopped) this.#writer.write({ event, data: chunk.toBase64() })
+    if (!this.#stopping.signal.aborted) this.#writer.write({ event, data: chunk.toBase64() })
     await this.#deps.pace.after(chunk.length)
     if (!this.#writer.isBacklogged || this.#isEnding) return
     this.#drained ??= Promise.withResolvers()

@@ -14,6 +14,7 @@ import { Runner } from '../../../src/exec/runner.ts'
 import type { FnResponse } from '../../../src/http/client/exchange.ts'
 import { specOf } from '../../contract/driver.ts'
 import { until } from '../../until.ts'
+import { starterOf } from '../start/plain-starter.ts'
 import { exitOf, headOf, limits, spawn, stdioOf, useBridges } from './bridge-harness.ts'
 
 useBridges()
@@ -88,7 +89,7 @@ function open(command: readonly string[], overrides: Partial<FnSpec>) {
   const runner = new Runner({
     clock: systemClock,
     ids: new IdSource(systemClock, { machine: 1n, counter: 1 }),
-    drivers: [driver],
+    starter: starterOf(driver),
     pool: {
       memoryMbMax: 10_000,
       startsMax: 4,

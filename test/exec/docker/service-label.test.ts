@@ -33,7 +33,7 @@ function planOf(fn: Partial<Fn> = {}, settings: SpecSettings = {}, env = {}): Co
   const defaults = { concurrency: 100, pauseAfterMs: Infinity, isService: true }
   const spec = specOf(app, { ...db, ...fn }, settings, defaults)
   return {
-    spec,
+    spec: { ...spec, purpose: 'instance', process: 'web' },
     containerId: crypto.randomUUID(),
     nodeId: 'node',
     image: 'sha256:1',

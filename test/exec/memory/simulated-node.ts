@@ -99,7 +99,7 @@ export class SimulatedNode {
     const { promise: released, resolve } = Promise.withResolvers<Exit>()
     service.starts += 1
     service.usedMb = service.startMb
-    reservation.measure(spec).onSpawn?.({
+    reservation.measure({ ...spec, purpose: 'instance', process: 'web' }).onSpawn?.({
       released,
       heldBytes: () => service.usedMb * 2 ** 20,
       endForNode: (nodeMemory, graceMs) => {

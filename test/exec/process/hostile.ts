@@ -7,7 +7,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'bun:test
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:net'
 import { join } from 'node:path'
-import type { FnSpec, Instance } from '../../../src/exec/driver.ts'
+import type { Instance, StartSpec } from '../../../src/exec/driver.ts'
 import type { ProcessDriver } from '../../../src/exec/process/driver.ts'
 import { Collector, call, noSignal, specOf } from '../../contract/driver.ts'
 import { TestDataDir } from './process-driver.ts'
@@ -24,7 +24,7 @@ export let neighbour: Instance
 let listening: Server
 let count = 0
 
-export async function start(rest: Partial<FnSpec> = {}): Promise<Instance> {
+export async function start(rest: Partial<StartSpec> = {}): Promise<Instance> {
   count += 1
   const spec = specOf(image, { memoryMb: 256, ...rest })
   const instance = await driver.start(spec, `hostile-${count}`, noSignal)

@@ -63,12 +63,12 @@ export class SimWorkers {
     return partOf<ProcessesDeps['exec']>({
       logSourceOf: () => undefined,
       docker: { engine: {}, driver: { survivors: { hasProcess: () => false } } },
-      order: { serverAwaitedBy: () => undefined },
+      newId: () => '',
       staysRunning: () => false,
       invocations: { sizeOf: () => ({}) },
       specs: {
         isLocal: ({ fn }) => files.has(fn.image.slice('bundle:'.length)),
-        of: ({ fn }) => ({ key: fn.image }),
+        of: ({ fn }) => ({ key: fn.image, fnId: fn.id }),
       },
       runner: {
         memory: {
@@ -81,29 +81,31 @@ export class SimWorkers {
           },
         },
       },
-      startProcess: async ({ fn }, _type, options) => {
-        const name = `${fn.id} ${options?.env?.FND_PROCESS}`
-        // The supervisor starts a worker in the same turn in which it reserves the memory.
-        if (reserved !== undefined) this.#add(Object.assign(reserved, { name }))
-        reserved = undefined
-        const copy = [...this.#copies].find(one => one.node === node && one.name === name)
-        assert(copy !== undefined, 'a worker has reserved memory')
-        copy.image = fn.image
-        const exited = Promise.withResolvers<Exit>()
-        const end = async (): Promise<Exit> => {
-          await sleep(clock, this.#prng.exponential(300))
-          copy.image = undefined
-          exited.resolve(exit)
-          return exit
-        }
-        const crash = this.#prng.chance(0.1) ? end() : undefined
-        return {
-          pid: 1,
-          sandboxed: { child: { hasExited: false } },
-          output: () => '',
-          exited: exited.promise,
-          stop: async () => void (await (crash ?? end())),
-        }
+      starter: {
+        startCommand: async ({ spec, process }) => {
+          const name = `${spec.fnId} ${process}`
+          // The supervisor starts a worker in the same turn in which it reserves the memory.
+          if (reserved !== undefined) this.#add(Object.assign(reserved, { name }))
+          reserved = undefined
+          const copy = [...this.#copies].find(one => one.node === node && one.name === name)
+          assert(copy !== undefined, 'a worker has reserved memory')
+          copy.image = spec.key
+          const exited = Promise.withResolvers<Exit>()
+          const end = async (): Promise<Exit> => {
+            await sleep(clock, this.#prng.exponential(300))
+            copy.image = undefined
+            exited.resolve(exit)
+            return exit
+          }
+          const crash = this.#prng.chance(0.1) ? end() : undefined
+          return {
+            pid: 1,
+            sandboxed: { child: { hasExited: false } },
+            output: () => '',
+            exited: exited.promise,
+            stop: async () => void (await (crash ?? end())),
+          }
+        },
       },
     })
   }

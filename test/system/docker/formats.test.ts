@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { makeLogger } from '../../../src/base/log.ts'
 import { readConfig } from '../../../src/config/config.ts'
 import type { DockerRuntime } from '../../../src/exec/docker/open.ts'
-import type { FnSpec } from '../../../src/exec/driver.ts'
+import type { StartSpec } from '../../../src/exec/driver.ts'
 import { type FndNode, startNode } from '../../../src/node/node.ts'
 import { Collector, noSignal, specOf } from '../../contract/driver.ts'
 import { bytesOf, call, headOf, limits, mib, streamOf } from '../../exec/docker/bridge-harness.ts'
@@ -39,7 +39,7 @@ afterAll(async () => {
   await daemon[Symbol.asyncDispose]()
 })
 
-async function open(image: string, overrides: Partial<FnSpec>) {
+async function open(image: string, overrides: Partial<StartSpec>) {
   count += 1
   const spec = specOf(image, { network: 'none', ...overrides })
   const instance = await docker.driver.start(spec, `instance-${count}`, noSignal)

@@ -19,7 +19,7 @@ import { join } from 'node:path'
 import { instanceLabel, nodeLabel } from '../../../src/exec/docker/container-spec.ts'
 import { listenInNetworkOf } from '../../../src/exec/docker/enter-network.ts'
 import { socketDirName } from '../../../src/exec/docker/socket-dirs.ts'
-import type { Driver, FnSpec } from '../../../src/exec/driver.ts'
+import type { Driver, StartSpec } from '../../../src/exec/driver.ts'
 import { Collector, call, noSignal, refusal, specOf } from '../../contract/driver.ts'
 import { call as exchanged, limits } from '../../exec/docker/bridge-harness.ts'
 import { until } from '../../until.ts'
@@ -78,7 +78,7 @@ function mounts(): string[] {
 const baseName = (nodeId: string) =>
   `iofs-${createHash('sha256').update(nodeId).digest('hex').slice(0, 12)}`
 
-const small = (image: string, overrides: Partial<FnSpec> = {}) =>
+const small = (image: string, overrides: Partial<StartSpec> = {}) =>
   specOf(image, { memoryMb: 32, ...overrides })
 
 describe('a failed start reports its reason and leaves nothing', () => {

@@ -4,7 +4,7 @@ import { readlinkSync } from 'node:fs'
 import type Docker from 'dockerode'
 import { instanceLabel, nodeLabel } from '../../../src/exec/docker/container-spec.ts'
 import type { DockerRuntime } from '../../../src/exec/docker/open.ts'
-import type { FnSpec, Instance } from '../../../src/exec/driver.ts'
+import type { Instance, StartSpec } from '../../../src/exec/driver.ts'
 import { CAP_NET_RAW } from '../../../src/linux/constants.ts'
 import { Collector, call, noSignal, specOf } from '../../contract/driver.ts'
 import { until } from '../../until.ts'
@@ -37,7 +37,7 @@ async function driverWith(env: Record<string, string> = {}): Promise<DockerRunti
 async function startContainer(
   { driver }: DockerRuntime,
   image = 'fn-static:1',
-  overrides: Partial<FnSpec> = {},
+  overrides: Partial<StartSpec> = {},
 ): Promise<{ instance: Instance; about: Docker.ContainerInspectInfo }> {
   count += 1
   const id = `sandbox-${count}`
@@ -170,7 +170,7 @@ describe('container options', () => {
 
 test('an image that keeps root has raw sockets only on a network of its own', async () => {
   const parts = await driverWith()
-  const hasRawSockets = async (overrides: Partial<FnSpec>): Promise<boolean> => {
+  const hasRawSockets = async (overrides: Partial<StartSpec>): Promise<boolean> => {
     const { about } = await startContainer(parts, 'fn-static:1', overrides)
     const status = await Bun.file(`/proc/${about.State.Pid}/status`).text()
     return ((BigInt(`0x${/CapBnd:\s*(\w+)/.exec(status)?.[1]}`) >> BigInt(CAP_NET_RAW)) & 1n) === 1n

@@ -3,7 +3,7 @@
 import { afterAll, describe, expect, test } from 'bun:test'
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
-import type { FnSpec } from '../../../src/exec/driver.ts'
+import type { StartSpec } from '../../../src/exec/driver.ts'
 import { TestDataDir } from '../../exec/process/process-driver.ts'
 import { until } from '../../until.ts'
 
@@ -58,7 +58,13 @@ describe.each(['namespaces', 'process'] as const)('at isolation level %s', level
     }
     const env = { FND_SPARE_WORKERS: '0', FND_HOT_START_TIMEOUT_MSECS: '50000' }
     await using driver = await place.open({ output: { output }, levelMax, env })
-    const spec = { image, env: {}, memoryMb: 512, network: 'host' } as FnSpec
+    const spec = {
+      purpose: 'instance',
+      image,
+      env: {},
+      memoryMb: 512,
+      network: 'host',
+    } as StartSpec
     await driver.start(spec, 'i', new AbortController().signal)
     await until(() => printed.endsWith('\n'), 'the line is logged')
     expect(printed).toBe('fine\n')

@@ -5,7 +5,7 @@ import {
   noEntryPoint,
   replacesEntryPoint,
 } from '../../../model/images/entry-point.ts'
-import type { FnSpec } from '../../driver.ts'
+import type { StartSpec } from '../../driver.ts'
 import type { ServicePlan } from '../container-spec.ts'
 import type { ImageInfo } from '../images/images.ts'
 
@@ -21,7 +21,7 @@ const usualPorts = [80, 8080, 3000, 8000, 5000]
 
 /** The value of `$PORT`. */
 export function portOf(
-  spec: Pick<FnSpec, 'service' | 'env' | 'hasTrigger'>,
+  spec: Pick<StartSpec, 'service' | 'env' | 'hasTrigger'>,
   image: Pick<ImageInfo, 'env' | 'ports'>,
 ): number {
   const ofImage = image.env.find(one => one.startsWith('PORT='))?.slice('PORT='.length)

@@ -3,16 +3,17 @@
 import { FndError } from '../../../base/errors.ts'
 import type { DockerConfig } from '../../../config/docker.ts'
 import { imageVolumeWarnings, whyVolumeIsHidden } from '../../../model/images/volumes.ts'
-import type { FnSpec, Instance, OutputSink } from '../../driver.ts'
+import type { FnSpec, Instance, OutputSink, StartSpec } from '../../driver.ts'
 import { openFilesHardMax } from '../../host/host.ts'
 import { fileUseOfService, openFilesMaxFor } from '../../instances/open-files.ts'
-import { forcedGraceMsOf } from '../../instances/stops.ts'
+import { failureGraceMsOf } from '../../instances/stops.ts'
 import type { OutputReceiver } from '../../process/child.ts'
 import type { ServiceRecords } from '../../service/records.ts'
 import type { CommandOptions } from '../../service/running.ts'
 import { ServiceProcess } from '../../service/service-process.ts'
 import { startInstance } from '../../service/tcp.ts'
 import { webOptionsOf } from '../../service/web.ts'
+import { policyOf } from '../../start/policy.ts'
 import type { ContainerLimits, ServicePlan } from '../container-spec.ts'
 import type { Engine } from '../engine.ts'
 import type { ImageInfo } from '../images/images.ts'
@@ -45,7 +46,7 @@ export class ContainerServices {
     return this.#imageIds.values()
   }
 
-  async startWeb(spec: FnSpec, id: string, signal: AbortSignal): Promise<Instance> {
+  async startWeb(spec: StartSpec, id: string, signal: AbortSignal): Promise<Instance> {
     const { images, records } = this.#deps
     const image = await images.ensure(spec)
     const port = portOf(spec, image)
@@ -63,18 +64,22 @@ export class ContainerServices {
       const habit = records.habitOf(spec)
       const options = { ...webOptionsOf(spec), id, signal, port, endpoint, habit }
       const instance = await startInstance(process, spec, options)
-      if (spec.isTrial) await records.searchTrial(spec, process)
+      if (spec.purpose === 'trial') await records.searchTrial(spec, process)
       for (const text of imageVolumeWarnings(image, spec.volume?.paths)) process.note(text)
       return instance
     } catch (cause) {
-      await process?.stop(forcedGraceMsOf(spec, 0))
+      await process?.stop(failureGraceMsOf(spec, spec.purpose))
       if (!(cause instanceof FndError) || cause.failure === undefined) throw cause
       const failure = { ...cause.failure, exposed: image.ports }
       throw new FndError(cause.code, { detail: cause.detail, failure })
     }
   }
 
-  async startCommand(spec: FnSpec, type: string, options: CommandOptions): Promise<ServiceProcess> {
+  async startCommand(
+    spec: StartSpec,
+    type: string,
+    options: CommandOptions,
+  ): Promise<ServiceProcess> {
     return this.#start(spec, await this.#deps.images.ensure(spec), type, options)
   }
 
@@ -84,7 +89,7 @@ export class ContainerServices {
   }
 
   async #start(
-    spec: FnSpec,
+    spec: StartSpec,
     image: ImageInfo,
     type: string,
     options: CommandOptions,
@@ -130,10 +135,10 @@ export class ContainerServices {
   }
 
   async #planOf(
-    spec: FnSpec,
+    spec: StartSpec,
     image: ImageInfo,
     type: string,
-    { oneOff, env }: CommandOptions,
+    { oneOff }: CommandOptions,
   ): Promise<ServicePlan> {
     const whyHidden = whyVolumeIsHidden(image, spec.volume?.paths)
     if (whyHidden !== undefined) throw refusal(whyHidden)
@@ -145,9 +150,8 @@ export class ContainerServices {
       ? oneOffCommandOf(oneOff.words, line)
       : commandOf(line, image, stopSignal, spec.service?.entrypoint)
     const openFiles = openFilesMaxFor(fileUseOfService(spec), this.#deps.limits.openFilesMax)
-    const runsOnce = oneOff !== undefined || spec.isTrial || type === 'release'
     return {
-      process: runsOnce ? undefined : (env?.FND_PROCESS ?? type),
+      process: policyOf(spec, spec.purpose).outlivesFnd ? spec.process : undefined,
       command,
       // On some hosts, the daemon cannot exceed the limit that fnd has either.
       openFilesMax: Math.min(openFiles, openFilesHardMax()),
@@ -160,7 +164,7 @@ export class ContainerServices {
     }
   }
 
-  async #userOf({ mount }: FnSpec, image: ImageInfo): Promise<string | undefined> {
+  async #userOf({ mount }: StartSpec, image: ImageInfo): Promise<string | undefined> {
     // Without root, fnd can take snapshots only of its own files.
     if (mount !== undefined && process.geteuid?.() !== 0)
       return `${mount.uid}:${process.getegid?.()}`
@@ -172,7 +176,7 @@ export class ContainerServices {
   }
 
   /** On this machine, the address of such a container would lead nowhere, or to another one. */
-  async #checkReachable({ network }: FnSpec): Promise<void> {
+  async #checkReachable({ network }: StartSpec): Promise<void> {
     const { host } = this.#deps.config
     if (network === 'none') throw refusal('a web service needs --network host')
     if (host?.kind === 'tcp' && !/^(?:localhost|127\.[\d.]+|\[?::1\]?)$/.test(host.host))

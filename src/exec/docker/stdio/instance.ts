@@ -4,7 +4,7 @@
  */
 
 import type { ExchangeLimits } from '../../../http/client/exchange.ts'
-import type { Exit, FnSpec, Instance } from '../../driver.ts'
+import type { Exit, Instance, StartSpec } from '../../driver.ts'
 import type { Container } from '../container.ts'
 import type { Engine } from '../engine.ts'
 import type { ContainerLauncher } from '../launcher.ts'
@@ -16,7 +16,7 @@ import { containerEnv } from './format-env.ts'
 
 export interface StdioInstanceOptions {
   readonly launcher: ContainerLauncher
-  readonly spec: FnSpec
+  readonly spec: StartSpec
   readonly instanceId: string
   readonly image: string
   readonly limits: ExchangeLimits

@@ -1,23 +1,24 @@
-/** Lets a release command or a one-off command wait for memory. */
-import { systemClock } from '../base/time/clock.ts'
-import { pollUntil } from '../base/time/wait.ts'
-import type { FnSpec } from '../exec/driver.ts'
-import type { NodeMemory, Reservation } from '../exec/memory/node-memory.ts'
+/** Lets a command wait for memory. */
+import { FndError } from '../../base/errors.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { pollUntil } from '../../base/time/wait.ts'
+import type { FnSpec } from '../driver.ts'
+import type { NodeMemory, Reservation } from '../memory/node-memory.ts'
 
 export interface MemoryWait {
   readonly memory: NodeMemory
   readonly spec: FnSpec
-  readonly type: 'release' | 'exec'
+  readonly type: string
   readonly timeoutMs: number
-  readonly isCancelled: () => boolean
+  readonly signal: AbortSignal
   /** Gets a line for the caller when the wait begins. */
   readonly onWait: (line: string) => void
 }
 
 const pollMs = 200
 
-/** Returns the reason if the command gets no memory. */
-export async function reserveWhenFree(wait: MemoryWait): Promise<Reservation | string> {
+/** Rejects with `exec-no-room` if the command gets no memory. */
+export async function reserveWhenFree(wait: MemoryWait): Promise<Reservation> {
   // It has passed `waitToReplace`, and its service is down until it has run.
   const isAdmitted = wait.type === 'release' && wait.spec.volume !== undefined
   let reservation: Reservation | undefined
@@ -25,26 +26,27 @@ export async function reserveWhenFree(wait: MemoryWait): Promise<Reservation | s
     reservation ??= wait.memory.reserve(wait.spec, wait.type, { isAdmitted })
     return reservation !== undefined
   })
-  return reservation ?? shortageOf(wait)
+  if (reservation === undefined) throw new FndError('exec-no-room', { detail: shortageOf(wait) })
+  return reservation
 }
 
 /**
  * Waits until the command would fit in place of its service's processes, which keep running
- * meanwhile. Returns the reason if it does not.
+ * meanwhile. Rejects with `exec-no-room` if it does not.
  */
-export async function waitToReplace(wait: MemoryWait): Promise<string | undefined> {
+export async function waitToReplace(wait: MemoryWait): Promise<void> {
   const { memory, spec, type } = wait
   const fits = () =>
     memory.needMbOf(spec, type) <= memory.room().nodeMb + memory.chargeMbOf(spec.fnId)
   await waitUntil(wait, fits)
-  return fits() ? undefined : shortageOf(wait)
+  if (!fits()) throw new FndError('exec-no-room', { detail: shortageOf(wait) })
 }
 
 async function waitUntil(wait: MemoryWait, fits: () => boolean): Promise<void> {
-  const { timeoutMs, isCancelled, onWait } = wait
+  const { timeoutMs, signal, onWait } = wait
   if (fits()) return
   onWait(`fnd: waiting up to ${timeoutMs / 1000} s for memory: ${shortageOf(wait)}\n`)
-  await pollUntil(systemClock, () => isCancelled() || fits(), { pollMs, timeoutMs })
+  await pollUntil(systemClock, () => signal.aborted || fits(), { pollMs, timeoutMs })
 }
 
 function shortageOf({ memory, spec, type }: MemoryWait): string {

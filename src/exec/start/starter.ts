@@ -1,0 +1,115 @@
+/**
+ * Starts every process of an app: instances, trials, workers, release commands and `fnd exec`. Each
+ * goes through the list of `steps.ts`, and then to its driver.
+ */
+import { FndError } from '../../base/errors.ts'
+import { processTypeOf } from '../../model/process-name.ts'
+import type { Driver, FnSpec, Instance, StartSpec } from '../driver.ts'
+import type { VolumeMount } from '../files/volume.ts'
+import type { Reservation } from '../memory/node-memory.ts'
+import type { CommandOptions } from '../service/running.ts'
+import type { ServiceProcess } from '../service/service-process.ts'
+import { type Policy, type Purpose, policyOf } from './policy.ts'
+
+export interface ServiceDriver extends Driver {
+  /** Starts a process type of a web service, without a port. Rejects with `FndError`. */
+  startCommand(spec: StartSpec, type: string, options: CommandOptions): Promise<ServiceProcess>
+}
+
+export interface StartRequest {
+  readonly spec: FnSpec
+  readonly purpose: Purpose
+  /** The id under which its output is logged. */
+  readonly id: string
+  /** `web`, a worker's name such as `worker.1`, `release` or `exec`. */
+  readonly process: string
+  /** Cancels the waits of the start. */
+  readonly signal: AbortSignal
+  /** Memory that the caller holds for it. Without that, a command reserves its own. */
+  readonly reservation?: Reservation | undefined
+  /** How long a command may wait for memory. `onWait` gets a line for its caller. */
+  readonly memoryWait?: { readonly timeoutMs: number; readonly onWait: (line: string) => void }
+  /** Replaces the ordinary access to its volume. */
+  readonly mount?: VolumeMount | undefined
+  /** The hosts of a deploy that is being tried, which replace the stored ones. */
+  readonly hosts?: readonly string[] | undefined
+  /** Called when the steps that may wait for minutes are over. */
+  readonly onPrepared?: () => void
+}
+
+export interface Start {
+  readonly request: StartRequest
+  readonly policy: Policy
+  readonly driver: Driver
+  /** Disposed of when the start fails, or else when the process has exited. */
+  readonly resources: DisposableStack
+}
+
+export interface Step {
+  /** It may wait for minutes. Such steps come first. */
+  readonly isWait?: true
+  /** Returns the spec with what the step adds. Rejects with `FndError`. */
+  run(spec: StartSpec, start: Start): StartSpec | Promise<StartSpec>
+}
+
+type Launch<T> = (driver: ServiceDriver, spec: StartSpec) => Promise<T>
+
+/** Its methods reject with `FndError`, and then leave nothing behind. */
+export class Starter {
+  readonly #drivers: readonly ServiceDriver[]
+  readonly #steps: readonly Step[]
+
+  constructor(drivers: readonly ServiceDriver[], steps: readonly Step[]) {
+    this.#drivers = drivers
+    this.#steps = steps
+  }
+
+  /** Resolves when the instance accepts calls. */
+  startInstance(request: StartRequest): Promise<Instance> {
+    return this.#start(request, (driver, spec) => driver.start(spec, request.id, request.signal))
+  }
+
+  /** Starts a process that has no port. */
+  startCommand(
+    request: StartRequest,
+    options: Omit<CommandOptions, 'id'> = {},
+  ): Promise<ServiceProcess> {
+    const { id, process } = request
+    const env = { FND_PROCESS: process, ...options.env }
+    return this.#start(request, (driver, spec) =>
+      driver.startCommand(spec, processTypeOf(process), { ...options, id, env }),
+    )
+  }
+
+  /** Describes the download that a start of this spec waits for, if there is one. */
+  describeFetch(spec: FnSpec): string | undefined {
+    return this.#driverOf(spec)?.describeFetch?.(spec)
+  }
+
+  #driverOf({ image }: FnSpec): ServiceDriver | undefined {
+    return this.#drivers.find(one => one.takes(image))
+  }
+
+  async #start<T extends { readonly exited: Promise<unknown> }>(
+    request: StartRequest,
+    launch: Launch<T>,
+  ): Promise<T> {
+    const { purpose, process } = request
+    const driver = this.#driverOf(request.spec)
+    if (driver === undefined) {
+      const detail = `'${request.spec.image}': no driver on this node runs such images`
+      throw new FndError('image-driver-missing', { detail })
+    }
+    using resources = new DisposableStack()
+    const start = { request, driver, resources, policy: policyOf(request.spec, purpose) }
+    let spec: StartSpec = { ...request.spec, purpose, process }
+    for (const step of this.#steps) if (step.isWait) spec = await step.run(spec, start)
+    request.onPrepared?.()
+    for (const step of this.#steps) if (!step.isWait) spec = await step.run(spec, start)
+    const started = await launch(driver, spec)
+    const held = resources.move()
+    const release = () => held.dispose()
+    void started.exited.then(release, release)
+    return started
+  }
+}

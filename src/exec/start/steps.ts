@@ -1,0 +1,131 @@
+/** The one list of what happens before any process of an app starts. */
+import { FndError } from '../../base/errors.ts'
+import { processTypeOf } from '../../model/process-name.ts'
+import type { FnSpec, Site, StartSpec } from '../driver.ts'
+import type { VolumeMount } from '../files/volume.ts'
+import type { NodeMemory } from '../memory/node-memory.ts'
+import { reserveWhenFree } from './memory-wait.ts'
+import type { Step } from './starter.ts'
+
+type Connect = (spec: StartSpec) => Promise<StartSpec>
+
+/** Keeps servers, which are services with a private port, running for as long as their clients. */
+export interface StartOrder {
+  /** The name of a server that has to start first; undefined if there is none. */
+  serverAwaitedBy(spec: FnSpec, process?: string): string | undefined
+  /** Resolves when there is none. Rejects with `FndError` if `signal` is aborted first. */
+  waitForServers(spec: FnSpec, signal: AbortSignal, process?: string): Promise<void>
+  /** On a node that stops or drains: resolves when the clients that leave it have stopped. */
+  waitForClients(spec: FnSpec): Promise<void>
+}
+
+export interface StepDeps {
+  /** These two are built after the steps. */
+  readonly memory: () => NodeMemory
+  readonly order: () => Pick<StartOrder, 'waitForServers'>
+  readonly mountVolume: (spec: FnSpec, mayWait: boolean) => Promise<VolumeMount>
+  /** Throws `FndError` if the app's rows are damaged, or if the node is in safe mode. */
+  readonly checkNode: (spec: FnSpec) => void
+  /** Where it reaches this node. Undefined if the node stops before it listens. */
+  readonly ownUrlFor: (spec: FnSpec) => Promise<string | undefined>
+  readonly siteOf: (spec: FnSpec, hosts: readonly string[] | undefined) => Site
+  readonly decryptSecrets: (spec: FnSpec) => FnSpec['env']
+  readonly connectRedis: Connect
+  readonly connectPorts: Connect
+  readonly connectNetwork: Connect
+  readonly openLog: (id: string, spec: StartSpec) => Disposable
+}
+
+export function startStepsOf(deps: StepDeps): Step[] {
+  return [
+    fetchCode,
+    waitForServers(deps),
+    reserveMemory(deps),
+    mountVolume(deps),
+    checkNode(deps),
+    addAddresses(deps),
+    // Only the drivers see decrypted secrets.
+    { run: spec => ({ ...spec, env: deps.decryptSecrets(spec) }) },
+    { run: deps.connectRedis },
+    // It resolves references to ports in the config and in the secrets.
+    { run: deps.connectPorts },
+    { run: deps.connectNetwork },
+    openLog(deps),
+  ]
+}
+
+export const fetchCode: Step = {
+  isWait: true,
+  async run(spec, { driver }) {
+    await driver.prepare(spec)
+    return spec
+  },
+}
+
+function waitForServers({ order }: StepDeps): Step {
+  return {
+    isWait: true,
+    async run(spec, { policy, request }) {
+      if (policy.waitsForServers) await order().waitForServers(spec, request.signal, spec.process)
+      return spec
+    },
+  }
+}
+
+/** The instance of a function is not measured, because the pool has reserved its whole limit. */
+function reserveMemory({ memory }: StepDeps): Step {
+  return {
+    isWait: true,
+    async run(spec, { request, resources }) {
+      const { reservation, memoryWait, signal } = request
+      if (reservation !== undefined) return reservation.measure(spec)
+      if (memoryWait === undefined) return spec
+      const type = processTypeOf(spec.process)
+      const own = await reserveWhenFree({ ...memoryWait, memory: memory(), spec, type, signal })
+      resources.use(own)
+      if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
+      return own.measure(spec)
+    },
+  }
+}
+
+/** Whatever gets a mount then starts through the volume's gate, which admits one version. */
+function mountVolume(deps: StepDeps): Step {
+  return {
+    async run(spec, { request, policy }) {
+      if (spec.volume === undefined) return spec
+      const mount = request.mount ?? (await deps.mountVolume(spec, policy.waitsForVolume))
+      return { ...spec, mount }
+    },
+  }
+}
+
+function checkNode(deps: StepDeps): Step {
+  return {
+    run(spec) {
+      deps.checkNode(spec)
+      return spec
+    },
+  }
+}
+
+function addAddresses({ ownUrlFor, siteOf }: StepDeps): Step {
+  return {
+    async run(spec, { request }) {
+      const url = await ownUrlFor(spec)
+      const env = url === undefined ? spec.env : { FND_URL: url, ...spec.env }
+      return { ...spec, env, site: () => siteOf(spec, request.hosts) }
+    },
+  }
+}
+
+function openLog(deps: StepDeps): Step {
+  return {
+    run(spec, { request, policy, resources }) {
+      // The log of an instance is open already, because it also gets the events of the start.
+      if (policy.isLogged && spec.purpose !== 'instance')
+        resources.use(deps.openLog(request.id, spec))
+      return spec
+    },
+  }
+}
