@@ -1,5 +1,7 @@
 /** Checks the mount that holds the data directory. */
+
 import { readFileSync, realpathSync } from 'node:fs'
+import { type Mount, mountHolding, parseMountInfo } from '../base/parse/mount-info.ts'
 import type { Warning } from '../model/health.ts'
 import type { Check } from './checks.ts'
 
@@ -8,30 +10,11 @@ const networkTypes = [
   /^fuse\.(sshfs|glusterfs|ceph(-fuse)?|s3fs|gcsfuse|rclone|juicefs|blobfuse2?|mfs|davfs)$/,
 ]
 
-interface Mount {
-  readonly point: string
-  readonly type: string
-  readonly options: readonly string[]
-}
-
 const readMountInfo = (): string => readFileSync('/proc/self/mountinfo', 'utf8')
 
-function mountOf(dir: string, mountInfo: string): Mount {
-  const path = realpathSync(dir)
-  let best: Mount = { point: '', type: 'unknown', options: [] }
-  for (const line of mountInfo.split('\n')) {
-    const [, escaped, options = '', type] =
-      /^(?:\S+ ){4}(\S+) (\S+) (?:.* )?- (\S+) /.exec(line) ?? []
-    if (escaped === undefined || type === undefined) continue
-    const point = escaped.replace(/\\(\d{3})/g, (_, octal) =>
-      String.fromCharCode(Number.parseInt(octal, 8)),
-    )
-    const isInside = point === '/' || `${path}/`.startsWith(`${point}/`)
-    // A later mount at the same point hides the earlier one.
-    if (isInside && point.length >= best.point.length)
-      best = { point, type, options: options.split(',') }
-  }
-  return best
+function mountOf(dir: string, mountInfo: string): Pick<Mount, 'point' | 'type' | 'options'> {
+  const found = mountHolding(realpathSync(dir), parseMountInfo(mountInfo))
+  return found ?? { point: '', type: 'unknown', options: [] }
 }
 
 /** The test function is a module, so it does not notice that programs cannot run. */

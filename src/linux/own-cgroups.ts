@@ -6,6 +6,7 @@
 import { readFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
 import { ignoreCodes } from '../base/errors.ts'
+import { type Mount, parseMountInfo } from '../base/parse/mount-info.ts'
 
 export type Controller = 'memory' | 'pids' | 'cpu'
 
@@ -19,19 +20,12 @@ export interface OwnGroup {
 /** Returns the contents of a file; `''` if it is missing or unreadable. */
 export type ReadText = (path: string) => string
 
-interface Mount {
-  readonly root: string
-  readonly point: string
-  readonly type: string
-  readonly options: readonly string[]
-}
-
 /** Undefined where the hierarchy of this controller is not mounted. */
 export function ownGroup(controller: Controller | 'cpuacct', read: ReadText): OwnGroup | undefined {
-  const mounts = mountsFrom(read('/proc/self/mountinfo'))
+  const mounts = parseMountInfo(read('/proc/self/mountinfo'))
   const lines = read('/proc/self/cgroup').trimEnd().split('\n')
   const line = lines.find(text => text.split(':')[1]?.split(',').includes(controller))
-  const mount = mounts.find(m => m.type === 'cgroup' && m.options.includes(controller))
+  const mount = mounts.find(m => m.type === 'cgroup' && m.fileSystemOptions.includes(controller))
   if (line !== undefined && mount !== undefined) return groupAt(1, mount, line)
   const unified = lines.find(text => text.startsWith('0::'))
   const unifiedMount = mounts.find(m => m.type === 'cgroup2')
@@ -44,19 +38,6 @@ function groupAt(version: 1 | 2, mount: Mount, line: string): OwnGroup {
   // A container may see a subtree of the hierarchy that does not contain its own path.
   const dir = path.startsWith('..') ? mount.point : join(mount.point, path)
   return { version, dir, top: mount.point }
-}
-
-/** /proc/self/mountinfo: fields 4 and 5 are root and mount point; type follows ` - `. */
-function mountsFrom(text: string): Mount[] {
-  return text
-    .trimEnd()
-    .split('\n')
-    .map(line => {
-      const [left = '', right = ''] = line.split(' - ')
-      const [, , , root = '', point = ''] = left.split(' ')
-      const [type = '', , options = ''] = right.split(' ')
-      return { root, point, type, options: options.split(',') }
-    })
 }
 
 /** The group and its visible ancestors. */

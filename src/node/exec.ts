@@ -157,6 +157,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       checkSyslog: url => syslog.check(url),
       newId,
       clock: systemClock,
+      isNodeRunning: () => !deps.lifecycle().isStopping,
       files: replicator,
       credentials: appId => credentialsOf(appId, store, secrets),
       log,

@@ -83,7 +83,10 @@ export class NodeVolumes implements AsyncDisposable {
     const resources = this.#resources
     this.dirs = resources.use(new Directories(config.dataDir, packs, log))
     this.deps = { ...deps, dirs: this.dirs }
-    this.users = new FunctionUsers(deps, routes)
+    this.users = new FunctionUsers(deps, routes, name => {
+      const volume = this.view.get(name)
+      return volume && this.dirs.dirOf(volume)
+    })
     const roomDeps: ReclaimerDeps = {
       ...deps,
       dirs: this.dirs,

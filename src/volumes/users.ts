@@ -3,13 +3,14 @@
 import { FndError } from '../base/errors.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Trials } from '../cluster/trials.ts'
-import { isOperational } from '../exec/docker/container.ts'
+import { isOperational } from '../exec/docker/failures.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { volumeMbMax } from '../model/function-settings.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
 import { volumeSettings } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { VolumeUsers } from './deps.ts'
+import { findMounterOf } from './foreign-mounts.ts'
 import type { VolumeGate } from './gate.ts'
 
 export interface UsersDeps {
@@ -26,9 +27,18 @@ export class FunctionUsers implements VolumeUsers {
   /** By the name of the volume. */
   readonly routes: ReadonlyMap<string, FnRoute>
 
-  constructor(deps: UsersDeps, routes: ReadonlyMap<string, FnRoute>) {
+  /** The volumes that were found to be in no container, although no daemon could confirm it. */
+  readonly #unmounted = new Set<string>()
+  readonly #dirOf: (name: string) => string | undefined
+
+  constructor(
+    deps: UsersDeps,
+    routes: ReadonlyMap<string, FnRoute>,
+    dirOf: (name: string) => string | undefined,
+  ) {
     this.#deps = deps
     this.routes = routes
+    this.#dirOf = dirOf
   }
 
   versionOf(name: string): string | undefined {
@@ -68,8 +78,18 @@ export class FunctionUsers implements VolumeUsers {
       // A service that needs no daemon must start without one, but not beside a known writer.
       const hasOrphan = cause instanceof FndError && cause.code === 'container-refused'
       if (usesDocker || hasOrphan || !isOperational(cause)) throw cause
+      if (!gate.hasWriters) this.#requireUnmounted(name)
     }
     if (usesDocker) await docker.driver.removeVolumeStrays()
+  }
+
+  /** One search is enough, because no container starts until the survivors have been listed. */
+  #requireUnmounted(name: string): void {
+    const dir = this.#unmounted.has(name) ? undefined : this.#dirOf(name)
+    const pid = dir === undefined ? undefined : findMounterOf(dir)
+    if (pid === undefined) return void this.#unmounted.add(name)
+    const detail = `the process ${pid} of an earlier run still has the volume of ${name}; start Docker, or stop that process`
+    throw new FndError('docker-unavailable', { detail })
   }
 
   async waitForClients(name: string): Promise<void> {

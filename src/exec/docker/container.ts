@@ -7,8 +7,6 @@
 
 import type { Socket } from 'node:net'
 import type { Container as Handle } from 'dockerode'
-import { FndError } from '../../base/errors.ts'
-import { reportFault } from '../../base/faults.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { resolvesWithin, withTimeout } from '../../base/time/wait.ts'
 import type { Exit, OutputSink } from '../driver.ts'
@@ -16,9 +14,11 @@ import { signalName } from '../process/child.ts'
 import type { HeldFiles } from '../service/held-files.ts'
 import type { ServicePlan } from './container-spec.ts'
 import { DockerError, type Engine } from './engine.ts'
+import { isOperational, isUnavailable, reachesDaemon } from './failures.ts'
 import { Frames } from './frames.ts'
+import { Freezer, type FreezerTarget } from './freezer.ts'
 import { holdContainerFiles } from './held-files.ts'
-import { findBehindShell, isRunning, signalNumberOf } from './service/shell.ts'
+import { hasExitedOnHost, type ShellTarget, signalFromHost, stopBehindShell } from './signals.ts'
 import type { ContainerStdio } from './stdio/container-stdio.ts'
 import { isInContainer } from './usage.ts'
 
@@ -33,10 +33,16 @@ export interface ContainerOptions {
   readonly service?: Pick<ServicePlan, 'stopSignal' | 'input'> | undefined
   /** Set if an earlier process of fnd has created it. */
   readonly createdMs?: number
+  /**
+   * A daemon that does not respond then never costs it its stop signal, and it does not count as
+   * removed while it may still write.
+   */
+  readonly alwaysStopsGracefully?: boolean
 }
 
 interface State {
   readonly Running: boolean
+  readonly Paused: boolean
   readonly Pid: number
   readonly ExitCode: number
   readonly OOMKilled: boolean
@@ -53,10 +59,11 @@ const settlePolls = 60
 const attachAgainMs = 1000
 /** The poll interval while the daemon is down, when a poll costs no request. */
 const downPollMs = 200
-const pauseTimeoutMs = 5000
+const requestTimeoutMs = 5000
 const exitStatusWaitMs = 500
 const killTimeoutMs = 5000
-const shellPollMs = 25
+/** How long the daemon gets to kill a container that holds state, before fnd does so itself. */
+const hostKillAfterMs = 1000
 const oomSettleMs = 50
 const oomSettlePolls = 10
 const decoder = new TextDecoder()
@@ -67,6 +74,8 @@ export class Container {
   readonly removed: Promise<Exit>
   /** Set by the gate of its volume. */
   stopReason: string | undefined
+  /** It still runs, because fnd had to exit before its stop signal could be sent. */
+  isAbandoned = false
   readonly #options: ContainerOptions
   readonly #settle: (exit: Exit) => void
   #stream: Socket | undefined
@@ -76,7 +85,8 @@ export class Container {
   #removing: Promise<void> | undefined
   #isKilled = false
   #hasStarted = false
-  #isPaused = false
+  readonly #freezer: Freezer
+  #isDetached = false
   #hasServed = false
   #pid: number | undefined
   #holds = 0
@@ -91,6 +101,16 @@ export class Container {
     const { promise, resolve } = Promise.withResolvers<Exit>()
     this.removed = promise
     this.#settle = resolve
+    const target: FreezerTarget = {
+      request: (act, timeoutMs) => this.#request(act, timeoutMs),
+      isPausedNow: async () => {
+        const state = await this.#stateNow()
+        return state === 'unknown' ? undefined : state !== 'gone' && state.Paused
+      },
+      isOver: () => this.#hasEnded || this.#isDetached,
+      remove: () => this.remove(),
+    }
+    this.#freezer = new Freezer(target, !options.alwaysStopsGracefully)
   }
 
   /** Whether an earlier process of fnd has started it. */
@@ -133,7 +153,7 @@ export class Container {
   /** Like `start`, for a container that an earlier process of fnd has started. */
   async attachToRunning(isPaused: boolean): Promise<void> {
     this.#hasStarted = true
-    this.#isPaused = isPaused
+    this.#freezer.isPaused = isPaused
     if (isPaused) await this.resume()
     await this.#attach()
     // The stream of a container that has just exited would stay open.
@@ -153,7 +173,8 @@ export class Container {
 
   /** Closes fnd's connection to a container that is left running. */
   async detach(): Promise<void> {
-    if (this.#isPaused) await this.requestIfRunning(handle => handle.unpause())
+    if (this.#freezer.isPaused) await this.requestIfRunning(handle => handle.unpause())
+    this.#isDetached = true
     const stream = this.#stream
     this.#stream = undefined
     stream?.destroy()
@@ -188,53 +209,69 @@ export class Container {
 
   /** Its stop signal, then SIGKILL after `graceMs`; resolves when it is removed. */
   async stop(graceMs: number): Promise<void> {
-    const isSignalled = graceMs > 0 && this.#removing === undefined && !this.isLeftRunning
-    if (this.#exit === undefined && isSignalled) {
-      try {
-        // Podman, and Docker for some images, would leave it frozen for all of its grace period.
-        if (this.#isPaused) await this.resume()
-        const signal = this.#options.service?.stopSignal ?? 'SIGTERM'
-        const leftMs = graceMs - (await this.#stopBehindShell(signal, graceMs))
-        if (this.#exit === undefined)
-          await this.#request(handle => handle.kill({ signal }), killTimeoutMs)
-        await withTimeout(systemClock, this.exited, Math.max(0, leftMs))
-      } catch (cause) {
-        // The container exited meanwhile, or the daemon is down: either way it is removed next.
-        if (!isOperational(cause)) throw cause
-        // Its exit status arrives in a moment, and is lost once it is removed.
-        const isRefused = !(cause instanceof FndError) || cause.code === 'container-refused'
-        if (isRefused)
-          await withTimeout(systemClock, this.exited, Math.min(graceMs, exitStatusWaitMs))
-      }
+    if (graceMs > 0 && !this.#hasEnded && !this.isLeftRunning) {
+      const leftMs = await this.#deliverStopSignal(graceMs)
+      if (leftMs === undefined) this.#abandon()
+      else await withTimeout(systemClock, this.exited, Math.max(0, leftMs))
     }
     await this.remove()
   }
 
-  /** Signals the programs that a service's shell runs. Returns how long it has waited for them. */
+  #abandon(): void {
+    if (this.#removing !== undefined) return
+    this.isAbandoned = true
+    this.#removing = Promise.resolve()
+    this.#release()
+  }
+
+  get #hasEnded(): boolean {
+    return this.#exit !== undefined || this.#removing !== undefined
+  }
+
+  /**
+   * Returns how long to wait for its exit. Undefined if fnd has to exit before the signal could be
+   * sent: the container then keeps running as after a crash, and the next run stops or adopts it.
+   */
+  async #deliverStopSignal(graceMs: number): Promise<number | undefined> {
+    const { engine, service, alwaysStopsGracefully } = this.#options
+    const signal = service?.stopSignal ?? 'SIGTERM'
+    const untilMs = performance.now() + graceMs
+    while (!this.#hasEnded) {
+      try {
+        return await this.#signalThroughDaemon(signal, graceMs)
+      } catch (cause) {
+        if (!isOperational(cause)) throw cause
+        // It has just exited. Its status arrives in a moment, and is lost once it is removed.
+        if (!isUnavailable(cause)) return Math.min(graceMs, exitStatusWaitMs)
+      }
+      if (!alwaysStopsGracefully || hasExitedOnHost(this)) break
+      if (!this.#freezer.isPaused && signalFromHost(this, signal)) return graceMs
+      if (!engine.isAwaited && performance.now() >= untilMs) return undefined
+      await Bun.sleep(downPollMs)
+    }
+    return 0
+  }
+
+  /** Returns what is left of `graceMs`. */
+  async #signalThroughDaemon(signal: string, graceMs: number): Promise<number> {
+    // Podman, and Docker for some images, would leave it frozen for all of its grace period.
+    if (this.#freezer.isPaused) await this.resume()
+    const leftMs = graceMs - (await this.#stopBehindShell(signal, graceMs))
+    if (!this.#hasEnded) await this.#request(handle => handle.kill({ signal }), killTimeoutMs)
+    return leftMs
+  }
+
   async #stopBehindShell(signal: string, graceMs: number): Promise<number> {
     if (this.#options.service === undefined) return 0
     if (this.pid === undefined && this.isAdopted) await this.fetchPid()
-    const programs = this.pid === undefined ? [] : findBehindShell(this.pid, signal)
-    if (programs.length === 0) return 0
-    const startMs = performance.now()
-    // Unless fnd is root, it may signal them only from inside.
-    const pids = programs.map(({ innerPid }) => innerPid).join(' ')
-    const Cmd = ['/bin/sh', '-c', `kill -${signalNumberOf(signal)} ${pids}`]
-    try {
-      await this.#request(
-        async handle => (await handle.exec({ Cmd })).start({ Detach: true }),
-        killTimeoutMs,
-      )
-    } catch (cause) {
-      if (!(cause instanceof DockerError)) throw cause
-      if (this.#exit !== undefined || !programs.some(isRunning)) return 0
-      const note = `fnd: cannot pass ${signal} on to the programs of the shell: ${cause.message}\n`
-      void this.#deliver('stderr', Buffer.from(note))
-      return 0
+    if (this.pid === undefined) return 0
+    const target: ShellTarget = {
+      pid: this.pid,
+      request: act => this.#request(act, killTimeoutMs),
+      hasEnded: () => this.#hasEnded,
+      note: line => void this.#deliver('stderr', Buffer.from(line)),
     }
-    const isWaiting = () => this.#removing === undefined && programs.some(isRunning)
-    while (performance.now() - startMs < graceMs && isWaiting()) await Bun.sleep(shellPollMs)
-    return performance.now() - startMs
+    return stopBehindShell(target, signal, graceMs)
   }
 
   /**
@@ -247,54 +284,53 @@ export class Container {
     return this.#removing
   }
 
-  /** Has the daemon delete it with its files, held or not. */
-  async delete(): Promise<void> {
-    try {
-      await this.#request(handle => handle.remove({ force: true, v: true }), removeTimeoutMs)
-    } catch (cause) {
-      // Already removed, being removed, or the daemon is down. The sweep removes what is left.
-      if (!isOperational(cause)) reportFault(cause, { operation: 'removing a container' })
-    }
+  /** Has the daemon delete it with its files, held or not. False if the daemon is down. */
+  delete(): Promise<boolean> {
+    return reachesDaemon(
+      this.#request(handle => handle.remove({ force: true, v: true }), removeTimeoutMs),
+    )
   }
 
   async #kill(): Promise<void> {
     if (this.#exit !== undefined) return
-    try {
-      if (this.#isPaused) await this.resume()
-      await this.#request(handle => handle.kill(), killTimeoutMs)
-      await this.#request(handle => handle.wait(), removeTimeoutMs)
-    } catch (cause) {
-      // It has exited meanwhile, or the daemon is down.
-      if (!isOperational(cause)) reportFault(cause, { operation: 'removing a container' })
-    }
+    if (this.#freezer.isPaused) await this.resume()
+    await this.#request(handle => handle.kill(), killTimeoutMs)
+    await this.#request(handle => handle.wait(), removeTimeoutMs)
   }
 
   async #remove(): Promise<void> {
-    const { stdout } = this.#options
     this.#isKilled = this.#exit === undefined
-    await (this.isHeld ? this.#kill() : this.delete())
+    const end = () => (this.isHeld ? reachesDaemon(this.#kill()) : this.delete())
+    await (this.#isKilled && this.#options.alwaysStopsGracefully ? this.#confirm(end) : end())
+    this.#release()
+  }
+
+  /** Repeats `end` until it is certain that nothing writes, or until fnd has to exit. */
+  async #confirm(end: () => Promise<boolean>): Promise<void> {
+    for (;;) {
+      const ending = end()
+      if (await withTimeout(systemClock, ending, hostKillAfterMs)) return
+      signalFromHost(this, 'SIGKILL')
+      if ((await ending) || hasExitedOnHost(this) || !this.#options.engine.isAwaited) return
+      await Bun.sleep(downPollMs)
+    }
+  }
+
+  #release(): void {
     this.#stream?.destroy()
     this.#stdin?.destroy()
     // A container that never ran has no output: another may be started in its place.
-    if (this.#hasStarted) stdout?.end()
+    if (this.#hasStarted) this.#options.stdout?.end()
     this.#setExit({ code: null, signal: 'SIGKILL', outOfMemory: false })
     this.#settle(this.#exit ?? { code: null, signal: 'SIGKILL', outOfMemory: false })
   }
 
-  /** If the request gets no response, the pause may take effect during a call, so it is removed. */
-  async pause(): Promise<void> {
-    try {
-      await this.#change(handle => handle.pause())
-      this.#isPaused = true
-    } catch (cause) {
-      if (cause instanceof FndError && cause.code === 'docker-unavailable') void this.remove()
-      throw cause
-    }
+  pause(): Promise<void> {
+    return this.#freezer.pause()
   }
 
-  async resume(): Promise<void> {
-    await this.#change(handle => handle.unpause())
-    this.#isPaused = false
+  resume(): Promise<void> {
+    return this.#freezer.resume()
   }
 
   get released(): Promise<Exit> {
@@ -305,7 +341,7 @@ export class Container {
     const thaw = new AsyncDisposableStack()
     try {
       await this.pause()
-      thaw.defer(() => this.resume().catch(() => this.remove()))
+      thaw.defer(() => this.#freezer.thaw())
     } catch (cause) {
       // One that has just exited cannot be paused, and writes nothing more.
       if (!(await resolvesWithin(systemClock, this.exited, exitStatusWaitMs))) throw cause
@@ -314,7 +350,7 @@ export class Container {
   }
 
   get isActive(): boolean {
-    return !this.#isPaused && this.#exit === undefined
+    return !this.#freezer.isPaused && this.#exit === undefined
   }
 
   setCpuShares(shares: number): Promise<void> {
@@ -325,19 +361,10 @@ export class Container {
   async requestIfRunning(act: (handle: Handle) => Promise<unknown>): Promise<void> {
     if (this.#removing !== undefined) return
     try {
-      await this.#request(act, pauseTimeoutMs)
+      await this.#request(act, requestTimeoutMs)
     } catch (cause) {
       // It has exited meanwhile, or the daemon is down or has no such request.
       if (!isOperational(cause)) throw cause
-    }
-  }
-
-  async #change(act: (handle: Handle) => Promise<unknown>): Promise<void> {
-    try {
-      await this.#request(act, pauseTimeoutMs)
-    } catch (cause) {
-      if (!(cause instanceof DockerError)) throw cause
-      throw new FndError('container-refused', { detail: cause.message, cause })
     }
   }
 
@@ -484,9 +511,4 @@ export class Container {
     this.#exit = exit
     this.#exited.resolve(exit)
   }
-}
-
-/** Whether the daemon refused or is unreachable, as opposed to a bug in fnd. */
-export function isOperational(cause: unknown): cause is DockerError | FndError {
-  return cause instanceof DockerError || cause instanceof FndError
 }

@@ -50,6 +50,8 @@ export interface EngineOptions {
   readonly config: DockerConfig
   /** Called when the daemon goes down or comes up; on `up` the driver removes stray containers. */
   readonly onState: (state: EngineState) => void
+  /** See `Engine.isAwaited`. Absent: false. */
+  readonly isAwaited?: (() => boolean) | undefined
 }
 
 /** Long enough for a daemon on a busy host, short enough for a caller. */
@@ -85,6 +87,11 @@ export class Engine {
 
   get state(): EngineState {
     return this.#state
+  }
+
+  /** Whether what must not be given up may wait for the daemon without a limit. */
+  get isAwaited(): boolean {
+    return !this.#isClosed && this.#options.isAwaited?.() === true
   }
 
   /** Which images this node can run now. */

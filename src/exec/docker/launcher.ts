@@ -4,8 +4,9 @@ import type { ContainerInfo } from 'dockerode'
 import { FndError } from '../../base/errors.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import type { OutputSink, StartSpec } from '../driver.ts'
+import { failureGraceMsOf } from '../instances/stops.ts'
 import { policyOf } from '../start/policy.ts'
-import { Container, isOperational } from './container.ts'
+import { Container } from './container.ts'
 import {
   type ContainerLimits,
   type ContainerPlan,
@@ -17,6 +18,7 @@ import {
   type ServicePlan,
 } from './container-spec.ts'
 import { DockerError } from './engine.ts'
+import { isOperational } from './failures.ts'
 import { type Network, Networks } from './networks.ts'
 import { userProcessesMaxOn } from './process-limit.ts'
 import type { ContainerStdio } from './stdio/container-stdio.ts'
@@ -72,6 +74,8 @@ export class ContainerLauncher {
   readonly #adoptable = new WeakSet<Container>()
   /** Stopped containers whose files a volume is about to get, by Docker's id. */
   readonly #held = new Map<string, Container>()
+  /** Docker's ids of those that are left to the next run, which the sweep must not kill. */
+  readonly #abandoned = new Set<string>()
   readonly #launches = new Set<Promise<unknown>>()
   readonly #weights = new ContainerWeights()
   #isClosed = false
@@ -209,19 +213,21 @@ export class ContainerLauncher {
       // It is not among the options that decide on an adoption, because 0.6.0 did not set it.
       options.Labels = { ...options.Labels, [dataDirLabel]: this.#dataDirMarks }
       const { id } = await engine.request(docker => docker.createContainer(options))
-      container = new Container({ engine, instanceId, id, output, stdout, service })
+      const { alwaysStopsGracefully } = policyOf(spec, spec.purpose)
+      const own = { instanceId, id, output, stdout, service, alwaysStopsGracefully }
+      container = new Container({ engine, ...own })
+      this.#specs.set(container, spec)
       this.#containers.set(containerId, container)
       void container.removed.then(() => this.#forget(containerId, network, weight))
       this.#throwIfClosed()
       await container.start()
       if (!needsHolder(spec)) await this.networks.connectRunning(network, spec, id)
-      this.#specs.set(container, spec)
       if (label !== undefined) this.#adoptable.add(container)
       weight?.attach(container)
       return container
     } catch (cause) {
       if (container === undefined) this.#forget(containerId, network, weight)
-      else await container.remove()
+      else await container.stop(failureGraceMsOf(spec, spec.purpose))
       throw cause
     }
   }
@@ -253,6 +259,7 @@ export class ContainerLauncher {
   #forget(containerId: string, network: Network, weight: Weight | undefined): void {
     const container = this.#containers.get(containerId)
     if (container?.isHeld) this.#held.set(container.id, container)
+    if (container?.isAbandoned) this.#abandoned.add(container.id)
     this.#containers.delete(containerId)
     weight?.release()
     network.release()
@@ -306,6 +313,7 @@ export class ContainerLauncher {
 
   async #removeStray(id: string): Promise<void> {
     const { engine, onNotice } = this.#options
+    if (this.#abandoned.has(id)) return
     try {
       await engine.request(docker => docker.getContainer(id).remove({ force: true, v: true }))
     } catch (cause) {
@@ -330,7 +338,7 @@ export class ContainerLauncher {
     this.#isClosed = true
     await Promise.all([
       ...Array.from(this.#containers.values(), one =>
-        one?.isLeftRunning ? one.detach() : one?.remove(),
+        one?.isLeftRunning ? one.detach() : one?.stop(this.#failureGraceMsOf(one)),
       ),
       ...this.survivors
         .list()
@@ -339,6 +347,11 @@ export class ContainerLauncher {
     await Promise.allSettled(this.#launches)
     await Promise.all([...this.#held.values()].map(container => container.delete()))
     await this.networks.close()
+  }
+
+  #failureGraceMsOf(container: Container): number {
+    const spec = this.#specs.get(container)
+    return spec === undefined ? 0 : failureGraceMsOf(spec, spec.purpose)
   }
 }
 

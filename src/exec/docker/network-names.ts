@@ -1,7 +1,8 @@
 /** The names that Docker's own DNS resolves for containers on a user-defined network. */
-import { isOperational } from './container.ts'
+
 import { nodeLabel } from './container-spec.ts'
 import type { Engine } from './engine.ts'
+import { isOperational } from './failures.ts'
 
 /** Stopped containers count, since they may start again. Undefined if the daemon cannot tell. */
 export async function isNameOnNetworks(

@@ -12,10 +12,10 @@ import type { DockerConfig } from '../../config/docker.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import type { StartSpec } from '../driver.ts'
 import { pauseProgram } from '../host/pause-program.ts'
-import { isOperational } from './container.ts'
 import { instanceLabel, labelsOf } from './container-spec.ts'
 import { DockerError, type Engine } from './engine.ts'
 import { openNetworkOf, waitForHolder } from './enter-network.ts'
+import { isOperational } from './failures.ts'
 import { userProcessesMaxOn } from './process-limit.ts'
 
 export interface Network {

@@ -17,6 +17,8 @@ export interface DockerOptions
   readonly credentials: (appId: string) => AppCredentials
   readonly files: ImageFiles
   readonly log: Logger
+  /** A node that stops does not wait for a daemon that is down. Absent: it never does. */
+  readonly isNodeRunning?: () => boolean
 }
 
 export interface DockerRuntime extends AsyncDisposable {
@@ -30,6 +32,7 @@ export function openDocker(options: DockerOptions): DockerRuntime {
   const { dataDir, config, limits, log, clock, credentials, files } = options
   const engine = new Engine({
     config,
+    isAwaited: options.isNodeRunning,
     onState: state => {
       if (state.kind === 'down') log.warn({ reason: state.reason }, 'the Docker daemon is down')
       else log.info(`the Docker daemon is ${state.kind}`)

@@ -20,6 +20,8 @@ export const lastGraceMsMax = 10_000
 /** As on Cloudflare. A longer stop timeout extends it. */
 const backgroundMsMin = 30_000
 const backgroundPollMs = 20
+/** A timer may fire slightly early. */
+const timerSlackMs = 10
 /** The longest that a start waits for memory: stops never finish while a Docker daemon hangs. */
 const memoryWaitMs = 2000
 
@@ -151,8 +153,13 @@ class Stop {
     // A server that stops gracefully waits for its connections.
     running.client?.retireConnections?.()
     this.#signalledMs = performance.now()
-    this.#killAfter(this.#graceMs)
+    // Its own timeout begins when it really gets the signal, which a slow Docker daemon delays.
+    const { alwaysStopsGracefully } = policyOf(this.spec, 'instance')
+    if (!alwaysStopsGracefully) this.#killAfter(this.#graceMs)
     await instance.stop(this.#graceMs)
+    const isOverdue = performance.now() - this.#signalledMs >= this.#graceMs - timerSlackMs
+    if (alwaysStopsGracefully && isOverdue && (await instance.exited).code !== 0)
+      this.#report(this.#graceMs)
     this.#hasExited = true
     clearTimeout(this.#timer)
   }

@@ -22,7 +22,10 @@ function addForeign(daemon: FakeDaemon, nodeId: string, dataDir?: string) {
 /** The volume is one that no container needs, which would open even without a daemon. */
 function openVolume({ launcher }: FakeDaemon): Promise<void> {
   const deps = { exec: { docker: { driver: launcher } } } as unknown as UsersDeps
-  return new FunctionUsers(deps, new Map()).settleStrays('shop/db', new VolumeGate())
+  return new FunctionUsers(deps, new Map(), () => undefined).settleStrays(
+    'shop/db',
+    new VolumeGate(),
+  )
 }
 
 test('the marks fit a renamed directory and its replacement, but not a copy', async () => {

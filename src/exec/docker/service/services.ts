@@ -129,7 +129,7 @@ export class ContainerServices {
       void started.exited.then(() => this.#imageIds.delete(started))
       return started
     } catch (cause) {
-      await container.remove()
+      await container.stop(failureGraceMsOf(spec, spec.purpose))
       throw cause
     }
   }

@@ -1,6 +1,7 @@
 /** Reads the output that the daemon has kept of a container. */
-import { isOperational } from '../container.ts'
+
 import type { Engine } from '../engine.ts'
+import { isOperational } from '../failures.ts'
 import { Frames } from '../frames.ts'
 
 export interface KeptLine {

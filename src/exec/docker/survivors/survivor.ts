@@ -79,6 +79,8 @@ export class Survivor {
       stdout: undefined,
       service: { stopSignal: stopSettingsOf(info).stopSignal, input: undefined },
       createdMs: Date.parse(info.Created),
+      // Its label does not say whether it holds state.
+      alwaysStopsGracefully: true,
     })
     this.container.markServing()
     void this.container.removed.then(async () => (await this.#log.promise)?.[Symbol.dispose]())

@@ -9,8 +9,8 @@
 import type { ContainerInfo } from 'dockerode'
 import { Lanes } from '../../../base/serial.ts'
 import type { FnSpec } from '../../driver.ts'
-import { isOperational } from '../container.ts'
 import { fnLabel, instanceLabel, nodeLabel } from '../container-spec.ts'
+import { isOperational } from '../failures.ts'
 import type { Networks } from '../networks.ts'
 import { readKeptOutput } from './kept-output.ts'
 import { readServiceLabel, type ServiceLabel } from './label.ts'
@@ -152,7 +152,11 @@ export class Survivors {
     const network = networks.takeOver(mode, holder)
     const survivor = new Survivor(this.#deps, { info, instanceId, label, network })
     this.#all.set(id, survivor)
-    void survivor.container.removed.then(() => this.#all.delete(id) && network.release())
+    const { container } = survivor
+    // One that still runs stays on the list, where the sweep of stray containers spares it.
+    void container.removed.then(
+      () => !container.isAbandoned && this.#all.delete(id) && network.release(),
+    )
     const hasNetwork = holder !== undefined || !mode.startsWith('container:')
     try {
       await survivor.attach()

@@ -1,0 +1,117 @@
+/** Pauses and resumes one container, also when the daemon leaves such a request unanswered. */
+
+import type { Container as Handle } from 'dockerode'
+import { FndError, ignoreOperational } from '../../base/errors.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { resolvesWithin } from '../../base/time/wait.ts'
+import { DockerError } from './engine.ts'
+import { isUnavailable } from './failures.ts'
+
+export interface FreezerTarget {
+  /** Rejects with `FndError` or `DockerError`. */
+  request(act: (handle: Handle) => Promise<unknown>, timeoutMs: number): Promise<unknown>
+  /** Undefined while the daemon does not respond. */
+  isPausedNow(): Promise<boolean | undefined>
+  /** It has exited, is being removed, or is no longer this process's concern. */
+  isOver(): boolean
+  remove(): Promise<void>
+}
+
+const responseMsMax = 5000
+/** A stalled daemon executes its requests when it goes on, so their results must not be lost. */
+const lateResponseMsMax = 600_000
+const retryMs = 200
+const refusalsMax = 3
+
+/** Its methods reject with `FndError`. */
+export class Freezer {
+  /** Also true while the result of a request is unknown. */
+  isPaused = false
+  readonly #target: FreezerTarget
+  readonly #isDisposable: boolean
+  /** Set until the daemon has confirmed that a container that is not disposable runs again. */
+  #resuming: Promise<void> | undefined
+
+  constructor(target: FreezerTarget, isDisposable: boolean) {
+    this.#target = target
+    this.#isDisposable = isDisposable
+  }
+
+  /**
+   * A request without a response may take effect at any time. A disposable container is then
+   * removed, and any other is resumed as soon as the daemon responds again.
+   */
+  async pause(): Promise<void> {
+    // A late resume would let it write during a snapshot.
+    if (this.#resuming !== undefined) throw noResponse()
+    const pausing = this.#change(handle => handle.pause())
+    try {
+      if (!(await resolvesWithin(systemClock, pausing, responseMsMax))) throw noResponse()
+      this.isPaused = true
+    } catch (cause) {
+      if (!isUnavailable(cause)) throw cause
+      if (this.#isDisposable) void this.#target.remove()
+      else void this.#resumeAfter(pausing)
+      throw cause
+    }
+  }
+
+  async resume(): Promise<void> {
+    if (this.#isDisposable) {
+      await this.#change(handle => handle.unpause())
+      this.isPaused = false
+    } else if (!(await resolvesWithin(systemClock, this.#resumeAfter(), responseMsMax))) {
+      throw noResponse()
+    }
+  }
+
+  /** Like `resume`, for a caller that can do nothing about a failure. */
+  async thaw(): Promise<void> {
+    await this.resume().catch(cause =>
+      this.#isDisposable ? this.#target.remove() : ignoreOperational(cause),
+    )
+  }
+
+  #resumeAfter(pausing?: Promise<void>): Promise<void> {
+    this.isPaused = true
+    this.#resuming ??= Promise.allSettled([pausing])
+      .then(() => this.#resumeUntilRunning())
+      .finally(() => {
+        this.#resuming = undefined
+      })
+    return this.#resuming
+  }
+
+  async #resumeUntilRunning(): Promise<void> {
+    let refusals = 0
+    while (!this.#target.isOver()) {
+      try {
+        await this.#change(handle => handle.unpause())
+        this.isPaused = false
+        return
+      } catch (cause) {
+        ignoreOperational(cause)
+        const isPaused = await this.#target.isPausedNow()
+        this.isPaused = isPaused ?? true
+        if (!this.isPaused) return
+        if (isPaused && !isUnavailable(cause)) refusals += 1
+      }
+      // It would stay frozen for good, and could not even handle its stop signal.
+      if (refusals === refusalsMax) return void this.#target.remove()
+      await Bun.sleep(retryMs)
+    }
+  }
+
+  async #change(act: (handle: Handle) => Promise<unknown>): Promise<void> {
+    try {
+      await this.#target.request(act, this.#isDisposable ? responseMsMax : lateResponseMsMax)
+    } catch (cause) {
+      if (!(cause instanceof DockerError)) throw cause
+      throw new FndError('container-refused', { detail: cause.message, cause })
+    }
+  }
+}
+
+function noResponse(): FndError {
+  return new FndError('docker-unavailable', { detail: `no response in ${responseMsMax / 1000} s` })
+}

@@ -1,0 +1,67 @@
+/** Gets a signal to a container: through its daemon, past a shell, or without the daemon. */
+import type { Container as Handle } from 'dockerode'
+import { isSystemError } from '../../linux/errors.ts'
+import { DockerError } from './engine.ts'
+import { findBehindShell, isRunning, signalNumberOf } from './service/shell.ts'
+import { isInContainer } from './usage.ts'
+
+export interface LocalContainer {
+  readonly id: string
+  /** That of its init process; undefined if it is not known. */
+  readonly pid: number | undefined
+}
+
+export interface ShellTarget {
+  readonly pid: number
+  request(act: (handle: Handle) => Promise<unknown>): Promise<unknown>
+  hasEnded(): boolean
+  /** Adds a line to its output. */
+  note(line: string): void
+}
+
+const shellPollMs = 25
+
+/** Signals the programs that a service's shell runs. Returns how long it has waited for them. */
+export async function stopBehindShell(
+  target: ShellTarget,
+  signal: string,
+  graceMs: number,
+): Promise<number> {
+  const programs = findBehindShell(target.pid, signal)
+  if (programs.length === 0) return 0
+  const startMs = performance.now()
+  const isWaiting = () => !target.hasEnded() && programs.some(isRunning)
+  // Unless fnd is root, it may signal them only from inside.
+  const pids = programs.map(({ innerPid }) => innerPid).join(' ')
+  const Cmd = ['/bin/sh', '-c', `kill -${signalNumberOf(signal)} ${pids}`]
+  try {
+    await target.request(async handle => (await handle.exec({ Cmd })).start({ Detach: true }))
+  } catch (cause) {
+    if (!(cause instanceof DockerError)) throw cause
+    if (isWaiting())
+      target.note(`fnd: cannot pass ${signal} on to the programs of the shell: ${cause.message}\n`)
+    return 0
+  }
+  while (performance.now() - startMs < graceMs && isWaiting()) await Bun.sleep(shellPollMs)
+  return performance.now() - startMs
+}
+
+/** Returns whether it was sent, which needs root and a container on this machine. */
+export function signalFromHost({ id, pid }: LocalContainer, signal: string): boolean {
+  const number = signalNumberOf(signal)
+  if (pid === undefined || !isInContainer(pid, id) || !Number.isInteger(number)) return false
+  const behindShell = signal === 'SIGKILL' ? [] : findBehindShell(pid, signal)
+  const receivers = behindShell.length > 0 ? behindShell : [{ pid }]
+  try {
+    for (const one of receivers) process.kill(one.pid, number)
+    return true
+  } catch (cause) {
+    if (!isSystemError(cause)) throw cause
+    return false
+  }
+}
+
+/** False if that cannot be seen from here. */
+export function hasExitedOnHost({ id, pid }: LocalContainer): boolean {
+  return pid !== undefined && !isInContainer(pid, id)
+}

@@ -1,0 +1,119 @@
+/** A daemon that stalls or dies never costs a service with state its stop signal. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { connect, createServer } from 'node:net'
+import { join } from 'node:path'
+import { $ } from 'bun'
+import { Workspace } from '../../deploy/workspace.ts'
+import { Fnd } from '../../e2e/fnd.ts'
+import { until } from '../../until.ts'
+import { Daemon } from './daemon.ts'
+import { notingServer } from './noting-server.ts'
+import { makeServiceImage } from './service-images.ts'
+
+setDefaultTimeout(300_000)
+
+const longMs = 90_000
+let daemon: Daemon
+
+beforeAll(async () => {
+  daemon = await Daemon.start({ bridge: true })
+  const files = { '/server': notingServer }
+  await makeServiceImage(daemon.docker, 'httpd', 'server:1', ['CMD ["/server"]'], files)
+})
+
+afterAll(() => daemon[Symbol.asyncDispose]())
+
+/** Passes requests on to the daemon, and freezes that just before it gets a certain one. */
+function openTap(path: string) {
+  let armed: { verb: string; reached: () => void } | undefined
+  const server = createServer({ allowHalfOpen: true }, client => {
+    const inner = connect({ path: daemon.host.replace('unix://', ''), allowHalfOpen: true })
+    client.on('data', bytes => {
+      if (armed === undefined || !bytes.includes(`/${armed.verb}`)) return
+      daemon.freeze()
+      armed.reached()
+      armed = undefined
+    })
+    client.on('error', () => inner.destroy()).pipe(inner)
+    inner.on('error', () => client.destroy()).pipe(client)
+  }).listen(path)
+  return {
+    freezeAt: (verb: string) =>
+      new Promise<void>(reached => {
+        armed = { verb, reached }
+      }),
+    [Symbol.dispose]: () => void server.close(),
+  }
+}
+
+async function nodeWithDatabase() {
+  await using stack = new AsyncDisposableStack()
+  const socket = join(daemon.dir, `${crypto.randomUUID().slice(0, 8)}.sock`)
+  const tap = stack.use(openTap(socket))
+  const fnd = stack.use(new Fnd({ DOCKER_HOST: `unix://${socket}`, FND_NETWORK_POOL_SIZE: '0' }))
+  stack.defer(async () => {
+    daemon.thaw()
+    await fnd.stop('SIGKILL')
+    await $`docker -H ${daemon.host} ps -aq | xargs -r docker -H ${daemon.host} rm -f`.quiet()
+  })
+  await fnd.start()
+  const work = stack.use(new Workspace(fnd))
+  await work.ok(
+    `deploy --image server:1 --pull never --port 80 --app shop --name db --volume /data --stop-timeout 30`,
+  )
+  const history = () => $`cat ${fnd.dataDir}/volumes/*/*/files/*/history`.text()
+  const waitForDown = () =>
+    until(() => fnd.logText().includes('the Docker daemon is down'), 'fnd notices', longMs)
+  return Object.assign(stack.move(), { fnd, work, tap, history, waitForDown })
+}
+
+test.each(['pause', 'unpause'])('a stall at the %s of a snapshot kills nothing', async verb => {
+  await using node = await nodeWithDatabase()
+  const { work, tap, waitForDown } = node
+  const frozen = tap.freezeAt(verb)
+  const snapshot = work.run('volumes snapshot shop/db')
+  await frozen
+  await waitForDown()
+  await snapshot
+  daemon.thaw()
+  const takesSnapshot = async () => (await work.run('volumes snapshot shop/db')).code === 0
+  await until(takesSnapshot, 'snapshots work again', longMs)
+  expect(await work.get('/t/shop/db/history')).toBe('started\n')
+})
+
+test('a stall at the stop signal does not delay it for long', async () => {
+  await using node = await nodeWithDatabase()
+  const { work, tap, history } = node
+  const frozen = tap.freezeAt('kill')
+  const stop = work.run('stop shop/db')
+  await frozen
+  await until(async () => (await history()).includes('stopped'), 'it has stopped', longMs)
+  daemon.thaw()
+  await stop
+  await work.ok('start shop/db')
+  expect(await work.get('/t/shop/db/history')).toBe('started\nstopped\nstarted\n')
+})
+
+test('a node that shuts down while the daemon is down still stops it in order', async () => {
+  await using node = await nodeWithDatabase()
+  await node.work.ok('fns update shop/db --stop-timeout 8')
+  daemon.freeze()
+  await node.waitForDown()
+  expect(await node.fnd.stop()).toBe(0)
+  expect(await node.history()).toBe('started\nstopped\n')
+})
+
+test('a node that shuts down leaves it to the next run if it is frozen', async () => {
+  await using node = await nodeWithDatabase()
+  const { fnd, work, tap, waitForDown } = node
+  await work.ok('fns update shop/db --stop-timeout 3')
+  const frozen = tap.freezeAt('unpause')
+  const snapshot = work.run('volumes snapshot shop/db')
+  await frozen
+  await waitForDown()
+  await snapshot
+  await fnd.stop()
+  daemon.thaw()
+  await fnd.start()
+  expect(await work.get('/t/shop/db/history')).toBe('started\n')
+})
