@@ -100,6 +100,17 @@ export interface StartSpec extends FnSpec {
   readonly heapMb?: number
   /** Set for a service with private ports. */
   readonly hasTrigger?: boolean
+  /** Called again and again while a check has no response, and with undefined when it has ended. */
+  readonly onUnanswered?: ((check: UnansweredCheck | undefined) => void) | undefined
+}
+
+/** The request that checks the start of a web process, which listens but has not responded. */
+export interface UnansweredCheck {
+  /** Such as `GET /`. */
+  readonly request: string
+  readonly ageMs: number
+  /** Replaces the instance's own `connect`. */
+  connect(limits: ExchangeLimits): Exchanger
 }
 
 export interface Site {

@@ -93,6 +93,7 @@ export type InstanceEvent = {
       readonly startMs: number
       readonly status?: number | undefined
     }
+  | { readonly kind: 'waiting'; readonly request: string }
   | { readonly kind: 'start-failed'; readonly error: FndError }
   | { readonly kind: 'paused' }
   | { readonly kind: 'pause-failed'; readonly error: FndError }

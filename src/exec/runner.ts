@@ -262,7 +262,7 @@ export class Runner {
   #place(call: ActiveCall, nowMs: number): void {
     this.sweeper.wake()
     const refusal = call.spec.volume && this.#options.volumeRefusalOf?.(call.spec.volume)
-    if (refusal) return this.#refuse(call, refusal)
+    if (refusal && !this.#mayBeAwaited(call, refusal)) return this.#refuse(call, refusal)
     if (call.request.pin !== undefined && this.#pins.place(call, nowMs))
       return this.#calls.add(call)
     const { spec } = call
@@ -276,6 +276,21 @@ export class Runner {
     this.#calls.add(call)
     if (typeof placement === 'number') this.#assign(call, placement, nowMs)
     else if (!call.wasRecalled) call.request.onQueued?.(call)
+  }
+
+  /** A rollout holds the calls of a volume back, but its new instance may wait for this one. */
+  #mayBeAwaited({ spec }: ActiveCall, { code }: FndError): boolean {
+    return code === 'volume-busy' && this.unansweredRequestOf(spec.key) !== undefined
+  }
+
+  unansweredRequestOf(key: string): string | undefined {
+    return this.#lifecycle.unansweredRequestOf(key)
+  }
+
+  hasCallWaiting(key: string, sinceMs: number): boolean {
+    return this.#calls
+      .copy()
+      .some(({ spec, slot, arrivedMs }) => spec.key === key && slot === 0 && arrivedMs >= sinceMs)
   }
 
   #placeAgain(call: ActiveCall): void {
@@ -421,6 +436,8 @@ export class Runner {
       running.instance.recheck(call.spec.timeoutMs)
       verdict = 'keep'
     }
+    // The check of its start decides about an instance that has got calls early.
+    if (running.instance === null) verdict = 'keep'
     if (verdict === 'unfit') running.isUnfit = true
     if (outcome === 'timed-out') running.hasBlockedSeveral ||= this.#pool.blocksSeveral(running.id)
     // The lifetime of a stream must not distort the estimate of run time.

@@ -51,6 +51,11 @@ export class InstanceWatch implements InstanceObserver {
         this.#log.debug({ ...about, pid: event.pid, start_ms: event.startMs }, 'instance ready')
         if (event.status !== undefined) this.onFirstResponse?.(spec, event.status)
         return
+      case 'waiting':
+        return this.#warn(
+          about,
+          `the instance listens, and its start waits for the response to ${event.request}`,
+        )
       case 'start-failed':
         this.startFailuresTotal += 1
         this.#stopping.delete(instanceId)

@@ -115,6 +115,7 @@ export class LocalServices {
         version: one.id?.split('@')[1] ?? '',
         instances: history.report(exec.invocations.specOf(one).key, nowMs),
       })),
+      unanswered: exec.runner.unansweredRequestOf(spec.key),
       obstacle: this.#obstacleOf(route, spec),
       volume: this.#volumeOf(route, spec),
     }

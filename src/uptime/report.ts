@@ -39,6 +39,8 @@ const isServiceReport = is.object({
   instances: isInstanceReport,
   /** The other versions that get a share of the calls. */
   canaries: is.optional(is.array(is.object({ version: is.text, instances: isInstanceReport }))),
+  /** The request to which an instance that starts and listens has yet to respond. */
+  unanswered: is.optional(is.text),
   /** Why the node could not start an instance. */
   obstacle: is.optional(is.text),
   /** Set by the home of a volume that admits no call. */

@@ -138,8 +138,15 @@ function webState({ path, count }: Goal, { nodes, isIncomplete }: Facts): Verdic
   }
   const outage = outageDuringStart(all, crashes)
   if (outage !== undefined) return { state: 'down', ...outage, hint, isUnproven: true }
-  const reason = crashes ? `it exited with ${crashes.reason}` : 'no instance is ready yet'
-  return { state: 'starting', reason, ageMs: startingMs }
+  return { state: 'starting', reason: whyStarting(nodes, crashes), ageMs: startingMs }
+}
+
+function whyStarting(nodes: Facts['nodes'], crashes: Failures | undefined): string {
+  if (crashes !== undefined) return `it exited with ${crashes.reason}`
+  const request = nodes.find(one => one.unanswered)?.unanswered
+  return request
+    ? `it listens, but has not responded to ${request} yet`
+    : 'no instance is ready yet'
 }
 
 /** An outage ends when an instance is ready, and not when somebody tries another start. */

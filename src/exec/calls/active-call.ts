@@ -87,9 +87,12 @@ export interface RunningInstance {
   readonly name: string
   readonly spec: FnSpec
   readonly starting: AbortController
-  /** `instance` and `client` are set when the instance is ready. */
+  /** Set when it is ready. */
   instance: Instance | null
+  /** Set when it takes calls, which may be earlier. */
   client: Exchanger | null
+  /** Set while it listens, but has not responded to this request, which checks its start. */
+  unanswered?: { readonly request: string; readonly isReported: boolean } | undefined
   readonly startedMs: number
   readyMs: number
   /** The instance takes no more calls, and is stopped after its last one. */

@@ -6,7 +6,7 @@ import type { IdSource } from '../../base/ids.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { ExchangeLimits } from '../../http/client/exchange.ts'
 import type { ActiveCall, RunningInstance } from '../calls/active-call.ts'
-import { exitText, type FnSpec, hasFailed, type Instance } from '../driver.ts'
+import { exitText, type FnSpec, hasFailed, type Instance, type UnansweredCheck } from '../driver.ts'
 import type { NodeMemory, Reservation } from '../memory/node-memory.ts'
 import type { InstanceEventBody, InstanceObserver } from '../observers.ts'
 import type { Effect, InstanceId, Pool } from '../pool/pool.ts'
@@ -32,6 +32,8 @@ export interface LifecycleOwner {
   readonly memory: Pick<NodeMemory, 'follow' | 'roomForStopsMb'>
   /** Runs an operation of the pool, and then its effects. Does not throw. */
   changePool(change: () => void, spec?: FnSpec): void
+  /** Whether a call of the spec that has arrived after this time waits for a slot. */
+  hasCallWaiting(key: string, sinceMs: number): boolean
   /** Reports a bug, and has the pool rebuilt. */
   repairAfter(cause: unknown, unit: Unit): void
 }
@@ -42,6 +44,8 @@ export function unitOf(operation: string, spec: FnSpec | undefined): Unit {
 
 /** A start that is not prepared after this time counts as fetching. */
 const fetchingFromMs = 250
+/** A check that has been without a response for this long is named in the log. */
+const reportedFromMs = 5000
 
 export class Lifecycle {
   readonly running = new Map<InstanceId, RunningInstance>()
@@ -94,6 +98,7 @@ export class Lifecycle {
     const isAborted = running.starting.signal.aborted
     if (started instanceof FndError) {
       this.running.delete(id)
+      running.client?.close()
       memory?.[Symbol.dispose]()
       this.#emit(running, { kind: 'start-failed', error: started })
       return this.#owner.changePool(() => {
@@ -131,6 +136,7 @@ export class Lifecycle {
         id: name,
         signal: starting.signal,
         reservation,
+        onUnanswered: check => this.#onUnanswered(running, check),
         // Not after a failure: the pool would start another instance before it learns of that.
         onPrepared() {
           clearTimeout(timer)
@@ -140,6 +146,34 @@ export class Lifecycle {
     } finally {
       clearTimeout(timer)
     }
+  }
+
+  /**
+   * A page may call its own service, and so wait for the start that waits for the page. Therefore
+   * the only instance takes calls once one has arrived during its start. It still counts as
+   * starting, and fails unless it passes the check.
+   */
+  #onUnanswered(running: RunningInstance, check: UnansweredCheck | undefined): void {
+    const wasReported = running.unanswered?.isReported
+    const isReported = check !== undefined && check.ageMs >= reportedFromMs
+    running.unanswered = check && { request: check.request, isReported }
+    if (check === undefined || running.isStopping) return
+    const { id, spec, client } = running
+    if (isReported && !wasReported) this.#emit(running, { kind: 'waiting', request: check.request })
+    const nowMs = this.#now()
+    if (client !== null || this.#pool.holdingOf(spec.key).ready > 0) return
+    if (!this.#owner.hasCallWaiting(spec.key, running.startedMs)) return
+    const { headBytesMax, bodyBytesMax } = this.#options
+    running.client = check.connect({ headBytesMax, bodyBytesMax })
+    running.readyMs = nowMs
+    this.#owner.changePool(() => this.#pool.admitEarly(id, nowMs), spec)
+  }
+
+  /** The request to which a starting instance of the spec has yet to respond. */
+  unansweredRequestOf(key: string): string | undefined {
+    for (const { spec, unanswered, isStopping } of this.running.values())
+      if (spec.key === key && unanswered !== undefined && !isStopping) return unanswered.request
+    return undefined
   }
 
   /** The ready instances of a spec, for display. */
@@ -172,7 +206,7 @@ export class Lifecycle {
       instance ??= await this.#startNew(running, memory)
       memory?.markReady()
       if (memory?.isRevoked) throw nodeMemoryError(exitText(await instance.exited))
-      running.client = instance.connect({ headBytesMax, bodyBytesMax })
+      running.client ??= instance.connect({ headBytesMax, bodyBytesMax })
       return instance
     } catch (cause) {
       if (instance !== undefined) await stopAfterFailure(instance, spec)

@@ -64,7 +64,8 @@ export class PoolRepair {
     const { pool, lifecycle, pins, specs } = this.#deps
     const { id, instance, isPaused } = running
     const spec = specs.get(running.spec.key)
-    if (spec === undefined || isPaused) return void lifecycle.stop(id, 'unfit')
+    const hasEarlyCalls = instance === null && running.client !== null
+    if (spec === undefined || isPaused || hasEarlyCalls) return void lifecycle.stop(id, 'unfit')
     const state = instance && {
       calls: calls.length,
       streams: calls.filter(call => call.isStream).length,

@@ -45,10 +45,11 @@ export function holdingOf<C extends object>(inventory: Inventory<C>, key: string
   const { busy, starting, evictable, evictableMb, needMb, demand } = fleet
   const spareMb = inventory.room.roomMbFor(fleet) - needMb
   const chargeMb = fleet.instances.values().reduce((sum, { memoryMb }) => sum + memoryMb, 0)
+  const early = [...fleet.instances].filter(one => one.isEarly && one.phase === 'ready').length
   return {
-    ready: fleet.ready + fleet.paused + fleet.resuming,
+    ready: fleet.ready + fleet.paused + fleet.resuming - early,
     busy,
-    starting,
+    starting: starting + early,
     hasFailed: fleet.failure !== undefined,
     keptMb: (fleet.instances.size - evictable) * demand.memoryMb,
     keptChargeMb: chargeMb - evictableMb,

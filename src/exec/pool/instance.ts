@@ -17,6 +17,8 @@ export class InstanceState<F> {
   phase: InstancePhase = 'starting'
   /** The start waits for an image or a bundle. */
   isFetching = false
+  /** It takes calls, although its start has not ended and may still fail. */
+  isEarly = false
   running = 0
   /** The running calls that may never end: WebSockets, and transfers older than the timeout. */
   streams = 0

@@ -313,13 +313,27 @@ export class Pool<C extends object> {
     if (instance === undefined) return
     const { fleet } = instance
     instance.canPause = canPause
+    fleet.startFailures = 0
+    fleet.failure = undefined
+    fleet.backoffUntilMs = 0
+    if (instance.isEarly) instance.isEarly = false
+    else this.#admit(instance, nowMs)
+  }
+
+  /** Gives calls to an instance that is still starting. `ready` or `failed` follows as usual. */
+  admitEarly(id: InstanceId, nowMs: number): void {
+    const instance = this.#inventory.find(id)
+    if (instance?.phase !== 'starting') return
+    instance.isEarly = true
+    this.#admit(instance, nowMs)
+  }
+
+  #admit(instance: PoolInstance<C>, nowMs: number): void {
+    const { fleet } = instance
     this.#inventory.setFetching(instance, false)
     fleet.startTime.add(nowMs - instance.startedMs)
     fleet.markReady(instance, nowMs)
     this.#inventory.starting -= 1
-    fleet.startFailures = 0
-    fleet.failure = undefined
-    fleet.backoffUntilMs = 0
     this.#serve(instance, nowMs)
   }
 
@@ -372,8 +386,9 @@ export class Pool<C extends object> {
   failed(id: InstanceId, code: ErrorCode, detail: string | undefined, nowMs: number): void {
     const instance = this.#inventory.find(id)
     if (instance === undefined) return
-    assert(instance.phase === 'starting', 'only a start can fail')
+    assert(instance.phase === 'starting' || instance.isEarly, 'only a start can fail')
     const { fleet } = instance
+    this.#fairness.forget(instance)
     this.#inventory.remove(instance)
     // Starts that fail together count as one failure.
     if (nowMs >= fleet.backoffUntilMs) {

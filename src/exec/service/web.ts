@@ -1,6 +1,8 @@
 /** The `web` process as an instance: waits until it serves, and stops it when it no longer does. */
 
 import { FndError } from '../../base/errors.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { resolvesWithin } from '../../base/time/wait.ts'
 import type { TcpAddress } from '../../http/client/client.ts'
 import { PlainClient } from '../../http/client/plain.ts'
 import { functionSettings } from '../../model/function-settings.ts'
@@ -26,11 +28,14 @@ export interface WebOptions {
   /** Its time to stop after failed checks. */
   readonly failedGraceMs: number
   readonly fndUrl: string | undefined
+  readonly onUnanswered?: StartSpec['onUnanswered']
   readonly signal: AbortSignal
 }
 
 const healthEveryMs = 5000
 const retryMs = 1000
+const unansweredFromMs = 1000
+const unansweredEveryMs = 200
 const failuresMax = 3
 const probeMsMax = 10_000
 /** For a start that a call may be waiting for: half of a call's default timeout. */
@@ -53,6 +58,7 @@ export function webOptionsOf(
     callTimeoutMs: spec.timeoutMs,
     failedGraceMs: failureGraceMsOf(spec, spec.purpose, retryMs),
     fndUrl: spec.env.FND_URL,
+    onUnanswered: spec.onUnanswered,
   }
 }
 
@@ -98,10 +104,7 @@ export class Web {
       ),
       isApp: true,
       ...(status !== undefined && { status }),
-      connect: limits => {
-        this.#client = new PlainClient(this.#target, limits, this.#options.fndUrl)
-        return this.#client
-      },
+      connect: this.#connect,
       stop: graceMs => {
         this.#stopChecks()
         return this.#process.stop(graceMs)
@@ -116,6 +119,25 @@ export class Web {
     }
   }
 
+  readonly #connect: Instance['connect'] = limits => {
+    this.#client = new PlainClient(this.#target, limits, this.#options.fndUrl)
+    return this.#client
+  }
+
+  /** Reports while there is no response, which may depend on a call of the service to itself. */
+  async #checkStart(deadlineMs: number): Promise<ProbeResult | undefined> {
+    const { healthPath = '/', signal, onUnanswered } = this.#options
+    const sentMs = performance.now()
+    const sending = this.#probe.send(this.#target, deadlineMs - sentMs, signal)
+    let waitMs = unansweredFromMs
+    for (; !(await resolvesWithin(systemClock, sending, waitMs)); waitMs = unansweredEveryMs) {
+      const ageMs = performance.now() - sentMs
+      onUnanswered?.({ request: `GET ${healthPath}`, ageMs, connect: this.#connect })
+    }
+    onUnanswered?.(undefined)
+    return sending
+  }
+
   /** Returns the status of the response, if it sent a request. */
   async #waitUntilReady(): Promise<number | undefined> {
     const { endpoint, healthPath, isChecked, key, habit, signal, startTimeoutMs } = this.#options
@@ -128,7 +150,7 @@ export class Web {
       if (target !== undefined) {
         this.#target = target
         if (!mustRespond && habit.bindsOnce) return undefined
-        result = (await this.#probe.send(target, deadlineMs - performance.now(), signal)) ?? result
+        result = (await this.#checkStart(deadlineMs)) ?? result
         if (this.#isReady(result, deadlineMs)) return this.#accept(result)
       }
       if (child.hasExited) throw await this.#process.exitError()

@@ -35,6 +35,7 @@ export interface StartRequest {
   readonly hosts?: readonly string[] | undefined
   /** Called when the steps that may wait for minutes are over. */
   readonly onPrepared?: () => void
+  readonly onUnanswered?: StartSpec['onUnanswered']
 }
 
 export interface Start {
@@ -94,7 +95,7 @@ export class Starter {
     request: StartRequest,
     launch: Launch<T>,
   ): Promise<T> {
-    const { purpose, process } = request
+    const { purpose, process, onUnanswered } = request
     const driver = this.#driverOf(request.spec)
     if (driver === undefined) {
       const detail = `'${request.spec.image}': no driver on this node runs such images`
@@ -102,7 +103,7 @@ export class Starter {
     }
     using resources = new DisposableStack()
     const start = { request, driver, resources, policy: policyOf(request.spec, purpose) }
-    let spec: StartSpec = { ...request.spec, purpose, process }
+    let spec: StartSpec = { ...request.spec, purpose, process, onUnanswered }
     for (const step of this.#steps) if (step.isWait) spec = await step.run(spec, start)
     request.onPrepared?.()
     for (const step of this.#steps) if (!step.isWait) spec = await step.run(spec, start)

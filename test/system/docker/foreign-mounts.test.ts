@@ -20,7 +20,7 @@ async function mountElsewhere(source: string, mode: 'rw' | 'ro') {
   }
 }
 
-test('without a daemon, a volume stays closed while another namespace can write to it', async () => {
+test('without a daemon, a volume stays closed while another namespace has it', async () => {
   using resources = new DisposableStack()
   const root = mkdtempSync(join(tmpdir(), 'fnd mounts-'))
   resources.defer(() => rmSync(root, { recursive: true }))
