@@ -1,4 +1,4 @@
-/** Finds the schedules that a project declares for Cloudflare, Vercel or Netlify. */
+/** Finds the schedules that a project declares for Cloudflare, Vercel, Netlify or Dokku. */
 
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
@@ -28,7 +28,7 @@ export interface Deployment {
 }
 
 export function declaredSchedules(deployment: Deployment): DeclaredSchedule[] {
-  return [ofWrangler, ofVercel, ofNetlify, inCode].flatMap(read => read(deployment))
+  return [ofWrangler, ofVercel, ofNetlify, inCode, ofAppJson].flatMap(read => read(deployment))
 }
 
 function nameOf(prefix: string, identity: string): string {
@@ -45,6 +45,34 @@ function ofWrangler({ dir, entry }: Deployment): DeclaredSchedule[] {
     fields: { cron, platform: 'cloudflare' },
     obstacle,
   }))
+}
+
+/** A run that replaces another is not possible, but the next one can wait for it. */
+const dokkuOverlaps: Readonly<Record<string, ScheduleFields['overlap']>> = {
+  forbid: 'skip',
+  replace: 'queue',
+}
+
+/** Dokku's `cron`. Its commands are for the whole directory, and not for a function in it. */
+export function ofAppJson({ dir, entry }: Deployment): DeclaredSchedule[] {
+  if (entry !== undefined || !statOf(join(dir, 'app.json'))?.isFile()) return []
+  const { cron: jobs = [] } = readConfig(dir, 'app.json')?.config ?? {}
+  return [jobs].flat().map(job => {
+    const { command, schedule, concurrency_policy: policy, maintenance } = Object(job)
+    const cron = String(schedule)
+    const overlap = dokkuOverlaps[String(policy)]
+    return {
+      name: nameOf('dokku', `${cron} ${command}`),
+      file: 'app.json',
+      fields: {
+        cron,
+        command: String(command ?? ''),
+        ...(overlap && { overlap }),
+        platform: 'dokku',
+      },
+      obstacle: maintenance === true ? 'it is in maintenance' : undefined,
+    }
+  })
 }
 
 function findConfig(dir: string, name: string) {

@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CliError } from '../base/cli-error.ts'
 import { shellWord } from '../base/shell-word.ts'
+import { commandWaitText } from '../model/deploys/rollout-text.ts'
 import type { RolloutList, RolloutStatus, RootError } from '../wire/versions.ts'
 import type { FndClient } from './client.ts'
 import { reportOf, rootWarning } from './deploy/commit/start-failure.ts'
@@ -167,6 +168,7 @@ export function progressOf({
   has_pause,
   has_volume,
   waits_for,
+  call_id = '',
   nodes,
 }: RolloutStatus): string {
   const count = (...states: string[]) => nodes.filter(one => states.includes(one.state)).length
@@ -177,6 +179,7 @@ export function progressOf({
   if (waits_for === 'release') {
     return `${app}/${fn}: a release command holds the volume; if it is stuck: fnd abort ${app}`
   }
+  if (waits_for === 'command') return `${app}/${fn}: ${commandWaitText(call_id)}`
   if (has_volume) return `${app}/${fn}: handing the volume to the new version; requests wait`
   if (has_pause) {
     return `${app}/${fn}: memory or the quota does not allow both versions at once, so there is a pause until the new one has started`

@@ -84,7 +84,7 @@ export interface FnSpec {
 /** A spec with what the steps of `start/steps.ts` have added for one start. */
 export interface StartSpec extends FnSpec {
   readonly purpose: Purpose
-  /** `web`, a worker's name such as `worker.1`, `release` or `exec`. */
+  /** `web`, a worker's name such as `worker.1`, `release`, `exec`, or `command` for a schedule. */
   readonly process: string
   /** Set if it has a volume. */
   readonly mount?: VolumeMount

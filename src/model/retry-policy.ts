@@ -38,6 +38,13 @@ export function policyOf(annotations: Annotations): Policy {
 }
 
 const defaultPolicy = policyOf({})
+const commandTimeoutMs = 3_600_000
+
+/** The defaults for a request do not fit a command: it may run long, and is rarely idempotent. */
+export function commandPolicyOf(annotations: Annotations): Policy & { readonly timeoutMs: number } {
+  const { attempts = 1, timeoutMs = commandTimeoutMs } = readSettings(queue, annotations)
+  return { ...policyOf(annotations), attempts, timeoutMs }
+}
 
 /** Calls of a deleted function fail at once. `annotations` has the retention that it had. */
 export function orphanPolicy(annotations: Annotations): Policy {
@@ -57,6 +64,8 @@ export interface Result {
   /** The function's HTTP status; 0 if it did not respond. */
   readonly status: number
   readonly retryAfterMs: number | undefined
+  /** It has failed whatever its status is, and another attempt would not help. */
+  readonly isFinalFailure?: boolean | undefined
 }
 
 export interface RetryDecision {
@@ -72,6 +81,7 @@ export function decideRetry(
   random: number,
 ): RetryDecision {
   const { status, retryAfterMs } = result
+  if (result.isFinalFailure) return { outcome: 'failed', pauseMs: 0 }
   if (status > 0 && status < 400) return { outcome: 'done', pauseMs: 0 }
   const isRetryRequested =
     (status === 429 && retryAfterMs !== undefined) || policy.retriedStatuses?.includes(status)

@@ -74,6 +74,11 @@ const apps = {
     remedy:
       'Write logs to stdout, delete temporary files, keep data in a volume, or raise `--disk`.',
   },
+  'schedule-failing': {
+    meaning:
+      'The last run of a [schedule](../topics/queue.md#when-a-run-fails) has failed. It changes the exit code only with `--strict`.',
+    remedy: 'Read its output with `fnd logs`. The warning ends with a run that succeeds.',
+  },
   'process-crashing': {
     meaning:
       'A [worker](../topics/services.md#workers) has exited three times, at most five minutes apart.',

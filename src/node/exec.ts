@@ -178,8 +178,9 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     connectRedis: spec => deps.redis.connect(spec),
     connectPorts: spec => deps.ports.connect(spec),
     connectNetwork: spec => deps.networks().connect(spec),
-    openLog(id, spec) {
+    openLog(id, spec, callId) {
       output.open(id, spec, syslog.copyFor(spec, id))
+      if (callId !== undefined) output.begin(id, spec.fnId, callId)
       return { [Symbol.dispose]: () => output.close(id) }
     },
   })

@@ -9,6 +9,7 @@ import { backgroundClock, systemClock } from '../base/time/clock.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
 import type { Config } from '../config/config.ts'
 import { variableOf } from '../exec/specs/secrets.ts'
+import { originOf, siteOf } from '../exec/specs/site.ts'
 import { DiskSpace } from '../health/disk.ts'
 import type { QueueStrain } from '../lb/autoscale/usage.ts'
 import type { Balancer } from '../lb/balancer.ts'
@@ -28,6 +29,8 @@ import { ObservedIntake } from '../queue/observed-intake.ts'
 import { Pressure } from '../queue/pacing/pressure.ts'
 import type { ConsumerPort, LeaderPort } from '../queue/ports.ts'
 import { queueHandlers, remoteConsumer, remoteLeader } from '../queue/remote.ts'
+import type { RunCommand } from '../queue/schedules/command-run.ts'
+import { scheduleWarnings } from '../queue/schedules/failures.ts'
 import { ScheduledStarts } from '../queue/schedules/scheduled-starts.ts'
 import { Scheduler } from '../queue/schedules/scheduler.ts'
 import { Ticker } from '../queue/ticker.ts'
@@ -50,6 +53,7 @@ export interface QueueNodeDeps {
   readonly metrics: Metrics
   readonly monitoring: Monitoring
   readonly hold: Pick<QueueHold, 'isOn' | 'onChange'>
+  readonly runCommand: RunCommand
   readonly isStopping: () => boolean
 }
 
@@ -62,7 +66,7 @@ export interface QueueNode extends AsyncDisposable {
   readonly starts: ScheduledStarts
   readonly contents: Contents
   readonly nodeName: (id: number) => string
-  readonly warnings: () => readonly Warning[]
+  readonly warnings: () => Promise<readonly Warning[]>
   readonly strain: () => QueueStrain
 }
 
@@ -133,6 +137,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       newId,
       routeOf,
       variableOf: (route, name) => variableOf(store.state, cluster.secrets, route, name),
+      runCommand: deps.runCommand,
       policyOf,
       mayStart: lane => functions.mayStart(lane, performance.now()),
       resolve: (fnId, name) => functions.resolve(fnId, name),
@@ -169,7 +174,15 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     ],
   })
   const fnOf = (id: string) => routes.fnById(id)?.fn
-  const starts = new ScheduledStarts({ queue, intake, calls, linearize, fnOf, log })
+  const starts = new ScheduledStarts({
+    queue,
+    intake,
+    calls,
+    linearize,
+    fnOf,
+    originOf: id => serviceOriginOf(deps, id),
+    log,
+  })
   const scheduler = followSchedules(store, starts, log, onWork)
   routes.onChange(({ fnId, after }) => {
     leadership.wake(fnId)
@@ -196,9 +209,19 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     functions,
     starts,
     strain: () => consumer.strain(),
-    warnings: () => [...upkeep.warnings(), ...(store.state.isQueuePaused() ? [paused] : [])],
+    warnings: async () => [
+      ...upkeep.warnings(),
+      ...(store.state.isQueuePaused() ? [paused] : []),
+      ...(queue.isReadable ? await scheduleWarnings({ queue, starts, routes }, Date.now()) : []),
+    ],
     [Symbol.asyncDispose]: () => opened.disposeAsync(),
   }
+}
+
+function serviceOriginOf({ cluster, exec, config }: QueueNodeDeps, fnId: string) {
+  const route = cluster.store.routes.fnById(fnId)
+  if (route === undefined || !exec.specs.isService(route)) return undefined
+  return originOf(siteOf(exec.specs.of(route), cluster.store, config))
 }
 
 function makeTicker(

@@ -39,6 +39,7 @@ export interface RolloutsDeps {
   readonly catchUp: NodeCatchUp
   /** Not called before `start`. */
   readonly workersOf: StandbyDeps['workersOf']
+  readonly commandCallOf: (fnId: string) => string | undefined
   readonly nodeToTry: Trials['nodeToTry']
   readonly lifecycle: Pick<Lifecycle, 'isStopping' | 'isServing'>
 }
@@ -143,7 +144,13 @@ function stopsAlone({ lifecycle, balancing }: RolloutsDeps): boolean {
   return lifecycle.isStopping && balancing.balancer.isAlone
 }
 
-function standbysOf({ cluster, exec, balancing, workersOf }: RolloutsDeps): Standbys {
+function standbysOf({
+  cluster,
+  exec,
+  balancing,
+  workersOf,
+  commandCallOf,
+}: RolloutsDeps): Standbys {
   const { store } = cluster
   const { runner, invocations, specs } = exec
   const { hostNode } = exec.driver
@@ -161,6 +168,7 @@ function standbysOf({ cluster, exec, balancing, workersOf }: RolloutsDeps): Stan
     },
     volumes: exec.volumes,
     workersOf,
+    commandCallOf,
     canariesOf: fnId => store.versions.canariesOf(fnId),
     whyUnfit({ nodeRange, architecture }) {
       // A single node tries anyway: its daemon may emulate the image, or else says what is wrong.

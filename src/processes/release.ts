@@ -4,13 +4,14 @@ import { FndError } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
 import { type LineWriter, readJsonLines, writeJsonLines } from '../base/streams/json-lines.ts'
 import { systemClock } from '../base/time/clock.ts'
-import { withTimeout } from '../base/time/wait.ts'
+import { pollUntil, withTimeout } from '../base/time/wait.ts'
 import type { Download } from '../cluster/link/peer-stream.ts'
 import { exitText } from '../exec/driver.ts'
 import type { VolumeMount } from '../exec/files/volume.ts'
 import type { OutputReceiver } from '../exec/process/child.ts'
 import type { ServiceProcess } from '../exec/service/service-process.ts'
 import { waitToReplace } from '../exec/start/memory-wait.ts'
+import { commandWaitText } from '../model/deploys/rollout-text.ts'
 import { defaultsOf, functionSettings, readSettings } from '../model/function-settings.ts'
 import { imageServiceOf } from '../model/images/service.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
@@ -136,6 +137,8 @@ async function runHere(
   route: FnRoute,
   writer: Writer,
 ): Promise<Failure | undefined> {
+  using _held = hasVolume(route) ? await waitForScheduled(deps, route, writer) : undefined
+  if (writer.signal.aborted) return { message: 'its deploy was interrupted' }
   if (deps.runningReleases.isClosed)
     return { message: 'its node is stopping; deploy again when it is back' }
   using release = deps.runningReleases.add(route, writer.signal)
@@ -176,6 +179,18 @@ async function runHere(
       : (error.detail ?? error.message)
     return { message, ...(error.code === 'exec-no-room' && { cause: 'node-memory' }) }
   }
+}
+
+/** Taking the volume would stop a scheduled command. None starts until the result is disposed. */
+async function waitForScheduled({ scheduled }: RunDeps, { fn }: FnRoute, writer: Writer) {
+  const held = scheduled?.holdBack(fn.id)
+  const callId = scheduled?.callOf(fn.id)
+  if (callId === undefined) return held
+  writer.write({ event: 'output', text: `fnd: ${commandWaitText(callId)}\n` })
+  const isOver = () => writer.signal.aborted || scheduled?.callOf(fn.id) === undefined
+  // Each command has a timeout of its own.
+  await pollUntil(systemClock, isOver, { pollMs: retryMs, timeoutMs: Infinity })
+  return held
 }
 
 function releaseTimeoutSOf({ fn }: FnRoute): number {

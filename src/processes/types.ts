@@ -50,6 +50,10 @@ export interface ProcessesDeps {
   readonly queries: {
     nodesFor: Trials['nodesFor']
   }
+  readonly scheduled?: {
+    callOf(fnId: string): string | undefined
+    holdBack(fnId: string): Disposable
+  }
   readonly log: Logger
   readonly isDraining: () => boolean
 }

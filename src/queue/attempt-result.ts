@@ -37,7 +37,7 @@ export function recordOfAttempt(
   const attemptsMade = grant.attempt - row.attemptsBefore
   const { outcome, pauseMs } = decideRetry(
     policy,
-    { status, retryAfterMs },
+    { status, retryAfterMs, isFinalFailure: result.isFinalFailure },
     attemptsMade,
     Math.random(),
   )

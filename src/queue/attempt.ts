@@ -1,4 +1,4 @@
-/** One attempt on this node: it calls the function or posts a delivery, and stores the response. */
+/** One attempt on this node: a call of the function, a scheduled command, or a delivery. */
 
 import { AssertionError, type ErrorCode, FndError } from '../base/errors.ts'
 import { reportFault, type Unit } from '../base/faults.ts'
@@ -7,13 +7,21 @@ import type { CallEnd } from '../exec/calls/call-end.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { ExchangeError } from '../http/client/exchange-error.ts'
 import { type TraceHeaders, traceIn } from '../http/trace-context.ts'
-import type { Policy } from '../model/retry-policy.ts'
+import type { Fn } from '../model/objects.ts'
+import { commandPolicyOf, type Policy } from '../model/retry-policy.ts'
 import type { Content } from '../store/queue/commands.ts'
 import type { CallRow } from '../store/queue/rows.ts'
 import { type Contents, noBytes } from './contents.ts'
 import type { Grant } from './dispatch.ts'
-import { decodeHead, type Envelope, headerPairs, storedResponseHead } from './envelope.ts'
-import { methodHintOf } from './schedules/scheduled-call.ts'
+import {
+  decodeHead,
+  type Envelope,
+  encodeHead,
+  headerPairs,
+  storedResponseHead,
+} from './envelope.ts'
+import type { RunCommand } from './schedules/command-run.ts'
+import { commandEnvOf, methodHintOf, redirectErrorOf } from './schedules/scheduled-call.ts'
 import { type Isolation, type Suspicion, suspicionOf } from './suspicion.ts'
 
 export interface AttemptResult extends CallEnd {
@@ -23,6 +31,7 @@ export interface AttemptResult extends CallEnd {
   readonly exception?: string | undefined
   readonly retryAfter?: string | undefined
   readonly response?: Content | undefined
+  readonly isFinalFailure?: boolean
 }
 
 export interface AttemptDeps {
@@ -66,13 +75,19 @@ export const transientRefusals: ReadonlySet<ErrorCode> = new Set([
 const deliveryTimeoutMs = 30_000
 const timedOut: AttemptResult = { status: 0, error: new FndError('call-timeout').message }
 
+const commandDone: AttemptResult = {
+  status: 200,
+  error: '',
+  response: { head: encodeHead(''), body: noBytes },
+}
+
 export class Attempt implements CallRequest {
   readonly #deps: AttemptDeps
   readonly grant: Grant
   readonly row: CallRow
   readonly request: Content
   readonly envelope: Envelope
-  readonly policy: Policy
+  policy: Policy
   readonly suspicion: Suspicion
   readonly attempt: NonNullable<CallRequest['attempt']>
   isolation: Isolation
@@ -92,6 +107,7 @@ export class Attempt implements CallRequest {
   waiting: ActiveCall | undefined
   #call: ActiveCall | undefined
   #abort: AbortController | undefined
+  #commandInterruption: string | undefined
 
   constructor(deps: AttemptDeps, grant: Grant, row: CallRow, request: Content, policy: Policy) {
     this.#deps = deps
@@ -126,7 +142,7 @@ export class Attempt implements CallRequest {
 
   /** Why fnd stopped its instance while it ran. */
   get interruption(): string | undefined {
-    return this.#call?.interruption
+    return this.#call?.interruption ?? this.#commandInterruption
   }
 
   /** Its whole wait, once it has started. */
@@ -191,11 +207,14 @@ export class Attempt implements CallRequest {
   onResponse(_call: FinishedCall, result: FnResponse): void {
     const { status, retryAfter, head } = storedResponseHead(result.headers)
     const hint = status === 405 ? methodHintOf(this.envelope) : ''
-    const error = status < 400 ? '' : `The function responded with status ${status}${hint}`
+    const redirect = redirectErrorOf(this.envelope, status, head)
+    const error =
+      status < 400 ? (redirect ?? '') : `The function responded with status ${status}${hint}`
+    const isFinalFailure = redirect !== undefined
     const stored = this.#deps.contents.store(head, result.body).then(
       response => {
         const isLate = this.#call?.isOverdue === true
-        this.#finish(isLate ? timedOut : { status, error, retryAfter, response })
+        this.#finish(isLate ? timedOut : { status, error, retryAfter, response, isFinalFailure })
       },
       cause => {
         const failure = cause instanceof ExchangeError ? cause.failure : undefined
@@ -234,6 +253,35 @@ export class Attempt implements CallRequest {
     this.#watch(
       exceptionOf(this.#call).then(exception => onFinished(this, { ...result, exception })),
     )
+  }
+
+  /** Runs the command of a schedule. A success is recorded like an empty response. */
+  runCommand(run: RunCommand, fn: Fn, command: string): void {
+    const policy = commandPolicyOf(fn.annotations)
+    this.policy = policy
+    const running = run({
+      fnId: fn.id,
+      callId: this.callId,
+      command,
+      env: { ...commandEnvOf(this.envelope), FN_CALL_ID: this.callId },
+      dueMs: this.attempt.dueMs,
+      timeoutMs: policy.timeoutMs,
+      signal: this.caller.signal,
+      tryStart: () => this.tryStart(),
+    })
+    const finished = running.then(
+      end => {
+        this.#commandInterruption = end?.interruption
+        const result = end?.error === '' ? commandDone : end && { status: 0, error: end.error }
+        this.#deps.onFinished(this, result)
+      },
+      error => {
+        // Its start has failed, so it has not begun.
+        this.startedMs = 0
+        this.fail(error)
+      },
+    )
+    this.#watch(finished)
   }
 
   /** Redirects are not followed: they could lead past the hosts that the operator allowed. */

@@ -24,6 +24,7 @@ import type { Grant } from './dispatch.ts'
 import { versionOf } from './envelope.ts'
 import { Admission, type AdmissionDeps } from './pacing/admission.ts'
 import type { AttemptReport, ConsumerPort, LeaderPort } from './ports.ts'
+import type { RunCommand } from './schedules/command-run.ts'
 
 export interface QueueConsumerDeps extends AdmissionDeps, AttemptResultDeps {
   readonly queue: Queue
@@ -35,6 +36,7 @@ export interface QueueConsumerDeps extends AdmissionDeps, AttemptResultDeps {
   readonly routeOf: (fnId: string) => FnRoute | undefined
   /** The value of a function's environment variable, from its config or secrets. */
   readonly variableOf: (route: FnRoute, name: string) => string | undefined
+  readonly runCommand: RunCommand
   readonly policyOf: (fnId: string) => Policy
   readonly mayStart: (fnId: string) => boolean
   readonly pressure: () => number | undefined
@@ -215,7 +217,7 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
     const attempt = new Attempt(this.#attemptDeps, grant, row, request, policyOf(row.fnId))
     attempt.readyMs = receivedMs - (grant.waitedMs ?? 0)
     this.#held.set(grant.id, { grant, attempt })
-    const { url, bearer } = attempt.envelope
+    const { url, bearer, command } = attempt.envelope
     const routeId = versionOf(attempt.envelope, row.fnId)
     const route = routeOf(routeId ?? row.fnId)
     if (bearer !== undefined && route !== undefined) {
@@ -223,6 +225,8 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
       if (/^[ -~]+$/.test(token)) attempt.bearerToken = token
     }
     if (url !== undefined) attempt.open(() => attempt.deliver(url))
+    else if (route !== undefined && command !== undefined)
+      attempt.runCommand(this.#deps.runCommand, route.fn, command)
     else if (route !== undefined) this.#admission.add(attempt, route)
     else
       this.#onFinished(attempt, {
@@ -242,7 +246,9 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
 
   #recordOf(attempt: Attempt, result: AttemptResult): AttemptEnd {
     const end = recordOfAttempt(this.#deps, attempt, result)
-    if (result.status !== 0 || !this.#deps.isStopping()) return end
+    // A command says itself whether it was interrupted.
+    const isCommand = attempt.envelope.command !== undefined
+    if (result.status !== 0 || isCommand || !this.#deps.isStopping()) return end
     return { ...end, outcome: 'lost', dueMs: 0, error: 'The node stopped', followUps: [] }
   }
 

@@ -20,6 +20,8 @@ export interface Instructions {
   readonly isManual?: true | undefined
   /** The function's variable that each attempt sends as a bearer token. Its value is not stored. */
   readonly bearer?: string | undefined
+  /** Set for a schedule's call that runs this command line, and sends no request. */
+  readonly command?: string | undefined
 }
 
 export interface Envelope extends Instructions {

@@ -28,6 +28,8 @@ export interface NodeReport {
   /** Absent if the new version has no workers. It lists the old ones until they are switched. */
   readonly workers?: readonly WorkerReport[] | undefined
   readonly hasOnlyWorkers?: boolean
+  /** The call of a scheduled command that has the volume. The old version serves meanwhile. */
+  readonly commandCall?: string | undefined
 }
 
 /** Longer than any start, and than the pull of a large image. */
@@ -146,7 +148,10 @@ function decideForInstances(
   if (failed !== undefined) return fail(failed.reason ?? '', failed.node)
   const [starting] = inState('starting')
   if (starting !== undefined) {
-    const reason = `no instance was ready after ${rolloutMsMax / 60_000} minutes`
+    const what = starting.commandCall
+      ? `the scheduled command of call ${starting.commandCall} still had the volume`
+      : 'no instance was ready'
+    const reason = `${what} after ${rolloutMsMax / 60_000} minutes`
     return ageMs < rolloutMsMax ? undefined : fail(reason, starting.node)
   }
   const [blocked, nextBlocked] = inState('blocked')

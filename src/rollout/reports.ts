@@ -33,6 +33,7 @@ const isStandbyReport = is.objectOf<StandbyReport>({
   home: is.optional(is.count),
   workers: is.optional(is.array(isWorkerReport)),
   hasOnlyWorkers: is.optional(is.boolean),
+  commandCall: is.optional(is.text),
   expectsRoom: is.optional(is.boolean),
   hasExited: is.optional(is.boolean),
   output: is.optional(is.text),

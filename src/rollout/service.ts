@@ -145,6 +145,7 @@ function statusOf(
     state: 'running',
     ...(hasVolume(route) && { has_volume: true }),
     waits_for: obstacleOf(rollout, own),
+    call_id: own.find(one => one.commandCall)?.commandCall,
     has_pause: own.some(({ node }) => isReplaced(node)) && others.length === 0,
     nodes: own.map(({ node, state }) => ({
       id: node,
@@ -159,5 +160,6 @@ function obstacleOf(
 ): RolloutStatus['waits_for'] {
   const home = reports.find(one => one.home)?.home
   if (home !== undefined && !reports.some(({ node }) => node === home)) return 'home'
+  if (reports.some(one => one.commandCall)) return 'command'
   return workers?.areSwitched || reports.some(one => one.hasOnlyWorkers) ? 'workers' : undefined
 }

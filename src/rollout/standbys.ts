@@ -26,6 +26,8 @@ export interface StandbyDeps {
   readonly isDraining: () => boolean
   /** Undefined if the new version has no workers to try. */
   readonly workersOf: (route: FnRoute) => readonly WorkerReport[] | undefined
+  /** The call of a scheduled command that is running for the function. */
+  readonly commandCallOf?: (fnId: string) => string | undefined
   readonly volumes?: Pick<VolumeAccess, 'homeOf' | 'refusalOf'>
 }
 
@@ -98,7 +100,7 @@ export class Standbys {
         const home = this.#deps.volumes?.homeOf(route)
         const workers = this.#deps.workersOf(route)
         const hasOnlyWorkers = workers !== undefined && standby.specs?.length === 0
-        standby.report = { ...report, home, workers, hasOnlyWorkers }
+        standby.report = { ...report, home, workers, hasOnlyWorkers, commandCall: undefined }
         standby.report = { ...standby.report, ...this.#advance(standby, awaitsOthers) }
       })
       awaitsOthers ||= this.#holdsMemory(standby)
@@ -162,6 +164,8 @@ export class Standbys {
     const [spec, ...canaries] = specs
     // Two versions never share a volume, so its home replaces the old one first.
     const awaitsVolume = home !== undefined && step !== 'replace'
+    const commandCall = awaitsVolume ? this.#deps.commandCallOf?.(route.fn.id) : undefined
+    if (commandCall !== undefined) return { state: 'starting', old, commandCall }
     if (spec === undefined)
       return { state: awaitsVolume && hasOnlyWorkers ? 'blocked' : 'ready', old }
     const unfit = whyUnfit(spec)

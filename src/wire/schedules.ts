@@ -13,6 +13,7 @@ const scheduleSchema = () =>
       name: t.String(),
       cron: t.String(),
       zone: t.String(),
+      command: t.Optional(t.String()),
       body: t.Optional(t.Unknown()),
       method: t.Optional(t.String()),
       path: t.Optional(t.String()),

@@ -64,10 +64,11 @@ const rolloutSchema = () =>
         t.Number({ description: 'The version that it replaces, unless that is the current one.' }),
       ),
       has_volume: t.Optional(t.Boolean({ description: 'The old version stops first.' })),
+      call_id: t.Optional(t.String({ description: 'That of the scheduled command.' })),
       waits_for: t.Optional(
         t.String({
           description:
-            '`workers` to start, a `release` command to end, or the `home` of its volume to respond.',
+            '`workers` to start, a `release` or a scheduled `command` to end, or the `home` of its volume to respond.',
         }),
       ),
       has_pause: t.Boolean({

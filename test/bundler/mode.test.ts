@@ -230,7 +230,7 @@ const fly = { 'fly.toml': '[deploy]\nrelease_command = "migrate up"' }
 test.each<[Files, RegExp]>([
   [appJson({ scripts: { dokku: { predeploy: 'a' } } }), /predeploy .*app.json.*release: a$/],
   [appJson({ scripts: { postdeploy: { command: 'a' } } }), /postdeploy .*fnd exec .* a$/],
-  [appJson({ cron: [{ command: 'a', schedule: '@daily' }] }), /app.json.*schedules add.*@daily/],
+  [appJson({ cron: [{ command: 'a', schedule: '@daily' }] }), /^$/],
   [fly, /fly.toml.*release: migrate up$/],
   [{ '.profile': 'umask 027' }, /\.profile;.*--config/],
   [{ '.profile.d/a.sh': '' }, /\.profile\.d.*--config/],

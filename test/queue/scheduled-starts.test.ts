@@ -20,6 +20,7 @@ function open(overlap?: Schedule['overlap']) {
   const finish = (...ids: readonly string[]) =>
     queue.apply({ type: 'cancel', atMs: 0, keepMs: 1000, ids })
   const starts = new ScheduledStarts({
+    originOf: () => undefined,
     queue,
     intake: { submit, submitAudited: submit },
     calls: { cancelUnstarted: async () => 0 },

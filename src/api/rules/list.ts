@@ -9,7 +9,7 @@ import type { FileReview } from './files.ts'
 import { fitsQuota } from './quota.ts'
 import { networkNotices, reviewNetwork } from './reachability.ts'
 import { type Facts, isWritten, type Rule } from './rule.ts'
-import { fitsProcess, hasStartCommand } from './starts.ts'
+import { fitsProcess, hasStartCommand, runsCommands } from './starts.ts'
 import { hiddenRedis, portReferences } from './variables.ts'
 import { addedPaths, diskInMemory, keptVolume, removedPaths } from './volumes.ts'
 
@@ -20,6 +20,7 @@ const rules: readonly Rule[] = [
   ...limits,
   oneVersion,
   hasStartCommand,
+  runsCommands,
   endedCanary,
   removedPaths,
   keptVolume,

@@ -1,7 +1,9 @@
 /** Refuses settings with which no instance could work. A rollback is never refused for them. */
+
 import { FndError } from '../../base/errors.ts'
 import type { Fn } from '../../model/objects.ts'
 import { hasTcpPorts } from '../../model/private-ports.ts'
+import { schedulesOf } from '../../model/schedules/schedule.ts'
 import type { FnState } from '../../store/state/transition.ts'
 import { manifestOf } from '../objects/deployed-hosts.ts'
 import { checkFnStarts } from '../objects/environment.ts'
@@ -29,6 +31,20 @@ export const fitsProcess: Rule = ({ fns }, facts) =>
 /** The address of a private port would otherwise be printed, and nothing would accept there. */
 export const hasStartCommand: Rule = forWrittenFns((change, facts) =>
   enforce(change.after, isRollback(change), () => checkStartCommand(facts, change.after.fn)),
+)
+
+/** Every run of such a schedule would fail. */
+export const runsCommands: Rule = forWrittenFns((change, facts) =>
+  enforce(change.after, isRollback(change), () => {
+    const { fn } = change.after
+    const schedule = schedulesOf(fn.annotations).find(one => one.command !== undefined)
+    const kind = manifestOf(facts, fn)?.kind
+    const isFnImage = kind === undefined && !fn.image.startsWith('bundle:')
+    if (schedule === undefined || (kind !== 'static' && !isFnImage)) return
+    const what = isFnImage ? 'the image of a function' : 'a static site'
+    const message = `${fn.name} is ${what}, so its schedule ${schedule.name} cannot run a command; put the schedule on a service`
+    throw new FndError('invalid-field', { field: 'annotations', message })
+  }),
 )
 
 /** Throws `FndError`. */

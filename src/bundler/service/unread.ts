@@ -39,7 +39,7 @@ function releaseStep(source: string, command: string): Step {
 }
 
 function appJsonSteps(dir: string): Step[] {
-  const { scripts, cron } = parsed(join(dir, 'app.json'), JSON.parse)
+  const { scripts } = parsed(join(dir, 'app.json'), JSON.parse)
   const { dokku, postdeploy } = Object(scripts)
   const ofDokku = Object.entries(Object(dokku)).map(([name, command]) =>
     releaseStep(`the ${name} script of app.json`, String(command)),
@@ -49,12 +49,7 @@ function appJsonSteps(dir: string): Step[] {
     command,
     text: `the postdeploy script of app.json; run it once with: fnd exec APP/FN -- ${command}`,
   }))
-  const jobs = [cron ?? []].flat().map(job => {
-    const { command, schedule } = Object(job)
-    const remedy = `serve it at a path, and run: fnd schedules add APP/FN '${schedule}' --path PATH`
-    return { command, text: `the cron job of app.json (${command}); ${remedy}` }
-  })
-  return [...ofDokku, ...once, ...jobs]
+  return [...ofDokku, ...once]
 }
 
 function flySteps(dir: string): Step[] {

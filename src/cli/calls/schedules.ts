@@ -7,11 +7,13 @@ import { meaningOf } from '../../model/schedules/cron-meaning.ts'
 import {
   overlapPolicies,
   type ScheduleFields,
+  scheduledCommandsSince,
   schedulePrefix,
 } from '../../model/schedules/schedule.ts'
 import type { WireSchedule } from '../../wire/schedules.ts'
 import { idPattern } from '../backlogs.ts'
 import { changeAndWait } from '../changes.ts'
+import { hasCommandVersion } from '../deploy/old-servers/features.ts'
 import { readTextFile } from '../env-file.ts'
 import { fnArgumentHelp } from '../flags/options.ts'
 import { requireFn } from '../objects.ts'
@@ -27,7 +29,7 @@ import type { CliCommand, Session } from '../session.ts'
 import { headerLine, notePause, printAccepted } from './call.ts'
 import { failureText } from './failure.ts'
 
-interface AddOptions extends Pick<ScheduleFields, 'method' | 'path' | 'overlap'> {
+interface AddOptions extends Pick<ScheduleFields, 'command' | 'method' | 'path' | 'overlap'> {
   readonly zone: string
   readonly name?: string
   readonly data?: string
@@ -44,7 +46,7 @@ export function addSchedules(program: CliCommand): void {
   const schedules = program
     .command('schedules')
     .alias('schedule')
-    .description('call services and functions on a cron schedule')
+    .description('run commands, or call services and functions, on a cron schedule')
     .example(...weekdays)
   schedules
     .command('add')
@@ -53,6 +55,12 @@ export function addSchedules(program: CliCommand): void {
     .argument('<cron>', '"minute hour day month weekday" in quotes, or @hourly, @daily')
     .option('--zone <zone>', 'time zone, such as Europe/Berlin', 'UTC')
     .option('--name <name>', 'schedule name (default: the next free number)')
+    .addOption(
+      new Option(
+        '--command <command>',
+        'run this command line instead of sending a request',
+      ).conflicts(['data', 'dataFile', 'method', 'path', 'header']),
+    )
     .option('-d, --data <text>', 'request body of each call')
     .addOption(new Option('--data-file <file>', 'read the body from a text file').conflicts('data'))
     .option('-X, --method <method>', 'HTTP method of each call (default: POST)')
@@ -67,6 +75,7 @@ export function addSchedules(program: CliCommand): void {
     .allowExcessArguments()
     .hook('preAction', ({ args }) => checkQuoted(args))
     .example(...weekdays)
+    .example("fnd schedules add shop/web @daily --command 'node digest.js'", 'run a command')
     .example('fnd schedules add shop/site @daily -X GET --path /api/cleanup', 'request a route')
     .example("fnd schedules add shop/sync '* * * * *' --overlap skip", 'never two at once')
     .run(add)
@@ -108,6 +117,11 @@ export function addSchedules(program: CliCommand): void {
 /** Without quotes, the shell splits the expression, and replaces each `*` by file names. */
 function checkQuoted(args: readonly string[]): void {
   if (args.length <= 2) return
+  if (/^@| /.test(args[1] ?? '')) {
+    throw new CliError('usage', 'too many arguments: a command goes after --command, in quotes', {
+      hint: `for example: fnd schedules add ${args[0]} @daily --command 'node digest.js'`,
+    })
+  }
   throw new CliError('usage', 'too many arguments: the cron expression must be in quotes', {
     hint: `for example: fnd schedules add ${args[0]} '*/5 * * * *'`,
   })
@@ -159,7 +173,9 @@ async function add(
   options: AddOptions,
 ): Promise<void> {
   const { fn } = await requireFn(session.client, path)
-  const { zone, data, dataFile, method, header, overlap } = options
+  const { zone, command, data, dataFile, method, header, overlap } = options
+  if (command !== undefined && !(await hasCommandVersion(session.client, scheduledCommandsSince)))
+    throw tooOldError(session.client.url, 'to schedule a command')
   // Unlike in `fnd call`, this is text: released versions stored it so.
   if (/^@\S+$/.test(data ?? '')) {
     const fix = `to send the file, use --data-file ${data?.slice(1)}`
@@ -168,6 +184,7 @@ async function add(
   const value = {
     cron,
     zone,
+    command,
     body: bodyFrom(dataFile === undefined ? data : readTextFile(dataFile)),
     method: method?.toUpperCase(),
     path: options.path,
@@ -183,8 +200,17 @@ async function add(
   await printSchedule(session, await requireSchedule(session, path, name))
 }
 
-function identityOf({ cron, zone, body, method, path, headers, platform }: ScheduleFields) {
-  return { cron, zone, body, method, path, headers, platform }
+function identityOf({
+  cron,
+  zone,
+  command,
+  body,
+  method,
+  path,
+  headers,
+  platform,
+}: ScheduleFields) {
+  return { cron, zone, command, body, method, path, headers, platform }
 }
 
 async function printSchedule(

@@ -4,6 +4,7 @@ import { resolve } from 'node:path'
 import { assert } from '../../base/errors.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { buildBundleContent, configOf } from '../../bundler/content.ts'
+import { ofAppJson } from '../../bundler/schedules.ts'
 import { storedImages } from '../../store/bundles/features.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
 import { type Existing, findExisting } from '../objects.ts'
@@ -126,7 +127,8 @@ async function fromDockerfile(
   const annotation = { ...lastBuildAnnotation(build), ...options.annotation }
   const commands = procfileCommandsOf(dir)
   const built = await fromImage(session, image, { ...options, annotation, commands, isBuilt: true })
-  return { ...built, sources: { inputs: [resolve(dir, file)], files: [], inputDir: resolve(dir) } }
+  const sources = { inputs: [resolve(dir, file)], files: [], inputDir: resolve(dir) }
+  return { ...built, sources, schedules: { declared: ofAppJson({ dir: resolve(dir) }) } }
 }
 
 async function fromImage(

@@ -5,6 +5,7 @@ import { dirname, join, resolve, sep } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { type BundleContent, notFoundNote } from '../../bundler/bundle.ts'
 import { buildBundleContent, type CodeOptions, withoutFiles } from '../../bundler/content.ts'
+import { type DeclaredSchedule, ofAppJson } from '../../bundler/schedules.ts'
 import { statOf } from '../../bundler/trace/references.ts'
 import { isCode } from '../../bundler/trace/source.ts'
 import { manifestOf } from '../../bundler/trace/trace.ts'
@@ -53,28 +54,42 @@ export interface CodeJob {
   readonly existing: Existing
   /** The config of the app and the function. */
   readonly config: Readonly<Record<string, string>>
+  /** The names of the scheduled commands that earlier services of the project have declared. */
+  readonly claimedCommands: Set<string>
 }
 
-type FnCode = Pick<BuiltFn, 'code' | 'annotations'>
+interface FnCode extends Pick<BuiltFn, 'code' | 'annotations'> {
+  /** The directory from which a Dockerfile was built. */
+  readonly contextDir?: string
+}
 
 /** A dry run builds no image, and runs no commands. */
 export async function buildFn(job: CodeJob): Promise<BuiltFn> {
   const { file, dir, fields } = job.fn
-  const { code, annotations } = await buildCode(job)
+  const { code, annotations, contextDir } = await buildCode(job)
   const content = 'content' in code ? code.content : undefined
   const inputs = [resolve(file), ...(content ? watchedFiles(content) : [])]
   // Build commands may read any file.
   const inputDir = content?.inputDir ?? (fields.build?.length ? resolve(dir) : undefined)
   const tree = inputDir !== undefined && { inputDir, omitted: content?.omitted ?? [] }
   const obstacle = fields.schedules && `${file} lists its schedules`
+  const declared = content?.schedules ?? (contextDir ? ofAppJson({ dir: contextDir }) : [])
   return {
     existing: job.existing,
     code,
     // Fn's `runtime` names a language. Only the code of a web service passes the setting on.
     annotations: { ...job.annotations, [runtimeSetting]: undefined, ...annotations },
-    schedules: { declared: content?.schedules ?? [], obstacle },
+    schedules: { declared: declared.filter(one => claim(job, one)), obstacle },
     sources: { inputs, files: [], ...tree },
   }
+}
+
+/** Several services may be made of one directory, whose commands must still run only once. */
+function claim({ claimedCommands }: CodeJob, { name, fields }: DeclaredSchedule): boolean {
+  if (fields.command === undefined) return true
+  const isFirst = !claimedCommands.has(name)
+  claimedCommands.add(name)
+  return isFirst
 }
 
 async function buildCode(job: CodeJob): Promise<FnCode> {
@@ -160,7 +175,7 @@ async function fromDockerfile(job: CodeJob, named: string | undefined): Promise<
   }
   // Never pull an image that was not pushed: a registry may have another one of the same name.
   const { code, annotations } = await fromImage(job, image, options.push ? 'always' : 'never')
-  return { code, annotations: { ...source, ...annotations } }
+  return { code, annotations: { ...source, ...annotations }, contextDir: resolve(fn.dir) }
 }
 
 async function fromImage(job: CodeJob, image: string, pull?: string): Promise<FnCode> {

@@ -63,6 +63,7 @@ async function targetOf(
   const app = appRequest(project, variables)
   const storedApp = await findApp(client, app.name)
   const storedFns = storedApp === undefined ? [] : await listFns(client, storedApp.id)
+  const claimedCommands = new Set<string>()
   const fns = project.fns.map(given => {
     const fn = withFlags(given, options)
     const { name, annotations, ...fields } = fnRequest(fn, fnFieldsFrom(options), variables)
@@ -72,7 +73,16 @@ async function targetOf(
       const path = resolve(fn.dir, fn.fields.code ?? '.')
       if (app.redis === undefined && !isDry)
         await hintAtRedis(session, { app: app.name, name, config }, existing, path)
-      return buildFn({ session, options, appName: app.name, fn, annotations, existing, config })
+      return buildFn({
+        session,
+        options,
+        appName: app.name,
+        fn,
+        annotations,
+        existing,
+        config,
+        claimedCommands,
+      })
     }
     return { name, isLabelled: true, build, fields }
   })

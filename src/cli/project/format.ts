@@ -53,6 +53,7 @@ const schedule = fields(
   {
     cron: text,
     zone: text,
+    command: verbatim,
     body: json(text),
     method: yaml => text(yaml).toUpperCase(),
     path: text,

@@ -100,6 +100,11 @@ const columns = (): (Column<WireSchedule> | false)[] => [
         <small>
           <code>{one.cron}</code> · {one.zone}
         </small>
+        {one.command !== undefined && (
+          <small>
+            Runs <code>{one.command}</code>
+          </small>
+        )}
       </div>
     ),
   },

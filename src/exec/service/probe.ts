@@ -1,11 +1,8 @@
 /** Sends the requests of health checks, addressed as a visitor's would be. */
+
 import { Client, type ListenTarget } from '../../http/client/client.ts'
 import type { Site } from '../driver.ts'
-
-interface Origin {
-  readonly scheme: string
-  readonly host: string
-}
+import { type Origin, visitorHeadersOf } from '../specs/visitor.ts'
 
 export interface ProbeResult extends Origin {
   readonly status: number
@@ -31,10 +28,10 @@ export class Probe {
     const deadlineMs = performance.now() + timeoutMs
     let first: ProbeResult | undefined
     for (const origin of this.#origins()) {
-      const { scheme, host } = origin
+      const lines = visitorHeadersOf(origin).map(([name, value]) => `${name}: ${value}\r\n`)
       const head =
-        `GET ${this.#healthPath ?? '/'} HTTP/1.1\r\nhost: ${host}\r\nuser-agent: fnd-check\r\n` +
-        `accept: */*\r\nx-forwarded-proto: ${scheme}\r\nx-forwarded-host: ${host}\r\n`
+        `GET ${this.#healthPath ?? '/'} HTTP/1.1\r\n${lines.join('')}` +
+        'user-agent: fnd-check\r\naccept: */*\r\n'
       const status = await statusOf(target, head, deadlineMs - performance.now(), signal)
       if (status === undefined) break
       const result = { ...origin, status }

@@ -13,13 +13,14 @@ export interface CommandOptions {
   /** These override the config. */
   readonly env?: Env
   readonly onOutput?: OutputReceiver
-  /** Set for a command of `fnd exec`. */
+  /** Set for a command that is not one of the service's process types. */
   readonly oneOff?: {
-    /** The command for a shell, and as its caller gave it. */
+    /** The command for a shell. */
     readonly line: string
-    readonly words: readonly string[]
-    readonly terminal: WindowSize | undefined
-    readonly stdio: Stdio
+    /** These three are for `fnd exec`: the command as its caller gave it, and its input. */
+    readonly words?: readonly string[]
+    readonly terminal?: WindowSize | undefined
+    readonly stdio?: Stdio
   }
 }
 

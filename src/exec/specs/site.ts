@@ -1,8 +1,10 @@
 /** Finds the scheme and host names at which visitors reach a function. */
+
 import type { Config } from '../../config/config.ts'
 import { appDomainsOf, defaultHostsOf, hostsOf, isWildcard } from '../../model/routing/hosts.ts'
 import type { Store } from '../../store/replica.ts'
 import type { FnSpec, Site } from '../driver.ts'
+import type { Origin } from './visitor.ts'
 
 /** A check that is refused is repeated for each of them. */
 const hostsMax = 3
@@ -29,4 +31,9 @@ export function siteOf(
     scheme: tls !== undefined || /^https:/i.test(publicUrl) ? 'https' : 'http',
     hosts: names.length > 0 ? names.slice(0, hostsMax) : others,
   }
+}
+
+/** For a request that is sent only once. An app need not know its name under `.localhost`. */
+export function originOf({ scheme, hosts }: Site): Origin {
+  return { scheme, host: hosts.find(host => !host.endsWith('.localhost')) ?? 'localhost' }
 }

@@ -3,7 +3,7 @@
  * docs/decisions/0037-stateful-services.md, and error paths ask it too. Pure.
  */
 
-const purposes = ['instance', 'trial', 'worker', 'release', 'exec'] as const
+const purposes = ['instance', 'trial', 'worker', 'release', 'exec', 'schedule'] as const
 
 /** Why a process is started. */
 export type Purpose = (typeof purposes)[number]
@@ -62,7 +62,7 @@ function decide(isService: boolean, holdsState: boolean, purpose: Purpose): Poli
   const instanceScore = holdsState ? oomScores.stateful : oomScores.instance
   return {
     trial: holdsState ? statefulTrial : 'reusable',
-    waitsForServers: isService && isLasting,
+    waitsForServers: isService && (isLasting || purpose === 'schedule'),
     waitsForVolume: purpose === 'exec',
     isLogged: purpose !== 'exec' && purpose !== 'trial',
     hasFixedHostName: holdsState,

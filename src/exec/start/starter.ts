@@ -1,6 +1,6 @@
 /**
- * Starts every process of an app: instances, trials, workers, release commands and `fnd exec`. Each
- * goes through the list of `steps.ts`, and then to its driver.
+ * Starts every process of an app: instances, trials, workers, and commands of a deploy, a schedule
+ * or `fnd exec`. Each goes through the list of `steps.ts`, and then to its driver.
  */
 import { FndError } from '../../base/errors.ts'
 import { processTypeOf } from '../../model/process-name.ts'
@@ -21,8 +21,10 @@ export interface StartRequest {
   readonly purpose: Purpose
   /** The id under which its output is logged. */
   readonly id: string
-  /** `web`, a worker's name such as `worker.1`, `release` or `exec`. */
+  /** `web`, a worker's name such as `worker.1`, `release`, `exec`, or `command` for a schedule. */
   readonly process: string
+  /** The call under which all its output is logged. */
+  readonly callId?: string
   /** Cancels the waits of the start. */
   readonly signal: AbortSignal
   /** Memory that the caller holds for it. Without that, a command reserves its own. */

@@ -33,7 +33,7 @@ export interface StepDeps {
   readonly connectRedis: Connect
   readonly connectPorts: Connect
   readonly connectNetwork: Connect
-  readonly openLog: (id: string, spec: StartSpec) => Disposable
+  readonly openLog: (id: string, spec: StartSpec, callId: string | undefined) => Disposable
 }
 
 export function startStepsOf(deps: StepDeps): Step[] {
@@ -124,7 +124,7 @@ function openLog(deps: StepDeps): Step {
     run(spec, { request, policy, resources }) {
       // The log of an instance is open already, because it also gets the events of the start.
       if (policy.isLogged && spec.purpose !== 'instance')
-        resources.use(deps.openLog(request.id, spec))
+        resources.use(deps.openLog(request.id, spec, request.callId))
       return spec
     },
   }

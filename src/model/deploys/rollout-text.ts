@@ -9,3 +9,8 @@ export function rolloutText({ state, reason }: ShownRollout): string {
     ? 'running; the version from before the last change serves until the new one is ready'
     : `failed (${reason}); the version from before the last change keeps serving`
 }
+
+/** For a change that needs the volume that the scheduled command of this call has. */
+export function commandWaitText(callId: string): string {
+  return `waiting for a scheduled command, while the old version serves; to stop the command: fnd calls cancel ${callId}`
+}

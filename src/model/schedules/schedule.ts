@@ -6,12 +6,14 @@ import { hasOpenStep, timesError } from './cron.ts'
 export const schedulePrefix = 'fnd.io/schedule.'
 
 export const overlapPolicies = ['allow', 'skip', 'queue'] as const
-export const schedulePlatforms = ['cloudflare', 'netlify', 'vercel'] as const
+export const schedulePlatforms = ['cloudflare', 'dokku', 'netlify', 'vercel'] as const
 
 /** The value of the annotation. */
 export interface ScheduleFields {
   readonly cron: string
   readonly zone?: string | undefined
+  /** A command line for a shell, which runs instead of a request. */
+  readonly command?: string | undefined
   readonly body?: unknown
   readonly method?: string | undefined
   readonly path?: string | undefined
@@ -69,6 +71,15 @@ export function isExtendedSchedule(text: string): boolean {
   return Object.keys(rest).length > 0 || Buffer.byteLength(text) > 512 || hasOpenStep(String(cron))
 }
 
+/** The command version from which nodes run commands. Older ones would send a request instead. */
+export const scheduledCommandsSince = 10
+
+/** Whether the annotation has a field or a platform that came with scheduled commands. */
+export function isCommandSchedule(text: string): boolean {
+  const { command, platform } = Object(JSON.parse(text))
+  return command !== undefined || platform === 'dokku'
+}
+
 type FieldCheck = (value: unknown) => string | undefined
 
 const mustBe =
@@ -112,6 +123,10 @@ const headersError: FieldCheck = headers => {
 const fieldChecks: Readonly<Record<keyof ScheduleFields, FieldCheck>> = {
   cron: textLike('an expression of at most 500 characters, such as "0 7 * * 1-5"', /^.{0,500}$/s),
   zone: textLike('a time zone, such as Europe/Berlin', /^/),
+  command: textLike(
+    'a command line of at most 4096 characters, such as node digest.js',
+    /^(?=.*\S)[^\0]{1,4096}$/s,
+  ),
   body: () => undefined,
   method: textLike(
     'GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS',
@@ -150,8 +165,14 @@ export function scheduleError(key: string, value: unknown): string | undefined {
   return requestError(schedule) ?? timesError(schedule)
 }
 
+const requestFields = ['path', 'method', 'headers', 'body'] as const
+
 function requestError(schedule: Schedule): string | undefined {
-  const { method, body, headers = {} } = schedule
+  const { command, method, body, headers = {} } = schedule
+  const ofRequest = requestFields.find(field => schedule[field] !== undefined)
+  if (command !== undefined && ofRequest !== undefined) {
+    return `has a command, so it sends no request; remove its ${ofRequest}, or its command`
+  }
   if ((method === 'GET' || method === 'HEAD') && body !== undefined) {
     return `has a body, which ${method} cannot send; use POST, or put the data into the path`
   }

@@ -5,6 +5,7 @@ import type { FnFigures } from '../../cluster/instances.ts'
 import { QueueHold } from '../../offsite/hold.ts'
 import { type OneOffs, openOneOffs } from '../../processes/one-off/open.ts'
 import { openProcesses, type Processes } from '../../processes/open.ts'
+import { ScheduledCommands } from '../../processes/scheduled-commands.ts'
 import { openScale, type Scale } from '../../status/scale.ts'
 import { ServiceStates } from '../../uptime/services.ts'
 import { type AccessNode, openAccess } from '../cluster/access.ts'
@@ -15,6 +16,7 @@ import { SurvivorAdoption } from '../survivors.ts'
 import type { Placement } from './execution.ts'
 
 export interface Dispatchers extends Placement {
+  readonly scheduled: ScheduledCommands
   readonly rollouts: RolloutsNode
   readonly access: AccessNode
   readonly hold: QueueHold
@@ -39,6 +41,8 @@ export function openDispatchers(
 ): Dispatchers {
   const { config, log, cluster, handlers, ids, metrics, monitoring } = node
   const { exec, balancing, catchUp, lifecycle, networks } = node
+  const scheduled = new ScheduledCommands({ cluster, exec })
+  lifecycle.addDrain(() => scheduled.drain(config.limits.drainMs))
   const rollouts = opening.use(
     openRollouts({
       config,
@@ -51,6 +55,7 @@ export function openDispatchers(
       catchUp,
       lifecycle,
       workersOf: route => workloads().processes.workersOf(route),
+      commandCallOf: fnId => scheduled.callOf(fnId),
       nodeToTry: fn => workloads().queries.nodeToTry(fn),
     }),
   )
@@ -70,11 +75,12 @@ export function openDispatchers(
       metrics,
       monitoring,
       hold,
+      runCommand: run => scheduled.run(run),
       isStopping: () => lifecycle.isDraining,
     }),
   )
   const scale = opening.use(openScale(cluster, handlers, exec.runner, queue.strain))
-  return { ...node, rollouts, access, hold, queue, scale }
+  return { ...node, scheduled, rollouts, access, hold, queue, scale }
 }
 
 /** Opens volumes, workers and one-off commands, and tracks the state of each service. */
@@ -115,6 +121,7 @@ export function openWorkloads(opening: AsyncDisposableStack, node: Dispatchers):
       queries,
       log,
       isDraining,
+      scheduled: node.scheduled,
       revision: balancing.revision,
     }),
   )

@@ -33,7 +33,7 @@ export interface NodeStatusDeps {
   readonly handlers: PeerHandlerRegistry
   readonly exec: ExecNode
   /** Every node derives these warnings from the replicated state, so peers are not queried. */
-  readonly queue: { warnings(): readonly Warning[] }
+  readonly queue: { warnings(): Promise<readonly Warning[]> }
   readonly services: ServiceStates
   readonly metrics: Metrics
 }
@@ -52,7 +52,7 @@ export function openStatus(deps: NodeStatusDeps): NodeStatus {
   const { problems, peers, members, store } = cluster
   const ownView = async (): Promise<ClusterStatus> => {
     const status = await members.status()
-    return { ...status, warnings: [...status.warnings, ...queue.warnings()] }
+    return { ...status, warnings: [...status.warnings, ...(await queue.warnings())] }
   }
   handlers.register({ calls: problemHandlers(problems) })
   problems.addForCluster(() =>

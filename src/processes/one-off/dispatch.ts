@@ -5,11 +5,10 @@ import { writeJsonLines } from '../../base/streams/json-lines.ts'
 import type { Download } from '../../cluster/link/peer-stream.ts'
 import type { Reservation } from '../../exec/memory/node-memory.ts'
 import { served, withoutRollout } from '../../model/deploys/rollout.ts'
-import { imageServiceOf } from '../../model/images/service.ts'
-import { quotaMbOf } from '../../model/memory-quota.ts'
 import { hasVolume } from '../../model/volume-settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { ExecEvent, ExecInput, ExecRequest } from '../../wire/exec.ts'
+import { MemoryShortage, requireCommandCode, reserveForCommand } from './admission.ts'
 import { type CommandDeps, inputWaitMs, OneOffCommand } from './command.ts'
 import { execInputMethod, execStartMethod } from './methods.ts'
 
@@ -18,7 +17,6 @@ export interface OneOffDeps extends CommandDeps {
   readonly running: Map<string, OneOffCommand>
 }
 
-const commandsMax = { node: 64, app: 16 }
 /** Unsent output at which the command's writes block. */
 const backlogBytesMax = 256 * 1024
 
@@ -99,11 +97,7 @@ async function prepare({ cluster }: OneOffDeps, fnId: string): Promise<FnRoute> 
   if (found === undefined) throw new FndError('fn-not-found')
   // Only the version that serves may use a volume.
   const route = hasVolume(found) ? served(found) : withoutRollout(found)
-  if (imageServiceOf(route.fn) !== undefined) return route
-  const hash = /^bundle:(.*)/.exec(route.fn.image)?.[1]
-  if (hash === undefined) throw new FndError('exec-image')
-  const { manifest } = await cluster.replicator.ensure(hash)
-  if (manifest.kind === 'static') throw new FndError('exec-static')
+  await requireCommandCode(cluster, route)
   return route
 }
 
@@ -113,28 +107,11 @@ function admit(
   route: FnRoute,
   mayWait: boolean,
 ): Reservation | undefined {
-  const { app, fn } = route
-  const refuse = (detail: string) => new FndError('exec-no-room', { detail })
-  if (isDraining()) throw refuse('the node is drained or stopping')
-  const own = [...running.values()].filter(one => one.route.app.id === app.id)
-  if (own.length >= commandsMax.app || running.size >= commandsMax.node) {
-    const { app: forApp, node: inAll } = commandsMax
-    throw refuse(
-      `a node runs at most ${forApp} for an app and ${inAll} in all; wait for one to end`,
-    )
-  }
-  const { memory } = exec.runner
-  const spec = exec.specs.of(route)
-  const reservation = memory.reserve(spec, 'exec')
-  if (reservation !== undefined) return reservation
-  const quotaMb = quotaMbOf(app)
-  if ((memory.room().quotaMb[app.id] ?? quotaMb) < fn.memoryMb) {
-    const isServing = spec.isService && exec.runner.holdingOf(spec.key).ready > 0
-    const beside = isServing ? ', beside the instance that serves' : ''
-    throw refuse(
-      `it needs ${fn.memoryMb} MiB free within the app's memory quota of ${quotaMb} MiB${beside}`,
-    )
-  }
-  if (mayWait) return undefined
-  throw refuse(`it needs ${memory.needMbOf(spec, 'exec')} MiB free`)
+  if (isDraining())
+    throw new FndError('exec-no-room', { detail: 'the node is drained or stopping' })
+  const others = Array.from(running.values(), one => one.route)
+  const result = reserveForCommand(exec, route, others)
+  if (!(result instanceof FndError)) return result
+  if (mayWait && result instanceof MemoryShortage) return undefined
+  throw result
 }

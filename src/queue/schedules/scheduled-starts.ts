@@ -1,6 +1,8 @@
 /** Puts the starts of schedules into the queue, and takes them out when a schedule is removed. */
+
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import type { Origin } from '../../exec/specs/visitor.ts'
 import type { Fn } from '../../model/objects.ts'
 import { type Schedule, schedulePrefix, schedulesOf } from '../../model/schedules/schedule.ts'
 import { callsMax } from '../../store/queue/entry.ts'
@@ -9,8 +11,14 @@ import { isFinished } from '../../store/queue/rows.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'
 import type { QueuedCalls } from '../calls.ts'
 import { decodeHead } from '../envelope.ts'
-import { type Accepted, digest, type Intake } from '../intake.ts'
-import { isStartOf, orderKeyOf, scheduledCall, scheduleNameIn } from './scheduled-call.ts'
+import { type Accepted, digest, type Intake, type Submission } from '../intake.ts'
+import {
+  isStartOf,
+  orderKeyOf,
+  type Start,
+  scheduledCall,
+  scheduleNameIn,
+} from './scheduled-call.ts'
 
 export interface ScheduledStartsDeps {
   readonly queue: QueueReads
@@ -19,6 +27,8 @@ export interface ScheduledStartsDeps {
   /** Resolves when local reads are linearizable. */
   readonly linearize: () => Promise<void>
   readonly fnOf: (fnId: string) => Fn | undefined
+  /** Where visitors reach a web service; undefined for a function. */
+  readonly originOf: (fnId: string) => Origin | undefined
   readonly log: Logger
 }
 
@@ -50,7 +60,7 @@ export class ScheduledStarts {
       }
     }
     try {
-      await intake.submit(scheduledCall(fn, schedule, { atMs }))
+      await intake.submit(this.#callOf(fn, schedule, { atMs }))
     } catch (error) {
       // A leader of another release has enqueued this start, and wrote its body differently.
       if (!(error instanceof FndError && error.code === 'idempotency-key-reused')) throw error
@@ -60,7 +70,11 @@ export class ScheduledStarts {
   /** Never dropped, but unless overlaps are allowed it waits for the schedule's other calls. */
   startNow(fn: Fn, schedule: Schedule, audit?: Audit): Promise<Accepted> {
     const start = { atMs: Date.now(), isManual: true } as const
-    return this.#deps.intake.submitAudited(scheduledCall(fn, schedule, start), audit)
+    return this.#deps.intake.submitAudited(this.#callOf(fn, schedule, start), audit)
+  }
+
+  #callOf(fn: Fn, schedule: Schedule, start: Start): Submission {
+    return scheduledCall(fn, schedule, start, this.#deps.originOf(fn.id))
   }
 
   /** The ids of the unfinished calls that the clock started for a schedule, oldest first. */
@@ -85,12 +99,17 @@ export class ScheduledStarts {
   }
 
   /** The ids of a schedule's latest calls, including those that a user started, newest first. */
-  async latest(fnId: string, name: string, count: number): Promise<string[]> {
+  async latest(
+    fnId: string,
+    name: string,
+    count: number,
+    which: 'all' | 'failed' = 'all',
+  ): Promise<string[]> {
     const { queue } = this.#deps
     const ids: string[] = []
     let after: string | undefined = ''
     for (let scanned = 0; after !== undefined && scanned < scannedMax; scanned += scannedPerTurn) {
-      const page = queue.list(fnId, 'all', scannedPerTurn, after)
+      const page = queue.list(fnId, which, scannedPerTurn, after)
       for (const { id } of page) {
         const head = queue.request(id)?.head
         if (head === undefined || scheduleNameIn(decodeHead(head)) !== name) continue

@@ -8,8 +8,10 @@ import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { hostSetting } from '../../model/routing/hosts.ts'
 import { patternOf } from '../../model/routing/patterns.ts'
 import {
+  isCommandSchedule,
   isExtendedSchedule,
   isScheduleKey,
+  scheduledCommandsSince,
   schedulePrefix,
 } from '../../model/schedules/schedule.ts'
 import { type ObjectKind, settingPrefix, settingVersions } from '../../model/settings.ts'
@@ -175,6 +177,8 @@ function settingFeatures(kind: ObjectKind, written: Annotations, old: Annotation
     .filter(([key, text]) => key.startsWith(settingPrefix) && !isRemoval(text) && old[key] !== text)
     .map(([key, text]) => {
       const isSchedule = isScheduleKey(key)
+      if (isSchedule && isCommandSchedule(text))
+        return { name: 'schedules with a command', since: scheduledCommandsSince }
       if (isSchedule && isExtendedSchedule(text)) {
         const name =
           'schedules with more than cron, zone and body, a step like 5/15, or over 512 bytes'

@@ -6,7 +6,7 @@ const fn = {}
 const fnWithVolume = { holdsState: true }
 const service = { isService: true }
 const database = { isService: true, holdsState: true }
-const purposes: Purpose[] = ['instance', 'trial', 'worker', 'release', 'exec']
+const purposes: Purpose[] = ['instance', 'trial', 'worker', 'release', 'exec', 'schedule']
 
 const purposesWith = (subject: object, rule: keyof Policy) =>
   purposes.filter(purpose => policyOf(subject, purpose)[rule])

@@ -1,10 +1,8 @@
 /** Follows django.md, and then nightly-command.md, which adds to the same project. */
 import { expect, setDefaultTimeout, test } from 'bun:test'
-import { until } from '../../until.ts'
-import { Receiver } from '../../webhook/receiver.ts'
 import { install } from './images.ts'
 import { Page } from './page.ts'
-import { fieldOf, Reader, recipeMs, startServer, waitMs } from './reader.ts'
+import { fieldOf, Reader, recipeMs, startServer } from './reader.ts'
 
 setDefaultTimeout(recipeMs)
 
@@ -44,27 +42,20 @@ async function followNightlyCommand(reader: Reader): Promise<void> {
   await reader.run(page.take('Run it once'))
   await sql(addExpired)
 
-  reader.write(page.files('nightly.py'))
-  reader.write({ 'app.yaml': `${await reader.run('cat app.yaml')}\n${page.file('app.yaml')}` })
-  const deployed = await reader.run(page.take('Schedule it'))
-  expect(deployed).toMatch(/cleanup.*Europe\/Berlin/)
-  expect(deployed).not.toContain('warning:')
-  const { id } = JSON.parse(await reader.run('fnd fns show polls/nightly --json'))
-  expect(await reader.statusOf(`https://fn.example.com/invoke/${id}`, '-X POST')).toBe(401)
+  expect(await reader.run(page.take('Schedule it'))).toMatch(/cleanup.*Europe\/Berlin/)
+  // The block belongs to the service `web`, and the file that results has the same schedule.
+  const project = await reader.run('cat app.yaml')
+  reader.write({ 'app.yaml': project.replace(/^ {2}web:\n/m, `$&${page.file('app.yaml')}\n`) })
+  expect(await reader.run('fnd diff')).toContain('no changes')
 
   const [start, inspect] = [page.take('Try it now'), page.take('Try it now')]
   await reader.run(start)
   await reader.waitFor(inspect, /\bdone\b/)
   await sql(`${addExpired}; DROP TABLE django_session`)
 
-  await using chat = new Receiver()
-  const hook = { 'https://chat.example.com/hooks/abc': chat.url }
-  await reader.run(page.take('Get a message when it fails', hook))
   await reader.run(start)
-  const message = await until(() => chat.messages[0], 'the failure is posted', waitMs)
-  expect(message.text).toBe('The nightly cleanup of polls has failed.')
-  expect(chat.contentType).toStartWith('application/json')
   await reader.waitFor(inspect, /\bfailed\b.*"django_session" does not exist/s)
+  expect(await reader.run(page.take('When it fails'))).toContain('schedule cleanup of polls/web')
   page.expectAllUsed()
 }
 

@@ -4,7 +4,9 @@ import { readFileSync } from 'node:fs'
 import type { BundleContent, BundleFile } from '../../../bundler/bundle.ts'
 import type { CodeOptions } from '../../../bundler/content.ts'
 import type { Platform } from '../../../bundler/native/binary.ts'
+import type { DeclaredSchedule } from '../../../bundler/schedules.ts'
 import { functionSettings } from '../../../model/function-settings.ts'
+import { scheduledCommandsSince } from '../../../model/schedules/schedule.ts'
 import {
   bundleFeatures,
   isOwnScript,
@@ -84,8 +86,12 @@ export function hasImageServices(client: FndClient): Promise<boolean> {
 }
 
 /** Command version 6 introduced the field `platform` of a schedule. */
-export function adoptsSchedules(client: FndClient): Promise<boolean> {
-  return hasCommandVersion(client, 6)
+export function adoptsSchedules(
+  client: FndClient,
+  declared: readonly DeclaredSchedule[],
+): Promise<boolean> {
+  const hasCommand = declared.some(({ fields }) => fields.command !== undefined)
+  return hasCommandVersion(client, hasCommand ? scheduledCommandsSince : 6)
 }
 
 export async function hasCommandVersion(client: FndClient, version: number): Promise<boolean> {

@@ -59,13 +59,19 @@ function conflictOf(
 ): string | undefined {
   const error = scheduleError(key, fields)
   if (error !== undefined) return `it ${error}`
-  const callOf = (one: ScheduleFields) => `${fieldsOf(standardCron(one))} ${one.path}`.toUpperCase()
+  // Earlier releases advised serving such a command at a path, so any schedule at its times counts.
+  const pathOf = (one: ScheduleFields) => (fields.command === undefined ? one.path : '')
+  const callOf = (one: ScheduleFields) =>
+    `${fieldsOf(standardCron(one))} ${pathOf(one)}`.toUpperCase()
   const [same] = own.find(([other, one]) => other === key || callOf(one) === callOf(fields)) ?? []
   return same && `your schedule ${same.slice(schedulePrefix.length)} replaces it`
 }
 
-function leftOutNote({ file, fields: { cron, path } }: DeclaredSchedule, reason: string): string {
-  const target = path === undefined ? '' : ` for ${path}`
+function leftOutNote(
+  { file, fields: { cron, path, command = path } }: DeclaredSchedule,
+  reason: string,
+): string {
+  const target = command === undefined ? '' : ` for ${command}`
   return printable(`left out: the schedule "${cron}"${target} in ${file}, because ${reason}`)
 }
 
@@ -77,7 +83,8 @@ export async function adoptSchedules(
   label: string,
 ): Promise<ShownAnnotations> {
   const isStaged = (percentOf(options) ?? 100) < 100
-  const isTooOld = adoption.declared.length > 0 && !(await adoptsSchedules(client))
+  const isTooOld =
+    adoption.declared.length > 0 && !(await adoptsSchedules(client, adoption.declared))
   const obstacle = adoption.obstacle ?? (isTooOld ? tooOldText : undefined)
   const { annotations, notes } = planAdoption({ ...adoption, isPruned, isStaged, obstacle })
   for (const note of notes) terminal.note(label + note)

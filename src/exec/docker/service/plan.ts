@@ -53,7 +53,11 @@ export function commandOf(
 }
 
 /** Like `docker exec`, it bypasses the entry point. A single word with a space is for a shell. */
-export function oneOffCommandOf(words: readonly string[], line: string): ServicePlan['command'] {
+export function oneOffCommandOf(
+  words: readonly string[] | undefined,
+  line: string,
+): ServicePlan['command'] {
+  if (words === undefined) return { Entrypoint: wordsOf(line.trim(), 'SIGTERM') }
   const isLine = words.length === 1 && /\s/.test(words[0] ?? '')
   return { Entrypoint: isLine ? ['/bin/sh', '-c', line] : [...words] }
 }

@@ -160,7 +160,7 @@ export class ContainerServices {
       // `fnd exec` bypasses the image's own init, so its command always needs one.
       needsInit:
         (oneOff !== undefined || spec.service?.hasInit !== false) && needsInit(command, image),
-      input: oneOff && (oneOff.terminal === undefined ? 'pipe' : 'terminal'),
+      input: oneOff?.stdio && (oneOff.terminal === undefined ? 'pipe' : 'terminal'),
     }
   }
 

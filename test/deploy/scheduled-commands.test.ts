@@ -1,0 +1,224 @@
+/** Schedules that run a command, and the requests of those that do not. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
+import { Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
+import type { Files } from './base-workspace.ts'
+import { Workspace } from './workspace.ts'
+
+setDefaultTimeout(180_000)
+
+const waitMs = 60_000
+const never = '0 0 1 1 *'
+let fnd: Fnd
+/** A job runs for as long as the test holds its request here. */
+const held = new Map<string, PromiseWithResolvers<Response>[]>()
+let gate: Bun.Server<undefined>
+
+beforeAll(async () => {
+  fnd = await Fnd.start()
+  gate = Bun.serve({
+    port: 0,
+    idleTimeout: 0,
+    fetch({ url }) {
+      const callId = new URL(url).pathname.slice(1)
+      const response = Promise.withResolvers<Response>()
+      held.set(callId, [...(held.get(callId) ?? []), response])
+      return response.promise
+    },
+  })
+})
+
+afterAll(async () => {
+  await fnd[Symbol.asyncDispose]()
+  await gate.stop(true)
+})
+
+const server = (handler: string) =>
+  `require('http').createServer((req, res) => { ${handler} }).listen(process.env.PORT)`
+
+function shop(app: string, fields = '', more: Files = {}, node = fnd) {
+  const work = new Workspace(node, {
+    'server.js': server(`res.end('v1')`),
+    'job.js': `const { FN_CALL_ID, FND_SCHEDULE, WORD } = process.env
+      console.log('job', FND_SCHEDULE, WORD)
+      fetch('${gate.url}' + FN_CALL_ID).then(one => one.text()).then(code => process.exit(+code))`,
+    'app.yaml': `name: ${app}
+config: { WORD: tea }
+services:
+  web:
+    code: .
+    start: node server.js
+    schedules:
+      digest: { cron: '${never}', command: node job.js }
+    ${fields}`,
+    ...more,
+  })
+  const path = `${app}/web`
+  const stateOf = (id: string) => node.api('GET', `/fnd/v1/calls/${id}`)
+  const began = (id: string, count = 1) =>
+    until(() => held.get(id)?.[count - 1], `run ${count} has begun`, waitMs)
+  const enqueue = async (): Promise<string> => (await work.json(`schedules run ${path}`)).call_id
+  return Object.assign(work, {
+    path,
+    began,
+    enqueue,
+    async begin() {
+      const id = await enqueue()
+      const run = await began(id)
+      return { id, exit: (code: number) => run.resolve(new Response(String(code))) }
+    },
+    ended: (id: string) =>
+      until(
+        async () => {
+          const call = await stateOf(id)
+          return ['done', 'failed', 'cancelled'].includes(call.state) && call
+        },
+        'the call has ended',
+        waitMs,
+      ),
+  })
+}
+
+test('a failure is final, logged under its call, and reported until a success', async () => {
+  using work = shop('failing')
+  expect(await work.ok('deploy')).toContain('runs node job.js')
+  const first = await work.begin()
+  first.exit(3)
+  expect(await work.ended(first.id)).toMatchObject({
+    state: 'failed',
+    attempts: [{ error: 'The command ended with exit code 3' }],
+  })
+  const status = await work.ok('status')
+  expect(status).toContain('the last run of schedule digest of failing/web has failed')
+  const [, logs = '', redrive = ''] = /fnd (logs \w+);.*fnd (calls redrive \w+)/s.exec(status) ?? []
+  expect(await work.ok(logs)).toMatch(/job digest tea\n.*the command ended with exit code 3/s)
+
+  await work.ok(redrive)
+  ;(await work.began(first.id, 2)).resolve(new Response('0'))
+  expect((await work.ended(first.id)).state).toBe('done')
+  expect(await work.ok('status')).not.toContain('of failing/web')
+})
+
+test('a timeout and a cancellation stop the command', async () => {
+  using work = shop('stopped')
+  await work.ok('deploy')
+  const { id } = await work.begin()
+  await work.ok(`calls cancel ${id}`)
+  const says = (text: string) => async () => (await work.ok(`logs ${work.path}`)).includes(text)
+  await until(says('stopping the command: the call was cancelled'), 'it is stopped', waitMs)
+
+  await work.ok(`fns update ${work.path} --async-timeout 2s`)
+  expect((await work.ended(await work.enqueue())).attempts).toMatchObject([
+    { error: 'The command ran for more than 2 seconds; raise --async-timeout' },
+  ])
+})
+
+test('a deploy leaves the run alone', async () => {
+  using work = shop('deployed')
+  await work.ok('deploy')
+  const run = await work.begin()
+  work.write({ 'server.js': server(`res.end('v2')`) })
+  await work.ok('deploy')
+  expect(await work.get('/t/deployed/web/')).toBe('v2')
+  run.exit(0)
+  expect(await work.ended(run.id)).toMatchObject({ state: 'done', attempts: [{ status: 200 }] })
+})
+
+test.each([
+  ['rollout', {}],
+  ['release', { Procfile: 'release: true\n' }],
+])('a %s that needs the volume waits for the run, while the site serves', async (app, files) => {
+  using work = shop(app, 'volumes: [data]', files)
+  await work.ok('deploy')
+  const run = await work.begin()
+  work.write({ 'server.js': server(`res.end('v2')`) })
+  const deploy = work.start('deploy')
+  await deploy.prints(`to stop the command: fnd calls cancel ${run.id}`)
+  expect(await work.get(`/t/${app}/web/`)).toBe('v1')
+  run.exit(0)
+  expect(await deploy.ended).toStartWith('0 ')
+  expect(await work.get(`/t/${app}/web/`)).toBe('v2')
+  expect(await work.ended(run.id)).toMatchObject({ state: 'done', attempts: [{ status: 200 }] })
+})
+
+test('a run begins again after its volume has moved, or its node was lost', async () => {
+  await using cluster = await LocalCluster.start(3, { FND_SPARE_WORKERS: '0' })
+  using moved = shop('moved', 'volumes: [data]', {}, cluster.node(0))
+  await moved.ok('deploy')
+  const first = await moved.begin()
+  const { items: nodes } = await cluster.node(0).api('GET', '/fnd/v1/nodes')
+  const { items: volumes } = await cluster.node(0).api('GET', '/fnd/v1/volumes')
+  const other = nodes.find((one: { id: number }) => one.id !== volumes[0].node)
+  await moved.ok(`volumes move moved/web ${other.id}`)
+  ;(await moved.began(first.id, 2)).resolve(new Response('0'))
+  expect(await moved.ended(first.id)).toMatchObject({
+    state: 'done',
+    attempts: [{ error: expect.stringContaining('its volume is moving') }, { status: 200 }],
+  })
+
+  using lost = shop('lost', '', {}, cluster.node(0))
+  await lost.ok('deploy')
+  // The test talks to the first node, so the run must begin on one that can be killed.
+  const drained = [nodes[0].id, nodes[1].id]
+  for (const id of drained) await lost.ok(`nodes drain ${id}`)
+  const { id } = await lost.begin()
+  for (const id of drained) await lost.ok(`nodes undrain ${id}`)
+  await cluster.waitUntilConverged()
+  await cluster.node(2).stop('SIGKILL')
+  ;(await lost.began(id, 2)).resolve(new Response('0'))
+  expect((await lost.ended(id)).state).toBe('done')
+})
+
+test("app.json's cron runs once for a directory, however many services it has", async () => {
+  const cron = [{ schedule: never, command: 'node job.js', concurrency_policy: 'forbid' }]
+  const service = '{ code: ., start: node server.js }'
+  using work = shop('dokku', '', {
+    'app.json': JSON.stringify({ cron }),
+    'app.yaml': `name: dokku\nservices:\n  web: ${service}\n  admin: ${service}\n`,
+  })
+  await work.ok('deploy')
+  expect(await work.json('schedules list dokku/admin')).toEqual([])
+  expect(await work.json('schedules list dokku/web')).toMatchObject([
+    { command: 'node job.js', overlap: 'skip', platform: 'dokku' },
+  ])
+  const run = await work.begin()
+  run.exit(0)
+  expect((await work.ended(run.id)).state).toBe('done')
+})
+
+test('a static site gets no scheduled command', async () => {
+  using work = new Workspace(fnd, { 'index.html': 'hello' })
+  await work.ok('deploy . --app site --name www')
+  const { code, stderr } = await work.run('schedules add site/www @daily --command true')
+  expect(stderr).toContain('www is a static site, so its schedule 1 cannot run a command')
+  expect(code).not.toBe(0)
+})
+
+test("a request has a visitor's host, and a redirect fails it with a hint that works", async () => {
+  const yaml = (headers: string) => `name: secure
+services:
+  web:
+    code: .
+    start: node server.js
+    host: shop.example
+    schedules: { task: { cron: '${never}', ${headers} } }`
+  using work = shop('secure', '', {
+    'app.yaml': yaml(''),
+    'server.js': server(`const { host, 'x-forwarded-proto': scheme } = req.headers
+      if (scheme === 'https') return res.end(host)
+      res.writeHead(301, { location: 'https://' + host + req.url + '?key=secret' }).end()`),
+  })
+  await work.ok('deploy')
+  const error =
+    'The function redirected the schedule with status 301 to https://shop.example/. ' +
+    'If the app insists on HTTPS, give the schedule the header "X-Forwarded-Proto: https"'
+  expect(await work.ended(await work.enqueue())).toMatchObject({
+    state: 'failed',
+    attempts: [{ status: 301, error }],
+  })
+  work.write({ 'app.yaml': yaml('headers: { X-Forwarded-Proto: https }') })
+  await work.ok('deploy')
+  expect((await work.ended(await work.enqueue())).state).toBe('done')
+  expect(await work.ok('status')).not.toContain('of secure/web')
+})
