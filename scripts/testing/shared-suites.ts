@@ -74,6 +74,7 @@ export const sharedSuites: readonly Job[] = [
   cases('faults/production'),
   cases('faults/scaling'),
   cases('faults/services'),
+  cases('faults/starts'),
   cases('faults/uptime'),
   cases('faults/volumes'),
 ]
