@@ -50,7 +50,7 @@ export function releasesApi(
     if (draft.redis === 'enable') await enableRedis(own, draft)
     // The state may change while this deploy waits for its turn.
     const makePlan = (): ReleasePlan => {
-      const { app, fns, commands } = new Plan(own, input)
+      const { app, fns, commands } = new Plan(own, draft.input)
       own.visit.check({ type: 'batch', commands })
       return { app, fns: fns.filter(({ name }) => names.includes(name)) }
     }

@@ -67,13 +67,14 @@ export function singleDeploysApi(shared: Deps): RouteHandlers {
       // Clients of earlier releases do not ask for a check, but rely on one.
       const check = body.check ?? trial?.isPostponed === true
       if (check) holdConnection(request)
-      const told = {
+      // The body says what the trial start has found, which may have run on another node.
+      const found = {
         ...(trial?.asFunction && trial),
         isApp: body.is_app === true,
         isPostponed: true,
       }
       const input = { ...projectOf(body), check }
-      const tried = { input, trials: new Map([[body.name ?? '', told]]) }
+      const tried = { input, trials: new Map([[body.name ?? '', found]]) }
       const { functions, error } = await commitProject(deps, tried, ids)
       if (error !== undefined) return storedFailure(request, error)
       assert(functions[0], 'the project has one function')

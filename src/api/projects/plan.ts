@@ -186,7 +186,8 @@ export class Plan {
     const fn = old === undefined ? this.#createFn(wanted) : this.#updateFn(wanted, old)
     if (fn !== old || this.input.is_single || this.changes[0]?.kind === 'app')
       this.changedFns.push(fn)
-    checkFnStarts(this.#deps, this.app, fn)
+    // A rule checks this too, but its error would not say which of several functions is meant.
+    if (!this.input.is_single) checkFnStarts(this.#deps, this.app, fn)
     this.fns.push(fn)
     return fn
   }

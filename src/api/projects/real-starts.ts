@@ -2,7 +2,7 @@
  * A service that holds state has no trial start, because what a start writes cannot be taken back.
  * Its deploy is stored first, and then checks the real start in the same way.
  */
-import { FndError } from '../../base/errors.ts'
+import { FndError, ignoreOperational } from '../../base/errors.ts'
 import { commandsSetting } from '../../model/images/service.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import { notice } from '../../model/notices.ts'
@@ -113,7 +113,10 @@ async function waitForRollout(
   { fn, signal }: StartQuery,
 ): Promise<Attempt<never>> {
   const rollout = state.rollout(fn.id)
-  if (rollout === undefined || (await rollouts.waitFor([fn.id], signal)) === 'done') return {}
+  if (rollout === undefined) return {}
+  // The loss of the leader fails no deploy: the client goes on following the rollout.
+  const end = await rollouts.waitFor([fn.id], signal).catch(ignoreOperational)
+  if (end !== 'failed') return {}
   // With another id, the failure is that of a later change.
   const own = (await rollouts.list(fn.appId)).find(
     one => one.fn_id === fn.id && one.id === rollout.id,

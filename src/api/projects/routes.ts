@@ -6,11 +6,12 @@
 
 import { FndError } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
+import { functionMemoryMbMax } from '../../model/function-settings.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
 import type { ProjectChange, ProjectInput } from '../../wire/deploys.ts'
 import type { JsonResponse } from '../../wire/route.ts'
 import { appOf, type WithVisit, withVisit } from '../admin.ts'
-import type { ModeDeps } from '../deploy/image-mode.ts'
+import { type ModeDeps, withOwnCommand } from '../deploy/image-mode.ts'
 import { errorResponseTo } from '../errors.ts'
 import { changeRedis, redisCommand } from '../functions/redis.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -67,7 +68,13 @@ export function storedFailure(request: Request, error: FndError): JsonResponse<n
 export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Plan> {
   await deps.readBarrier.linearize()
   await fetchBundles(deps, input.functions)
-  return new Plan(deps, input)
+  // The rules would refuse so much memory for a function before a trial start could tell.
+  const functions = input.functions.map(fn =>
+    fn.detect && (fn.memory ?? 0) > functionMemoryMbMax
+      ? { ...withOwnCommand(fn), is_app: true, detect: false }
+      : fn,
+  )
+  return new Plan(deps, { ...input, functions })
 }
 
 export function checkPlan(deps: Deps, draft: Plan): void {

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { functionMemoryMbMax } from '../../../src/model/function-settings.ts'
 import { commandVersion } from '../../../src/store/state/codec.ts'
 import { type Harness, openApi } from '../harness.ts'
 
@@ -64,4 +65,35 @@ test('concurrent deploys of one function all return the same objects', async () 
   )
   expect(answers.map(({ status }) => status)).toEqual([200, 200, 200, 200, 200])
   expect(new Set(answers.map(({ body }) => body.fn.id + body.trigger.id)).size).toBe(1)
+})
+
+test('an image with more memory than a function may have is tried as a service', async () => {
+  await using own = await openApi({ tryStart: async () => ({ isApp: true, status: 200 }) })
+  await own.store.state.propose({ type: 'cluster.version', version: commandVersion })
+  const fn = { name: 'big', image, memory: functionMemoryMbMax + 1 }
+  expect((await own.call('POST', '/fnd/v1/trials?app=a&detect=true', fn)).status).toBe(200)
+  for (const isSingle of [true, false]) {
+    const functions = [{ ...fn, detect: true }]
+    const project = { name: `app-${isSingle}`, is_single: isSingle, check: true, functions }
+    const { status, body } = await own.call('POST', '/fnd/v1/projects', project)
+    expect([status, body.functions?.[0].trigger.source]).toEqual([200, '/big/*'])
+    expect(body.functions[0].fn.annotations).toHaveProperty(['fnd.io/commands'])
+  }
+})
+
+test('a single project finds its trigger by the path, and a project file by the name', async () => {
+  await using own = await openApi()
+  await own.store.state.propose({ type: 'cluster.version', version: commandVersion })
+  const send = (fields: object, isSingle: boolean) => {
+    const functions = [{ name: 'f', image, ...fields }]
+    return own.call('POST', '/fnd/v1/projects', { name: 'a', is_single: isSingle, functions })
+  }
+  const triggers = ['f', 'by-hand'].map(name => ({ name, source: `/${name}` }))
+  await send({ triggers }, false)
+  const { body } = await send({ source: '/by-hand' }, true)
+  expect(body.functions[0].trigger).toMatchObject({ name: 'by-hand', source: '/by-hand' })
+  expect(body.changes).toMatchObject([{ action: 'update', kind: 'function' }])
+  const { items } = (await own.call('GET', '/fnd/v1/audit?action=fn.deploy')).body
+  expect(items[0]).toMatchObject({ app: 'a', object: 'f', summary: '' })
+  expect((await send({ source: '/by-hand' }, false)).body.code).toBe('trigger-source-exists')
 })

@@ -58,9 +58,12 @@ export function openOldRelease(session: Session, request: DeployRequest, signal:
   })
 }
 
-/** Trial starts add to the annotations of the uploaded functions. */
+/**
+ * Trial starts add to the annotations of the uploaded functions. An upgraded node of the cluster
+ * must not try Node a second time.
+ */
 function projectBodyOf({ body, fns }: DeployRequest): ProjectBody {
-  const functions = body.functions.map((one, at) => ({
+  const functions = body.functions.map(({ try_node: _, ...one }, at) => ({
     ...one,
     annotations: { ...one.annotations, ...fns[at]?.annotations },
   }))
@@ -70,7 +73,7 @@ function projectBodyOf({ body, fns }: DeployRequest): ProjectBody {
 function deployBodyOf(request: DeployRequest): BodyOf<'POST /fnd/v1/deploys'> {
   const { name: app, percent, functions } = projectBodyOf(request)
   assert(functions[0], 'the project has one function')
-  const { triggers, detect: _, try_node: _tryNode, ...fn } = functions[0]
+  const { triggers, detect: _, ...fn } = functions[0]
   return { ...fn, app, percent, has_trigger: triggers === undefined }
 }
 
