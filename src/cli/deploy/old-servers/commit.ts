@@ -85,7 +85,9 @@ async function tryStart(session: Session, request: DeployRequest): Promise<Trial
   if (isUnknown && !(await hasImageServices(client))) return {}
   using _ = terminal.interrupts.explain(() => 'nothing was deployed')
   const trial = await sendWithNodeSwitch<Trial>(session, request, async () => {
-    const { app, host, ...body } = deployBodyOf(request)
+    const { app, host, ...fields } = deployBodyOf(request)
+    // Before 0.5.0, a trial start refuses the empty digest that the deploy sends.
+    const body = { ...fields, annotations: fn.annotations }
     const hosts = [host || []].flat().map(one => one.toLowerCase().replace(/\/.*/s, ''))
     const query = { app, detect: isUnknown ? 'true' : undefined, host: hosts.join() || undefined }
     const response = await client.open('POST /fnd/v1/trials', { query, body })
