@@ -21,6 +21,8 @@ export interface FnSpec {
   readonly fnId: string
   /** Set for instances of one version, whose load is counted apart from the function's. */
   readonly routeId?: string
+  /** The number of the function's version, for its log and its history. It is not in `key`. */
+  readonly version?: number | undefined
   readonly fnName: string
   readonly appId: string
   readonly appName: string

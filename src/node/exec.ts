@@ -127,11 +127,16 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     }),
   )
   const specs = new Specs(cluster, config.docker.pauseAfterMs)
-  const resumeLog: ResumeLog = async ({ fnId }, instanceId, kept) => {
+  const resumeLog: ResumeLog = async (label, instanceId, kept) => {
+    const { fnId, process } = label
     const route = store.routes.fnById(fnId)
     const spec = route && specs.of(route)
     if (spec !== undefined) {
-      output.open(instanceId, spec, syslog.copyFor(spec, instanceId))
+      // The container may run another version than the one that serves now.
+      const own = store.versions.byId(label.routeId)
+      const candidates = own ? [own, withoutRollout(own)].map(one => specs.of(one)) : []
+      const version = candidates.find(one => one.lastingKey === label.version)?.version
+      output.open(instanceId, { ...spec, process, version }, syslog.copyFor(spec, instanceId))
       await storeMissedOutput(output, { fnId, instanceId }, kept, performance.timeOrigin)
     }
     return { [Symbol.dispose]: () => output.close(instanceId) }

@@ -31,6 +31,8 @@ interface Supervised {
   readonly report: ProcessReport
   /** The key of the spec that it runs. */
   version: string | undefined
+  /** The function's version in the present or the last run, for the log. */
+  versionNumber?: number | undefined
   /** Those of its version. */
   crashes: CrashTracker
   /** The present run has lasted long enough for a rollout. */
@@ -219,7 +221,7 @@ export class Supervisor {
     const delayMs = backoffMs(one.crashes.earlyEnds, backoffMsMin, backoffMsMax)
     const text = `${report.name} ended with ${reason}; restarting it in ${delayMs / 1000} s`
     this.#deps.log.warn({ app: app.name, fn: fn.name, fn_id: fn.id }, text)
-    this.#note(report, text)
+    this.#note(one, text)
     await withTimeout(this.#clock, interrupted, delayMs)
   }
 
@@ -236,6 +238,7 @@ export class Supervisor {
     void interrupted.then(() => starting.abort())
     try {
       const spec = exec.specs.of(route)
+      one.versionNumber = spec.version
       const process = await exec.starter.startCommand({
         spec,
         purpose: 'worker',
@@ -245,7 +248,7 @@ export class Supervisor {
         reservation: one.reservation,
         onPrepared: () => {
           if (exec.docker.driver.survivors.hasProcess(spec, report.name)) return
-          this.#note(report, `starting ${report.name}`)
+          this.#note(one, `starting ${report.name}`)
         },
       })
       one.startedMs = this.#clock.monotonicMs()
@@ -255,14 +258,14 @@ export class Supervisor {
       const exit = await Promise.race([process.exited, interrupted])
       const { stopReason } = process.sandboxed
       if (exit !== undefined) {
-        if (stopReason) this.#note(report, `stopped ${report.name}, because ${stopReason}`)
+        if (stopReason) this.#note(one, `stopped ${report.name}, because ${stopReason}`)
         return { reason: exitText(exit), output: process.output(), isFailure: exit.code !== 0 }
       }
       if (exec.staysRunning(spec, 'worker')) return undefined
       report.state = 'stopping'
-      this.#note(report, `stopping ${report.name}, because ${this.#whyStopped(one)}`)
+      this.#note(one, `stopping ${report.name}, because ${this.#whyStopped(one)}`)
       const { fn } = this.#formations.get(report.fnId)?.route ?? route
-      await this.#stopProcess(report, process, stopTimeoutMsOf(fnSettings(fn.annotations)))
+      await this.#stopProcess(one, process, stopTimeoutMsOf(fnSettings(fn.annotations)))
       return undefined
     } catch (error) {
       if (!(error instanceof FndError)) throw error
@@ -290,7 +293,7 @@ export class Supervisor {
     }
   }
 
-  async #stopProcess(id: ProcessId, process: ServiceProcess, graceMs: number): Promise<void> {
+  async #stopProcess(one: Supervised, process: ServiceProcess, graceMs: number): Promise<void> {
     const signalledMs = this.#clock.monotonicMs()
     this.#stopping.add(process)
     await process.stop(graceMs)
@@ -303,7 +306,10 @@ export class Supervisor {
       tookMs < graceMs && this.#deps.isDraining()
         ? 'fnd is stopping, and FND_DRAIN_TIMEOUT has passed'
         : 'raise --stop-timeout if it needs longer'
-    this.#note(id, `killed ${id.name} ${Math.round(tookMs / 1000)} s after SIGTERM; ${advice}`)
+    this.#note(
+      one,
+      `killed ${one.report.name} ${Math.round(tookMs / 1000)} s after SIGTERM; ${advice}`,
+    )
   }
 
   #whyStopped({ report, version }: Supervised): string {
@@ -318,13 +324,14 @@ export class Supervisor {
   }
 
   /** Adds a line to the function's log. */
-  #note({ fnId }: ProcessId, text: string): void {
+  #note({ report, versionNumber }: Supervised, text: string): void {
+    const { fnId, name } = report
     const { output, logSourceOf } = this.#deps.exec
     const source = logSourceOf(fnId)
     if (source === undefined) return
     const id = `supervisor ${fnId}`
-    output.open(id, source)
-    void output.output(id, 'stderr', Buffer.from(`fnd: ${text}\n`))
+    output.open(id, { ...source, process: name, version: versionNumber })
+    output.note(id, text)
     output.close(id)
   }
 }

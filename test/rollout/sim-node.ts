@@ -23,7 +23,10 @@ export interface Machine {
 
 export function specsOf(db: StateDb): Specs {
   // Functions that run from images need no bundles.
-  return new Specs({ store: { state: queriesOf(db.rows) } } as never, Infinity)
+  return new Specs(
+    { store: { state: queriesOf(db.rows), versions: { numberOf: () => undefined } } } as never,
+    Infinity,
+  )
 }
 
 export function isBroken({ image, env, secrets }: FnSpec): boolean {

@@ -68,6 +68,10 @@ export class Specs {
   }
 
   of(route: FnRoute): FnSpec {
+    return { ...this.#build(route), version: this.#cluster.store.versions.numberOf(route) }
+  }
+
+  #build(route: FnRoute): FnSpec {
     const { app, fn, id } = this.#withLentPaths(served(route))
     const hash = bundleHashOf(route)
     const manifest = this.#manifestOf(route)

@@ -113,8 +113,14 @@ test('with many layers, --disk counts what is written, but not a change of owner
   await runIn(fn_id, 'echo row > /app/shop.db')
   await logs('layered', '/app/shop.db')
   expect(await work.ok('logs layered/web')).not.toContain('wrote more than')
+  await runIn(fn_id, 'head -c 3600000 /app/lib/large > /app/access.log')
+  const warning = /layered\/web has used 8\d% of its --disk .* is \/app\/access.log \(3 MiB\)/
+  await until(async () => warning.test((await work.run('status')).stdout), 'the warning', 60_000)
   await runIn(fn_id, 'cp -p /app/lib/large /app/lib/copy')
   await logs('layered', 'wrote more than 4 MiB')
+  expect(await work.ok('logs layered/web --show-process')).toContain(
+    '[web v1] fnd: its largest file is /app/lib/copy',
+  )
   // It would start again, and another test counts the daemon's starts.
   await work.ok('stop layered/web')
 })

@@ -3,11 +3,14 @@
  * function are read at the first call that needs one, and follow its changes from then on.
  */
 
+import type { Fn } from '../../../model/objects.ts'
 import { hasTcpPorts } from '../../../model/private-ports.ts'
 import { hasVolume } from '../../../model/volume-settings.ts'
-import { asVersion, type Version } from '../kinds/versions.ts'
+import { asVersion, contentOf, type Version } from '../kinds/versions.ts'
 import type { FnRoute, Reads } from '../state.ts'
 import type { RouteTable } from './routes.ts'
+
+type VersionReads = Pick<Reads, 'versions' | 'currentVersion' | 'splitFns'>
 
 interface LoadedVersions {
   readonly routes: ReadonlyMap<string, FnRoute>
@@ -24,12 +27,14 @@ export function versionRouteId(fnId: string, version: number): string {
 
 export class VersionRoutes {
   readonly #routes: RouteTable
-  readonly #reads: Pick<Reads, 'versions' | 'splitFns'>
+  readonly #reads: VersionReads
   readonly #loaded = new Map<string, LoadedVersions>()
   readonly #listeners: Listener[] = []
+  /** Every change makes a new function object, so no entry gets stale. */
+  readonly #numbers = new WeakMap<Fn, number>()
   #split: ReadonlySet<string> = new Set()
 
-  constructor(routes: RouteTable, reads: Pick<Reads, 'versions' | 'splitFns'>) {
+  constructor(routes: RouteTable, reads: VersionReads) {
     this.#routes = routes
     this.#reads = reads
     this.readShares()
@@ -49,6 +54,33 @@ export class VersionRoutes {
   byId(id: string): FnRoute | undefined {
     const at = id.indexOf('@')
     return at < 0 ? this.#routes.fnById(id) : this.#load(id.slice(0, at))?.routes.get(id)
+  }
+
+  /**
+   * The number of the version that a route runs. For a function that a deploy has not stored yet,
+   * it is the number that the deploy will give it. Undefined if an old release began its rollout.
+   */
+  numberOf({ id, fn, rollout }: FnRoute): number | undefined {
+    if (id !== undefined) return Number(id.slice(id.indexOf('@v') + 2))
+    if (rollout !== undefined) return rollout.previous.version
+    const number = this.#numbers.get(fn) ?? this.#findNumber(fn)
+    this.#numbers.set(fn, number)
+    return number
+  }
+
+  /** The current version, those with a share, and the one that serves during a rollout. */
+  numbersInUse({ fn, rollout }: FnRoute): number[] {
+    const used = this.#reads.versions(fn).filter(one => one.isCurrent || one.percent > 0)
+    return [...used.map(one => one.number), rollout?.previous.version ?? []].flat()
+  }
+
+  #findNumber(fn: Fn): number {
+    const stored = this.#routes.fnById(fn.id)?.fn
+    if (stored === undefined) return 1
+    const isLike = (content: Version['content']) => Bun.deepEquals(content, contentOf(fn))
+    if (isLike(contentOf(stored))) return this.#reads.currentVersion(stored).number
+    const [newest] = this.#reads.versions(stored) as [Version]
+    return isLike(newest.content) ? newest.number : newest.number + 1
   }
 
   /** The versions besides the current one that have a share of the calls. */
