@@ -17,7 +17,7 @@ import { isStopped } from '../model/services/stopped.ts'
 import type { NodeId } from '../raft/core/types.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { type Backlog, noBacklog } from './backlogs.ts'
-import { type Figures, merge, mergeInto, noFigures } from './figures.ts'
+import { errorsOutside, type Figures, merge, mergeInto, noFigures } from './figures.ts'
 import type { LocalHistory } from './local.ts'
 import { covers, type FunctionsQuery, isQuery, type Query, type SeriesQuery } from './query.ts'
 import { type Activity, type Rank, rankOf, worstFirst } from './ranking.ts'
@@ -32,6 +32,8 @@ export interface ClusterHistoryDeps {
   /** Reads the queue, and records its depth in the current minute. */
   readonly sampleQueue: () => Promise<ReadonlyMap<string, Backlog>>
   readonly routeOf: (fnId: string) => FnRoute | undefined
+  /** The numbers of the function's versions that get calls, or are about to. */
+  readonly versionsInUse: (route: FnRoute) => readonly number[]
 }
 
 interface Sources {
@@ -102,8 +104,10 @@ export class ClusterHistory {
     await inSlices(new Set([...found.keys(), ...backlogs.keys()]), fnId => {
       const route = this.#deps.routeOf(fnId)
       if (route === undefined || !covers(query, fnId, route.app.id)) return
+      const figures = found.get(fnId) ?? noFigures
       const activity = {
-        figures: found.get(fnId) ?? noFigures,
+        figures,
+        withdrawnErrors: figures.errors && errorsOutside(figures, this.#deps.versionsInUse(route)),
         backlog: backlogs.get(fnId) ?? noBacklog,
         running: running.get(fnId) ?? 0,
         isPaused: policyOf(route.fn.annotations).isPaused === true || isStopped(route.fn),

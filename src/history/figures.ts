@@ -23,6 +23,8 @@ export interface Figures {
   readonly lastException: string
   /** The latency histogram: bucket and count alternate, by ascending bucket. */
   readonly latency: readonly number[]
+  /** A function's version and its errors alternate, by ascending version. Some errors have none. */
+  readonly versionErrors: readonly number[]
 }
 
 export const noFigures: Figures = {
@@ -38,6 +40,7 @@ export const noFigures: Figures = {
   lastErrorMs: 0,
   lastException: '',
   latency: [],
+  versionErrors: [],
 }
 
 /** The middle of a bucket is within 2^(1/16), or 4.5%, of every value in it. Stored on disk. */
@@ -63,6 +66,14 @@ export function percentileMs({ latency }: Figures, share: number): number | unde
   return undefined
 }
 
+/** The errors of versions other than these. */
+export function errorsOutside({ versionErrors }: Figures, versions: readonly number[]): number {
+  let errors = 0
+  for (let at = 0; at < versionErrors.length; at += 2)
+    if (!versions.includes(versionErrors[at] ?? 0)) errors += versionErrors[at + 1] ?? 0
+  return errors
+}
+
 /** Merges periods or nodes. All nodes see the same queue, so its depth is not a sum. */
 export function merge(a: Figures, b: Figures): Figures {
   const { lastError, lastErrorMs, lastException } = b.lastErrorMs > a.lastErrorMs ? b : a
@@ -79,12 +90,13 @@ export function merge(a: Figures, b: Figures): Figures {
     lastErrorMs,
     lastException,
     latency: mergeHistograms(a.latency, b.latency),
+    versionErrors: mergeHistograms(a.versionErrors, b.versionErrors),
   }
 }
 
 /** Merges different functions in the same period on one node. */
 export function addFunction(a: Figures, b: Figures): Figures {
-  return { ...merge(a, b), queueDepth: a.queueDepth + b.queueDepth }
+  return { ...merge(a, b), queueDepth: a.queueDepth + b.queueDepth, versionErrors: [] }
 }
 
 export function mergeInto<K>(all: Map<K, Figures>, key: K, more: Figures, how = merge): void {
@@ -115,7 +127,9 @@ export function encodeFigures(figures: Figures): string {
   const { calls, errors, coldStarts, waitMs, waitMsMax, queueFailures, queueDepth } = figures
   const numbers = [calls, errors, coldStarts, waitMs, waitMsMax, queueFailures, queueDepth]
   const rounded = [...numbers, figures.rateLimited].map(value => Math.round(value * 100) / 100)
-  const { lastError, lastException } = figures
+  const { lastError, lastException, versionErrors } = figures
+  // Released versions accept only numbers at the end, so this list is flat and has its length.
+  if (versionErrors.length > 0) rounded.push(versionErrors.length, ...versionErrors)
   const error = lastException === '' ? lastError : [lastError, lastException]
   return JSON.stringify([figures.latency, error, figures.lastErrorMs, ...rounded])
 }
@@ -148,6 +162,7 @@ export function decodeFigures(text: string): Figures {
     lastErrorMs,
     lastException,
     latency,
+    versionErrors: numbers.slice(10, 10 + (numbers[9] ?? 0)),
   }
 }
 

@@ -4,6 +4,8 @@ import { type Figures, percentileMs } from './figures.ts'
 
 export interface Activity {
   readonly figures: Figures
+  /** Those of its errors that came from versions which no longer get calls. */
+  readonly withdrawnErrors: number
   readonly backlog: Backlog
   /** Its queued calls that are running now. */
   readonly running: number
@@ -22,10 +24,10 @@ const behindFromMs = 10_000
 /** A queue that is this far behind is as bad as a function whose every call fails. */
 const worstBehindMs = 300_000
 
-export function rankOf({ figures, backlog, running, isPaused }: Activity): Rank {
+export function rankOf({ figures, withdrawnErrors, backlog, running, isPaused }: Activity): Rank {
   const { calls, errors, queueFailures } = figures
   // The last attempt of a failed queued call is usually among the errors too.
-  const failures = Math.max(errors, queueFailures)
+  const failures = Math.max(errors, queueFailures) - withdrawnErrors
   // The extra call puts many failures before a single one.
   const failing = failures / (Math.max(calls, failures) + 1)
   // The oldest call may be a long job that is running, with none waiting behind it.

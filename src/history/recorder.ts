@@ -20,6 +20,7 @@ export interface RecorderDeps {
   readonly history: Pick<LocalHistory, 'tallyOf'>
   readonly exceptions: Pick<Exceptions, 'lookupFor'>
   readonly clock: Pick<Clock, 'nowMs'>
+  readonly versionOf: (route: FnRoute) => number | undefined
   readonly onError: (fnId: string) => void
 }
 
@@ -81,12 +82,13 @@ export class Recorder implements CallObserver {
   }
 
   /** The caller of a synchronous call got this error. */
-  failed({ app, fn }: FnRoute, call: FinishedCall, code: ErrorCode): void {
+  failed(route: FnRoute, call: FinishedCall, code: ErrorCode): void {
     if (!countedByReceiver.has(code)) return
+    const { app, fn } = route
     const { queueMs, startMs, runMs } = call.phases(call.respondedMs)
     const tally = this.#deps.history.tallyOf(fn.id, app.id)
     tally.countCall(queueMs + startMs + runMs, code === 'node-lost' ? 0 : queueMs)
-    this.#countError(tally, fn.id, code)
+    this.#countError(tally, fn.id, code, undefined, this.#deps.versionOf(route))
   }
 
   /** The queue did not accept a call. */
@@ -102,9 +104,16 @@ export class Recorder implements CallObserver {
     this.#deps.history.tallyOf(fn.id, fn.appId).rateLimited += calls
   }
 
-  #countError(tally: Tally, fnId: string, error: string, call?: ActiveCall): void {
+  #countError(
+    tally: Tally,
+    fnId: string,
+    error: string,
+    call?: ActiveCall,
+    version = call?.spec.version,
+  ): void {
     const { clock, exceptions } = this.#deps
     tally.countError(error, clock.nowMs(), call && exceptions.lookupFor(call))
+    if (version !== undefined) tally.countErrorOf(version)
     this.#deps.onError(fnId)
   }
 

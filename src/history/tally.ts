@@ -15,6 +15,7 @@ export class Tally {
   lastErrorMs = 0
   #lookUpException: (() => string | undefined) | undefined
   #latency: Uint32Array | undefined
+  #versionErrors: Map<number, number> | undefined
 
   constructor(appId: string) {
     this.appId = appId
@@ -36,6 +37,12 @@ export class Tally {
     this.#lookUpException = lookUpException
   }
 
+  /** Attributes an error that `countError` has counted. */
+  countErrorOf(version: number): void {
+    this.#versionErrors ??= new Map()
+    this.#versionErrors.set(version, (this.#versionErrors.get(version) ?? 0) + 1)
+  }
+
   get figures(): Figures {
     const latency: number[] = []
     for (let bucket = 0; bucket < bucketCount; bucket += 1) {
@@ -43,6 +50,7 @@ export class Tally {
       if (count > 0) latency.push(bucket, count)
     }
     const { appId, ...counts } = this as Tally
-    return { ...counts, lastException: this.#lookUpException?.() ?? '', latency }
+    const versionErrors = [...(this.#versionErrors ?? [])].sort(([a], [b]) => a - b).flat()
+    return { ...counts, lastException: this.#lookUpException?.() ?? '', latency, versionErrors }
   }
 }

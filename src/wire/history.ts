@@ -70,6 +70,9 @@ const rankedSchema = () =>
     ...figuresSchema().properties,
     queue_oldest_ms: t.Number({ description: 'How long the first unfinished call has been due.' }),
     queue_failed: t.Number({ description: 'Failed calls that are stored, of any age.' }),
+    withdrawn_errors: recent(
+      t.Number({ description: 'The `errors` of versions that no longer get calls.' }),
+    ),
   })
 export type WireRankedFn = Json<typeof rankedSchema>
 

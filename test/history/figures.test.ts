@@ -5,6 +5,7 @@ import { noBacklog } from '../../src/history/backlogs.ts'
 import {
   decodeFigures,
   encodeFigures,
+  errorsOutside,
   type Figures,
   merge,
   noFigures,
@@ -45,6 +46,7 @@ test('functions are ranked by failures, then by their queue, then by latency', (
   const of = (figures: Partial<Figures>, rest: Partial<Activity> = {}) =>
     rankOf({
       figures: { ...noFigures, ...figures },
+      withdrawnErrors: 0,
       backlog: noBacklog,
       running: 0,
       isPaused: false,
@@ -66,6 +68,27 @@ test('functions are ranked by failures, then by their queue, then by latency', (
   expect(ranks.map(({ problem }) => problem ?? '-').join(' ')).toBe(
     'behind failing failing failing behind failing paused - -',
   )
+})
+
+test('the errors of a version that no longer gets calls are no problem', () => {
+  const sent = [[2, 10, 2], [1, 2], []].map(versions => {
+    const tally = new Tally('app')
+    for (const version of versions) {
+      tally.countError('500', 1)
+      tally.countErrorOf(version)
+    }
+    return encodeFigures(tally.figures)
+  })
+  // Earlier releases refuse figures with anything else at their end.
+  for (const text of sent) for (const field of JSON.parse(text).slice(2)) expect(field).toBeNumber()
+  const figures = { ...sent.map(decodeFigures).reduce(merge), queueFailures: 2 }
+  const withdrawn = [[1], [2], [1, 2, 10], [3]].map(inUse => errorsOutside(figures, inUse))
+  expect(withdrawn).toEqual([4, 2, 0, 5])
+  const activity = { figures, backlog: noBacklog, running: 0, isPaused: false }
+  const problems = withdrawn.map(
+    withdrawnErrors => rankOf({ ...activity, withdrawnErrors }).problem,
+  )
+  expect(problems).toEqual(['failing', 'failing', 'failing', undefined])
 })
 
 const noonMs = Date.parse('2026-05-01T12:00:00Z')

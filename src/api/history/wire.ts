@@ -64,7 +64,9 @@ export function topToWire(query: Query, ranking: Ranking, limit: number, nowMs: 
   return { ...commonToWire(query, missing, nowMs), count: fns.length, items }
 }
 
-function rankedToWire({ route: { app, fn }, problem, figures, backlog }: RankedFn): WireRankedFn {
+function rankedToWire(ranked: RankedFn): WireRankedFn {
+  const { route, problem, figures, withdrawnErrors, backlog } = ranked
+  const { app, fn } = route
   return {
     fn_id: fn.id,
     app_id: app.id,
@@ -74,5 +76,6 @@ function rankedToWire({ route: { app, fn }, problem, figures, backlog }: RankedF
     queue_depth: backlog.depth,
     queue_oldest_ms: backlog.oldestMs,
     queue_failed: backlog.failed,
+    withdrawn_errors: withdrawnErrors,
   }
 }

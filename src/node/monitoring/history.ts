@@ -37,7 +37,7 @@ const lastWriteMs = 3000
 
 export function openHistory(deps: HistoryNodeDeps, exceptions: Exceptions): HistoryNode {
   const { config, log, cluster, handlers, metrics } = deps
-  const { routes, queue, identity } = cluster.store
+  const { routes, versions, queue, identity } = cluster.store
   const clock = systemClock
   const thread = new HistoryThread()
   const disk = new DiskSpace(config.dataDir, clock)
@@ -62,6 +62,7 @@ export function openHistory(deps: HistoryNodeDeps, exceptions: Exceptions): Hist
     history: local,
     exceptions,
     clock,
+    versionOf: route => versions.numberOf(route),
     onError(fnId) {
       const route = routes.fnById(fnId)
       if (route === undefined) return
@@ -85,6 +86,7 @@ export function openHistory(deps: HistoryNodeDeps, exceptions: Exceptions): Hist
     runningAttempts: recorder.runningAttempts,
     sampleQueue,
     routeOf: fnId => routes.fnById(fnId),
+    versionsInUse: route => versions.numbersInUse(route),
   })
   handlers.register({ calls: queries.handlers })
   metrics.add({
