@@ -17,7 +17,7 @@ import { Workspace } from '../test/deploy/workspace.ts'
 import { annotationsFrom, type Fnd } from '../test/e2e/fnd.ts'
 import { randomFrom } from '../test/random.ts'
 import { startBrowser } from '../test/system/clients/browser.ts'
-import { databaseFiles } from '../test/system/console/database.ts'
+import { databaseFiles, siteFiles } from '../test/system/console/database.ts'
 import { enqueue, loginLink, startCluster } from '../test/system/console/setup.ts'
 
 const [directory = 'console-shots', ...wanted] = process.argv.slice(2)
@@ -81,6 +81,7 @@ async function deployReviews(node: Fnd): Promise<void> {
     'ratings.js': source(31),
     'feed.js': source(32),
     ...databaseFiles,
+    ...siteFiles,
   })
   await work.ok('apps update shop --memory-quota 2g --config CURRENCY=EUR --config LOCALES=de,en')
   await work.ok('secrets set shop DATABASE_URL', { stdin: 'invented' })
@@ -88,6 +89,7 @@ async function deployReviews(node: Fnd): Promise<void> {
   await work.ok('deploy feed.js --app shop')
   await work.ok('deploy db --app billing --name db --tcp 5432 --volume data --memory 256')
   await work.ok('volumes snapshot billing/db')
+  await work.ok('deploy site --app billing --name web --host billing.shop.example --always-on')
 }
 
 function writeHistory(node: Fnd, keys: Map<string, string>): void {
@@ -219,6 +221,8 @@ const shots: [name: string, hash: string, button?: string][] = [
   ['overview', '/?range=6h'],
   ['apps', '/apps'],
   ['app', '/apps/shop?range=6h'],
+  ['app-services', '/apps/billing?range=6h'],
+  ['stop', '/apps/billing', 'Stop billing/web'],
   ['app-storage', '/apps/shop?tab=storage'],
   ['app-settings', '/apps/shop?tab=settings'],
   ['functions', '/functions'],

@@ -114,6 +114,8 @@ const entryFiles = [
 
 /** What the console, which runs in a browser, may import from the rest of src. */
 const consoleHelpers = [
+  'src/model/log-origin.ts',
+  'src/model/services/names.ts',
   'src/base/format.ts',
   'src/base/shell-word.ts',
   'src/cli/output/terminal-text.ts',

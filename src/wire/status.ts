@@ -91,6 +91,9 @@ const statusSchema = () =>
       virtual_ip: t.Optional(virtualIpSchema()),
       redis: t.Optional(redisStatusSchema()),
       services: t.Optional(t.Array(serviceSchema())),
+      last_offsite_at: recent(
+        t.Nullable(t.String({ description: 'The time of the newest complete off-site backup.' })),
+      ),
       last_backup_at: recent(
         t.Nullable(t.String({ description: 'When the last complete backup was saved.' })),
       ),

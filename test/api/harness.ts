@@ -179,6 +179,7 @@ const reports: NodeReports = {
     applied_index: 0,
     last_index: 0,
     last_backup_at: null,
+    last_offsite_at: null,
     state_hash: '',
     isolation: 'namespaces',
     memory_mb_used: 0,

@@ -1,6 +1,7 @@
 import { expect, test } from 'bun:test'
 import { makeProgram } from '../../src/cli/program.ts'
 import { Terminal } from '../../src/cli/terminal.ts'
+import { appUrlsOf } from '../../src/console/lib/addresses.ts'
 import { commands } from '../../src/console/lib/commands.ts'
 import { type Entry, overriderOf } from '../../src/console/lib/environment.ts'
 import {
@@ -13,7 +14,7 @@ import {
 } from '../../src/console/lib/format.ts'
 import { limits } from '../../src/console/lib/limits.ts'
 import { LineBuffer, linesMax, segmentsOf } from '../../src/console/lib/log-lines.ts'
-import { problemOf } from '../../src/console/lib/problems.ts'
+import { hasOnlyLocalData, problemOf } from '../../src/console/lib/problems.ts'
 import { fnHref, parseRoute } from '../../src/console/lib/route.ts'
 import type { WireRankedFn } from '../../src/wire/history.ts'
 
@@ -53,7 +54,11 @@ test.each(odd)('every command parses, and passes %j on unchanged', async word =>
     unsetConfig: [commands.unsetConfig('a/b', word)],
     setSecret: [commands.setSecret(word, 'KEY')],
     unsetSecret: [commands.unsetSecret(word, 'KEY')],
-    logs: [commands.logs({ app: 'a', search: word, since: '1h', stream: 'stderr' }, true)],
+    service: (['restart', 'stop', 'start'] as const).map(verb => commands.service(verb, word)),
+    logs: [
+      commands.logs({ app: 'a', search: word, since: '1h', stream: 'stderr' }, true),
+      commands.logs({ fn: word, process: 'worker.1', version: 'v3' }, false),
+    ],
     downloadLogs: [commands.downloadLogs({ fn: word, until: '2027-01-31T07:00:00.000Z' })],
     calls: [commands.calls(filter)],
     call: (['show', 'cancel', 'redrive', 'drop'] as const).map(verb => commands.call(verb, word)),
@@ -126,6 +131,44 @@ test('rare errors need no attention, unless the queue is behind too', () => {
   const changes = [{}, { errors: 10 }, { queue_failures: 1 }, { queue_oldest_ms: 60_000 }]
   const problems = changes.map(change => problemOf({ ...fn, ...change } as WireRankedFn))
   expect(problems).toEqual([undefined, 'failing', 'failing', 'behind'])
+})
+
+test('the errors of a withdrawn version do not make a rare error an alarm', () => {
+  const fn = { problem: 'failing', calls: 1000, errors: 51, queue_failures: 3, queue_oldest_ms: 0 }
+  const problems = [50, 40].map(withdrawn_errors =>
+    problemOf({ ...fn, withdrawn_errors } as WireRankedFn),
+  )
+  expect(problems).toEqual([undefined, 'failing'])
+})
+
+test('data is only local without another node and without an off-site backup', () => {
+  const of = (learners: number[], last_offsite_at: string | null) =>
+    hasOnlyLocalData({ cluster: { voters: [1], learners }, last_offsite_at })
+  expect([of([], null), of([2], null), of([], '2026-01-01T00:00:00Z')]).toEqual([
+    true,
+    false,
+    false,
+  ])
+})
+
+test("an app's addresses begin with its domains, and end with its functions", () => {
+  const trigger = (fn_id: string, more = {}) => ({
+    fn_id,
+    annotations: { 'fnproject.io/trigger/httpEndpoint': `https://fn.example/t/${fn_id}`, ...more },
+  })
+  const triggers = [
+    trigger('pay'),
+    trigger('api'),
+    trigger('admin', { 'fnd.io/default-host': 'admin.apps.example' }),
+    trigger('web', { 'fnd.io/host': ['shop.example', 'shop.example/api/*'] }),
+  ]
+  expect(appUrlsOf(triggers, ['api', 'admin', 'web'])).toEqual([
+    'https://shop.example',
+    'https://shop.example/api',
+    'https://admin.apps.example',
+    'https://fn.example/t/api',
+    'https://fn.example/t/pay',
+  ])
 })
 
 test('indenting JSON keeps its numbers and strings', () => {

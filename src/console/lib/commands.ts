@@ -33,6 +33,8 @@ export interface LogFilter {
   readonly until?: string | undefined
   readonly search?: string | undefined
   readonly stream?: string | undefined
+  readonly process?: string | undefined
+  readonly version?: string | undefined
 }
 
 export interface CallFilter {
@@ -49,9 +51,17 @@ export interface TestRequest {
   readonly body: string
 }
 
-function logs({ app, fn, call, since, until, search, stream }: LogFilter, more = {}) {
+function logs(filter: LogFilter, more = {}) {
+  const { app, fn, call, since, until, search, stream, process, version } = filter
+  const origin = { process, 'of-version': version }
   const text = { grep: search, 'ignore-case': Boolean(search), stderr: stream === 'stderr' }
-  return fnd('logs', [call || fn || (app && `${app}/`)], { since, until, ...text, ...more })
+  return fnd('logs', [call || fn || (app && `${app}/`)], {
+    since,
+    until,
+    ...text,
+    ...origin,
+    ...more,
+  })
 }
 
 export const commands = {
@@ -66,6 +76,7 @@ export const commands = {
     return fnd('fns update', [fn], Object.fromEntries(options))
   },
   showFn: (fn: string) => fnd('fns show', [fn]),
+  service: (verb: 'restart' | 'stop' | 'start', fn: string) => fnd(verb, [fn]),
   test: (fn: string, { method, path, headers, body }: TestRequest) =>
     withBody(body, data => fnd('call', [fn], { method, path, header: headers, data })),
   rollBack: (fn: string, version: number) => fnd('rollback', [fn, `v${version}`]),
@@ -79,7 +90,8 @@ export const commands = {
   setSecret: (fn: string, name: string) => fnd('secrets set', [fn, name]),
   unsetSecret: (fn: string, name: string) => fnd('secrets unset', [fn, name]),
   logs: (filter: LogFilter, follow: boolean) => logs(filter, { follow }),
-  downloadLogs: (filter: LogFilter) => `${logs(filter, { lines: 'all' })} > fnd.log`,
+  downloadLogs: (filter: LogFilter) =>
+    `${logs(filter, { lines: 'all', 'show-process': true })} > fnd.log`,
   calls: ({ fn, state, key }: CallFilter) => fnd('calls list', [fn], { state, key }),
   call: (verb: 'show' | 'cancel' | 'redrive' | 'drop', id: string) => fnd(`calls ${verb}`, [id]),
   replay: (id: string, body: string) =>

@@ -2,6 +2,7 @@
 
 import Anser from 'anser'
 import { plainText } from '../../cli/output/terminal-text.ts'
+import { originText } from '../../model/log-origin.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import { widthOf } from './log-layout.ts'
 
@@ -52,8 +53,9 @@ export function sourceOf({ app, fn }: WireLogLine): string {
 
 export function fileLine(line: WireLogLine): string {
   const { time, node, call_id: call, stream, text } = line
-  const head = [time, node && `node ${node}`, sourceOf(line), call, stream].filter(Boolean)
-  return `${head.join(' ')} ${plainText(text.replace(/\n$/, ''))}\n`
+  const origin = originText(line)
+  const head = [time, node && `node ${node}`, sourceOf(line), call, stream, origin && `[${origin}]`]
+  return `${head.filter(Boolean).join(' ')} ${plainText(text.replace(/\n$/, ''))}\n`
 }
 
 function isAfter(cursor: string, other: string): boolean {

@@ -3,6 +3,7 @@
 import { isTrouble, serviceName } from '../../model/services/state.ts'
 import type { WireRankedFn } from '../../wire/history.ts'
 import type { WireService } from '../../wire/services.ts'
+import type { WireStatus } from '../../wire/status.ts'
 import { counted } from './format.ts'
 
 const errorShareMin = 0.01
@@ -11,7 +12,10 @@ const behindMsMin = 10_000
 /** The server calls a function failing for any error. One in a thousand calls is no alarm. */
 export function problemOf(fn: WireRankedFn): string | undefined {
   if (fn.problem !== 'failing') return fn.problem ?? undefined
-  if (fn.queue_failures > 0 || fn.errors >= fn.calls * errorShareMin) return 'failing'
+  const withdrawn = fn.withdrawn_errors ?? 0
+  const errors = fn.errors - withdrawn
+  if (fn.queue_failures > withdrawn || errors >= (fn.calls - withdrawn) * errorShareMin)
+    return 'failing'
   return fn.queue_oldest_ms >= behindMsMin ? 'behind' : undefined
 }
 
@@ -35,6 +39,16 @@ export function stateOf(
   const problems = withoutStopped(fns, services).map(problemOf)
   const worst = ['failing', 'behind', 'paused'].find(problem => problems.includes(problem))
   return worst ?? service?.state ?? (fns.some(fn => fn.calls > 0) ? 'active' : 'idle')
+}
+
+/** Neither another node nor a bucket has the data. fnd cannot know where a backup file is. */
+export function hasOnlyLocalData(
+  status: Pick<WireStatus, 'last_offsite_at'> & {
+    cluster: Pick<WireStatus['cluster'], 'voters' | 'learners'>
+  },
+): boolean {
+  const { voters, learners } = status.cluster
+  return voters.length + learners.length === 1 && !status.last_offsite_at
 }
 
 const headlineStates = { failing: 'calls-failing', behind: 'queue-behind' }

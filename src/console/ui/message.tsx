@@ -2,6 +2,7 @@
 
 import { useMemo } from 'preact/hooks'
 import { explainCallError } from '../../base/format.ts'
+import { originText } from '../../model/log-origin.ts'
 import type { WireBody, WireFnResponse } from '../../wire/exec.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import type { Cause } from '../lib/failures.ts'
@@ -94,6 +95,9 @@ export function LogCard(props: LogCardProps) {
     everyMs: 3000,
   })
   const { streamClassOf } = useCluster()
+  const originWidth = Math.max(0, ...(query.data ?? []).map(line => originText(line).length))
+  const headOf = (line: WireLogLine) =>
+    `${localTime(line.time).slice(11)} ${originText(line).padEnd(originWidth)}`
   const isCut = query.data?.length === props.lines
   return (
     <Card
@@ -109,7 +113,7 @@ export function LogCard(props: LogCardProps) {
             <Code>
               {lines.map((line, at) => (
                 <span key={line.cursor ?? at} class={`output ${streamClassOf(line)}`}>
-                  <span class="muted">{localTime(line.time).slice(11)}</span>
+                  <span class="muted">{headOf(line)}</span>
                   <span>
                     <LogText text={line.text.slice(0, 2000)} />
                   </span>

@@ -3,7 +3,7 @@ import type { WireRankedFn, WireTop } from '../../wire/history.ts'
 import type { WireStatus } from '../../wire/status.ts'
 import { commands } from '../lib/commands.ts'
 import { count, counted, countedFns, duration, percent, sentence } from '../lib/format.ts'
-import { headlineOf, problemOf, withoutStopped } from '../lib/problems.ts'
+import { hasOnlyLocalData, headlineOf, problemOf, withoutStopped } from '../lib/problems.ts'
 import { href } from '../lib/route.ts'
 import { api } from '../state/api.ts'
 import { useCluster } from '../state/cluster.ts'
@@ -15,6 +15,7 @@ import { Card, Empty, Loaded, View } from '../ui/layout.tsx'
 import { ErrorText } from '../ui/message.tsx'
 import { Table } from '../ui/table.tsx'
 import { RangeChoice, TrafficCharts } from './charts.tsx'
+import { NoCopyNotice } from './no-copy.tsx'
 
 const shownMax = 8
 
@@ -24,6 +25,7 @@ export function Overview() {
   return (
     <View title="Overview" command={commands.status()} actions={total !== 0 && <RangeChoice />}>
       <Loaded query={status}>{data => <Health status={data} functions={total} />}</Loaded>
+      {status.data && hasOnlyLocalData(status.data) && <LocalVolumes />}
       {total === 0 ? (
         <FirstFunction />
       ) : (
@@ -40,6 +42,13 @@ export function Overview() {
       )}
     </View>
   )
+}
+
+function LocalVolumes() {
+  const volumes = useQuery(api('GET /fnd/v1/volumes'), { everyMs: 30_000 }).data?.items ?? []
+  const [first, second] = volumes.filter(one => one.state !== 'unused')
+  if (first === undefined) return null
+  return <NoCopyNotice subject={second ? 'the volumes' : `the volume of ${first.function}`} />
 }
 
 function Health({ status, functions }: { status: WireStatus; functions: number | undefined }) {

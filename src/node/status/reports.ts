@@ -109,6 +109,7 @@ function describeNode({
   const { memoryMbUsed, memoryMbAvailable, waiting, starting, fns } = runner.stats()
   const raft = store.status()
   const backupMs = store.state.lastBackupMs()
+  const offsiteMs = store.state.offsite()?.report.savedMs ?? 0
   return {
     version,
     commit,
@@ -124,6 +125,7 @@ function describeNode({
     virtual_ip: virtualIp.report(),
     redis: redis.status(),
     last_backup_at: backupMs === 0 ? null : new Date(backupMs).toISOString(),
+    last_offsite_at: offsiteMs === 0 ? null : new Date(offsiteMs).toISOString(),
     isolation: driver.isolation().level,
     memory_mb_used: memoryMbUsed,
     memory_mb_available: memoryMbAvailable,

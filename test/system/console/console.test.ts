@@ -306,7 +306,7 @@ async function followLogs(): Promise<void> {
     await tab.hasFocus(tab.page.getByRole('listbox'))
   }
   const downloading = tab.page.waitForEvent('download')
-  const command = 'fnd logs shop/ --grep TAIL --ignore-case --lines all > fnd.log'
+  const command = 'fnd logs shop/ --grep TAIL --ignore-case --lines all --show-process > fnd.log'
   await tab.act('Download', command, 'Downloaded 2 lines')
   expect(await Bun.file(await (await downloading).path()).text()).toMatch(/tail one\n.*tail two\n$/)
   await tab.go('/logs?app=shop&until=2020-01-01T00:00:00Z')
@@ -335,7 +335,7 @@ async function manageTokens(): Promise<void> {
 const views = () => [
   '/',
   '/apps',
-  ...['storage', 'settings'].map(name => `/apps/shop?tab=${name}`),
+  ...['activity', 'storage', 'settings'].map(name => `/apps/shop?tab=${name}`),
   '/functions',
   ...['activity', 'versions', 'settings', 'test'].map(name => `/functions/shop/pay?tab=${name}`),
   '/logs',

@@ -11,3 +11,12 @@ export const databaseFiles = {
     if (process.env.PAGE) Bun.serve({ fetch: () => new Response('admin page') })
     console.error('LOG:  database system is ready to accept connections')`,
 }
+
+/** A web service with a worker. */
+export const siteFiles = {
+  'site/Procfile': 'web: node site.js\nmailer: echo waiting for mail; exec sleep 100000',
+  'site/site.js': `require('http').createServer(({ url }, response) => {
+      if (url === '/save') require('fs').writeFileSync('pages.db', 'a page')
+      response.writeHead(url === '/cart' && process.env.BROKEN ? 500 : 200).end()
+    }).listen(process.env.PORT, () => console.log('listening'))`,
+}

@@ -71,6 +71,8 @@ async function showFigures(): Promise<void> {
   await work.ok('volumes snapshot shop/db')
   await visit('/functions/shop/db')
   await tab.sees(address, tab.card('Private addresses'))
+  expect(await tab.page.locator('main .card code').first().textContent()).toBe('db:5432')
+  expect(await tab.page.getByText('outside this machine').count()).toBe(0)
   await tab.sees(/^\$\{tcp:db:5432\}$/, tab.card('Private addresses'))
   await tab.sees(/^2$/, figureOf('Connections'))
   await tab.sees(/^([5-9]\d|1\d\d) of 256 MiB$/, figureOf('Memory'))

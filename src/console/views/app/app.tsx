@@ -12,6 +12,7 @@ import { currentTab, TabBar } from '../tab-bar.tsx'
 import { Volumes } from '../volumes.tsx'
 import { Quota } from './quota.tsx'
 import { AppRedis } from './redis.tsx'
+import { AppSummary } from './summary.tsx'
 
 const tabs = { activity: 'Activity', storage: 'Storage', settings: 'Settings' }
 
@@ -47,6 +48,7 @@ function Tabs({ app }: { app: WireApp }) {
       <TabBar label="App" tabs={tabs} />
       {tab === 'activity' && (
         <>
+          <AppSummary app={app} />
           <TrafficCharts appId={app.id} />
           <FunctionList app={app} />
         </>

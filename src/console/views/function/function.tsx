@@ -3,21 +3,25 @@ import type { RunningFn, WireFnMatch } from '../../../wire/functions.ts'
 import type { WireTrigger } from '../../../wire/objects.ts'
 import type { ResultOf } from '../../../wire/routes.ts'
 import type { WireService } from '../../../wire/services.ts'
+import { urlsOf } from '../../lib/addresses.ts'
 import { commands } from '../../lib/commands.ts'
 import { hasVolume, takesCalls } from '../../lib/fn-page.ts'
-import { counted, none, webUrl } from '../../lib/format.ts'
+import { counted, none } from '../../lib/format.ts'
 import { appHref, appOf, href } from '../../lib/route.ts'
 import { api } from '../../state/api.ts'
 import { useCluster, useFnNamed } from '../../state/cluster.ts'
 import { mapQuery, type Query, useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
-import { Badge, Copy, Notice } from '../../ui/basics.tsx'
+import { Address } from '../../ui/address.tsx'
+import { Badge, Notice } from '../../ui/basics.tsx'
 import { Card, Empty, Loaded, View } from '../../ui/layout.tsx'
 import { Memory } from '../../ui/memory.tsx'
 import { LogCard } from '../../ui/message.tsx'
 import { Table } from '../../ui/table.tsx'
 import { Traffic, useHistory } from '../charts.tsx'
 import { FnFailures } from '../failures.tsx'
+import { NoCopyNotice } from '../no-copy.tsx'
+import { ServiceActions } from '../service-actions.tsx'
 import { currentTab, TabBar } from '../tab-bar.tsx'
 import { Snapshots, Volumes } from '../volumes.tsx'
 import { Processes } from './processes.tsx'
@@ -63,6 +67,7 @@ export function FunctionView({ name }: { name: string }) {
           </a>
           {link('logs', 'Logs')}
           {runtime.showsCalls && link('queue', 'Queue')}
+          {found.data && <ServiceActions fnId={found.data.fn_id} name={name} />}
         </>
       }
     >
@@ -103,6 +108,7 @@ function Tabs({ fn, runtime }: { fn: WireFnMatch; runtime: Runtime }) {
       {tab === 'versions' && <Versions fn={fn} />}
       {tab === 'volume' && (
         <>
+          <NoCopyNotice subject="this data" />
           <Volumes fn={fn.function} />
           <Snapshots name={fn.function} />
         </>
@@ -127,14 +133,13 @@ function Activity({ fn, details, runtime: { triggers, showsCalls } }: ActivityPr
   return (
     <div class="stack">
       <SplitNotice fn={fn} />
+      <PrivateAddresses name={fn.function} tcp={details.tcp} />
+      {hasVolume(details) && <NoCopyNotice subject="this data" />}
       {details.holds_state && <StatefulFigures fn={fn} details={details} />}
       {showsCalls && <History fn={fn} />}
       <Processes types={details.process_types ?? []} />
-      <div class="columns split">
-        <div class="stack">
-          <PrivateAddresses name={fn.function} tcp={details.tcp} />
-          {showsCalls && <Addresses details={details} triggers={triggers} />}
-        </div>
+      <div class={showsCalls ? 'columns split' : 'stack'}>
+        {showsCalls && <Addresses details={details} triggers={triggers} />}
         <Instances details={details} limitMb={fn.memory} showsCalls={showsCalls} />
       </div>
       <LogCard title="Recent output" lines={10} fnId={fn.fn_id} name={fn.function} />
@@ -155,15 +160,9 @@ function History({ fn }: { fn: WireFnMatch }) {
   )
 }
 
-function addressesOf({ annotations = {} }: WireTrigger) {
-  const endpoint = String(annotations['fnproject.io/trigger/httpEndpoint'])
-  const { protocol, port } = URL.parse(endpoint) ?? {}
-  const hosts = [annotations['fnd.io/host'] ?? annotations['fnd.io/default-host'] ?? []].flat()
-  const atHosts = hosts.map(host =>
-    String(host).replace(/^([^/]*)(.*?)(\/\*)?$/, `${protocol}//$1${port && `:${port}`}$2`),
-  )
-  const methods = [annotations['fnd.io/methods'] ?? 'ANY'].flat().join(' ')
-  return [...atHosts, endpoint].map(text => ({ methods, text, isPage: !text.includes('*') }))
+function addressesOf(trigger: WireTrigger) {
+  const methods = [trigger.annotations?.['fnd.io/methods'] ?? 'ANY'].flat().join(' ')
+  return urlsOf(trigger).map(text => ({ methods, text, isPage: true }))
 }
 
 function Addresses({ details, triggers }: { details: RunningFn; triggers: Runtime['triggers'] }) {
@@ -177,16 +176,7 @@ function Addresses({ details, triggers }: { details: RunningFn; triggers: Runtim
             {[...items.flatMap(addressesOf), ...byId].map(({ methods, text, isPage }) => (
               <li key={methods + text}>
                 <Badge>{methods}</Badge>
-                <code class="grow">
-                  {isPage && webUrl(text) ? (
-                    <a href={text} target="_blank" rel="noopener noreferrer">
-                      {text}
-                    </a>
-                  ) : (
-                    text
-                  )}
-                </code>
-                <Copy text={text} what="address" />
+                <Address url={text} isPage={isPage} />
               </li>
             ))}
           </ul>

@@ -1,6 +1,7 @@
 /** What matters of a service that holds state, such as a database. */
 import type { ComponentChildren } from 'preact'
 import { nounOf } from '../../../model/fn-noun.ts'
+import { serviceNameOf } from '../../../model/services/names.ts'
 import type { RunningFn, WireFnMatch } from '../../../wire/functions.ts'
 import { hasVolume } from '../../lib/fn-page.ts'
 import { capitalised, count, none } from '../../lib/format.ts'
@@ -17,6 +18,7 @@ export function StatefulFigures({ fn, details }: { fn: WireFnMatch; details: Run
   const { tcp, connections, restarts, last_exit: lastExit } = details
   const web = useCluster().services.find(one => one.fn_id === fn.fn_id && one.type === 'web')
   const usedBytes = useMemoryUse([fn.fn_id]).get(fn.fn_id)
+  const offsiteAt = useCluster().status.data?.last_offsite_at
   const isUnknown = restarts === undefined
   const figures: Record<string, ComponentChildren> = {
     ...(web && { State: <State of={web.state} /> }),
@@ -24,6 +26,7 @@ export function StatefulFigures({ fn, details }: { fn: WireFnMatch; details: Run
     Memory: <Memory usedBytes={usedBytes} limitMb={fn.memory} />,
     ...(web && { Restarts: isUnknown ? none : count(restarts) }),
     ...(hasVolume(details) && { 'Last snapshot': <LastSnapshot name={fn.function} /> }),
+    ...(hasVolume(details) && offsiteAt && { 'Off-site backup': <Time at={offsiteAt} /> }),
   }
   return (
     <Card title={capitalised(nounOf({ isService: details.is_service }))}>
@@ -60,13 +63,15 @@ function LastSnapshot({ name }: { name: string }) {
 
 export function PrivateAddresses({ name, tcp }: { name: string; tcp: RunningFn['tcp'] }) {
   if (tcp === undefined) return null
-  const [, fnName] = name.split('/')
+  const [, fnName = ''] = name.split('/')
+  const host = serviceNameOf(fnName)
   return (
     <Card title="Private addresses" note="The same on every node">
-      <ul class="list">
+      <ul class="list labelled">
         {tcp.flatMap(({ port, address }) =>
           [
-            { label: `TCP ${port}`, text: address, what: 'address' },
+            ...(host ? [{ label: 'In this app', text: `${host}:${port}`, what: 'name' }] : []),
+            { label: 'On a node', text: address, what: 'address' },
             { label: 'In config', text: `\${tcp:${fnName}:${port}}`, what: 'reference' },
           ].map(({ label, text, what }) => (
             <li key={text}>

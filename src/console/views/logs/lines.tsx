@@ -1,6 +1,7 @@
 /** A list of log lines that has only the visible ones in the document. */
 import type { RefObject } from 'preact'
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
+import { originText } from '../../../model/log-origin.ts'
 import type { WireLogLine } from '../../../wire/logs.ts'
 import { localTime } from '../../lib/format.ts'
 import {
@@ -184,6 +185,7 @@ function Line({ line, number, heightPx, node, streamClass, isSelected, search }:
       </span>
       <span class="node muted minor">{node}</span>
       <span class="source muted">{sourceOf(line)}</span>
+      <span class="origin muted">{originText(line)}</span>
       <span class="text">
         <LogText text={shownText(line.text)} search={search} />
       </span>

@@ -1,4 +1,5 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
+import { originText } from '../../../model/log-origin.ts'
 import type { WireLogLine } from '../../../wire/logs.ts'
 import { commands, type LogFilter } from '../../lib/commands.ts'
 import { count, counted, localTime } from '../../lib/format.ts'
@@ -20,10 +21,11 @@ const linesDefault = 1000
 const fileBytesMax = 256 * 2 ** 20
 
 /** The API's parameters for a filter. As on the command line, its narrowest name applies. */
-function useSearch({ app, fn, call, since, until, search, stream }: LogFilter): Query<Params> {
+function useSearch(filter: LogFilter): Query<Params> {
+  const { app, fn, call, since, until, search, stream, process, version } = filter
   const foundFn = useFnNamed(call ? undefined : fn)
   const foundApp = useAppNamed(call || fn ? undefined : app)
-  const rest = { since, until, grep: search, ignore_case: search && 1, stream }
+  const rest = { since, until, grep: search, ignore_case: search && 1, stream, process, version }
   if (call) return { data: { call_id: call, ...rest } }
   if (fn) return { ...foundFn, data: foundFn.data && { fn_id: foundFn.data.fn_id, ...rest } }
   if (!app) return { data: rest }
@@ -155,6 +157,8 @@ function Filters({ onSearched }: { onSearched: () => void }) {
       <Filter param="search" label="Search text" isSearch onDone={onSearched} />
       <Filter param="app" label="App" suggests="app" />
       <Filter param="fn" label="Service or function" suggests="function" />
+      <Filter param="process" label="Process" />
+      <Filter param="version" label="Version" />
       <Filter param="call" label="Call id" />
       <select
         aria-label="Time"
@@ -196,7 +200,9 @@ function Details({ line }: { line: WireLogLine }) {
       <div class="row">
         {line.fn && <FnLink name={sourceOf(line)} />}
         <span class="muted">
-          {localTime(line.time)} · {nodeName(line.node)} · {line.stream}
+          {[originText(line), localTime(line.time), nodeName(line.node), line.stream]
+            .filter(Boolean)
+            .join(' · ')}
         </span>
         <span class="grow">
           {line.call_id && (
