@@ -11,7 +11,7 @@ const lines = [
   { ...older, process: null, version: null },
 ]
 
-async function run(args: string[], sent: readonly object[] = lines) {
+async function run(args: string[], sent: readonly object[] = lines, status = 200) {
   const queries: string[] = []
   await using server = Bun.serve({
     hostname: '127.0.0.1',
@@ -20,6 +20,7 @@ async function run(args: string[], sent: readonly object[] = lines) {
       queries.push(new URL(url).search)
       const body = sent.map(line => `${JSON.stringify(line)}\n`).join('')
       return new Response(body, {
+        status,
         headers: {
           'content-type': 'application/x-ndjson',
           'fnd-nodes': '1',
@@ -64,8 +65,9 @@ test('the server filters by them', async () => {
   expect(queries).toEqual(['?process=worker&version=3'])
 })
 
-test('an older server, which ignores the filter, is not taken to have applied it', async () => {
-  const { url, stdout, stderr, exitCode } = await run(['--process', 'worker'], [older])
+test('a server of 0.6.0, which refuses the filter, is called too old', async () => {
+  const refusal = { message: 'Invalid field', code: 'invalid-field', field: 'process' }
+  const { url, stdout, stderr, exitCode } = await run(['--process', 'worker'], [refusal], 400)
   expect({ stdout, stderr, exitCode }).toEqual({
     stdout: '',
     stderr:

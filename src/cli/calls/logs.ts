@@ -1,5 +1,7 @@
 import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { tryParseJson } from '../../base/parse/json-text.ts'
+import { fieldsOf } from '../../base/shape.ts'
 import { originText } from '../../model/log-origin.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import { addTimeOptions } from '../flags/options.ts'
@@ -74,7 +76,7 @@ function processName(text: string): string {
 }
 
 function versionNumber(text: string): string {
-  if (/^v?[1-9]\d*$/.test(text)) return text.replace('v', '')
+  if (/^v?[1-9]\d{0,8}$/.test(text)) return text.replace('v', '')
   throw new InvalidArgumentError('Expected the number of a version, such as v3.')
 }
 
@@ -93,7 +95,7 @@ async function showLogs(session: Session, target: string | undefined, options: L
       hint: 'upgrade it, or name one function or call, without filters',
     })
   }
-  if (!response.ok) throw await session.client.failure(response)
+  if (!response.ok) throw await failureOf(session, response)
   const namesFns = (selection.fn_id ?? selection.call_id) === undefined
   const shown = await showAll(session, response, namesFns, options).catch(async error => {
     throw error?.code === 'ECONNRESET' ? await whyCut(session) : error
@@ -106,6 +108,14 @@ async function showLogs(session: Session, target: string | undefined, options: L
   } else if (shown === 0 && selection.call_id !== undefined) {
     session.terminal.note('no output is stored for this call')
   }
+}
+
+/** Releases up to 0.6.0 refuse these parameters as unknown. Their values are checked already. */
+async function failureOf({ client }: Session, response: Response): Promise<CliError> {
+  const { field } = fieldsOf(tryParseJson(await response.clone().text()))
+  if (field !== 'process' && field !== 'version') return client.failure(response)
+  const advice = 'upgrade it, or leave out --process and --of-version'
+  return tooOldError(client.url, 'to filter by process or version', advice)
 }
 
 /** Output outlives its function and its app, but their names do not. */
@@ -181,7 +191,6 @@ async function showAll(
   namesFns: boolean,
   options: LogsOptions,
 ): Promise<number> {
-  const isFiltered = (options.process ?? options.ofVersion) !== undefined
   // Scripts count the columns, and take the rest of the line for what the app has printed.
   const namesProcess = options.showProcess ?? session.terminal.isOutTty
   const nodes = (response.headers.get('fnd-nodes') ?? '').split(', ')
@@ -189,14 +198,6 @@ async function showAll(
   let count = 0
   const origins = new Set<string>()
   for await (const line of response.lines()) {
-    // An older server ignores those filters, and sends all lines without these fields.
-    if (isFiltered && line.process === undefined) {
-      throw tooOldError(
-        session.client.url,
-        'to filter by process or version',
-        'upgrade it, or leave out --process and --of-version',
-      )
-    }
     // A node may join the cluster while the log is being followed.
     isAlone &&= line.node === undefined || nodes.includes(String(line.node))
     const fn = namesFns && line.fn ? plainText(` ${line.app}/${line.fn}`) : ''
