@@ -2,16 +2,24 @@ import { CliError } from '../../base/cli-error.ts'
 import { networkAnnotations } from '../../model/app-network.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import type { BodyOf } from '../../wire/client.ts'
+import type { WireTrigger } from '../../wire/objects.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { changeAndWait } from '../changes.ts'
 import { confirmOnTerminal, yesOption } from '../confirm.ts'
 import { keyJson, keyValue, noWaitOption } from '../flags/options.ts'
 import { countByKind } from '../fn-kinds.ts'
 import { type AppWithUse, quotaFields, quotaFlag, withQuotaUse } from '../limits/quota.ts'
-import { listApps, listFns, requireApp } from '../objects.ts'
+import { listApps, listFns, listTriggers, requireApp } from '../objects.ts'
 import { formatFields, formatTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { changeOf, confirmConfigChange } from './database-restarts.ts'
+import {
+  type Domain,
+  domainFields,
+  domainsOf,
+  listTriggersOf,
+  withDomainColumn,
+} from './domains.ts'
 import { describeKeys, describeSecrets, exportAdvice } from './losses.ts'
 import { allowFromFlag, networkFields, networkOf } from './network.ts'
 
@@ -47,15 +55,16 @@ function addList(apps: CliCommand): void {
     .example('fnd apps list --json', 'for scripts')
     .run(async session => {
       const found = await withQuotaUse(session.client, await listApps(session.client))
+      const triggers = session.isJson ? [] : await listTriggersOf(session.client, found)
       await session.print(found, () =>
         found.length === 0
           ? 'no apps yet; deploy one with: fnd deploy <file-or-dir>'
-          : tableOf(found),
+          : tableOf(found, triggers),
       )
     })
 }
 
-function tableOf(apps: readonly AppWithUse[]): string {
+function tableOf(apps: readonly AppWithUse[], triggers: readonly WireTrigger[]): string {
   const columns = apps.some(app => app.memory) ? 4 : 3
   const rows = apps.map(({ name, id, updated_at = '', memory }) =>
     [name, id, updated_at, memory ? `${memory.used_mb} of ${memory.quota_mb} MiB` : '-'].slice(
@@ -63,20 +72,32 @@ function tableOf(apps: readonly AppWithUse[]): string {
       columns,
     ),
   )
-  return formatTable(['NAME', 'ID', 'UPDATED', 'MEMORY QUOTA'].slice(0, columns), rows)
+  const heading = ['NAME', 'ID', 'UPDATED', 'MEMORY QUOTA'].slice(0, columns)
+  const byApp = Map.groupBy(triggers, one => one.app_id)
+  return formatTable(
+    ...withDomainColumn(
+      heading,
+      rows,
+      apps.map(({ id }) => byApp.get(id)),
+    ),
+  )
 }
 
 function addShow(apps: CliCommand): void {
   apps
     .command('show')
     .alias('inspect')
-    .description('show an app with its config and annotations')
+    .description('show an app with its domains, config and annotations')
     .argument('<app>', 'app name')
     .example('fnd apps show shop', 'show the app shop')
     .run(async (session, name: string) => {
       const found = await requireApp(session.client, name)
       const [app = found] = await withQuotaUse(session.client, [found])
-      await session.print({ ...app, ...networkOf(app) }, () => describeApp(app))
+      const domains = domainsOf(await listTriggers(session.client, app.id))
+      const fns = domains.length === 0 ? [] : await listFns(session.client, app.id)
+      const names = new Map(fns.map(({ id, name }) => [id, name]))
+      const shown = { ...app, ...networkOf(app), ...(domains.length > 0 && { domains }) }
+      await session.print(shown, () => describeApp(app, domains, names))
     })
 }
 
@@ -200,10 +221,15 @@ function appFieldsFrom(options: AppOptions): BodyOf<'PUT /v2/apps/:app_id'> {
   }
 }
 
-function describeApp(app: AppWithUse): string {
+function describeApp(
+  app: AppWithUse,
+  domains: readonly Domain[],
+  fnNames: ReadonlyMap<string, string>,
+): string {
   return formatFields([
     ['name', app.name],
     ['id', app.id],
+    ...domainFields(domains, fnNames),
     ...(app.syslog_url === undefined ? [] : [['syslog', app.syslog_url] as const]),
     ...quotaFields(app),
     ...networkFields(app),

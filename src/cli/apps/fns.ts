@@ -19,6 +19,7 @@ import {
   invokeEndpoint,
   listApps,
   listFns,
+  listTriggers,
   requireApp,
   requireFn,
 } from '../objects.ts'
@@ -30,6 +31,13 @@ import type { CliCommand } from '../session.ts'
 import { warnOfUpdate } from '../setting-warnings.ts'
 import { entries } from './apps.ts'
 import { noteCanaries } from './canaries.ts'
+import {
+  type Domain,
+  domainFields,
+  domainsOf,
+  listTriggersOf,
+  withDomainColumn,
+} from './domains.ts'
 import { addScale, processFields } from './processes.ts'
 
 export function addFns(program: CliCommand): void {
@@ -75,7 +83,14 @@ function addList(fns: CliCommand): void {
       if (hasStates) heading.push('STATE')
       const empty = 'nothing is deployed yet; start with: fnd deploy <file-or-dir>'
       const listed = found.map(({ fn }) => ({ ...fn, states: states.get(fn.id) }))
-      await printTable(session, listed, heading, rows, empty)
+      const triggers = session.isJson ? [] : await listTriggersOf(client, apps)
+      const byFn = Map.groupBy(triggers, one => one.fn_id)
+      const table = withDomainColumn(
+        heading,
+        rows,
+        found.map(({ fn }) => byFn.get(fn.id)),
+      )
+      await printTable(session, listed, ...table, empty)
     })
 }
 
@@ -104,13 +119,16 @@ function addShow(fns: CliCommand): void {
     .example('fnd fns show shop/pay', 'show pay of the app shop')
     .run(async (session, path: string) => {
       const { app, fn } = await requireFn(session.client, path)
-      const [running, history, states] = await Promise.all([
+      const [running, history, states, triggers] = await Promise.all([
         fetchRunningFn(session.client, fn),
         fetchSummary(session.client, fn.id),
         listServices(session.client, [fn.id]),
+        listTriggers(session.client, app.id, fn.id),
       ])
-      await session.print({ ...running, history, states }, () =>
-        describeFn(app, running, history, states),
+      const domains = domainsOf(triggers)
+      await session.print(
+        { ...running, history, states, ...(domains.length > 0 && { domains }) },
+        () => describeFn(app, running, history, states, domains),
       )
     })
 }
@@ -203,6 +221,7 @@ function describeFn(
   fn: RunningFn,
   history: Summary | undefined,
   states: readonly WireService[],
+  domains: readonly Domain[],
 ): string {
   const missing = fn.isolation.measures.filter(measure => !measure.enforced)
   const instances = [
@@ -220,6 +239,7 @@ function describeFn(
     [nounOf({ isService: fn.is_service, isStatic: fn.is_static }), `${app.name}/${fn.name}`],
     ['id', fn.id],
     ...stateFields(states),
+    ...domainFields(domains),
     ['image', fn.image],
     ...imageFields(fn.image_status),
     ...(fn.is_static ? [['mode', 'static site'] as const] : instances),

@@ -3,6 +3,7 @@ import { methodsSetting } from '../../model/routing/methods.ts'
 import type { WireTrigger } from '../../wire/objects.ts'
 import { checkPathFlag } from '../deploy/flags/address-check.ts'
 import { addHostOptions, hostFieldsFrom } from '../deploy/flags/hosts.ts'
+import { hostUrlsOf } from '../deploy/report/addresses.ts'
 import type { HostOptions } from '../deploy/types.ts'
 import { collectValues, fnArgumentHelp, ownerArgumentHelp } from '../flags/options.ts'
 import {
@@ -18,6 +19,7 @@ import {
 import { formatFields, printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { entries } from './apps.ts'
+import { domainFields, domainsOf, withDomainColumn } from './domains.ts'
 
 interface TriggerOptions extends HostOptions {
   readonly path?: string
@@ -70,7 +72,12 @@ async function list(session: Session, path: string | undefined): Promise<void> {
     endpointOf(one, httpEndpoint) ?? '',
   ])
   const empty = `no triggers; create one with: fnd triggers create ${app?.name ?? '<app>'}/<fn> <name> --path /x`
-  await printTable(session, found, ['TRIGGER', 'PATH', 'URL'], rows, empty)
+  const table = withDomainColumn(
+    ['TRIGGER', 'PATH', 'URL'],
+    rows,
+    found.map(one => [one]),
+  )
+  await printTable(session, found, ...table, empty)
 }
 
 function addressText({ source, annotations }: WireTrigger): string {
@@ -123,6 +130,9 @@ function addCreate(triggers: CliCommand): void {
         },
       })
       await session.print(trigger, () => endpointOf(trigger, httpEndpoint) ?? `created ${name}`)
+      // Scripts take all of standard output for the URL.
+      const { host_urls: urls = [] } = hostUrlsOf(session.client.callsUrl, trigger)
+      if (!session.isJson) for (const url of urls) session.terminal.note(`also at ${url}`)
     })
 }
 
@@ -147,6 +157,7 @@ function describeTrigger(path: string, trigger: WireTrigger): string {
     ['type', trigger.type],
     ['path', trigger.source],
     ['url', endpointOf(trigger, httpEndpoint) ?? ''],
+    ...domainFields(domainsOf([trigger])),
     ['created', trigger.created_at ?? ''],
     ['updated', trigger.updated_at ?? ''],
     ...entries('annotation', trigger.annotations),
