@@ -40,7 +40,7 @@ const shop = {
   })`,
 }
 
-test('PostgreSQL is queried, dumped, restored in three ways and upgraded', async () => {
+test('PostgreSQL gets new passwords, and is dumped, restored in three ways and upgraded', async () => {
   const page = new Page('postgresql')
   const reader = new Reader(server)
   const sql = (query: string) => reader.visit('https://shop.example.com', `-d "${query}"`)
@@ -55,6 +55,21 @@ test('PostgreSQL is queried, dumped, restored in three ways and upgraded', async
   for (const item of ['jam', 'tea']) {
     await reader.type(page.take('Open a prompt'), ['postgres=#', `${order(item)} \\q`])
   }
+  expect(await orders()).toBe('jam,tea')
+
+  const password = () => reader.run('fnd exec shop/db -- printenv PGPASSWORD')
+  const accepts = (one: string) =>
+    reader.run(`fnd exec shop/db -- env PGPASSWORD=${one} psql -h db -U postgres -Atc 'SELECT 1' ||
+      true`)
+  const first = await password()
+  await reader.run(page.take('Change the password'))
+  expect(await orders()).toBe('jam,tea')
+  expect(await accepts(first)).toContain('password authentication failed')
+
+  await reader.run('fnd secrets set shop POSTGRES_PASSWORD=too-early PGPASSWORD=too-early')
+  expect(await accepts(await password())).toContain('password authentication failed')
+  await reader.run(page.take('If you are locked out'))
+  expect(await accepts(await password())).toBe('1')
   expect(await orders()).toBe('jam,tea')
 
   await reader.run(page.take('Dump and import'))

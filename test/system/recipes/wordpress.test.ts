@@ -7,7 +7,7 @@ setDefaultTimeout(recipeMs)
 
 const site = 'https://news.example.com'
 
-test('WordPress is installed in private, copied out and in, and restored', async () => {
+test('WordPress is installed in private, gets new passwords, is copied out and in, and restored', async () => {
   const page = new Page('wordpress')
   await using server = await startServer({ images: ['wordpress:6', 'mariadb:11.8'] })
   const reader = new Reader(server)
@@ -32,6 +32,14 @@ test('WordPress is installed in private, copied out and in, and restored', async
   expect(home).toContain(`href="${site}/?p=1"`)
   const dashboard = await reader.visit(`${site}/wp-login.php`, '-d log=admin -d pwd=made-up')
   expect(dashboard).toContain('<title>Dashboard')
+
+  const rotation = "Change the database's password"
+  await reader.run(page.take(rotation))
+  expect(await reader.visit(site)).toContain('<title>Teatime')
+  await reader.run('fnd secrets set news MARIADB_PASSWORD=early WORDPRESS_DB_PASSWORD=early')
+  expect(await reader.statusOf(site)).toBe(500)
+  await reader.run(page.take(rotation))
+  expect(await reader.visit(site)).toContain('<title>Teatime')
 
   const [db, web] = (await reader.run(page.take('Update it'))).match(/(?<=snapshot )\d+/g) ?? []
   await reader.run(page.take('Copy the site to your machine'))
