@@ -28,6 +28,7 @@ interface CliErrorOptions {
   readonly hint?: string | undefined
   readonly code?: string | undefined
   readonly files?: readonly string[]
+  readonly failedFn?: string | undefined
   readonly cause?: unknown
 }
 
@@ -40,6 +41,8 @@ export class CliError extends Error {
   readonly code: string | undefined
   /** Absolute paths of the source files that caused the error. */
   readonly files: readonly string[]
+  /** The `app/name` whose code has run and failed, if that is the cause. */
+  readonly failedFn: string | undefined
 
   constructor(reason: ExitReason, message: string, options: CliErrorOptions = {}) {
     const { cause } = options
@@ -48,6 +51,14 @@ export class CliError extends Error {
     this.reason = reason
     this.hint = options.hint
     this.files = options.files ?? []
+    this.failedFn = options.failedFn
+  }
+
+  /** Returns a copy with these changes. */
+  with(changes: Pick<CliErrorOptions, 'hint' | 'failedFn'> & { message?: string }): CliError {
+    const { reason, hint, files, failedFn } = this
+    const options = { hint, files, failedFn, ...changes, cause: this }
+    return new CliError(reason, changes.message ?? this.message, options)
   }
 
   /** Formats the error as one line of JSON, or as lines of text. */

@@ -157,7 +157,7 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
   if (script?.ignored.length) {
     notes.push(
       `ignored in the start script: ${script.ignored.join(', ')}; ` +
-        'set variables with --config or --env-file',
+        'set variables with --config, and passwords with fnd secrets set',
     )
   }
   if (worker?.unsupported.length)
@@ -220,12 +220,14 @@ function remainingFiles(dir: string, traced: Traced): { files: string[]; left: s
 
 export const notFoundNote = 'not found, so loading it will fail'
 
+const hiddenAdvice = 'add it with --include, or store its values with fnd secrets set'
+
 function notesOf(project: string, traced: Traced, skipped: readonly string[]): readonly string[] {
   const shown = (path: string) => relative(project, path) || '.'
   const hidden = [...traced.excluded].map(shown).sort().join(', ')
   const missing = [...traced.missing].sort().join(', ')
   return [
-    ...(hidden === '' ? [] : [`not deployed: ${hidden}; add it with --include, or use --config`]),
+    ...(hidden === '' ? [] : [`not deployed: ${hidden}; ${hiddenAdvice}`]),
     ...(missing === '' ? [] : [`${notFoundNote}: ${missing}`]),
     ...skipped.map(
       () =>

@@ -4,7 +4,7 @@ const scale =
   'for workers: fnd fns scale <app>/<service> worker=3; ' +
   'for web instances on each node: fnd fns update <app>/<service> --min-instances 2'
 const domains =
-  'fnd apps show <app> lists the domains; to add one, write host in app.yaml, or deploy with --host'
+  'fnd apps show <app> lists the domains; to change them, name all under host in app.yaml, or each with --host in a deploy'
 const databases =
   'a database is a service, as in: ' +
   'fnd deploy --image postgres:17 --app <app> --name db --volume /var/lib/postgresql/data --tcp 5432'

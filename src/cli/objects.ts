@@ -2,6 +2,8 @@
 import { CliError } from '../base/cli-error.ts'
 import type { ErrorCode } from '../base/errors.ts'
 import { nearNames } from '../base/near.ts'
+import { tcpSetting } from '../model/private-ports.ts'
+import { volumesSetting } from '../model/volume-settings.ts'
 import type { RunningFn } from '../wire/functions.ts'
 import type { WireApp, WireFn, WireTrigger } from '../wire/objects.ts'
 import type { WireSecret } from '../wire/secrets.ts'
@@ -194,6 +196,17 @@ function notFoundError(
         ? `there are: ${known}`
         : `there are none yet; ${make}`
   return new CliError('not-found', `there is no ${kind} named ${name}`, { code, hint })
+}
+
+/** To messages, any service with a private port is one. */
+export function isDatabase({ annotations }: WireFn): boolean {
+  return Boolean(annotations?.[tcpSetting])
+}
+
+export function volumePathsOf(annotations: WireFn['annotations']): string[] {
+  return String(annotations?.[volumesSetting] ?? '')
+    .split(',')
+    .filter(Boolean)
 }
 
 /** Returns a derived annotation, which the server adds to its responses. */

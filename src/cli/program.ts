@@ -56,7 +56,7 @@ import { addCompletion } from './other/completion.ts'
 import { addVersion } from './other/version.ts'
 import { addCerts } from './server/certs.ts'
 import { addDoctor } from './server/doctor.ts'
-import { CliCommand, type GlobalOptions, type Host } from './session.ts'
+import { CliCommand, type GlobalOptions, type Host, Session } from './session.ts'
 import { isBrokenPipe } from './terminal.ts'
 import {
   checkFirstWord,
@@ -255,6 +255,11 @@ export async function runCli(host: Host): Promise<number> {
       return error.exitCode === 0 ? exitCodes.ok : exitCodes.usage
     }
     if (isBrokenPipe(error)) return exitCodes.ok
+    if (error instanceof CliError && error.failedFn !== undefined) {
+      const { withDownDatabases } = await import('./down-databases.ts')
+      const { client } = new Session(host, program.opts<GlobalOptions>())
+      return report(host, await withDownDatabases(client, error))
+    }
     return report(host, explainUnknownArgument(program, error))
   }
 }
@@ -266,8 +271,18 @@ function report(host: Host, error: unknown): number {
   }
   const failure = error instanceof CliError ? error : cliErrorFrom(error)
   if (failure === undefined) throw error
-  for (const line of failure.lines(isJson(host))) host.terminal.note(line)
+  for (const line of withServerFlag(failure, host.argv).lines(isJson(host)))
+    host.terminal.note(line)
   return exitCodes[failure.reason]
+}
+
+/** Pasted as it is, a hint's command would change an app of the same name on another server. */
+function withServerFlag(error: CliError, argv: readonly string[]): CliError {
+  const flag = ['--context', '--url'].find(one => argv.some(word => word.split('=')[0] === one))
+  const isRemote = error.reason === 'failed' || error.reason === 'not-found'
+  const hasCommand = /(?::|with) fnd (?!login|context|help)[a-z]/.test(error.hint ?? '')
+  if (flag === undefined || !isRemote || !hasCommand) return error
+  return error.with({ hint: `${error.hint}\n  give that command the same ${flag}` })
 }
 
 /** Converts operational errors of the server code or the OS. Any other error is a bug. */

@@ -208,6 +208,10 @@ function throwIfFailed(failed: EndedRollouts['failed']): void {
   const healthHint = isUnhealthy
     ? `; if the health check is wrong: fnd fns update ${shellWord(path)} --health-path <path>`
     : ''
-  const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${shellWord(path)}${healthHint}`
-  throw new CliError('failed', lines.join('\n'), { hint })
+  const hasExited = /^exit code [1-9]/.test(first.failure?.reason ?? '')
+  const secretHint = hasExited
+    ? `; if it lacks a secret: fnd secrets set ${shellWord(path)} NAME`
+    : ''
+  const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${shellWord(path)}${healthHint}${secretHint}`
+  throw new CliError('failed', lines.join('\n'), { hint, failedFn: path })
 }

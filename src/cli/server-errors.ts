@@ -26,6 +26,10 @@ const hints: ReadonlyMap<unknown, string> = new Map<ErrorCode, string>([
   ['fn-timeout-range', 'a queued call may run longer: --async-timeout'],
 ])
 
+/** It must not suggest the token's own app, which may be production when staging was meant. */
+export const otherAppHint =
+  'use a token for that app; an admin can create one with: fnd tokens create <name> --role deploy --app <app>'
+
 export function exitReasonOf(status: number): ExitReason {
   return reasons[status] ?? 'failed'
 }
@@ -44,9 +48,7 @@ export function serverError(
   const message = withTrueBounds(neutral) || `the server responded with status ${status}`
   if (reason === 'unauthorized' && token.kind === 'access') {
     const hint =
-      body.field === 'app'
-        ? "name the token's app, for a deploy with --app"
-        : 'an admin can list and create tokens with: fnd tokens'
+      body.field === 'app' ? otherAppHint : 'an admin can list and create tokens with: fnd tokens'
     return new CliError(reason, message, { code, hint })
   }
   if (reason === 'unauthorized') {

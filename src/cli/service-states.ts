@@ -57,7 +57,7 @@ export async function checkServices(
   if (failures.length === 0) return
   const lines = failures.map(one => printable(serviceText(one)))
   const hint = `the change is stored; ${failures[0]?.hint ?? 'follow it with: fnd status'}`
-  throw new CliError('failed', lines.join('\n'), { hint })
+  throw new CliError('failed', lines.join('\n'), { hint, failedFn: failures[0]?.function })
 }
 
 export function judge(

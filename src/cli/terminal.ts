@@ -21,6 +21,7 @@ export class Terminal {
   readonly interrupts = new Interrupts(text => this.note(text))
   /** The current progress line, which `progress` replaces and other output clears. */
   #progress = ''
+  #reword: ((text: string) => string) | undefined
 
   /** Few commands read their input, and the first use of `process.stdin` builds its stream. */
   constructor(outputs: Outputs = process, isInTty = isatty(0)) {
@@ -46,7 +47,18 @@ export class Terminal {
   /** Prints a warning, hint or status message to standard error. */
   note(text: string, { keepsColours = false } = {}): void {
     this.clearProgress()
-    this.outputs.stderr.write(`${plainText(text, keepsColours && this.isErrTty)}\n`)
+    const worded = keepsColours ? text : (this.#reword?.(text) ?? text)
+    this.outputs.stderr.write(`${plainText(worded, keepsColours && this.isErrTty)}\n`)
+  }
+
+  /** Passes notes through `reword`, until the result is disposed. */
+  rewordNotes(reword: (text: string) => string): Disposable {
+    this.#reword = reword
+    return {
+      [Symbol.dispose]: () => {
+        this.#reword = undefined
+      },
+    }
   }
 
   /** Shows a line that the next one replaces. Does nothing unless stderr is a terminal. */

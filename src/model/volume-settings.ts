@@ -1,5 +1,6 @@
 /** What a function's settings say about its volume. */
 
+import { shellWord } from '../base/shell-word.ts'
 import type { Rollout } from './deploys/rollout.ts'
 import { annotationKeyOf, defaultsOf, functionSettings, readSettings } from './function-settings.ts'
 import type { Annotations, App, Fn } from './objects.ts'
@@ -54,4 +55,10 @@ export function joinPaths(paths: readonly string[], more: readonly string[]): st
 /** The annotation that sets these paths. */
 export function pathsAnnotation(paths: readonly string[]): Annotations {
   return { [volumesSetting]: JSON.stringify(paths.join()) }
+}
+
+/** `--volume` replaces all paths, so advice to add one repeats the others. `word` is quoted. */
+export function volumeFlagsWith(mounted: readonly string[], word: string): string {
+  const words = new Set([...mounted.map(shellWord), word])
+  return Array.from(words, one => `--volume ${one}`).join(' ')
 }

@@ -3,7 +3,7 @@
 import { dirname } from 'node:path'
 import { shellWord } from '../base/shell-word.ts'
 import { type Notice, type NoticeCode, notice } from '../model/notices.ts'
-import { isWithin } from '../model/volume-settings.ts'
+import { isWithin, volumeFlagsWith } from '../model/volume-settings.ts'
 import type { Unkept } from './outside/unkept.ts'
 
 const fileEnding = /[^/]\.(?:db3?|sqlite3?|s3db|duckdb|rdb|json|ya?ml|toml|ini|txt|csv|log)$/i
@@ -28,8 +28,20 @@ export function fileNotices(added: readonly string[]): Notice[] {
     )
 }
 
-/** For a path that a change removes. `paths` are those after the change. */
-export function removalNotice(name: string, path: string, paths: readonly string[]): Notice {
+/** For a path that a change removes. `paths` are those after it; undefined if it deletes `name`. */
+export function removalNotice(
+  name: string,
+  path: string,
+  paths: readonly string[] | undefined,
+): Notice {
+  const deletion = `to delete it: fnd volumes rm ${shellWord(name)} ${shellWord(path)}`
+  if (paths === undefined)
+    return notice(
+      'volume-path-removed',
+      `note: the volume ${path} of ${name} is no longer mounted, and its data is kept under ` +
+        `that name; to copy it out: fnd volumes cp ${shellWord(`${name}:${path}`)} <dir>; ` +
+        deletion,
+    )
   const outer = paths.find(one => isWithin(path, one))
   if (outer !== undefined)
     return notice(
@@ -37,11 +49,12 @@ export function removalNotice(name: string, path: string, paths: readonly string
       `note: the files in ${path} of ${name} become part of the volume ${outer}`,
     )
   const inner = paths.filter(one => isWithin(one, path))
+  const others = paths.filter(one => !inner.includes(one))
   const exception = inner.length === 0 ? '' : `, except for ${inner.join(' and ')}`
   return notice(
     'volume-path-removed',
     `note: the volume ${path} of ${name} is no longer mounted${exception}, and its data is kept; ` +
-      `to use it again, deploy with --volume ${shellWord(path)}; to delete it: fnd volumes rm ${shellWord(name)} ${shellWord(path)}`,
+      `to use it again, deploy with ${volumeFlagsWith(others, shellWord(path))}; ${deletion}`,
   )
 }
 

@@ -10,5 +10,6 @@ test('a change that takes a path out of a volume says that its data is kept', as
   const { headers } = await api.call('PUT', `/v2/fns/${fn.body.id}`, volumes('/data'))
   const notices = decodeURIComponent(headers.get('fnd-notices') ?? '')
   expect(notices).toContain('/uploads of shop/db is no longer mounted, and its data is kept')
-  expect(notices).not.toContain('/data')
+  expect(notices).not.toContain('the volume /data')
+  expect(notices).toContain('deploy with --volume /data --volume /uploads;')
 })

@@ -8,7 +8,7 @@ test.each(['my files; echo more', "it's", '$(echo x)`echo y`', 'a\nb', '*', '\x1
   name => {
     const path = `/data/${name}`
     const hints = [
-      volumeAdvice(`${path}/notes.db`),
+      volumeAdvice(`${path}/notes.db`, []),
       ...imageVolumeWarnings({ volumes: [path], workingDir: '/' }),
       whyVolumeIsHidden({ volumes: [path], workingDir: '/' }, ['/data']),
     ]

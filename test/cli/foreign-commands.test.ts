@@ -15,7 +15,7 @@ test.each([
   ['releases --help', 'use: fnd versions <app>/<service>'],
   [
     'domains:add shop.example',
-    'fnd apps show <app> lists the domains; to add one, write host in app.yaml, or deploy with --host',
+    'fnd apps show <app> lists the domains; to change them, name all under host in app.yaml, or each with --host in a deploy',
   ],
   ['config:set A=b', 'did you mean fnd config set?'],
   ['apps:destroy shop', 'did you mean fnd apps rm?'],

@@ -2,8 +2,13 @@ import { expect, test } from 'bun:test'
 import type { StartFailure } from '../../src/base/errors.ts'
 import { serviceFailure } from '../../src/cli/deploy/commit/start-failure.ts'
 
-function hintOf(cause: StartFailure['cause'], output: string): string | undefined {
-  return serviceFailure('chat', { failure: { cause, reason: '', output }, omitted: [] }).hint
+function hintOf(
+  cause: StartFailure['cause'],
+  output: string,
+  volumes: string[] = [],
+): string | undefined {
+  const context = { omitted: ['.env'], volumes, secretAdvice: 'fnd secrets set a/chat NAME' }
+  return serviceFailure('chat', { ...context, failure: { cause, reason: '', output } }).hint
 }
 
 test('a service that never listens is told how to become a worker', () => {
@@ -20,4 +25,24 @@ test.each([
 
 test('a missing file of the project is not taken for a refused write', () => {
   expect(hintOf('exit', "ENOENT: no such file, open 'rooms.json'")).not.toContain('--volume')
+})
+
+test('the advice to add a volume does not unmount the others', () => {
+  expect(hintOf('exit', "EACCES: permission denied, open '/app/a/b.png'", ['my data'])).toEndWith(
+    "add a directory with --volume 'my data' --volume /app/a",
+  )
+})
+
+test.each([
+  [
+    'KEY is not set',
+    'if it lacks a secret: fnd secrets set a/chat NAME; set other variables with --config',
+  ],
+  [
+    "ENOENT: no such file, open '.env'",
+    '.env was left out; store its variables with: fnd secrets set a/chat --env-file .env; ' +
+      'if it has no secrets, add it with --include .env',
+  ],
+])('after "%s", passwords are not sent to readable config', (output, hint) => {
+  expect(hintOf('exit', output)).toBe(hint)
 })

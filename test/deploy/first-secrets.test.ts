@@ -53,6 +53,9 @@ test('a service gets secrets before its first deploy, and rotates them alone', a
   expect(before).toMatch(/^one \S+ undefined$/)
   expect((await work.run('secrets set shop/web KEY=two')).stderr).not.toContain('database')
   expect(await work.get('/t/shop/web/')).toBe(before.replace('one', 'two'))
+  expect(await work.fails('secrets unset shop/web KEY')).toEndWith(
+    'if it lacks a secret: fnd secrets set shop/web NAME\n',
+  )
 })
 
 test('a name that the project does not have is an error, and creates nothing', async () => {
@@ -88,7 +91,7 @@ test("a change of the app's variables names its database, and asks on a terminal
   const before = await work.get('/t/ask/web/')
   const noteOf = (kind: string) =>
     `note: this restarts the database ask/db, because every service gets the app's ${kind}; ` +
-    `to set a variable for one service: fnd ${kind} set ask/<service>`
+    'to avoid that, set variables on a service'
   for (const [line, kind] of [
     ['secrets set ask KEY=two', 'secrets'],
     ['secrets unset ask KEY', 'secrets'],

@@ -2,6 +2,7 @@
 /** The rules judge the state that a change leaves, by whichever way it is reached. */
 import { afterAll, expect, setDefaultTimeout, test } from 'bun:test'
 import fc from 'fast-check'
+import { inFieldWords } from '../../src/cli/project/field-words.ts'
 import { openServer } from '../api/access/server.ts'
 import { seeded } from '../seed.ts'
 import { InProcessWorkspace } from './in-process-workspace.ts'
@@ -146,8 +147,12 @@ test('every way to a state gives the same refusal or warnings', async () => {
     const warnings = Object.keys(wanted.config).length - 1 + Number(wanted.volume === 'data.db')
     expect(verdicts.flags).toHaveLength(isRefused ? 1 : warnings)
     if (isRefused) expect(verdicts.flags?.[0]).toStartWith('The app APP needs 300 MiB')
-    for (const [name, verdict] of Object.entries(verdicts))
-      expect({ [name]: verdict }).toEqual({ [name]: verdicts.flags ?? [] })
+    const { flags = [] } = verdicts
+    for (const [name, verdict] of Object.entries(verdicts)) {
+      // A project gets the same advice, with fields in place of flags.
+      const expected = name === 'project' ? flags.map(text => inFieldWords(text)).sort() : flags
+      expect({ [name]: verdict }).toEqual({ [name]: expected })
+    }
   })
   const examples: [Wanted][] = [
     [{ config: { A: '1', ...faults }, volume: 'data.db', memory: 200 }],

@@ -45,7 +45,7 @@ test('a project keeps the Node that its deploy has chosen, even with --prune', a
   const { stderr } = await user.run('deploy --prune')
   expect(stderr.replace(/Node \S+,/, 'Node N,')).toContain(
     'service web runs on Node N, because it responds with 500 on the embedded runtime; ' +
-      'pass --runtime embedded to switch back\n',
+      'set runtime: embedded to switch back\n',
   )
   expect(stderr).not.toContain('warning')
   expect(await user.ok('deploy --prune')).toContain('pruned: no changes')

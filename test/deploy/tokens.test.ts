@@ -145,8 +145,9 @@ test('it is refused elsewhere, is revoked, and the audit log shows it all', asyn
   const old = { env: { FND_TOKEN: created.token } }
   await work.ok('deploy echo.ts --app shop --name last --no-check', old)
   expect(await work.fails('deploy echo.ts --app bank', old)).toMatch(
-    /limited to the app shop.*name the token's app/s,
+    /limited to the app shop.*hint: use a token for that app;/s,
   )
+  expect(await work.fails('deploy echo.ts', old)).toEndWith("name the token's app with --app\n")
   expect(await work.ok('tokens list')).toMatch(/^old +deploy +shop +\d{4}-/m)
   const following = work.fails('logs -f shop/last', old)
   await work.ok('apps list', old)

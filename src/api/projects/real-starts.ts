@@ -10,6 +10,7 @@ import type { Fn } from '../../model/objects.ts'
 import { needsNodeMarker, onNodeAnnotations, runtimeSetting } from '../../model/services/runtime.ts'
 import { holdsState } from '../../model/services/stateful.ts'
 import { isStopped } from '../../model/services/stopped.ts'
+import { volumeSettings } from '../../model/volume-settings.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import type { StartQuery, StartResult } from '../../uptime/start-results.ts'
 import { databaseNotice } from '../../volumes/outside/databases.ts'
@@ -62,7 +63,13 @@ export async function checkRealStarts(
       const { result } = await tryService(deps.visit, service, starter)
       if (result !== undefined) results.set(name, result)
       if (result?.database !== undefined)
-        deps.visit.addNotice(databaseNotice(`${app.name}/${name}`, result.database))
+        deps.visit.addNotice(
+          databaseNotice(
+            `${app.name}/${name}`,
+            result.database,
+            volumeSettings(fn.annotations).paths,
+          ),
+        )
     } catch (error) {
       // An image that exposes a port is meant to be a service, and its data waits for a correction.
       const failure = error instanceof FndError ? error.failure : undefined

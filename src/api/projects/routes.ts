@@ -135,6 +135,10 @@ function checkRequired({ state }: ProjectsApiDeps, { input, app, changedFns }: P
     if (input.redis ?? state.redisApp(app.id)) given.add('REDIS_URL')
     const missing = requires.filter(name => !given.has(name)).join(', ')
     if (missing !== '')
-      throw invalid('requires', `${fn.name} needs ${missing} in config or as a secret`)
+      throw invalid(
+        'requires',
+        `${fn.name} needs ${missing} in config or as a secret; ` +
+          `set a secret with: fnd secrets set ${app.name}/${fn.name} NAME`,
+      )
   }
 }

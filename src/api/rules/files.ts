@@ -38,7 +38,7 @@ export function openFileReview(
     return deployed.flatMap(({ name, paths }) => {
       const found = responses.flatMap(({ value }) => value[name] || [])
       const [path] = pathsOutside(found, paths)
-      return path === undefined ? [] : databaseNotice(name, path)
+      return path === undefined ? [] : databaseNotice(name, path, paths)
     })
   }
   return async (changes, asksFirst) => {

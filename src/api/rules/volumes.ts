@@ -18,7 +18,7 @@ export const removedPaths: Rule = ({ fns }) =>
   fns.flatMap(({ before, after }) => {
     if (before === undefined) return []
     const removed = pathsOf(before).filter(path => !pathsOf(after).includes(path))
-    return removed.map(path => removalNotice(volumeNameOf(before), path, pathsOf(after)))
+    return removed.map(path => removalNotice(volumeNameOf(before), path, after && pathsOf(after)))
   })
 
 export const addedPaths: Rule = forWrittenFns(({ before, after }) => {

@@ -1,9 +1,8 @@
 /** Says which databases a change of an app's variables restarts, and asks on a terminal. */
-import { tcpSetting } from '../../model/private-ports.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
 import type { WireApp, WireFn } from '../../wire/objects.ts'
 import { confirmOnTerminal, isInteractive } from '../confirm.ts'
-import { listFns } from '../objects.ts'
+import { isDatabase, listFns } from '../objects.ts'
 import type { Session } from '../session.ts'
 
 /** New values by name. `undefined` removes a variable. */
@@ -19,13 +18,14 @@ export async function confirmConfigChange(
   session: Session,
   app: WireApp,
   change: ConfigChange,
+  { isDry = false }: { readonly isDry?: boolean } = {},
 ): Promise<void> {
   const names = Object.keys(change).filter(name => change[name] !== app.config?.[name])
   if (names.length === 0) return
   const databases = (await runningDatabases(session, app)).filter(({ config }) =>
     names.some(name => config?.[name] === undefined),
   )
-  await confirmRestarts(session, app, databases, 'config')
+  await confirmRestarts(session, app, databases, 'config', isDry)
 }
 
 /** Converts config as the API takes it, where an empty value removes a variable. */
@@ -41,7 +41,7 @@ export function changeOf(
 
 async function runningDatabases({ client }: Session, app: WireApp): Promise<WireFn[]> {
   return (await listFns(client, app.id)).filter(
-    ({ annotations }) => annotations?.[tcpSetting] && annotations[stoppedSetting] === undefined,
+    fn => isDatabase(fn) && fn.annotations?.[stoppedSetting] === undefined,
   )
 }
 
@@ -50,13 +50,14 @@ async function confirmRestarts(
   app: WireApp,
   databases: readonly WireFn[],
   kind: 'config' | 'secrets',
+  isDry = false,
 ): Promise<void> {
   if (databases.length === 0) return
   const paths = databases.map(({ name }) => `${app.name}/${name}`).join(', ')
   const text =
     `note: this restarts the ${databases.length === 1 ? 'database' : 'databases'} ${paths}, ` +
-    `because every service gets the app's ${kind}; ` +
-    `to set a variable for one service: fnd ${kind} set ${app.name}/<service>`
-  if (isInteractive(terminal) && !flags.yes) await confirmOnTerminal(terminal, text, 'restart')
+    `because every service gets the app's ${kind}; to avoid that, set variables on a service`
+  const asks = isInteractive(terminal) && !flags.yes && !flags.watch && !isDry
+  if (asks) await confirmOnTerminal(terminal, text, 'restart')
   else terminal.note(text)
 }

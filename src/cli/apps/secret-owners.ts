@@ -113,8 +113,7 @@ export async function updatePendingSecrets(
 /** Throws `notFound`, with a hint that fits, unless the project in this directory has the path. */
 async function requireInProject(path: string, hasApp: boolean, notFound: CliError): Promise<void> {
   const [app = '', name] = path.split('/')
-  const withHint = (hint: string) =>
-    new CliError(notFound.reason, notFound.message, { hint, cause: notFound })
+  const withHint = (hint: string) => notFound.with({ hint })
   const { namesInProject } = await import('../project/names.ts')
   let names: readonly string[] | undefined
   try {

@@ -1,4 +1,6 @@
 /** The steps of every deploy. `single.ts` and `../project/deploy.ts` describe what is deployed. */
+import { CliError } from '../../base/cli-error.ts'
+import { warnOfDownDatabases } from '../down-databases.ts'
 import { followRollouts } from '../rollouts.ts'
 import { checkServices } from '../service-states.ts'
 import type { Session } from '../session.ts'
@@ -6,6 +8,7 @@ import { commit } from './commit/commit.ts'
 import { afterReleaseCommands } from './commit/release-command.ts'
 import { checkStillDeployed } from './commit/superseded.ts'
 import { planRequests } from './plan/requests.ts'
+import { warnOfHiddenValues } from './plan/secrets.ts'
 import { warnOfResult } from './report/warnings.ts'
 import type { DeployOptions, DeployResult, Stored, Target, UploadedFn } from './types.ts'
 import { buildAndUpload } from './upload/code.ts'
@@ -18,27 +21,51 @@ export async function deploy(
 ): Promise<DeployResult> {
   const uploaded = new Map<Target, UploadedFn[]>(targets.map(target => [target, []]))
   for (const [target, fns] of uploaded)
-    for (const fn of target.fns) fns.push(await buildAndUpload(session, fn, options))
+    for (const fn of target.fns) fns.push(await buildAndUpload(session, target, fn, options))
   const results: DeployResult[] = []
   for (const [target, fns] of uploaded) {
-    const requests = await planRequests(session, target, fns, options)
-    const parts: Stored[] = []
-    for (const request of requests) {
-      const part = await afterReleaseCommands(session, request, async () => {
-        const committed = await commit(session, request)
-        await followRollouts(session, committed.rollouts, committed.warnedFnIds)
-        await checkStillDeployed(session.client, committed)
-        return committed
-      })
-      await checkServices(session, part.changed, options.expectation ?? 'stored')
-      parts.push(request === requests.at(-1) ? part : noteEarlyPart(session, part))
-    }
-    const result = { ...join(parts), fns }
+    const result = await store(session, target, fns, options).catch(error => {
+      throw error instanceof CliError ? (target.explain?.(error) ?? error) : error
+    })
     await warnOfResult(session, target, result, targets, options)
     await target.report?.(result)
     results.push(result)
   }
   return { ...join(results), fns: results.flatMap(one => one.fns) }
+}
+
+async function store(
+  session: Session,
+  target: Target,
+  fns: readonly UploadedFn[],
+  options: DeployOptions,
+): Promise<DeployResult> {
+  // `fnd dev` makes secrets of the env files in order to override the project's values.
+  if (!options.watch) await warnOfHiddenValues(session, target, fns)
+  const requests = await planRequests(session, target, fns, options)
+  const parts: Stored[] = []
+  for (const request of requests) {
+    if (request === requests.at(-1) && !options.isDry && fns.some(mayWaitForDatabase))
+      await warnOfDownDatabases(
+        session,
+        target.app.name,
+        fns.map(({ name }) => name),
+      )
+    const part = await afterReleaseCommands(session, request, async () => {
+      const committed = await commit(session, request)
+      await followRollouts(session, committed.rollouts, committed.warnedFnIds)
+      await checkStillDeployed(session.client, committed)
+      return committed
+    })
+    await checkServices(session, part.changed, options.expectation ?? 'stored')
+    parts.push(request === requests.at(-1) ? part : noteEarlyPart(session, part))
+  }
+  return { ...join(parts), fns }
+}
+
+/** A function's start is short, and a new app has no database yet. */
+function mayWaitForDatabase({ appId, content }: UploadedFn): boolean {
+  return appId !== undefined && (content === undefined || content.manifest.kind === 'service')
 }
 
 /** The last request reports these functions again, and what `--prune` would do to them. */

@@ -1,5 +1,6 @@
 /** What the steps of a deploy (`pipeline.ts`) pass to each other. */
 
+import type { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import type { CodeOptions } from '../../bundler/content.ts'
 import type { BodyOf } from '../../wire/client.ts'
@@ -39,6 +40,8 @@ export interface DeployOptions
   readonly traffic?: number | false
   readonly stage?: string
   readonly prune?: boolean
+  /** Deploy a stage to an app that has another. */
+  readonly force?: boolean
   readonly registry?: string
   readonly push?: boolean
   /** Report the changes without making them. */
@@ -92,6 +95,10 @@ export type ProjectBody = BodyOf<'POST /fnd/v1/projects'>
 export interface Target {
   readonly app: Omit<ProjectBody, 'functions'>
   readonly fns: readonly FnSource[]
+  /** Project files name the app and its functions, so these can have secrets already. */
+  readonly isNamedByFiles?: boolean
+  /** May add a hint to the server's refusal. */
+  readonly explain?: (error: CliError) => CliError
   readonly report?: (result: DeployResult) => Promise<void>
 }
 
@@ -123,6 +130,10 @@ export interface ImageCode {
 export interface UploadedFn extends Pick<FnSource, 'name' | 'fields'> {
   /** Undefined for a new function. */
   readonly storedId: string | undefined
+  /** Undefined for a new app. */
+  readonly appId: string | undefined
+  /** How to give it a secret. */
+  readonly secretAdvice: string
   readonly sources: Sources
   /** The function's annotations before the deploy. */
   readonly stored: ShownAnnotations

@@ -127,7 +127,7 @@ class DevRun {
       if (!apps.some(app => app.name === name)) await this.#removeApp(name)
     }
     for (const { name, fields } of apps) await this.#prepareApp(name, fields.redis !== false, env)
-    const sources = await prepared.deploy(onBuild, { prune: true })
+    const sources = await prepared.deploy(onBuild, { prune: true, force: true })
     this.#isFirst = false
     const envNames = this.#envPaths.map(path => basename(path))
     return {

@@ -4,6 +4,7 @@ import { resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import type { WireBacklog } from '../../wire/calls.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
+import { confirmConfigChange } from '../apps/database-restarts.ts'
 import { describeKeys, exportAdvice } from '../apps/losses.ts'
 import { listBacklogs } from '../backlogs.ts'
 import { confirmOnTerminal } from '../confirm.ts'
@@ -16,8 +17,12 @@ import { fnFieldsFrom } from '../flags/function-options.ts'
 import { findApp, listFns } from '../objects.ts'
 import type { Session } from '../session.ts'
 import { buildFn, type ProjectOptions } from './code.ts'
+import { inFieldWords } from './field-words.ts'
+import { type LeftBehind, listLeftBehind, withRenameHint } from './left-behind.ts'
 import { loadProject, type Project, type ProjectFn } from './load.ts'
 import { appRequest, fnRequest } from './request.ts'
+import { checkStage, recordStage } from './stage-check.ts'
+import { ownAppOf, stageKey, stageValueOf } from './stage-rule.ts'
 import { projectWarnings } from './warnings.ts'
 
 export async function deployProjects(
@@ -28,10 +33,34 @@ export async function deployProjects(
   const warn = (text: string) => session.terminal.note(text)
   const projects = dirs.map(dir => loadProject(dir, options, warn))
   checkUse(projects, options)
+  const reword = (text: string) => inFieldWords(text, session.host.argv)
+  using _ = session.terminal.rewordNotes(reword)
+  try {
+    return await deployLoaded(session, projects, options)
+  } catch (error) {
+    if (!(error instanceof CliError)) throw error
+    // Later lines of a message may be a program's output.
+    const message = error.message.replace(/.*/, reword)
+    throw error.with({ message, hint: error.hint && reword(error.hint) })
+  }
+}
+
+/** What `--json` reports of the functions that are removed. */
+interface Removals {
+  readonly queues: WireBacklog[]
+  readonly left_behind: LeftBehind[]
+}
+
+async function deployLoaded(
+  session: Session,
+  projects: readonly Project[],
+  options: ProjectOptions,
+) {
+  const warn = (text: string) => session.terminal.note(text)
   for (const fn of projects.flatMap(one => one.fns)) warnOfPaths(fn, warn)
-  const queues: WireBacklog[] = []
+  const removals: Removals = { queues: [], left_behind: [] }
   const targets: Target[] = []
-  for (const project of projects) targets.push(await targetOf(session, project, options, queues))
+  for (const project of projects) targets.push(await targetOf(session, project, options, removals))
   for (const { name, fields } of projects)
     if (fields.redis === false) await confirmLossOfKeys(session, name, options)
   const { fns, ...all } = await deploy(session, targets, options)
@@ -39,7 +68,7 @@ export async function deployProjects(
   const document = {
     ...(all.functions.length === 1 && all.functions[0]),
     ...all,
-    ...(queues.length > 0 && { queues }),
+    ...Object.fromEntries(Object.entries(removals).filter(([, items]) => items.length > 0)),
   }
   if (session.isJson)
     await session.terminal.line(JSON.stringify(document, null, options.watch ? 0 : 2))
@@ -47,12 +76,12 @@ export async function deployProjects(
   return { ...all, sources: [{ inputs, files: [] }, ...fns.map(one => one.sources)] }
 }
 
-/** Its report adds the queues of the functions that are removed to `queues`. */
+/** Its report adds to `removals`. */
 async function targetOf(
   session: Session,
   project: Project,
   options: ProjectOptions,
-  queues: WireBacklog[],
+  removals: Removals,
 ): Promise<Target> {
   const { client, terminal, host } = session
   const { prune, isDry } = options
@@ -63,6 +92,7 @@ async function targetOf(
   const app = appRequest(project, variables)
   const storedApp = await findApp(client, app.name)
   const storedFns = storedApp === undefined ? [] : await listFns(client, storedApp.id)
+  await checkStage(session, project, { app: storedApp, fns: storedFns }, options)
   const claimedCommands = new Set<string>()
   const fns = project.fns.map(given => {
     const fn = withFlags(given, options)
@@ -71,8 +101,10 @@ async function targetOf(
     const existing = { app: storedApp, fn: storedFns.find(one => one.name === name) }
     const build = async (): Promise<BuiltFn> => {
       const path = resolve(fn.dir, fn.fields.code ?? '.')
-      if (app.redis === undefined && !isDry)
-        await hintAtRedis(session, { app: app.name, name, config }, existing, path)
+      const target = { app: app.name, name, config, file: project.file }
+      // The packages in the directory are not those of a ready image.
+      if (app.redis === undefined && !isDry && !fn.fields.image)
+        await hintAtRedis(session, target, existing, path)
       return buildFn({
         session,
         options,
@@ -87,15 +119,35 @@ async function targetOf(
     return { name, isLabelled: true, build, fields }
   })
   const backlogs = prune || isDry ? await listBacklogs(client) : []
+  const names = new Set(fns.map(({ name }) => name))
+  const dropped = project.isWhole ? storedFns.filter(({ name }) => !names.has(name)) : []
+  const left = prune ? await listLeftBehind(client, app.name, dropped) : []
+  const keptPaths = prune ? [] : dropped.map(({ name }) => `${app.name}/${name}`)
+  if (storedApp !== undefined) {
+    const pruned = prune && project.isWhole ? Object.keys(storedApp.config ?? {}) : []
+    const change = { ...Object.fromEntries(pruned.map(name => [name, undefined])), ...app.config }
+    await confirmConfigChange(session, storedApp, change, options)
+  }
+  const stage = storedApp === undefined && { [stageKey]: stageValueOf(project) }
   return {
-    app,
+    app: { ...app, annotations: { ...app.annotations, ...stage } },
     fns,
+    isNamedByFiles: ownAppOf(project) === app.name,
+    explain: error => withRenameHint(error, keptPaths),
     async report(result) {
+      if (storedApp !== undefined && !isDry) await recordStage(session, project, storedApp)
       const removed = backlogs.filter(one => isRemoved(one, result))
-      queues.push(...removed)
+      removals.queues.push(...removed)
+      removals.left_behind.push(...left)
       if (session.isJson) return
       const kinds = await fetchChangedKinds(client, app.name, result, storedFns)
-      await terminal.line(await describeProject(app.name, result, { removed, kinds }, options))
+      const facts = {
+        removed,
+        left,
+        kinds,
+        reword: (text: string) => inFieldWords(text, host.argv),
+      }
+      await terminal.line(await describeProject(app.name, result, facts, options))
     },
   }
 }
@@ -140,9 +192,13 @@ function checkUse(projects: readonly Project[], options: ProjectOptions): void {
   }
   const empty = projects.find(one => one.fns.length === 0 && !one.listsFunctions)
   if (prune && empty !== undefined) {
-    throw new CliError('usage', `${empty.file} has no functions, so --prune would remove all`, {
-      hint: 'if that is intended, write functions: {}',
-    })
+    throw new CliError(
+      'usage',
+      `${empty.file} has no services or functions, so --prune would remove all`,
+      {
+        hint: 'if that is intended, write functions: {}',
+      },
+    )
   }
 }
 

@@ -35,6 +35,7 @@ import {
 } from '../objects.ts'
 import type { Session } from '../session.ts'
 import { mapTexts } from './request.ts'
+import { stageKey } from './stage-rule.ts'
 import { unpackBundle } from './unpacked.ts'
 import { escapeVariables } from './variables.ts'
 
@@ -101,6 +102,7 @@ async function exportApp(session: Session, app: WireApp, dir: string): Promise<W
     [memoryQuotaSetting]: quotaMb,
     [isolatedSetting]: isolated,
     [allowFromSetting]: allow_from,
+    [stageKey]: _stage,
     ...annotations
   } = app.annotations ?? {}
   const maps = {

@@ -1,7 +1,7 @@
 /** Compares the `VOLUME` paths of an image with the paths of its function's volume. */
 import { posix } from 'node:path'
 import { shellWord } from '../../base/shell-word.ts'
-import { isWithin } from '../volume-settings.ts'
+import { isWithin, volumeFlagsWith } from '../volume-settings.ts'
 
 export interface DeclaredVolumes {
   readonly volumes: readonly string[]
@@ -34,7 +34,7 @@ export function imageVolumeWarnings(
 ): string[] {
   const warnings = uncoveredVolumes(image, paths).map(
     path =>
-      `the image's VOLUME ${path} is discarded whenever its container stops; keep it with --volume ${shellWord(path)}`,
+      `the image's VOLUME ${path} is discarded whenever its container stops; keep it with ${volumeFlagsWith(paths, shellWord(path))}`,
   )
   const hasWorkingDir = (path: string): boolean =>
     isWithin(targetOf(image, '.'), targetOf(image, path))

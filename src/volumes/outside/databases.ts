@@ -14,20 +14,21 @@ export const trialDatabasesMethod = new PeerMethod('service.trial-databases', {
   response: inBody(is.record(is.text)),
 })
 
-export function databaseNotice(name: string, path: string): Notice {
-  const message = `warning: ${describe(name, path)}; to keep it, ${volumeAdvice(path)}`
+export function databaseNotice(name: string, path: string, mounted: readonly string[]): Notice {
+  const message = `warning: ${describe(name, path)}; to keep it, ${volumeAdvice(path, mounted)}`
   return notice('database-outside-volume', message)
 }
 
 export function databaseWarnings(driver: ExecParts['driver']): Warning[] {
-  const paths = new Map<string, string>()
-  for (const [{ database }, { appName, fnName }] of driver.runningServices())
-    if (database !== undefined) paths.set(`${appName}/${fnName}`, database)
-  return Array.from(paths, ([name, path]) => ({
+  const paths = new Map<string, { path: string; mounted: readonly string[] }>()
+  for (const [{ database }, { appName, fnName, volume }] of driver.runningServices())
+    if (database !== undefined)
+      paths.set(`${appName}/${fnName}`, { path: database, mounted: volume?.paths ?? [] })
+  return Array.from(paths, ([name, { path, mounted }]) => ({
     code: 'database-not-kept',
     message: describe(name, path),
     subject: name,
-    hint: `to keep it, ${volumeAdvice(path)}`,
+    hint: `to keep it, ${volumeAdvice(path, mounted)}`,
     // The database may be a throwaway index, and the cluster itself is well.
     expected: true,
   }))

@@ -9,6 +9,7 @@ import { gatherTimeoutMs, PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ServiceRecords } from '../../exec/service/records.ts'
 import { isNamedLikeDatabase } from '../../exec/service/written.ts'
+import { volumeFlagsWith } from '../../model/volume-settings.ts'
 
 const isSearch = is.object({ fnId: is.text, types: is.optional(is.array(is.text)) })
 export type Search = is.Infer<typeof isSearch>
@@ -104,16 +105,16 @@ export function discardNotice(
   const covering = mounted.find(one => path?.startsWith(`${one}/`))
   const outlook =
     covering === undefined
-      ? `to keep such files in future, ${volumeAdvice(path)}`
+      ? `to keep such files in future, ${volumeAdvice(path, mounted)}`
       : `--volume ${shellWord(covering)} keeps only what is written from now on`
   return `warning: this change discards ${what}; ${outlook}`
 }
 
 /** How to keep a file, whose path is as `findWritten` shows it. */
-export function volumeAdvice(path = ''): string {
-  const dir = path.match(/^(?:\/.*|[^~/][^/]*)(?=\/)/s)?.[0]
+export function volumeAdvice(path: string | undefined, mounted: readonly string[]): string {
+  const dir = path?.match(/^(?:\/.*|[^~/][^/]*)(?=\/)/s)?.[0]
   if (!dir) return 'let the app write to a directory of --volume'
   // Only a container's paths are absolute, and a volume gets the files of an image only once.
   const caveat = dir.startsWith('/') ? 'use a directory without code; if this is one, ' : ''
-  return `${caveat}deploy with --volume ${shellWord(dir)}`
+  return `${caveat}deploy with ${volumeFlagsWith(mounted, shellWord(dir))}`
 }

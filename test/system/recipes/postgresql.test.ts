@@ -40,7 +40,7 @@ const shop = {
   })`,
 }
 
-test('PostgreSQL gets new passwords, and is dumped, restored in three ways and upgraded', async () => {
+test('PostgreSQL gets new passwords, is dumped, restored in three ways and upgraded', async () => {
   const page = new Page('postgresql')
   const reader = new Reader(server)
   const sql = (query: string) => reader.visit('https://shop.example.com', `-d "${query}"`)

@@ -7,7 +7,7 @@ setDefaultTimeout(recipeMs)
 
 const site = 'https://news.example.com'
 
-test('WordPress is installed in private, gets new passwords, is copied out and in, and restored', async () => {
+test('WordPress is installed in private, gets new passwords, is copied and restored', async () => {
   const page = new Page('wordpress')
   await using server = await startServer({ images: ['wordpress:6', 'mariadb:11.8'] })
   const reader = new Reader(server)

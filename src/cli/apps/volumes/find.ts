@@ -21,7 +21,7 @@ export async function requireVolume(client: FndClient, name: string): Promise<Fo
   const [volume, other] = all.filter(one => `/${one.function}`.endsWith(`/${name}`))
   if (volume === undefined) {
     throw new CliError('not-found', `${name} has no volume`, {
-      hint: 'list them with fnd volumes, or add one with fnd deploy --volume <path>',
+      hint: 'list them with fnd volumes, or add one with: fnd fns update <app>/<service> --volume <path>',
     })
   }
   if (other !== undefined)

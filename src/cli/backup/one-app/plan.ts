@@ -23,6 +23,7 @@ import {
 } from '../../../model/settings.ts'
 import { volumeSettings, volumesSetting } from '../../../model/volume-settings.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
+import { stageKey } from '../../project/stage-rule.ts'
 
 /** What the cluster has under the name that the app gets. */
 export interface PresentApp {
@@ -56,7 +57,9 @@ export function copyOf(saved: SavedApp, name: string, present: PresentApp): Save
     })
     return { ...one, fn: { ...one.fn, id: '', annotations }, triggers }
   }
-  return { ...saved, app: { ...saved.app, name }, fns: saved.fns.map(copyFn) }
+  // The copy is meant for another stage than the original.
+  const { [stageKey]: _, ...annotations } = saved.app.annotations
+  return { ...saved, app: { ...saved.app, name, annotations }, fns: saved.fns.map(copyFn) }
 }
 
 /** A staging copy that is refreshed keeps the host names that it was given. */

@@ -5,6 +5,7 @@ import { yesOption } from '../../confirm.ts'
 import { addFnOptions } from '../../flags/function-options.ts'
 import { noWaitOption } from '../../flags/options.ts'
 import { findExisting } from '../../objects.ts'
+import { otherAppHint } from '../../server-errors.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { checkPathFlag } from '../flags/address-check.ts'
 import { addBuildOptions, addCodeOptions, refuseBuildFlags } from '../flags/code-options.ts'
@@ -52,6 +53,7 @@ export function addDeploy(program: CliCommand): void {
     .option('--traffic <percent>', 'share of calls for the new version (default: 100%)', percentage)
     .option('--no-traffic', 'serve the new version only at its own URL')
     .option('--push', 'push the images that a project builds')
+    .option('--force', 'deploy to an app that was deployed from another stage')
     .addOption(noWaitOption())
     .option(...yesOption)
   addFnOptions(addProjectOptions(command))
@@ -171,7 +173,12 @@ export async function prepareDeploy(
     session.client.commit = commits.pop() ?? (await gitCommitOf(source, session.host.env))
     if (dirs.length === 0) {
       const { deploySingle } = await import('../single.ts')
-      const { functions, fns } = await deploySingle(session, path ?? '.', dockerfile, options)
+      const { functions, fns } = await deploySingle(
+        session,
+        path ?? '.',
+        dockerfile,
+        options,
+      ).catch(error => Promise.reject(withAppHint(error, options)))
       await warnOfCertificates(session, functions)
       return fns[0]?.sources ?? { inputs: [], files: [] }
     }
@@ -183,6 +190,12 @@ export async function prepareDeploy(
     return (await import('../watch.ts')).mergeSources(path ?? '.', sources)
   }
   return { dirs, deploy: once }
+}
+
+/** Without `--app`, the app's name is only a default, which the token shows to be wrong. */
+function withAppHint(error: unknown, { app }: DeployOptions): unknown {
+  const isGuessed = app === undefined && error instanceof CliError && error.hint === otherAppHint
+  return isGuessed ? error.with({ hint: "name the token's app with --app" }) : error
 }
 
 async function projectsToDeploy(

@@ -51,7 +51,7 @@ export async function afterReleaseCommands<T>(
     for (const one of lines) {
       terminal.note(`  ${one.replaceAll('\t', '  ')}`)
     }
-    if (line === undefined || line.event === 'failed') throw failureOf(line)
+    if (line === undefined || line.event === 'failed') throw failureOf(request, line)
     if (line.event === 'done') break
     if (line.event === 'notice') session.showNotice(line.message)
     if (line.event === 'waiting')
@@ -77,7 +77,10 @@ async function openRelease(session: Session, request: DeployRequest, signal: Abo
   return sendChange(session, 'POST /fnd/v1/projects/release', { body, signal }, describe)
 }
 
-function failureOf(line: Extract<ReleaseEvent, { event: 'failed' }> | undefined): CliError {
+function failureOf(
+  { body, fns }: DeployRequest,
+  line: Extract<ReleaseEvent, { event: 'failed' }> | undefined,
+): CliError {
   if (line === undefined) {
     return new CliError('failed', 'the connection was lost during the release command', {
       hint: 'nothing was deployed, but the command may still be running; see fnd status',
@@ -88,10 +91,11 @@ function failureOf(line: Extract<ReleaseEvent, { event: 'failed' }> | undefined)
   const { cause = releaseCauseIn(line.message) } = line
   // These messages carry their own advice.
   if (cause === 'aborted' || cause === 'node-memory') return new CliError('failed', message)
+  if (cause === 'out-of-memory')
+    return new CliError('failed', message, { hint: 'raise its limit with --memory' })
+  const fn = fns.find(({ name }) => name === line.fn) ?? fns.find(hasReleaseCommand)
   return new CliError('failed', message, {
-    hint:
-      cause === 'out-of-memory'
-        ? 'raise its limit with --memory'
-        : 'it runs with the config, secrets and runtime of the service; see --config and --runtime',
+    hint: `it runs with the service's config and secrets; if it lacks a secret: ${fn?.secretAdvice}`,
+    failedFn: `${body.name}/${fn?.name}`,
   })
 }

@@ -9,9 +9,11 @@ import type { ResultOf } from '../../../wire/routes.ts'
 import type { Change } from '../../changes.ts'
 import type { FndClient } from '../../client.ts'
 import { kindOfUpload } from '../../fn-kinds.ts'
+import { volumePathsOf } from '../../objects.ts'
 import { hasCode } from '../../server-errors.ts'
 import type { Session } from '../../session.ts'
 import { pathConflictError } from '../plan/conflicts.ts'
+import { ownSecretCommand } from '../plan/secrets.ts'
 import { deployedFrom } from '../report/deployed.ts'
 import type { Committed, DeployRequest, UploadedFn } from '../types.ts'
 import {
@@ -66,21 +68,36 @@ export async function readFailure(client: FndClient, response: Response): Promis
 
 export function explainFailure(request: DeployRequest, failed: FailedDeploy): CliError {
   const { body, fns } = request
-  const { error, failure, isStored } = failed
+  const { error } = failed
   if (body.is_single && hasCode(error, 'trigger-source-exists'))
     return pathConflictError(body.name, error)
   const fn = fns.find(({ name }) => name === failed.fn)
   if (fn === undefined) return error
+  return explainStart(request, fn, failed).with({ failedFn: `${body.name}/${fn.name}` })
+}
+
+function explainStart(request: DeployRequest, fn: UploadedFn, failed: FailedDeploy): CliError {
+  const { body } = request
+  const { error, failure, isStored } = failed
+  const secretAdvice = isStored ? ownSecretCommand(body.name, fn.name) : fn.secretAdvice
+  const context = { secretAdvice, volumes: volumePathsOf({ ...fn.stored, ...fn.annotations }) }
   const subject = subjectOf(request, fn)
   const { omitted = [], misfits = [] } = fn.content ?? {}
   if (failure !== undefined) {
-    const start = { failure, onNode: failure.on_node, isStored, omitted, code: error.code }
+    const start = {
+      ...context,
+      failure,
+      onNode: failure.on_node,
+      isStored,
+      omitted,
+      code: error.code,
+    }
     return withMisfits(serviceFailure(subject, start), misfits)
   }
   if (isStored) return new CliError('failed', `${error.message}\n${storedText}`, { cause: error })
   // The hints for a function would mislead if the image is none.
   if (body.is_single && fn.imageMode === 'detect') return error
-  return withMisfits(functionFailure(subject, error), misfits)
+  return withMisfits(functionFailure(subject, error, context), misfits)
 }
 
 /** What messages call the function. */

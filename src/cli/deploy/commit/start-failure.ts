@@ -6,10 +6,23 @@ import { shellWord } from '../../../base/shell-word.ts'
 import type { Misfit } from '../../../bundler/bundle.ts'
 import { missingVolumeIn } from '../../../logs/exceptions/refused-write.ts'
 import { containerRuntime, pidOneHintFor } from '../../../model/images/service.ts'
+import { volumeFlagsWith } from '../../../model/volume-settings.ts'
 import { plainText } from '../../output/terminal-text.ts'
 import { namesPrivatePort } from '../old-servers/messages.ts'
 
-export function functionFailure(subject: string, { message, code }: CliError): CliError {
+/** What hints need to know about the function. */
+export interface HintContext {
+  /** How to give it a secret. */
+  readonly secretAdvice: string
+  /** The paths of its volume. */
+  readonly volumes: readonly string[]
+}
+
+export function functionFailure(
+  subject: string,
+  { message, code }: CliError,
+  context: HintContext,
+): CliError {
   const reason = /(?:check the logs|exit code \d+): ([\s\S]*)$/.exec(message)?.[1] ?? message
   // Stack traces are shown without the bundle's directory on the server.
   const trace = reason.replaceAll(/\/fn\/|\/\S*\/sha256-[0-9a-f]{64}\//g, '')
@@ -17,13 +30,17 @@ export function functionFailure(subject: string, { message, code }: CliError): C
   const known = functionHints.find(([by]) =>
     by instanceof RegExp ? by.test(message) : by === code,
   )
-  const volumeHint = dir && `to write files there and keep them, add --volume ${dir}`
+  const volumeHint =
+    dir && `to write files there and keep them, add ${volumeFlagsWith(context.volumes, dir)}`
   return new CliError(
     'failed',
     `${subject} does not start, and nothing was changed\n${trace.trim()}`,
     {
       code,
-      hint: known?.[1] ?? volumeHint ?? functionHint,
+      hint:
+        known?.[1] ??
+        volumeHint ??
+        `${variablesHint(context)}; to deploy it anyway, pass --no-check`,
     },
   )
 }
@@ -42,8 +59,11 @@ export function withMisfits(error: CliError, misfits: readonly Misfit[]): CliErr
   return new CliError('failed', lines.join('\n'), { code, hint: first.hint })
 }
 
-const functionHint =
-  'if it needs variables, set them with --config; to deploy it anyway, pass --no-check'
+/** Config can be read back, so a password must not end up there. */
+function variablesHint({ secretAdvice }: HintContext): string {
+  return `if it lacks a secret: ${secretAdvice}; set other variables with --config`
+}
+
 /** What Docker's init, podman's init and the container runtimes print for a missing program. */
 const missingProgram = /\bexec(?: \S+ failed| pid1)?: .*no such file|executable file .*not found/i
 const missingProgramHint =
@@ -55,6 +75,8 @@ const functionHints = [
     /read-only file system/i,
     "a function's files are read-only: write below /tmp, keep a directory with --volume, or deploy a web service with --start",
   ],
+  ['safe-mode', 'to deploy a correction without a trial start, pass --no-check'],
+  ['docker-unavailable', 'start the Docker daemon on the server; fnd doctor checks it'],
   ['volume-full', 'make room on that disk first; see fnd status'],
   [/out of memory/, 'raise its limit with --memory'],
   [
@@ -66,8 +88,7 @@ const functionHints = [
 const slowHint =
   'if it loads slowly, raise --start-timeout; if / is slow, choose another path with --health-path'
 
-const causeHints: Readonly<Record<StartFailure['cause'], string>> = {
-  exit: 'if it needs variables, set them with --config or --env-file',
+const causeHints: Readonly<Record<Exclude<StartFailure['cause'], 'exit'>, string>> = {
   'command-not-found':
     "install the project's packages with --build; other programs must be installed on every node",
   'not-listening':
@@ -85,7 +106,6 @@ const causeHints: Readonly<Record<StartFailure['cause'], string>> = {
 
 const containerHints: typeof causeHints = {
   ...causeHints,
-  exit: "if it needs variables, use --config or fnd secrets set; for one of Fn's images, pass --mode function",
   'command-not-found': 'check that the image has the program, and /bin/sh for a shell command',
   'not-listening': 'it must listen on 0.0.0.0; if it starts slowly, raise --start-timeout',
   'other-port': 'make it listen on 0.0.0.0, and name its port with --port',
@@ -109,10 +129,13 @@ const outputHints = [
     /\bModuleNotFoundError\b/,
     'install the packages into a virtual environment in the project, such as .venv',
   ],
-  [/ECONNREFUSED|Connection refused/, 'it cannot reach a server; set the address with --config'],
+  [
+    /ECONNREFUSED|Connection refused/,
+    'it cannot reach a server; check that this runs, and its address in the config or secrets',
+  ],
 ] as const
 
-export interface FailedStart {
+export interface FailedStart extends HintContext {
   readonly failure: StartFailure
   /** The second attempt, on the host's Node. */
   readonly onNode?: StartFailure | undefined
@@ -147,30 +170,37 @@ export function reportOf({ reason, output }: Pick<StartFailure, 'reason' | 'outp
 
 function hintFor(
   { cause, reason, output, exit_code, runtime, private_port, exposed = [] }: StartFailure,
-  { omitted }: FailedStart,
+  failed: FailedStart,
 ): string {
+  const { omitted, secretAdvice, volumes } = failed
   if (private_port !== undefined || namesPrivatePort(reason)) return tcpHint
   if (cause === 'no-response' && exposed.length === 1)
     return `if it is a database or speaks no HTTP, pass --tcp ${exposed[0]}; ${slowHint}`
   if (runtime === containerRuntime && missingProgram.test(output)) return missingProgramHint
-  if (runtime === containerRuntime) return pidOneHintFor(output) ?? containerHints[cause]
-  const hint = causeHints[cause]
+  if (runtime === containerRuntime) {
+    const exitHint = `${variablesHint(failed)}; for one of Fn's images, pass --mode function`
+    return pidOneHintFor(output) ?? (cause === 'exit' ? exitHint : containerHints[cause])
+  }
+  const hint = cause === 'exit' ? variablesHint(failed) : causeHints[cause]
   if (/^(?:out-of-memory|disk-full|no-runtime|other-port)$/.test(cause)) return hint
   const words = output.split(/[\s'"`:,()]+/)
   const wanted = omitted.find(path => words.some(word => `/${word}`.endsWith(`/${path}`)))
   if (wanted !== undefined) {
-    const other = /(?:^|\/)\.env/.test(wanted) ? ', or set its variables with --env-file' : ''
-    return `${wanted} was left out: add it with --include ${shellWord(wanted)}${other}`
+    const include = `add it with --include ${shellWord(wanted)}`
+    if (!/(?:^|\/)\.env/.test(wanted)) return `${wanted} was left out: ${include}`
+    const store = secretAdvice.replace(' NAME', () => ` --env-file ${shellWord(wanted)}`)
+    return `${wanted} was left out; store its variables with: ${store}; if it has no secrets, ${include}`
   }
-  const known = writeHint(output) ?? outputHints.find(([pattern]) => pattern.test(output))?.[1]
+  const known =
+    writeHint(output, volumes) ?? outputHints.find(([pattern]) => pattern.test(output))?.[1]
   if (known !== undefined || exit_code !== 0) return known ?? hint
   return 'the command must stay in the foreground and serve; for a handler, pass --mode function'
 }
 
-function writeHint(output: string): string | undefined {
+function writeHint(output: string, volumes: readonly string[]): string | undefined {
   const dir = missingVolumeIn(output)
   if (dir === undefined) return undefined
-  return `it can write only to its project, $HOME and $TMPDIR; add a directory with --volume ${dir}`
+  return `it can write only to its project, $HOME and $TMPDIR; add a directory with ${volumeFlagsWith(volumes, dir)}`
 }
 
 export function rootWarning(subject: string, status: number): string {

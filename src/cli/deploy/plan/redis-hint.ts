@@ -38,10 +38,18 @@ function namesRedis(config: Config): boolean {
   )
 }
 
-/** Runs before the trial start, which may fail for want of Redis. `config` is the deploy's own. */
+/**
+ * Runs before the trial start, which may fail for want of Redis. `config` is the deploy's own, and
+ * `file` its app.yaml.
+ */
 export async function hintAtRedis(
   { client, terminal }: Session,
-  target: { readonly app: string; readonly name: string; readonly config?: Config },
+  target: {
+    readonly app: string
+    readonly name: string
+    readonly config?: Config
+    readonly file?: string | undefined
+  },
   { app, fn }: Existing,
   path: string,
 ): Promise<void> {
@@ -60,8 +68,11 @@ export async function hintAtRedis(
     }
   }
   const create = app === undefined ? `fnd apps create ${target.app} && ` : ''
+  const advice =
+    target.file === undefined
+      ? `run:\n  ${create}fnd redis enable ${target.app}`
+      : `write redis: true in ${target.file}`
   terminal.note(
-    `${target.name} depends on ${library}, but has no REDIS_URL. To use fnd's own Redis, run:\n` +
-      `  ${create}fnd redis enable ${target.app}`,
+    `${target.name} depends on ${library}, but has no REDIS_URL. To use fnd's own Redis, ${advice}`,
   )
 }

@@ -1,5 +1,6 @@
 /** Describes the result of the deploy of a project. */
 
+import { shellWord } from '../../../base/shell-word.ts'
 import { type FnKind, nounOf } from '../../../model/fn-noun.ts'
 import type { WireBacklog } from '../../../wire/calls.ts'
 import type { ProjectChange } from '../../../wire/deploys.ts'
@@ -12,6 +13,7 @@ import { privateNotes } from '../../limits/text.ts'
 import { findExisting } from '../../objects.ts'
 import { describeScheduleWrite } from '../../output/schedule-text.ts'
 import { printable } from '../../output/terminal-text.ts'
+import { describeLeftBehind, type LeftBehind } from '../../project/left-behind.ts'
 import type { DeployOptions, DeployResult } from '../types.ts'
 import { hostNotes, prefixNotes, tcpNotes } from './addresses.ts'
 
@@ -21,7 +23,10 @@ type Kinds = ReadonlyMap<string, FnKind | undefined>
 interface ProjectFacts {
   /** The queues of the functions that are removed. */
   readonly removed: readonly WireBacklog[]
+  readonly left: readonly LeftBehind[]
   readonly kinds: Kinds
+  /** Puts advice into the words of the project file. */
+  readonly reword: (text: string) => string
 }
 
 /** `before` has the app's functions before the deploy, which include those that it removes. */
@@ -49,14 +54,22 @@ export async function fetchChangedKinds(
 export async function describeProject(
   app: string,
   result: DeployResult,
-  { removed, kinds }: ProjectFacts,
+  { removed, left, kinds, reword }: ProjectFacts,
   { prune: isPruned, isDry }: DeployOptions,
 ): Promise<string> {
   const schedules = result.fns.map(({ name, stored, annotations: sent }) =>
     describeScheduleWrite(`${app}/${name}`, { stored, sent, isPruned, omitsUnchanged: true }),
   )
-  const notes = [...removed.flatMap(describeRemoval), ...(await Promise.all(schedules)).flat()]
-  return [describeChanges(app, result, kinds, isDry), ...notes].join('\n')
+  const [created, other] = result.changes.filter(
+    one => one.action === 'create' && one.kind === 'function',
+  )
+  const successor = created && !other ? shellWord(created.name) : `${app}/<name>`
+  const lines = [
+    describeChanges(app, result, kinds, isDry),
+    ...left.flatMap(one => describeLeftBehind(one, successor)),
+    ...removed.flatMap(describeRemoval),
+  ]
+  return [...lines.map(reword), ...(await Promise.all(schedules)).flat()].join('\n')
 }
 
 const signs = { create: '+', update: '~', delete: '-', keep: ' ' }

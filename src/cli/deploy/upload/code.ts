@@ -4,12 +4,14 @@ import { layersSetting } from '../../../model/images/stored-image.ts'
 import type { Session } from '../../session.ts'
 import { checkStaysService, digestKey } from '../plan/conflicts.ts'
 import { adoptSchedules } from '../plan/schedules.ts'
-import type { BuiltFn, DeployOptions, FnSource, UploadedFn } from '../types.ts'
+import { secretAdviceFor } from '../plan/secrets.ts'
+import type { BuiltFn, DeployOptions, FnSource, Target, UploadedFn } from '../types.ts'
 import { uploadBundle } from './bundle.ts'
 import { provideImage } from './image.ts'
 
 export async function buildAndUpload(
   session: Session,
+  target: Target,
   { name, fields, isLabelled, build }: FnSource,
   options: DeployOptions,
 ): Promise<UploadedFn> {
@@ -22,11 +24,12 @@ export async function buildAndUpload(
     const adopted =
       schedules && (await adoptSchedules(session, { ...schedules, stored }, options, label))
     const annotations = { ...adopted, ...code.annotations }
-    return { ...code, name, fields, storedId: existing.fn?.id, stored, sources, annotations }
+    const ids = { storedId: existing.fn?.id, appId: existing.app?.id }
+    const secretAdvice = secretAdviceFor(target, name, existing)
+    return { ...code, ...ids, name, fields, stored, sources, annotations, secretAdvice }
   } catch (cause) {
     if (!isLabelled || !(cause instanceof CliError)) throw cause
-    const { reason, message, hint, files } = cause
-    throw new CliError(reason, `${name}: ${message}`, { files, hint, cause })
+    throw cause.with({ message: `${name}: ${cause.message}` })
   }
 }
 

@@ -1,0 +1,70 @@
+/**
+ * Puts advice into the words of a project file. The server, the bundler and the command line all
+ * advise with flags, but a flag would apply to every service of a project, and only once. Pure.
+ */
+import { fieldNameOf, flagSettings } from '../../model/function-settings.ts'
+
+/** The flags whose field has another name, or is no setting. */
+const ownFields: Readonly<Record<string, string>> = {
+  volume: 'volumes',
+  entrypoint: 'service_entrypoint',
+  entry: 'code',
+  'share-host': 'share_host',
+  'redirect-www': 'redirect_www',
+  ...Object.fromEntries(
+    'config start mode exec include exclude override dockerfile target host path'
+      .split(' ')
+      .map(name => [name, name]),
+  ),
+}
+
+const fields = new Map([
+  ...flagSettings.map((row): [string, string] => [row.name, fieldNameOf(row)]),
+  ...Object.entries(ownFields),
+])
+
+const listFields = ['volumes', 'tcp', 'include', 'exclude']
+const switches = ['private', 'keep_prefix', 'share_host', 'spa', 'always_on', 'async', 'init']
+
+/** Advice has one of these before a flag. In a quoted command, a flag follows other words. */
+const lead = [
+  'add|and|check|for|has|in|its|leave out|[Ll]ower|needs|of|or|pass|raise|see|set|than|that|use',
+  // Tokens have flags of their own.
+  '(?<!token )with|without',
+  // The next deploy would undo this command.
+  'fnd fns update [^ ]+',
+].join('|')
+/** After a flag, these words continue the sentence. Any other is the flag's value. */
+const prose = 'and|cannot|chooses|creates|do|does|for|if|in|is|needs|of|or|selects|sets|to|would'
+const value = String.raw`'[^']*'|"[^"]*"|(?!(?:${prose})\b(?![-./])|--)[^\s,;]*[^\s,;.:)]`
+const flag = String.raw`--([a-z][a-z-]*[a-z])(?![\w=-])(?: (${value}))?`
+const advice = new RegExp(
+  String.raw`(?<=^|\s)(?:(${lead}) |(?<=^|[,:;] ))(${flag}(?: --\3 (?:${value}))*)`,
+  'g',
+)
+
+/** `given` are the arguments of the command. A flag among them overrides the file, and so stays. */
+export function inFieldWords(text: string, given: readonly string[] = []): string {
+  // Indented lines are the output of the user's programs.
+  return text.replace(/^\S.*/gm, line => rewordLine(line, given))
+}
+
+function rewordLine(line: string, given: readonly string[]): string {
+  return line.replace(advice, (found, before: string | undefined, flags: string, name: string) => {
+    const isOff = name.startsWith('no-') && switches.includes(name.slice(3))
+    const field = fields.get(isOff ? name.slice(3) : name)
+    if (field === undefined || given.some(word => word.split('=')[0] === `--${name}`)) return found
+    const values = [...flags.matchAll(new RegExp(flag, 'g'))].flatMap(match => match[2] ?? [])
+    const written = isOff ? `${field}: false` : writtenField(field, values)
+    if (before === undefined) return written ?? `the field ${field}`
+    const verb = /^(?:pass|fnd )/.test(before) ? 'set' : before
+    return `${verb} ${written ?? (before === 'its' ? field : `the field ${field}`)}`
+  })
+}
+
+function writtenField(field: string, values: readonly string[]): string | undefined {
+  const [first] = values
+  if (first === undefined) return switches.includes(field) ? `${field}: true` : undefined
+  if (!listFields.includes(field)) return `${field}: ${first}`
+  return `${field}: [${values.filter(one => one !== "''").join(', ')}]`
+}

@@ -1,0 +1,72 @@
+/** What `--prune` costs a function that the project has dropped. To fnd, a rename is just that. */
+import type { CliError } from '../../base/cli-error.ts'
+import { shellWord } from '../../base/shell-word.ts'
+import type { WireFn } from '../../wire/objects.ts'
+import type { FndClient } from '../client.ts'
+import { isDatabase, listSecrets, volumePathsOf } from '../objects.ts'
+import { hasCode } from '../server-errors.ts'
+
+export interface LeftBehind {
+  /** `app/name` */
+  readonly function: string
+  /** The names of its own secrets, which are deleted. */
+  readonly secrets: readonly string[]
+  /** The paths of its volume, which stays under its name. */
+  readonly volumes: readonly string[]
+  readonly is_database: boolean
+}
+
+export async function listLeftBehind(
+  client: FndClient,
+  app: string,
+  dropped: readonly WireFn[],
+): Promise<LeftBehind[]> {
+  const all: LeftBehind[] = []
+  for (const fn of dropped) {
+    const { id, name, annotations } = fn
+    const secrets = await listSecrets(client, { fn_id: id }).catch(error => {
+      if (hasCode(error, 'path-not-found', 'fn-not-found')) return []
+      throw error
+    })
+    const volumes = volumePathsOf(annotations)
+    if (secrets.length + volumes.length > 0)
+      all.push({
+        function: `${app}/${name}`,
+        secrets: secrets.map(one => one.name),
+        volumes,
+        is_database: isDatabase(fn),
+      })
+  }
+  return all
+}
+
+/** `successor` is the `app/name` that may take its place. */
+export function describeLeftBehind(left: LeftBehind, successor: string): string[] {
+  const { function: name, secrets, volumes } = left
+  const ofSecrets = [
+    `removing ${name} deletes its secrets, which cannot be read back: ${secrets.join(', ')}`,
+    `  if it is renamed, set each for the new name: fnd secrets set ${successor} ${secrets[0]}`,
+  ]
+  const ofVolumes = volumes.flatMap(path => [
+    `removing ${name} leaves its volume ${path} behind; under a new name, a service starts empty`,
+    // A copy would mix the files with those that the new server creates at its first start.
+    left.is_database
+      ? '  to move the data, keep both in the project, and copy it with a dump'
+      : `  to move the files: fnd volumes cp ${shellWord(`${name}:${path}`)} <dir>, ` +
+        `then fnd volumes cp <dir> ${successor}:${shellWord(path)} once it is deployed`,
+  ])
+  return [...(secrets.length > 0 ? ofSecrets : []), ...ofVolumes]
+}
+
+/** Without `--prune`, the old name keeps a renamed service's address. `dropped` has `app/name`. */
+export function withRenameHint(error: CliError, dropped: readonly string[]): CliError {
+  // A host may belong to another app, and then pruning would only do harm.
+  const owners = hasCode(error, 'trigger-host-exists')
+    ? dropped.filter(path => error.message.includes(` ${path}/`))
+    : dropped.filter(() => hasCode(error, 'trigger-source-exists'))
+  if (owners.length === 0) return error
+  const hint =
+    `what the project no longer has (${owners.join(', ')}) keeps its addresses until a deploy ` +
+    'with --prune removes it; fnd diff --prune first shows what that leaves behind'
+  return error.with({ hint })
+}
