@@ -74,7 +74,10 @@ export function parseAuths(text: string): AuthsResult {
       const host = hostOf(address).replace(/^.*@/, '')
       return { ok: false, error: `the entry of "${host}" has no valid "auth"` }
     }
-    if (credential !== 'empty') credentials.set(hostOf(address), credential)
+    const host = hostOf(address)
+    // As in Docker's client, the exact address wins. A browser login adds two more for its tokens.
+    const isOutranked = address !== addressOf(host) && Object.hasOwn(entries, addressOf(host))
+    if (credential !== 'empty' && !isOutranked) credentials.set(host, credential)
   }
   const helpers = isModern && isFields(parsed.credHelpers) ? parsed.credHelpers : {}
   const store = isModern ? textOf(parsed.credsStore) : ''

@@ -18,6 +18,15 @@ function credentialsOf(value: unknown): Record<string, Credential> {
 describe('a Docker configuration', () => {
   const ada = { username: 'ada', password: 'pass:word', identityToken: '' }
 
+  test('prefers the exact address to the tokens of a browser login', () => {
+    const index = 'https://index.docker.io/v1/'
+    const auths = {
+      [index]: { auth: encoded('ada:pass:word') },
+      [`${index}refresh-token`]: { auth: encoded('ada:token') },
+    }
+    expect(credentialsOf({ auths })).toEqual({ 'docker.io': ada })
+  })
+
   test('holds user and password in base64, by registry address', () => {
     const auth = encoded('ada:pass:word')
     expect(
