@@ -324,6 +324,8 @@ function holderOptions(about: {
     Labels: about.labels,
     HostConfig: {
       NetworkMode: about.network,
+      // With the daemon's default init, fnd would not recognise the holder's process.
+      Init: false,
       ReadonlyRootfs: true,
       CapDrop: ['ALL'],
       SecurityOpt: ['no-new-privileges'],
