@@ -1,12 +1,12 @@
 /** Packs bundle content into a reproducible tar file. */
 import { createReadStream } from 'node:fs'
 import { type FileHandle, mkdtemp, open, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Transform, Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import type tar from 'tar-stream'
 import { writeAll } from '../base/files/fsync.ts'
+import { largeTmpDir } from '../base/files/scratch.ts'
 import type { BundleContent, BundleFile, BundleLink } from './bundle.ts'
 
 /** A bundle as a tar file. Disposing of it removes the file. */
@@ -61,7 +61,7 @@ async function* chunksOf(file: FileHandle): AsyncGenerator<Uint8Array> {
 
 /** The file is unlinked at once, and so disappears however the process exits; not on Windows. */
 async function openScratchFile(): Promise<{ file: FileHandle; remove: () => Promise<void> }> {
-  const dir = await mkdtemp(join(tmpdir(), 'fnd-deploy-'))
+  const dir = await mkdtemp(join(largeTmpDir(), 'fnd-deploy-'))
   const unlink = () => rm(dir, { recursive: true, force: true })
   const opening = open(join(dir, 'bundle.tar'), 'w+', 0o600)
   const file = await (process.platform === 'win32' ? opening : opening.finally(unlink))

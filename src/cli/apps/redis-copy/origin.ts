@@ -1,10 +1,10 @@
 /** Tells whether the source argument of an import is a server or an exported file. */
 import { createReadStream, createWriteStream, statSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { CliError } from '../../../base/cli-error.ts'
+import { largeTmpDir } from '../../../base/files/scratch.ts'
 import { parseRedisUrl, type RedisUrl } from './connection.ts'
 
 export type Origin = { readonly url: RedisUrl } | { readonly path: string }
@@ -38,7 +38,7 @@ async function readPipe(
     const text = Buffer.concat(await Array.fromAsync(chunks())).toString()
     return { url: parseRedisUrl(text.trim()) }
   }
-  const dir = await mkdtemp(join(tmpdir(), 'fnd-import-'))
+  const dir = await mkdtemp(join(largeTmpDir(), 'fnd-import-'))
   cleanup.defer(() => rm(dir, { recursive: true, force: true }))
   const path = join(dir, 'keys.resp')
   await pipeline(chunks(), createWriteStream(path))

@@ -7,13 +7,13 @@
  */
 
 import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describeLoss, type Loss } from '../../../backup/losses.ts'
 import type { SavedApp } from '../../../backup/one-app/saved-app.ts'
 import { UnpackedBackup } from '../../../backup/one-app/unpacked-backup.ts'
 import { CliError } from '../../../base/cli-error.ts'
 import { FndError } from '../../../base/errors.ts'
+import { largeTmpDir } from '../../../base/files/scratch.ts'
 import { countOf } from '../../../base/format.ts'
 import { shellWord } from '../../../base/shell-word.ts'
 import { isStopped } from '../../../model/services/stopped.ts'
@@ -63,7 +63,7 @@ export async function restoreApp(
   const name = flags.as ?? flags.app
   const isCopy = flags.as !== undefined
   await checkServer(client)
-  const scratch = mkdtempSync(join(tmpdir(), 'fnd-restore-'))
+  const scratch = mkdtempSync(join(largeTmpDir(), 'fnd-restore-'))
   using _ = terminal.interrupts.defer(() => rmSync(scratch, { recursive: true, force: true }))
   terminal.progress('unpacking the backup')
   await using backup = await UnpackedBackup.open(opened, join(scratch, 'data')).catch(
@@ -239,7 +239,7 @@ function warningsOf({ head }: UnpackedBackup, saved: SavedApp): string[] {
 
 function explainFullDisk(cause: unknown): never {
   if (!['disk-full', 'ENOSPC', 'EDQUOT'].includes(Object(cause).code)) throw cause
-  throw new CliError('failed', `${tmpdir()} has no room to unpack the backup`, {
+  throw new CliError('failed', `${largeTmpDir()} has no room to unpack the backup`, {
     hint: 'set TMPDIR to a directory on a larger disk',
     cause,
   })
