@@ -123,12 +123,13 @@ async function fromDockerfile(
   const image = builtImageName(options.app, options.name)
   const build = { image, owner: options.app, dir, file, ...buildInputsOf(options, host.env) }
   const stored = storedBuildOf(await findExisting(client, options), configOf(options))
-  await buildForServer(session, build, stored)
+  const buildName = await buildForServer(session, build, stored)
   const annotation = { ...lastBuildAnnotation(build), ...options.annotation }
   const commands = procfileCommandsOf(dir)
   const built = await fromImage(session, image, { ...options, annotation, commands, isBuilt: true })
   const sources = { inputs: [resolve(dir, file)], files: [], inputDir: resolve(dir) }
-  return { ...built, sources, schedules: { declared: ofAppJson({ dir: resolve(dir) }) } }
+  const code = { ...built.code, buildName }
+  return { ...built, code, sources, schedules: { declared: ofAppJson({ dir: resolve(dir) }) } }
 }
 
 async function fromImage(

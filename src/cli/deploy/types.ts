@@ -122,6 +122,8 @@ export interface BuiltFn {
 
 export interface ImageCode {
   readonly image: string
+  /** Set if this deploy has built it: the name that no other deploy can move. */
+  readonly buildName?: string | undefined
   readonly plan?: ImagePlan
   /** How the server gets the image. Without it, the image is only named. */
   readonly transfer?: { readonly pull: string | undefined; readonly isBuilt: boolean | undefined }

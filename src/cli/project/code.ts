@@ -167,15 +167,19 @@ async function fromDockerfile(job: CodeJob, named: string | undefined): Promise<
     [buildKey]: await sourceHashOf(fn, inputs),
     ...lastBuildAnnotation({ file, target: options.target }),
   }
+  let buildName: string | undefined
+  if (options.isDry && inputs.secrets.length > 0)
+    session.terminal.note(`${fn.name}: its build secrets are not compared, because none is stored`)
   if (!options.isDry) {
     // A registry decides who gets a pushed image, and several apps may follow an unpinned tag.
     const owner = options.push || fn.fields.pin === false ? '' : job.appName
     const build = { ...inputs, image, owner, isPushed: options.push === true }
-    await buildImage(session, fn, build, storedBuildOf(job.existing, job.config))
+    buildName = await buildImage(session, fn, build, storedBuildOf(job.existing, job.config))
   }
   // Never pull an image that was not pushed: a registry may have another one of the same name.
   const { code, annotations } = await fromImage(job, image, options.push ? 'always' : 'never')
-  return { code, annotations: { ...source, ...annotations }, contextDir: resolve(fn.dir) }
+  const contextDir = resolve(fn.dir)
+  return { code: { ...code, buildName }, annotations: { ...source, ...annotations }, contextDir }
 }
 
 async function fromImage(job: CodeJob, image: string, pull?: string): Promise<FnCode> {

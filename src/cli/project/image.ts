@@ -48,10 +48,11 @@ export function projectBuildInputs(
     args: { ...args, ...flags.args },
     target: (flags.target ?? fields.target) || undefined,
     secrets: [...flags.secrets, ...secrets],
+    usesCache: flags.usesCache,
   }
 }
 
-/** As in Docker's cache, a secret does not count. Project files are compared by their effect. */
+/** It is stored, so a secret must not count. Project files are compared by their effect. */
 export async function sourceHashOf(fn: ProjectFn, { args, target }: BuildInputs): Promise<string> {
   const file = fn.fields.dockerfile ?? 'Dockerfile'
   const recipe = recipeOf(fn) ?? readFileSync(resolve(fn.dir, file), 'utf8')
@@ -62,6 +63,7 @@ export async function sourceHashOf(fn: ProjectFn, { args, target }: BuildInputs)
   return Bun.SHA256.hash(JSON.stringify([recipe, context, pairs, target]), 'hex')
 }
 
+/** Returns what `buildForServer` does. */
 export async function buildImage(
   session: Session,
   fn: ProjectFn,
@@ -70,7 +72,7 @@ export async function buildImage(
     ...build
   }: BuildInputs & { readonly image: string; readonly owner: string; readonly isPushed: boolean },
   stored: StoredBuild,
-): Promise<void> {
+): Promise<string> {
   const tool = requireTool()
   const recipe = recipeOf(fn)
   const scratch = await mkdtemp(join(tmpdir(), 'fnd-build-'))
@@ -78,9 +80,10 @@ export async function buildImage(
     const file =
       recipe === undefined ? (fn.fields.dockerfile ?? 'Dockerfile') : join(scratch, 'Dockerfile')
     if (recipe !== undefined) await writeFile(file, recipe)
-    await buildForServer(session, { ...build, dir: fn.dir, file }, stored)
+    const ownName = await buildForServer(session, { ...build, dir: fn.dir, file }, stored)
+    if (isPushed) await runTool([tool, 'push', build.image], fn.dir)
+    return ownName
   } finally {
     await rm(scratch, { recursive: true })
   }
-  if (isPushed) await runTool([tool, 'push', build.image], fn.dir)
 }

@@ -81,6 +81,41 @@ CMD ["/bin/cat", "/page"]`,
   const history = await daemon.docker.getImage('fnd.invalid/secret/web').history()
   const stored = await work.ok('fns show secret/web --json')
   expect(output + stored + JSON.stringify(history)).not.toContain('sample-')
+
+  const idNow = async () => (await daemon.docker.getImage('fnd.invalid/secret/web').inspect()).Id
+  const id = await idNow()
+  await deploy(work, flags, { TOKEN: 'sample-two', PATH: '/usr/bin' })
+  expect(await idNow()).toBe(id)
+  await deploy(work, flags, { TOKEN: 'sample-three', PATH: '/usr/bin' })
+  expect((await work.get('/t/secret/web')).trim()).toBe('22')
+})
+
+test('a deploy gets its own build, although another has moved the name meanwhile', async () => {
+  const docker = Bun.which('docker')
+  using work = new Workspace(fnd, {
+    'web/Dockerfile': stage('only'),
+    // Stands for a second deploy, whose build ends a moment later.
+    'bin/docker': `#!/bin/sh
+${docker} "$@" || exit
+[ "$1" != build ] || ${docker} tag busybox:1 fnd.invalid/raced/web`,
+  })
+  chmodSync(join(work.dir, 'bin/docker'), 0o755)
+  await deploy(work, 'web --app raced --build-arg COLOUR=mine', { PATH: join(work.dir, 'bin') })
+  expect(await work.get('/t/raced/web')).toBe('only mine')
+  const names = (await daemon.docker.listImages()).flatMap(({ RepoTags }) => RepoTags ?? [])
+  expect(names.filter(name => name.startsWith('fnd.invalid/build:'))).toEqual([])
+})
+
+test('--no-cache builds every step again', async () => {
+  const random = 'RUN cat /proc/sys/kernel/random/uuid > /page'
+  using work = new Workspace(fnd, { 'fresh/Dockerfile': `${stage('only')}${random}` })
+  const pageAfter = async (flags: string) => {
+    await deploy(work, flags)
+    return work.get('/t/fresh/fresh')
+  }
+  const first = await pageAfter('fresh')
+  expect(await pageAfter('fresh')).toBe(first)
+  expect(await pageAfter('fresh --no-cache')).not.toBe(first)
 })
 
 test('old builds leave the daemon, and no other image does', async () => {

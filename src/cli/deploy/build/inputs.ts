@@ -17,6 +17,7 @@ export interface BuildInputs {
   readonly args: Readonly<Record<string, string>>
   readonly target: string | undefined
   readonly secrets: readonly BuildSecret[]
+  readonly usesCache: boolean
 }
 
 export interface ImageBuild extends BuildInputs {
@@ -51,7 +52,12 @@ export function buildInputsOf(flags: BuildFlags, env: Variables): BuildInputs {
     return value === undefined ? [] : [[name, value] as const]
   })
   const secrets = (flags.buildSecret ?? []).map(text => parseBuildSecret(text, '.'))
-  return { args: Object.fromEntries(args), target: flags.target, secrets }
+  return {
+    args: Object.fromEntries(args),
+    target: flags.target,
+    secrets,
+    usesCache: flags.cache !== false,
+  }
 }
 
 /** A file is relative to `dir`. The error does not repeat the text, which may be the secret. */

@@ -1,6 +1,7 @@
 /** The caller's `docker` or `podman` command, which knows their daemon, builder and logins. */
 
-import { mkdtemp } from 'node:fs/promises'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
 import { tryParseJson } from '../../../base/parse/json-text.ts'
@@ -16,6 +17,7 @@ import type { SavedImage } from '../../../store/bundles/images/saved.ts'
 import { runTool } from '../../project/run-tool.ts'
 import type { Session } from '../../session.ts'
 import { platformsOf } from '../old-servers/features.ts'
+import { imageIdOf, newBuildName, removeBuildName, removeOldBuilds } from './build-names.ts'
 import type { ImageBuild, StoredBuild } from './inputs.ts'
 
 export interface LocalImage extends DeclaredVolumes, ImageProgram {
@@ -40,53 +42,61 @@ export function requireTool(): string {
   })
 }
 
-/** Builds for the architecture of the node that takes the deploy, and shows the tool's output. */
+/**
+ * Builds for the architecture of the node that takes the deploy, and shows the tool's output.
+ * Returns a name that only this build has, which the caller must pass to `releaseBuild`.
+ */
 export async function buildForServer(
   { client, terminal, host }: Pick<Session, 'client' | 'terminal' | 'host'>,
   build: ImageBuild,
   stored: StoredBuild,
-): Promise<void> {
+): Promise<string> {
   const { buildWarnings, checkBuildSecrets } = await import('./inputs.ts')
+  const { writeMarkedDockerfile } = await import('./secret-cache.ts')
   const tool = requireTool()
   checkBuildSecrets(build, host.env)
   const warnings = buildWarnings(build, stored)
   const cpu = (await platformsOf(client))[0]?.cpu
   const platform = cpu === undefined ? [] : ['--platform', `linux/${architectureOf(cpu)}`]
+  const hasSecrets = build.secrets.length > 0
   // Secrets need BuildKit, which Docker uses by default only since version 23.
-  const env = build.secrets.length === 0 ? undefined : { DOCKER_BUILDKIT: '1', ...host.env }
+  const env = hasSecrets ? { DOCKER_BUILDKIT: '1', ...host.env } : undefined
+  // podman's cache ignores the mounts of a step too.
+  const usesCache = build.usesCache && !(hasSecrets && tool === 'podman')
+  const ownName = newBuildName()
+  const replacedId = await imageIdOf(tool, build.image)
+  const scratch = await mkdtemp(join(tmpdir(), 'fnd-build-'))
   try {
-    await runTool(
-      [tool, 'build', ...platform, ...buildFlagsOf(build), '.'],
-      build.dir,
-      env,
-      `${tool} build`,
-    )
+    const file = hasSecrets ? writeMarkedDockerfile(build, host.env, scratch) : build.file
+    const flags = [...platform, ...buildFlagsOf({ ...build, file, usesCache }), '--tag', ownName]
+    await runTool([tool, 'build', ...flags, '.'], build.dir, env, `${tool} build`)
   } finally {
+    await rm(scratch, { recursive: true })
     // The build's long output would hide them, and they may explain its failure.
     for (const text of warnings) terminal.note(text)
   }
-  const failure = await removeOldBuilds(tool, build.image)
+  const failure = await removeOldBuilds(tool, build.image, replacedId)
   if (failure !== undefined)
     terminal.note(`warning: cannot remove old builds of ${build.image}: ${failure}`)
+  return ownName
 }
 
-function buildFlagsOf({ image, owner, file, args, target, secrets }: ImageBuild): string[] {
+/** The image then stays only if it has another name. */
+export function releaseBuild(ownName: string): Promise<void> {
+  return removeBuildName(requireTool(), ownName)
+}
+
+function buildFlagsOf(build: ImageBuild): string[] {
+  const { image, owner, file, args, target, secrets, usesCache } = build
   const pairsOf = (fields: object): string[] => Object.entries(fields).map(pair => pair.join('='))
   return [
     ...['--tag', image, '--file', file, '--label', `${builtAsLabel}=${image}`],
     ...['--label', `${builtForLabel}=${owner}`],
     ...pairsOf(args).flatMap(pair => ['--build-arg', pair]),
     ...(target === undefined ? [] : ['--target', target]),
+    ...(usesCache ? [] : ['--no-cache']),
     ...secrets.flatMap(secret => ['--secret', pairsOf(secret).join()]),
   ]
-}
-
-/** Spares an image that has another name or a container. Returns the reason if it fails. */
-async function removeOldBuilds(tool: string, image: string): Promise<string | undefined> {
-  const command = [tool, 'image', 'prune', '--force', '--filter', `label=${builtAsLabel}=${image}`]
-  const child = Bun.spawn(command, { stdout: 'ignore', stderr: 'pipe' })
-  const [message, code] = await Promise.all([child.stderr.text(), child.exited])
-  return code === 0 ? undefined : message.trim() || `exit code ${code}`
 }
 
 /** Gives a build a second name, so that it is not removed as an old one. */

@@ -23,6 +23,7 @@ export interface BuildFlags {
   readonly buildArg?: readonly string[]
   readonly target?: string
   readonly buildSecret?: readonly string[]
+  readonly cache?: boolean
 }
 
 export function addBuildOptions<C extends Command>(command: C): C {
@@ -31,10 +32,17 @@ export function addBuildOptions<C extends Command>(command: C): C {
     .option('--build-arg <NAME=VALUE>', 'set an ARG of the Dockerfile; repeatable', collectValues)
     .option('--target <stage>', 'build this stage of the Dockerfile (default: the last)')
     .option('--build-secret <source>', secret, collectValues)
+    .option('--no-cache', 'build every step of the Dockerfile again')
 }
 
 /** The first of these flags that was given. */
-export function buildFlagIn({ buildArg, target, buildSecret }: BuildFlags): string | undefined {
+export function buildFlagIn({
+  buildArg,
+  target,
+  buildSecret,
+  cache,
+}: BuildFlags): string | undefined {
+  if (cache === false) return '--no-cache'
   if (buildArg !== undefined) return '--build-arg'
   return target === undefined ? buildSecret && '--build-secret' : '--target'
 }

@@ -1,7 +1,9 @@
 /** Gets a function's code onto the server, and completes its annotations. */
+
 import { CliError } from '../../../base/cli-error.ts'
 import { layersSetting } from '../../../model/images/stored-image.ts'
 import type { Session } from '../../session.ts'
+import { releaseBuild } from '../build/local-docker.ts'
 import { checkStaysService, digestKey } from '../plan/conflicts.ts'
 import { adoptSchedules } from '../plan/schedules.ts'
 import { secretAdviceFor } from '../plan/secrets.ts'
@@ -42,9 +44,15 @@ async function upload(
     await checkStaysService(session.client, existing, code.content)
     return { ...code, image: await uploadBundle(session, code.content, isDry), annotations }
   }
-  const { image, plan, transfer } = code
+  const { image, buildName, plan, transfer } = code
+  await using _build = {
+    [Symbol.asyncDispose]: async () => void (buildName && (await releaseBuild(buildName))),
+  }
   const appId = existing.app?.id ?? ''
-  const pin = plan && transfer && (await provideImage(session, { ...transfer, appId, image, plan }))
+  const pin =
+    plan &&
+    transfer &&
+    (await provideImage(session, { ...transfer, appId, image, buildName, plan }))
   const pinned = {
     ...annotations,
     ...(pin && { [digestKey]: annotations[digestKey] ?? pin.digest }),

@@ -5,9 +5,9 @@
 
 import { rmSync } from 'node:fs'
 import { mkdtemp } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
+import { largeTmpDir } from '../../../base/files/scratch.ts'
 import type { ImageProgram } from '../../../model/images/entry-point.ts'
 import { isReference } from '../../../model/images/reference.ts'
 import { architectureOf, layersSetting } from '../../../model/images/stored-image.ts'
@@ -38,6 +38,8 @@ export interface ImageRequest {
   readonly plan: ImagePlan
   /** The caller has just built it, and has not pushed it. */
   readonly isBuilt?: boolean | undefined
+  /** What names the result of the caller's build. Another deploy may have moved `image`. */
+  readonly buildName?: string | undefined
 }
 
 export interface ImagePin {
@@ -50,17 +52,18 @@ export interface ImagePin {
 export async function provideImage(session: Session, request: ImageRequest): Promise<ImagePin> {
   const pin = await pullOrStore(session, request)
   // The daemon's copy is then the only one, and a restart or a rollback needs it.
-  if (request.isBuilt && pin.layers === undefined) await keepBuild(request.image, pin.digest)
+  if (request.isBuilt && pin.layers === undefined)
+    await keepBuild(request.buildName ?? request.image, pin.digest)
   return pin
 }
 
 async function pullOrStore(session: Session, request: ImageRequest): Promise<ImagePin> {
-  const { image, pull, isBuilt } = request
+  const { image, buildName = image, pull, isBuilt } = request
   // To fnd, `none` means that there is no daemon. Docker would take it for a host name.
   const hasDaemon = session.host.env.DOCKER_HOST !== 'none'
   const mayStore = hasDaemon && pull !== 'always' && isReference(image)
   const canStore = mayStore && (await hasCommandVersion(session.client, storedImages.since))
-  const local = canStore ? await findLocalImage(image) : undefined
+  const local = canStore ? await findLocalImage(buildName) : undefined
   const isOwn = local?.origin === 'built' || (local?.origin === 'unknown' && pull === 'never')
   if (local && (isBuilt || isOwn)) {
     return uploadImage(session, request, local)
@@ -156,7 +159,7 @@ async function send(
 ): Promise<ImagePin> {
   const { client, terminal } = session
   const { sendTree } = await import('./tree.ts')
-  const dir = await mkdtemp(join(tmpdir(), 'fnd-image-'))
+  const dir = await mkdtemp(join(largeTmpDir(), 'fnd-image-'))
   const remove = () => rmSync(dir, { recursive: true, force: true })
   // A signal ends the process without running `finally`.
   using _interrupt = terminal.interrupts.explain(() => {

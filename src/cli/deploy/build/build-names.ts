@@ -1,0 +1,55 @@
+/**
+ * Keeps the builds of deploys apart that share a daemon. Another deploy can move an image's name at
+ * any time, so each build also gets a name of its own until it has been uploaded.
+ */
+import { builtAsLabel, ownImageDomain } from '../../../model/images/stored-image.ts'
+
+const repository = `${ownImageDomain}/build`
+/** An older name was left by a deploy that was interrupted. */
+const leftAfterMs = 86_400_000
+
+export function newBuildName(): string {
+  return `${repository}:${Date.now()}-${crypto.randomUUID().slice(0, 8)}`
+}
+
+/** A failure only leaves the name to a later `removeOldBuilds`. */
+export async function removeBuildName(tool: string, name: string): Promise<void> {
+  await ask(tool, ['rmi', name])
+}
+
+/** The id of the image that has this name now; `''` if there is none. */
+export async function imageIdOf(tool: string, name: string): Promise<string> {
+  return (await ask(tool, ['image', 'inspect', '--format', '{{.Id}}', '--', name])).output
+}
+
+/**
+ * Spares an image that has another name or a container. `replacedId` is the one that had the name
+ * before this build. Returns the reason if it fails.
+ */
+export async function removeOldBuilds(
+  tool: string,
+  image: string,
+  replacedId: string,
+): Promise<string | undefined> {
+  const tags = await ask(tool, ['images', '--format', '{{.Tag}}', repository])
+  for (const tag of tags.output.split('\n'))
+    if (Date.now() - Number.parseInt(tag, 10) > leftAfterMs)
+      await removeBuildName(tool, `${repository}:${tag}`)
+  const names = await ask(tool, ['image', 'inspect', '--format', '{{.RepoTags}}', replacedId])
+  if (names.output === '[]') await ask(tool, ['rmi', replacedId])
+  // The classic builder's last steps have the label before they have a name.
+  const filters = ['--filter', `label=${builtAsLabel}=${image}`, '--filter', 'until=10m']
+  const { error } = await ask(tool, ['image', 'prune', '--force', ...filters])
+  return error?.includes('already running') ? undefined : error
+}
+
+async function ask(tool: string, args: string[]): Promise<{ output: string; error?: string }> {
+  const child = Bun.spawn([tool, ...args], { stderr: 'pipe' })
+  const [output, message, code] = await Promise.all([
+    child.stdout.text(),
+    child.stderr.text(),
+    child.exited,
+  ])
+  if (code === 0) return { output: output.trim() }
+  return { output: '', error: message.trim() || `exit code ${code}` }
+}
