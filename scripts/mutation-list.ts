@@ -1477,8 +1477,8 @@ export const mutations: readonly Mutation[] = [
     'a rollback is refused for a missing start command',
     ['rules'],
     'src/api/rules/starts.ts',
-    'change.after, isRollback(change)',
-    'change.after, false',
+    'isRollback(change), () => checkStartCommand',
+    'false, () => checkStartCommand',
   ),
   singleEdit(
     '76b',
