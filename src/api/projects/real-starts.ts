@@ -22,7 +22,7 @@ import type { EnvironmentDeps } from '../objects/environment.ts'
 import { fnPatch } from '../objects/validate.ts'
 import { blameFn, type Plan } from './plan.ts'
 import { type TriedProject, triedService } from './trial-starts.ts'
-import { type Attempt, attemptOf, type Starter, tryService } from './try-service.ts'
+import { type Attempt, attemptOf, type StartMethod, tryService } from './try-service.ts'
 
 export interface RealStartDeps extends EnvironmentDeps {
   /** Undefined if no start is to be awaited. Rejects with `FndError` if the start fails. */
@@ -59,8 +59,8 @@ export async function checkRealStarts(
     const scope = asFunction ? 'rollout' : isPostponed ? 'start' : 'repair'
     const service = triedService(input, given)
     try {
-      const starter = realStarter(deps, { ...timing, fn, scope }, service.mayUseNode)
-      const { result } = await tryService(deps.visit, service, starter)
+      const method = realStartOf(deps, { ...timing, fn, scope }, service.mayUseNode)
+      const { result } = await tryService(deps.visit, service, method)
       if (result !== undefined) results.set(name, result)
       if (result?.database !== undefined)
         deps.visit.addNotice(
@@ -86,7 +86,7 @@ export async function checkRealStarts(
 }
 
 /** Each change of the runtime is stored, and starts the service again on the same files. */
-function realStarter(deps: Deps, query: StartQuery, mayUseNode: boolean): Starter<StartResult> {
+function realStartOf(deps: Deps, query: StartQuery, mayUseNode: boolean): StartMethod<StartResult> {
   const { fn } = query
   const start = async (own: StartQuery): Promise<Attempt<StartResult>> => {
     const attempt = await attemptOf(deps.waitForStart(own))

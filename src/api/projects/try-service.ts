@@ -15,7 +15,7 @@ export interface Attempt<Result extends Trial> {
 }
 
 /** A way to start code: as a trial before the deploy is stored, or for real after that. */
-export interface Starter<Result extends Trial> {
+export interface StartMethod<Result extends Trial> {
   start(): Promise<Attempt<Result>>
   startOnNode(first: Attempt<Result>): Promise<Attempt<Result>>
   /** Undoes what `startOnNode` has stored. */
@@ -32,11 +32,11 @@ export interface TriedService {
 export async function tryService<Result extends Trial>(
   visit: Pick<Visit, 'addNotice'>,
   { subject, mayUseNode }: TriedService,
-  starter: Starter<Result>,
+  method: StartMethod<Result>,
 ): Promise<{ result: Result | undefined; isOnNode: boolean }> {
-  const first = await starter.start()
+  const first = await method.start()
   if (mayUseNode && first.node !== undefined) {
-    const second = await starter.startOnNode(first)
+    const second = await method.startOnNode(first)
     const status = first.result?.status
     const outcome = status ? `responds with ${status}` : 'does not start'
     const symptom = `${outcome} on the embedded runtime`
@@ -48,7 +48,7 @@ export async function tryService<Result extends Trial>(
       return { result: second.result, isOnNode: true }
     }
     if (first.error && second.error) throw combineFailures(first.error, second.error)
-    await starter.restoreRuntime?.()
+    await method.restoreRuntime?.()
     const message = `${subject} ${symptom}, and Node ${first.node} does not help`
     visit.addNotice(notice('runtime-kept', message))
   }
