@@ -17,6 +17,7 @@ export const noticeCodes = [
   'redis-url-replaced',
   'runtime-kept',
   'runtime-switched',
+  'secret-overridden',
   'service-address',
   'service-name-clash',
   'service-name-unresolved',

@@ -58,6 +58,19 @@ test('a service gets secrets before its first deploy, and rotates them alone', a
   )
 })
 
+test('a rotation on the app names the service that it misses, and the hint works', async () => {
+  using work = new Workspace(fnd, shop('miss'))
+  await work.ok('secrets set miss/web KEY=own')
+  await work.ok('deploy')
+  expect((await work.run('secrets set miss OTHER=x')).stderr).not.toContain('keeps its own')
+  expect((await work.run('secrets set miss KEY=shared')).stderr).toContain(
+    "warning: web keeps its own secret KEY; to give it the app's: fnd secrets unset miss/web KEY\n",
+  )
+  expect(await work.get('/t/miss/web/')).toStartWith('own ')
+  await work.ok('secrets unset miss/web KEY')
+  expect(await work.get('/t/miss/web/')).toStartWith('shared ')
+})
+
 test('a name that the project does not have is an error, and creates nothing', async () => {
   using work = new Workspace(fnd, shop('typo'))
   using elsewhere = new Workspace(fnd)

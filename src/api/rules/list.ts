@@ -10,7 +10,7 @@ import { fitsQuota } from './quota.ts'
 import { networkNotices, reviewNetwork } from './reachability.ts'
 import { type Facts, isWritten, type Rule } from './rule.ts'
 import { fitsProcess, hasStartCommand, runsCommands } from './starts.ts'
-import { hiddenRedis, portReferences } from './variables.ts'
+import { hiddenRedis, overriddenSecrets, portReferences } from './variables.ts'
 import { addedPaths, diskInMemory, keptVolume, removedPaths } from './volumes.ts'
 
 /** These hold before a trial start too, when it is not yet known whether an image is a service. */
@@ -28,6 +28,7 @@ const rules: readonly Rule[] = [
   diskInMemory,
   portReferences,
   hiddenRedis,
+  overriddenSecrets,
 ]
 
 export function rulesWith(facts: Facts, reviewFiles?: FileReview, survey?: NetworkSurvey): Rules {

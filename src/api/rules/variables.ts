@@ -1,6 +1,7 @@
 /** Warns of variables that cannot do what their author means, in any config or secret. */
 
 import { StartError } from '../../base/errors.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import { notice } from '../../model/notices.ts'
 import {
   referencesIn,
@@ -60,6 +61,24 @@ export const hiddenRedis: Rule = transition => {
     "warning: this REDIS_URL replaces that of the app's Redis in fnd; to use fnd's, remove it " +
     `with fnd ${hiding.kind} unset`
   return [notice('redis-url-replaced', message)]
+}
+
+/** A rotation on the app would otherwise miss these services, and nobody can read their values. */
+export const overriddenSecrets: Rule = transition => {
+  const { before, after } = withoutRestore(transition)
+  if (before === undefined || after === undefined) return []
+  const old = before.secretsOf('')
+  return [...after.secretsOf('')].flatMap(([name, sealed]) => {
+    if (old.get(name) === sealed) return []
+    const owners = [...after.fns.values()].filter(({ fn }) => after.secretsOf(fn.id).has(name))
+    return owners.map(({ fn }) => {
+      const path = shellWord(`${after.app.name}/${fn.name}`)
+      const message =
+        `warning: ${fn.name} keeps its own secret ${name}; ` +
+        `to give it the app's: fnd secrets unset ${path} ${name}`
+      return notice('secret-overridden', message)
+    })
+  })
 }
 
 /** A restore writes an app piece by piece, so the app counts as created by its last step. */
