@@ -46,7 +46,7 @@ export function recordOfAttempt(
     attempt: grant.attempt,
     outcome,
     dueMs: nowMs + pauseMs,
-    keepMs: outcome === 'done' ? policy.keepResultsMs : policy.keepFailedMs,
+    keepMs: outcome === 'done' ? resultKeepMsOf(attempt) : policy.keepFailedMs,
     startedMs: attempt.startedMs || nowMs,
     endedMs: nowMs,
     nodeId: deps.nodeId,
@@ -73,6 +73,14 @@ export function recordOfAttempt(
   if (outcome === 'retry') return end
   const forwarded = withDestination(deps, attempt, end)
   return withFollowUp(deps, attempt, forwarded, attempt.envelope.callback, response)
+}
+
+/** A schedule's run by hand ends the warning about a failed run, and so must outlast that. */
+function resultKeepMsOf({ envelope, policy }: Attempt): number {
+  const { keepResultsMs, keepFailedMs } = policy
+  return envelope.isManual && keepResultsMs > 0
+    ? Math.max(keepResultsMs, keepFailedMs)
+    : keepResultsMs
 }
 
 function interruptionError({ interruption }: Attempt): string {

@@ -91,12 +91,11 @@ test('a failure is final, logged under its call, and reported until a success', 
   })
   const status = await work.ok('status')
   expect(status).toContain('the last run of schedule digest of failing/web has failed')
-  const [, logs = '', redrive = ''] = /fnd (logs \w+);.*fnd (calls redrive \w+)/s.exec(status) ?? []
+  const [, logs = '', again = ''] = /fnd (logs \w+);.*fnd (schedules run .+)/.exec(status) ?? []
   expect(await work.ok(logs)).toMatch(/job digest tea\n.*the command ended with exit code 3/s)
 
-  await work.ok(redrive)
-  ;(await work.began(first.id, 2)).resolve(new Response('0'))
-  expect((await work.ended(first.id)).state).toBe('done')
+  await work.ok(`schedules add ${work.path} @yearly --name digest --command true`)
+  expect((await work.ended((await work.json(again)).call_id)).state).toBe('done')
   expect(await work.ok('status')).not.toContain('of failing/web')
 })
 

@@ -1,4 +1,5 @@
 /** Warns of the schedules whose last run has failed. Every node derives this from the queue. */
+import { shellWord } from '../../base/shell-word.ts'
 import { publicAttemptError } from '../../exec/calls/public-error.ts'
 import type { Warning } from '../../model/health.ts'
 import { nextStart } from '../../model/schedules/cron.ts'
@@ -54,7 +55,8 @@ function warningOf(path: string, { name }: Schedule, id: string, row: CallRow): 
     code: 'schedule-failing',
     subject: `schedule ${name} of ${path}`,
     message: `the last run of schedule ${name} of ${path} has failed: ${error}`,
-    hint: `read its output with: fnd logs ${id}; to run it again: fnd calls redrive ${id}`,
+    // A redrive would repeat the old command or request, even if the schedule has been corrected.
+    hint: `read its output with: fnd logs ${id}; to run it again: fnd schedules run ${shellWord(path)} ${name}`,
     expected: true,
   }
 }
