@@ -20,7 +20,10 @@ test('a secret reaches the function, but appears in no response, file or log', a
   await work.ok('secrets set vault/f B', { stdin: 'hush-own\r\n' })
   expect(await work.get(url)).toBe('f hush-ä hush-own')
   const { stderr } = await work.run('config set vault/f A=open C=open')
-  expect(stderr).toMatch(/^warning: a secret of the app overrides A;.*\n$/)
+  // Whether the rollout shows its progress depends on how long it takes.
+  expect(stderr.replace(/^vault\/f: .*\n/gm, '')).toMatch(
+    /^warning: a secret of the app overrides A;.*\n$/,
+  )
   const lines = [
     'secrets list vault',
     'fns inspect vault/f',
