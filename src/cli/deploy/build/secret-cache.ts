@@ -1,7 +1,7 @@
 /**
  * BuildKit reuses a step whatever the values of its secrets are. So each such step gets an empty
- * mount whose path depends on the value, which is part of the step's cache key but not of the image.
- * The path is an HMAC with a key that never leaves this machine, so that nobody can guess from it.
+ * mount whose path depends on the value, which is part of the step's cache key but not of the
+ * image. The path is an HMAC with a key that never leaves this machine, so it reveals no value.
  */
 import { createHmac, randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
