@@ -40,6 +40,7 @@ export function describeRemoval({ function: name, unfinished, failed }: WireBack
   ]
   return [
     `removing ${name} leaves ${counts.join(' and ')}, kept as failed for its --keep-failed`,
+    `  to see which they are: fnd calls --failed ${shellWord(name ?? '')}`,
     `  to run them after a new deploy: fnd calls redrive --failed ${shellWord(name ?? '')} [--to <app/fn>]`,
   ]
 }

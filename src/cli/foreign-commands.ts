@@ -45,3 +45,28 @@ const pointers = new Map(rows.flatMap(([words, pointer]) => words.map(word => [w
 export function pointerFor(word: string): string | undefined {
   return pointers.get(word) ?? pointers.get(word.replace(/:.*/, ''))
 }
+
+export const runPointer =
+  "to run a command with a service's code and secrets: fnd exec <app>/<service> -- <command>"
+
+/** By the command, and the beginning of the parser's complaint. */
+const usageRows: readonly (readonly [command: RegExp, complaint: RegExp, pointer: string])[] = [
+  [/^run$/, /^too many arguments|^unknown option '(?:-a|--app)'/, runPointer],
+  [/^exec$/, /^unknown option/, 'put -- before the command: fnd exec <app>/<service> -- ls -la'],
+  [/^logs$/, /^unknown option '(?:-t|--tail)'/, 'follow with -f, or show the last lines with -n'],
+  [
+    /^schedules?$/,
+    /^unknown option '--timeout'/,
+    'the service has the time limit: fnd fns update <app>/<service> --async-timeout 2h',
+  ],
+  [
+    /^(?:logs|config|secrets|restart|stop|start)$/,
+    /^unknown option '(?:-a|--app)'/,
+    'name the app as an argument, as in: fnd logs <app>',
+  ],
+]
+
+/** For a command that fnd has too, but with other arguments. */
+export function usagePointerFor(command: string, complaint: string): string | undefined {
+  return usageRows.find(([name, text]) => name.test(command) && text.test(complaint))?.[2]
+}

@@ -6,6 +6,7 @@
  * from `host.machine`, which the client builds lack. A command fails by throwing, and `report`
  * turns an expected error into its message and exit code. Any other error is a bug.
  */
+
 import { type Command, CommanderError, Help, type Option } from 'commander'
 import { CliError, CommandExit, exitCodes } from '../base/cli-error.ts'
 import { FndError, StartError } from '../base/errors.ts'
@@ -49,6 +50,7 @@ import { addContexts } from './develop/contexts/command.ts'
 import { addInit } from './develop/init/command.ts'
 import { flagWarnings } from './flags/function-options.ts'
 import { warnOfRepeats } from './flags/repeated-flags.ts'
+import { usagePointerFor } from './foreign-commands.ts'
 import { addHelp } from './help/command.ts'
 import { addUnavailable, isServerCommand, type ServerCommand } from './machine.ts'
 import { addImport } from './migrate/import/command.ts'
@@ -91,8 +93,10 @@ export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands
       getOutHelpWidth: () => host.terminal.outputs.stdout.columns ?? 80,
       writeErr: text => host.terminal.note(text.trimEnd()),
       outputError: (text, write) => {
-        const failure = new CliError('usage', text.trim().replace(/^error: /, ''))
-        write(isJson(host) ? failure.lines(true).join('\n') : text)
+        const complaint = text.trim().replace(/^error: /, '')
+        const hint = usagePointerFor(program.args[0] ?? '', complaint)
+        const failure = new CliError('usage', complaint, hint === undefined ? {} : { hint })
+        write(isJson(host) || hint ? failure.lines(isJson(host)).join('\n') : text)
       },
     })
     .showSuggestionAfterError()

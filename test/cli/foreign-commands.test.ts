@@ -34,3 +34,16 @@ test('fnd help gives the pointer too', async () => {
   const { stderr } = await runInProcess(['help', 'releases'])
   expect(stderr).toContain('hint: use: fnd versions <app>/<service>')
 })
+
+test.each([
+  ['run python3 migrate.py', 'fnd exec <app>/<service> -- <command>'],
+  ['run bash', 'fnd exec <app>/<service> -- <command>'],
+  ['exec shop/web ls -la', 'put -- before the command'],
+  ['logs --tail', 'follow with -f'],
+  ['logs -a shop', 'name the app as an argument'],
+  ['schedules add shop/web @daily --timeout 5s', '--async-timeout'],
+  ['config set A=b', 'name the app first'],
+])('fnd %s gets a hint for what was meant', async (line, hint) => {
+  const { stderr } = await runInProcess(line.split(' '))
+  expect(stderr.split('\nhint: ')[1]).toContain(hint)
+})

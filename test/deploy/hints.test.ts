@@ -144,6 +144,9 @@ removing shop/web leaves its volume data behind; under a new name, a service sta
   to move the files: fnd volumes cp shop/web:data <dir>, then fnd volumes cp <dir> shop/site:data \
 once it is deployed
 `)
+  expect(await work.ok('diff --prune')).toContain(
+    '- service shop/web: no longer serves shop.example\n',
+  )
   expect((await work.json('diff --prune')).left_behind).toEqual([
     { function: 'shop/web', secrets: ['KEY'], volumes: ['data'], is_database: false },
   ])

@@ -111,7 +111,8 @@ export function hostClashMessage(
   const name = app === undefined || visit.sees(app.name) ? path : 'another app'
   return (
     `Another trigger already uses this host: ${host.name}${host.path} belongs to ${name}. ` +
-    'Choose another name, or first deploy its owner with --no-host. ' +
+    'Choose another name, or first remove it from its owner: in the project file, or else with ' +
+    '--no-host. ' +
     'If the trigger was added by hand, remove it with fnd triggers rm'
   )
 }

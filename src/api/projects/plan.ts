@@ -221,9 +221,10 @@ export class Plan {
   }
 
   #removeFn(fn: Fn): void {
-    for (const { id } of this.#triggersOf(fn)) this.#removedTriggerIds.add(id)
+    const triggers = this.#triggersOf(fn)
+    for (const { id } of triggers) this.#removedTriggerIds.add(id)
     this.#removals.push({ type: 'fn.delete', id: fn.id })
-    this.#recordChange('delete', [fn.name])
+    this.#recordChange('delete', [fn.name], lostHostsOf(triggers))
   }
 
   /** The host names of the function's triggers that the plan creates or changes. */
@@ -255,7 +256,7 @@ export class Plan {
     const { prune, is_single: isSingle } = this.input
     for (const old of prune ? unnamed : []) {
       this.#removeTrigger(old)
-      this.#recordChange('delete', [fn.name, old.name], [addressText(old)])
+      this.#recordChange('delete', [fn.name, old.name], [addressText(old), ...lostHostsOf([old])])
     }
     const shown = [...planned, ...(prune || isSingle ? [] : unnamed)].sort(byName)
     const main = shown.find(one => hostsOf(one.annotations).length > 0) ?? shown[0]
@@ -371,6 +372,14 @@ function isSameAddress(old: Trigger, wanted: ProjectTrigger): boolean {
 function addressText({ source, annotations }: Trigger): string {
   const { methods } = triggerSettings(annotations)
   return methods === undefined ? source : `${methods.join()} ${source}`
+}
+
+/** Names the domains of triggers that are removed. Default names for development are left out. */
+function lostHostsOf(triggers: readonly Trigger[]): string[] {
+  return triggers
+    .flatMap(({ annotations }) => hostsOf(annotations))
+    .filter(({ name }) => !name.endsWith('.localhost'))
+    .map(({ name, path }) => `no longer serves ${name}${path}`)
 }
 
 function checkUniqueNames(items: readonly { readonly name: string }[], field: string): void {

@@ -80,7 +80,9 @@ function addWrite(config: CliCommand): void {
       const names = Object.keys(given)
       if (names.length === 0) {
         throw new CliError('usage', 'there are no variables to set', {
-          hint: 'write KEY=VALUE, or pass an --env-file that has some',
+          hint: path.includes('=')
+            ? 'name the app first, as in: fnd config set <app> KEY=VALUE'
+            : 'write KEY=VALUE, or pass an --env-file that has some',
         })
       }
       const { put, appId, fnId } = await targetOf(session, path)

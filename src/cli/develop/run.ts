@@ -1,5 +1,6 @@
 /** `fnd run` deploys one function to a private node, and calls or serves it. */
 
+import { existsSync } from 'node:fs'
 import { CliError } from '../../base/cli-error.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
@@ -13,6 +14,7 @@ import { namesOf } from '../deploy/flags/names.ts'
 import type { Deployed } from '../deploy/types.ts'
 import { addFnOptions } from '../flags/function-options.ts'
 import type { FnOptions } from '../flags/options.ts'
+import { runPointer } from '../foreign-commands.ts'
 import { withCallToken } from '../limits/callee.ts'
 import { outputOf, portNumber, withPrivateNode } from '../local/private-node.ts'
 import type { CliCommand, Session } from '../session.ts'
@@ -58,7 +60,11 @@ async function run(session: Session, path: string, options: RunOptions): Promise
       configOf(options),
     )
   // Bundle before starting the node, because most errors are in the source.
-  const content = await buildBundleContent(path, options)
+  const content = await buildBundleContent(path, options).catch(error => {
+    // On Heroku, this is `run bash`.
+    const isProgram = error instanceof CliError && /^[\w-]+$/.test(path) && !existsSync(path)
+    throw isProgram ? error.with({ hint: runPointer }) : error
+  })
   const isApp = isWholeApp(content.manifest)
   if (isApp) for (const note of content.notes ?? []) session.terminal.note(note)
   const { port, ...settings } = options

@@ -186,7 +186,7 @@ function checkUse(projects: readonly Project[], options: ProjectOptions): void {
       'usage',
       '--name, --path, --start and --host only apply to a single service or function',
       {
-        hint: 'write them into its func.yaml, or name its directory',
+        hint: 'write them into the project file, or name the directory of one function',
       },
     )
   }
