@@ -68,6 +68,7 @@ export const sharedSuites: readonly Job[] = [
   cases('faults/databases', 'alone'),
   cases('faults/deploys'),
   cases('faults/edge'),
+  cases('faults/everyday'),
   cases('faults/http'),
   cases('faults/input'),
   cases('faults/offsite'),
