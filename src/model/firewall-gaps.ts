@@ -1,9 +1,15 @@
 /** What a node leaves open if its host allows no firewall. Pure. */
 
-/** The reasons. Both are absent if everything is enforced. */
+/** The reasons. All are absent if everything is enforced. */
 export interface FirewallGaps {
   readonly node?: string | undefined
   readonly containers?: string | undefined
+  /** Apps are closed to each other, but their service names lead nowhere. */
+  readonly names?: string | undefined
+}
+
+export function describeNameGap({ names }: FirewallGaps): string | undefined {
+  return names && `connections to service names such as db:5432 are refused (${names})`
 }
 
 export function describeGaps({ node, containers }: FirewallGaps): string | undefined {

@@ -20,9 +20,10 @@ import type { Warning } from '../model/health.ts'
 import { privateAddressOf, tcpPortsOfRoute } from '../model/private-ports.ts'
 import type { LazyPorts } from '../ports/lazy-ports.ts'
 import type { FnRoute } from '../store/state/state.ts'
-import { Firewall, type FirewallDeps, refusalOf } from './firewall.ts'
+import { Firewall, type FirewallDeps } from './firewall.ts'
 import { type AppView, LocalApp } from './local-app.ts'
 import type { NamedPort, PortListener } from './named-ports.ts'
+import { refusalOf } from './open-table.ts'
 import { type HostSet, labelOf } from './rulesets.ts'
 import { ServiceNames } from './service-names.ts'
 import { hostResolver, TakenNames } from './taken-names.ts'
@@ -111,13 +112,14 @@ export class AppNetworks implements Disposable {
   }
 
   #addContainer(spec: FnSpec, network: ContainerNetwork | string): Disposable {
-    if (typeof network === 'string') return this.firewall.addOpenContainer(network)
+    if (typeof network === 'string') return this.firewall.addContainerGap('containers', network)
     using resources = new DisposableStack()
     resources.use(this.#deps.ports.addContainer(spec, network))
     try {
-      resources.use(this.#appOf(spec)?.addContainer(network))
+      const { whyNoNames } = resources.use(this.#appOf(spec)?.addContainer(network)) ?? {}
+      if (whyNoNames) resources.use(this.firewall.addContainerGap('names', whyNoNames))
     } catch (cause) {
-      resources.use(this.firewall.addOpenContainer(refusalOf(cause)))
+      resources.use(this.firewall.addContainerGap('containers', refusalOf(cause)))
     }
     return resources.move()
   }

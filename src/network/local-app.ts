@@ -5,10 +5,11 @@ import type { Clock } from '../base/time/clock.ts'
 import type { ContainerNetwork, NetworkedProcess } from '../exec/network.ts'
 import { isSystemError } from '../linux/errors.ts'
 import type { Element } from '../linux/nftables/messages.ts'
-import { Table } from '../linux/nftables/table.ts'
+import type { Table } from '../linux/nftables/table.ts'
 import { sourceAddressFor } from './host-routes.ts'
 import { updateContainerHosts, withNames, writeHostsFile } from './hosts-file.ts'
 import { type NamedPort, NamedPorts, type PortListener } from './named-ports.ts'
+import { type OpenedTable, openTable } from './open-table.ts'
 import { type ContainerSet, containerTable, type HostSet, labelOf } from './rulesets.ts'
 
 export interface LocalAppDeps {
@@ -100,11 +101,13 @@ export class LocalApp implements Disposable {
   }
 
   /** Throws a system error. */
-  addContainer(network: ContainerNetwork): Disposable {
+  addContainer(network: ContainerNetwork): Disposable & Pick<OpenedTable<string>, 'whyNoNames'> {
     const { clock, listen, foreignTtl } = this.#deps
     const { address } = network
-    const definition = containerTable(address && sourceAddressFor(address), foreignTtl)
-    const table = network.enter(() => new Table(definition))
+    const host = address && sourceAddressFor(address)
+    const { table, whyNoNames } = network.enter(() =>
+      openTable(redirect => containerTable(host, foreignTtl, redirect)),
+    )
     const ports = new NamedPorts(table, clock, port => network.enter(() => listen(port)))
     const container = { network, table, ports }
     using resources = new DisposableStack()
@@ -122,7 +125,7 @@ export class LocalApp implements Disposable {
     }
     this.#updatePeers()
     this.#updateContainerNames(container)
-    return resources.move()
+    return Object.assign(resources.move(), { whyNoNames })
   }
 
   [Symbol.dispose](): void {

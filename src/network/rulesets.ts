@@ -19,6 +19,7 @@ import {
   fields,
   hasBits,
   isIn,
+  isInMap,
   isNotIn,
   jump,
   type Rule,
@@ -89,29 +90,63 @@ const labelByAddress = setFromMap(targets.priority, 'address_labels', destinatio
 /** Connection tracking runs between these, so it sees the listener's port in both directions. */
 const earlyOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -350 }
 const lateOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -5 }
+const natOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -100, type: 'nat' } as const
 
-const toListener: readonly Rule[] = [
-  [
-    isIpv4,
-    isTcp,
-    setFromMap(targets.destinationPort, 'to_listener', destination, destinationPort),
-    accept,
-  ],
-  [isIpv4, isSyn, isIn('names', destination), resetConnection],
-]
-const fromListener: Rule = [
-  isIpv4,
-  isTcp,
-  setFromMap(targets.sourcePort, 'from_listener', source, sourcePort),
-]
+/**
+ * How a connection to a service's name gets to fnd's listener. `rewrite` changes each packet, which
+ * Linux 7.1 refuses in a user namespace. `nat` needs connection tracking. `none` only filters.
+ */
+export type Redirect = 'rewrite' | 'nat' | 'none'
+
+interface RedirectRules {
+  readonly early: readonly Rule[]
+  readonly late: readonly Rule[]
+  readonly chains: TableDefinition['chains']
+}
+
+function redirectRules(redirect: Redirect): RedirectRules {
+  const isTcpOnIpv4 = [...isIpv4, ...isTcp]
+  const toListener = ['to_listener', destination, destinationPort] as const
+  const refuseOtherPorts = [isIpv4, isSyn, isIn('names', destination), resetConnection]
+  if (redirect === 'none') return { early: [refuseOtherPorts], late: [], chains: {} }
+  if (redirect === 'nat') {
+    const rules = [[isTcpOnIpv4, setFromMap(targets.natDestinationPort, ...toListener)]]
+    return {
+      early: [[isTcpOnIpv4, isInMap(...toListener), accept], refuseOtherPorts],
+      late: [],
+      chains: { nat_output: { hook: natOutput, rules } },
+    }
+  }
+  return {
+    early: [
+      [isTcpOnIpv4, setFromMap(targets.destinationPort, ...toListener), accept],
+      refuseOtherPorts,
+    ],
+    late: [[isTcpOnIpv4, setFromMap(targets.sourcePort, 'from_listener', source, sourcePort)]],
+    chains: {},
+  }
+}
+
 const refuse: ChainDefinition = { rules: [[isTcp, resetConnection], [drop]] }
 
 /** `foreignTtl` tells a container that a packet from the host is not from one of its users. */
-export function hostTable(name: string, foreignTtl: number): TableDefinition<HostSet> {
+export function hostTable(
+  name: string,
+  foreignTtl: number,
+  redirect: Redirect,
+): TableDefinition<HostSet> {
+  const names = redirectRules(redirect)
+  const markAsForeign = [
+    isIpv4,
+    isTcp,
+    goesToBridge,
+    setTo(targets.ttlAndProtocol, Uint8Array.of(foreignTtl, IPPROTO_TCP)),
+  ]
   const chains: TableDefinition['chains'] = {
+    ...names.chains,
     early_output: {
       hook: earlyOutput,
-      rules: [[isSyn, jump('label_connection')], [isUdp, isIpv4, labelByAddress], ...toListener],
+      rules: [[isSyn, jump('label_connection')], [isUdp, isIpv4, labelByAddress], ...names.early],
     },
     label_connection: {
       rules: [
@@ -123,7 +158,7 @@ export function hostTable(name: string, foreignTtl: number): TableDefinition<Hos
     late_output: {
       hook: lateOutput,
       rules: [
-        fromListener,
+        ...names.late,
         [isSyn, isIn('instances', uid), jump('check_process')],
         [isUdp, isIn('instances', uid), jump('check_process')],
       ],
@@ -132,12 +167,7 @@ export function hostTable(name: string, foreignTtl: number): TableDefinition<Hos
       rules: [
         [isIn('process_access', uid, label), accept],
         [isLabelled, jump('refuse')],
-        [
-          isIpv4,
-          isTcp,
-          goesToBridge,
-          setTo(targets.ttlAndProtocol, Uint8Array.of(foreignTtl, IPPROTO_TCP)),
-        ],
+        ...(redirect === 'rewrite' ? [markAsForeign] : []),
       ],
     },
     // With masquerading, a forwarded packet would reach the container from the host's address.
@@ -156,11 +186,14 @@ export function hostTable(name: string, foreignTtl: number): TableDefinition<Hos
 export function containerTable(
   host: string | undefined,
   foreignTtl: number,
+  redirect: Redirect,
 ): TableDefinition<ContainerSet> {
+  const names = redirectRules(redirect)
   const isLocalTtl = differs(fields.ttl, Uint8Array.of(foreignTtl))
   const chains: TableDefinition['chains'] = {
-    early_output: { hook: earlyOutput, rules: toListener },
-    late_output: { hook: lateOutput, rules: [fromListener] },
+    ...names.chains,
+    early_output: { hook: earlyOutput, rules: names.early },
+    late_output: { hook: lateOutput, rules: names.late },
     input: {
       hook: { number: nft.NF_INET_LOCAL_IN, priority: 0 },
       rules: [

@@ -14,7 +14,11 @@ const isQuery = is.object({
 })
 const isNodeNetwork = is.object({
   nodeName: is.text,
-  gaps: is.object({ node: is.optional(is.text), containers: is.optional(is.text) }),
+  gaps: is.object({
+    node: is.optional(is.text),
+    containers: is.optional(is.text),
+    names: is.optional(is.text),
+  }),
   /** Those of the names that mean something else there. */
   taken: is.array(is.text),
 })

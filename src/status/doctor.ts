@@ -3,13 +3,14 @@
 import { describeListen, isLoopback } from '../base/parse/address.ts'
 import type { Config } from '../config/config.ts'
 import type { DockerRuntime } from '../exec/docker/open.ts'
+import { isSnap, snapAdvice, snapProblem } from '../exec/docker/snap.ts'
 import type { Isolation, IsolationMeasure } from '../exec/driver.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { type Privileges, readPrivileges } from '../exec/process/namespaces/requirements.ts'
 import type { Runner } from '../exec/runner.ts'
 import type { OpenAddresses } from '../health/addresses.ts'
 import type { Check } from '../health/checks.ts'
-import { describeGaps, type FirewallGaps } from '../model/firewall-gaps.ts'
+import { describeGaps, describeNameGap, type FirewallGaps } from '../model/firewall-gaps.ts'
 
 const memoryMbMin = 256
 /** The bit of CAP_LEASE; see capabilities(7). */
@@ -51,19 +52,23 @@ export function doctorChecks(
 
 export function firewallCheck(gaps: FirewallGaps): Check {
   const name = 'firewall between apps'
-  const note = describeGaps(gaps)
-  if (note === undefined) {
+  const note = [describeGaps(gaps), describeNameGap(gaps)].filter(Boolean).join('; ')
+  if (note === '') {
     return {
       name,
       status: 'ok',
       note: 'instances and the private ports of isolated apps are closed to other apps',
     }
   }
-  const hint =
-    gaps.node === undefined
-      ? 'run fnd directly on the machine of the Docker daemon, with a bridge network'
-      : 'run fnd as root on Linux 5.13 or later; in Docker or podman, add --cap-add NET_ADMIN'
-  return { name, status: 'warn', note, hint }
+  return { name, status: 'warn', note, hint: firewallHint(gaps) }
+}
+
+function firewallHint({ node, containers }: FirewallGaps): string {
+  if (node !== undefined)
+    return 'run fnd as root on Linux 5.13 or later; in Docker or podman, add --cap-add NET_ADMIN'
+  if (containers !== undefined)
+    return 'run fnd directly on the machine of the Docker daemon, with a bridge network'
+  return 'on the host, run modprobe -a nft_nat nft_chain_nat, and then restart fnd'
 }
 
 /** One check for each measure of the process driver, with a remedy for the weak ones. */
@@ -163,6 +168,8 @@ function memoryCheck(runner: Runner): Check {
 function daemonCheck({ engine }: DockerRuntime): Check {
   const { state, address } = engine
   const name = 'docker'
+  if (state.kind === 'up' && isSnap(engine.lastFacts))
+    return { name, status: 'warn', note: `${address}: ${snapProblem}`, hint: snapAdvice }
   if (state.kind === 'up') return { name, status: 'ok', note: `reachable at ${address}` }
   if (state.kind === 'down') {
     const hint = 'start the daemon, or set DOCKER_HOST; fnd reconnects without a restart'

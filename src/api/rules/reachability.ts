@@ -81,11 +81,18 @@ function portNotices(
 ): Notice[] {
   const addresses = tcpPortsOf(fn).map(port => `${name}:${port}`)
   if (addresses.length === 0 || isStopped(fn)) return []
-  const without = nodes.filter(({ gaps }) => gaps.node !== undefined)
-  if (without.length === 0)
-    return [notice('service-address', `within ${app.name}, connect to ${addresses.join(' and ')}`)]
-  const message = `the name ${name} does not resolve on ${listOf(without)}; fnd doctor there says why`
-  return [notice('service-name-unresolved', message)]
+  const unresolved = (where: string) =>
+    notice(
+      'service-name-unresolved',
+      `the name ${name} does not resolve ${where}; fnd doctor there says why`,
+    )
+  const without = nodes.filter(({ gaps }) => (gaps.node ?? gaps.names) !== undefined)
+  if (without.length > 0) return [unresolved(`on ${listOf(without)}`)]
+  const partly = nodes.filter(({ gaps }) => gaps.containers !== undefined)
+  return [
+    notice('service-address', `within ${app.name}, connect to ${addresses.join(' and ')}`),
+    ...(partly.length > 0 ? [unresolved(`in containers on ${listOf(partly)}`)] : []),
+  ]
 }
 
 function listOf(nodes: readonly NodeNetwork[]): string {

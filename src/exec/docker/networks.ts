@@ -17,6 +17,7 @@ import { DockerError, type Engine } from './engine.ts'
 import { openNetworkOf, waitForHolder } from './enter-network.ts'
 import { isOperational } from './failures.ts'
 import { userProcessesMaxOn } from './process-limit.ts'
+import { isSnap, snapAdvice, snapProblem } from './snap.ts'
 
 export interface Network {
   /** Docker's NetworkMode. */
@@ -100,8 +101,7 @@ export class Networks {
     const network = this.#held(holder)
     try {
       const info = await this.#inspect(holder.id)
-      if (!info.State.Running)
-        throw new FndError('init-failed', { detail: 'the holder of its network has exited' })
+      if (!info.State.Running) throw this.#exitError(info)
       await waitForHolder(info.State.Pid)
       return connect(network, spec, info)
     } catch (cause) {
@@ -126,6 +126,12 @@ export class Networks {
       const { code, statusCode } = Object(cause)
       if (statusCode !== 404 && code !== 'ENOENT' && code !== 'ESRCH') throw cause
     }
+  }
+
+  #exitError({ State }: ContainerInspectInfo): FndError {
+    const cause = isSnap(this.#options.engine.lastFacts) ? `: ${snapProblem}; ${snapAdvice}` : ''
+    const detail = `the holder of its network has exited with code ${State.ExitCode}${cause}`
+    return new FndError('init-failed', { detail })
   }
 
   #inspect(id: string): Promise<ContainerInspectInfo> {

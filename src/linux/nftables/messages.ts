@@ -37,7 +37,7 @@ export interface SetDefinition {
 
 export interface ChainDefinition {
   /** Absent for a chain that rules jump to. */
-  readonly hook?: { readonly number: number; readonly priority: number }
+  readonly hook?: { readonly number: number; readonly priority: number; readonly type?: 'nat' }
   readonly rules: readonly Rule[]
 }
 
@@ -131,7 +131,7 @@ function chainMessage(table: string, name: string, { hook }: ChainDefinition): M
       [nft.NFTA_HOOK_HOOKNUM, hook.number],
       [nft.NFTA_HOOK_PRIORITY, hook.priority],
     ]
-    attributes.push([nft.NFTA_CHAIN_TYPE, 'filter'], [nft.NFTA_CHAIN_HOOK, position])
+    attributes.push([nft.NFTA_CHAIN_TYPE, hook.type ?? 'filter'], [nft.NFTA_CHAIN_HOOK, position])
   }
   return { type: nft.NFT_MSG_NEWCHAIN, attributes }
 }

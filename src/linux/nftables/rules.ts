@@ -82,6 +82,13 @@ export const targets = {
   ttlAndProtocol: headerTarget('ip', 8),
   sourcePort: headerTarget('tcp', 0),
   destinationPort: headerTarget('tcp', 2),
+  /** For a whole IPv4 connection, in a chain of the type `nat`. */
+  natDestinationPort: expression(
+    'nat',
+    [nft.NFTA_NAT_TYPE, nft.NFT_NAT_DNAT],
+    [nft.NFTA_NAT_FAMILY, nft.NFPROTO_IPV4],
+    [nft.NFTA_NAT_REG_PROTO_MIN, first],
+  ),
 }
 
 function compare(operator: number, value: Uint8Array): Expression {
@@ -129,9 +136,14 @@ export function isNotIn(set: string, ...key: Field[]): Statement {
   return lookup(set, key, [nft.NFTA_LOOKUP_FLAGS, nft.NFT_LOOKUP_F_INV])
 }
 
+/** Older kernels look a key up in a map only if its value has somewhere to go. */
+export function isInMap(map: string, ...key: Field[]): Statement {
+  return lookup(map, key, [nft.NFTA_LOOKUP_DREG, first])
+}
+
 /** This is also a condition: the rule ends if the map lacks the key. */
 export function setFromMap(target: Expression, map: string, ...key: Field[]): Statement {
-  return [...lookup(map, key, [nft.NFTA_LOOKUP_DREG, first]), target]
+  return [...isInMap(map, ...key), target]
 }
 
 function immediate(register: number, data: Attribute[]): Expression {

@@ -3,77 +3,29 @@
  * process, joined by a bridge and with no route to the machine's network.
  */
 import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { execFileSync } from 'node:child_process'
-import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
 import { systemClock } from '../../../src/base/time/clock.ts'
-import { CLONE_NEWNET } from '../../../src/linux/constants.ts'
 import { Table } from '../../../src/linux/nftables/table.ts'
-import { mustSyscall } from '../../../src/linux/syscall.ts'
 import { LocalApp } from '../../../src/network/local-app.ts'
 import { hostTable } from '../../../src/network/rulesets.ts'
 import { temporaryDir } from '../../store/sample.ts'
 import { until } from '../../until.ts'
+import { Namespace } from './namespace.ts'
 
 const foreignTtl = 63
 const [uidOfA, uidOfB] = [70_001, 70_002]
 let resources: DisposableStack
 let host: Namespace
 
-class Namespace {
-  readonly hostsFile = undefined
-  readonly address: string
-  readonly fd: number
-
-  constructor(number: number) {
-    this.address = `192.0.2.${number}`
-    using _ = rememberNetwork()
-    mustSyscall('unshare', CLONE_NEWNET)
-    this.fd = resources.adopt(openSync('/proc/thread-self/ns/net', 'r'), closeSync)
-  }
-
-  enter<T>(run: () => T): T {
-    using _ = rememberNetwork()
-    mustSyscall('setns', this.fd, CLONE_NEWNET)
-    return run()
-  }
-
-  configure(...commands: string[]): void {
-    this.enter(() => execFileSync('ip', ['-batch', '-'], { input: `${commands.join('\n')}\n` }))
-  }
-
-  /** The rules go by the user who has created a socket. */
-  async openSocket(uid = 0, received: string[] = []) {
-    const socket = await this.enter(() => {
-      process.seteuid?.(uid)
-      try {
-        const data = (_: unknown, bytes: Buffer) => void received.push(String(bytes))
-        return Bun.udpSocket({ hostname: this.address, socket: { data } })
-      } finally {
-        process.seteuid?.(0)
-      }
-    })
-    return resources.adopt(socket, one => one.close())
-  }
-}
-
-/** Disposing of the result returns the thread to its present namespace. */
-function rememberNetwork(): Disposable {
-  const stack = new DisposableStack()
-  const fd = stack.adopt(openSync('/proc/thread-self/ns/net', 'r'), closeSync)
-  stack.defer(() => void mustSyscall('setns', fd, CLONE_NEWNET))
-  return stack
-}
-
 beforeEach(() => {
   resources = new DisposableStack()
-  host = new Namespace(1)
+  host = new Namespace(1, resources)
   host.configure('link add br0 up type bridge', `address add ${host.address}/24 dev br0`)
 })
 afterEach(() => resources.dispose())
 
 function createContainer(number: number): Namespace {
-  const container = new Namespace(number)
+  const container = new Namespace(number, resources)
   const peer = `peer name eth0 netns /proc/${process.pid}/fd/${container.fd}`
   host.configure(`link add veth${number} up master br0 type veth ${peer}`)
   container.configure(`address add ${container.address}/24 dev eth0`, 'link set eth0 up')
@@ -84,7 +36,7 @@ function createContainer(number: number): Namespace {
 function startNode() {
   const node = resources.use(new DisposableStack())
   const dir = node.use(temporaryDir())
-  const definition = hostTable(`fnd-${crypto.randomUUID()}`, foreignTtl)
+  const definition = hostTable(`fnd-${crypto.randomUUID()}`, foreignTtl, 'rewrite')
   const table = node.use(host.enter(() => new Table(definition)))
   const openApp = (appId: string) => {
     const deps = {
@@ -152,7 +104,7 @@ test('an address that is reused before its release belongs to the new app', asyn
   b.addProcess(uidOfB)
   const [sibling, reused] = [createContainer(2), createContainer(3)]
   add(a, sibling)
-  const exited = add(a, new Namespace(3))
+  const exited = add(a, new Namespace(3, resources))
   add(b, reused)
   await expectAccess(reused, { refused: uidOfA, admitted: uidOfB })
   exited[Symbol.dispose]()
