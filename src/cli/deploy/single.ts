@@ -25,6 +25,7 @@ import { namesOf } from './flags/names.ts'
 import { hasCommandVersion } from './old-servers/features.ts'
 import { deploy } from './pipeline.ts'
 import { checkConflicts, digestKey, sourceKey, sourceOf } from './plan/conflicts.ts'
+import { currentPinOf } from './plan/current-pin.ts'
 import { hintAtRedis } from './plan/redis-hint.ts'
 import { reportSingle } from './report/single.ts'
 import type {
@@ -146,6 +147,7 @@ async function fromImage(
     session.terminal.note(`warning: this deploy removes the commands that it omits: ${removed}`)
   // `--pull always` follows the tag, so nothing is pinned.
   const annotations = { ...(pull === 'always' && { [digestKey]: '' }), ...sent }
-  const code = { image, plan, transfer: { pull, isBuilt } }
+  const current = currentPinOf(existing.fn, image, false)
+  const code = { image, plan, transfer: { pull, isBuilt, current } }
   return { existing, annotations, code, sources: { inputs: [], files: [] } }
 }

@@ -12,6 +12,7 @@ import type { ShownAnnotations } from '../output/schedule-text.ts'
 import type { Expectation } from '../service-states.ts'
 import type { ImagePlan } from './build/image-mode.ts'
 import type { BuildFlags } from './flags/code-options.ts'
+import type { CurrentPin } from './plan/current-pin.ts'
 import type { Adoption } from './plan/schedules.ts'
 import type { Sources } from './watch.ts'
 
@@ -44,6 +45,8 @@ export interface DeployOptions
   readonly force?: boolean
   readonly registry?: string
   readonly push?: boolean
+  /** A project's databases follow their tags too. */
+  readonly updateImages?: boolean
   /** Report the changes without making them. */
   readonly isDry?: boolean
   /** By default, a service that does not run afterwards only gets a warning. */
@@ -126,7 +129,11 @@ export interface ImageCode {
   readonly buildName?: string | undefined
   readonly plan?: ImagePlan
   /** How the server gets the image. Without it, the image is only named. */
-  readonly transfer?: { readonly pull: string | undefined; readonly isBuilt: boolean | undefined }
+  readonly transfer?: {
+    readonly pull: string | undefined
+    readonly isBuilt: boolean | undefined
+    readonly current: CurrentPin | undefined
+  }
 }
 
 export interface UploadedFn extends Pick<FnSource, 'name' | 'fields'> {

@@ -23,6 +23,7 @@ import { findLocalImage } from '../deploy/build/local-docker.ts'
 import { buildProject, packageOf } from '../deploy/build/scripts.ts'
 import { buildFlagIn } from '../deploy/flags/code-options.ts'
 import { digestKey } from '../deploy/plan/conflicts.ts'
+import { currentPinOf } from '../deploy/plan/current-pin.ts'
 import type { BuiltFn, DeployOptions } from '../deploy/types.ts'
 import { watchedFiles } from '../deploy/watch.ts'
 import type { Existing } from '../objects.ts'
@@ -191,7 +192,9 @@ async function fromImage(job: CodeJob, image: string, pull?: string): Promise<Fn
   if (fn.fields.pin === false || policy === 'always')
     return { code, annotations: { [digestKey]: '' } }
   if (options.isDry) return { code, annotations: {} }
-  const transfer = { pull: pull ?? policy, isBuilt: pull === 'never' }
+  // Only a build passes `pull`, and its result is always meant to run.
+  const current = currentPinOf(job.existing.fn, image, pull === undefined && !options.updateImages)
+  const transfer = { pull: pull ?? policy, isBuilt: pull === 'never', current }
   // The transfer decides the digest.
   return { code: { ...code, transfer }, annotations: { [digestKey]: undefined } }
 }

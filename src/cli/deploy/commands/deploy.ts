@@ -53,6 +53,7 @@ export function addDeploy(program: CliCommand): void {
     .option('--traffic <percent>', 'share of calls for the new version (default: 100%)', percentage)
     .option('--no-traffic', 'serve the new version only at its own URL')
     .option('--push', 'push the images that a project builds')
+    .option('--update-images', "also give a project's databases the newest images of their tags")
     .option('--force', 'deploy to an app that was deployed from another stage')
     .addOption(noWaitOption())
     .option(...yesOption)

@@ -29,6 +29,7 @@ import {
 } from '../build/local-docker.ts'
 import { hasCommandVersion, platformsOf } from '../old-servers/features.ts'
 import { digestKey } from '../plan/conflicts.ts'
+import type { CurrentPin } from '../plan/current-pin.ts'
 
 export interface ImageRequest {
   /** `''` while the app does not exist. */
@@ -40,7 +41,10 @@ export interface ImageRequest {
   readonly isBuilt?: boolean | undefined
   /** What names the result of the caller's build. Another deploy may have moved `image`. */
   readonly buildName?: string | undefined
+  readonly current?: CurrentPin | undefined
 }
+
+type Prepared = Exclude<PullEvent, { status: 'pulling' }>
 
 export interface ImagePin {
   /** The image's digest, or its id if it is in no registry. */
@@ -69,6 +73,8 @@ async function pullOrStore(session: Session, request: ImageRequest): Promise<Ima
     return uploadImage(session, request, local)
   }
   const outcome = await prepareOnServer(session, request, false)
+  const kept = await keepCurrent(session, request, outcome)
+  if (kept !== undefined) return kept
   if (outcome.status === 'failed') {
     // A copy from the registry may be out of date.
     const isCopy = local?.origin === 'registry' && pull !== 'never'
@@ -76,12 +82,8 @@ async function pullOrStore(session: Session, request: ImageRequest): Promise<Ima
     session.terminal.note(`using this machine's ${image}; the server said: ${outcome.message}`)
     return uploadImage(session, request, local)
   }
-  // The server does not report the working directory, so only absolute paths can be compared.
-  const absolute = request.plan.volumes.filter(path => path.startsWith('/'))
-  const declared = { volumes: outcome.uncovered_volumes ?? [], workingDir: '/' }
-  checkVolumes(session, image, declared, absolute)
-  const { digest, is_local: isLocal, entrypoint = [], cmd = [] } = outcome
-  checkEntryPoint(session, request, { entrypoint, cmd })
+  checkPrepared(session, request, outcome)
+  const { digest, is_local: isLocal } = outcome
   if (!isLocal) return { digest }
   const known = await findStored(session, request, digest)
   if (known !== undefined) return known
@@ -89,6 +91,47 @@ async function pullOrStore(session: Session, request: ImageRequest): Promise<Ima
   if (stored.status === 'ready') return { digest: stored.digest, layers: stored.layers }
   warnOfUnstored(session, image, stored.message)
   return { digest }
+}
+
+/** Undefined if the deploy follows the tag, of which `newest` is the result. */
+async function keepCurrent(
+  session: Session,
+  request: ImageRequest,
+  newest: Prepared,
+): Promise<ImagePin | undefined> {
+  const { image, current } = request
+  if (current === undefined) return undefined
+  const { digest, keptFor } = current
+  const isReady = newest.status === 'ready'
+  if (isReady ? newest.is_local || newest.digest === digest : keptFor === undefined)
+    return undefined
+  const exact = image.includes('@') ? image : `${image}@${digest}`
+  const pinned = await prepareOnServer(session, { ...request, image: exact, pull: 'never' }, false)
+  // A tag's digest also changes when only the image of another platform is rebuilt.
+  const cpus = new Set((await platformsOf(session.client)).map(({ cpu }) => cpu))
+  const isSame = isReady && pinned.status === 'ready' && pinned.id === newest.id && cpus.size <= 1
+  if (!isSame && keptFor === undefined) return undefined
+  if (pinned.status === 'ready') checkPrepared(session, request, pinned)
+  if (isSame) return { digest }
+  session.terminal.note(
+    isReady
+      ? `${keptFor} keeps its image, although ${image} has changed; ` +
+          'to restart it on the new one, deploy with --update-images'
+      : `warning: ${keptFor} keeps its image; cannot look for a newer one: ${newest.message}`,
+  )
+  return { digest }
+}
+
+function checkPrepared(
+  session: Session,
+  request: ImageRequest,
+  prepared: Extract<Prepared, { status: 'ready' }>,
+): void {
+  const { uncovered_volumes: volumes = [], entrypoint = [], cmd = [] } = prepared
+  // The server does not report the working directory, so only absolute paths can be compared.
+  const absolute = request.plan.volumes.filter(path => path.startsWith('/'))
+  checkVolumes(session, request.image, { volumes, workingDir: '/' }, absolute)
+  checkEntryPoint(session, request, { entrypoint, cmd })
 }
 
 /** The start would refuse a hidden `VOLUME` too, but only after the service had been stopped. */
@@ -188,7 +231,7 @@ async function prepareOnServer(
   { client, terminal }: Session,
   { appId, image, pull, plan }: ImageRequest,
   store: boolean,
-): Promise<Exclude<PullEvent, { status: 'pulling' }>> {
+): Promise<Prepared> {
   if (store) terminal.progress(`storing ${image} in the cluster`)
   const response = await client.open('POST /fnd/v1/images/prepare', {
     body: {

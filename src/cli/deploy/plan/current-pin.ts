@@ -1,0 +1,28 @@
+/** Decides whether a deploy keeps the image that a function is pinned to. Pure. */
+import { layersSetting } from '../../../model/images/stored-image.ts'
+import { digestSetting } from '../../../model/settings.ts'
+import type { WireFn } from '../../../wire/objects.ts'
+import { isDatabase, volumePathsOf } from '../../objects.ts'
+
+export interface CurrentPin {
+  readonly digest: string
+  /** Set if the pin stays even when the tag names another image. It names the service. */
+  readonly keptFor?: string | undefined
+}
+
+/**
+ * Undefined unless `stored` has the same image name, pinned to what a registry gave. With
+ * `keepsDatabases`, a rebuild of the tag is no reason to restart a service that holds data.
+ */
+export function currentPinOf(
+  stored: WireFn | undefined,
+  image: string,
+  keepsDatabases: boolean,
+): CurrentPin | undefined {
+  const digest = stored?.annotations?.[digestSetting]
+  if (stored?.image !== image || typeof digest !== 'string' || digest === '') return undefined
+  if (stored.annotations?.[layersSetting] !== undefined) return undefined
+  const isKept =
+    keepsDatabases && isDatabase(stored) && volumePathsOf(stored.annotations).length > 0
+  return { digest, keptFor: isKept ? stored.name : undefined }
+}
