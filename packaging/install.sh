@@ -208,6 +208,21 @@ try_executable() {
   esac
 }
 
+# On RHEL and its relatives, sudo does not search /usr/local/bin.
+link_for_sudo() {
+  [ "$dir" = /usr/local/bin ] && [ "$(id -u)" = 0 ] && command -v sudo >/dev/null || return 0
+  if sudo_finds_fnd || ! ln -s "$dir/fnd" /usr/bin/fnd 2>/dev/null; then return 0; fi
+  if sudo_finds_fnd; then
+    say "linked /usr/bin/fnd, because sudo does not search $dir"
+  else
+    rm /usr/bin/fnd
+  fi
+}
+
+sudo_finds_fnd() {
+  sudo -n fnd --version </dev/null >/dev/null 2>&1
+}
+
 print_next_steps() {
   printf 'installed %s: %s\n' "$dir/fnd" "$version"
   found=$(command -v fnd || true)
@@ -238,6 +253,7 @@ main() {
   download
   try_executable
   mv -f "$work/fnd" "$dir/fnd" || fail "cannot replace $dir/fnd"
+  link_for_sudo
   print_next_steps
 }
 

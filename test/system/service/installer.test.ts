@@ -162,3 +162,23 @@ test.each(['debian/preinst', 'docker-entrypoint.sh'])('%s names SSE4.2 too', asy
     text: expect.stringContaining('lacks SSE4.2'),
   })
 })
+
+test.each([
+  ['PATH=/usr/sbin:/usr/bin', '/usr/local/bin/fnd'],
+  ['PATH=/usr/local/bin:/usr/bin', 'no link'],
+  ['false', 'no link'],
+])('if sudo runs commands with "env %s", /usr/bin/fnd is: %s', async (setting, link) => {
+  const dir = mkdtempSync(join(top, 'root-'))
+  writeFileSync(join(dir, 'sudo'), program(`shift; exec env ${setting} "$@"`), { mode: 0o755 })
+  const asRoot = `mkdir changes; mount -t tmpfs changes changes; mkdir changes/upper changes/work
+    mount -t overlay -o lowerdir=/usr/bin,upperdir=changes/upper,workdir=changes/work bin /usr/bin
+    mount -t tmpfs bin /usr/local/bin; rm -f /usr/bin/fnd
+    PATH="$PWD:$PATH" sh "$@" >&2
+    readlink /usr/bin/fnd || echo no link`
+  const args = [join(packaging, 'install.sh'), urlOf('good')]
+  const child = Bun.spawn(['unshare', '--mount', 'sh', '-ec', asRoot, 'sh', ...args], {
+    cwd: dir,
+    stderr: 'pipe',
+  })
+  expect(await child.stdout.text(), await child.stderr.text()).toBe(`${link}\n`)
+})
