@@ -50,7 +50,7 @@ const images = {
     changes: ['VOLUME /var/lib/mysql', 'EXPOSE 3306', 'CMD ["mariadbd"]'],
     entrypoint: 'mariadb-entrypoint.sh',
   },
-  'wordpress:6': {
+  'wordpress:7': {
     install: () => install('wordpress'),
     changes: [
       'WORKDIR /var/www/html',

@@ -9,7 +9,7 @@ const site = 'https://news.example.com'
 
 test('WordPress is installed in private, gets new passwords, is copied and restored', async () => {
   const page = new Page('wordpress')
-  await using server = await startServer({ images: ['wordpress:6', 'mariadb:11.8'] })
+  await using server = await startServer({ images: ['wordpress:7', 'mariadb:11.8'] })
   const reader = new Reader(server)
   reader.write(page.files('app.yaml'))
   expect(await reader.run(page.take('Deploy it'))).not.toContain('warning:')
