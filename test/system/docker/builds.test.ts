@@ -137,6 +137,27 @@ test('old builds leave the daemon, and no other image does', async () => {
   expect(await work.get('/t/old/old')).toBe('only two')
 })
 
+test('the classic builder keeps the first stages of only the last two builds', async () => {
+  const last = 'FROM busybox:1\nCOPY --from=first /page /page\nCMD ["/bin/cat", "/page"]'
+  using work = new Workspace(fnd, {
+    'staged/Dockerfile': `FROM busybox:1 AS bare\n${stage('first')}${last}`,
+  })
+  const build = (colour: string) =>
+    deploy(work, `staged --build-arg COLOUR=${colour}`, { DOCKER_BUILDKIT: '0' })
+  const imageCount = async () => (await daemon.docker.listImages({ all: true })).length
+  await build('one')
+  await build('two')
+  const count = await imageCount()
+  await build('three')
+  expect(await work.get('/t/staged/staged')).toBe('first three')
+  // The server's own copy of the new version is one more.
+  expect(await imageCount()).toBe(count + 1)
+  expect(await build('three')).not.toContain('Running in')
+  expect((await daemon.docker.getImage('busybox:1').inspect()).RepoTags).not.toContainEqual(
+    expect.stringContaining('stages-'),
+  )
+})
+
 test('a build that the cluster could not store stays for a rollback', async () => {
   using work = new Workspace(fnd, {
     'f/func.yaml': 'schema_version: 20180708\nname: f',

@@ -43,6 +43,26 @@ export async function removeOldBuilds(
   return error?.includes('already running') ? undefined : error
 }
 
+/**
+ * Names the stages of a build, and removes those of the service's older builds. The latest ones are
+ * the next build's cache, and those before them may be in use by a build that runs meanwhile.
+ */
+export async function replaceStages(
+  tool: string,
+  service: string,
+  ids: readonly string[],
+): Promise<void> {
+  const stages = `${ownImageDomain}/stages-${Bun.hash(service).toString(16)}`
+  const nowMs = Date.now()
+  for (const [at, id] of ids.entries()) await ask(tool, ['tag', id, `${stages}:${nowMs}-${at}`])
+  const { output } = await ask(tool, ['images', '--format', '{{.Tag}}', stages])
+  const tags = output.split('\n').filter(Boolean)
+  const timeOf = (tag: string) => Number.parseInt(tag, 10)
+  const kept = [...new Set([nowMs, ...tags.map(timeOf)])].sort((a, b) => b - a).slice(0, 2)
+  for (const tag of tags)
+    if (!kept.includes(timeOf(tag))) await removeBuildName(tool, `${stages}:${tag}`)
+}
+
 async function ask(tool: string, args: string[]): Promise<{ output: string; error?: string }> {
   const child = Bun.spawn([tool, ...args], { stderr: 'pipe' })
   const [output, message, code] = await Promise.all([

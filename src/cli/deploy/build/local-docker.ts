@@ -17,8 +17,15 @@ import type { SavedImage } from '../../../store/bundles/images/saved.ts'
 import { runTool } from '../../project/run-tool.ts'
 import type { Session } from '../../session.ts'
 import { platformsOf } from '../old-servers/features.ts'
-import { imageIdOf, newBuildName, removeBuildName, removeOldBuilds } from './build-names.ts'
+import {
+  imageIdOf,
+  newBuildName,
+  removeBuildName,
+  removeOldBuilds,
+  replaceStages,
+} from './build-names.ts'
 import type { ImageBuild, StoredBuild } from './inputs.ts'
+import { StageReader } from './stages.ts'
 
 export interface LocalImage extends DeclaredVolumes, ImageProgram {
   readonly id: string
@@ -65,13 +72,18 @@ export async function buildForServer(
   const usesCache = build.usesCache && !(hasSecrets && tool === 'podman')
   const ownName = newBuildName()
   const replacedId = await imageIdOf(tool, build.image)
+  const stages = new StageReader()
   const scratch = await mkdtemp(join(tmpdir(), 'fnd-build-'))
   try {
     const file = hasSecrets ? writeMarkedDockerfile(build, host.env, scratch) : build.file
     const flags = [...platform, ...buildFlagsOf({ ...build, file, usesCache }), '--tag', ownName]
-    await runTool([tool, 'build', ...flags, '.'], build.dir, env, `${tool} build`)
+    await runTool([tool, 'build', ...flags, '.'], build.dir, env, `${tool} build`, line =>
+      stages.read(line),
+    )
   } finally {
     await rm(scratch, { recursive: true })
+    if (stages.ids.size > 0)
+      await replaceStages(tool, `${build.owner} ${build.image}`, [...stages.ids])
     // The build's long output would hide them, and they may explain its failure.
     for (const text of warnings) terminal.note(text)
   }
