@@ -1,6 +1,7 @@
 /** fnd as root of a user namespace, as in LXC and rootless podman. */
 import { expect, test } from 'bun:test'
 import type { Check } from '../../../src/health/checks.ts'
+import { Workspace } from '../../deploy/workspace.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'
 import { deployService } from '../../exec/service/setup.ts'
 
@@ -42,6 +43,33 @@ test('with 65,536 ids, functions, web services and volumes are isolated', async 
   )
   expect(owner).toBeWithin(58_000, 60_000)
 })
+
+test('with a network of its own, a database is reached by name, and only by its app', async () => {
+  await using fnd = new Fnd(settings)
+  const client = (app: string) => `name: ${app}
+services:
+  web: {code: ../web, start: node web.js}`
+  using work = new Workspace(fnd, {
+    'shop/app.yaml': `${client('shop')}\n  db: {code: ../db, start: node db.js, tcp: [5432]}`,
+    'blog/app.yaml': client('blog'),
+    'db/db.js': `require('net').createServer(one => one.on('error', () => {}).end('rows')).listen(5432)`,
+    'web/web.js': `require('http').createServer((_, response) => response.end()).listen(process.env.PORT)`,
+  })
+  const script = `ip link set lo up
+    export FND_DATA=${fnd.dataDir} FND_SPARE_WORKERS=0 DOCKER_HOST=none HOME=$PWD
+    "$1" >fnd.log 2>&1 &
+    until "$1" apps list >/dev/null 2>&1; do sleep 0.2; done
+    for app in shop blog; do "$1" deploy $app >&2; done
+    address=$("$1" exec shop/web -- sed -n 's/\\s\\+db\\b.*//p' /etc/hosts)
+    "$1" exec shop/web -- bash -c 'cat </dev/tcp/db/5432'
+    "$1" exec blog/web -- bash -c "cat </dev/tcp/$address/5432" 2>&1 | grep -o -m1 'Connection refused'
+    "$1" doctor | grep -o 'closed to other apps'`
+  const container = ['unshare', '--net', '--pid', '--mount-proc', '--kill-child']
+  const command = ['sh', '-ec', withIds, 'sh', ...container, 'sh', '-ec', script, 'sh', binary]
+  await using child = Bun.spawn(command, { cwd: work.dir, stderr: 'pipe' })
+  const [output, errors] = await Promise.all([child.stdout.text(), child.stderr.text()])
+  expect(output, errors).toBe('rowsConnection refused\nclosed to other apps\n')
+}, 120_000)
 
 const hideProc = 'mount --bind /dev/null /proc/uptime'
 
