@@ -1,5 +1,8 @@
 /** Projects whose functions are images, built by the `docker` command in a daemon of this test. */
+
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { chmodSync } from 'node:fs'
+import { join } from 'node:path'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { Daemon } from './daemon.ts'
@@ -87,6 +90,20 @@ test('--push uploads the image to the registry', async () => {
     await daemon.docker.getImage(`${name}/f:latest`).remove()
     await work.ok('start f/f')
     expect(await work.get(url, { method: 'POST', body: 'echo' })).toBe('echo')
+
+    // The script stands for a second deploy, whose build ends a moment later.
+    const docker = Bun.which('docker')
+    work.write({
+      'f/Dockerfile': 'FROM fn-static:1\nLABEL pushed=2',
+      'bin/docker': `#!/bin/sh
+${docker} "$@" || exit
+[ "$1" != build ] || ${docker} tag fn-static:1 ${name}/f:latest`,
+    })
+    chmodSync(join(work.dir, 'bin/docker'), 0o755)
+    const raced = { env: { ...env, PATH: join(work.dir, 'bin') } }
+    expect(await work.fails(`deploy f --registry ${name} --push`, raced)).toContain(
+      `another build took the name ${name}/f:latest`,
+    )
   } finally {
     await registry.stop()
   }

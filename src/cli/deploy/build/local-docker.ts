@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
 import { tryParseJson } from '../../../base/parse/json-text.ts'
 import type { ImageProgram } from '../../../model/images/entry-point.ts'
+import { parseReference, repositoryOf } from '../../../model/images/reference.ts'
 import {
   architectureOf,
   builtAsLabel,
@@ -33,6 +34,8 @@ export interface LocalImage extends DeclaredVolumes, ImageProgram {
   readonly architecture: string
   /** podman and containerd's store give a registry's kind of digest to built images too. */
   readonly origin: 'built' | 'registry' | 'unknown'
+  /** Its names by digest. */
+  readonly digests: readonly string[]
 }
 
 const inspectTimeoutMs = 20_000
@@ -117,6 +120,20 @@ export function keepBuild(image: string, digest: string): Promise<void> {
   return runTool([requireTool(), 'tag', image, name], '.')
 }
 
+/** What names a pushed build in its registry, where another deploy may have moved `image`. */
+export async function pushedNameOf(ownName: string, image: string): Promise<string> {
+  const reference = parseReference(image)
+  // podman also lists digests that no registry has.
+  if (requireTool() === 'podman' || reference === undefined) return image
+  const pushed = ((await findLocalImage(ownName))?.digests ?? [])
+    .flatMap(one => parseReference(one) ?? [])
+    .find(one => repositoryOf(one) === repositoryOf(reference))
+  if (pushed !== undefined) return `${image}@${pushed.digest}`
+  throw new CliError('failed', `another build took the name ${image}, and was pushed instead`, {
+    hint: 'run the deploy again',
+  })
+}
+
 /** Undefined also without a tool or a daemon, which a deploy from a registry does not need. */
 export async function findLocalImage(name: string): Promise<LocalImage | undefined> {
   const tool = findTool()
@@ -129,6 +146,7 @@ export async function findLocalImage(name: string): Promise<LocalImage | undefin
     id: found.Id,
     architecture: found.Architecture ?? '',
     origin: originOf(found.Id, found.RepoDigests ?? []),
+    digests: found.RepoDigests ?? [],
     volumes: Object.keys(found.Config?.Volumes ?? {}),
     workingDir: found.Config?.WorkingDir ?? '',
     entrypoint: found.Config?.Entrypoint ?? [],

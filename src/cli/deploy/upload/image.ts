@@ -25,6 +25,7 @@ import {
   findLocalImage,
   keepBuild,
   type LocalImage,
+  pushedNameOf,
   saveLocalImage,
 } from '../build/local-docker.ts'
 import { hasCommandVersion, platformsOf } from '../old-servers/features.ts'
@@ -72,7 +73,9 @@ async function pullOrStore(session: Session, request: ImageRequest): Promise<Ima
   if (local && (isBuilt || isOwn)) {
     return uploadImage(session, request, local)
   }
-  const outcome = await prepareOnServer(session, request, false)
+  const isPushed = request.buildName !== undefined && pull === 'always'
+  const name = isPushed ? await pushedNameOf(buildName, image) : image
+  const outcome = await prepareOnServer(session, { ...request, image: name }, false)
   const kept = await keepCurrent(session, request, outcome)
   if (kept !== undefined) return kept
   if (outcome.status === 'failed') {
