@@ -69,6 +69,7 @@ export const sharedSuites: readonly Job[] = [
   cases('faults/deploys'),
   cases('faults/edge'),
   cases('faults/everyday'),
+  cases('faults/hosts'),
   cases('faults/http'),
   cases('faults/input'),
   cases('faults/offsite'),
