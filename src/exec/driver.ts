@@ -5,8 +5,8 @@ import type { Tickets } from '../runtime/tickets.ts'
 import type { Secret } from '../store/state/kinds/secrets.ts'
 import type { VolumeMount, VolumeSpec } from './files/volume.ts'
 import type { InstanceNetwork } from './network.ts'
+import type { Purpose } from './policy.ts'
 import type { ThreadReading } from './pool/blocking.ts'
-import type { Purpose } from './start/policy.ts'
 import type { SiteSpec } from './static/spec.ts'
 
 /** Describes the instances of a function. Two specs with the same `key` may share instances. */
@@ -40,7 +40,7 @@ export interface FnSpec {
   readonly secrets?: readonly Secret[]
   /** The encrypted Redis password, if the instance gets `REDIS_URL` from this node. */
   readonly redis?: string
-  /** It has a volume or a private port. `start/policy.ts` says what follows from that. */
+  /** It has a volume or a private port. `policy.ts` says what follows from that. */
   readonly holdsState?: boolean
   readonly volume?: VolumeSpec
   /** Calls that one instance takes at a time. */

@@ -5,7 +5,7 @@ import { FndError } from '../../base/errors.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import type { OutputSink, StartSpec } from '../driver.ts'
 import { failureGraceMsOf } from '../instances/stops.ts'
-import { policyOf } from '../start/policy.ts'
+import { policyOf } from '../policy.ts'
 import { Container } from './container.ts'
 import {
   type ContainerLimits,

@@ -4,9 +4,9 @@ import { isSystemError } from '../../linux/errors.ts'
 import type { ActiveCall, RunningInstance } from '../calls/active-call.ts'
 import type { StartSpec } from '../driver.ts'
 import type { InstanceObserver } from '../observers.ts'
+import { policyOf } from '../policy.ts'
 import { extraCallsMax } from '../pool/overbooking.ts'
 import { reachedFileLimit } from '../process/proc.ts'
-import { policyOf } from '../start/policy.ts'
 
 /** The node's limit is meant for up to this many calls at a time. */
 const baseConcurrency = 100

@@ -10,8 +10,8 @@ import { stopTimeoutMsOf } from '../../model/settings.ts'
 import type { RunningInstance } from '../calls/active-call.ts'
 import type { FnSpec, Instance } from '../driver.ts'
 import type { CutOff } from '../observers.ts'
+import { type Purpose, policyOf } from '../policy.ts'
 import { chooseToHurry } from '../pool/eviction.ts'
-import { type Purpose, policyOf } from '../start/policy.ts'
 
 /** Time between SIGTERM and SIGKILL for an instance that failed, or has to make way. */
 export const shortGraceMs = 500

@@ -4,7 +4,7 @@ import { FndError } from '../../base/errors.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import type { FnSpec } from '../driver.ts'
 import type { NodeMemory } from '../memory/node-memory.ts'
-import { policyOf } from '../start/policy.ts'
+import { policyOf } from '../policy.ts'
 import type { Starter, StartRequest } from '../start/starter.ts'
 import type { KeptTrials } from './kept-trials.ts'
 

@@ -6,7 +6,7 @@
 // biome-ignore-all lint/style/noExcessiveLinesPerFile: its lists and counts change together
 
 import { assert, type ErrorCode } from '../../base/errors.ts'
-import { policyOf } from '../start/policy.ts'
+import { policyOf } from '../policy.ts'
 import { guessOf } from './estimates.ts'
 import { InstanceList, type InstanceState } from './instance.ts'
 import {
@@ -32,7 +32,7 @@ export interface Demand {
   readonly memoryMb: number
   /** Its instances are charged by their use, and the last one is protected; see `room.ts`. */
   readonly isService?: boolean
-  /** See `start/policy.ts`. */
+  /** See `policy.ts`. */
   readonly holdsState?: boolean
   readonly isIsolated?: boolean
   /** `fnd stop` has turned it off. */

@@ -4,7 +4,7 @@
  * An app at its quota makes room only among its own instances. Its functions that have none get
  * their first one in the order in which their calls arrived, and the others yield for that.
  */
-import { policyOf } from '../start/policy.ts'
+import { policyOf } from '../policy.ts'
 import type { Fleet, PoolInstance } from './fleet.ts'
 
 /** Returns an app's quota on this node; Infinity if it has none. */

@@ -7,9 +7,9 @@ import { processTypeOf } from '../../model/process-name.ts'
 import type { Driver, FnSpec, Instance, StartSpec } from '../driver.ts'
 import type { VolumeMount } from '../files/volume.ts'
 import type { Reservation } from '../memory/node-memory.ts'
+import { type Policy, type Purpose, policyOf } from '../policy.ts'
 import type { CommandOptions } from '../service/running.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
-import { type Policy, type Purpose, policyOf } from './policy.ts'
 
 export interface ServiceDriver extends Driver {
   /** Starts a process type of a web service, without a port. Rejects with `FndError`. */

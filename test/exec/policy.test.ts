@@ -1,6 +1,6 @@
 /** Holds the policy against the rows of decision 0037. */
 import { expect, test } from 'bun:test'
-import { oomScores, type Policy, type Purpose, policyOf } from '../../../src/exec/start/policy.ts'
+import { oomScores, type Policy, type Purpose, policyOf } from '../../src/exec/policy.ts'
 
 const fn = {}
 const fnWithVolume = { holdsState: true }
