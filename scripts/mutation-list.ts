@@ -1444,8 +1444,8 @@ export const mutations: readonly Mutation[] = [
     '75a',
     'a shortage turns the firewall off',
     ['shortages'],
-    'src/network/firewall.ts',
-    ' || shortages.includes(cause.errno)',
+    'src/network/open-table.ts',
+    ' && !shortages.includes(cause.errno)',
     '',
   ),
   singleEdit(

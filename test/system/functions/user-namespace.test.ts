@@ -62,7 +62,8 @@ services:
     for app in shop blog; do "$1" deploy $app >&2; done
     address=$("$1" exec shop/web -- sed -n 's/\\s\\+db\\b.*//p' /etc/hosts)
     "$1" exec shop/web -- bash -c 'cat </dev/tcp/db/5432'
-    "$1" exec blog/web -- bash -c "cat </dev/tcp/$address/5432" 2>&1 | grep -o -m1 'Connection refused'
+    "$1" exec blog/web -- bash -c "cat </dev/tcp/$address/5432" 2>&1 |
+      grep -o -m1 'Connection refused'
     "$1" doctor | grep -o 'closed to other apps'`
   const container = ['unshare', '--net', '--pid', '--mount-proc', '--kill-child']
   const command = ['sh', '-ec', withIds, 'sh', ...container, 'sh', '-ec', script, 'sh', binary]
