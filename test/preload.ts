@@ -35,7 +35,7 @@ globalThis.fetch = new Proxy(fetch, {
   async apply(send, _this, [input, init]: Parameters<typeof fetch>) {
     const response = await send(input, init)
     const isJson = response.headers.get('content-type')?.startsWith('application/json')
-    // Functions, mocks and older releases show no version.
+    // Functions, mocks and the first releases show no version.
     if (isJson && versionShownBy(response)) {
       recordWhenRead(init?.method ?? (input instanceof Request ? input.method : 'GET'), response)
     }
@@ -46,5 +46,10 @@ globalThis.fetch = new Proxy(fetch, {
 afterAll(async () => {
   if (exchanges.size === 0) return
   const { checkResponse } = await import('./api/responses.ts')
-  for (const exchange of exchanges.values()) checkResponse(...exchange)
+  const { ownCommandVersion } = await import('../src/store/state/codec.ts')
+  for (const exchange of exchanges.values()) {
+    // An earlier release may have sent it, unless the cluster is at this release's version.
+    const isCurrent = (versionShownBy(exchange[2]) ?? 0) >= ownCommandVersion
+    checkResponse(...exchange, isCurrent ? 'current' : 'any')
+  }
 })
