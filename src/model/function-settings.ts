@@ -6,6 +6,14 @@
  */
 // biome-ignore-all lint/style/noExcessiveLinesPerFile: one table describes every setting
 
+import {
+  argumentList,
+  hostAliases,
+  mountTargets,
+  namedMounts,
+  secretFileMap,
+  serviceNames,
+} from './container-setting-types.ts'
 import type { Annotations } from './objects.ts'
 import {
   boolean,
@@ -78,6 +86,10 @@ export const volumeMbMax = 102_400
 /** Fn's ceiling. It does not bind services. */
 export const functionMemoryMbMax = 8192
 export const milliCpusMax = 1_024_000
+
+const bundleHash = string('hash', '"sha256-" and 64 hex digits', text =>
+  /^sha256-[0-9a-f]{64}$/.test(text),
+)
 
 /** Fields of Fn's function object. The settings of all other sections are annotations. */
 const limits = {
@@ -228,7 +240,7 @@ const instance = {
   layers: {
     name: 'layers',
     since: 8,
-    type: string('hash', '"sha256-" and 64 hex digits', text => /^sha256-[0-9a-f]{64}$/.test(text)),
+    type: bundleHash,
     defaultText: 'set by fnd deploy',
     help: "load the image from this bundle in the cluster's files, and never pull it",
     note: 'Changing only `image` or the digest removes it.',
@@ -403,6 +415,187 @@ const service = {
     restarts: true,
     ignoredWhen: hasNoDirectory,
   },
+  args: {
+    name: 'args',
+    since: 10,
+    type: argumentList,
+    help: "replace the image's CMD with exactly these arguments",
+    note: 'In YAML, it is the list `args`.',
+    restarts: true,
+    isAnnotationOnly: true,
+    ignoredWhen: isNotImageService,
+  },
+  entrypointArgs: {
+    name: 'entrypoint-args',
+    since: 10,
+    type: argumentList,
+    help: "replace the image's ENTRYPOINT with exactly these words, and drop its CMD",
+    note: 'In YAML, it is the list `entrypoint_args`.',
+    restarts: true,
+    isAnnotationOnly: true,
+    ignoredWhen: isNotImageService,
+  },
+  user: {
+    name: 'user',
+    since: 10,
+    type: string('user', 'a user or user:group, by name or number', text =>
+      /^[\w.$-]{1,64}(:[\w.$-]{1,64})?$/.test(text),
+    ),
+    defaultText: "the image's",
+    help: "user as which a service's containers run",
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  workingDir: {
+    name: 'working-dir',
+    since: 10,
+    type: string('path', 'an absolute path', text => /^\/\P{Cc}{0,255}$/u.test(text)),
+    defaultText: "the image's",
+    help: "directory in which a service's containers start",
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  stopSignal: {
+    name: 'stop-signal',
+    since: 10,
+    type: string('signal', 'the name of a signal, such as SIGQUIT', text =>
+      /^SIG(HUP|INT|QUIT|ABRT|KILL|USR[12]|TERM|WINCH|PWR)$/.test(text),
+    ),
+    defaultText: "the image's",
+    help: 'signal that stops the main process of an image',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  setsPort: {
+    name: 'port-variable',
+    since: 10,
+    type: boolean,
+    default: true,
+    help: "set PORT in a service's container",
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  limitsMemory: {
+    name: 'limit-memory',
+    since: 10,
+    type: boolean,
+    default: true,
+    help: "hold a service's containers to --memory",
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  tmpfs: {
+    name: 'tmpfs',
+    since: 10,
+    type: mountTargets,
+    help: "mount an empty directory in memory at this path of a service's containers",
+    note: 'In YAML, it is a list.',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  files: {
+    name: 'files',
+    since: 10,
+    type: bundleHash,
+    defaultText: 'set by fnd deploy',
+    help: "mount the files of this bundle in a service's containers",
+    note: 'In YAML, `files` lists them.',
+    restarts: true,
+    isAnnotationOnly: true,
+    ignoredWhen: isNotImageService,
+  },
+  secretFiles: {
+    name: 'secret-files',
+    since: 10,
+    type: secretFileMap,
+    help: "give these secrets to a service's containers as files instead of variables",
+    note: 'In YAML, it is the map `secret_files`.',
+    restarts: true,
+    isAnnotationOnly: true,
+    ignoredWhen: isNotImageService,
+  },
+  opensAnyPort: {
+    name: 'any-port',
+    since: 10,
+    type: boolean,
+    default: false,
+    help: "let the app's other services reach every TCP port of this one by its name",
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  aliases: {
+    name: 'aliases',
+    since: 10,
+    type: hostAliases,
+    help: 'further name by which the app reaches this service',
+    note: 'In YAML, it is a list.',
+    restarts: false,
+    ignoredWhen: isNotImageService,
+  },
+  instanceCount: {
+    name: 'instances',
+    since: 10,
+    type: integer(1, 100),
+    default: 1,
+    help: 'with --any-port, how many instances run in the cluster',
+    restarts: false,
+    ignoredWhen: isNotImageService,
+  },
+  healthCommand: {
+    name: 'health-command',
+    since: 10,
+    type: argumentList,
+    help: "command that must succeed in a service's container, at its start and from then on",
+    note: 'In YAML, `health_command` is a list, or a line for a shell.',
+    restarts: true,
+    isAnnotationOnly: true,
+    ignoredWhen: isNotImageService,
+  },
+  healthIntervalS: {
+    name: 'health-interval',
+    since: 10,
+    type: seconds(1, 86_400),
+    default: 30,
+    help: 'time between two runs of the health command, in seconds or with a unit',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  healthTimeoutS: {
+    name: 'health-timeout',
+    since: 10,
+    type: seconds(1, 3600),
+    default: 30,
+    help: 'time limit of the health command, in seconds or with a unit',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  healthRetries: {
+    name: 'health-retries',
+    since: 10,
+    type: integer(1, 1000),
+    default: 3,
+    help: 'failures of the health command in a row that make a service unhealthy',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  dependsOn: {
+    name: 'depends-on',
+    since: 10,
+    type: serviceNames,
+    help: 'start after this service of the app, and stop before it',
+    note: 'In YAML, it is a list.',
+    restarts: false,
+    ignoredWhen: isNotService,
+  },
+  isOneShot: {
+    name: 'run-once',
+    since: 10,
+    type: boolean,
+    default: false,
+    help: 'run the service to its end at each deploy, instead of keeping it running',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
 } as const satisfies Section
 
 const volume = {
@@ -414,6 +607,24 @@ const volume = {
     help: 'keep the files in this directory, which is relative to the project or absolute',
     note: 'See [Volumes](../topics/volumes.md). In YAML, it is a list.',
     restarts: true,
+  },
+  namedMounts: {
+    name: 'named-volumes',
+    since: 10,
+    type: namedMounts,
+    help: 'mount a volume of the app, which other services can mount too',
+    note: 'In YAML, it is a list.',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  keepsImageVolumes: {
+    name: 'keep-image-volumes',
+    since: 10,
+    type: boolean,
+    default: false,
+    help: 'keep each VOLUME of the image at which nothing else is mounted',
+    restarts: true,
+    ignoredWhen: isNotImageService,
   },
   sizeMb: {
     name: 'volume-size',

@@ -40,7 +40,7 @@ import { boolean, type Check } from './setting-types.ts'
 
 export type { RouteHeaders } from './setting-types.ts'
 
-const { access, instance, responses, route, service } = functionSettings
+const { access, instance, responses, route, service, volume } = functionSettings
 
 export const settingPrefix = 'fnd.io/'
 export const stickySetting = annotationKeyOf(instance.isSticky)
@@ -82,6 +82,9 @@ export const jwtKeySetting = annotationKeyOf(route.jwtKey)
 /** These may exceed the 512 bytes of an annotation, as they could in a route, or being a list. */
 export const longSettings = [
   ...[route.path, route.jwtKey, route.headers, service.commands].map(annotationKeyOf),
+  ...[service.args, service.entrypointArgs, service.healthCommand].map(annotationKeyOf),
+  ...[service.aliases, service.dependsOn].map(annotationKeyOf),
+  ...[service.secretFiles, service.tmpfs, volume.namedMounts].map(annotationKeyOf),
   hostSetting,
   allowFromSetting,
 ]

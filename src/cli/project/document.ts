@@ -179,6 +179,11 @@ export function list<T>(item: Reader<T>): Reader<T[]> {
   return yaml => items({ ...yaml, isStage: false }).map(item)
 }
 
+/** Reads a single value with `short`, and a list or a map with `long`. */
+export function shortOrLong<T>(short: Reader<T>, long: Reader<T>): Reader<T> {
+  return yaml => (isScalar(yaml.node) ? short : long)(yaml)
+}
+
 export function map<T>(value: Reader<T>): Reader<Record<string, T>> {
   return yaml =>
     Object.fromEntries(

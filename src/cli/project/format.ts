@@ -27,6 +27,7 @@ import {
   type Reader,
   type Readers,
   setting,
+  shortOrLong,
   stages,
   template,
   text,
@@ -84,6 +85,29 @@ const settings = Object.fromEntries(
 const cpus: Reader<number | undefined> = yaml =>
   text(yaml) !== '' && parseMilliCores(text(yaml)) === 0 ? undefined : settings.cpus(yaml)
 
+/** A list for a setting that is stored with commas. */
+function joined(item: Reader<string>): Reader<string> {
+  return yaml => list(item)(yaml).join()
+}
+
+/** A file or folder of the project, or a text, that a container sees at `target`. */
+export interface FileField {
+  /** Relative to the project file. */
+  readonly source?: string
+  readonly content?: string
+  readonly target: string
+  readonly read_only?: boolean
+}
+
+const mountedFile = shortOrLong<FileField>(
+  yaml => {
+    const [, source = '', target, mode] = /^(.+):(\/[^:]*)(:ro)?$/.exec(text(yaml)) ?? []
+    if (target === undefined) fail(yaml, 'must be like ./site.conf:/etc/site.conf:ro')
+    return { source, target, read_only: mode !== undefined }
+  },
+  fields({ source: text, content: verbatim, target: text, read_only: flag }, 'target'),
+)
+
 const func = {
   // Fn.
   schema_version: text,
@@ -129,9 +153,18 @@ const func = {
   ...settings,
   cpus,
   processes: pairs(settings.processes),
-  tcp: (yaml => list(settings.tcp)(yaml).join()) as Reader<string>,
-  volumes: (yaml => list(settings.volumes)(yaml).join()) as Reader<string>,
-  async_methods: (yaml => list(settings.async_methods)(yaml).join()) as Reader<string>,
+  tcp: joined(settings.tcp),
+  volumes: joined(settings.volumes),
+  named_volumes: joined(settings.named_volumes),
+  tmpfs: joined(settings.tmpfs),
+  aliases: joined(settings.aliases),
+  depends_on: joined(settings.depends_on),
+  async_methods: joined(settings.async_methods),
+  args: list(verbatim),
+  entrypoint_args: list(verbatim),
+  health_command: shortOrLong(yaml => ['/bin/sh', '-c', verbatim(yaml)], list(verbatim)),
+  files: list(mountedFile),
+  secret_files: map(text),
   // Fn's language, or the setting of a web service.
   runtime: text,
 }

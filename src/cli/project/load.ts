@@ -17,6 +17,8 @@ export interface ProjectFn {
   readonly file: string
   readonly dir: string
   readonly fields: FuncFile
+  /** Its own secrets, by name. They replace those that earlier deploys have brought. */
+  readonly secrets?: Readonly<Record<string, string>>
   /** Set if the file is in the format of IronFunctions or Fn 0.3. */
   readonly route?: { readonly path: string; readonly dialect: 'fn' | 'iron' }
 }

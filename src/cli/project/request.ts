@@ -1,7 +1,7 @@
 /** Converts a project's files to the fields of `POST /fnd/v1/projects`. Pure. */
 
 import { networkAnnotations } from '../../model/app-network.ts'
-import { fieldNameOf } from '../../model/function-settings.ts'
+import { annotationKeyOf, fieldNameOf, functionSettings } from '../../model/function-settings.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import { hostAnnotations, hostField } from '../../model/routing/hosts.ts'
@@ -12,6 +12,10 @@ import { toApiSettings } from '../../model/setting-texts.ts'
 import type { AppFile, FuncFile } from './format.ts'
 import type { Project, ProjectFn } from './load.ts'
 import { expandVariables, type Variables } from './variables.ts'
+
+const { args, entrypointArgs, healthCommand, secretFiles } = functionSettings.service
+/** These have a field, but no flag. */
+export const structuredSettings = [args, entrypointArgs, healthCommand, secretFiles]
 
 export function appRequest({ name, file = '', fields, isWhole }: Project, variables: Variables) {
   const { syslog_url, shape, redis, memory_quota: quota, isolated, allow_from } = fields
@@ -79,7 +83,10 @@ export function settingsOf(fields: FuncFile): Record<string, unknown> {
     // Fn's CLI writes an empty format for the default. Any other empty field resets its setting.
     return value === '' && setting.name === 'format' ? undefined : value
   })
-  return annotations
+  const structured = structuredSettings
+    .map(setting => [annotationKeyOf(setting), Reflect.get(fields, fieldNameOf(setting))])
+    .filter(([, value]) => value !== undefined)
+  return { ...annotations, ...Object.fromEntries(structured) }
 }
 
 function schedulesOf({ file, fields }: ProjectFn, variables: Variables): Record<string, unknown> {

@@ -91,7 +91,8 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
 /** A new key replaces the instances, so it leaves out the limits that fnd applies from outside. */
 function keyOf(spec: Omit<FnSpec, 'key'>): string {
   const { timeoutMs, idleTimeoutMs, instancesMin, instancesMax, pauseAfterMs, ...rest } = spec
-  const { stopTimeoutS, env, service: { startTimeoutS, ...service } = {}, ...inside } = rest
+  const { stopTimeoutS, env, service: settings = {}, ...inside } = rest
+  const { startTimeoutS, aliases, instanceCount, dependsOn, ...service } = settings
   return hashOf([{ ...inside, ...secretsOf(inside) }, service, sorted(env)])
 }
 
