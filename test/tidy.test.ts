@@ -25,7 +25,7 @@ const coreFiles = [
   /^src\/raft\/core\//,
   /^src\/store\/state\/(apply|columns|commands|kinds?|kinds\/[\w-]+|patch)\.ts$/,
   /^src\/store\/queue\/(apply|transaction)\.ts$/,
-  /^src\/exec\/(calls\/call|policy|pool\/[\w-]+|start\/crashes)\.ts$/,
+  /^src\/exec\/(calls\/call|policy|pool\/[\w-]+|start\/(crashes|restarts))\.ts$/,
   /^src\/exec\/docker\/stdio\/(format-\w+|sniff)\.ts$/,
   /^src\/lb\/(placement|process-assignment|cluster-load|load-reporter|autoscale\/hint)\.ts$/,
   /^src\/lb\/rate-limiter\.ts$/,

@@ -2,7 +2,6 @@
  * What fnd may do to a process, by what it holds and why it was started. This is the table of
  * docs/decisions/0037-stateful-services.md, and error paths ask it too. Pure.
  */
-
 const purposes = ['instance', 'trial', 'worker', 'release', 'exec', 'schedule'] as const
 
 /** Why a process is started. */
@@ -24,8 +23,10 @@ export interface Policy {
   readonly waitsForServers: boolean
   /** It may wait for a volume that is closed for a moment, because nothing would start it again. */
   readonly waitsForVolume: boolean
-  /** Its output is stored as it arrives. That of `fnd exec` may hold secrets. */
-  readonly isLogged: boolean
+  /** When its output is stored. That of `fnd exec` may hold secrets. */
+  readonly log: 'always' | 'if-start-fails' | 'never'
+  /** Other versions of it may get a share of the calls. */
+  readonly allowsCanaries: boolean
   readonly hasFixedHostName: boolean
   /** It gets the limit of open files that database servers expect. */
   readonly needsManyFiles: boolean
@@ -53,6 +54,11 @@ export interface Policy {
  */
 export const oomScores = { stateful: 100, instance: 500, killedFirst: 1000 } as const
 
+const logExceptions: Partial<Record<Purpose, Policy['log']>> = {
+  trial: 'if-start-fails',
+  exec: 'never',
+}
+
 function decide(isService: boolean, holdsState: boolean, purpose: Purpose): Policy {
   const isLasting = purpose === 'instance' || purpose === 'worker'
   // The container of a function's trial may become an instance.
@@ -64,7 +70,8 @@ function decide(isService: boolean, holdsState: boolean, purpose: Purpose): Poli
     trial: holdsState ? statefulTrial : 'reusable',
     waitsForServers: isService && (isLasting || purpose === 'schedule'),
     waitsForVolume: purpose === 'exec',
-    isLogged: purpose !== 'exec' && purpose !== 'trial',
+    log: logExceptions[purpose] ?? 'always',
+    allowsCanaries: !holdsState,
     hasFixedHostName: holdsState,
     needsManyFiles: holdsState,
     mayOverlap: !holdsState && purpose === 'instance',

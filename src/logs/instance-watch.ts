@@ -4,11 +4,9 @@ import type { Logger } from '../base/log.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { CutOff, InstanceEvent, InstanceObserver } from '../exec/observers.ts'
 import type { CallOutput } from './local/output.ts'
-import type { SyslogSender } from './syslog/sender.ts'
 
 export class InstanceWatch implements InstanceObserver {
   readonly #output: CallOutput
-  readonly #syslog: SyslogSender
   readonly #log: Logger
   /** The instances that fnd has asked to stop, until they are gone. */
   readonly #stopping = new Set<string>()
@@ -20,9 +18,8 @@ export class InstanceWatch implements InstanceObserver {
   onEvent: ((event: InstanceEvent) => void) | undefined
   onStartFailed: ((spec: FnSpec, error: FndError) => void) | undefined
 
-  constructor(output: CallOutput, syslog: SyslogSender, log: Logger) {
+  constructor(output: CallOutput, log: Logger) {
     this.#output = output
-    this.#syslog = syslog
     this.#log = log
   }
 
@@ -41,11 +38,6 @@ export class InstanceWatch implements InstanceObserver {
     switch (event.kind) {
       case 'starting':
         this.startsTotal += 1
-        this.#output.open(
-          instanceId,
-          { ...spec, process: spec.isService ? 'web' : undefined },
-          this.#syslog.copyFor(spec, instanceId),
-        )
         return
       case 'ready':
         this.#log.debug({ ...about, pid: event.pid, start_ms: event.startMs }, 'instance ready')
@@ -59,7 +51,6 @@ export class InstanceWatch implements InstanceObserver {
       case 'start-failed':
         this.startFailuresTotal += 1
         this.#stopping.delete(instanceId)
-        this.#output.close(instanceId)
         this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to start')
         this.onStartFailed?.(spec, event.error)
         return
@@ -103,7 +94,6 @@ export class InstanceWatch implements InstanceObserver {
   }
 
   #noteExit(instanceId: string, spec: FnSpec, reason: string): void {
-    this.#output.close(instanceId)
     // A service is meant to stay up, so any exit that fnd has not asked for is worth a line.
     const mayBeRegular = this.#stopping.delete(instanceId) || !spec.isService
     if (mayBeRegular && stopReasons.test(reason)) return

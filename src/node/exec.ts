@@ -39,6 +39,7 @@ import { InstanceWatch } from '../logs/instance-watch.ts'
 import type { LogSource } from '../logs/local/log-line.ts'
 import { CallOutput } from '../logs/local/output.ts'
 import { storeMissedOutput } from '../logs/missed-output.ts'
+import { startLogsOf } from '../logs/start-logs.ts'
 import { SyslogSender } from '../logs/syslog/sender.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { withoutRollout } from '../model/deploys/rollout.ts'
@@ -183,11 +184,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     connectRedis: spec => deps.redis.connect(spec),
     connectPorts: spec => deps.ports.connect(spec),
     connectNetwork: spec => deps.networks().connect(spec),
-    openLog(id, spec, callId) {
-      output.open(id, spec, syslog.copyFor(spec, id))
-      if (callId !== undefined) output.begin(id, spec.fnId, callId)
-      return { [Symbol.dispose]: () => output.close(id) }
-    },
+    logs: startLogsOf(output, syslog),
   })
   const starter = new Starter([driver, docker.driver], steps)
 
@@ -201,7 +198,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   const cpus = availableCores()
   const counter = new CallCounter(spec => metrics.fn(spec))
   const legacyCounts = makeLegacyCounts(config, counter)
-  const instanceWatch = new InstanceWatch(output, syslog, log)
+  const instanceWatch = new InstanceWatch(output, log)
   const cores = new Cores()
   const hostMemory = openHostMemory()
   const capMb = Math.floor((config.exec.memoryBytesMax || Number.POSITIVE_INFINITY) / 2 ** 20)
@@ -320,7 +317,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       // A running instance of the same image and settings shows all that a trial would.
       const isPinnedFunction = !spec.isService && !!spec.digest && !driver.takes(spec.image)
       if (isPinnedFunction && runner.holdingOf(spec.key).ready > 0) return { isApp: false }
-      const trialDeps = { starter, newId, memory, output, kept: keptTrials }
+      const trialDeps = { starter, newId, memory, kept: keptTrials }
       const start = (mount?: VolumeMount) => tryStart({ spec, hosts, mount }, trialDeps)
       using _names = deps.networks().planNames(app.id, siblings)
       return await (spec.volume ? volumes.tryOnCopy(spec, start) : start())

@@ -1,7 +1,6 @@
 /** Keeps the processes running that were assigned to this node, each in its current version. */
 
 import { FndError } from '../base/errors.ts'
-import { backoffMs } from '../base/time/backoff.ts'
 import type { TimerClock } from '../base/time/clock.ts'
 import { withTimeout } from '../base/time/wait.ts'
 import { exitText } from '../exec/driver.ts'
@@ -10,6 +9,7 @@ import type { Reservation } from '../exec/memory/node-memory.ts'
 import { readIfRunning } from '../exec/process/sandboxed-process.ts'
 import type { ServiceProcess } from '../exec/service/service-process.ts'
 import { CrashTracker, stableMs } from '../exec/start/crashes.ts'
+import { RestartTracker } from '../exec/start/restarts.ts'
 import { keyOf, type ProcessId } from '../lb/process-assignment.ts'
 import { workersRouteOf } from '../model/deploys/rollout.ts'
 import { processTypeOf } from '../model/process-name.ts'
@@ -35,6 +35,7 @@ interface Supervised {
   versionNumber?: number | undefined
   /** Those of its version. */
   crashes: CrashTracker
+  restarts: RestartTracker
   /** The present run has lasted long enough for a rollout. */
   hasStarted: boolean
   /** The last run of this version, if it ended early. */
@@ -49,8 +50,6 @@ interface Supervised {
 }
 
 const startCheckMs = 500
-const backoffMsMin = 500
-const backoffMsMax = 60_000
 
 function isWanted({ route, counts }: Formation, name: string): boolean {
   if (isStopped(route.fn)) return false
@@ -120,6 +119,7 @@ export class Supervisor {
       report: { fnId, name, state: 'starting', pid: null, restarts: 0, lastExit: null },
       version: undefined,
       crashes: new CrashTracker(),
+      restarts: new RestartTracker('worker'),
       hasStarted: false,
       startedMs: 0,
       isRemoved: false,
@@ -205,6 +205,7 @@ export class Supervisor {
     const version = this.#versionOf(formation)
     if (version !== one.version) {
       one.crashes = new CrashTracker()
+      one.restarts = new RestartTracker('worker')
       one.earlyEnd = undefined
     }
     one.version = version
@@ -218,7 +219,7 @@ export class Supervisor {
     one.earlyEnd = ranMs < stableMs ? { ...end, ranMs } : undefined
     one.crashes.record({ ...end, ranMs }, this.#clock.monotonicMs())
     Object.assign(report, { state: 'backoff', lastExit: reason, restarts: report.restarts + 1 })
-    const delayMs = backoffMs(one.crashes.earlyEnds, backoffMsMin, backoffMsMax)
+    const delayMs = one.restarts.recordExit(ranMs, this.#clock.monotonicMs())
     const text = `${report.name} ended with ${reason}; restarting it in ${delayMs / 1000} s`
     this.#deps.log.warn({ app: app.name, fn: fn.name, fn_id: fn.id }, text)
     this.#note(one, text)

@@ -4,9 +4,9 @@ import { ignoreOperational } from '../base/errors.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { ExecParts } from '../exec/parts.ts'
+import { servicePolicyOf } from '../exec/specs/service-policy.ts'
 import type { Rollout } from '../model/deploys/rollout.ts'
 import type { Fn } from '../model/objects.ts'
-import { holdsState } from '../model/services/stateful.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { Command } from '../store/state/commands.ts'
 import { rolloutsSince, workerRolloutsSince } from '../store/state/kinds/rollouts.ts'
@@ -115,7 +115,7 @@ function mayNeedNode(
   { reports }: Awaited<ReturnType<GatherReports>>,
 ): boolean {
   return (
-    holdsState(fn) &&
+    servicePolicyOf(fn, 'trial').trial === 'none' &&
     reports.some(one => one.fnId === fn.id && one.id === rollout?.id && one.hasExited)
   )
 }

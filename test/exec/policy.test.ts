@@ -53,6 +53,6 @@ test("a function's trial has the options of an instance, which it may become", (
 })
 
 test('fnd exec neither waits for a database that is down, nor logs its output', () => {
-  expect(policyOf(service, 'exec')).toMatchObject({ waitsForServers: false, isLogged: false })
-  expect(policyOf(service, 'worker')).toMatchObject({ waitsForServers: true, isLogged: true })
+  expect(policyOf(service, 'exec')).toMatchObject({ waitsForServers: false, log: 'never' })
+  expect(policyOf(service, 'worker')).toMatchObject({ waitsForServers: true, log: 'always' })
 })

@@ -6,7 +6,6 @@ import { pagesOf } from '../../src/logs/cluster/local.ts'
 import { InstanceWatch } from '../../src/logs/instance-watch.ts'
 import { sourceOf } from '../../src/logs/local/log-line.ts'
 import { CallOutput } from '../../src/logs/local/output.ts'
-import { SyslogSender } from '../../src/logs/syslog/sender.ts'
 
 test.each([
   ['service', 'by itself', 'exit code 0', true],
@@ -20,13 +19,13 @@ test.each([
   const limits = { callLogBytesMax: 1000, logBytesMax: 2 ** 20 }
   const output = new CallOutput({ limits, clock: systemClock })
   await using store = output.store
-  const watch = new InstanceWatch(output, new SyslogSender({ logger }), logger)
+  const watch = new InstanceWatch(output, logger)
   const spec = {
     ...sourceOf({ fnId: 'f' }),
     isService: kind === 'service',
-    syslogUrl: '',
   } as FnSpec
   const instance = { instanceId: 'i1', spec }
+  output.open('i1', spec)
   watch.event({ ...instance, kind: 'starting' })
   if (how === 'on request') watch.event({ ...instance, kind: 'stopping', why: 'idle' })
   watch.event({ ...instance, kind: 'gone', isFailure: true, reason })

@@ -1,12 +1,12 @@
 /** Finds out whether an image follows Fn's contract or is a web service, by starting it as each. */
 import { FndError } from '../../base/errors.ts'
 import type { Trial, TryStart } from '../../exec/instances/trial.ts'
+import { servicePolicyOf } from '../../exec/specs/service-policy.ts'
 import { functionSettings } from '../../model/function-settings.ts'
 import { commandsSetting, ownCommandOnly, pidOneHintFor } from '../../model/images/service.ts'
 import { ownImageDomain } from '../../model/images/stored-image.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import type { App, Fn } from '../../model/objects.ts'
-import { holdsState } from '../../model/services/stateful.ts'
 import type { Reads } from '../../store/state/state.ts'
 import { type EnvironmentDeps, withServiceDefaults } from '../objects/environment.ts'
 
@@ -86,7 +86,7 @@ export async function detectMode(
  * only a copy in this attempt, so it must not reach that database either.
  */
 function withoutEffects(fn: Fn): Fn {
-  if (!holdsState(fn)) return fn
+  if (servicePolicyOf(fn, 'trial').trial !== 'none') return fn
   return { ...fn, annotations: { ...fn.annotations, 'fnd.io/network': JSON.stringify('none') } }
 }
 

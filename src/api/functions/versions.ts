@@ -2,10 +2,10 @@
 
 import { FndError } from '../../base/errors.ts'
 import type { ReadBarrier } from '../../cluster/read-consistency.ts'
+import { servicePolicyOf } from '../../exec/specs/service-policy.ts'
 import { type Signer, versionSuffix } from '../../gateway/version-url.ts'
 import { layersSetting } from '../../model/images/stored-image.ts'
 import type { Fn } from '../../model/objects.ts'
-import { holdsState } from '../../model/services/stateful.ts'
 import { digestSetting, settingPrefix } from '../../model/settings.ts'
 import { startSettingsOf } from '../../store/state/kinds/start-settings.ts'
 import { currentOf, type Traffic, type Version } from '../../store/state/kinds/versions.ts'
@@ -77,7 +77,9 @@ export function versionToWire(
     version: version.number,
     current: version.isCurrent,
     // An older release may have left a share to a version that cannot run.
-    percent: holdsState(fn) ? 100 * Number(version.isCurrent) : version.percent,
+    percent: servicePolicyOf(fn, 'instance').allowsCanaries
+      ? version.percent
+      : 100 * Number(version.isCurrent),
     previous: version.previous || null,
     image,
     memory: memoryMb,

@@ -3,12 +3,12 @@
  * Its deploy is stored first, and then checks the real start in the same way.
  */
 import { FndError, ignoreOperational } from '../../base/errors.ts'
+import { servicePolicyOf } from '../../exec/specs/service-policy.ts'
 import { commandsSetting } from '../../model/images/service.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import { notice } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
 import { needsNodeMarker, onNodeAnnotations, runtimeSetting } from '../../model/services/runtime.ts'
-import { holdsState } from '../../model/services/stateful.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { volumeSettings } from '../../model/volume-settings.ts'
 import type { RolloutService } from '../../rollout/service.ts'
@@ -53,7 +53,7 @@ export async function checkRealStarts(
   const check = async (given: ProjectFn): Promise<void> => {
     const { name } = given
     const [fn] = deps.state.fns({ appId: app.id, name }, { after: '', limit: 1 })
-    if (fn === undefined || !holdsState(fn) || isStopped(fn)) return
+    if (fn === undefined || servicePolicyOf(fn, 'trial').trial !== 'none' || isStopped(fn)) return
     if (serviceOf(deps, fn)?.processes.web === undefined) return
     const { isPostponed, asFunction } = trials.get(name) ?? {}
     const scope = asFunction ? 'rollout' : isPostponed ? 'start' : 'repair'

@@ -1,9 +1,9 @@
 /** A function with a volume or a private port runs only one version. */
 
 import { FndError } from '../../base/errors.ts'
+import { servicePolicyOf } from '../../exec/specs/service-policy.ts'
 import { notice } from '../../model/notices.ts'
 import { hasTcpPorts } from '../../model/private-ports.ts'
-import { holdsState } from '../../model/services/stateful.ts'
 import { hasVolume } from '../../model/volume-settings.ts'
 import type { Command, ObjectCommand } from '../../store/state/commands.ts'
 import { forWrittenFns, type Rule, type WrittenFn } from './rule.ts'
@@ -39,5 +39,8 @@ export function endingSteps(written: readonly WrittenFn[]): ObjectCommand[] {
 
 /** A share that an older release has left must not come back when the volume is removed. */
 function starvesCanary({ before, after }: WrittenFn): boolean {
-  return [before, after].some(one => one && holdsState(one.fn)) && after.canaries().length > 0
+  return (
+    [before, after].some(one => one && !servicePolicyOf(one.fn, 'instance').allowsCanaries) &&
+    after.canaries().length > 0
+  )
 }

@@ -11,7 +11,7 @@ import type { NodeMemory, Reservation } from '../memory/node-memory.ts'
 import type { InstanceEventBody, InstanceObserver } from '../observers.ts'
 import { policyOf } from '../policy.ts'
 import type { Effect, InstanceId, Pool } from '../pool/pool.ts'
-import type { Starter } from '../start/starter.ts'
+import type { Starter, StartRequest } from '../start/starter.ts'
 import type { StartOrder } from '../start/steps.ts'
 import type { KeptTrials } from './kept-trials.ts'
 import { asServiceError, nodeMemoryError } from './service-error.ts'
@@ -120,7 +120,7 @@ export class Lifecycle {
    * counting against the limit of parallel starts.
    */
   async #startNew(running: RunningInstance, reservation?: Reservation): Promise<Instance> {
-    const { id, spec, name, starting } = running
+    const { id, spec } = running
     const fetching = (isFetching: boolean) =>
       this.#owner.changePool(() => this.#pool.fetching(id, isFetching, this.#now()), spec)
     let isLong = false
@@ -130,11 +130,7 @@ export class Lifecycle {
     }, fetchingFromMs)
     try {
       return await this.#options.starter.startInstance({
-        spec,
-        purpose: 'instance',
-        process: 'web',
-        id: name,
-        signal: starting.signal,
+        ...requestOf(running),
         reservation,
         onUnanswered: check => this.#onUnanswered(running, check),
         // Not after a failure: the pool would start another instance before it learns of that.
@@ -199,11 +195,13 @@ export class Lifecycle {
     kept: Instance | undefined,
   ): Promise<Instance | FndError> {
     const { spec } = running
-    const { headBytesMax, bodyBytesMax } = this.#options
+    const { headBytesMax, bodyBytesMax, starter } = this.#options
     let instance = kept
     try {
       await this.stops.makeWayFor(spec, this.#owner.memory.roomForStopsMb)
-      instance ??= await this.#startNew(running, memory)
+      instance = await (kept
+        ? starter.takeOver(requestOf(running), kept)
+        : this.#startNew(running, memory))
       memory?.markReady()
       if (memory?.isRevoked) throw nodeMemoryError(exitText(await instance.exited))
       running.client ??= instance.connect({ headBytesMax, bodyBytesMax })
@@ -304,6 +302,10 @@ export class Lifecycle {
   #now(): number {
     return this.#options.clock.monotonicMs()
   }
+}
+
+function requestOf({ spec, name, starting }: RunningInstance): StartRequest {
+  return { spec, purpose: 'instance', process: 'web', id: name, signal: starting.signal }
 }
 
 async function stopAfterFailure(instance: Instance, spec: FnSpec): Promise<void> {

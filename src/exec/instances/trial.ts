@@ -13,9 +13,6 @@ export interface TrialDeps {
   readonly starter: Starter
   readonly newId: () => string
   readonly kept: Pick<KeptTrials, 'keep'>
-  readonly output: {
-    keepIfFailed<T>(instanceId: string, spec: FnSpec, run: () => Promise<T>): Promise<T>
-  }
 }
 
 /** What a trial start reveals about the code. */
@@ -70,24 +67,26 @@ export async function tryStart(request: TrialRequest, deps: TrialDeps): Promise<
 
 async function startOnce(
   request: TrialRequest,
-  { starter, newId, output, kept }: TrialDeps,
+  { starter, newId, kept }: TrialDeps,
 ): Promise<Trial> {
   const { spec, reservation } = request
   const id = newId()
   const { signal } = new AbortController()
-  const start = () =>
-    starter.startInstance({ ...request, purpose: 'trial', process: 'web', id, signal })
-  if (!spec.isService && !spec.image.startsWith('bundle:')) {
-    // This only finds the image's mode. Every web service fails it, so a failure is not logged.
-    const instance = await start()
+  const isProbe = !spec.isService && !spec.image.startsWith('bundle:')
+  const instance = await starter.startInstance({
+    ...request,
+    purpose: 'trial',
+    process: 'web',
+    id,
+    signal,
+    isProbe,
+  })
+  if (isProbe) {
     const isReusable = policyOf(spec, 'trial').trial === 'reusable'
     await (isReusable ? kept.keep(spec, instance) : instance.stop(0))
     return { isApp: false }
   }
-  return output.keepIfFailed(id, spec, async () => {
-    const instance = await start()
-    reservation?.markReady()
-    await instance.stop(0)
-    return { isApp: instance.isApp === true, status: instance.status }
-  })
+  reservation?.markReady()
+  await instance.stop(0)
+  return { isApp: instance.isApp === true, status: instance.status }
 }

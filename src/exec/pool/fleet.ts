@@ -7,6 +7,7 @@
 
 import { assert, type ErrorCode } from '../../base/errors.ts'
 import { policyOf } from '../policy.ts'
+import { RestartTracker } from '../start/restarts.ts'
 import { guessOf } from './estimates.ts'
 import { InstanceList, type InstanceState } from './instance.ts'
 import {
@@ -143,12 +144,8 @@ export class Fleet<C extends object> {
   pressedSinceMs: number | undefined
   /** Since when there have been waiting calls, while there are. */
   waitingSinceMs = 0
-  startFailures = 0
+  readonly restarts = new RestartTracker('instance')
   failure: { readonly code: ErrorCode; readonly detail: string | undefined } | undefined
-  backoffUntilMs = 0
-  /** Consecutive early exits of started instances; they delay starts for `instancesMin` only. */
-  exits = 0
-  restartAtMs = 0
 
   waiting = 0
   firstWaiter: Waiter<C> | undefined

@@ -228,7 +228,7 @@ export class Inventory<C extends object> {
   /** Whether calls wait for node capacity, rather than for a start, an image or a backoff. */
   #lacksCapacity(fleet: Fleet<C>, nowMs: number): boolean {
     const { waiting, starting, resuming, fetching, demand } = fleet
-    if (this.isClosing(fleet) || fetching > 0 || nowMs < fleet.backoffUntilMs) return false
+    if (this.isClosing(fleet) || fetching > 0 || fleet.restarts.isBackingOff(nowMs)) return false
     return waiting > (starting + resuming) * demand.concurrency
   }
 
@@ -521,7 +521,7 @@ export class Inventory<C extends object> {
   /** Whether another instance can take the calls of this one, or can be started for them. */
   hasAlternative({ fleet, isBlocked }: PoolInstance<C>, cpus: number, nowMs: number): boolean {
     if (fleet.unblocked > (isBlocked ? 0 : 1)) return true
-    if (this.isClosing(fleet) || nowMs < fleet.backoffUntilMs) return false
+    if (this.isClosing(fleet) || fleet.restarts.isBackingOff(nowMs)) return false
     const most = Math.min(fleet.demand.instancesMax, instancesPerCoreMax * cpus)
     return fleet.instances.size < most && this.canMakeRoom(fleet)
   }

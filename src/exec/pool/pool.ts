@@ -35,7 +35,6 @@ import {
 } from './inventory.ts'
 import type { Quotas } from './quotas.ts'
 import type { ProcessRoom, Reserved, Standing, Supply } from './room.ts'
-import { backoffMsMax, startBackoffMs } from './scale.ts'
 import { Scaler } from './scaler.ts'
 import { WaitingCalls } from './waiting-calls.ts'
 
@@ -274,7 +273,7 @@ export class Pool<C extends object> {
     if (!demand.isService && demand.memoryMb > this.#limits.memoryMbMax) return 'too-large'
     assert(!this.#waiting.has(call), 'a call waits once')
     const hasNoInstance = fleet.usable + fleet.paused === 0
-    if (failure !== undefined && hasNoInstance && nowMs < fleet.backoffUntilMs) {
+    if (failure !== undefined && hasNoInstance && fleet.restarts.isBackingOff(nowMs)) {
       this.#waiting.fail(call, failure.code, failure.detail)
       return 'waiting'
     }
@@ -313,9 +312,8 @@ export class Pool<C extends object> {
     if (instance === undefined) return
     const { fleet } = instance
     instance.canPause = canPause
-    fleet.startFailures = 0
+    fleet.restarts.recordReady()
     fleet.failure = undefined
-    fleet.backoffUntilMs = 0
     if (instance.isEarly) instance.isEarly = false
     else this.#admit(instance, nowMs)
   }
@@ -390,11 +388,7 @@ export class Pool<C extends object> {
     const { fleet } = instance
     this.#fairness.forget(instance)
     this.#inventory.remove(instance)
-    // Starts that fail together count as one failure.
-    if (nowMs >= fleet.backoffUntilMs) {
-      fleet.startFailures += 1
-      fleet.backoffUntilMs = nowMs + startBackoffMs(fleet.startFailures)
-    }
+    fleet.restarts.recordFailedStart(nowMs)
     fleet.failure = { code, detail }
     if (fleet.usable === 0) this.#waiting.failAll(fleet, code, detail)
     this.#scaler.afterChange(fleet, nowMs)
@@ -411,7 +405,7 @@ export class Pool<C extends object> {
     }
     fleet.release(instance, nowMs)
     if (verdict === 'keep') {
-      fleet.exits = 0
+      fleet.restarts.recordServed()
       if (instance.phase === 'ready') this.#fairness.yieldIfClaimed(instance, nowMs)
       if (instance.phase === 'ready') this.#scaler.yieldAtQuota(instance, nowMs)
     } else {
@@ -460,10 +454,7 @@ export class Pool<C extends object> {
       return
     }
     const { fleet } = instance
-    if (instance.phase === 'ready') {
-      fleet.exits = nowMs - instance.readyMs < backoffMsMax ? fleet.exits + 1 : 0
-      if (fleet.exits > 0) fleet.restartAtMs = nowMs + startBackoffMs(fleet.exits)
-    }
+    if (instance.phase === 'ready') fleet.restarts.recordExit(nowMs - instance.readyMs, nowMs)
     this.#fairness.forget(instance)
     this.#inventory.remove(instance)
     this.#scaler.afterChange(fleet, nowMs)
@@ -486,7 +477,7 @@ export class Pool<C extends object> {
     if (starting > 0 || this.#waiting.size > 0 || idleWakeMs < untilMs) return true
     if (!this.#inventory.room.vacancies.isEmpty) return true
     for (const fleet of fleets.values()) {
-      const retryMs = Math.max(fleet.backoffUntilMs, fleet.restartAtMs)
+      const retryMs = fleet.restarts.dueMs
       if (fleet.busy > 0 || (nowMs < retryMs && retryMs < untilMs)) return true
     }
     return false

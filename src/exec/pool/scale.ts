@@ -10,7 +10,6 @@
  * that got slower as instances were added, need a sustained backlog before they get another
  * instance beyond those that calls spread over (`spread.ts`).
  */
-import { backoffMs } from '../../base/time/backoff.ts'
 
 /** Assumed start time until one is measured; between a process (25 ms) and a container (370 ms). */
 export const startMsDefault = 100
@@ -133,14 +132,6 @@ export function wantsStart(p: Pressure): boolean {
   // stays below `backlogMsMin` throughout. For a sustained overload, the sum grows.
   if (p.runMs < quickMs && p.oldestMs < stalledMs) return waitMs + p.pressedMs > backlogMsMin
   return true
-}
-
-/** Backoff after failed starts doubles, until a broken function starts once in five seconds. */
-export const backoffMsMin = 100
-export const backoffMsMax = 5000
-
-export function startBackoffMs(failures: number): number {
-  return backoffMs(failures, backoffMsMin, backoffMsMax)
 }
 
 /** A moving average of durations, seeded with the smallest of the first samples. */

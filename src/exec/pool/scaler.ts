@@ -137,7 +137,7 @@ export class Scaler<C extends object> {
     }
     if (fleet.instances.size >= fleet.demand.instancesMax) return false
     if (fleet.isRetired && fleet.usable > 0) return false
-    if (nowMs < fleet.backoffUntilMs || fleet.fetching > 0) return false
+    if (fleet.restarts.isBackingOff(nowMs) || fleet.fetching > 0) return false
     if (!this.#inventory.quotas.mayGrow(fleet)) {
       this.#atQuota.add(fleet.demand.appId)
       return false
@@ -205,7 +205,7 @@ export class Scaler<C extends object> {
   keepMin(fleet: Fleet<C>, nowMs: number): void {
     const { demand } = fleet
     const min = this.#inventory.instancesKept(fleet)
-    const dueMs = Math.max(fleet.backoffUntilMs, fleet.restartAtMs)
+    const dueMs = fleet.restarts.dueMs
     while (
       fleet.usable + fleet.paused < min &&
       fleet.instances.size < demand.instancesMax &&

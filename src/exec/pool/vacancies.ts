@@ -37,7 +37,7 @@ export class Vacancies<C extends object> {
     this.#byFn.delete(fnId)
     if (phase !== 'starting') this.#byFn.set(fnId, { key, memoryMb, isTaken: false })
     // A version gets one failed start, so that a broken service does not keep memory for ever.
-    else if (before !== undefined && fleet.startFailures === 0) {
+    else if (before !== undefined && !fleet.restarts.hasFailedToStart) {
       this.#byFn.set(fnId, { key: before.key, memoryMb: before.memoryMb, isTaken: false })
     }
   }

@@ -29,8 +29,6 @@ export function extend(series: Series | undefined, reason: string, nowMs: number
 export class CrashTracker {
   #series: Series | undefined
   #lastRanMs = 0
-  /** The runs that have ended early since the last longer one, which decides the backoff. */
-  earlyEnds = 0
 
   record({ reason, ranMs, isFailure }: Crash, nowMs: number): void {
     const isEarly = ranMs < stableMs
@@ -38,7 +36,6 @@ export class CrashTracker {
     const isPlanned = !isEarly && !isFailure
     this.#series = extend(isPlanned ? undefined : this.#recent(nowMs), reason, nowMs)
     this.#lastRanMs = ranMs
-    this.earlyEnds = isEarly ? this.earlyEnds + 1 : 1
   }
 
   /** fnd stops a run that has lasted this long. */

@@ -25,6 +25,8 @@ export interface StartRequest {
   readonly process: string
   /** The call under which all its output is logged. */
   readonly callId?: string
+  /** A trial that only finds an image's mode. Every web service fails it, so it is not logged. */
+  readonly isProbe?: boolean
   /** Cancels the waits of the start. */
   readonly signal: AbortSignal
   /** Memory that the caller holds for it. Without that, a command reserves its own. */
@@ -46,11 +48,15 @@ export interface Start {
   readonly driver: Driver
   /** Disposed of when the start fails, or else when the process has exited. */
   readonly resources: DisposableStack
+  /** False while it starts, and after its start has failed. */
+  readonly hasStarted: boolean
 }
 
 export interface Step {
   /** It may wait for minutes. Such steps come first. */
   readonly isWait?: true
+  /** It runs again when the container of a trial goes on as an instance. */
+  readonly runsAtTakeOver?: true
   /** Returns the spec with what the step adds. Rejects with `FndError`. */
   run(spec: StartSpec, start: Start): StartSpec | Promise<StartSpec>
 }
@@ -70,6 +76,12 @@ export class Starter {
   /** Resolves when the instance accepts calls. */
   startInstance(request: StartRequest): Promise<Instance> {
     return this.#start(request, (driver, spec) => driver.start(spec, request.id, request.signal))
+  }
+
+  /** Lets the container of a trial go on as an instance. */
+  takeOver(request: StartRequest, kept: Instance): Promise<Instance> {
+    const steps = this.#steps.filter(step => step.runsAtTakeOver)
+    return this.#start(request, () => Promise.resolve(kept), steps)
   }
 
   /** Starts a process that has no port. */
@@ -96,6 +108,7 @@ export class Starter {
   async #start<T extends { readonly exited: Promise<unknown> }>(
     request: StartRequest,
     launch: Launch<T>,
+    steps: readonly Step[] = this.#steps,
   ): Promise<T> {
     const { purpose, process, onUnanswered } = request
     const driver = this.#driverOf(request.spec)
@@ -104,12 +117,14 @@ export class Starter {
       throw new FndError('image-driver-missing', { detail })
     }
     using resources = new DisposableStack()
-    const start = { request, driver, resources, policy: policyOf(request.spec, purpose) }
+    const policy = policyOf(request.spec, purpose)
+    const start = { request, driver, resources, policy, hasStarted: false }
     let spec: StartSpec = { ...request.spec, purpose, process, onUnanswered }
-    for (const step of this.#steps) if (step.isWait) spec = await step.run(spec, start)
+    for (const step of steps) if (step.isWait) spec = await step.run(spec, start)
     request.onPrepared?.()
-    for (const step of this.#steps) if (!step.isWait) spec = await step.run(spec, start)
+    for (const step of steps) if (!step.isWait) spec = await step.run(spec, start)
     const started = await launch(driver, spec)
+    start.hasStarted = true
     const held = resources.move()
     const release = () => held.dispose()
     void started.exited.then(release, release)

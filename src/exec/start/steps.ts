@@ -33,7 +33,14 @@ export interface StepDeps {
   readonly connectRedis: Connect
   readonly connectPorts: Connect
   readonly connectNetwork: Connect
-  readonly openLog: (id: string, spec: StartSpec, callId: string | undefined) => Disposable
+  readonly logs: StartLogs
+}
+
+/** Each result closes the log. */
+export interface StartLogs {
+  open(id: string, spec: StartSpec, callId: string | undefined): Disposable
+  /** Holds the output back, and stores it at the end only if `hasFailed`. */
+  openTrial(id: string, spec: StartSpec, hasFailed: () => boolean): Disposable
 }
 
 export function startStepsOf(deps: StepDeps): Step[] {
@@ -119,12 +126,14 @@ function addAddresses({ ownUrlFor, siteOf }: StepDeps): Step {
   }
 }
 
-function openLog(deps: StepDeps): Step {
+export function openLog({ logs }: Pick<StepDeps, 'logs'>): Step {
   return {
-    run(spec, { request, policy, resources }) {
-      // The log of an instance is open already, because it also gets the events of the start.
-      if (policy.isLogged && spec.purpose !== 'instance')
-        resources.use(deps.openLog(request.id, spec, request.callId))
+    runsAtTakeOver: true,
+    run(spec, start) {
+      const { request, policy, resources } = start
+      if (policy.log === 'always') resources.use(logs.open(request.id, spec, request.callId))
+      else if (policy.log === 'if-start-fails' && !request.isProbe)
+        resources.use(logs.openTrial(request.id, spec, () => !start.hasStarted))
       return spec
     },
   }

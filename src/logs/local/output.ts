@@ -272,24 +272,18 @@ export class CallOutput implements OutputSink {
     if (source.image?.startsWith('bundle:')) instance.mounted = source.volume?.paths ?? []
   }
 
-  /** Runs a trial start, whose output is stored only if it fails. */
-  async keepIfFailed<T>(
-    instanceId: string,
-    source: OutputSource,
-    run: () => Promise<T>,
-  ): Promise<T> {
+  /** Holds back the output of a trial start. Closing stores it only if the start `hasFailed`. */
+  openTrial(instanceId: string, source: OutputSource, hasFailed: () => boolean): Disposable {
     const trial = { ...source, process: 'trial' }
     const instance = this.#getOrCreate(instanceId, sourceOf({}))
     instance.describeAs(trial)
     instance.isTrial = true
-    try {
-      return await run()
-    } catch (error) {
-      this.open(instanceId, trial)
-      throw error
-    } finally {
-      this.close(instanceId)
-      instance.earlyLines.length = 0
+    return {
+      [Symbol.dispose]: () => {
+        if (hasFailed()) this.open(instanceId, trial)
+        this.close(instanceId)
+        instance.earlyLines.length = 0
+      },
     }
   }
 

@@ -1,11 +1,6 @@
 import { describe, expect, test } from 'bun:test'
 import { chooseVictims } from '../../../src/exec/pool/eviction.ts'
-import {
-  Estimate,
-  type Pressure,
-  startBackoffMs,
-  wantsStart,
-} from '../../../src/exec/pool/scale.ts'
+import { Estimate, type Pressure, wantsStart } from '../../../src/exec/pool/scale.ts'
 import { Spread, shareBetween } from '../../../src/exec/pool/spread.ts'
 
 const base: Pressure = {
@@ -131,10 +126,6 @@ describe('Spread', () => {
     expect(shareBetween({ cpuMs: 100, atMs: 200 }, { cpuMs: 150, atMs: 400 })).toBe(0.25)
     expect(shareBetween({ cpuMs: 100, atMs: 200 }, { cpuMs: 900, atMs: 400 })).toBe(1)
   })
-})
-
-test('the backoff after failures is bounded', () => {
-  expect([1, 2, 3, 6, 7, 5000].map(startBackoffMs)).toEqual([100, 200, 400, 3200, 5000, 5000])
 })
 
 describe('chooseVictims', () => {

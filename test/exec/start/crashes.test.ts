@@ -41,8 +41,3 @@ test('a program that limits its own lifetime is not crashing, unless it exits at
   expect(after([60, 60, 60], false).countWhenUp(0)).toBe(1)
   expect(after([1, 1, 1], false).countWhenUp(0)).toBe(3)
 })
-
-test('only early ends lengthen the backoff', () => {
-  expect(after([1, 1, 1]).tracker.earlyEnds).toBe(3)
-  expect(after([1, 1, 40]).tracker.earlyEnds).toBe(1)
-})

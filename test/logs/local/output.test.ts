@@ -391,11 +391,9 @@ describe('a service', () => {
       output.open(process, { ...web, process })
       write(process, `${process}\n`)
     }
-    const trial = output.keepIfFailed('t', { ...web, version: 4 }, async () => {
-      write('t', 'tried\n')
-      throw new Error('it does not start')
-    })
-    await expect(trial).rejects.toThrow('it does not start')
+    const trial = output.openTrial('t', { ...web, version: 4 }, () => true)
+    write('t', 'tried\n')
+    trial[Symbol.dispose]()
     const workers = await stored(output, { process: 'worker' })
     expect(texts(workers)).toEqual(['worker.1', 'worker.12'])
     expect(followed).toEqual(workers)
