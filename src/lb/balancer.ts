@@ -15,7 +15,7 @@ import type { ActiveCall, CallRequest } from '../exec/calls/active-call.ts'
 import type { FnLoad } from '../exec/pool/fleet.ts'
 import { quotaMbOf } from '../model/memory-quota.ts'
 import { routeId } from '../model/objects.ts'
-import { hasTcpPorts } from '../model/private-ports.ts'
+import { hasPrivatePorts } from '../model/private-ports.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { earlierWaitVersion, parseCallHead, ResponseHeadReader, stampOf } from './call-wire.ts'
 import type { ClusterLoad, Decision, Explanation, FnFootprint } from './cluster-load.ts'
@@ -117,7 +117,7 @@ export class Balancer implements Placer {
     this.arrived += 1
     // Even on its home, the call may have to wait for another version or follow a move.
     if (this.#homeOf(route) !== undefined) return this.#place(route, request)
-    if (route.id !== undefined && hasTcpPorts(route.fn)) return this.#place(route, request)
+    if (route.id !== undefined && hasPrivatePorts(route.fn)) return this.#place(route, request)
     if (this.isAlone) return local.call(route, request)
     const load = local.loadOf(route)
     const isWarm = load !== undefined && load.free > 0 && !this.isDraining
@@ -145,7 +145,7 @@ export class Balancer implements Placer {
     const home = this.#homeOf(route)
     if (home !== undefined) return this.#decideHome(home, avoid)?.to
     if (this.isAlone) return this.#decideLocal(avoid)?.to
-    if (hasTcpPorts(route.fn)) return this.#decideSole(route, avoid)?.to
+    if (hasPrivatePorts(route.fn)) return this.#decideSole(route, avoid)?.to
     const unfinished = this.#queuedLocally.get(route.fn.id) ?? 0
     const request = { ...this.#placementRequest(route, avoid), unfinished, waitedMs }
     const decision = this.#deps.loads.place(this.#sizeOf(route), request)
@@ -267,7 +267,7 @@ export class Balancer implements Placer {
   }
 
   #moveIfBetter(call: PlacedCall, nowMs: number): void {
-    if (hasTcpPorts(call.route.fn)) return
+    if (hasPrivatePorts(call.route.fn)) return
     const { loads } = this.#deps
     const fn = this.#sizeOf(call.route)
     const request = this.#placementRequest(call.route, call.ruledOut, nowMs)
@@ -329,7 +329,7 @@ export class Balancer implements Placer {
       const decision = this.#decideHome(home, tried) ?? volumes?.failureOf(route)
       return decision ?? (this.#placed.size > heldMax ? new FndError('volume-busy') : undefined)
     }
-    if (hasTcpPorts(route.fn)) return this.#decideSoleCall(call)
+    if (hasPrivatePorts(route.fn)) return this.#decideSoleCall(call)
     if (pin?.node && !tried.includes(pin.node) && this.#isReachable(pin.node)) {
       return { to: pin.node, why: 'affinity' }
     }

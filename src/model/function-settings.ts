@@ -539,7 +539,7 @@ const service = {
     default: 1,
     help: 'with --any-port, how many instances run in the cluster',
     restarts: false,
-    ignoredWhen: isNotImageService,
+    ignoredWhen: lacksAnyPort,
   },
   healthCommand: {
     name: 'health-command',
@@ -964,8 +964,15 @@ function hasOwnRuntime(facts: FnFacts): Reason {
   return isNotService(facts) || (facts.kind === 'image' && 'an image brings its own runtime')
 }
 
-function runsOnce({ annotations }: FnFacts): Reason {
-  return readSettings(service, annotations).tcpPorts && 'a service with private ports runs once'
+function runsOnce(facts: FnFacts): Reason {
+  const { tcpPorts, opensAnyPort } = readSettings(service, facts.annotations)
+  if (opensAnyPort && isImageService(facts)) return 'with any-port, instances sets their number'
+  return tcpPorts && 'a service with private ports runs once'
+}
+
+function lacksAnyPort(facts: FnFacts): Reason {
+  const { opensAnyPort } = readSettings(service, facts.annotations)
+  return isNotImageService(facts) || (!opensAnyPort && 'it needs any-port')
 }
 
 function isNotStatic({ kind }: FnFacts): Reason {

@@ -4,9 +4,11 @@ import { createHash } from 'node:crypto'
 import { type Address, formatAddress } from '../base/parse/address.ts'
 import { appNetworkOf } from './app-network.ts'
 import { annotationKeyOf, functionSettings, readSettings } from './function-settings.ts'
+import { commandsSetting } from './images/service.ts'
 import type { App, Config, Fn } from './objects.ts'
 
 export const tcpSetting = annotationKeyOf(functionSettings.service.tcpPorts)
+export const anyPortSetting = annotationKeyOf(functionSettings.service.opensAnyPort)
 
 export interface PortName {
   readonly fnName: string
@@ -17,6 +19,17 @@ export interface PortName {
 const firstPort = 61_000
 const reference = /\$\{tcp(-host|-port)?:([^\s:{}]+):(\d{1,5})\}/g
 
+/** Whether its app reaches all its TCP ports. The setting applies only to an image's service. */
+export function opensAnyPort({ annotations }: Pick<Fn, 'annotations'>): boolean {
+  return annotations[anyPortSetting] === 'true' && commandsSetting in annotations
+}
+
+/** Such a service holds state, is always on, and runs on one node of the cluster. */
+export function hasPrivatePorts(fn: Pick<Fn, 'annotations'>): boolean {
+  return hasTcpPorts(fn) || opensAnyPort(fn)
+}
+
+/** Only declared ports have private addresses, and make a service a server in the start order. */
 export function hasTcpPorts({ annotations }: Pick<Fn, 'annotations'>): boolean {
   return annotations[tcpSetting] !== undefined
 }

@@ -12,7 +12,7 @@ import type { Survivor } from '../exec/docker/survivors/survivor.ts'
 import type { Balancer } from '../lb/balancer.ts'
 import { runsInstances } from '../lb/keeper.ts'
 import { workersRouteOf } from '../model/deploys/rollout.ts'
-import { hasTcpPorts } from '../model/private-ports.ts'
+import { hasPrivatePorts } from '../model/private-ports.ts'
 import { workerNamesOf } from '../model/process-types.ts'
 import { movesWhenNodeIsAway } from '../model/services/stateful.ts'
 import { isStopped } from '../model/services/stopped.ts'
@@ -128,7 +128,7 @@ export class SurvivorAdoption implements Disposable {
       return home === 0 || home === cluster.nodeId ? undefined : 'its volume has moved'
     const isReplaced =
       !isWorker &&
-      hasTcpPorts(route.fn) &&
+      hasPrivatePorts(route.fn) &&
       balancer.explain(route).seen.some(one => !one.isLocal && runsInstances(one))
     return isReplaced ? 'another node has taken over its service' : undefined
   }

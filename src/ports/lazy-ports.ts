@@ -6,7 +6,7 @@ import type { ContainerNetwork } from '../exec/network.ts'
 import {
   admits,
   type ClientApp,
-  hasTcpPorts,
+  hasPrivatePorts,
   referencesIn,
   resolveReferences,
 } from '../model/private-ports.ts'
@@ -30,7 +30,7 @@ export class LazyPorts implements AsyncDisposable {
     deps.cluster.store.routes.follow(({ fnId, after }) => {
       const hadPorts = this.#routes.delete(fnId)
       const versions = [after?.fn, after?.rollout?.previous]
-      if (after && versions.some(one => one && hasTcpPorts(one))) this.#routes.set(fnId, after)
+      if (after && versions.some(one => one && hasPrivatePorts(one))) this.#routes.set(fnId, after)
       else if (!hadPorts) return
       if (this.#isClosed) return
       contain({ operation: 'opening private ports' }, async () => (await this.#load()).update())
@@ -52,6 +52,7 @@ export class LazyPorts implements AsyncDisposable {
   hasPortsFor(spec: FnSpec): boolean {
     return (
       spec.service?.tcpPorts !== undefined ||
+      spec.service?.opensAnyPort === true ||
       this.#routes.values().some(({ app }) => admits(app, spec))
     )
   }

@@ -5,7 +5,7 @@ import type { Runner } from '../exec/runner.ts'
 import type { Specs } from '../exec/specs/specs.ts'
 import type { NodeCandidate } from '../lb/candidate.ts'
 import { keeperOf, runsInstances, soleKeeperOf, takesCalls } from '../lb/keeper.ts'
-import { hasTcpPorts } from '../model/private-ports.ts'
+import { hasPrivatePorts } from '../model/private-ports.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { fnSettings } from '../model/settings.ts'
 import { hasVolume } from '../model/volume-settings.ts'
@@ -36,7 +36,7 @@ interface Kept {
 
 export function isKeptWarm({ annotations }: FnRoute['fn']): boolean {
   if (isStopped({ annotations })) return false
-  if (hasTcpPorts({ annotations })) return true
+  if (hasPrivatePorts({ annotations })) return true
   // Few functions have these, and reading the settings of many is slow.
   if (!('fnd.io/always-on' in annotations || 'fnd.io/min-instances' in annotations)) return false
   const { isAlwaysOn = false, instancesMin = 0 } = fnSettings(annotations)
@@ -62,7 +62,7 @@ export class KeptInstances {
     const known = this.#all.get(fnId)
     const isKept = route !== undefined && isKeptWarm(route.fn)
     const isAlwaysOn =
-      isKept && (hasTcpPorts(route.fn) || fnSettings(route.fn.annotations).isAlwaysOn === true)
+      isKept && (hasPrivatePorts(route.fn) || fnSettings(route.fn.annotations).isAlwaysOn === true)
     if (route && known?.isKeeper) this.#keep(route, isAlwaysOn)
     this.#all.delete(fnId)
     if (!isKept) return false
@@ -92,7 +92,7 @@ export class KeptInstances {
 
   #assign(kept: Kept): void {
     const nodes = this.#deps.nodesOf(kept.route)
-    const keeper = hasTcpPorts(kept.route.fn) ? soleKeeperOf(nodes) : keeperOf(nodes)
+    const keeper = hasPrivatePorts(kept.route.fn) ? soleKeeperOf(nodes) : keeperOf(nodes)
     const isMissing = keeper === undefined || !runsInstances(keeper)
     // Load reports lag, so an instance counts as missing only at the second look.
     const wasKeeper = kept.isKeeper

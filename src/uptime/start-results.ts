@@ -18,7 +18,7 @@ import type { ExecParts } from '../exec/parts.ts'
 import { policyOf } from '../exec/policy.ts'
 import { withoutRollout } from '../model/deploys/rollout.ts'
 import type { Fn } from '../model/objects.ts'
-import { hasTcpPorts } from '../model/private-ports.ts'
+import { hasPrivatePorts } from '../model/private-ports.ts'
 import { isStartFailure } from '../model/services/start-failure.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import { rolloutMsMax } from '../rollout/decide.ts'
@@ -199,7 +199,7 @@ export class StartResults {
 
   async #inspect({ fn }: FnRoute, { key }: FnSpec): Promise<Omit<StartResult, 'status'>> {
     const { runner, driver } = this.#exec
-    const isApp = !hasTcpPorts(fn) || runner.tcpPortsOf(key)?.refusesCalls === false
+    const isApp = !hasPrivatePorts(fn) || runner.tcpPortsOf(key)?.refusesCalls === false
     return { isApp, database: await driver.records.findDatabase(key) }
   }
 }

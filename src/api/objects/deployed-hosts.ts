@@ -3,7 +3,7 @@
 import { imageServiceOf } from '../../model/images/service.ts'
 import { type BundleManifest, isWholeApp } from '../../model/manifests/manifest.ts'
 import type { Annotations, App, Fn } from '../../model/objects.ts'
-import { hasTcpPorts } from '../../model/private-ports.ts'
+import { hasPrivatePorts } from '../../model/private-ports.ts'
 import {
   appDomainsOf,
   defaultHostSetting,
@@ -66,7 +66,7 @@ export function needsTrigger(
   input: DeployedTrigger['input'] & { readonly is_app?: boolean | undefined },
 ): boolean {
   if (!takesRequests(deps, fn)) return false
-  if (!hasTcpPorts(fn) || input.is_app || input.source || input.host?.length) return true
+  if (!hasPrivatePorts(fn) || input.is_app || input.source || input.host?.length) return true
   return deps.state.triggers({ appId: fn.appId, fnId: fn.id }, { after: '', limit: 1 }).length > 0
 }
 

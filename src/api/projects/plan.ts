@@ -3,7 +3,7 @@
 import { type ErrorCode, FndError } from '../../base/errors.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
-import { hasTcpPorts } from '../../model/private-ports.ts'
+import { hasPrivatePorts } from '../../model/private-ports.ts'
 import { hostsOf } from '../../model/routing/hosts.ts'
 import { methodsOverlap } from '../../model/routing/methods.ts'
 import {
@@ -108,7 +108,7 @@ export class Plan {
         const [old] = deps.state.fns({ appId, name }, all)
         const fn = known.onlyTriggers && old ? old : this.#planFn(wanted, old)
         // Only its start shows whether a service with private ports serves HTTP.
-        const isApp = hasTcpPorts(fn) ? undefined : wanted.is_app
+        const isApp = hasPrivatePorts(fn) ? undefined : wanted.is_app
         this.#planTriggers(fn, wanted, isApp ?? known.isApp?.get(name))
       } catch (error) {
         throw input.is_single ? error : blameFn(input, name, error)

@@ -33,7 +33,8 @@ export interface Trial {
 export function postponeTrial(spec: FnSpec): Trial | undefined {
   if (policyOf(spec, 'trial').trial !== 'none') return undefined
   const skipped = 'a service with a volume or a private port is started only for real'
-  return { isApp: spec.service?.tcpPorts === undefined, skipped, isPostponed: true }
+  const { tcpPorts, opensAnyPort } = spec.service ?? {}
+  return { isApp: tcpPorts === undefined && !opensAnyPort, skipped, isPostponed: true }
 }
 
 /**

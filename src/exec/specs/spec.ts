@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import { defaultsOf, functionSettings, readSettings } from '../../model/function-settings.ts'
 import type { App, Fn } from '../../model/objects.ts'
-import { hasTcpPorts } from '../../model/private-ports.ts'
+import { hasPrivatePorts, opensAnyPort } from '../../model/private-ports.ts'
 import { holdsState } from '../../model/services/stateful.ts'
 import { type FnSettings, routeSettings } from '../../model/settings.ts'
 import { volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
@@ -34,7 +34,7 @@ const handOverMs = 5000
 const tableDefaults = defaultsOf(functionSettings.instance)
 
 export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefaults): FnSpec {
-  const runsOnce = defaults.isService === true && hasTcpPorts(fn)
+  const runsOnce = defaults.isService === true && hasPrivatePorts(fn)
   const { digest, routeId, secrets, redis, isSticky, isAlwaysOn, ...settings } = {
     ...tableDefaults,
     ...given,
@@ -62,7 +62,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     ...(defaults.isService && { isService: true, mayOverbook: settings.concurrency === undefined }),
     instancesMax: settings.instancesMax ?? routeMax ?? instancesMaxDefault,
     route,
-    service: readSettings(functionSettings.service, fn.annotations),
+    service: serviceSettingsOf(fn),
     // Only a running instance can take a visitor's call.
     pauseAfterMs: isSticky ? Infinity : (settings.pauseAfterMs ?? defaults.pauseAfterMs),
     syslogUrl: app.syslogUrl,
@@ -86,6 +86,12 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     pauseAfterMs: Infinity,
     volume: { ...volume, version: key },
   }
+}
+
+/** `any-port` is left out where it does not apply, so that the drivers need not ask again. */
+function serviceSettingsOf(fn: Fn): NonNullable<FnSpec['service']> {
+  const { opensAnyPort: _, ...settings } = readSettings(functionSettings.service, fn.annotations)
+  return opensAnyPort(fn) ? { ...settings, opensAnyPort: true } : settings
 }
 
 /** A new key replaces the instances, so it leaves out the limits that fnd applies from outside. */

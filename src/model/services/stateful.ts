@@ -3,14 +3,14 @@
  * docs/decisions/0037-stateful-services.md lists what fnd does differently for them. Pure.
  */
 import type { Fn } from '../objects.ts'
-import { hasTcpPorts } from '../private-ports.ts'
+import { hasPrivatePorts } from '../private-ports.ts'
 import { volumeSettings, volumesSetting } from '../volume-settings.ts'
 
 const hostNameLengthMax = 63
 
 /** A private port counts without a volume too: a cache or a broker has its state in memory. */
 export function holdsState(fn: Pick<Fn, 'annotations'>): boolean {
-  return fn.annotations[volumesSetting] !== undefined || hasTcpPorts(fn)
+  return fn.annotations[volumesSetting] !== undefined || hasPrivatePorts(fn)
 }
 
 /**
@@ -33,5 +33,5 @@ export function hostNameOf(fnName: string, process?: string): string {
  */
 export function movesWhenNodeIsAway(fn: Pick<Fn, 'annotations'>, isWorker: boolean): boolean {
   const { paths, failsOver } = volumeSettings(fn.annotations)
-  return paths.length > 0 ? failsOver : isWorker || hasTcpPorts(fn)
+  return paths.length > 0 ? failsOver : isWorker || hasPrivatePorts(fn)
 }

@@ -4,7 +4,7 @@
  */
 
 import type { Fn } from '../../../model/objects.ts'
-import { hasTcpPorts } from '../../../model/private-ports.ts'
+import { hasPrivatePorts } from '../../../model/private-ports.ts'
 import { hasVolume } from '../../../model/volume-settings.ts'
 import { asVersion, contentOf, type Version } from '../kinds/versions.ts'
 import type { FnRoute, Reads } from '../state.ts'
@@ -92,7 +92,7 @@ export class VersionRoutes {
   /** The version that the next call runs in, by the shares. They wait for a rollout to finish. */
   choose(route: FnRoute): FnRoute {
     if (route.id !== undefined || !this.#split.has(route.fn.id)) return route
-    if (route.rollout !== undefined || hasVolume(route) || hasTcpPorts(route.fn)) return route
+    if (route.rollout !== undefined || hasVolume(route) || hasPrivatePorts(route.fn)) return route
     return this.#load(route.fn.id)?.slots[Math.floor(Math.random() * 100)] ?? route
   }
 
