@@ -47,8 +47,8 @@ export interface FileOnDisk {
   readonly stat?: Stats
 }
 
-export interface BundleContent {
-  readonly manifest: Exclude<BundleManifest, { kind: 'image' }>
+export interface BundleContent<M = Exclude<BundleManifest, { kind: 'image' | 'files' }>> {
+  readonly manifest: M
   readonly files: readonly BundleFile[]
   readonly links?: readonly BundleLink[]
   /** Directories to create even if they are empty. Only a service has them. */

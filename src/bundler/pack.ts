@@ -68,7 +68,7 @@ async function openScratchFile(): Promise<{ file: FileHandle; remove: () => Prom
   return { file, remove: () => file.close().then(unlink) }
 }
 
-export function manifestFile({ manifest }: BundleContent): BundleFile {
+export function manifestFile({ manifest }: BundleContent<object>): BundleFile {
   const content = new TextEncoder().encode(`${JSON.stringify(manifest)}\n`)
   return { path: 'fnd.json', content, isExecutable: false }
 }

@@ -51,7 +51,8 @@ export async function warnOfUpdate(
 }
 
 function codeFacts(manifest: BundleManifest | undefined): Omit<FnFacts, 'annotations'> {
-  if (manifest === undefined) return { kind: 'image', processTypes: [] }
+  if (manifest === undefined || manifest.kind === 'files')
+    return { kind: 'image', processTypes: [] }
   if (manifest.kind === 'static' || manifest.kind === 'image') {
     return { kind: manifest.kind, processTypes: [] }
   }

@@ -9,8 +9,9 @@ import { postponeTrial, type Trial, type TryStart } from '../exec/instances/tria
 import type { ExecParts } from '../exec/parts.ts'
 import { functionSettings, readSettings } from '../model/function-settings.ts'
 import { containerRuntime, imageServiceOf } from '../model/images/service.ts'
-import { appShape, type Fn, fnShape } from '../model/objects.ts'
+import { appShape, type Fn } from '../model/objects.ts'
 import { isStartFailure } from '../model/services/start-failure.ts'
+import { isPlannedFn } from '../store/state/kinds/secrets.ts'
 import { shareDaemons } from './image-nodes.ts'
 import { inBody, inHead, nothing } from './link/formats.ts'
 import { PeerMethod } from './link/peer-method.ts'
@@ -49,7 +50,7 @@ const trialMethod = new PeerMethod('fn.trial', {
   request: inBody(
     is.object({
       app: is.object(appShape),
-      fn: is.object(fnShape),
+      fn: isPlannedFn,
       hosts: is.optional(is.array(is.text)),
       siblings: is.optional(is.array(is.text)),
     }),

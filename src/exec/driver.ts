@@ -1,5 +1,6 @@
 import type { Address } from '../base/parse/address.ts'
 import type { ExchangeLimits, Exchanger } from '../http/client/exchange.ts'
+import type { FileMount } from '../model/images/mounted-files.ts'
 import type { RouteSettings, ServiceSettings } from '../model/settings.ts'
 import type { Tickets } from '../runtime/tickets.ts'
 import type { Secret } from '../store/state/kinds/secrets.ts'
@@ -28,6 +29,8 @@ export interface FnSpec {
   readonly appName: string
   readonly image: string
   readonly memoryMb: number
+  /** It may exceed `memoryMb`, and use whatever its node has free. */
+  readonly hasNoMemoryLimit?: boolean
   /** The CPU limit of an instance, in thousandths of a core. */
   readonly milliCpus?: number | undefined
   readonly timeoutMs: number
@@ -83,6 +86,11 @@ export interface FnSpec {
   readonly syslogUrl: string
 }
 
+/** The most memory that one of its processes can come to use. */
+export function memoryLimitMbOf({ memoryMb, hasNoMemoryLimit }: FnSpec): number {
+  return hasNoMemoryLimit ? Number.POSITIVE_INFINITY : memoryMb
+}
+
 /** A spec with what the steps of `start/steps.ts` have added for one start. */
 export interface StartSpec extends FnSpec {
   readonly purpose: Purpose
@@ -90,6 +98,9 @@ export interface StartSpec extends FnSpec {
   readonly process: string
   /** Set if it has a volume. */
   readonly mount?: VolumeMount
+  /** The files of its project that a container mounts. `copyTo` creates a directory with them. */
+  readonly files?: { readonly mounts: readonly FileMount[]; copyTo(dir: string): Promise<void> }
+  readonly secretFiles?: readonly { readonly target: string; readonly value: string }[]
   /** Opens a port in a container's network, given a process in that network. */
   readonly listenInside?: (pid: number) => Disposable | undefined
   /** Set unless it has no network, or fnd cannot enter that. */

@@ -79,6 +79,8 @@ export type RouteSettings = SettingValues<typeof route>
 export const dialectSetting = annotationKeyOf(instance.dialect)
 export const routeSetting = annotationKeyOf(route.path)
 export const jwtKeySetting = annotationKeyOf(route.jwtKey)
+/** The names of the secrets that the last deploy of a function has brought, with commas. */
+export const deployedSecretsKey = 'fnd-deploy/secrets'
 /** These may exceed the 512 bytes of an annotation, as they could in a route, or being a list. */
 export const longSettings = [
   ...[route.path, route.jwtKey, route.headers, service.commands].map(annotationKeyOf),
@@ -87,6 +89,7 @@ export const longSettings = [
   ...[service.secretFiles, service.tmpfs, volume.namedMounts].map(annotationKeyOf),
   hostSetting,
   allowFromSetting,
+  deployedSecretsKey,
 ]
 export const formats = formatNames
 

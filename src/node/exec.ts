@@ -43,7 +43,7 @@ import { startLogsOf } from '../logs/start-logs.ts'
 import { SyslogSender } from '../logs/syslog/sender.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { withoutRollout } from '../model/deploys/rollout.ts'
-import { layersOf } from '../model/images/stored-image.ts'
+import { bundlesInSettings } from '../model/images/stored-image.ts'
 import { quotaMbOf } from '../model/memory-quota.ts'
 import { movesWhenNodeIsAway } from '../model/services/stateful.ts'
 import { isStopped } from '../model/services/stopped.ts'
@@ -170,6 +170,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     }),
   )
   const steps = startStepsOf({
+    bundles: replicator,
     memory: () => runner.memory,
     order: () => order,
     mountVolume: (spec, mayWait) => volumes.mount(spec, mayWait),
@@ -260,8 +261,8 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   const updateRoute = (fnId: string, route: FnRoute | undefined) => {
     // The quota of its app may have changed, which the pool notices at a tick.
     runner.sweeper.wake()
-    const hash = route && (bundleHashOf(route) ?? layersOf(route.fn))
-    if (hash !== undefined) replicator.prefetch(hash)
+    const hash = route && bundleHashOf(route)
+    for (const one of hash ? [hash] : bundlesInSettings(route?.fn ?? {})) replicator.prefetch(one)
     invocations.routeChanged(fnId, route)
     const isTried = route && keptTrials.hasFunction(fnId)
     if (isTried && keptTrials.has(invocations.specOf(route).key)) invocations.prewarm(route, 1)

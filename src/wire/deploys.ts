@@ -115,6 +115,13 @@ const fn = wireObject(
           'embedded runtime, and works better there.',
       }),
     ),
+    secrets: t.Optional(
+      t.Record(t.String(), t.String(), {
+        description:
+          'Its own secrets, which are stored together with it. They replace those that earlier ' +
+          'deploys have sent in this field.',
+      }),
+    ),
     requires: t.Optional(
       t.Array(t.String(), { description: 'Variables that must be set in config or as secrets.' }),
     ),

@@ -75,10 +75,12 @@ function invalid(message: string): FndError {
   return new FndError('invalid-field', { field: 'set', message })
 }
 
-function checkSecret(name: string, value: string): void {
+export function checkSecret(name: string, value: string): void {
   // An invalid name is not echoed, because it may be a secret value passed by mistake.
-  if (!/^[A-Za-z_]\w{0,127}$/.test(name)) {
-    throw invalid('a secret name must be 1 to 128 letters, digits or _, and not start with a digit')
+  if (!/^[A-Za-z_][\w.-]{0,127}$/.test(name)) {
+    throw invalid(
+      'a secret name must be 1 to 128 letters, digits, _, . or -, and start with a letter or _',
+    )
   }
   if (name.startsWith('FN_')) throw invalid(`${name}: names that begin with FN_ are reserved`)
   if (value.includes('\0')) throw invalid(`${name} must not contain a NUL character`)

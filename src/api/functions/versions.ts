@@ -4,7 +4,7 @@ import { FndError } from '../../base/errors.ts'
 import type { ReadBarrier } from '../../cluster/read-consistency.ts'
 import { servicePolicyOf } from '../../exec/specs/service-policy.ts'
 import { type Signer, versionSuffix } from '../../gateway/version-url.ts'
-import { layersSetting } from '../../model/images/stored-image.ts'
+import { bundleSettings } from '../../model/images/stored-image.ts'
 import type { Fn } from '../../model/objects.ts'
 import { digestSetting, settingPrefix } from '../../model/settings.ts'
 import { startSettingsOf } from '../../store/state/kinds/start-settings.ts'
@@ -95,7 +95,7 @@ export function versionToWire(
   }
 }
 
-const codeSettings = [digestSetting, layersSetting]
+const codeSettings = [digestSetting, ...bundleSettings]
 
 function settingsOf(fn: Fn, { content, startSettings }: Version): Record<string, string> {
   const annotations = { ...content.annotations, ...(startSettings ?? startSettingsOf(fn)) }
@@ -103,7 +103,7 @@ function settingsOf(fn: Fn, { content, startSettings }: Version): Record<string,
     .filter(([key]) => key.startsWith(settingPrefix) && !codeSettings.includes(key))
     .map(([key, text]) => [
       key.slice(settingPrefix.length),
-      text.startsWith('{') ? text : String(JSON.parse(text)),
+      /^[{[]/.test(text) ? text : String(JSON.parse(text)),
     ])
   return Object.fromEntries(entries)
 }

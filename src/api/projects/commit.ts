@@ -1,4 +1,5 @@
 /** Stores a project after its trial starts, checks the real starts, and describes the result. */
+
 import { FndError } from '../../base/errors.ts'
 import type { Trial } from '../../exec/instances/trial.ts'
 import type { Fn } from '../../model/objects.ts'
@@ -15,9 +16,10 @@ import { serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
 import { appToWire, fnToWire, triggerToWire } from '../objects/json.ts'
 import { type NewIds, Plan } from './plan.ts'
 import { checkRealStarts, type RealStartDeps } from './real-starts.ts'
+import type { SecretsDeps } from './secrets.ts'
 import type { TriedProject } from './trial-starts.ts'
 
-export type CommitDeps = VersionDeps & RedisDeps & RealStartDeps
+export type CommitDeps = VersionDeps & RedisDeps & RealStartDeps & SecretsDeps
 
 type Deps = WithVisit<CommitDeps>
 

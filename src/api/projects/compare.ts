@@ -12,7 +12,12 @@ import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.
 import { pausedSetting } from '../../model/retry-policy.ts'
 import { needsNodeMarker, runtimeSetting } from '../../model/services/runtime.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
-import { digestSetting, invokeKeySetting, privateSetting } from '../../model/settings.ts'
+import {
+  deployedSecretsKey,
+  digestSetting,
+  invokeKeySetting,
+  privateSetting,
+} from '../../model/settings.ts'
 
 type Stored = Partial<App & Fn & Trigger>
 
@@ -46,7 +51,9 @@ export function differences(old: Stored, wanted: Stored): string[] {
   for (const line of keyDifferences(old.config, wanted.config)) lines.push(`config ${line}`)
   for (const line of keyDifferences(old.annotations, wanted.annotations)) {
     if (unlistedKeys.some(key => line.startsWith(`${key} `))) continue
-    lines.push(line.replace(/^fnd(\.io|-deploy)\//, ''))
+    lines.push(
+      line.replace(deployedSecretsKey, 'list of secrets').replace(/^fnd(\.io|-deploy)\//, ''),
+    )
   }
   return [...lines, ...networkDifferences(old, wanted)]
 }

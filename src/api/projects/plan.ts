@@ -49,8 +49,9 @@ import {
   triggerNameOf,
   widenToPrefix,
 } from './default-trigger.ts'
+import { planSecrets, type SecretsDeps, withSecretNames } from './secrets.ts'
 
-type PlanDeps = WithVisit<AdminDeps & EnvironmentDeps>
+type PlanDeps = WithVisit<AdminDeps & EnvironmentDeps & SecretsDeps>
 
 const all = { after: '', limit: 2 ** 31 - 1 }
 
@@ -182,8 +183,16 @@ export class Plan {
     return redis ? 'enable' : 'disable'
   }
 
-  #planFn(wanted: ProjectFn, old: Fn | undefined): Fn {
-    const fn = old === undefined ? this.#createFn(wanted) : this.#updateFn(wanted, old)
+  #planFn(given: ProjectFn, old: Fn | undefined): Fn {
+    const wanted = withSecretNames(given)
+    const row = old === undefined ? this.#createFn(wanted) : this.#updateFn(wanted, old)
+    const secrets = planSecrets(this.#deps, wanted.secrets, row, old)
+    if (secrets !== undefined) {
+      this.#writes.push(secrets.command)
+      if (row === old) this.#recordChange('update', [row.name])
+      if (old !== undefined) this.changes.at(-1)?.details.push(...secrets.details)
+    }
+    const fn = secrets?.fn ?? row
     if (fn !== old || this.input.is_single || this.changes[0]?.kind === 'app')
       this.changedFns.push(fn)
     // A rule checks this too, but its error would not say which of several functions is meant.

@@ -3,6 +3,7 @@
 import type { CliError } from '../../base/cli-error.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import type { CodeOptions } from '../../bundler/content.ts'
+import type { MountedFiles } from '../../bundler/mounted-files.ts'
 import type { BodyOf } from '../../wire/client.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
 import type { Change } from '../changes.ts'
@@ -118,6 +119,8 @@ export interface BuiltFn {
   readonly existing: Existing
   readonly annotations: ShownAnnotations
   readonly code: { readonly content: BundleContent } | ImageCode
+  /** What a project mounts in an image. With `null`, the files of earlier deploys are removed. */
+  readonly mountedFiles?: MountedFiles | null
   /** Without it, the schedules that earlier deploys have adopted stay. */
   readonly schedules?: Pick<Adoption, 'declared' | 'obstacle'>
   readonly sources: Sources

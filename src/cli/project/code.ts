@@ -5,6 +5,7 @@ import { dirname, join, resolve, sep } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { type BundleContent, notFoundNote } from '../../bundler/bundle.ts'
 import { buildBundleContent, type CodeOptions, withoutFiles } from '../../bundler/content.ts'
+import type { MountedFiles } from '../../bundler/mounted-files.ts'
 import { type DeclaredSchedule, ofAppJson } from '../../bundler/schedules.ts'
 import { statOf } from '../../bundler/trace/references.ts'
 import { isCode } from '../../bundler/trace/source.ts'
@@ -31,6 +32,7 @@ import type { Session } from '../session.ts'
 import { funcFilesIn, isBundleDir, isProjectFile } from './find.ts'
 import { buildImage, imageNameOf, projectBuildInputs, sourceHashOf } from './image.ts'
 import type { ProjectFn } from './load.ts'
+import { mountedFilesOf } from './mounted-files.ts'
 import { runInShell, runTool } from './run-tool.ts'
 import { isHandler, withStdioAdapter } from './stdio-adapter.ts'
 import { readBundleDir } from './unpacked.ts'
@@ -69,7 +71,11 @@ export async function buildFn(job: CodeJob): Promise<BuiltFn> {
   const { file, dir, fields } = job.fn
   const { code, annotations, contextDir } = await buildCode(job)
   const content = 'content' in code ? code.content : undefined
-  const inputs = [resolve(file), ...(content ? watchedFiles(content) : [])]
+  const mountedFiles = readMountedFiles(job, content === undefined)
+  const inputs = [
+    resolve(file),
+    ...(content ? watchedFiles(content) : (mountedFiles?.inputs ?? [])),
+  ]
   // Build commands may read any file.
   const inputDir = content?.inputDir ?? (fields.build?.length ? resolve(dir) : undefined)
   const tree = inputDir !== undefined && { inputDir, omitted: content?.omitted ?? [] }
@@ -78,11 +84,20 @@ export async function buildFn(job: CodeJob): Promise<BuiltFn> {
   return {
     existing: job.existing,
     code,
+    mountedFiles,
     // Fn's `runtime` names a language. Only the code of a web service passes the setting on.
     annotations: { ...job.annotations, [runtimeSetting]: undefined, ...annotations },
     schedules: { declared: declared.filter(one => claim(job, one)), obstacle },
     sources: { inputs, files: [], ...tree },
   }
+}
+
+function readMountedFiles({ session, fn }: CodeJob, isImage: boolean): MountedFiles | null {
+  const content = isImage ? mountedFilesOf(fn) : undefined
+  if (!isImage && fn.fields.files?.length)
+    session.terminal.note(`warning: ${fn.name}: files is ignored, because it is only for images`)
+  for (const note of content?.notes ?? []) session.terminal.note(`${fn.name}: ${note}`)
+  return content ?? null
 }
 
 /** Several services may be made of one directory, whose commands must still run only once. */

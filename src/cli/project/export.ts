@@ -1,4 +1,5 @@
 /** Writes apps as projects: `<app>/app.yaml`, `<app>/<function>/func.yaml`, code in `code/`. */
+
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type ScalarTag, stringify } from 'yaml'
@@ -7,7 +8,9 @@ import { isExactNumber } from '../../base/parse/json-text.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import { allowFromSetting, isolatedSetting } from '../../model/app-network.ts'
 import { annotationKeyOf, fieldNameOf, flagSettings } from '../../model/function-settings.ts'
-import { layersSetting } from '../../model/images/stored-image.ts'
+import { bundlePathOf, filesSetting } from '../../model/images/mounted-files.ts'
+import { bundleSettings, layersSetting } from '../../model/images/stored-image.ts'
+import { parseManifest } from '../../model/manifests/manifest.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
 import {
@@ -34,7 +37,7 @@ import {
   requireApp,
 } from '../objects.ts'
 import type { Session } from '../session.ts'
-import { mapTexts } from './request.ts'
+import { mapTexts, structuredSettings } from './request.ts'
 import { stageKey } from './stage-rule.ts'
 import { unpackBundle } from './unpacked.ts'
 import { escapeVariables } from './variables.ts'
@@ -179,7 +182,7 @@ async function exportCode({ client, terminal }: Session, fn: WireFn, dir: string
       `not exported: the image ${fn.image} of ${fn.name}, which is in no registry; deploy where Docker has it, or use fnd restore --app`,
     )
   }
-  if (hash === undefined) return byName
+  if (hash === undefined) return { ...byName, files: await exportMountedFiles(client, fn, dir) }
   const response = await client.open('GET /fnd/v1/bundles/:hash/archive', { hash })
   if (response.status === 404) {
     terminal.note(`not exported: the code of ${fn.name}, because the server has no archive of it`)
@@ -190,6 +193,23 @@ async function exportCode({ client, terminal }: Session, fn: WireFn, dir: string
   return { code: 'code' }
 }
 
+/** Returns the field `files`. */
+async function exportMountedFiles(
+  client: Session['client'],
+  fn: WireFn,
+  dir: string,
+): Promise<string[] | undefined> {
+  const hash = fn.annotations?.[filesSetting]
+  if (typeof hash !== 'string') return undefined
+  const response = await client.open('GET /fnd/v1/bundles/:hash/archive', { hash })
+  if (!response.ok || response.body === null) throw await client.failure(response)
+  await unpackBundle(response.body, join(dir, 'files'))
+  const manifest = parseManifest(await Bun.file(join(dir, 'files/fnd.json')).text())
+  return (manifest.kind === 'files' ? manifest.mounts : []).map(
+    (one, index) => `files/${bundlePathOf(one, index)}:${one.target}${one.isReadOnly ? ':ro' : ''}`,
+  )
+}
+
 function funcFileOf(fn: WireFn, code: object, triggers: readonly WireTrigger[]): object {
   const settings: Record<string, unknown> = {}
   const schedules: Record<string, unknown> = {}
@@ -198,11 +218,12 @@ function funcFileOf(fn: WireFn, code: object, triggers: readonly WireTrigger[]):
     const setting = flagSettings.find(one => annotationKeyOf(one) === key)
     // A field is parsed as text, so a duration that the API stored as a number stays an annotation.
     const isField = setting !== undefined && parseSetting(setting, String(value)) === value
-    if (isField) settings[fieldNameOf(setting)] = value
+    const field = isField ? setting : structuredSettings.find(one => annotationKeyOf(one) === key)
+    if (field) settings[fieldNameOf(field)] = value
     else if (isScheduleKey(key))
       schedules[key.slice(schedulePrefix.length)] = scheduleFieldsOf(value as ScheduleFields)
     else if (
-      ![invokeEndpoint, layersSetting, pausedSetting, stoppedSetting].includes(key) &&
+      ![invokeEndpoint, ...bundleSettings, pausedSetting, stoppedSetting].includes(key) &&
       !key.startsWith('fnd-deploy/')
     )
       annotations[key] = value

@@ -72,6 +72,7 @@ export function fnRequest(fn: ProjectFn, flags: FnInput, variables: Variables) {
     host: hostField(host),
     redirect_www,
     share_host,
+    ...(fn.secrets && { secrets: fn.secrets }),
     requires: expects?.config?.filter(one => one.required).map(one => one.name),
   }
 }

@@ -5,7 +5,7 @@ import { contain } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import { SingleFlight } from '../../base/serial.ts'
 import { DiskSpace } from '../../health/disk.ts'
-import { storedHashOf } from '../../model/images/stored-image.ts'
+import { storedHashesOf } from '../../model/images/stored-image.ts'
 import type { ClusterParts } from '../parts.ts'
 
 /** A deploy stores its bundle before a function refers to it. */
@@ -34,9 +34,9 @@ export class BundleCollector {
     this.#disk = new DiskSpace(deps.dataDir, deps.cluster.clock)
     const { store } = deps.cluster
     store.routes.onChange(({ before, after }) => {
-      const hash = after && storedHashOf(after.fn)
-      if (hash === (before && storedHashOf(before.fn))) return
-      if (hash !== undefined) this.#deployedMs.set(hash, Date.now())
+      const hashes = storedHashesOf(after?.fn)
+      if (Bun.deepEquals(hashes, storedHashesOf(before?.fn))) return
+      for (const hash of hashes) this.#deployedMs.set(hash, Date.now())
       if (before === undefined || !this.#isShort) return
       contain({ operation: 'removing unused bundles' }, () => this.run())
     })

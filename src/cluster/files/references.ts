@@ -1,6 +1,6 @@
 /** The files that a command makes the replicated state refer to. */
 
-import { storedHashOf } from '../../model/images/stored-image.ts'
+import { storedHashesOf } from '../../model/images/stored-image.ts'
 import type { Content, QueueCommand } from '../../store/queue/commands.ts'
 import type { Command } from '../../store/state/commands.ts'
 import type { FileRef } from './kind.ts'
@@ -10,10 +10,10 @@ const none: readonly FileRef[] = []
 export function filesOfStep(command: Command): readonly FileRef[] {
   switch (command.type) {
     case 'fn.create':
-      return filesOfBundle(storedHashOf(command.fn))
+      return filesOfBundles(storedHashesOf(command.fn))
     case 'fn.update':
     case 'fn.deploy':
-      return filesOfBundle(storedHashOf(command.patch))
+      return filesOfBundles(storedHashesOf(command.patch))
     case 'volume.change':
       if (command.change.do !== 'snapshot') return none
       return Object.keys(command.change.packs).map(hash => ({ kind: 'pack', hash }))
@@ -22,8 +22,8 @@ export function filesOfStep(command: Command): readonly FileRef[] {
   }
 }
 
-function filesOfBundle(hash: string | undefined): readonly FileRef[] {
-  return hash === undefined ? none : [{ kind: 'bundle', hash }]
+function filesOfBundles(hashes: readonly string[]): readonly FileRef[] {
+  return hashes.map(hash => ({ kind: 'bundle', hash }))
 }
 
 /** Allocates nothing for the usual command, whose bodies are all inline. */

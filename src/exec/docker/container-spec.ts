@@ -12,6 +12,7 @@ import { cpuPeriodUs, cpuQuotaUs } from '../host/cpu-quota.ts'
 import { openFilesMaxFor } from '../instances/open-files.ts'
 import { policyOf } from '../policy.ts'
 import { servicePidsFactor } from '../service/running.ts'
+import { type FileRoots, fileBindsOf } from './container-files.ts'
 import type { EngineFacts } from './engine.ts'
 
 export const nodeLabel = 'fnd.io/node'
@@ -51,6 +52,8 @@ export interface ContainerPlan {
   /** The image's, to which the paths of a volume are relative. */
   readonly workingDir?: string | undefined
   readonly service?: ServicePlan | undefined
+  /** Where the mounted files of a service are. */
+  readonly fileRoots?: FileRoots
 }
 
 /** How the container of a web service differs from that of a function. */
@@ -61,6 +64,10 @@ export interface ServicePlan {
   readonly command: Pick<ContainerCreateOptions, 'Entrypoint' | 'Cmd'>
   /** Replaces the image's user. */
   readonly user: string | undefined
+  /** The ids of its user, if it may change mounted files. */
+  readonly filesOwner?: { readonly uid: number; readonly gid: number } | undefined
+  /** As 0.6.0 would have started it. Its containers are still adopted. */
+  readonly asReleased?: Pick<ServicePlan, 'command' | 'needsInit'>
   readonly stopSignal: string
   readonly openFilesMax: number
   readonly needsInit: boolean
@@ -146,6 +153,7 @@ export function createOptions(plan: ContainerPlan): ContainerCreateOptions {
     ...(isConfined(spec, config) ? { User: `${uidOf(spec)}:${containerUid}` } : {}),
     ...(service?.user !== undefined && { User: service.user }),
     ...service?.command,
+    ...(service && spec.service?.workingDir && { WorkingDir: spec.service.workingDir }),
     OpenStdin: isStdio,
     StdinOnce: isStdio,
     AttachStdin: isStdio,
@@ -168,7 +176,7 @@ function serviceHostConfig(
   return {
     Init: service.needsInit,
     ReadonlyRootfs: false,
-    Tmpfs: {},
+    Tmpfs: Object.fromEntries((spec.service?.tmpfs ?? []).map(path => [path, 'exec,mode=1777'])),
     // What is stored there counts towards the memory limit, so no second limit is needed.
     ShmSize: Math.max(dockerShmMb, spec.memoryMb) * mib,
     CapDrop: ['ALL'],
@@ -185,18 +193,40 @@ function tmpOwner({ spec, config, daemon }: ContainerPlan): string {
   return isConfined(spec, config) ? `,uid=${uidOf(spec)},gid=${containerUid}` : ''
 }
 
+interface Bind {
+  readonly Source: string
+  readonly Target: string
+  readonly label: 'z' | 'Z'
+  readonly isReadOnly?: boolean | undefined
+}
+
 /** Only `Binds` can ask for an SELinux label; only `Mounts` reports a source that is missing. */
-function bindMounts({ spec, iofsSource, daemon, workingDir = '' }: ContainerPlan): HostConfig {
-  const binds = (spec.mount?.dirs ?? []).map(({ path, source }) => ({
+function bindMounts(plan: ContainerPlan): HostConfig {
+  const { spec, iofsSource, daemon, workingDir = '' } = plan
+  const binds: Bind[] = (spec.mount?.dirs ?? []).map(({ path, source }) => ({
     Source: source,
     Target: resolve('/', workingDir, path),
     label: 'z',
   }))
   if (iofsSource !== undefined) binds.push({ Source: iofsSource, Target: iofsTarget, label: 'Z' })
+  const files = plan.fileRoots ? fileBindsOf(plan.fileRoots, plan.containerId, spec) : []
+  for (const { source, target, isReadOnly } of files)
+    binds.push({ Source: source, Target: target, label: 'Z', isReadOnly })
   if (binds.length === 0) return {}
   if (daemon.hasSelinux)
-    return { Binds: binds.map(one => `${one.Source}:${one.Target}:${one.label}`) }
-  return { Mounts: binds.map(({ Source, Target }) => ({ Type: 'bind', Source, Target })) }
+    return {
+      Binds: binds.map(
+        one => `${one.Source}:${one.Target}:${one.isReadOnly ? 'ro,' : ''}${one.label}`,
+      ),
+    }
+  return {
+    Mounts: binds.map(({ Source, Target, isReadOnly }) => ({
+      Type: 'bind',
+      Source,
+      Target,
+      ...(isReadOnly && { ReadOnly: true }),
+    })),
+  }
 }
 
 /**
@@ -220,8 +250,7 @@ function hostConfig(plan: ContainerPlan): HostConfig {
     Tmpfs: { '/tmp': `size=${tmpBytes},exec,mode=1777${tmpOwner(plan)}${inodes}` },
     ...bindMounts(plan),
     ...(plan.service === undefined && functionPrivilegesOf(plan)),
-    Memory: spec.memoryMb * mib,
-    MemorySwap: spec.memoryMb * mib,
+    ...(!spec.hasNoMemoryLimit && { Memory: spec.memoryMb * mib, MemorySwap: spec.memoryMb * mib }),
     // Workers keep the score of 0.6.0, because another would restart them at an upgrade.
     OomScoreAdj: policyOf(spec, spec.purpose === 'worker' ? 'instance' : spec.purpose).oomScore,
     ...(milliCpus && { CpuPeriod: cpuPeriodUs, CpuQuota: cpuQuotaUs(milliCpus) }),

@@ -9,6 +9,7 @@ import { withTimeout } from '../../base/time/wait.ts'
 import { stopTimeoutMsOf } from '../../model/settings.ts'
 import type { RunningInstance } from '../calls/active-call.ts'
 import type { FnSpec, Instance } from '../driver.ts'
+import { memoryLimitMbOf } from '../driver.ts'
 import type { CutOff } from '../observers.ts'
 import { type Purpose, policyOf } from '../policy.ts'
 import { chooseToHurry } from '../pool/eviction.ts'
@@ -75,7 +76,7 @@ export class Stops {
   async makeWayFor({ fnId, volume }: FnSpec, roomMb: number): Promise<void> {
     if (this.#all.size === 0) return
     const all = [...this.#all.values()]
-    const mayOverflow = all.reduce((sum, { spec }) => sum + spec.memoryMb, 0) > roomMb
+    const mayOverflow = all.reduce((sum, { spec }) => sum + memoryLimitMbOf(spec), 0) > roomMb
     const inTheWay = mayOverflow ? chooseToHurry(all, roomMb) : []
     this.hurryForMemory(inTheWay)
     const stopsMs = inTheWay.map(stop => (stop.isEndedLast ? stopTimeoutMsOf(stop.spec) : 0))

@@ -1,5 +1,5 @@
 /** Follows the memory of one service instance, worker, command or trial start. */
-import { type FnSpec, type MeasuredProcess, nodeMemoryText } from '../driver.ts'
+import { type FnSpec, type MeasuredProcess, memoryLimitMbOf, nodeMemoryText } from '../driver.ts'
 import { chargeOf } from '../pool/estimates.ts'
 
 export type MeterKind = 'instance' | 'trial' | 'worker' | 'command'
@@ -63,7 +63,7 @@ export class Meter {
     if (bytes === undefined) return
     // The host may not have the memory back yet, which must not count against other processes.
     this.usedMb = Math.max(bytes / 2 ** 20, this.isEnded ? this.usedMb : 0)
-    const chargeMb = chargeOf(this.usedMb, this.spec.memoryMb)
+    const chargeMb = chargeOf(this.usedMb, memoryLimitMbOf(this.spec))
     this.chargeMb = this.startedMb === undefined ? Math.max(chargeMb, this.chargeMb) : chargeMb
     this.admittedMb = Math.min(this.admittedMb, this.chargeMb)
   }

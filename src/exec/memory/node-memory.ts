@@ -5,6 +5,7 @@
 
 import type { Warning } from '../../model/health.ts'
 import type { Exit, FnSpec, MeasuredProcess, StartSpec } from '../driver.ts'
+import { memoryLimitMbOf } from '../driver.ts'
 import type { HostMemory } from '../host/host-memory.ts'
 import { Estimates, guessOf } from '../pool/estimates.ts'
 import type { InstanceId } from '../pool/pool.ts'
@@ -99,7 +100,7 @@ export class NodeMemory {
       if (one.spec.key === spec.key) needMb = Math.max(needMb, one.chargeMb)
       else otherVersionMb = Math.min(one.startedMb, one.chargeMb)
     }
-    return Math.min(spec.memoryMb, needMb || otherVersionMb || guessOf(spec.memoryMb))
+    return Math.min(memoryLimitMbOf(spec), needMb || otherVersionMb || guessOf(spec.memoryMb))
   }
 
   /** What all processes of a service count against the node. */
@@ -217,7 +218,10 @@ export class NodeMemory {
     this.#reportSupply()
     for (const meter of this.#instances.values()) if (meter.isRunning) meter.confirm()
     this.#relief.endWorkers(pool.wantedFromWorkersMb())
-    const growthMb = this.#meters().reduce((sum, one) => sum + one.spec.memoryMb - one.chargeMb, 0)
+    const growthMb = this.#meters().reduce(
+      (sum, one) => sum + memoryLimitMbOf(one.spec) - one.chargeMb,
+      0,
+    )
     this.isOvercommitted = growthMb > pool.memoryMbFree
   }
 

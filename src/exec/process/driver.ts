@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { assert, FndError } from '../../base/errors.ts'
 import type { PacedTimer } from '../../base/time/paced-timer.ts'
 import { isSystemError } from '../../linux/errors.ts'
+import type { FilesManifest } from '../../model/images/mounted-files.ts'
 import type { ImageManifest } from '../../model/images/stored-image.ts'
 import type { Manifest } from '../../model/manifests/manifest.ts'
 import type { ServiceManifest } from '../../model/manifests/service.ts'
@@ -46,7 +47,7 @@ import { Spares } from './spare.ts'
 
 /** What the driver needs to know of a bundle. */
 export interface RunnableBundle<
-  M = Omit<Manifest, 'version'> | ServiceManifest | SiteManifest | ImageManifest,
+  M = Omit<Manifest, 'version'> | ServiceManifest | SiteManifest | ImageManifest | FilesManifest,
 > {
   readonly dir: string
   /** If set, `dir` is an overlay layer on this directory. */
@@ -156,6 +157,8 @@ export class ProcessDriver implements Driver {
     if (manifest.kind === 'static') {
       throw new FndError('init-failed', { detail: 'a static site has no instances' })
     }
+    if (manifest.kind === 'files')
+      throw new FndError('init-failed', { detail: 'the bundle holds mounted files, and no code' })
     if (manifest.kind === 'image') {
       throw new FndError('init-failed', {
         detail: 'the bundle holds an image; name it in fnd.io/layers',

@@ -1,8 +1,10 @@
 /** Builds the spec from which a function's instances are started. Pure. */
+
 import { createHash } from 'node:crypto'
 import { defaultsOf, functionSettings, readSettings } from '../../model/function-settings.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { hasPrivatePorts, opensAnyPort } from '../../model/private-ports.ts'
+import { hasNoMemoryLimit } from '../../model/services/memory-limit.ts'
 import { holdsState } from '../../model/services/stateful.ts'
 import { type FnSettings, routeSettings } from '../../model/settings.ts'
 import { volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
@@ -54,6 +56,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     appName: app.name,
     image: fn.image,
     memoryMb: fn.memoryMb,
+    ...(hasNoMemoryLimit(app, fn) && { hasNoMemoryLimit: true }),
     timeoutMs: fn.timeoutS * 1000,
     idleTimeoutMs: runsOnce && paths.length === 0 ? handOverMs : fn.idleTimeoutS * 1000,
     env: environmentOf(app, fn, format),
@@ -102,6 +105,21 @@ function keyOf(spec: Omit<FnSpec, 'key'>): string {
   return hashOf([{ ...inside, ...secretsOf(inside) }, service, sorted(env)])
 }
 
+/** These came after 0.6.0, and count only where they are set. */
+const laterSettings = [
+  'args',
+  'entrypointArgs',
+  'user',
+  'workingDir',
+  'stopSignal',
+  'setsPort',
+  'limitsMemory',
+  'tmpfs',
+  'files',
+  'secretFiles',
+  'opensAnyPort',
+] as const
+
 /** It names each field, so that a new setting does not restart every database at an upgrade. */
 function lastingKeyOf(spec: Omit<FnSpec, 'key'>, paths: readonly string[], restarts = 0): string {
   const { fnId, routeId, image, digest, memoryMb, milliCpus, service, env } = spec
@@ -110,6 +128,7 @@ function lastingKeyOf(spec: Omit<FnSpec, 'key'>, paths: readonly string[], resta
     [fnId, routeId, restarts, image, digest, memoryMb, milliCpus, paths],
     [sorted(service?.commands ?? {}), service?.port],
     [sorted(env), secrets.map(({ name, sealed }) => [name, sealed]), redis],
+    ...laterSettings.flatMap(name => (service?.[name] === undefined ? [] : [name, service[name]])),
   ])
 }
 

@@ -8,6 +8,7 @@ import { isStopped } from '../../model/services/stopped.ts'
 import { fnSettings } from '../../model/settings.ts'
 import { joinPaths, pathsAnnotation, volumeSettings } from '../../model/volume-settings.ts'
 import type { Store } from '../../store/replica.ts'
+import type { PlannedFn, Secret } from '../../store/state/kinds/secrets.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { FnSpec } from '../driver.ts'
 import { siteSpecOf } from '../static/spec.ts'
@@ -133,13 +134,19 @@ export class Specs {
     const { state } = this.#cluster.store
     const { app, fn } = served(route)
     const previous = route.rollout?.previous
-    const secrets = previous ? state.previousSecrets(fn.id) : state.secretsFor(app.id, fn.id)
+    const secrets = previous ? state.previousSecrets(fn.id) : this.#secretsOf(fn)
     const redis = previous ? previous.redis : state.redisApp(app.id)?.sealed
     return {
       secrets,
       redis: hasOwnRedisUrl(app, fn, secrets) ? undefined : redis,
       restarts: previous?.restarts ?? state.restarts(fn.id),
     }
+  }
+
+  #secretsOf({ id, appId, plannedSecrets }: PlannedFn): Secret[] {
+    const { state } = this.#cluster.store
+    if (plannedSecrets === undefined) return state.secretsFor(appId, id)
+    return [...state.secrets({ appId, fnId: '' }), ...plannedSecrets]
   }
 
   #manifestOf(route: FnRoute) {

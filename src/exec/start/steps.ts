@@ -1,9 +1,11 @@
 /** The one list of what happens before any process of an app starts. */
+
 import { FndError } from '../../base/errors.ts'
 import { processTypeOf } from '../../model/process-name.ts'
 import type { FnSpec, Site, StartSpec } from '../driver.ts'
 import type { VolumeMount } from '../files/volume.ts'
 import type { NodeMemory } from '../memory/node-memory.ts'
+import { type FileSource, fetchFiles, moveSecretsToFiles } from './files.ts'
 import { reserveWhenFree } from './memory-wait.ts'
 import type { Step } from './starter.ts'
 
@@ -20,6 +22,7 @@ export interface StartOrder {
 }
 
 export interface StepDeps {
+  readonly bundles: FileSource
   /** These two are built after the steps. */
   readonly memory: () => NodeMemory
   readonly order: () => Pick<StartOrder, 'waitForServers'>
@@ -46,6 +49,7 @@ export interface StartLogs {
 export function startStepsOf(deps: StepDeps): Step[] {
   return [
     fetchCode,
+    fetchFiles(deps.bundles),
     waitForServers(deps),
     reserveMemory(deps),
     mountVolume(deps),
@@ -53,6 +57,7 @@ export function startStepsOf(deps: StepDeps): Step[] {
     addAddresses(deps),
     // Only the drivers see decrypted secrets.
     { run: spec => ({ ...spec, env: deps.decryptSecrets(spec) }) },
+    moveSecretsToFiles,
     { run: deps.connectRedis },
     // It resolves references to ports in the config and in the secrets.
     { run: deps.connectPorts },

@@ -1,6 +1,8 @@
 /** A rollout: the time between a change of a function and its new instances taking the calls. */
+
 import { allSettings, annotationKeyOf, isApiField } from '../function-settings.ts'
 import type { App, Config, Fn } from '../objects.ts'
+import { hasNoMemoryLimit } from '../services/memory-limit.ts'
 
 /** What the function ran with before the change. Its secrets are in rows of their own. */
 export interface Previous extends Pick<Fn, 'image' | 'memoryMb' | 'config' | 'annotations'> {
@@ -83,5 +85,6 @@ export function instanceIdentityOf({ app, fn }: Stored): string {
   const variables = Object.keys(config)
     .sort()
     .map(name => [name, config[name]])
-  return JSON.stringify([fn.image, fn.memoryMb, app.syslogUrl, variables, settings])
+  const memory = [fn.memoryMb, hasNoMemoryLimit(app, fn)]
+  return JSON.stringify([fn.image, memory, app.syslogUrl, variables, settings])
 }

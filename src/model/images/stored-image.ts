@@ -1,5 +1,7 @@
 /** Images that are in the cluster's own files instead of a registry. */
+
 import type { Annotations } from '../objects.ts'
+import { filesSetting } from './mounted-files.ts'
 
 /** The manifest of a bundle that holds an image's configuration and layers. */
 export interface ImageManifest {
@@ -22,14 +24,20 @@ interface CodeFields {
   readonly annotations?: Annotations | undefined
 }
 
-/** The bundle with the stored image of a function, a version or a patch. */
-export function layersOf({ annotations }: CodeFields): string | undefined {
-  return /^"(sha256-[0-9a-f]{64})"$/.exec(annotations?.[layersSetting] ?? '')?.[1]
+/** The settings whose value is the hash of a bundle. */
+export const bundleSettings: readonly string[] = [layersSetting, filesSetting]
+
+/** The bundles that the settings of a function, a version or a patch name. */
+export function bundlesInSettings({ annotations }: CodeFields): string[] {
+  return bundleSettings.flatMap(
+    key => /^"(sha256-[0-9a-f]{64})"$/.exec(annotations?.[key] ?? '')?.[1] ?? [],
+  )
 }
 
-/** The bundle that a function or version needs, whether that holds code or an image. */
-export function storedHashOf(fields: CodeFields): string | undefined {
-  return /^bundle:(.*)/.exec(fields.image ?? '')?.[1] ?? layersOf(fields)
+/** The bundles that a function or version needs: its code, or its image and mounted files. */
+export function storedHashesOf(fields: CodeFields = {}): string[] {
+  const code = /^bundle:(.*)/.exec(fields.image ?? '')?.[1]
+  return code === undefined ? bundlesInSettings(fields) : [code]
 }
 
 /** Docker's name for a value of `process.arch`. */
@@ -45,4 +53,8 @@ export const anyArchitecture = '*'
 export function fitsImage(daemon: string | undefined, image: string | undefined): boolean {
   if (daemon === undefined || image === undefined) return true
   return image === anyArchitecture ? daemon !== noDaemon : daemon === image
+}
+
+export function storedHashOf(fields: CodeFields): string | undefined {
+  return storedHashesOf(fields)[0]
 }

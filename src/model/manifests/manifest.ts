@@ -1,10 +1,16 @@
 import { FndError } from '../../base/errors.ts'
+import { areFileMounts, type FilesManifest, fileMountsMax } from '../images/mounted-files.ts'
 import type { ImageManifest } from '../images/stored-image.ts'
 import type { ServiceManifest } from './service.ts'
 import type { SiteManifest } from './site.ts'
 
 /** `fnd.json` at the root of a bundle: what to run and how. */
-export type BundleManifest = Manifest | ServiceManifest | SiteManifest | ImageManifest
+export type BundleManifest =
+  | Manifest
+  | ServiceManifest
+  | SiteManifest
+  | ImageManifest
+  | FilesManifest
 
 /** Services and sites are whole directories: they are stored by file, and have their own paths. */
 export function isWholeApp(
@@ -99,6 +105,7 @@ export function parseManifest(text: string): BundleManifest {
   if (fields.version !== 1) throw invalid('version must be 1')
   if (fields.kind === 'static') return { version: 1, kind: 'static' }
   if (fields.kind === 'image') return imageFrom(fields)
+  if (fields.kind === 'files') return filesFrom(fields)
   return fields.kind === 'service' ? serviceFrom(fields) : functionFrom(fields)
 }
 
@@ -107,6 +114,13 @@ function imageFrom({ architecture }: Record<string, unknown>): ImageManifest {
     throw invalid('architecture must be a name such as amd64')
   }
   return { version: 1, kind: 'image', architecture }
+}
+
+function filesFrom({ mounts }: Record<string, unknown>): FilesManifest {
+  if (!areFileMounts(mounts))
+    throw invalid(`mounts must list up to ${fileMountsMax} absolute targets, each with isReadOnly`)
+  const known = mounts.map(({ target, isReadOnly }) => ({ target, isReadOnly }))
+  return { version: 1, kind: 'files', mounts: known }
 }
 
 function serviceFrom(fields: Record<string, unknown>): ServiceManifest {

@@ -437,12 +437,13 @@ function storedManifest(dir: string): BundleManifest | undefined {
 async function readManifest(
   dir: string,
   unpacked: UnpackResult,
-): Promise<Exclude<BundleManifest, { kind: 'static' | 'image' }>> {
+): Promise<Exclude<BundleManifest, { kind: 'static' | 'image' | 'files' }>> {
   const file = unpacked.files.get('fnd.json')
   if (file === undefined) throw invalid('fnd.json is missing at its root')
   if (file.bytes > manifestBytesMax) throw invalid('fnd.json is too large')
   const manifest = parseManifest(await readFile(join(dir, 'fnd.json'), 'utf8'))
   if (manifest.kind === 'static') throw invalid('a static site must be uploaded file by file')
+  if (manifest.kind === 'files') throw invalid('mounted files must be uploaded file by file')
   if (manifest.kind === 'image') throw invalid('an image must be uploaded file by file')
   if (manifest.kind === 'service') return manifest
   const entry = unpacked.files.get(manifest.entry)

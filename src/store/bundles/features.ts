@@ -11,6 +11,7 @@ export const webServer: Feature = { name: 'web servers and apps with their own r
 export const webServices: Feature = { name: 'web services', since: 6 }
 export const staticSites: Feature = { name: 'static sites', since: 7 }
 export const storedImages: Feature = { name: 'images without a registry', since: 8 }
+const mountedFiles: Feature = { name: 'mounted files', since: 10 }
 const handlerForms: Feature = { name: 'handlers in the form of another platform', since: 5 }
 const startScripts: Feature = { name: 'start scripts', since: 5 }
 const links: Feature = { name: 'symbolic links in deployed code', since: 5 }
@@ -71,6 +72,7 @@ export function bundleFeatures({ manifest, scripts, hasLinks }: BundleCode): Fea
   if (manifest.kind === 'service') return [webServices]
   if (manifest.kind === 'static') return [staticSites]
   if (manifest.kind === 'image') return [storedImages]
+  if (manifest.kind === 'files') return [mountedFiles]
   const fields = Object.keys(manifest) as (keyof Manifest)[]
   return [
     ...(hasLinks ? [links] : []),

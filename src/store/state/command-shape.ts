@@ -22,6 +22,7 @@ export function mayBeCommand(value: unknown): value is Command {
 }
 
 function isObjectCommand(value: unknown): boolean {
-  if (!is.anyObject(value) || !/^(?:app|fn|trigger)\./.test(String(value.type))) return false
+  if (!is.anyObject(value) || !/^(?:app|fn|trigger)\.|^secrets\.update$/.test(String(value.type)))
+    return false
   return ruleOf(String(value.type)) !== undefined && mayBeCommand(value)
 }

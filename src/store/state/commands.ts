@@ -2,6 +2,7 @@ import type { AppCommand } from './kinds/apps.ts'
 import type { Audit } from './kinds/audit.ts'
 import type { FnCommand } from './kinds/fns.ts'
 import type { RolloutStart } from './kinds/rollouts.ts'
+import type { SecretsCommand } from './kinds/secrets.ts'
 import type { TriggerCommand } from './kinds/triggers.ts'
 import type { VersionCommand } from './kinds/versions.ts'
 import type { RowCommand } from './kinds.ts'
@@ -20,8 +21,13 @@ export type Command = (
   | { readonly type: 'batch'; readonly commands: readonly ObjectCommand[] }
 ) & { readonly audit?: Audit | undefined; readonly rollout?: RolloutStart }
 
-/** Changes of Fn's objects. */
-export type ObjectCommand = AppCommand | FnCommand | TriggerCommand | VersionCommand
+/** Changes of Fn's objects, and of their secrets. */
+export type ObjectCommand =
+  | AppCommand
+  | FnCommand
+  | TriggerCommand
+  | VersionCommand
+  | SecretsCommand
 
 export function stepsIn(command: Command): readonly Command[] {
   return command.type === 'batch' ? command.commands : [command]

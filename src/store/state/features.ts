@@ -3,7 +3,7 @@
  * which it is understood. Pure. An unknown setting needs the newest version.
  */
 
-import { layersOf } from '../../model/images/stored-image.ts'
+import { bundlesInSettings } from '../../model/images/stored-image.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { hostSetting } from '../../model/routing/hosts.ts'
 import { patternOf } from '../../model/routing/patterns.ts'
@@ -23,6 +23,7 @@ import {
   stepsIn,
   type TriggerPatch,
 } from './commands.ts'
+import { deployedSecretsSince } from './kinds/secrets.ts'
 import { tokenHostsSince } from './kinds/tokens.ts'
 import type { Reads } from './state.ts'
 
@@ -97,21 +98,24 @@ type Objects = Pick<Reads, ObjectKind>
 export function featuresOf(command: Command, objects: Objects): Feature[] {
   const name = commandNames[command.type] ?? `the command ${command.type}`
   const hasHosts = command.type === 'token.create' && command.token.hosts !== undefined
+  const hasSecrets =
+    command.type === 'batch' && command.commands.some(({ type }) => type === 'secrets.update')
   const writes = stepsIn(command).flatMap(step => writesOf(step, objects))
   return [
     { name, since: versionOfKind(command.type) },
     ...(hasHosts ? [{ name: 'host names of a token', since: tokenHostsSince }] : []),
+    ...(hasSecrets ? [{ name: 'secrets in a deploy', since: deployedSecretsSince }] : []),
     ...writes.flatMap(featuresOfWrite),
   ]
 }
 
-/** The images that the command gives to functions. A stored one is also listed as its bundle. */
+/** The images that the command gives to functions. The bundles in their settings count too. */
 export function newImagesOf(command: Command, objects: Objects): string[] {
   const writes = stepsIn(command).flatMap(step => writesOf(step, objects))
   return writes.flatMap(write => {
-    const layers = layersOf(write.fields)
-    const isNew = layers !== undefined && layers !== layersOf(write.old ?? {})
-    const images = [changedValue(write, 'image'), isNew ? `bundle:${layers}` : undefined]
+    const known = bundlesInSettings(write.old ?? {})
+    const added = bundlesInSettings(write.fields).filter(hash => !known.includes(hash))
+    const images = [changedValue(write, 'image'), ...added.map(hash => `bundle:${hash}`)]
     return images.filter(image => image !== undefined)
   })
 }

@@ -1,28 +1,29 @@
 /** The bundles that functions and kept versions refer to, as `bundle:sha256-<hex>`. */
 
-import { layersSetting } from '../../model/images/stored-image.ts'
+import { bundleSettings } from '../../model/images/stored-image.ts'
 import type { Rows } from './rows.ts'
 
 const prefix = 'bundle:'
 
-/** Damaged JSON must not fail a query about all functions. */
-function layersIn(column: string, path: string): string {
-  const value = `json_extract(${column}, '${path}."${layersSetting}"')`
-  return `CASE WHEN json_valid(${column}) THEN '${prefix}' || trim(${value}, '"') END`
+/** Selects `fields` and `bundle`: for each row its code, or its stored image and mounted files. */
+function selectBundles(fields: string, table: string, column: string, path: string): string[] {
+  // Damaged JSON must not fail a query about all functions.
+  return bundleSettings.map(
+    key => `SELECT ${fields}, CASE WHEN image GLOB '${prefix}*' THEN image
+      WHEN json_valid(${column})
+      THEN '${prefix}' || trim(json_extract(${column}, '${path}."${key}"'), '"') END AS bundle
+    FROM ${table}`,
+  )
 }
 
-function codeIn(column: string, path: string): string {
-  return `CASE WHEN image GLOB '${prefix}*' THEN image ELSE ${layersIn(column, path)} END`
-}
-
-/** The bundle of a row, with its code or its stored image; NULL if it has none. */
-export const bundleOfFnSql = codeIn('fns.annotations', '$')
-export const bundleOfVersionSql = codeIn('content', '$.annotations')
+/** A table of `fn_id`, `percent` and `bundle`, which is NULL in some rows. Rows may repeat. */
+export const referencesSql = `(${[
+  ...selectBundles('id AS fn_id, 100 AS percent', 'fns', 'annotations', '$'),
+  ...selectBundles('fn_id, percent', 'versions', 'content', '$.annotations'),
+].join(' UNION ALL ')})`
 
 /** This query also runs on snapshots. */
-export const imagesSql = `SELECT image FROM (
-    SELECT ${bundleOfFnSql} AS image FROM fns UNION SELECT ${bundleOfVersionSql} FROM versions
-  ) WHERE image NOT NULL`
+export const imagesSql = `SELECT DISTINCT bundle AS image FROM ${referencesSql} WHERE bundle NOT NULL`
 
 /** The hashes in the rows of `imagesSql`, sorted. */
 export function referencedBundles(rows: readonly { readonly image?: unknown }[]): string[] {
@@ -32,7 +33,6 @@ export function referencedBundles(rows: readonly { readonly image?: unknown }[])
 /** The functions, as `app/function`, whose current version or canary runs the bundle. */
 export function functionsOfBundle(rows: Rows, hash: string): string[] {
   const sql = `SELECT apps.name || '/' || fns.name AS path FROM fns JOIN apps ON apps.id = app_id
-    WHERE ${bundleOfFnSql} = ?
-      OR fns.id IN (SELECT fn_id FROM versions WHERE ${bundleOfVersionSql} = ? AND percent > 0)`
-  return rows.all(sql, prefix + hash, prefix + hash).map(({ path }) => String(path))
+    WHERE fns.id IN (SELECT fn_id FROM ${referencesSql} WHERE bundle = ? AND percent > 0)`
+  return rows.all(sql, prefix + hash).map(({ path }) => String(path))
 }

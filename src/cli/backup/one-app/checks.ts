@@ -10,7 +10,7 @@ import {
   isolatedSetting,
   withoutMarker,
 } from '../../../model/app-network.ts'
-import { storedHashOf } from '../../../model/images/stored-image.ts'
+import { storedHashesOf } from '../../../model/images/stored-image.ts'
 import type { Annotations } from '../../../model/objects.ts'
 import { hostsOf } from '../../../model/routing/hosts.ts'
 import { restoringSetting } from '../../../model/settings.ts'
@@ -50,7 +50,8 @@ export function findLoss(backup: UnpackedBackup, saved: SavedApp): Loss | undefi
     if (loss.kind === 'volume') return mounted.some(({ id }) => id === loss.id)
     if (loss.kind !== 'code') return loss.kind === 'redis' && saved.redis !== undefined
     return saved.fns.some(
-      ({ fn }) => nameOf(fn.name) === loss.name && storedHashOf(fn) === loss.hash,
+      ({ fn }) =>
+        nameOf(fn.name) === loss.name && storedHashesOf(fn).some(hash => hash === loss.hash),
     )
   })
 }

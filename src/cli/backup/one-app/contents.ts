@@ -7,7 +7,7 @@ import { CliError } from '../../../base/cli-error.ts'
 import { assert } from '../../../base/errors.ts'
 import { countOf } from '../../../base/format.ts'
 import { streamOf } from '../../../base/streams/adapters.ts'
-import { storedHashOf } from '../../../model/images/stored-image.ts'
+import { storedHashesOf } from '../../../model/images/stored-image.ts'
 import { restoringSetting } from '../../../model/settings.ts'
 import { copyTree } from '../../../store/bundles/trees/frames.ts'
 import type { Trees } from '../../../store/bundles/trees/trees.ts'
@@ -29,9 +29,8 @@ export async function sendCode(
   { bundles }: UnpackedBackup,
   saved: SavedApp,
 ): Promise<void> {
-  for (const { fn } of saved.fns) {
-    const hash = storedHashOf(fn)
-    if (hash === undefined) continue
+  const needed = saved.fns.flatMap(({ fn }) => storedHashesOf(fn).map(hash => ({ fn, hash })))
+  for (const { fn, hash } of needed) {
     session.terminal.progress(`uploading the code of ${fn.name}`)
     if (bundles.trees.has(hash)) {
       await sendTree(session.client, bundles.trees, hash)

@@ -1,6 +1,7 @@
 /** Gets a function's code onto the server, and completes its annotations. */
 
 import { CliError } from '../../../base/cli-error.ts'
+import { filesSetting } from '../../../model/images/mounted-files.ts'
 import { layersSetting } from '../../../model/images/stored-image.ts'
 import type { Session } from '../../session.ts'
 import { releaseBuild } from '../build/local-docker.ts'
@@ -25,7 +26,8 @@ export async function buildAndUpload(
     const code = await upload(session, built, options)
     const adopted =
       schedules && (await adoptSchedules(session, { ...schedules, stored }, options, label))
-    const annotations = { ...adopted, ...code.annotations }
+    const files = await uploadMountedFiles(session, built, options)
+    const annotations = { ...adopted, ...code.annotations, ...files }
     const ids = { storedId: existing.fn?.id, appId: existing.app?.id }
     const secretAdvice = secretAdviceFor(target, name, existing)
     return { ...code, ...ids, name, fields, stored, sources, annotations, secretAdvice }
@@ -33,6 +35,19 @@ export async function buildAndUpload(
     if (!isLabelled || !(cause instanceof CliError)) throw cause
     throw cause.with({ message: `${name}: ${cause.message}` })
   }
+}
+
+/** Returns the annotation that names them. */
+async function uploadMountedFiles(
+  session: Session,
+  { existing, mountedFiles }: BuiltFn,
+  { isDry = false }: DeployOptions,
+): Promise<Record<string, string>> {
+  if (mountedFiles === null && existing.fn?.annotations?.[filesSetting])
+    return { [filesSetting]: '' }
+  if (!mountedFiles) return {}
+  const { uploadTree } = await import('./tree.ts')
+  return { [filesSetting]: await uploadTree(session, mountedFiles, isDry) }
 }
 
 async function upload(

@@ -1,9 +1,11 @@
 /** Uploads a web service file by file: only what the server lacks, compressed. */
+
 import { CliError } from '../../../base/cli-error.ts'
 import type { BundleContent } from '../../../bundler/bundle.ts'
 import { HashCache } from '../../../bundler/directory/hash-cache.ts'
 import { hashAll } from '../../../bundler/directory/hashes.ts'
 import { manifestFile } from '../../../bundler/pack.ts'
+import type { BundleManifest } from '../../../model/manifests/manifest.ts'
 import {
   buildIndex,
   completeEntries,
@@ -26,7 +28,7 @@ import { ProgressBar } from './progress.ts'
 /** Returns the bundle's hash. A dry run only computes it. */
 export async function uploadTree(
   target: Pick<Session, 'client' | 'terminal'>,
-  content: BundleContent,
+  content: BundleContent<BundleManifest>,
   isDry: boolean,
 ): Promise<string> {
   const { client, terminal } = target
@@ -63,7 +65,10 @@ export async function sendTree(
   return bytes
 }
 
-async function checkLimits(client: FndClient, content: BundleContent): Promise<void> {
+async function checkLimits(
+  client: FndClient,
+  content: BundleContent<BundleManifest>,
+): Promise<void> {
   const response = await client.open('GET /fnd/v1/trees')
   if (response.status === 404) throw tooOldError(client.url, 'for web services')
   if (!response.ok) throw await client.failure(response)
@@ -80,7 +85,7 @@ async function checkLimits(client: FndClient, content: BundleContent): Promise<v
 }
 
 async function treeOf(
-  bundle: BundleContent,
+  bundle: BundleContent<BundleManifest>,
   cache: HashCache,
   bar: ProgressBar,
 ): Promise<SourceTree> {

@@ -38,7 +38,7 @@ export type ImageInfo = Omit<FoundImage, 'bytes' | 'labels' | 'tags' | 'digests'
 /** The fields of a spec that select the image. */
 export type ImageSpec = Pick<
   FnSpec,
-  'appId' | 'fnId' | 'image' | 'pull' | 'digest' | 'layers' | 'volume' | 'isService'
+  'appId' | 'fnId' | 'image' | 'pull' | 'digest' | 'layers' | 'volume' | 'isService' | 'service'
 > & {
   /** Absent only if a caller with rights to all apps prepares an image for a new one. */
   readonly appName?: string | undefined
@@ -136,7 +136,10 @@ export class Images {
       throw new FndError('image-has-volume', { detail: `${spec.image} has ${volumes.join(', ')}` })
     }
     this.#records.touch(info.id, this.#options.clock.nowMs())
-    return info
+    if (!spec.isService) return info
+    // The owner of a new volume and the check for root must follow these settings too.
+    const { user = info.user, stopSignal = info.stopSignal } = spec.service ?? {}
+    return { ...info, user, stopSignal }
   }
 
   /**

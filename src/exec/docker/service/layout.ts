@@ -1,10 +1,12 @@
 /** Finds the address of a running container, and the directories that hold what it writes. */
+
 import { readFileSync } from 'node:fs'
-import { resolve } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import type { ContainerInspectInfo } from 'dockerode'
 import { isSystemError } from '../../../linux/errors.ts'
 import type { WritableDir } from '../../service/written.ts'
 import type { Container } from '../container.ts'
+import { isCopyOfFiles } from '../container-files.ts'
 import { DockerError, type Engine } from '../engine.ts'
 
 export interface Layout {
@@ -41,11 +43,13 @@ function writableDirsOf(info: ContainerInspectInfo, pid: number): WritableDir[] 
   // Only root may enter the daemon's directories.
   if (process.geteuid?.() !== 0) return []
   const sinceMs = Date.parse(State.StartedAt)
-  const temporary = Mounts.filter(one => one.Type === 'volume').map(one => ({
+  const temporary: WritableDir[] = Mounts.filter(one => one.Type === 'volume').map(one => ({
     path: one.Source,
     label: `${one.Destination}/`,
     sinceMs,
   }))
+  for (const { Source, Destination } of Mounts.filter(one => one.RW && isCopyOfFiles(one.Source)))
+    temporary.push({ path: dirname(Source), label: join(Destination, '../'), sinceMs, disposable })
   const overlay = overlayOf(pid, Object(GraphDriver?.Data).UpperDir)
   if (overlay === undefined) return temporary
   const layers = { dirs: overlay.lowerDirs, untilMs: Date.parse(Created) }

@@ -1,10 +1,12 @@
 /** Decides the command, variables and user of a service's container. Pure. */
+
 import { posix } from 'node:path'
 import {
   type ImageProgram,
   noEntryPoint,
   replacesEntryPoint,
 } from '../../../model/images/entry-point.ts'
+import type { ServiceSettings } from '../../../model/settings.ts'
 import type { StartSpec } from '../../driver.ts'
 import type { ServicePlan } from '../container-spec.ts'
 import type { ImageInfo } from '../images/images.ts'
@@ -42,14 +44,31 @@ export function commandOf(
   image: ImageProgram,
   stopSignal = 'SIGTERM',
   entrypoint?: string,
+  split: typeof wordsOf = wordsOf,
 ): ServicePlan['command'] {
   const trimmed = line.trim()
-  const words = trimmed === '' ? [...image.cmd] : wordsOf(trimmed, stopSignal)
+  const words = trimmed === '' ? [...image.cmd] : split(trimmed, stopSignal)
   // Without any command, only the image's entry point is left to run.
   if (entrypoint === noEntryPoint) return words.length > 0 ? { Entrypoint: words } : {}
   if (entrypoint !== undefined) return { Entrypoint: entrypoint.trim().split(/ +/), Cmd: words }
   if (trimmed === '') return {}
   return replacesEntryPoint(trimmed, image) ? { Entrypoint: words } : { Cmd: words }
+}
+
+/** Like `commandOf`, for settings whose words replace the image's as they do in Docker. */
+export function exactCommandOf(
+  line: string,
+  image: ImageProgram,
+  stopSignal: string,
+  { args, entrypointArgs, entrypoint }: ServiceSettings = {},
+): ServicePlan['command'] | undefined {
+  const trimmed = line.trim()
+  if (entrypointArgs === undefined && (args === undefined || trimmed !== '')) return undefined
+  const named = entrypoint === noEntryPoint ? [] : entrypoint?.trim().split(/ +/)
+  const program = entrypointArgs?.join() === '' ? [] : (entrypointArgs ?? named ?? image.entrypoint)
+  const own = args ?? (program.length > 0 ? [] : image.cmd)
+  // The daemon would fill in an empty `Cmd` or `Entrypoint` from the image.
+  return { Entrypoint: [...program, ...(trimmed === '' ? own : wordsOf(trimmed, stopSignal))] }
 }
 
 /** Like `docker exec`, it bypasses the entry point. A single word with a space is for a shell. */
@@ -64,6 +83,20 @@ export function oneOffCommandOf(
 
 /** Avoids the shell where it can: an image may have none, and entry points look at `$1`. */
 function wordsOf(line: string, stopSignal: string): string[] {
+  return literalWordsOf(line) ?? releasedWordsOf(line, stopSignal)
+}
+
+/** Undefined if a shell would do more to the line than to split it and remove its quotes. */
+function literalWordsOf(line: string): string[] | undefined {
+  if (/^(?:\w+=|exec )/.test(line)) return undefined
+  // The `*` in `listen_addresses=*` is not meant to match files.
+  const word = /(?:=\*|[\w./:=@%+,-]|'[^']*'|"[^"$`\\]*")+/g
+  if (!/^ *$/.test(line.replace(word, ''))) return undefined
+  return line.match(word)?.map(one => one.replace(/'([^']*)'|"([^"]*)"/g, '$1$2'))
+}
+
+/** This was the whole rule in 0.6.0, whose containers are recognized by its result. */
+export function releasedWordsOf(line: string, stopSignal: string): string[] {
   const hasAssignment = /^\w+=/.test(line)
   const hasExec = line.startsWith('exec ')
   if (/^[\w ./:=@%+,-]+$/.test(line) && !hasAssignment && !hasExec) return line.split(/ +/)

@@ -22,7 +22,14 @@ import { ContainerCommand } from './command.ts'
 import { ContainerEndpoint } from './endpoint.ts'
 import { ImageFiles } from './image-files.ts'
 import { findLayout } from './layout.ts'
-import { commandOf, needsInit, oneOffCommandOf, portOf } from './plan.ts'
+import {
+  commandOf,
+  exactCommandOf,
+  needsInit,
+  oneOffCommandOf,
+  portOf,
+  releasedWordsOf,
+} from './plan.ts'
 
 export interface ContainerServicesDeps {
   readonly config: DockerConfig
@@ -53,7 +60,8 @@ export class ContainerServices {
     let process: ServiceProcess | undefined
     try {
       await this.#checkReachable(spec)
-      process = await this.#start(spec, image, 'web', { id, env: { PORT: String(port) } })
+      const env = spec.service?.setsPort === false ? {} : { PORT: String(port) }
+      process = await this.#start(spec, image, 'web', { id, env })
       const endpoint = new ContainerEndpoint({
         hostname: process.sandboxed.hostname,
         pid: process.pid,
@@ -146,29 +154,35 @@ export class ContainerServices {
     if (line === undefined) throw refusal(`${spec.appName}/${spec.fnName} has no ${type} process`)
     // `STOPSIGNAL` is meant for the image's server, and may kill another program outright.
     const stopSignal = type === 'web' || line === '' ? image.stopSignal : 'SIGTERM'
-    const command = oneOff
+    const exact = oneOff
       ? oneOffCommandOf(oneOff.words, line)
-      : commandOf(line, image, stopSignal, spec.service?.entrypoint)
+      : exactCommandOf(line, image, stopSignal, spec.service)
+    // `fnd exec` bypasses the image's own init, so its command always needs one.
+    const mayHaveInit = oneOff !== undefined || spec.service?.hasInit !== false
+    const programOf = (split?: typeof releasedWordsOf) => {
+      const command = exact ?? commandOf(line, image, stopSignal, spec.service?.entrypoint, split)
+      return { command, needsInit: mayHaveInit && needsInit(command, image) }
+    }
+    const ownsFiles = image.user !== '' && spec.files?.mounts.some(one => !one.isReadOnly)
     const openFiles = openFilesMaxFor(fileUseOfService(spec), this.#deps.limits.openFilesMax)
     return {
       process: policyOf(spec, spec.purpose).outlivesFnd ? spec.process : undefined,
-      command,
+      ...programOf(),
+      asReleased: programOf(releasedWordsOf),
+      filesOwner: ownsFiles ? await this.readImage(image, all => all.idsOf(image.user)) : undefined,
       // On some hosts, the daemon cannot exceed the limit that fnd has either.
       openFilesMax: Math.min(openFiles, openFilesHardMax()),
       user: await this.#userOf(spec, image),
       stopSignal,
-      // `fnd exec` bypasses the image's own init, so its command always needs one.
-      needsInit:
-        (oneOff !== undefined || spec.service?.hasInit !== false) && needsInit(command, image),
       input: oneOff?.stdio && (oneOff.terminal === undefined ? 'pipe' : 'terminal'),
     }
   }
 
-  async #userOf({ mount }: StartSpec, image: ImageInfo): Promise<string | undefined> {
+  async #userOf({ mount, service }: StartSpec, image: ImageInfo): Promise<string | undefined> {
     // Without root, fnd can take snapshots only of its own files.
     if (mount !== undefined && process.geteuid?.() !== 0)
       return `${mount.uid}:${process.getegid?.()}`
-    if (!this.#deps.config.isRootForbidden) return undefined
+    if (!this.#deps.config.isRootForbidden) return service?.user
     // Any name can stand for uid 0, so the container gets the number that was checked.
     const { uid, gid } = await this.readImage(image, files => files.idsOf(image.user))
     if (uid !== 0) return `${uid}:${gid}`

@@ -39,7 +39,14 @@ export function serviceLabelOf(
   const { spec, service, config } = plan
   if (service?.process === undefined || spec.lastingKey === undefined) return undefined
   const { FND_URL, ...env } = plan.env
-  const common = createOptions({ ...plan, env, containerId: '', network: '', cpuShares: undefined })
+  const common = createOptions({
+    ...plan,
+    service: { ...service, ...service.asReleased },
+    env,
+    containerId: '',
+    network: '',
+    cpuShares: undefined,
+  })
   const text = JSON.stringify([
     { ...common, Env: common.Env?.sort() },
     config.networks,

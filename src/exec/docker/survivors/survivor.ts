@@ -44,6 +44,8 @@ const liveDelayMsMax = 1000
 
 export class Survivor {
   readonly container: Container
+  /** The id under which it was created. */
+  readonly instanceId: string
   readonly label: ServiceLabel | undefined
   readonly network: Network
   readonly mountsVolume: boolean
@@ -58,6 +60,7 @@ export class Survivor {
   constructor(deps: SurvivorDeps, found: Found) {
     const { info, instanceId, label } = found
     this.#deps = deps
+    this.instanceId = instanceId
     this.#found = found
     this.label = label
     this.network = found.network

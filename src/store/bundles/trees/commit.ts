@@ -1,4 +1,5 @@
 /** Checks an uploaded index, and builds the tree once all objects are there. Runs in a thread. */
+
 import {
   chmodSync,
   constants,
@@ -11,6 +12,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { fsyncDirSync } from '../../../base/files/fsync.ts'
+import { bundlePathOf } from '../../../model/images/mounted-files.ts'
 import { manifestBytesMax, parseManifest } from '../../../model/manifests/manifest.ts'
 import { checkImageTree, configBytesMax } from '../images/config.ts'
 import type { BundleLimits } from '../unpack.ts'
@@ -142,6 +144,13 @@ function checkManifest(layout: Layout, id: string, entries: readonly TreeEntry[]
   if (manifest.kind === 'static') return
   if (manifest.kind === 'image') {
     return checkImageTree(entries, configId => readText(layout, configId, configBytesMax))
+  }
+  if (manifest.kind === 'files') {
+    // The daemon would follow a link on the host.
+    const paths = new Set(entries.flatMap(({ path, target }) => (target === undefined ? path : [])))
+    const absent = manifest.mounts.map(bundlePathOf).find(path => !paths.has(path))
+    if (absent !== undefined) throw invalid(`${quoted(absent)} must be a file or a directory`)
+    return
   }
   const { kind, cwd } = manifest
   if (kind !== 'service') throw invalid('only a service or a site can be uploaded file by file')

@@ -1,6 +1,6 @@
 /** The encrypted values in commands. */
 
-import type { Command } from '../commands.ts'
+import { type Command, mapSteps } from '../commands.ts'
 import type { Rows } from '../rows.ts'
 import { offsiteRowId } from './offsite.ts'
 import { isSealedBefore, type SealedTable, type SealedValue } from './sealed.ts'
@@ -27,6 +27,9 @@ export function mapSealed(
   const at = (table: SealedTable, sealed: string, ...key: string[]) =>
     replace({ table, key, sealed })
   switch (command.type) {
+    case 'batch':
+      if (!command.commands.some(({ type }) => type === 'secrets.update')) return undefined
+      return mapSteps(command, step => mapSealed(step, replace) ?? step)
     case 'secrets.update':
     case 'secrets.prepare': {
       const { appId, fnId } = command

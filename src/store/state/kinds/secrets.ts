@@ -1,12 +1,13 @@
 /** Environment variables that cannot be read back. Commands and rows hold them encrypted. */
 
 import * as is from '../../../base/shape.ts'
-import type { App } from '../../../model/objects.ts'
+import { type App, type Fn, fnShape } from '../../../model/objects.ts'
 import type { Applied } from '../applied.ts'
 import { columnsOf } from '../columns.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { conflict, done, rule } from '../kind.ts'
 import type { Rows, Tx } from '../rows.ts'
+import { clusterVersionOf } from '../rows.ts'
 import { findApp, touchApp } from './apps.ts'
 import { findFn } from './fns.ts'
 import {
@@ -33,6 +34,20 @@ const rowShape = {
   updatedMs: is.count,
 }
 
+/**
+ * A function as a deploy will store it. Its trial start and its release command come before that,
+ * and so get the function's own secrets from here if the deploy changes them.
+ */
+export type PlannedFn = Fn & { readonly plannedSecrets?: readonly Secret[] | undefined }
+export const isPlannedFn = is.object({
+  ...fnShape,
+  plannedSecrets: is.optional(is.array(is.object(rowShape))),
+})
+
+/** From this command version on, a batch can change secrets, and a whole env file fits a scope. */
+export const deployedSecretsSince = 10
+
+export type SecretsCommand = SecretsUpdate & { readonly type: 'secrets.update' }
 type SecretsUpdate = is.Fields<typeof updateShape>
 const updateShape = {
   ...scopeShape,
@@ -49,7 +64,8 @@ const pendingUpdateShape = { ...updateShape, ...pendingFnShape }
 const pendingFnsMax = 100
 
 /** Per scope. Those of an app and a function together fit into the environment of a program. */
-const secretsMax = 100
+const secretsMax = 500
+const earlierSecretsMax = 100
 const sealedLengthMax = 512 * 1024
 
 const tables = `
@@ -118,7 +134,8 @@ function writeSecrets(tx: Tx, app: App, command: SecretsUpdate): Applied {
   for (const name of new Set(unset)) if (!after.delete(name)) return conflict('secret-not-found')
   for (const [name, sealed] of Object.entries(set)) after.set(name, sealed)
   const length = [...after.values()].reduce((sum, sealed) => sum + sealed.length, 0)
-  if (after.size > secretsMax || length > sealedLengthMax) return conflict('secrets-too-many')
+  const countMax = clusterVersionOf(tx) >= deployedSecretsSince ? secretsMax : earlierSecretsMax
+  if (after.size > countMax || length > sealedLengthMax) return conflict('secrets-too-many')
   for (const name of unset) {
     tx.run('DELETE FROM secrets WHERE app_id = ? AND fn_id = ? AND name = ?', appId, fnId, name)
   }

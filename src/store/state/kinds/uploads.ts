@@ -4,7 +4,7 @@ import * as is from '../../../base/shape.ts'
 import { columnsOf } from '../columns.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { done, rule } from '../kind.ts'
-import { bundleOfFnSql, bundleOfVersionSql } from '../references.ts'
+import { referencesSql } from '../references.ts'
 import { type Rows, text } from '../rows.ts'
 
 /** `app` is the app's name. */
@@ -32,13 +32,8 @@ const rules = {
 const queries = (rows: Rows) => ({
   /** The hashes of the bundles that the app runs, keeps as a version, or has uploaded. */
   bundlesOfApp(name: string): Set<string> {
-    const sql = `WITH own AS (
-        SELECT id, ${bundleOfFnSql} AS bundle FROM fns
-        WHERE app_id = (SELECT id FROM apps WHERE name = ?1))
-      SELECT substr(bundle, 8) AS hash FROM (
-        SELECT bundle FROM own
-        UNION SELECT ${bundleOfVersionSql} FROM own JOIN versions ON fn_id = own.id
-      ) WHERE bundle NOT NULL
+    const sql = `SELECT substr(bundle, 8) AS hash FROM ${referencesSql} WHERE bundle NOT NULL
+        AND fn_id IN (SELECT id FROM fns WHERE app_id = (SELECT id FROM apps WHERE name = ?1))
       UNION SELECT hash FROM uploads WHERE app = ?1`
     return new Set(rows.all(sql, name).map(row => text(row, 'hash')))
   },

@@ -88,6 +88,18 @@ const versionedAnnotations: ReadonlySet<string> = new Set([
   'fnd.io/layers',
   'fnd.io/port',
   'fnd-deploy/build',
+  // No command before version 10 has these.
+  'fnd.io/args',
+  'fnd.io/entrypoint-args',
+  'fnd.io/files',
+  'fnd.io/health-command',
+  'fnd.io/limit-memory',
+  'fnd.io/port-variable',
+  'fnd.io/secret-files',
+  'fnd.io/stop-signal',
+  'fnd.io/tmpfs',
+  'fnd.io/user',
+  'fnd.io/working-dir',
 ])
 
 const since = 4

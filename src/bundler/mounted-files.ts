@@ -1,0 +1,132 @@
+/** Packs the files and folders that a project mounts in the containers of a service. */
+import {
+  existsSync,
+  lstatSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  realpathSync,
+  type Stats,
+} from 'node:fs'
+import { basename, join, posix } from 'node:path'
+import ignore from 'ignore'
+import { CliError } from '../base/cli-error.ts'
+import { isMountTarget } from '../model/container-setting-types.ts'
+import {
+  bundlePathOf,
+  type FileMount,
+  type FilesManifest,
+  fileMountsMax,
+} from '../model/images/mounted-files.ts'
+import { isLinkInside, isSystemPath } from '../model/manifests/manifest.ts'
+import type { BundleContent, BundleFile, BundleLink } from './bundle.ts'
+import { isFileManagerData, slashed } from './platform.ts'
+import { isExecutableAt } from './script.ts'
+
+export interface MountSource extends FileMount {
+  /** An absolute path, or the content of a file. */
+  readonly source: string | Uint8Array
+}
+
+export type MountedFiles = BundleContent<FilesManifest>
+
+interface Listing {
+  readonly files: BundleFile[]
+  readonly links: BundleLink[]
+  readonly dirs: string[]
+  readonly inputs: string[]
+  readonly notes: string[]
+}
+
+/**
+ * `otherTargets` are the container's other mounts. What they hide of a folder is left out, because
+ * it may be the live data of a volume. Throws `CliError`.
+ */
+export function packMountedFiles(
+  given: readonly MountSource[],
+  otherTargets: readonly string[],
+): MountedFiles {
+  // Another order in the project file must not restart the service.
+  const sources = given.toSorted((a, b) => (a.target < b.target ? -1 : 1))
+  const targets = [...sources.map(({ target }) => target), ...otherTargets]
+  checkTargets(sources, targets)
+  const listing: Listing = { files: [], links: [], dirs: [], inputs: [], notes: [] }
+  for (const [index, { source, target }] of sources.entries()) {
+    const path = bundlePathOf({ target }, index)
+    if (typeof source !== 'string') {
+      listing.files.push({ path, content: source, isExecutable: false })
+      continue
+    }
+    try {
+      const hidden = targets.filter(one => one.startsWith(`${target}/`))
+      const below = hidden.map(one => posix.relative(target, one))
+      addSource(listing, realpathSync(source), path, below)
+    } catch (cause) {
+      if (cause instanceof CliError) throw cause
+      const reason = existsSync(source) ? (cause as Error).message : 'it does not exist'
+      throw new CliError('usage', `cannot read ${source} for ${target}: ${reason}`, { cause })
+    }
+  }
+  const mounts = sources.map(({ target, isReadOnly }) => ({ target, isReadOnly }))
+  return { ...listing, manifest: { version: 1, kind: 'files', mounts } }
+}
+
+function checkTargets(sources: readonly FileMount[], targets: readonly string[]): void {
+  if (sources.length > fileMountsMax)
+    throw new CliError('usage', `a service can mount at most ${fileMountsMax} files and folders`)
+  for (const { target } of sources) {
+    if (!isMountTarget(target)) {
+      throw new CliError('usage', `nothing can be mounted at ${target}`, {
+        hint: 'use an absolute path outside /proc, /sys and /dev, without a comma or a colon',
+      })
+    }
+    if (targets.indexOf(target) !== targets.lastIndexOf(target))
+      throw new CliError('usage', `two things are mounted at ${target}; remove one`)
+  }
+}
+
+function addSource(listing: Listing, root: string, at: string, hidden: readonly string[]): void {
+  const rulesFile = join(root, '.fndignore')
+  const rules = ignore().add('.git')
+  if (existsSync(rulesFile)) rules.add(readFileSync(rulesFile, 'utf8'))
+  const visit = (below: string): void => {
+    const [file, path] = [join(root, below), posix.join(at, below)]
+    const stat = lstatSync(file)
+    // An empty mount point stays, because none can be created in a read-only folder.
+    if (hidden.includes(below)) {
+      if (stat.isDirectory()) listing.dirs.push(path)
+      else if (stat.isFile())
+        listing.files.push({ path, content: Buffer.of(), isExecutable: false })
+    } else if (stat.isDirectory()) {
+      listing.dirs.push(path)
+      for (const entry of readdirSync(file, { withFileTypes: true })) {
+        const inner = posix.join(below, entry.name)
+        const isIgnored = rules.ignores(entry.isDirectory() ? `${inner}/` : inner)
+        if (!isIgnored && !isFileManagerData(entry.name)) visit(inner)
+      }
+    } else if (stat.isSymbolicLink()) {
+      listing.links.push({ path, target: linkTargetOf(file, below, rulesFile) })
+    } else if (stat.isFile()) {
+      addFile(listing, file, path, stat)
+    } else {
+      throw new CliError('usage', `${file} is a socket, a pipe or a device, and cannot be uploaded`)
+    }
+  }
+  visit('')
+}
+
+function addFile(listing: Listing, file: string, path: string, stat: Stats): void {
+  const isExecutable = isExecutableAt(file, stat.mode & 0o100)
+  listing.files.push({ path, content: { file, bytes: stat.size, stat }, isExecutable })
+  listing.inputs.push(file)
+  if (basename(file) === '.env')
+    listing.notes.push(`warning: ${file} is uploaded as a file, and is not encrypted like a secret`)
+}
+
+function linkTargetOf(file: string, below: string, rulesFile: string): string {
+  const target = slashed(readlinkSync(file))
+  if (isLinkInside(below, target) || isSystemPath(target)) return target
+  throw new CliError('usage', `${file} links to ${target}, which is outside the mounted folder`, {
+    hint: `replace the link with a relative one or a copy, or name it in ${rulesFile}`,
+  })
+}

@@ -1,0 +1,34 @@
+/** Reads what the field `files` of a service names. */
+import { posix, resolve } from 'node:path'
+import { CliError } from '../../base/cli-error.ts'
+import {
+  type MountedFiles,
+  type MountSource,
+  packMountedFiles,
+} from '../../bundler/mounted-files.ts'
+import { namedMounts } from '../../model/container-setting-types.ts'
+import type { FileField } from './format.ts'
+import type { ProjectFn } from './load.ts'
+
+/** Undefined if it mounts none. Throws `CliError`. */
+export function mountedFilesOf({ dir, fields }: ProjectFn): MountedFiles | undefined {
+  const { files = [], volumes = '', tmpfs = '', named_volumes = '', secret_files = {} } = fields
+  if (files.length === 0) return undefined
+  const otherTargets = [
+    ...`${volumes},${tmpfs}`.split(','),
+    ...(namedMounts.read(named_volumes) ?? []).map(({ target }) => target),
+    ...Object.keys(secret_files),
+  ]
+  const sources = files.map(one => sourceOf(dir, one))
+  return packMountedFiles(sources, otherTargets)
+}
+
+function sourceOf(dir: string, { source, content, target, read_only }: FileField): MountSource {
+  if ((source === undefined) === (content === undefined))
+    throw new CliError('usage', `the file at ${target} needs either source or content`)
+  return {
+    source: source === undefined ? Buffer.from(content ?? '') : resolve(dir, source),
+    target: posix.normalize(target).replace(/(?<=.)\/$/, ''),
+    isReadOnly: read_only === true,
+  }
+}

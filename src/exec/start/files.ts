@@ -1,0 +1,52 @@
+/** The steps that give a container the files of its project, and secrets as files. */
+import { FndError } from '../../base/errors.ts'
+import { shellWord } from '../../base/shell-word.ts'
+import type { Bundle } from '../../store/bundles/bundles.ts'
+import type { FnSpec } from '../driver.ts'
+import type { Step } from './starter.ts'
+
+export interface FileSource {
+  /** Fetches the bundle from another node if necessary, and verifies it. */
+  ensure(hash: string): Promise<Bundle>
+  readonly trees: { copy(hash: string, target: string): Promise<void> }
+}
+
+function containerSettingsOf({ isService, image, service }: FnSpec): FnSpec['service'] {
+  return isService && !image.startsWith('bundle:') ? service : undefined
+}
+
+export function fetchFiles(bundles: FileSource): Step {
+  return {
+    isWait: true,
+    async run(spec) {
+      const hash = containerSettingsOf(spec)?.files
+      if (hash === undefined) return spec
+      const { manifest } = await bundles.ensure(hash)
+      if (manifest.kind !== 'files') throw refusal(`the bundle ${hash} has no files to mount`)
+      const copyTo = (dir: string) => bundles.trees.copy(hash, dir)
+      return { ...spec, files: { mounts: manifest.mounts, copyTo } }
+    },
+  }
+}
+
+/** The daemon stores variables on its disk, so a secret that is a file is no variable. */
+export const moveSecretsToFiles: Step = {
+  run(spec) {
+    const wanted = Object.entries(containerSettingsOf(spec)?.secretFiles ?? {})
+    if (wanted.length === 0) return spec
+    const secretFiles = wanted.sort().map(([target, name]) => {
+      if (spec.secrets?.some(one => one.name === name))
+        return { target, value: spec.env[name] ?? '' }
+      const command = `fnd secrets set ${shellWord(`${spec.appName}/${spec.fnName}`)} ${name}`
+      throw refusal(`the secret for its file ${target} is missing; set it with: ${command}`)
+    })
+    const names = new Set(wanted.map(([, name]) => name))
+    const env = Object.fromEntries(Object.entries(spec.env).filter(([name]) => !names.has(name)))
+    return { ...spec, env, secretFiles }
+  },
+}
+
+function refusal(reason: string): FndError {
+  const failure = { cause: 'refused', reason, output: '' } as const
+  return new FndError('init-failed', { detail: reason, failure })
+}

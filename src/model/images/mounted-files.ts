@@ -1,0 +1,27 @@
+/** The files of a project that the containers of a service get, beside their image. Pure. */
+import { posix } from 'node:path'
+import * as is from '../../base/shape.ts'
+import { isMountTarget } from '../container-setting-types.ts'
+
+export const filesSetting = 'fnd.io/files'
+export const fileMountsMax = 100
+
+export type FileMount = is.Infer<typeof isFileMount>
+const isFileMount = is.object({ target: is.where(is.text, isMountTarget), isReadOnly: is.boolean })
+
+export const areFileMounts = is.where(is.array(isFileMount), all => all.length <= fileMountsMax)
+
+/** The manifest of the bundle that `fnd.io/files` names. */
+export interface FilesManifest {
+  readonly version: 1
+  readonly kind: 'files'
+  readonly mounts: readonly FileMount[]
+}
+
+/**
+ * Where the bundle has the file or folder of a mount. Each has a parent of its own, so that what a
+ * container writes to it can be measured, and reported under the name that the container sees.
+ */
+export function bundlePathOf({ target }: Pick<FileMount, 'target'>, index: number): string {
+  return `${index}/${posix.basename(target)}`
+}

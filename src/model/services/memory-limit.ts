@@ -1,0 +1,16 @@
+/** Whether the kernel holds a service to its `memory`. Pure. */
+import { annotationKeyOf, functionSettings } from '../function-settings.ts'
+import { imageServiceOf } from '../images/service.ts'
+import { quotaMbOf } from '../memory-quota.ts'
+import type { App, Fn } from '../objects.ts'
+
+const limitSetting = annotationKeyOf(functionSettings.service.limitsMemory)
+
+export function asksForNoMemoryLimit(fn: Fn): boolean {
+  return fn.annotations[limitSetting] === 'false' && imageServiceOf(fn) !== undefined
+}
+
+/** A quota is a sum of limits, so within one every service keeps its limit. */
+export function hasNoMemoryLimit(app: App, fn: Fn): boolean {
+  return asksForNoMemoryLimit(fn) && !Number.isFinite(quotaMbOf(app))
+}
