@@ -201,11 +201,16 @@ export class Runner {
 
   /** Those of the spec's instance that is ready, if there is one. */
   tcpPortsOf(key: string): TcpPorts | undefined {
+    return this.allTcpPortsOf(key)[0]
+  }
+
+  allTcpPortsOf(key: string): TcpPorts[] {
+    const found: TcpPorts[] = []
     for (const { spec, instance, isStopping } of this.#lifecycle.running.values()) {
       if (spec.key !== key || isStopping) continue
-      if (instance?.tcp?.stopping.aborted === false) return instance.tcp
+      if (instance?.tcp?.stopping.aborted === false) found.push(instance.tcp)
     }
-    return undefined
+    return found
   }
 
   /** Registers a spec and starts its `instancesMin`, or applies new limits to a known key. */

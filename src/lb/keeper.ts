@@ -18,5 +18,7 @@ export function keeperOf(nodes: readonly NodeCandidate[]): NodeCandidate | undef
 /** No call starts a service with private ports, so it is kept even if all nodes are drained. */
 export function soleKeeperOf(nodes: readonly NodeCandidate[]): NodeCandidate | undefined {
   const drained = nodes.filter(({ exclusion }) => exclusion === 'draining')
-  return keeperOf(nodes) ?? drained.find(runsInstances) ?? drained[0]
+  // During a hand-off, the old instance serves for as long as the new one starts.
+  const serving = nodes.find(one => takesCalls(one) && one.free + one.running > 0)
+  return serving ?? keeperOf(nodes) ?? drained.find(runsInstances) ?? drained[0]
 }

@@ -29,6 +29,12 @@ export function hasPrivatePorts(fn: Pick<Fn, 'annotations'>): boolean {
   return hasTcpPorts(fn) || opensAnyPort(fn)
 }
 
+/** How many instances a service with private ports runs. */
+export function instanceCountOf(fn: Pick<Fn, 'annotations'>): number {
+  const { instanceCount } = functionSettings.service
+  return (opensAnyPort(fn) && readSettings({ instanceCount }, fn.annotations).instanceCount) || 1
+}
+
 /** Only declared ports have private addresses, and make a service a server in the start order. */
 export function hasTcpPorts({ annotations }: Pick<Fn, 'annotations'>): boolean {
   return annotations[tcpSetting] !== undefined
@@ -39,11 +45,24 @@ export function tcpPortsOf(fn: Pick<Fn, 'annotations'> | undefined): readonly nu
   return readSettings(functionSettings.service, fn.annotations).tcpPorts ?? []
 }
 
-/** During a rollout, either version counts. */
-export function tcpPortsOfRoute(route: {
+interface Versions {
   readonly fn: Fn
   readonly rollout?: { readonly previous: Pick<Fn, 'annotations'> | undefined } | undefined
-}): number[] {
+}
+
+/** During a rollout, the version that still serves decides. */
+export function opensAnyPortOnRoute({ fn, rollout }: Versions): boolean {
+  return opensAnyPort(rollout?.previous ?? fn)
+}
+
+/** The further names of an image's service. */
+export function aliasesOf({ annotations }: Pick<Fn, 'annotations'>): readonly string[] {
+  const { aliases } = functionSettings.service
+  return (commandsSetting in annotations && readSettings({ aliases }, annotations).aliases) || []
+}
+
+/** During a rollout, either version counts. */
+export function tcpPortsOfRoute(route: Versions): number[] {
   return [...new Set([...tcpPortsOf(route.fn), ...tcpPortsOf(route.rollout?.previous)])]
 }
 

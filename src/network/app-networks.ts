@@ -18,10 +18,10 @@ import { readOrEmpty } from '../linux/own-cgroups.ts'
 import { appNetworkOf } from '../model/app-network.ts'
 import type { Warning } from '../model/health.ts'
 import { privateAddressOf, tcpPortsOfRoute } from '../model/private-ports.ts'
-import type { LazyPorts } from '../ports/lazy-ports.ts'
+import { isAnyPortInstance, type LazyPorts } from '../ports/lazy-ports.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { Firewall, type FirewallDeps } from './firewall.ts'
-import { type AppView, LocalApp } from './local-app.ts'
+import { type AppView, LocalApp, type LocalAppDeps } from './local-app.ts'
 import type { NamedPort, PortListener } from './named-ports.ts'
 import { refusalOf } from './open-table.ts'
 import { type HostSet, labelOf } from './rulesets.ts'
@@ -103,6 +103,12 @@ export class AppNetworks implements Disposable {
     return planned
   }
 
+  /** For a deploy in several requests: the names of all its services. */
+  announceNames(appId: string, names: readonly string[]): void {
+    this.names.announce(appId, names)
+    this.#updateSoon([appId])
+  }
+
   [Symbol.dispose](): void {
     this.#isClosed = true
     this.#cancelRetry?.()
@@ -111,12 +117,15 @@ export class AppNetworks implements Disposable {
     this.firewall[Symbol.dispose]()
   }
 
-  #addContainer(spec: FnSpec, network: ContainerNetwork | string): Disposable {
+  #addContainer(spec: StartSpec, network: ContainerNetwork | string): Disposable {
     if (typeof network === 'string') return this.firewall.addContainerGap('containers', network)
     using resources = new DisposableStack()
     resources.use(this.#deps.ports.addContainer(spec, network))
     try {
-      const { whyNoNames } = resources.use(this.#appOf(spec)?.addContainer(network)) ?? {}
+      const { whyNoNames } =
+        resources.use(
+          this.#appOf(spec)?.addContainer(network, isAnyPortInstance(spec) ? spec.fnId : undefined),
+        ) ?? {}
       if (whyNoNames) resources.use(this.firewall.addContainerGap('names', whyNoNames))
     } catch (cause) {
       resources.use(this.firewall.addContainerGap('containers', refusalOf(cause)))
@@ -131,13 +140,14 @@ export class AppNetworks implements Disposable {
     if (table === undefined) return undefined
     this.#readHosts()
     const view = this.#viewOf(appId, appName)
-    const deps = {
+    const deps: LocalAppDeps = {
       appId,
       table,
       clock: cluster.clock,
       foreignTtl: this.firewall.foreignTtl,
       hostsFile: join(config.dataDir, 'run', `hosts-${Bun.hash(appId).toString(16)}`),
-      listen: (port: NamedPort) => this.#listen(appId, port),
+      listen: port => this.#listen(appId, port),
+      isOpen: target => this.#deps.ports.isOpen(target),
       onEmpty: () => this.#updateSoon([appId]),
       onFailure: () => this.#retryLater(),
     }
@@ -150,7 +160,7 @@ export class AppNetworks implements Disposable {
   #viewOf(appId: string, appName: string): AppView {
     const admitting = [...this.#isolated].filter(([, { allowFrom }]) => allowFrom.includes(appName))
     const admittedBy = admitting.map(([id]) => id)
-    return { appName, admittedBy, ports: this.names.portsOf(appId), hosts: this.#hosts }
+    return { appName, admittedBy, names: this.names.namesOf(appId), hosts: this.#hosts }
   }
 
   #listen(appId: string, { name, host, port, protocol }: NamedPort): PortListener {
@@ -209,6 +219,7 @@ export class AppNetworks implements Disposable {
   }
 
   #update(appId: string): void {
+    this.names.forgetAnnounced(appId)
     this.#updateIsolation(appId)
     const app = this.#apps.get(appId)
     if (app?.isEmpty && this.#deps.cluster.store.routes.fnsOfApp(appId).length === 0) {

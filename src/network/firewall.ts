@@ -9,6 +9,7 @@ import type { Table } from '../linux/nftables/table.ts'
 import type { FirewallGaps } from '../model/firewall-gaps.ts'
 import { defaultTtl } from './host-routes.ts'
 import { type OpenedTable, openTable, refusalOf } from './open-table.ts'
+import { whyNoGate } from './port-gate.ts'
 import { type HostSet, hostTable } from './rulesets.ts'
 
 export interface FirewallDeps {
@@ -31,6 +32,7 @@ export class Firewall implements Disposable {
   #opened: OpenedTable<HostSet> | string | undefined
   readonly #containerGaps = new Set<{ readonly kind: ContainerGap; readonly reason: string }>()
   readonly #logged = new Set<string>()
+  #allowsGate = false
 
   constructor(deps: FirewallDeps) {
     this.#deps = deps
@@ -59,6 +61,14 @@ export class Firewall implements Disposable {
     const gap = { kind, reason }
     this.#containerGaps.add(gap)
     return { [Symbol.dispose]: () => void this.#containerGaps.delete(gap) }
+  }
+
+  /** A failure is tried again, because the operator may have loaded the modules since. */
+  whyNoGate(): string | undefined {
+    if (this.#allowsGate || !this.mayExist()) return undefined
+    const reason = whyNoGate()
+    this.#allowsGate = reason === undefined
+    return reason
   }
 
   gaps(): FirewallGaps {

@@ -1,25 +1,22 @@
 /** The processes and containers of one app on this node, with their rules and their hosts files. */
 import { rmSync } from 'node:fs'
 import { FndError } from '../base/errors.ts'
-import type { Clock } from '../base/time/clock.ts'
 import type { ContainerNetwork, NetworkedProcess } from '../exec/network.ts'
 import { isSystemError } from '../linux/errors.ts'
 import type { Element } from '../linux/nftables/messages.ts'
 import type { Table } from '../linux/nftables/table.ts'
 import { sourceAddressFor } from './host-routes.ts'
 import { updateContainerHosts, withNames, writeHostsFile } from './hosts-file.ts'
-import { type NamedPort, NamedPorts, type PortListener } from './named-ports.ts'
+import { NamedPorts, type NamedPortsDeps, type ServiceName } from './named-ports.ts'
 import { type OpenedTable, openTable } from './open-table.ts'
 import { type ContainerSet, containerTable, type HostSet, labelOf } from './rulesets.ts'
 
-export interface LocalAppDeps {
+export interface LocalAppDeps extends Pick<NamedPortsDeps, 'clock' | 'listen' | 'isOpen'> {
   readonly appId: string
-  readonly clock: Clock
   readonly table: Table<HostSet>
   readonly foreignTtl: number
   /** Where the hosts file of its processes is written. */
   readonly hostsFile: string
-  readonly listen: (port: NamedPort) => PortListener
   readonly onEmpty: () => void
   readonly onFailure: () => void
 }
@@ -27,7 +24,7 @@ export interface LocalAppDeps {
 /** What the instances of the app should see. */
 export interface AppView {
   readonly appName: string
-  readonly ports: readonly NamedPort[]
+  readonly names: readonly ServiceName[]
   /** The ids of the isolated apps that admit this one. */
   readonly admittedBy: readonly string[]
   /** The text of the host's /etc/hosts. */
@@ -38,8 +35,9 @@ interface LocalContainer {
   readonly network: ContainerNetwork
   readonly table: Table<ContainerSet>
   readonly ports: NamedPorts
+  readonly instanceOf: string | undefined
   /** What its hosts file has. A retry for one container then costs nothing for the others. */
-  written?: readonly NamedPort[] | undefined
+  written?: readonly ServiceName[] | undefined
 }
 
 export class LocalApp implements Disposable {
@@ -79,14 +77,14 @@ export class LocalApp implements Disposable {
 
   /** Throws a system error. */
   addProcess(uid: number): NetworkedProcess {
-    const { table, clock, listen, hostsFile } = this.#deps
+    const { table, hostsFile } = this.#deps
     using adding = new DisposableStack()
     const process = { uid }
     this.#processes.add(process)
     adding.defer(() => this.#remove(this.#processes, process))
     this.#admit(process)
     if (this.#hostPorts === undefined) {
-      this.#hostPorts = new NamedPorts(table, clock, listen)
+      this.#hostPorts = this.#namedPortsIn(table, run => run())
       this.#updateHostNames()
     }
     const resources = adding.move()
@@ -100,16 +98,19 @@ export class LocalApp implements Disposable {
     }
   }
 
-  /** Throws a system error. */
-  addContainer(network: ContainerNetwork): Disposable & Pick<OpenedTable<string>, 'whyNoNames'> {
-    const { clock, listen, foreignTtl } = this.#deps
+  /** `instanceOf` is the id of its function, for an instance with `any-port`. Throws a system error. */
+  addContainer(
+    network: ContainerNetwork,
+    instanceOf?: string,
+  ): Disposable & Pick<OpenedTable<string>, 'whyNoNames'> {
+    const { foreignTtl } = this.#deps
     const { address } = network
     const host = address && sourceAddressFor(address)
     const { table, whyNoNames } = network.enter(() =>
       openTable(redirect => containerTable(host, foreignTtl, redirect)),
     )
-    const ports = new NamedPorts(table, clock, port => network.enter(() => listen(port)))
-    const container = { network, table, ports }
+    const ports = this.#namedPortsIn(table, run => network.enter(run))
+    const container = { network, table, ports, instanceOf }
     using resources = new DisposableStack()
     this.#containers.add(container)
     resources.defer(() => {
@@ -133,6 +134,10 @@ export class LocalApp implements Disposable {
     this.#hostPorts?.[Symbol.dispose]()
     this.#deps.table.assign(this, [])
     rmSync(this.#deps.hostsFile, { force: true })
+  }
+
+  #namedPortsIn(table: NamedPortsDeps['table'], enter: NamedPortsDeps['enter']): NamedPorts {
+    return new NamedPorts({ ...this.#deps, table, enter, attempt: step => this.#attempt(step) })
   }
 
   #remove<T extends object>(members: Set<T>, member: T): void {
@@ -160,27 +165,33 @@ export class LocalApp implements Disposable {
   #updateHostNames(): void {
     if (this.#hostPorts === undefined) return
     const { table, hostsFile } = this.#deps
-    const { ports, hosts } = this.#view
+    const { names, hosts } = this.#view
     this.#attempt(() => {
       table.assign(
         this,
-        ports.map(({ host }) => ({ set: 'address_labels', key: [host], value: this.#label })),
+        names.map(({ host }) => ({ set: 'address_labels', key: [host], value: this.#label })),
       )
-      this.#hostPorts?.update(ports)
+      this.#hostPorts?.update(names)
       writeHostsFile(hostsFile, withNames(hosts, this.#addresses()))
       this.#hasHostsFile = true
     })
+    this.#attempt(() => this.#hostPorts?.updateGate())
   }
 
   #updateContainerNames(container: LocalContainer): void {
+    this.#writeContainerNames(container)
+    this.#attempt(() => container.ports.updateGate())
+  }
+
+  #writeContainerNames(container: LocalContainer): void {
     const { network, ports, written } = container
-    if (Bun.deepEquals(written, this.#view.ports)) return
+    if (Bun.deepEquals(written, this.#view.names)) return
     this.#attempt(() => {
       container.written = undefined
-      ports.update(this.#view.ports)
+      ports.update(this.#view.names)
       try {
-        if (network.hostsFile) updateContainerHosts(network.hostsFile, this.#addresses())
-        container.written = this.#view.ports
+        if (network.hostsFile) updateContainerHosts(network.hostsFile, this.#addresses(container))
+        container.written = this.#view.names
       } catch (cause) {
         // The container has exited, and is about to be removed.
         if (!['ENOENT', 'ESRCH'].includes(Object(cause).code)) throw cause
@@ -188,8 +199,11 @@ export class LocalApp implements Disposable {
     })
   }
 
-  #addresses(): Map<string, string> {
-    return new Map(this.#view.ports.map(({ name, host }) => [name, host]))
+  /** An instance's own names lead to its container, so that it can bind to them, as with Docker. */
+  #addresses({ instanceOf, network }: Partial<LocalContainer> = {}): Map<string, string> {
+    const addressOf = ({ host, anyPortOf }: ServiceName) =>
+      (anyPortOf !== undefined && anyPortOf === instanceOf && network?.address) || host
+    return new Map(this.#view.names.map(one => [one.name, addressOf(one)]))
   }
 
   /** An instance must also start on a full disk, and one failure must not stop the other steps. */

@@ -1,6 +1,9 @@
 /** Makes the ports of an app's service names work in one network: the host's or a container's. */
+import { FndError } from '../base/errors.ts'
+import { type Address, formatAddress } from '../base/parse/address.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { Element } from '../linux/nftables/messages.ts'
+import { gateRefusalOf, PortGate } from './port-gate.ts'
 import type { NameSet } from './rulesets.ts'
 
 export interface NamedPort {
@@ -12,8 +15,28 @@ export interface NamedPort {
   readonly protocol: 'tcp' | 'http'
 }
 
+export interface ServiceName extends Pick<NamedPort, 'name' | 'host'> {
+  /** These are opened in advance. */
+  readonly ports: readonly Pick<NamedPort, 'port' | 'protocol'>[]
+  /** The id of its function, if that has `any-port`. Its other ports are opened on demand. */
+  readonly anyPortOf?: string | undefined
+}
+
+export interface NamedPortsDeps {
+  readonly table: NameTable
+  readonly clock: Clock
+  /** Opens a free port at the address of the name. */
+  readonly listen: (port: NamedPort) => PortListener
+  readonly isOpen: (target: { fnId: string; port: number }) => Promise<boolean>
+  /** Runs a function in the network. */
+  readonly enter: <T>(run: () => T) => T
+  /** Runs a step, and reports its `FndError` or system error. */
+  readonly attempt: (step: () => void) => void
+}
+
 export interface PortListener extends Disposable {
   readonly port: number
+  readonly hasClients?: () => boolean
 }
 
 interface NameTable {
@@ -21,7 +44,8 @@ interface NameTable {
 }
 
 interface OpenPort {
-  readonly protocol: NamedPort['protocol']
+  readonly named: NamedPort
+  readonly listener: PortListener
   readonly resources: DisposableStack
   unwantedSinceMs: number | undefined
 }
@@ -31,52 +55,114 @@ interface OpenPort {
  * after this time removes them.
  */
 const lingerMs = 600_000
+/** Each takes a descriptor, and a server may choose a new port for every transfer. */
+const onDemandMax = 256
 
 export class NamedPorts implements Disposable {
-  readonly #table: NameTable
-  readonly #clock: Clock
-  readonly #listen: (port: NamedPort) => PortListener
+  readonly #deps: NamedPortsDeps
   readonly #open = new Map<string, OpenPort>()
+  /** The keys of those that were opened on demand, the least recently used first. */
+  readonly #onDemand = new Set<string>()
+  /** The names with `any-port`, by address. */
+  #gated = new Map<string, ServiceName>()
+  #gate: PortGate | undefined
 
-  /** `listen` opens a free port at the address of the name. */
-  constructor(table: NameTable, clock: Clock, listen: (port: NamedPort) => PortListener) {
-    this.#table = table
-    this.#clock = clock
-    this.#listen = listen
+  constructor(deps: NamedPortsDeps) {
+    this.#deps = deps
   }
 
   /** Throws a system error. The next update then adds what is missing. */
-  update(ports: readonly NamedPort[]): void {
-    const nowMs = this.#clock.monotonicMs()
-    const wanted = new Map(ports.map(one => [`${one.host}:${one.port}`, one]))
+  update(names: readonly ServiceName[]): void {
+    const { clock, table } = this.#deps
+    const nowMs = clock.monotonicMs()
+    const ports = names.flatMap(({ name, host, ports }) =>
+      ports.map(one => ({ name, host, ...one })),
+    )
+    const wanted = new Map(ports.map(one => [formatAddress(one), one]))
+    this.#gated = new Map(names.filter(one => one.anyPortOf).map(one => [one.host, one]))
+    table.assign(
+      this,
+      names.map(({ host }) => ({ set: 'names', key: [host] })),
+    )
     for (const [key, open] of this.#open) {
-      const { protocol } = wanted.get(key) ?? open
-      open.unwantedSinceMs = wanted.has(key) ? undefined : (open.unwantedSinceMs ?? nowMs)
-      if (protocol === open.protocol && nowMs - (open.unwantedSinceMs ?? nowMs) < lingerMs) continue
-      this.#open.delete(key)
-      open.resources.dispose()
+      const { protocol, host } = wanted.get(key) ?? open.named
+      const isWanted = wanted.has(key) || this.#gated.has(host)
+      open.unwantedSinceMs = isWanted ? undefined : (open.unwantedSinceMs ?? nowMs)
+      const hasExpired = nowMs - (open.unwantedSinceMs ?? nowMs) >= lingerMs
+      if (protocol !== open.named.protocol || hasExpired) this.#close(key)
     }
-    for (const [key, port] of wanted) if (!this.#open.has(key)) this.#open.set(key, this.#add(port))
+    for (const [key, port] of wanted) {
+      this.#onDemand.delete(key)
+      if (!this.#open.has(key)) this.#open.set(key, this.#add(port))
+    }
+  }
+
+  /** Follows `update`. Without it, the declared ports work. Throws `FndError` or a system error. */
+  updateGate(): void {
+    try {
+      if (this.#gated.size > 0)
+        this.#gate ??= this.#deps.enter(() => new PortGate(address => this.#admit(address)))
+    } catch (cause) {
+      throw new FndError('private-port-unavailable', { detail: gateRefusalOf(cause) })
+    }
+    this.#gate?.update(this.#gated.keys())
   }
 
   [Symbol.dispose](): void {
-    for (const { resources } of this.#open.values()) resources.dispose()
-    this.#open.clear()
+    this.#gated.clear()
+    this.#gate?.[Symbol.dispose]()
+    for (const key of this.#open.keys()) this.#close(key)
+    this.#deps.table.assign(this, [])
+  }
+
+  async #admit({ host, port }: Address): Promise<boolean> {
+    const { name = '', anyPortOf: fnId } = this.#gated.get(host) ?? {}
+    if (fnId === undefined || port === 0) return false
+    // The network may be gone after the wait.
+    if (!(await this.#deps.isOpen({ fnId, port })) || !this.#gated.has(host)) return false
+    const key = formatAddress({ host, port })
+    if (this.#onDemand.delete(key)) this.#onDemand.add(key)
+    if (this.#open.get(key)?.named.protocol === 'tcp') return true
+    this.#deps.attempt(() => {
+      this.#close(key)
+      this.#makeRoom()
+      this.#open.set(key, this.#add({ name, host, port, protocol: 'tcp' }))
+      this.#onDemand.add(key)
+    })
+    return this.#open.has(key)
+  }
+
+  #makeRoom(): void {
+    if (this.#onDemand.size < onDemandMax) return
+    const unused = this.#onDemand
+      .values()
+      .find(key => !this.#open.get(key)?.listener.hasClients?.())
+    if (unused !== undefined) return this.#close(unused)
+    const detail = `an instance is connected to ${onDemandMax} different ports, which is the limit`
+    throw new FndError('private-port-unavailable', { detail })
+  }
+
+  #close(key: string): void {
+    const open = this.#open.get(key)
+    this.#open.delete(key)
+    this.#onDemand.delete(key)
+    open?.resources.dispose()
   }
 
   #add(named: NamedPort): OpenPort {
-    const { host, port, protocol } = named
+    const { table, enter, listen } = this.#deps
+    const { host, port } = named
     using resources = new DisposableStack()
     const [guard, redirect] = [{}, {}]
     // The address is closed to others for as long as fnd listens there.
-    resources.defer(() => this.#table.assign(guard, []))
-    this.#table.assign(guard, [{ set: 'names', key: [host] }])
-    const listener = resources.use(this.#listen(named))
-    resources.defer(() => this.#table.assign(redirect, []))
-    this.#table.assign(redirect, [
+    resources.defer(() => table.assign(guard, []))
+    table.assign(guard, [{ set: 'names', key: [host] }])
+    const listener = resources.use(enter(() => listen(named)))
+    resources.defer(() => table.assign(redirect, []))
+    table.assign(redirect, [
       { set: 'from_listener', key: [host, listener.port], value: port },
       { set: 'to_listener', key: [host, port], value: listener.port },
     ])
-    return { protocol, resources: resources.move(), unwantedSinceMs: undefined }
+    return { named, listener, resources: resources.move(), unwantedSinceMs: undefined }
   }
 }

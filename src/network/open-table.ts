@@ -38,6 +38,6 @@ export function refusalOf(cause: unknown): string {
   return `the kernel refuses fnd's rules, which need Linux 5.13 with nftables; ${cause.message}`
 }
 
-function isLasting(cause: unknown): cause is SyscallError {
+export function isLasting(cause: unknown): cause is SyscallError {
   return cause instanceof SyscallError && !shortages.includes(cause.errno)
 }

@@ -15,6 +15,7 @@ import {
   accept,
   differs,
   drop,
+  enqueue,
   equals,
   fields,
   hasBits,
@@ -22,6 +23,7 @@ import {
   isInMap,
   isNotIn,
   jump,
+  type QueueModule,
   type Rule,
   resetConnection,
   setFromMap,
@@ -124,6 +126,25 @@ function redirectRules(redirect: Redirect): RedirectRules {
     ],
     late: [[isTcpOnIpv4, setFromMap(targets.sourcePort, 'from_listener', source, sourcePort)]],
     chains: {},
+  }
+}
+
+/** fnd gives this mark to a queued packet whose port is closed. */
+export const refusedMark = 0x666e_6400
+
+/** Its chains run before those that redirect, so fnd can add the redirect for a packet that waits. */
+export function gateTable(queue: number, module: QueueModule): TableDefinition<'gated'> {
+  const isGated = [isIpv4, isSyn, isIn('gated', destination)]
+  const before = (steps: number) => ({ ...earlyOutput, priority: earlyOutput.priority - steps })
+  const isRefused = equals(fields.mark, wordBytes(refusedMark))
+  return {
+    name: `fnd-gate-${queue}`,
+    isOwned: true,
+    sets: { gated: { key: ['address'] } },
+    chains: {
+      ask: { hook: before(2), rules: [[...isGated, enqueue(queue, module)]] },
+      refuse: { hook: before(1), rules: [[...isGated, isRefused, resetConnection]] },
+    },
   }
 }
 

@@ -6,15 +6,27 @@ import type { ClusterParts } from '../cluster/parts.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { Specs } from '../exec/specs/specs.ts'
 import { appNetworkOf } from '../model/app-network.ts'
-import { tcpPortsOfRoute } from '../model/private-ports.ts'
+import { aliasesOf, opensAnyPortOnRoute, tcpPortsOfRoute } from '../model/private-ports.ts'
 import { httpPort, serviceNameOf } from '../model/services/names.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { nameAddressOf } from './name-address.ts'
-import type { NamedPort } from './named-ports.ts'
+import type { ServiceName } from './named-ports.ts'
 import type { TakenNames } from './taken-names.ts'
 
 /** A start waits this long for code, and then for DNS. What comes later still takes effect. */
 const waitMsMax = 2000
+/** Each request of a deploy announces its names again. Those of a failed deploy expire. */
+const announcedMsMax = 3_600_000
+
+type Ports = Pick<ServiceName, 'ports' | 'anyPortOf'>
+
+const balancedPort = { port: httpPort, protocol: 'http' } as const
+
+function portsOf(route: FnRoute): Ports {
+  const ports = tcpPortsOfRoute(route).map(port => ({ port, protocol: 'tcp' as const }))
+  if (opensAnyPortOnRoute(route)) return { ports, anyPortOf: route.fn.id }
+  return { ports: ports.some(({ port }) => port === httpPort) ? ports : [...ports, balancedPort] }
+}
 
 export class ServiceNames {
   readonly #cluster: ClusterParts
@@ -24,6 +36,8 @@ export class ServiceNames {
   readonly #addresses = new Map<string, string>()
   readonly #usedAddresses = new Set<string>()
   readonly #planned = new Set<{ readonly appId: string; readonly names: readonly string[] }>()
+  /** By app. */
+  readonly #announced = new Map<string, { names: readonly string[]; readonly atMs: number }>()
 
   constructor(cluster: ClusterParts, specs: Specs, taken: TakenNames) {
     this.#cluster = cluster
@@ -31,7 +45,7 @@ export class ServiceNames {
     this.#taken = taken
   }
 
-  /** By name, oldest first. Of two whose names differ only in case, the older one has it. */
+  /** By name and alias. Of two whose names differ only in case, the older one has it. */
   servicesOf(appId: string): Map<string, FnRoute> {
     const isWeb = (route: FnRoute) =>
       this.#specs.isService(route) && this.#specs.takesRequests(route)
@@ -44,6 +58,9 @@ export class ServiceNames {
       const name = serviceNameOf(route.fn.name)
       if (name !== undefined && !services.has(name)) services.set(name, route)
     }
+    for (const route of routes) {
+      for (const alias of aliasesOf(route.fn)) if (!services.has(alias)) services.set(alias, route)
+    }
     return services
   }
 
@@ -51,8 +68,9 @@ export class ServiceNames {
   finderOf(appId: string, name: string): () => FnRoute | undefined {
     let route: FnRoute | undefined
     return () => {
-      route &&= this.#cluster.store.routes.fnById(route.fn.id)
-      route ??= this.servicesOf(appId).get(name)
+      // After a change, an alias may belong to another service.
+      if (route === undefined || route !== this.#cluster.store.routes.fnById(route.fn.id))
+        route = this.servicesOf(appId).get(name)
       return route
     }
   }
@@ -64,17 +82,30 @@ export class ServiceNames {
     return { [Symbol.dispose]: () => void this.#planned.delete(planned) }
   }
 
-  portsOf(appId: string): NamedPort[] {
+  /** Lets names resolve whose services a later request will store. Their ports are closed. */
+  announce(appId: string, names: readonly string[]): void {
+    this.#announced.set(appId, { names, atMs: this.#cluster.clock.monotonicMs() })
+    for (const id of this.#announced.keys()) this.forgetAnnounced(id)
+  }
+
+  /** Forgets those that have expired or are stored, so that a name goes with its service. */
+  forgetAnnounced(appId: string): void {
+    const announced = this.#announced.get(appId)
+    if (announced === undefined) return
+    const stored = this.servicesOf(appId)
+    announced.names = announced.names.filter(name => !stored.has(name))
+    const hasExpired = this.#cluster.clock.monotonicMs() - announced.atMs > announcedMsMax
+    if (hasExpired || announced.names.length === 0) this.#announced.delete(appId)
+  }
+
+  namesOf(appId: string): ServiceName[] {
     const yields = this.#yieldsToHost(appId)
-    return [...this.#tcpPortsByName(appId)].flatMap(([name, tcp]) => {
+    return [...this.#portsByName(appId)].flatMap(([name, ports]) => {
       if (yields) {
         contain({ operation: 'looking up a service name' }, () => this.#taken.check(name, 'start'))
         if (this.#taken.isTaken(name) !== false) return []
       }
-      const host = this.#addressOf(appId, name)
-      return [...new Set([...tcp, httpPort])].map(
-        (port): NamedPort => ({ name, host, port, protocol: tcp.includes(port) ? 'tcp' : 'http' }),
-      )
+      return { name, host: this.#addressOf(appId, name), ...ports }
     })
   }
 
@@ -86,7 +117,7 @@ export class ServiceNames {
     const siblings = isService ? this.#cluster.store.routes.fnsOfApp(appId) : []
     const missing = siblings.filter(route => !this.#specs.isLocal(route))
     await waitFor(missing.map(route => this.#specs.fetch(route).catch(ignoreOperational)))
-    const names = this.#yieldsToHost(appId) ? [...this.#tcpPortsByName(appId).keys()] : []
+    const names = this.#yieldsToHost(appId) ? [...this.#portsByName(appId).keys()] : []
     const unknown = names.filter(name => this.#taken.isTaken(name) === undefined)
     await waitFor(unknown.map(name => this.#taken.check(name, 'start')))
   }
@@ -97,11 +128,13 @@ export class ServiceNames {
     return this.#taken.isTaken(name) === true
   }
 
-  #tcpPortsByName(appId: string): Map<string, readonly number[]> {
-    const ports = new Map<string, readonly number[]>()
-    for (const [name, route] of this.servicesOf(appId)) ports.set(name, tcpPortsOfRoute(route))
+  #portsByName(appId: string): Map<string, Ports> {
+    const ports = new Map<string, Ports>()
+    for (const [name, route] of this.servicesOf(appId)) ports.set(name, portsOf(route))
     const planned = [...this.#planned].flatMap(one => (one.appId === appId ? one.names : []))
-    for (const name of planned) if (!ports.has(name)) ports.set(name, [])
+    for (const name of planned) if (!ports.has(name)) ports.set(name, { ports: [balancedPort] })
+    const announced = this.#announced.get(appId)?.names ?? []
+    for (const name of announced) if (!ports.has(name)) ports.set(name, { ports: [] })
     return ports
   }
 

@@ -11,6 +11,7 @@ const isQuery = is.object({
   names: is.array(is.text),
   /** Whether to ask DNS and Docker too, which takes time. Otherwise only /etc/hosts counts. */
   isThorough: is.boolean,
+  usesAnyPort: is.optional(is.boolean),
 })
 const isNodeNetwork = is.object({
   nodeName: is.text,
@@ -19,6 +20,7 @@ const isNodeNetwork = is.object({
     containers: is.optional(is.text),
     names: is.optional(is.text),
   }),
+  whyNoAnyPort: is.optional(is.text),
   /** Those of the names that mean something else there. */
   taken: is.array(is.text),
 })
@@ -33,7 +35,7 @@ const method = new PeerMethod('node.network', {
 })
 
 export function openNetworkSurvey(cluster: ClusterParts, networks: AppNetworks): NetworkSurvey {
-  const gather = method.share(cluster, async ({ names, isThorough }) => {
+  const gather = method.share(cluster, async ({ names, isThorough, usesAnyPort }) => {
     const gaps = networks.firewall.gaps()
     const hosts = readOrEmpty(hostsOfHost)
     const isTaken = (name: string) =>
@@ -41,7 +43,8 @@ export function openNetworkSurvey(cluster: ClusterParts, networks: AppNetworks):
     // A node without a firewall gives no names, so none can clash.
     const results = gaps.node === undefined ? await Promise.all(names.map(isTaken)) : []
     const nodeName = cluster.store.state.node(cluster.nodeId)?.name || String(cluster.nodeId)
-    return { nodeName, gaps, taken: names.filter((_, at) => results[at]) }
+    const whyNoAnyPort = usesAnyPort ? networks.firewall.whyNoGate() : undefined
+    return { nodeName, gaps, whyNoAnyPort, taken: names.filter((_, at) => results[at]) }
   })
   return async query => (await gather(query)).responses.map(({ value }) => value)
 }

@@ -65,7 +65,7 @@ export class Clients implements Disposable {
   }
 
   /** Forgets the apps that have neither ports nor clients. */
-  keepOnly(ports: readonly PrivatePort[]): void {
+  keepOnly(ports: readonly Pick<PrivatePort, 'appName'>[]): void {
     const names = new Set(ports.map(({ appName }) => appName))
     for (const [name, { open }] of this.#apps) {
       if (!names.has(name) && open.size === 0) this.#apps.delete(name)

@@ -1,19 +1,19 @@
 /** Private ports as the rest of the node sees them. Their code is loaded when an app has one. */
 
 import { contain } from '../base/faults.ts'
-import type { FnSpec, StartSpec } from '../exec/driver.ts'
+import type { FnSpec, StartSpec, TcpPorts } from '../exec/driver.ts'
 import type { ContainerNetwork } from '../exec/network.ts'
-import {
-  admits,
-  type ClientApp,
-  hasPrivatePorts,
-  referencesIn,
-  resolveReferences,
-} from '../model/private-ports.ts'
+import { admits, hasPrivatePorts, referencesIn, resolveReferences } from '../model/private-ports.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import type { Target } from './peer-streams.ts'
 import type { PrivatePorts, PrivatePortsDeps } from './private-ports.ts'
 import { SocketSide } from './socket-side.ts'
 import { Turns } from './turns.ts'
+
+/** False for its workers and commands, which get no connections. */
+export function isAnyPortInstance({ service, purpose }: StartSpec): boolean {
+  return service?.opensAnyPort === true && purpose === 'instance'
+}
 
 export class LazyPorts implements AsyncDisposable {
   readonly #routes = new Map<string, FnRoute>()
@@ -58,9 +58,13 @@ export class LazyPorts implements AsyncDisposable {
   }
 
   /** Opens in a container the ports that its app may use, also those that are added later. */
-  addContainer({ appId, appName }: ClientApp, network: ContainerNetwork): Disposable {
+  addContainer(spec: StartSpec, network: ContainerNetwork): Disposable {
+    const { appId, appName } = spec
     const opened = new DisposableStack()
-    const add = (ports: PrivatePorts) => opened.use(ports.addContainer({ appId, appName }, network))
+    const add = (ports: PrivatePorts) => {
+      opened.use(ports.addContainer({ appId, appName }, network))
+      if (isAnyPortInstance(spec)) opened.use(ports.servers.addContainer(spec, network))
+    }
     if (this.#loaded === undefined) this.#waiting.add(add)
     else add(this.#loaded)
     opened.defer(() => this.#waiting.delete(add))
@@ -81,6 +85,15 @@ export class LazyPorts implements AsyncDisposable {
         else ports.accept(client, { appName: route.app.name, fnId: route.fn.id, port })
       }),
     )
+  }
+
+  /** Whether a service with `any-port` listens there. It may wait for a restart. */
+  async isOpen(target: Target): Promise<boolean> {
+    return (await this.#load()).open.isOpen(target)
+  }
+
+  async finishRequests(spec: FnSpec, instance: TcpPorts, overdue: AbortSignal): Promise<void> {
+    await this.#loaded?.finishRequests(spec, instance, overdue)
   }
 
   connectionsOf(fnId: string): number {

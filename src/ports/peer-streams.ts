@@ -17,7 +17,12 @@ import type { Link } from '../cluster/link/transport.ts'
 import { joinSides, type Side } from './side.ts'
 
 export type Target = is.Infer<typeof isTarget>
-const isTarget = is.object({ fnId: is.text, port: is.positive })
+export const isTarget = is.object({
+  fnId: is.text,
+  port: is.positive,
+  /** An instance that is still starting may take it. */
+  isEarly: is.optional(is.boolean),
+})
 
 /** Undefined if no instance accepts the connection now. */
 export type Connect = (target: Target) => Promise<Side | undefined>

@@ -2,17 +2,21 @@
  * Opens all private ports on the node's loopback, and inside the containers that may use them.
  *
  * A port's address is computed from its app, function and number, so it is the same on every node.
- * Each connection to it is counted against the limits (`clients.ts`), and joined to the one
+ * Each connection to it is counted against the limits (`clients.ts`), and joined to an
  * instance of the service, on this node or on another (`relay.ts`). While that instance restarts or
  * moves, a new connection waits for it.
  */
 
+import { ignoreOperational } from '../base/errors.ts'
 import { contain } from '../base/faults.ts'
 import { formatAddress } from '../base/parse/address.ts'
+import * as is from '../base/shape.ts'
+import { inBody } from '../cluster/link/formats.ts'
+import { gatherTimeoutMs, PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Config } from '../config/config.ts'
 import { whyNetworksAreClosed } from '../exec/docker/enter-network.ts'
-import type { TcpPorts } from '../exec/driver.ts'
+import type { FnSpec, TcpPorts } from '../exec/driver.ts'
 import { openFilesHardMax } from '../exec/host/host.ts'
 import type { ContainerNetwork } from '../exec/network.ts'
 import type { ExecParts } from '../exec/parts.ts'
@@ -23,16 +27,20 @@ import type { Warning } from '../model/health.ts'
 import {
   admits,
   type ClientApp,
+  opensAnyPortOnRoute,
   privateAddressOf,
   tcpPortsOfRoute,
 } from '../model/private-ports.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import { Activity } from './activity.ts'
 import { claimAddress } from './claim.ts'
 import { Clients, type Destination } from './clients.ts'
 import { Listeners, type PrivatePort } from './listeners.ts'
-import type { Target } from './peer-streams.ts'
+import { LocalServers } from './local-servers.ts'
+import { OpenPorts, portStates } from './open-ports.ts'
+import { isTarget, type Target } from './peer-streams.ts'
 import { Relay } from './relay.ts'
 import { SocketSide } from './socket-side.ts'
 import type { Turns } from './turns.ts'
@@ -59,8 +67,19 @@ const moveMs = 30_000
 const reopenMs = 1000
 const defaults = defaultsOf(functionSettings.service)
 const unit = { operation: 'relaying a private port' }
+/** The least time for which a stop waits for requests. A longer stop timeout extends it. */
+const finishMsMin = 30_000
+
+const stateMethod = new PeerMethod('port.state', {
+  request: inBody(isTarget),
+  response: inBody(is.literal(...portStates)),
+  timeoutMs: gatherTimeoutMs,
+})
 
 export class PrivatePorts implements Disposable {
+  readonly servers: LocalServers
+  readonly open: OpenPorts
+  readonly #activity: Activity
   readonly #deps: PrivatePortsDeps
   readonly #routes: ReadonlyMap<string, FnRoute>
   readonly #turns: Turns
@@ -73,22 +92,38 @@ export class PrivatePorts implements Disposable {
   #cancelReopen: (() => void) | undefined
 
   constructor(deps: PrivatePortsDeps, { routes, turns }: PortsState) {
-    const { clock, nodeId, peers, problems } = deps.cluster
+    const { clock, nodeId, peers, problems, handlers } = deps.cluster
     this.#deps = deps
     this.#routes = routes
     this.#turns = turns
+    this.#activity = new Activity(clock)
+    this.servers = new LocalServers({
+      clock,
+      runner: deps.exec.runner,
+      specOf: fnId => this.#specOf(fnId),
+    })
+    handlers.register({ calls: stateMethod.serve(target => this.servers.stateOf(target)) })
+    this.open = new OpenPorts({
+      clock,
+      stateOf: async target => {
+        const node = this.#nodeOf(target.fnId) ?? nodeId
+        if (node === nodeId) return this.servers.stateOf(target)
+        return stateMethod.call(peers, node, target).catch(ignoreOperational)
+      },
+      isDeclared: target => this.#isDeclared(target),
+      waitMsOf: target => this.#waitMsOf(target),
+    })
     const relay = new Relay({
       clock,
       nodeId,
       turns: this.#turns,
       links: peers.portLinks,
-      nodeOf: fnId => {
-        const route = routes.get(fnId)
-        const node = route && deps.balancer.soleNodeOf(route)
-        // A node that drains takes no calls, but its own clients still need the server.
-        return node ?? (this.#instanceOf(fnId) && nodeId)
-      },
-      instanceOf: fnId => this.#instanceOf(fnId),
+      nodeOf: fnId => this.#nodeOf(fnId),
+      instanceOf: target => this.servers.pick(target),
+      lookUp: target => (this.#isDeclared(target) ? undefined : this.open.lookUp(target)),
+      isEarly: target => this.open.isEarly(target),
+      watch: ({ fnId }, host, server) =>
+        finishesRequests(this.#specOf(fnId)) ? this.#activity.watch(host, server) : server,
       waitMsOf: target => this.#waitMsOf(target),
     })
     this.#resources.use(relay)
@@ -114,7 +149,7 @@ export class PrivatePorts implements Disposable {
         return { ...name, appId: app.id, appName: app.name, fnId: fn.id, address }
       }),
     )
-    this.#clients.keepOnly(this.#ports)
+    this.#clients.keepOnly(oldestFirst.map(({ app }) => ({ appName: app.name })))
     this.#openListeners()
   }
 
@@ -131,6 +166,17 @@ export class PrivatePorts implements Disposable {
     opened.defer(() => this.#containers.delete(listeners))
     this.#openListeners()
     return opened.move()
+  }
+
+  /** Before an instance stops, this waits for the requests that its connections have under way. */
+  async finishRequests(spec: FnSpec, instance: TcpPorts, overdue: AbortSignal): Promise<void> {
+    const route = this.#routes.get(spec.fnId)
+    if (!finishesRequests(spec) || route === undefined || isStopped(route.fn)) return
+    this.servers.markLeaving(instance)
+    // With `any-port`, all ports have the same host.
+    const { host = '' } = instance.addressOf(1) ?? {}
+    const timeoutMs = Math.max(finishMsMin, stopTimeoutMsOf(spec))
+    await this.#activity.finish(host, timeoutMs, AbortSignal.any([instance.stopping, overdue]))
   }
 
   accept(client: SocketSide, destination: Destination): void {
@@ -166,16 +212,28 @@ export class PrivatePorts implements Disposable {
     return SocketSide.listen(port.address, this.#turns, client => this.accept(client, port))
   }
 
-  #instanceOf(fnId: string): TcpPorts | undefined {
-    const { runner, invocations } = this.#deps.exec
+  #specOf(fnId: string): FnSpec | undefined {
     const route = this.#routes.get(fnId)
-    return route && runner.tcpPortsOf(invocations.specOf(route).key)
+    return route && this.#deps.exec.invocations.specOf(route)
   }
 
-  #waitMsOf({ fnId, port }: Target): number {
+  #nodeOf(fnId: string): number | undefined {
+    const { balancer, cluster } = this.#deps
     const route = this.#routes.get(fnId)
-    if (route === undefined || isStopped(route.fn) || !tcpPortsOfRoute(route).includes(port))
-      return 0
+    const node = route && balancer.soleNodeOf(route)
+    // A node that drains takes no calls, but its own clients still need the server.
+    return node ?? (this.servers.readyOf(fnId).length > 0 ? cluster.nodeId : undefined)
+  }
+
+  #isDeclared({ fnId, port }: Target): boolean {
+    const route = this.#routes.get(fnId)
+    return route !== undefined && tcpPortsOfRoute(route).includes(port)
+  }
+
+  #waitMsOf(target: Target): number {
+    const route = this.#routes.get(target.fnId)
+    if (route === undefined || isStopped(route.fn) || this.#resources.disposed) return 0
+    if (!opensAnyPortOnRoute(route) && !this.#isDeclared(target)) return 0
     const { annotations } = route.fn
     const { startTimeoutS } = {
       ...defaults,
@@ -213,4 +271,9 @@ export class PrivatePorts implements Disposable {
       hint: 'run fnd as root on the machine of the Docker daemon, or deploy the code without an image',
     }))
   }
+}
+
+/** With a volume, the next instance starts only after this one, so a wait would add to the pause. */
+function finishesRequests(spec: FnSpec | undefined): boolean {
+  return spec?.service?.opensAnyPort === true && spec.volume === undefined
 }

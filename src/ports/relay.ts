@@ -4,8 +4,9 @@ import type { TimerClock } from '../base/time/clock.ts'
 import { sleep } from '../base/time/wait.ts'
 import type { PortLinks } from '../cluster/link/port-links.ts'
 import type { TcpPorts } from '../exec/driver.ts'
+import type { SettledState } from './open-ports.ts'
 import { PeerStreams, type Target } from './peer-streams.ts'
-import { joinSides } from './side.ts'
+import { joinSides, type Side } from './side.ts'
 import { SocketSide } from './socket-side.ts'
 import type { Turns } from './turns.ts'
 
@@ -16,8 +17,14 @@ export interface RelayDeps {
   readonly links: Pick<PortLinks, 'accept' | 'connect'>
   /** The node that should run the service; undefined if there is none now. */
   readonly nodeOf: (fnId: string) => number | undefined
-  /** The instance on this node that takes new connections. */
-  readonly instanceOf: (fnId: string) => TcpPorts | undefined
+  /** The instance on this node that takes the next connection. */
+  readonly instanceOf: (target: Target) => TcpPorts | undefined
+  /** Asked after a failed attempt. Undefined for a declared port, which is always worth another. */
+  readonly lookUp?: (target: Target) => Promise<SettledState> | undefined
+  /** Whether the last lookup has found the port only on an instance that is starting. */
+  readonly isEarly?: (target: Target) => boolean
+  /** May wrap the connection to the instance at `host`. */
+  readonly watch?: (target: Target, host: string, server: Side) => Side
   /** How long a client may wait. 0 if the service is stopped or gone. */
   readonly waitMsOf: (target: Target) => number
 }
@@ -39,12 +46,14 @@ export class Relay implements Disposable {
 
   /** False if no instance has accepted in time, or the client has left. */
   async join(client: SocketSide, target: Target): Promise<boolean> {
-    const { clock, waitMsOf } = this.#deps
+    const { clock, waitMsOf, lookUp, isEarly } = this.#deps
     const startMs = clock.monotonicMs()
     for (let round = 1; !client.isClosed && !this.#isClosed; round++) {
       if (clock.monotonicMs() - startMs >= waitMsOf(target)) break
-      if (await this.#tryJoin(client, target)) return true
+      if (await this.#tryJoin(client, isEarly?.(target) ? { ...target, isEarly: true } : target))
+        return true
       client.markWaiting()
+      if ((await lookUp?.(target)) === 'closed') break
       await sleep(clock, backoffMs(round, retryMsMin, retryMsMax))
     }
     return false
@@ -67,9 +76,9 @@ export class Relay implements Disposable {
     return server !== undefined
   }
 
-  async #connectLocally({ fnId, port }: Target): Promise<SocketSide | undefined> {
-    const instance = this.#isClosed ? undefined : this.#deps.instanceOf(fnId)
-    const address = instance?.addressOf(port)
+  async #connectLocally(target: Target): Promise<Side | undefined> {
+    const instance = this.#isClosed ? undefined : this.#deps.instanceOf(target)
+    const address = instance?.addressOf(target.port)
     if (instance === undefined || address === undefined) return undefined
     const server = await SocketSide.connect(address, this.#deps.turns)
     if (server === undefined) return undefined
@@ -77,7 +86,7 @@ export class Relay implements Disposable {
     const servers = this.#serversOf(instance)
     if (!server.isClosed) servers.add(server)
     server.onClosed = () => servers.delete(server)
-    return server
+    return this.#deps.watch?.(target, address.host, server) ?? server
   }
 
   #serversOf(instance: TcpPorts): Set<SocketSide> {

@@ -35,11 +35,23 @@ export class SocketSide implements Side {
     address: Address,
     turns: Turns,
     accept: (side: SocketSide) => void,
-  ): Disposable & { readonly port: number } {
-    const socket = SocketSide.#handlers(turns, accept)
+  ): Disposable & { readonly port: number; readonly hasClients: () => boolean } {
+    let clients = 0
+    const socket = SocketSide.#handlers(turns, side => {
+      clients += 1
+      accept(side)
+    })
+    socket.close = ({ data: side }) => {
+      if (!side.isClosed) clients -= 1
+      side.#onClose()
+    }
     const options = { hostname: address.host, port: address.port, reusePort: address.port !== 0 }
     const listener = Bun.listen({ ...options, allowHalfOpen: true, socket })
-    return { port: listener.port, [Symbol.dispose]: () => listener.stop() }
+    return {
+      port: listener.port,
+      hasClients: () => clients > 0,
+      [Symbol.dispose]: () => listener.stop(),
+    }
   }
 
   /** Undefined if the connection fails. */

@@ -5,7 +5,7 @@ import type { Runner } from '../exec/runner.ts'
 import type { Specs } from '../exec/specs/specs.ts'
 import type { NodeCandidate } from '../lb/candidate.ts'
 import { keeperOf, runsInstances, soleKeeperOf, takesCalls } from '../lb/keeper.ts'
-import { hasPrivatePorts } from '../model/private-ports.ts'
+import { hasPrivatePorts, instanceCountOf } from '../model/private-ports.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { fnSettings } from '../model/settings.ts'
 import { hasVolume } from '../model/volume-settings.ts'
@@ -117,21 +117,23 @@ export class KeptInstances {
   #isWarming({ route, changedMs, isKeeper }: Kept): boolean {
     const { specOf, isLocal, runner, nowMs } = this.#deps
     const spec = specOf(route)
-    const wanted = Math.max(spec?.instancesMin ?? 0, isKeeper ? 1 : 0)
+    const wanted = Math.max(spec?.instancesMin ?? 0, isKeeper ? instanceCountOf(route.fn) : 0)
     if (spec === undefined || wanted === 0) return false
     if (!isLocal(route)) return nowMs() - changedMs < fetchMsMax
     const { ready, starting, hasFailed } = runner.holdingOf(spec.key)
     return ready < wanted && starting > 0 && !hasFailed
   }
 
-  /** The functions that lack their `min-instances` here, for want of memory or quota. */
+  /** The functions that lack their `min-instances` or `instances` here, for want of memory or quota. */
   withoutRoom(): FnRoute[] {
     const { specOf, runner } = this.#deps
-    return [...this.#all.values()].flatMap(({ route }) => {
+    return [...this.#all.values()].flatMap(({ route, isKeeper }) => {
       const spec = specOf(route)
       if (spec === undefined || route.rollout !== undefined) return []
       const { ready, starting, roomMb } = runner.holdingOf(spec.key)
-      const wanted = Math.min(spec.instancesMin, spec.instancesMax)
+      // Without any instance, the state of the service says so.
+      const count = isKeeper && ready > 0 ? instanceCountOf(route.fn) : 0
+      const wanted = Math.min(Math.max(spec.instancesMin, count), spec.instancesMax)
       return ready + starting < wanted && roomMb < spec.memoryMb ? route : []
     })
   }

@@ -29,7 +29,7 @@ function listOf(routes: readonly FnRoute[]): string {
 export function noRoomWarnings(routes: readonly FnRoute[]): Warning[] {
   if (routes.length === 0) return []
   const message = `there is no memory for all instances that ${listOf(routes)} should keep running`
-  const hint = 'lower --memory or --min-instances, or set memory quotas for the apps'
+  const hint = 'lower --memory, --min-instances or --instances, or set memory quotas for the apps'
   return [{ code: 'instances-missing', message, hint, expected: true }]
 }
 

@@ -11,7 +11,7 @@ import { refusalOf } from '../../src/network/open-table.ts'
 import { type HostSet, labelOf } from '../../src/network/rulesets.ts'
 import { temporaryDir } from '../store/sample.ts'
 
-const view = { appName: 'a', ports: [], admittedBy: [], hosts: '' }
+const view = { appName: 'a', names: [], admittedBy: [], hosts: '' }
 const errorOf = (name: keyof typeof constants.errno) =>
   new SyscallError('nftables', -constants.errno[name])
 
@@ -29,6 +29,7 @@ function openApp(dir: string) {
     foreignTtl: 63,
     hostsFile: join(dir, 'hosts'),
     listen: () => expect.unreachable(),
+    isOpen: () => expect.unreachable(),
     onEmpty: () => undefined,
     onFailure: mock(),
   }

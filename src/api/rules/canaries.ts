@@ -3,7 +3,7 @@
 import { FndError } from '../../base/errors.ts'
 import { servicePolicyOf } from '../../exec/specs/service-policy.ts'
 import { notice } from '../../model/notices.ts'
-import { hasTcpPorts } from '../../model/private-ports.ts'
+import { hasPrivatePorts } from '../../model/private-ports.ts'
 import { hasVolume } from '../../model/volume-settings.ts'
 import type { Command, ObjectCommand } from '../../store/state/commands.ts'
 import { forWrittenFns, type Rule, type WrittenFn } from './rule.ts'
@@ -12,7 +12,7 @@ export const oneVersion: Rule = ({ fns }) => {
   for (const { after, steps } of fns) {
     if (after === undefined || !steps.some(splitsTraffic)) continue
     if (hasVolume(after)) throw new FndError('volume-one-version')
-    if (hasTcpPorts(after.fn)) throw new FndError('private-port-one-version')
+    if (hasPrivatePorts(after.fn)) throw new FndError('private-port-one-version')
   }
   return []
 }

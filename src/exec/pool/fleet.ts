@@ -35,6 +35,7 @@ export interface Demand {
   readonly isService?: boolean
   /** See `policy.ts`. */
   readonly holdsState?: boolean
+  readonly service?: { readonly opensAnyPort?: boolean }
   readonly isIsolated?: boolean
   /** `fnd stop` has turned it off. */
   readonly isStopped?: boolean
@@ -169,6 +170,11 @@ export class Fleet<C extends object> {
     this.needMb = demand.isService ? guessOf(demand.memoryMb) : demand.memoryMb
   }
 
+  /** Whether it runs either none or all of its `instancesMax`, which then take calls in turn. */
+  get hasFixedSize(): boolean {
+    return this.demand.service?.opensAnyPort === true
+  }
+
   /** Whether its last instance is protected from eviction. */
   get keepsLast(): boolean {
     return this.demand.isService === true && this.demand.isIsolated !== true && !this.isRetired
@@ -261,6 +267,7 @@ export class Fleet<C extends object> {
    */
   pick(): PoolInstance<C> | undefined {
     if (this.freeSlots === 0) return undefined
+    if (this.hasFixedSize) return this.#idle.oldest ?? this.#leastLoaded()
     const idle = this.#idle.newest
     const { width } = this.spread
     if (idle !== undefined && (this.busy < width || this.#isAllFull())) return idle

@@ -243,7 +243,11 @@ export class Inventory<C extends object> {
 
   /** The instances that are started without calls, and have no idle timeout. */
   instancesKept(fleet: Fleet<C>): number {
-    return Math.max(this.instancesMin(fleet), fleet.keepsOne && !this.isClosing(fleet) ? 1 : 0)
+    const kept = Math.max(
+      this.instancesMin(fleet),
+      fleet.keepsOne && !this.isClosing(fleet) ? 1 : 0,
+    )
+    return kept > 0 && fleet.hasFixedSize ? fleet.demand.instancesMax : kept
   }
 
   /** Whether the limit of parallel starts allows the function another one. */
@@ -391,6 +395,8 @@ export class Inventory<C extends object> {
     const { idle, paused, ready } = fleet
     const surplus = Math.max(0, Math.min(idle, ready - this.instancesMin(fleet)) + paused)
     fleet.evictable = surplus > 0 && surplus === ready && fleet.keepsLast ? surplus - 1 : surplus
+    // Its instances may be at work without having a call.
+    if (fleet.hasFixedSize && fleet.keepsLast) fleet.evictable = 0
     const evictableMb = fleet.unusedMb(fleet.evictable)
     if (fleet.pauseDueMs < this.idleWakeMs) this.idleWakeMs = fleet.pauseDueMs
     if (surplus === fleet.surplus && evictableMb === fleet.evictableMb) return

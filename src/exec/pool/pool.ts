@@ -587,7 +587,7 @@ export class Pool<C extends object> {
     const fleet = this.#inventory.fleets.get(key)
     if (fleet === undefined || this.#inventory.isClosing(fleet)) return true
     const { concurrency, instancesMax } = fleet.demand
-    const wanted = Math.min(slots, instancesMax * concurrency)
+    const wanted = Math.min(fleet.hasFixedSize ? Infinity : slots, instancesMax * concurrency)
     const has = (instances: number) => instances * concurrency >= wanted
     while (!has(fleet.usable) && this.#scaler.grow(fleet, nowMs));
     return has(fleet.ready)

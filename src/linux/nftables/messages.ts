@@ -172,13 +172,20 @@ export function encodeBatch(messages: readonly Message[]): Buffer {
   return Buffer.concat([frame(nft.NFNL_MSG_BATCH_BEGIN), ...body, frame(nft.NFNL_MSG_BATCH_END)])
 }
 
+export const frameHeaderBytes = 20
+
 /** `struct nlmsghdr`, `struct nfgenmsg` and the attributes. */
-function frame(type: number, flags = 0, attributes: readonly Attribute[] = []): Buffer {
-  const bytes = Buffer.concat([Buffer.alloc(20), encodeAttributes(attributes)])
+export function frame(
+  type: number,
+  flags = 0,
+  attributes: readonly Attribute[] = [],
+  resource: number = nft.NFNL_SUBSYS_NFTABLES,
+): Buffer {
+  const bytes = Buffer.concat([Buffer.alloc(frameHeaderBytes), encodeAttributes(attributes)])
   bytes.writeUInt32LE(bytes.length, 0)
   bytes.writeUInt16LE(type, 4)
   bytes.writeUInt16LE(NLM_F_REQUEST | flags, 6)
   bytes.writeUInt8(nft.NFPROTO_INET, 16)
-  bytes.writeUInt16BE(nft.NFNL_SUBSYS_NFTABLES, 18)
+  bytes.writeUInt16BE(resource, 18)
   return bytes
 }

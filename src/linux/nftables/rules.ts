@@ -59,6 +59,7 @@ export const fields = {
   family: meta(nft.NFT_META_NFPROTO),
   protocol: meta(nft.NFT_META_L4PROTO),
   priority: meta(nft.NFT_META_PRIORITY),
+  mark: meta(nft.NFT_META_MARK),
   uid: meta(nft.NFT_META_SKUID),
   inputInterface: meta(nft.NFT_META_IIF),
   outputInterfaceKind: meta(nft.NFT_META_OIFKIND),
@@ -165,6 +166,24 @@ function verdict(code: number, ...more: Attribute[]): Statement {
 
 export function jump(chain: string): Statement {
   return verdict(nft.NFT_JUMP, [nft.NFTA_VERDICT_CHAIN, chain])
+}
+
+export type QueueModule = 'nft_queue' | 'xt_NFQUEUE'
+
+/** Hands the packet to a `PacketQueue`. */
+export function enqueue(queue: number, module: QueueModule): Statement {
+  if (module === 'nft_queue')
+    return [expression('queue', [nft.NFTA_QUEUE_NUM, Uint8Array.of(queue >> 8, queue)])]
+  // A `struct xt_NFQ_info`, aligned to eight bytes.
+  const info = new Uint8Array(Uint16Array.of(queue, 0, 0, 0).buffer)
+  return [
+    expression(
+      'target',
+      [nft.NFTA_TARGET_NAME, 'NFQUEUE'],
+      [nft.NFTA_TARGET_REV, 0],
+      [nft.NFTA_TARGET_INFO, info],
+    ),
+  ]
 }
 
 /** This ends only the present base chain. Other chains and tables still see the packet. */

@@ -1,10 +1,5 @@
 /** An nftables table with fixed rules, whose sets change. Each change is synchronous. */
 import { close } from 'node:fs'
-import { constants } from 'node:os'
-import { AF_NETLINK, SOCK_CLOEXEC, SOCK_DGRAM, SOCK_NONBLOCK } from '../constants.ts'
-import { SyscallError } from '../errors.ts'
-import { mustSyscall, syscall } from '../syscall.ts'
-import { NETLINK_NETFILTER } from './constants.ts'
 import {
   type Element,
   elementMessage,
@@ -13,9 +8,7 @@ import {
   type TableDefinition,
   tableMessages,
 } from './messages.ts'
-
-/** Where `struct nlmsgerr` has its result. */
-const resultAt = 16
+import { openNetfilter, request } from './socket.ts'
 
 export class Table<SetName extends string> implements Disposable {
   readonly #definition: TableDefinition<SetName>
@@ -28,9 +21,8 @@ export class Table<SetName extends string> implements Disposable {
 
   /** Creates it in the calling thread's network namespace. Throws `SyscallError`. */
   constructor(definition: TableDefinition<SetName>) {
-    const type = SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK
     this.#definition = definition
-    this.#fd = mustSyscall('socket', AF_NETLINK, type, NETLINK_NETFILTER)
+    this.#fd = openNetfilter()
     try {
       this.#commit(tableMessages(definition))
     } catch (cause) {
@@ -76,16 +68,7 @@ export class Table<SetName extends string> implements Disposable {
     else this.#holders.set(id, holders)
   }
 
-  /** The kernel runs the transaction within `write`, so its responses are there afterwards. */
   #commit(messages: readonly Message[]): void {
-    const batch = encodeBatch(messages)
-    mustSyscall('write', this.#fd, batch, batch.length)
-    const results: number[] = []
-    const response = Buffer.alloc(resultAt + 4)
-    while (syscall('read', this.#fd, response, response.length) > 0) {
-      results.push(response.readInt32LE(resultAt))
-    }
-    const failure = results.length === 0 ? -constants.errno.ENOMSG : results.find(one => one < 0)
-    if (failure !== undefined) throw new SyscallError('nftables', failure)
+    request(this.#fd, 'nftables', encodeBatch(messages))
   }
 }

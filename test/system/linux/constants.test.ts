@@ -36,7 +36,8 @@ test('the constants have the values of the headers', () => {
 })
 
 test('the constants of nftables have the values of the headers', () => {
-  const headers = ['netlink', 'netfilter', 'netfilter/nfnetlink', 'netfilter/nf_tables']
+  const parts = ['nfnetlink', 'nfnetlink_queue', 'nf_tables', 'nf_tables_compat']
+  const headers = ['netlink', 'netfilter', ...parts.map(one => `netfilter/${one}`)]
   expect(
     compare(
       headers.map(one => `linux/${one}`),

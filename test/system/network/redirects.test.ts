@@ -60,12 +60,30 @@ test.each(rows)(
     }
     const other = resources.use(listen())
     expect(await readFrom(other.port)).toBe('hello')
-    const ports = resources.use(new NamedPorts(table, systemClock, () => listen()))
-    ports.update([{ name: 'db', host, port: 5432, protocol: 'tcp' }])
+    const listening = new Set([80])
+    const ports = resources.use(
+      new NamedPorts({
+        table,
+        clock: systemClock,
+        listen: () => listen(),
+        isOpen: async ({ port }) => listening.has(port),
+        enter: run => network.enter(run),
+        attempt: step => step(),
+      }),
+    )
+    ports.update([{ name: 'db', host, ports: [{ port: 5432, protocol: 'tcp' }] }])
 
     const hasNames = refused.length < 2
     expect(whyNoNames === undefined).toBe(hasNames)
     expect(await readFrom(5432)).toBe(hasNames ? 'hello' : 'refused')
     expect(await readFrom(other.port)).toBe('refused')
+    expect(await readFrom(80)).toBe('refused')
+
+    ports.update([{ name: 'db', host, ports: [], anyPortOf: 'db' }])
+    ports.updateGate()
+    expect(await readFrom(80)).toBe(hasNames ? 'hello' : 'refused')
+    expect(await readFrom(other.port)).toBe('refused')
+    listening.clear()
+    expect(await readFrom(80)).toBe('refused')
   },
 )

@@ -46,10 +46,11 @@ function startNode() {
       clock: systemClock,
       hostsFile: join(dir.path, appId),
       listen: () => expect.unreachable(),
+      isOpen: () => expect.unreachable(),
       onEmpty: () => undefined,
       onFailure: () => expect.unreachable(),
     }
-    return node.use(new LocalApp(deps, { appName: appId, ports: [], admittedBy: [], hosts: '' }))
+    return node.use(new LocalApp(deps, { appName: appId, names: [], admittedBy: [], hosts: '' }))
   }
   return { a: openApp('a'), b: openApp('b'), stop: () => node.dispose() }
 }

@@ -2,6 +2,8 @@
 import { closeSync, openSync, readdirSync, readlinkSync, readSync } from 'node:fs'
 
 const listenState = ' 0A '
+/** 127.x.x.x, the same as an IPv6 address, and ::1. Each word has the host's byte order. */
+const loopback = /^(?:(?:0{16}FFFF0000)?.{6}7F|0{24}01000000):/
 
 /** Whether a socket listens on this port in the network namespace of the process. */
 export function isListening(pid: number, port: number): boolean {
@@ -18,13 +20,24 @@ export function listeningPorts(pids: readonly number[]): number[] {
   return own.map(({ port }) => port)
 }
 
+/** The ports of the calling thread's network namespace that can be reached from outside it. */
+export function reachablePorts(): number[] {
+  return listeners('thread-self').flatMap(({ port, isLoopback }) => (isLoopback ? [] : port))
+}
+
 /** All listeners in the network namespace of the process. */
-export function listeners(pid: number): { port: number; inode: string }[] {
+export function listeners(
+  pid: number | 'thread-self',
+): { port: number; inode: string; isLoopback: boolean }[] {
   return ['tcp', 'tcp6'].flatMap(table => {
     const lines = unlessGone(() => readListenerLines(`/proc/${pid}/net/${table}`))
     return lines.map(line => {
       const fields = line.trim().split(/\s+/)
-      return { port: Number.parseInt(fields[1]?.slice(-4) ?? '', 16), inode: fields[9] ?? '' }
+      return {
+        port: Number.parseInt(fields[1]?.slice(-4) ?? '', 16),
+        inode: fields[9] ?? '',
+        isLoopback: loopback.test(fields[1] ?? ''),
+      }
     })
   })
 }

@@ -1,0 +1,114 @@
+/** The instances with private ports on this node: which gets a connection, and where they listen. */
+import { setImmediate } from 'node:timers/promises'
+import { joinOrRun } from '../base/serial.ts'
+import type { Clock } from '../base/time/clock.ts'
+import type { FnSpec, TcpPorts } from '../exec/driver.ts'
+import type { ContainerNetwork } from '../exec/network.ts'
+import { reachablePorts } from '../exec/process/sockets/listeners.ts'
+import type { Runner } from '../exec/runner.ts'
+import { startTimeoutMsOf } from '../exec/service/web.ts'
+import type { PortState } from './open-ports.ts'
+import type { Target } from './peer-streams.ts'
+
+export interface LocalServersDeps {
+  readonly clock: Clock
+  readonly runner: Pick<Runner, 'allTcpPortsOf' | 'holdingOf'>
+  /** That of the version which serves. */
+  readonly specOf: (fnId: string) => FnSpec | undefined
+}
+
+interface Container {
+  readonly key: string
+  readonly network: ContainerNetwork
+  readonly addedMs: number
+  /** For connections that come before it is ready. */
+  readonly tcp: TcpPorts
+  /** The ports on which it has listened. */
+  readonly seen: Set<number>
+}
+
+export class LocalServers {
+  readonly #deps: LocalServersDeps
+  /** Those of instances with `any-port`, oldest first. */
+  readonly #containers = new Set<Container>()
+  readonly #readings = new Map<Container, Promise<number[]>>()
+  readonly #leaving = new WeakSet<TcpPorts>()
+  readonly #lastTurns = new WeakMap<TcpPorts, number>()
+  #turn = 0
+
+  constructor(deps: LocalServersDeps) {
+    this.#deps = deps
+  }
+
+  addContainer({ key }: FnSpec, network: ContainerNetwork): Disposable {
+    const { address: host } = network
+    const gone = new AbortController()
+    const addressOf = (port: number) => (host === undefined ? undefined : { host, port })
+    const tcp = { addressOf, stopping: gone.signal, refusesCalls: true }
+    const addedMs = this.#deps.clock.monotonicMs()
+    const container: Container = { key, network, addedMs, tcp, seen: new Set() }
+    this.#containers.add(container)
+    return {
+      [Symbol.dispose]: () => {
+        this.#containers.delete(container)
+        gone.abort()
+      },
+    }
+  }
+
+  /** From now on, it gets a connection only if no other instance can take that. */
+  markLeaving(instance: TcpPorts): void {
+    this.#leaving.add(instance)
+  }
+
+  readyOf(fnId: string): TcpPorts[] {
+    const spec = this.#deps.specOf(fnId)
+    const all = spec === undefined ? [] : this.#deps.runner.allTcpPortsOf(spec.key)
+    const staying = all.filter(one => !this.#leaving.has(one))
+    return staying.length > 0 ? staying : all
+  }
+
+  /** The instances take turns. */
+  pick({ fnId, isEarly }: Target): TcpPorts | undefined {
+    const starting = isEarly ? this.#startingOf(fnId).map(({ tcp }) => tcp) : []
+    const turnOf = (one: TcpPorts) => this.#lastTurns.get(one) ?? 0
+    const [next] = [...this.readyOf(fnId), ...starting].sort((a, b) => turnOf(a) - turnOf(b))
+    if (next !== undefined) this.#lastTurns.set(next, ++this.#turn)
+    return next
+  }
+
+  /** It reads the kernel's tables, because servers log a trial connection, or even ban its host. */
+  async stateOf({ fnId, port }: Target): Promise<PortState> {
+    const spec = this.#deps.specOf(fnId)
+    if (spec === undefined) return 'pending'
+    const ready = this.readyOf(fnId)
+    let isPending = ready.length === 0
+    for (const instance of ready) {
+      const { host } = instance.addressOf(port) ?? {}
+      if (host === undefined) continue
+      const container = [...this.#containers].findLast(one => one.network.address === host)
+      // If fnd cannot enter its network, only a connection can tell.
+      if (container === undefined || (await this.#listens(container, port))) return 'ready'
+      const isNew = this.#deps.clock.monotonicMs() - container.addedMs < startTimeoutMsOf(spec)
+      isPending ||= (isNew && !container.seen.has(port)) || instance.stopping.aborted
+    }
+    for (const one of this.#startingOf(fnId)) if (await this.#listens(one, port)) return 'early'
+    return isPending ? 'pending' : 'closed'
+  }
+
+  #startingOf(fnId: string): Container[] {
+    const { key = '' } = this.#deps.specOf(fnId) ?? {}
+    const newestFirst = [...this.#containers].filter(one => one.key === key).reverse()
+    return newestFirst.slice(0, this.#deps.runner.holdingOf(key).starting)
+  }
+
+  async #listens(container: Container, port: number): Promise<boolean> {
+    // The lookups of one turn share a reading, so that a port scan cannot block the event loop.
+    const ports = await joinOrRun(this.#readings, container, async () => {
+      await setImmediate()
+      return this.#containers.has(container) ? container.network.enter(reachablePorts) : []
+    })
+    if (ports.includes(port)) container.seen.add(port)
+    return ports.includes(port)
+  }
+}

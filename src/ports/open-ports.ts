@@ -1,0 +1,87 @@
+/** Decides, on a client's node, whether a port of a service with `any-port` is open. */
+import { joinOrRun } from '../base/serial.ts'
+import { backoffMs } from '../base/time/backoff.ts'
+import type { TimerClock } from '../base/time/clock.ts'
+import { sleep } from '../base/time/wait.ts'
+import type { Target } from './peer-streams.ts'
+
+/**
+ * `ready`: an instance that is ready listens there. `early`: only one that is still starting does.
+ * `pending`: none does, but the service is starting, or has just started.
+ */
+export const portStates = ['ready', 'early', 'pending', 'closed'] as const
+export type PortState = (typeof portStates)[number]
+export type SettledState = Exclude<PortState, 'pending'>
+
+export interface OpenPortsDeps {
+  readonly clock: TimerClock
+  /** Asks the node of the service. Undefined if that does not respond. */
+  readonly stateOf: (target: Target) => Promise<PortState | undefined>
+  /** Whether `tcp` lists it. */
+  readonly isDeclared: (target: Target) => boolean
+  /** How long a client may wait. 0 if the service is stopped or gone. */
+  readonly waitMsOf: (target: Target) => number
+}
+
+/** A port that was open counts as open for this long, so that busy clients cause few lookups. */
+const freshMs = 1000
+/** The members of a database cluster become ready only once they have reached each other. */
+const earlyWaitMs = 15_000
+const rememberedMax = 10_000
+const retryMsMin = 20
+const retryMsMax = 250
+
+const keyOf = ({ fnId, port }: Target): string => `${fnId}:${port}`
+
+export class OpenPorts {
+  readonly #deps: OpenPortsDeps
+  /** The ports that were open at their last lookup, oldest first. */
+  readonly #found = new Map<string, { readonly state: SettledState; readonly atMs: number }>()
+  readonly #lookups = new Map<string, Promise<SettledState>>()
+
+  constructor(deps: OpenPortsDeps) {
+    this.#deps = deps
+  }
+
+  async isOpen(target: Target): Promise<boolean> {
+    const { clock, waitMsOf } = this.#deps
+    const ageMs = clock.monotonicMs() - (this.#found.get(keyOf(target))?.atMs ?? -Infinity)
+    if (ageMs < freshMs && waitMsOf(target) > 0) return true
+    return (await this.lookUp(target)) !== 'closed'
+  }
+
+  isEarly(target: Target): boolean {
+    return this.#found.get(keyOf(target))?.state === 'early'
+  }
+
+  /** Waits only for a port that is declared or was open before, whose service must be restarting. */
+  lookUp(target: Target): Promise<SettledState> {
+    const key = keyOf(target)
+    return joinOrRun(this.#lookups, key, async () => {
+      const state = await this.#settle(target)
+      this.#found.delete(key)
+      if (state !== 'closed') this.#found.set(key, { state, atMs: this.#deps.clock.monotonicMs() })
+      const [oldest = ''] = this.#found.keys()
+      if (this.#found.size > rememberedMax) this.#found.delete(oldest)
+      return state
+    })
+  }
+
+  async #settle(target: Target): Promise<SettledState> {
+    const { clock, stateOf, isDeclared, waitMsOf } = this.#deps
+    const isExpected = isDeclared(target) || this.#found.get(keyOf(target))?.state === 'ready'
+    const startMs = clock.monotonicMs()
+    let earlySinceMs: number | undefined
+    for (let round = 1; clock.monotonicMs() - startMs < waitMsOf(target); round++) {
+      const state = await stateOf(target)
+      if (state === 'ready' || state === 'closed') return state
+      if (state === 'pending' && !isExpected) break
+      if (state === 'early' && !isDeclared(target)) {
+        earlySinceMs ??= clock.monotonicMs()
+        if (!isExpected || clock.monotonicMs() - earlySinceMs >= earlyWaitMs) return state
+      }
+      await sleep(clock, backoffMs(round, retryMsMin, retryMsMax))
+    }
+    return 'closed'
+  }
+}
