@@ -173,7 +173,9 @@ export class Standbys {
     const refusal = spec.volume && volumes?.refusalOf(spec.volume)
     // An instance whose files a full disk cannot take over must not be stopped.
     const isHopeless = old === 'serving' && refusal?.code === 'volume-full'
-    if (awaitsVolume && !isHopeless) return { state: 'blocked', old }
+    // Its starts do not even begin, so the pool has not seen the old version fail.
+    const lacksDocker = old === 'idle' && refusal?.code === 'docker-unavailable'
+    if (awaitsVolume && !isHopeless) return { state: 'blocked', old: lacksDocker ? 'failing' : old }
     if (refusal)
       return {
         state: refusal.code === 'volume-busy' ? 'starting' : 'failed',

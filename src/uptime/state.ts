@@ -3,6 +3,7 @@
  * the nodes report. The status, the lists, the console, the metric and the results of commands only
  * present its result. Pure.
  */
+import { FndError } from '../base/errors.ts'
 import { countOf } from '../base/format.ts'
 import { shellWord } from '../base/shell-word.ts'
 import { isTrouble, type ServiceState } from '../model/services/state.ts'
@@ -67,7 +68,24 @@ const unknown: Verdict = {
   reason: 'a node did not report in time, or runs an older fnd',
 }
 
+/** With these errors no process has run, so its log says nothing. */
+const nodeRemedies = [
+  ['docker-unavailable', 'start Docker on its node, or correct DOCKER_HOST; see: fnd doctor'],
+  ['docker-disk-full', "free space on Docker's disk; see: docker system df"],
+] as const
+/** The reports of released nodes have only the message of an error. */
+const remediesByMessage = nodeRemedies.map(([code, hint]) => ({
+  message: new FndError(code).message,
+  hint,
+}))
+
 export function stateOf(goal: Goal, facts: Facts): Verdict {
+  const verdict = verdictOf(goal, facts)
+  const remedy = remediesByMessage.find(({ message }) => verdict.reason.includes(message))
+  return remedy && isTrouble(verdict) ? { ...verdict, hint: remedy.hint } : verdict
+}
+
+function verdictOf(goal: Goal, facts: Facts): Verdict {
   const isWeb = goal.type === 'web'
   if (goal.stoppedAgeMs !== undefined || (!isWeb && goal.count === 0)) return stopped(goal, facts)
   if (facts.volume !== undefined) return withoutVolume(facts.volume)

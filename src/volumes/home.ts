@@ -51,6 +51,8 @@ const atRiskMsMax = 120_000
 /** Fewer files are checked in about 10 ms, which watching them would hardly shorten. */
 const watchedFilesMin = 2000
 const retryMs = 1000
+/** A daemon that restarts is back sooner, and calls and rollouts wait for it. */
+const dockerWaitMs = 5000
 const copyRoundsMax = 3
 /** After a longer round of a move, too much may have changed for a short pause. */
 const shortRoundMs = 2000
@@ -70,6 +72,8 @@ export class Home {
   #lastVersion: string | undefined
   /** The version for whose release command a snapshot has been kept. */
   #releasedVersion: string | undefined
+  /** The gate cannot open for this version, because only Docker knows who else has the volume. */
+  #dockerOutage: { version: string | undefined; error: FndError; sinceMs: number } | undefined
   #snapshotDueMs: number
   /** Until then, a long pause keeps periodic snapshots from being taken. */
   #restUntilMs = -Infinity
@@ -123,6 +127,13 @@ export class Home {
   /** After `advance`: whether it has left nothing to wait for, other than the next snapshot. */
   get isSettled(): boolean {
     return this.#jobs.size === 0 && this.mayWrite
+  }
+
+  /** Set if the gate stays closed until the Docker daemon is back. */
+  get dockerFailure(): FndError | undefined {
+    const outage = this.#dockerOutage
+    if (outage === undefined || this.#now() - outage.sinceMs < dockerWaitMs) return undefined
+    return outage.version === this.#deps.users.versionOf(this.first.name) ? outage.error : undefined
   }
 
   /** For how long writes may have gone without a snapshot. */
@@ -281,9 +292,23 @@ export class Home {
     const { users } = this.#deps
     const { name } = this.first
     // Containers that have outlived fnd are known by now, unless the gate has never been open.
-    if (this.#lastVersion === undefined) await users.settleStrays?.(name, this.gate)
+    if (this.#lastVersion === undefined) await this.#settleStrays()
     await this.gate.close(reason, () => users.evict(name, reason))
-    await users.settleStrays?.(name, this.gate)
+    await this.#settleStrays()
+  }
+
+  async #settleStrays(): Promise<void> {
+    const { users } = this.#deps
+    const version = users.versionOf(this.first.name)
+    try {
+      await users.settleStrays?.(this.first.name, this.gate)
+      this.#dockerOutage = undefined
+    } catch (error) {
+      const isOutage = error instanceof FndError && error.code === 'docker-unavailable'
+      const sinceMs = this.#dockerOutage?.sinceMs ?? this.#now()
+      this.#dockerOutage = isOutage ? { version, error, sinceMs } : undefined
+      throw error
+    }
   }
 
   /** Whether containers of the version that should run have outlived fnd, and no others write. */
@@ -292,7 +317,7 @@ export class Home {
     const { name } = this.first
     if (this.#lastVersion !== undefined || users.settleStrays === undefined) return false
     const version = users.versionOf(name)
-    await users.settleStrays(name, this.gate)
+    await this.#settleStrays()
     return this.gate.hasWriters && version === users.versionOf(name)
   }
 

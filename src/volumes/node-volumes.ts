@@ -232,6 +232,7 @@ export class NodeVolumes implements AsyncDisposable {
     const whyFull = this.whyFull(volume.name) ?? (home && this.space.whyExhausted())
     if (whyFull !== undefined) return new FndError('volume-full', { detail: whyFull })
     if (home?.problem) return new FndError('volume-unavailable', { detail: home.problem })
+    if (home?.dockerFailure) return home.dockerFailure
     const isCutOff = (home?.isFenced ?? true) && this.deps.cluster.store.member.lead === 0
     const isStarting = performance.now() - this.#openedMs < holdMs
     if (!isCutOff || this.reconciler.isInDoubt || isStarting) return new FndError('volume-busy')
