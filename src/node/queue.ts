@@ -168,6 +168,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     consumer: consumerOn,
     policyOf,
     gate: cluster.gate,
+    clusterVersion: () => cluster.store.state.clusterVersion(),
     reachable: () => [
       nodeId,
       ...peers.states().flatMap(({ id, isConnected }) => (isConnected ? [id] : [])),

@@ -11,6 +11,7 @@ import type { ShownState } from '../model/call-states.ts'
 import type { Policy } from '../model/retry-policy.ts'
 import { ifIntact } from '../store/damage/damage.ts'
 import type { ChangeResult, ChangeResults, Content } from '../store/queue/commands.ts'
+import { type CancelledRun, cancelledRunsSince } from '../store/queue/commands.ts'
 import { callsMax, moveVersion } from '../store/queue/entry.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import { type CallRow, isFinished } from '../store/queue/rows.ts'
@@ -41,6 +42,7 @@ export interface QueuedCallsDeps {
   readonly reachable: () => readonly number[]
   readonly consumer: (node: number) => ConsumerPort
   readonly policyOf: (fnId: string) => Policy
+  readonly clusterVersion: () => number
   readonly gate: { require(features: readonly Feature[]): Promise<void> }
 }
 
@@ -181,12 +183,29 @@ export class QueuedCalls {
     const isMove = type === 'redrive' && toFnId !== lane
     if (isMove) await gate.require([movedCalls])
     const audit = auditOf?.(fnIdOf(lane), ids)
+    const runs = type === 'cancel' ? await this.#runsOf(ids) : undefined
     const { result } = await leader.commit(
       isMove
         ? { type: 'move', ...unstamped, fnId: toFnId, ids, audit }
-        : { type, ...unstamped, keepMs: policyOf(lane).keepResultsMs, ids, audit },
+        : {
+            type,
+            ...unstamped,
+            keepMs: policyOf(lane).keepResultsMs,
+            ids,
+            ...(runs && { runs }),
+            audit,
+          },
     )
     return result as ChangeResults
+  }
+
+  /** The result of a cancelled attempt is ignored, so the cancellation has to record it. */
+  async #runsOf(ids: readonly string[]): Promise<CancelledRun[] | undefined> {
+    if (this.#deps.clusterVersion() < cancelledRunsSince) return undefined
+    const runs = (await this.viewsOf(ids)).flatMap(({ id, row, running }) =>
+      running ? { id, attempt: row.attempt, startedMs: running.sinceMs, nodeId: running.node } : [],
+    )
+    return runs.length > 0 ? runs : undefined
   }
 
   /** Whether a redrive ends the call's delay. Only a move to another function keeps it. */

@@ -91,7 +91,10 @@ describe('a caller', () => {
     expect(await statusOf(`${call.location}/response`)).toBe(409)
     expect(await statusOf(`${call.location}/redrive`, 'POST')).toBe(409)
     const cancelled = await fetch(call.location, { method: 'DELETE' })
-    expect(await cancelled.json()).toMatchObject({ state: 'cancelled' })
+    expect(await cancelled.json()).toMatchObject({
+      state: 'cancelled',
+      attempts: [{ node: call.body.acked_by[0], error: 'The call was cancelled' }],
+    })
     expect((await observer.waitForEvents(2, call.id))[1]?.event).toBe('left')
     expect(await statusOf(`${call.location}/redrive`, 'POST')).toBe(202)
     await observer.waitForEvents(3, call.id)

@@ -25,6 +25,7 @@ function setUp() {
     linearize,
     leader: { commit },
     gate: { require: linearize },
+    clusterVersion: () => 10,
     reachable: () => [1],
     consumer: () => ({ running: async () => ({ [idOf(1)]: 1, [idOf(2)]: 1, [idOf(3)]: 1 }) }),
     policyOf: () => ({ keepResultsMs: 1000 }),

@@ -47,7 +47,7 @@ function runCommand(tx: QueueTransaction, command: QueueCommand): QueueResult {
       tx.evict(0, command.limits)
       return command.ends.map(end => endAttempt(tx, end, command.limits))
     case 'cancel':
-      return command.ids.map(id => cancel(tx, id, command.keepMs))
+      return command.ids.map(id => cancel(tx, id, command))
     case 'redrive':
       return command.ids.map(id => redrive(tx, id, command.limits))
     case 'move':
@@ -194,11 +194,28 @@ function endAttempt(tx: QueueTransaction, end: AttemptEnd, limits: Limits): Chan
   return 'ok'
 }
 
-function cancel(tx: QueueTransaction, id: string, keepMs: number): ChangeResult {
+function cancel(
+  tx: QueueTransaction,
+  id: string,
+  { atMs, keepMs, runs = [] }: Extract<QueueCommand, { type: 'cancel' }>,
+): ChangeResult {
   const row = tx.rows.get(calls, id)
   if (row === undefined) return 'unknown'
   if (isFinished(row)) return 'ended'
-  tx.finish(id, row, 'cancelled', keepMs)
+  // An attempt that has ended in the meantime has its own record.
+  const ended = runs
+    .filter(run => run.id === id && run.attempt === row.attempt)
+    .map(
+      ({ startedMs, nodeId }): Attempt => ({
+        startedMs,
+        endedMs: Math.max(startedMs, atMs),
+        nodeId,
+        status: 0,
+        error: 'The call was cancelled',
+      }),
+    )
+  const attempts = [...row.attempts, ...ended].slice(-attemptsMax)
+  tx.finish(id, { ...row, attempts }, 'cancelled', keepMs)
   return 'ok'
 }
 

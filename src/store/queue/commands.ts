@@ -67,6 +67,12 @@ export interface AttemptEnd {
   readonly followUps: readonly NewCall[]
 }
 
+/** An attempt that was running when its call was cancelled. */
+export type CancelledRun = Pick<AttemptEnd, 'id' | 'attempt' | 'startedMs' | 'nodeId'>
+
+/** The command version from which a cancellation may have `runs`. */
+export const cancelledRunsSince = 10
+
 /**
  * The leader stamps its time into each command. Rows expire by the newest of these times, so that
  * all nodes agree.
@@ -94,6 +100,7 @@ type QueueChange =
       readonly atMs: number
       readonly keepMs: number
       readonly ids: readonly string[]
+      readonly runs?: readonly CancelledRun[] | undefined
     }
   /** Runs finished calls again, with the same request. */
   | {

@@ -6,7 +6,7 @@ import { StartError } from '../../base/errors.ts'
 import type { Limits } from '../../config/queue.ts'
 import type { Audit } from '../state/kinds/audit.ts'
 import { ByteReader, ByteWriter } from './bytes.ts'
-import type { AttemptEnd, Content, NewCall, QueueCommand } from './commands.ts'
+import type { AttemptEnd, CancelledRun, Content, NewCall, QueueCommand } from './commands.ts'
 
 /** The command version that all members must support before a queue command is proposed. */
 export const queueVersion = 4
@@ -29,6 +29,8 @@ const kinds: Readonly<Record<QueueCommand['type'], number>> = {
 }
 /** Precedes a command with its audit record, which the state stores. Since command version 6. */
 const auditedKind = 135
+/** A cancellation with the attempts that it ends. */
+const cancelRunsKind = 136
 const outcomes = ['done', 'failed', 'retry', 'lost'] as const
 /** The optional fields that the end of an attempt has. */
 const endFlags = { answer: 1, exception: 2 } as const
@@ -46,7 +48,8 @@ export function encodeEntry(command: QueueCommand): Uint8Array {
   if (command.audit !== undefined) {
     writer.u8(auditedKind).text(JSON.stringify({ ...command.audit, atMs: command.atMs }))
   }
-  writer.u8(kinds[command.type]).u48(command.atMs)
+  const hasRuns = command.type === 'cancel' && command.runs !== undefined
+  writer.u8(hasRuns ? cancelRunsKind : kinds[command.type]).u48(command.atMs)
   switch (command.type) {
     case 'keep':
       writeLimits(writer, command.limits)
@@ -60,6 +63,7 @@ export function encodeEntry(command: QueueCommand): Uint8Array {
       break
     case 'cancel':
       writeIds(writer.u48(command.keepMs), command.ids)
+      if (command.runs !== undefined) writeRuns(writer, command.runs)
       break
     case 'redrive':
       writeLimits(writer, command.limits)
@@ -105,6 +109,14 @@ function readCommand(reader: ByteReader): QueueCommand {
       return { type: 'end', atMs, limits: readLimits(reader), ends: listOf(reader, readEnd) }
     case kinds.cancel:
       return { type: 'cancel', atMs, keepMs: reader.u48(), ids: listOf(reader, readText) }
+    case cancelRunsKind:
+      return {
+        type: 'cancel',
+        atMs,
+        keepMs: reader.u48(),
+        ids: listOf(reader, readText),
+        runs: listOf(reader, readRun),
+      }
     case kinds.redrive:
       return { type: 'redrive', atMs, limits: readLimits(reader), ids: listOf(reader, readText) }
     case kinds.move: {
@@ -135,6 +147,15 @@ function readText(reader: ByteReader): string {
 function writeIds(writer: ByteWriter, ids: readonly string[]): void {
   writer.u32(ids.length)
   for (const id of ids) writer.text(id)
+}
+
+function writeRuns(writer: ByteWriter, runs: readonly CancelledRun[]): void {
+  writer.u32(runs.length)
+  for (const run of runs) writer.text(run.id).u32(run.attempt).u48(run.startedMs).u48(run.nodeId)
+}
+
+function readRun(reader: ByteReader): CancelledRun {
+  return { id: reader.text(), attempt: reader.u32(), startedMs: reader.u48(), nodeId: reader.u48() }
 }
 
 function writeLimits(writer: ByteWriter, limits: Limits): void {
