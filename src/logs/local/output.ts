@@ -4,7 +4,7 @@
  * fnd's runtime starts each line with `\x1e<call id>\x1f`. The prefix is trusted only if that call
  * runs, or ran recently, on the same instance, so a function cannot write to another's log. Any
  * other line belongs to the instance's newest running call, or to its last call when it is idle,
- * or to no call before the first.
+ * or to no call before the first. An idle service keeps its last call only for a moment.
  *
  * No instance can flood fnd: lines are cut, storage is bounded (see `LogStore`), and each instance
  * is read at about 10 MB/s once it has used up a burst, by holding back the promise of `output`.
@@ -16,15 +16,23 @@
 import { scannedLengthMax } from '../../base/exception-line.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { FnSpec, OutputSink } from '../../exec/driver.ts'
+import type { OutputSink } from '../../exec/driver.ts'
 import { withoutPreloadFrames } from '../../exec/service/frames.ts'
 import type { Exceptions } from '../exceptions/exceptions.ts'
 import { volumeHintFor } from '../exceptions/refused-write.ts'
 import type { NewLine } from './block.ts'
 import { Followers } from './follow.ts'
-import { LineSplitter } from './lines.ts'
 import {
-  type LineOrigin,
+  InstanceOutput,
+  type LineCopy,
+  lineCostBytes,
+  type OutputSource,
+  prefixLength,
+  prefixOf,
+  recordSeparator,
+  type StreamState,
+} from './instance-output.ts'
+import {
   type LogFilter,
   type LogLine,
   type LogSource,
@@ -36,14 +44,6 @@ import {
 } from './log-line.ts'
 import { LogStore, type StoreStats } from './log-store.ts'
 import type { DiskOptions } from './writer.ts'
-
-/** Gets each kept line of one instance, and returns at once. Its bytes are valid until then. */
-export type LineCopy = (line: NewLine) => void
-
-/** What the log needs to know of an instance or another process. */
-export type OutputSource = LogSource &
-  LineOrigin &
-  Partial<Pick<FnSpec, 'image' | 'volume' | 'isService'>>
 
 export interface CallOutputOptions {
   readonly limits: { readonly callLogBytesMax: number; readonly logBytesMax: number }
@@ -61,19 +61,7 @@ export interface OutputStats extends StoreStats {
   readonly followers: number
 }
 
-const recordSeparator = 0x1e
-const unitSeparator = 0x1f
-const callIdLength = 26
-const prefixLength = callIdLength + 2
-/** How many finished calls are remembered, because their lines may still be in the pipe. */
-const recentCallsMax = 64
 const closedInstancesMax = 256
-const earlyLinesMax = 20
-const earlyLineBytesMax = 1024
-/** How much output of a trial start waits in memory for its result. */
-const trialBytesMax = 2 ** 20
-/** What a line counts towards the limit of its call, besides its text. */
-const lineCostBytes = 12
 
 const bytesPerMs = 10_000
 const allBytesPerMs = 50_000
@@ -84,149 +72,6 @@ const spentMsMax = 20
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 const encoder = new TextEncoder()
-const latin1 = new TextDecoder('latin1')
-
-/** The state of one stream of an instance. */
-interface StreamState {
-  readonly stream: Stream
-  readonly lines: LineSplitter
-  /** The call of the last piece, which pieces of the same line share. */
-  callId: string
-  isPrefixed: boolean
-  /** The current call when the unfinished line began. */
-  begunIn: string | undefined
-}
-
-class InstanceOutput {
-  readonly id: string
-  /** Has no function id while the instance's function is unknown. */
-  source: LogSource
-  origin: LineOrigin = {}
-  isService = false
-  copy: LineCopy | undefined
-  /** The paths of its volume. Undefined for an image, which may bring its own /data or /app. */
-  mounted: readonly string[] | undefined
-  hintedCallId: string | undefined
-  readonly stdout: StreamState
-  readonly stderr: StreamState
-  /** Ids of the running calls, oldest first. */
-  readonly running: string[] = []
-  readonly #recent: string[] = []
-  #recentNext = 0
-  lastCallId = ''
-  /** The last call began while another was running. */
-  hasOverlap = false
-  /** The last lines from while the function was unknown. */
-  readonly earlyLines: NewLine[] = []
-  #earlyBytes = 0
-  isTrial = false
-  /** The output of running and recent calls so far. */
-  readonly #callBytes = new Map<string, number>()
-  /** Reading is throttled until this time, on the monotonic clock. */
-  throttledUntilMs = 0
-
-  constructor(
-    id: string,
-    source: LogSource,
-    receive: (
-      instance: InstanceOutput,
-      state: StreamState,
-      bytes: Uint8Array,
-      isContinued: boolean,
-    ) => void,
-  ) {
-    this.id = id
-    this.source = source
-    const state = (stream: Stream): StreamState => {
-      const created: StreamState = {
-        stream,
-        lines: new LineSplitter((bytes, isContinued) => receive(this, created, bytes, isContinued)),
-        callId: '',
-        isPrefixed: false,
-        begunIn: undefined,
-      }
-      return created
-    }
-    this.stdout = state('stdout')
-    this.stderr = state('stderr')
-  }
-
-  describeAs({ process, version, isService = false }: OutputSource): void {
-    this.origin = { process, version }
-    this.isService = isService
-  }
-
-  lineOf(callId: string, stream: Stream, timeMs: number, bytes: Uint8Array): NewLine {
-    const { process, version } = this.origin
-    return { process, version, callId, stream, timeMs, bytes }
-  }
-
-  begin(callId: string): void {
-    this.hasOverlap = this.running.length > 0
-    this.running.push(callId)
-    this.lastCallId = callId
-  }
-
-  end(callId: string): void {
-    const { running } = this
-    // `splice` allocates, and calls mostly end in about the order in which they began.
-    let at = running.indexOf(callId)
-    if (at === -1) return
-    for (; at > 0; at--) running[at] = running[at - 1] ?? ''
-    running.shift()
-    this.#recent[this.#recentNext] = callId
-    this.#recentNext = (this.#recentNext + 1) % recentCallsMax
-  }
-
-  holdBack(line: NewLine): void {
-    const { earlyLines, isTrial } = this
-    const bytes = Uint8Array.from(line.bytes.subarray(0, isTrial ? undefined : earlyLineBytesMax))
-    earlyLines.push({ ...line, bytes })
-    if (!isTrial) {
-      if (earlyLines.length > earlyLinesMax) earlyLines.shift()
-      return
-    }
-    this.#earlyBytes += lineCostBytes + bytes.length
-    if (this.#earlyBytes <= trialBytesMax) return
-    // The cause of a failure is near the beginning or the end.
-    const third = Math.floor(earlyLines.length / 3)
-    const notice = encoder.encode(noticeText('a part of this long output is discarded'))
-    earlyLines.splice(third, third + 1, { ...line, bytes: notice })
-    this.#earlyBytes = earlyLines.reduce((sum, one) => sum + lineCostBytes + one.bytes.length, 0)
-  }
-
-  get currentCallId(): string {
-    return this.running.at(-1) ?? this.lastCallId
-  }
-
-  knows(callId: string): boolean {
-    return this.running.includes(callId) || this.#recent.includes(callId)
-  }
-
-  bytesOf(callId: string): number {
-    return this.#callBytes.get(callId) ?? 0
-  }
-
-  /** Adds to the output of a call, and returns its total. */
-  count(callId: string, bytes: number): number {
-    const total = this.bytesOf(callId) + bytes
-    this.#callBytes.set(callId, total)
-    if (this.#callBytes.size > 2 * this.running.length + 8 * recentCallsMax) {
-      const known = new Set([...this.running, ...this.#recent, this.lastCallId, callId])
-      for (const id of this.#callBytes.keys()) if (!known.has(id)) this.#callBytes.delete(id)
-    }
-    return total
-  }
-
-  /** The call that the unfinished line belongs to, `undefined` when there is no such line. */
-  unfinishedOf(state: StreamState): string | undefined {
-    const bytes = state.lines.unfinished
-    if (bytes === undefined) return undefined
-    if (state.lines.isContinued) return state.callId
-    return prefixOf(bytes, this) ?? state.begunIn
-  }
-}
-
 export class CallOutput implements OutputSink {
   readonly #clock: Clock
   readonly #logger: Logger | undefined
@@ -295,7 +140,9 @@ export class CallOutput implements OutputSink {
   }
 
   end(instanceId: string, callId: string): void {
-    this.#instances.get(instanceId)?.end(callId)
+    const instance = this.#instances.get(instanceId)
+    instance?.end(callId)
+    if (instance?.isService) instance.lastEndMs = this.#clock.monotonicMs()
   }
 
   /** Flushes the unfinished lines of an instance that has exited. Idempotent. */
@@ -311,6 +158,7 @@ export class CallOutput implements OutputSink {
   /** Adds a line of fnd's own. No limit drops it, and it is not joined to an unfinished line. */
   note(instanceId: string, text: string): void {
     const instance = this.#instances.get(instanceId) ?? this.#trackUnknown(instanceId)
+    instance.expireLastCall(this.#clock.monotonicMs())
     const bytes = encoder.encode(`fnd: ${text}`)
     const line = instance.lineOf(instance.currentCallId, 'stderr', this.#clock.nowMs(), bytes)
     this.#exceptions?.read(instanceId, '', bytes)
@@ -325,6 +173,7 @@ export class CallOutput implements OutputSink {
     const state = stream === 'stdout' ? instance.stdout : instance.stderr
     const startMs = this.#clock.monotonicMs()
     this.#nowMs = this.#clock.nowMs()
+    instance.expireLastCall(startMs)
     this.#flushPreviousCall(instance, state)
     if (this.#canSkip(instance, state, chunk)) {
       this.#discardedBytesTotal += chunk.length
@@ -504,11 +353,4 @@ export class CallOutput implements OutputSink {
     waitMs = Math.max(waitMs, this.#throttledUntilMs - nowMs)
     return new Promise(resolve => setTimeout(resolve, waitMs))
   }
-}
-
-/** The call id in a line's prefix, if that call belongs to the instance. */
-function prefixOf(line: Uint8Array, instance: InstanceOutput): string | undefined {
-  if (line[0] !== recordSeparator || line[prefixLength - 1] !== unitSeparator) return undefined
-  const callId = latin1.decode(line.subarray(1, prefixLength - 1))
-  return instance.knows(callId) ? callId : undefined
 }

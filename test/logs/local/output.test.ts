@@ -374,6 +374,21 @@ describe('a service', () => {
     expect(texts(await stored(output, {}))).toEqual(lines)
   })
 
+  test('has only the lines of a request, and those just after it, under its call', async () => {
+    const { output, write, clock } = capture()
+    output.open('i1', web)
+    output.begin('i1', 'f1', a)
+    clock.ms += 5000
+    write('i1', 'during\n')
+    output.end('i1', a)
+    clock.ms += 100
+    write('i1', 'access log\n')
+    clock.ms += 5000
+    write('i1', 'a timer\n')
+    expect(texts(await ofCall(output, a))).toEqual(['during', 'access log'])
+    expect(texts(await stored(output, {}))).toContain('a timer')
+  })
+
   test('has a line kept whole when a request arrives in the middle of it', async () => {
     const { output, write } = capture()
     output.open('i1', web)
