@@ -8,7 +8,7 @@ import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Config } from '../config/config.ts'
 import type { ExecParts } from '../exec/parts.ts'
-import { diskWarnings } from '../exec/service/disk-use.ts'
+import { DiskWatch } from '../exec/service/disk-use.ts'
 import { type Check, checksOf } from '../health/checks.ts'
 import { type DiskSpace, diskProblems } from '../health/disk.ts'
 import { fileSystemCheck, mountProblems } from '../health/file-system.ts'
@@ -37,7 +37,9 @@ export function watchHost(deps: HostDeps): () => Promise<Check[]> {
   problems.add(ofDisk)
   problems.add(() => dockerProblems(exec))
   problems.addSlow(async () => mountProblems(config.dataDir))
-  problems.addSlow(() => diskWarnings(exec.driver.runningServices()))
+  const serviceDisks = new DiskWatch(() => exec.driver.runningServices())
+  problems.addSlow(() => serviceDisks.measure().then(() => []))
+  problems.add(() => serviceDisks.warnings())
   const functions = problems.addSlow(() => functionProblems(deps))
   handlers.register({ calls: isolationMethod.serve(() => config.exec.isIsolationRequired) })
   if (exec.driver.isolation().level !== 'namespaces')

@@ -44,13 +44,32 @@ export async function findNearlyFullLimit(
   return { ...use, limitMb, largest, stopsAtLimit: false }
 }
 
+type Running = readonly (readonly [Measurable, Pick<FnSpec, 'appName' | 'fnName'>])[]
+
+/** Measuring is slow, but a warning must end with its process, whose files are then gone. */
+export class DiskWatch {
+  readonly #running: () => Running
+  readonly #uses = new WeakMap<Measurable, DiskUse | undefined>()
+
+  constructor(running: () => Running) {
+    this.#running = running
+  }
+
+  async measure(): Promise<void> {
+    for (const [process] of this.#running())
+      this.#uses.set(process, await process.findNearlyFullDisk())
+  }
+
+  warnings(): Warning[] {
+    return warningsOf(this.#running(), this.#uses)
+  }
+}
+
 /** One warning for each service, about its fullest process. */
-export async function diskWarnings(
-  running: readonly (readonly [Measurable, Pick<FnSpec, 'appName' | 'fnName'>])[],
-): Promise<Warning[]> {
+function warningsOf(running: Running, uses: WeakMap<Measurable, DiskUse | undefined>): Warning[] {
   const fullest = new Map<string, DiskUse>()
   for (const [process, { appName, fnName }] of running) {
-    const [name, use] = [`${appName}/${fnName}`, await process.findNearlyFullDisk()]
+    const [name, use] = [`${appName}/${fnName}`, uses.get(process)]
     if (use !== undefined && use.share > (fullest.get(name)?.share ?? 0)) fullest.set(name, use)
   }
   return Array.from(fullest, ([name, use]) => ({
