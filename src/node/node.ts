@@ -37,7 +37,12 @@ export interface FndNode extends AsyncDisposable {
   reloadCertificates(): Promise<void>
 }
 
-export async function startNode(config: Config, log: Logger, listen?: Listen): Promise<FndNode> {
+export async function startNode(
+  config: Config,
+  log: Logger,
+  listen?: Listen,
+  beforeAnnouncing?: () => void,
+): Promise<FndNode> {
   usePrivateUmask()
   await using opening = new AsyncDisposableStack()
   const foundation = await openFoundation(opening, config, log)
@@ -55,6 +60,7 @@ export async function startNode(config: Config, log: Logger, listen?: Listen): P
 
   const server = await listenForClients(node, listen)
   beginWork(opening, node, server)
+  beforeAnnouncing?.()
   logStart(node, server.url)
   const isOnlyNode = trackOnlyNode(node.cluster.store)
 

@@ -5,12 +5,28 @@ import { Workspace } from '../deploy/workspace.ts'
 import { isAlive } from '../processes.ts'
 import { randomFrom } from '../random.ts'
 import { seed } from '../seed.ts'
+import { temporaryDir } from '../store/sample.ts'
 import { until } from '../until.ts'
 import { binary, descendants, type Fnd, RawConnection } from './fnd.ts'
 import { holdCalls } from './held-calls.ts'
 import { expectNothingLeft, sleeper, sleepFor, startFnd } from './life-setup.ts'
 
 describe('SIGTERM', () => {
+  test('is handled as soon as fnd has logged its URL', async () => {
+    using dir = temporaryDir()
+    await using server = Bun.spawn([binary, '--data', dir.path, '--listen', '127.0.0.1:0'], {
+      env: { DOCKER_HOST: 'unix:///absent/docker.sock' },
+      stderr: 'pipe',
+    })
+    let isSent = false
+    for await (const chunk of server.stderr) {
+      if (isSent || !Buffer.from(chunk).includes('http://127.0.0.1:')) continue
+      server.kill('SIGTERM')
+      isSent = true
+    }
+    expect(await server.exited).toBe(0)
+  })
+
   test('lets running calls finish, serves visitors meanwhile, and exits with 0', async () => {
     const fnd = await startFnd()
     const fn = await fnd.deploy('sleeper', sleeper)

@@ -108,10 +108,15 @@ async function balance(host: Host, flags: Flags): Promise<void> {
   ])
   const log = await makeLogger(read.config.log)
   for (const warning of read.config.warnings) log.warn(warning)
-  const lb = await startLb(options, log)
+  // The handlers must be in place when it logs its address.
+  const stop = async (): Promise<void> => (await starting).stop()
   onHangUp(host, () => log.info('ignored SIGHUP: there is nothing to reload'))
-  stopOnSignals(lb, signal => log.info({ signal }, 'stopping; a second signal stops immediately'))
-  process.once('SIGQUIT', () => void lb.stop())
+  stopOnSignals({ stop }, signal =>
+    log.info({ signal }, 'stopping; a second signal stops immediately'),
+  )
+  process.once('SIGQUIT', () => void stop())
+  const starting = startLb(options, log)
+  const lb = await starting
   await lb.closed
 }
 

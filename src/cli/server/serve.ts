@@ -115,20 +115,26 @@ async function serve(host: Host, flags: ConfigFlags): Promise<void> {
   const started = Promise.withResolvers<{ node: FndNode; logger: Logger }>()
   onHangUp(host, () => void started.promise.then(({ node, logger }) => reload(node, logger)))
   const systemd = await connectToSystemd(service, read.config)
-  const opening = openNode(read.config, { listen: systemd?.sockets.listen })
-  opening.catch(() => systemd?.sockets.release())
-  const { node, logger } = await opening
-  started.resolve({ node, logger })
   const stop = async (): Promise<void> => {
+    const { node, logger } = await started.promise
     systemd?.prepareStop(node)
     await node.stop({
       isUpgrade: isUpgradeAnnounced(process.pid) && canNextAdopt(read.config, reread, logger),
       beforeClosingPorts: async () => systemd?.sockets.stopAccepting(),
     })
   }
-  stopOnSignals({ stop }, signal => {
-    logger.info({ signal }, 'stopping; a second signal stops immediately')
+  const logSignal = (signal: NodeJS.Signals): void =>
+    void started.promise.then(({ logger }) =>
+      logger.info({ signal }, 'stopping; a second signal stops immediately'),
+    )
+  const opening = openNode(read.config, {
+    listen: systemd?.sockets.listen,
+    // A script may stop it as soon as it logs its URL. Until then, a signal must end a long join.
+    beforeAnnouncing: () => stopOnSignals({ stop }, logSignal),
   })
+  opening.catch(() => systemd?.sockets.release())
+  const { node, logger } = await opening
+  started.resolve({ node, logger })
   systemd?.watch(node, logger)
   await node.closed
 }
@@ -163,7 +169,11 @@ async function connectToSystemd(
 /** Imports the server lazily, because loading it would slow down every other command. */
 export async function openNode(
   config: Config,
-  options: { readonly portHint?: string; readonly listen?: Listen | undefined },
+  options: {
+    readonly portHint?: string
+    readonly listen?: Listen | undefined
+    readonly beforeAnnouncing?: () => void
+  },
 ): Promise<{ node: FndNode; logger: Logger }> {
   const [{ makeLogger }, { startNode }] = await Promise.all([
     import('../../base/log.ts'),
@@ -172,7 +182,7 @@ export async function openNode(
   const logger = await makeLogger(config.log)
   handleUncaughtErrors(logger)
   try {
-    const node = await startNode(config, logger, options.listen)
+    const node = await startNode(config, logger, options.listen, options.beforeAnnouncing)
     resumeJit()
     return { node, logger }
   } catch (error) {
