@@ -7,6 +7,7 @@ import type { StoredSnapshot } from '../../model/volume.ts'
 import type { SecretBox } from '../../store/secrets.ts'
 import { apps } from '../../store/state/kinds/apps.ts'
 import { fns } from '../../store/state/kinds/fns.ts'
+import { pendingFnsOf } from '../../store/state/kinds/pending-fns.ts'
 import { findRedisApp, type RedisApp } from '../../store/state/kinds/redis.ts'
 import { registries } from '../../store/state/kinds/registries.ts'
 import { findRollout } from '../../store/state/kinds/rollouts.ts'
@@ -42,6 +43,8 @@ export interface SavedVolume {
 export interface SavedApp {
   readonly app: App
   readonly secrets: SecretValues
+  /** By the name of a function that had not been deployed yet. */
+  readonly pendingSecrets: ReadonlyMap<string, SecretValues>
   readonly logins: readonly SavedLogin[]
   readonly fns: readonly SavedFn[]
   readonly redis: RedisApp | undefined
@@ -78,6 +81,7 @@ export function readSavedApp(rows: Rows, box: SecretBox, name: string): SavedApp
   return {
     app,
     secrets: secretsOf(''),
+    pendingSecrets: new Map(pendingFnsOf(rows, appId).map(one => [one.name, secretsOf(one.fnId)])),
     logins: logins.map(({ host, username, sealed }) => {
       const secret = decrypt(sealed, ownerOfLogin({ appId, host }), `the login for ${host}`)
       return { host, username, ...JSON.parse(secret) }

@@ -34,7 +34,7 @@ export async function writeObjects(
   })
   await writeSecrets(session, { app_id }, saved.secrets)
   await writeLogins(client, app_id, saved)
-  await removePendingSecrets(client, app_id, saved)
+  await writePendingSecrets(client, app_id, saved)
   const restored = new Map<string, SavedFn>()
   for (const one of saved.fns) {
     const old = present.fns.find(({ name }) => name === one.fn.name)
@@ -94,15 +94,20 @@ async function writeSecrets(session: Session, owner: Owner, set: SecretValues): 
 }
 
 /** A function that is restored has the id and the secrets of the backup. */
-async function removePendingSecrets(
+async function writePendingSecrets(
   client: FndClient,
   appId: string,
-  { fns }: SavedApp,
+  { fns, pendingSecrets }: SavedApp,
 ): Promise<void> {
   const pending = Map.groupBy(await listPendingSecrets(client, appId), one => one.function)
   for (const { fn } of fns) {
     const unset = pending.get(fn.name)?.map(({ name }) => name)
     if (unset !== undefined) await updatePendingSecrets(client, appId, fn.name, { unset })
+  }
+  for (const [fnName, set] of pendingSecrets) {
+    const names = pending.get(fnName)?.map(({ name }) => name) ?? []
+    const unset = names.filter(name => !Object.hasOwn(set, name))
+    await updatePendingSecrets(client, appId, fnName, { set, unset })
   }
 }
 
