@@ -130,6 +130,11 @@ const node = {
     message: 'The request would discard a database',
     help: 'The request has `Prefer: confirm-discards`, and would [discard a database](../topics/services.md#what-can-be-lost). Nothing was changed.',
   },
+  'restarts-database': {
+    status: 409,
+    message: 'The request would restart a database',
+    help: 'The request has `Prefer: confirm-restarts`, and would [restart a database](../topics/deploys.md#config-and-secrets). Nothing was changed.',
+  },
   'volume-one-version': {
     status: 409,
     message: 'With a volume, it runs only its current version, which gets all calls',

@@ -3,7 +3,12 @@ import { parseExact, stringifyExact, tryParseJson } from '../base/parse/json-tex
 import { readJsonLines } from '../base/streams/json-lines.ts'
 import type { ClientConfig } from '../config/config.ts'
 import { commitHeader, damageHeader, deployAgeHeader, tokenPrefix } from '../model/access.ts'
-import { type Notice, noticesHeader, noticesPreference } from '../model/notices.ts'
+import {
+  confirmRestartsPreference,
+  type Notice,
+  noticesHeader,
+  noticesPreference,
+} from '../model/notices.ts'
 import {
   type InputArguments,
   type ItemOf,
@@ -48,6 +53,12 @@ export type RolloutRoute = Extract<
   | `${'PUT' | 'POST' | 'DELETE'} ${string}/redis${'' | '/rotate' | '/flush'}`
 >
 
+/** Older servers send no code. */
+export interface ReceivedNotice {
+  readonly code?: string
+  readonly message: string
+}
+
 /** What the client reports to the user, besides results and errors. */
 export interface ClientEvents {
   /** The first request that may change something is about to go to this context. */
@@ -59,9 +70,11 @@ export interface ClientEvents {
   /** The server has damaged rows, which its lists leave out. */
   damaged(): void
   /** A warning or a note about a change. */
-  notice?(text: string): void
+  notice?(notice: ReceivedNotice): void
   /** If set, a change that would discard a database is made only after this has resolved. */
   discarding?(warnings: readonly string[]): Promise<void>
+  /** The same for a change that would restart a database. It needs `discarding`. */
+  restarting?(notes: readonly string[]): Promise<void>
 }
 
 /** An HTTP client for one server. It sends the token, and turns failures into `CliError`. */
@@ -133,7 +146,7 @@ export class FndClient {
     // A change is checked first, because it may hold a secret or end the server.
     if (isChange(request)) this.#version ??= await this.#identify(request)
     const [response, notices] = await splitNotices(await this.#sendConfirmed(target, request))
-    for (const text of notices) this.#events?.notice?.(text)
+    for (const notice of notices) this.#events?.notice?.(notice)
     const shown = versionShownBy(response)
     this.#version = shown ?? this.#version
     const isBelieved = response.ok || response.status === 404 || response.headers.has('fn-call-id')
@@ -143,15 +156,20 @@ export class FndClient {
     return response
   }
 
-  async #sendConfirmed(target: string, request: Request): Promise<Response> {
+  async #sendConfirmed(target: string, request: Request, mayRestart = false): Promise<Response> {
     // A stream cannot be sent twice, so its command asks beforehand.
     const asksFirst = isChange(request) && !(request.body instanceof ReadableStream)
     if (!asksFirst || this.#events?.discarding === undefined) return this.#fetch(target, request)
     const headers = new Headers(request.headers)
     headers.append('prefer', 'confirm-discards')
+    if (!mayRestart) headers.append('prefer', confirmRestartsPreference)
     const first = await this.#fetch(target, { ...request, headers })
     if (first.status !== 409) return first
     const { code, message } = Object(tryParseJson(await first.clone().text()))
+    if (code === 'restarts-database' && !mayRestart) {
+      await this.#events.restarting?.(String(message).split('\n'))
+      return this.#sendConfirmed(target, request, true)
+    }
     if (code !== 'discards-database') return first
     await this.#events.discarding(String(message).split('\n'))
     return this.#fetch(target, request)
@@ -354,12 +372,12 @@ function isChange({ method = 'GET' }: Request): boolean {
 }
 
 /** Takes the notices out of the response, so that the rest is the body that its route defines. */
-async function splitNotices(response: Response): Promise<[Response, string[]]> {
+async function splitNotices(response: Response): Promise<[Response, ReceivedNotice[]]> {
   if (response.headers.get('preference-applied') !== noticesPreference) {
     // Older servers and downloads have them in a header.
     const header = response.headers.get(noticesHeader)
-    return [response, header === null ? [] : [decodeURIComponent(header)]]
+    return [response, header === null ? [] : [{ message: decodeURIComponent(header) }]]
   }
   const { notices, ...body } = parseExact(await response.text()) as { notices: Notice[] }
-  return [new Response(stringifyExact(body), response), notices.map(({ message }) => message)]
+  return [new Response(stringifyExact(body), response), notices]
 }

@@ -38,7 +38,8 @@ export async function confirmLoss(
   await requireWord(word)
 }
 
-async function requireWord(word: string): Promise<void> {
+/** Throws `CliError` unless the user types `word`. */
+export async function requireWord(word: string): Promise<void> {
   const { createInterface } = await import('node:readline/promises')
   const lines = createInterface({ input: process.stdin, output: process.stderr })
   try {

@@ -2,7 +2,8 @@ import { Command, type HelpContext } from 'commander'
 import { exitCodesHelp } from '../base/cli-error.ts'
 import type { ClientConfig } from '../config/config.ts'
 import { type ContextFlags, localContext, selectServer } from '../config/contexts.ts'
-import { FndClient } from './client.ts'
+import { FndClient, type ReceivedNotice } from './client.ts'
+import { RestartPrompt } from './database-restarts.ts'
 import { DiscardPrompt } from './discards.ts'
 import {
   commandSummary,
@@ -42,6 +43,7 @@ export class Session {
   readonly isJson: boolean
   readonly flags: GlobalOptions
   readonly discards: DiscardPrompt
+  readonly #restarts: RestartPrompt
   #client: FndClient | undefined
   readonly #warned = new Set<string>()
   /** The missing nodes of the last warning. */
@@ -53,6 +55,7 @@ export class Session {
     this.flags = flags
     this.isJson = flags.json === true
     this.discards = new DiscardPrompt(host.terminal, flags)
+    this.#restarts = new RestartPrompt(host.terminal)
   }
 
   /** Returns a copy of this session that talks to another server. */
@@ -82,8 +85,10 @@ export class Session {
   }
 
   /** Leaves out the warnings that the user has already confirmed. */
-  showNotice(text: string): void {
-    for (const line of this.discards.withoutShown(text.split('\n'))) this.terminal.note(line)
+  showNotice({ code, message }: ReceivedNotice): void {
+    if (code === 'database-restarts' && !this.flags.watch) this.#restarts.show(message)
+    else
+      for (const line of this.discards.withoutShown(message.split('\n'))) this.terminal.note(line)
   }
 
   #warnOnce(subject: string, text: string): void {
@@ -95,8 +100,11 @@ export class Session {
     const { config } = this
     return new FndClient(config, this.host.machine, {
       changing: context => this.terminal.note(`using context ${context} (${config.url})`),
-      notice: text => this.showNotice(text),
-      ...(this.discards.asks && { discarding: warnings => this.discards.confirm(warnings) }),
+      notice: notice => this.showNotice(notice),
+      ...(this.discards.asks && {
+        discarding: warnings => this.discards.confirm(warnings),
+        restarting: notes => this.#restarts.confirm(notes),
+      }),
       stale: reason =>
         this.#warnOnce('stale', `${reason}; showing possibly stale data from ${config.url}`),
       missing: nodes => {

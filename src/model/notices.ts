@@ -5,6 +5,7 @@ export const noticeCodes = [
   'allowed-app-missing',
   'canary-ended',
   'database-outside-volume',
+  'database-restarts',
   'deploy-overlap',
   'disk-counts-as-memory',
   'files-adopted',
@@ -42,5 +43,8 @@ export function notice(code: NoticeCode, message: string): Notice {
 
 /** With this in `Prefer`, the notices are in the body of the response, and not in a header. */
 export const noticesPreference = 'notices'
+
+/** With this in `Prefer`, a change that would restart a database gets `restarts-database`. */
+export const confirmRestartsPreference = 'confirm-restarts'
 
 export const noticesHeader = 'fnd-notices'

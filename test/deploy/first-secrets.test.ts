@@ -131,3 +131,60 @@ test("a change of the app's variables names its database, and asks on a terminal
     stderr: expect.stringContaining(noteOf('config')),
   })
 })
+
+test('every other change that restarts a database asks once, and only those do', async () => {
+  const files = shop('all')
+  using work = new Workspace(fnd, files)
+  await work.ok('secrets set all KEY=one')
+  expect(await runOnTerminal(fnd, work, 'deploy', 'no')).toMatchObject({ code: 0, questions: 0 })
+  const run = async (line: string, typed: string) => {
+    const before = await work.get('/t/all/web/')
+    const { code, questions, screen } = await runOnTerminal(fnd, work, line, typed)
+    const notes = screen.split('this restarts the database all/db').length - 1
+    return { code, questions, notes, isRestarted: before !== (await work.get('/t/all/web/')) }
+  }
+  const declined = { code: 2, questions: 1, notes: 1, isRestarted: false }
+  const agreed = { code: 0, questions: 1, notes: 1, isRestarted: true }
+  expect(await run('redis enable all', 'no')).toEqual(declined)
+  work.write({ 'app.yaml': `redis: true\n${files['app.yaml']}` })
+  expect(await run('deploy', 'no')).toEqual(declined)
+  work.write({ 'db/new.txt': 'a second version' })
+  expect(await run('deploy', 'restart')).toEqual(agreed)
+  expect(await run('fns update all/db --memory 300 --yes', 'no')).toEqual({
+    ...agreed,
+    questions: 0,
+  })
+  for (const line of [
+    'redis rotate all',
+    'redis disable all',
+    'secrets set all/db A=1',
+    'fns update all/db --memory 400',
+    'rollback all/db v1',
+    'apps update all --syslog-url unix:///absent/syslog.sock',
+  ])
+    expect(await run(line, 'no'), line).toEqual(declined)
+  const unasked = { code: 0, questions: 0, notes: 0, isRestarted: false }
+  for (const line of ['redis enable all', 'fns update all/db --timeout 9s'])
+    expect(await run(line, 'no'), line).toEqual(unasked)
+  expect(await run('restart all/db', 'no')).toEqual({ ...unasked, isRestarted: true })
+})
+
+test('a rename and a restore know the secrets of a function that is not deployed yet', async () => {
+  const project = (name: string) => ({
+    'app.yaml': `name: next\nfunctions: {${name}: {code: f.ts}}`,
+  })
+  using work = new Workspace(fnd, { ...project('old'), 'f.ts': respondsWith('f', 'KEY') })
+  await work.ok('secrets set next/old KEY=1 OTHER=1')
+  await work.ok('deploy')
+  work.write(project('new'))
+  await work.ok('secrets set next/new KEY=saved')
+  expect(await work.ok('diff --prune')).toContain('fnd secrets set next/new OTHER')
+  await work.ok('secrets set next/new OTHER=2')
+  expect(await work.ok('diff --prune')).not.toContain('fnd secrets set')
+
+  await work.ok('backup all.fnd')
+  await work.ok('apps rm next --recursive')
+  await work.ok('restore all.fnd --app next')
+  await work.ok('deploy')
+  expect(await work.get('/t/next/new')).toBe('f saved')
+})

@@ -7,7 +7,7 @@ import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { deployAgeHeader, includesRole, type Role } from '../../model/access.ts'
 import { storedHashOf } from '../../model/images/stored-image.ts'
-import { type Notice, noticesPreference } from '../../model/notices.ts'
+import { confirmRestartsPreference, type Notice, noticesPreference } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import type { Outcome } from '../../store/state/applied.ts'
@@ -58,6 +58,8 @@ export interface Rules {
     all: readonly Transition[],
     author: Pick<Visit, 'asksFirst' | 'sees'>,
   ): Promise<[Notice[], ObjectCommand[]]>
+  /** One notice for each database that the change restarts. */
+  restartsOf(all: readonly Transition[]): Notice[]
   /** The warnings that depend on the nodes, and so can arise without a change. */
   reviewUnchanged(app: AppState): Promise<Notice[]>
 }
@@ -72,6 +74,7 @@ export class Visit {
   readonly #route: string
   readonly #notices: Notice[] = []
   readonly #startedMs = performance.now()
+  #hasAnnouncedRestarts = false
 
   constructor(deps: VisitDeps, identity: Identity, rule: Rule, route: string, parts: RequestParts) {
     this.#deps = deps
@@ -148,6 +151,23 @@ export class Visit {
     await this.#deps.rules.review(this.#permitted(command), this)
   }
 
+  /**
+   * For a request of several proposals, which must not be refused halfway: judges them ahead.
+   * Throws `FndError` if they restart a database, and the client wants to ask its user first.
+   */
+  announceRestarts(steps: readonly Command[], { isDry = false } = {}): void {
+    const all = transitionsOf(this.#deps, { type: 'batch', commands: steps } as Command)
+    this.#notices.push(...(isDry ? this.#deps.rules.restartsOf(all) : this.#checkRestarts(all)))
+    this.#hasAnnouncedRestarts = true
+  }
+
+  #checkRestarts(all: readonly Transition[]): Notice[] {
+    const notices = this.#hasAnnouncedRestarts ? [] : this.#deps.rules.restartsOf(all)
+    if (notices.length === 0 || !prefers(this.parts.request, confirmRestartsPreference))
+      return notices
+    throw new FndError('restarts-database', { message: notices.map(one => one.message).join('\n') })
+  }
+
   /** For a deploy that changes no function. */
   async reviewUnchanged(appId: string): Promise<void> {
     const app = readApp(this.#deps, appId)
@@ -187,7 +207,9 @@ export class Visit {
   async propose(given: Command, later: readonly ObjectCommand[] = []): Promise<Outcome> {
     const { state, rules } = this.#deps
     const ageMs = this.#deployAgeMs()
-    const [notices, added] = await rules.review(this.#permitted(given), this)
+    const transitions = this.#permitted(given)
+    const [notices, added] = await rules.review(transitions, this)
+    const restarts = this.#checkRestarts(transitions)
     // A notice is left out if the later steps remove its cause.
     const all = { type: 'batch', commands: [...stepsIn(given), ...later] } as Command
     const mayBeStale = notices.length > 0 && later.length > 0
@@ -206,7 +228,7 @@ export class Visit {
     if (!outcome.ok) return outcome
     const overlaps = stepsIn(command).flatMap(step => overlapWarnings(state, step, ageMs))
     const isLasting = ({ message }: Notice) => lasting.some(one => one.message === message)
-    this.#notices.push(...notices.filter(isLasting), ...overlaps)
+    this.#notices.push(...notices.filter(isLasting), ...restarts, ...overlaps)
     // The outcome of a batch has no object, but the caller expects the function that it updated.
     if (added.length === 0 || !('id' in given)) return outcome
     return { ok: true, object: state.fn(String(given.id)) ?? null }

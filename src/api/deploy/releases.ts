@@ -13,7 +13,13 @@ import type { RouteHandlers } from '../handlers.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import { jsonLinesHeaders, jsonResponse } from '../objects/json.ts'
 import { Plan } from '../projects/plan.ts'
-import { checkPlan, draftPlan, enableRedis, type ProjectsApiDeps } from '../projects/routes.ts'
+import {
+  announceRestarts,
+  checkPlan,
+  draftPlan,
+  enableRedis,
+  type ProjectsApiDeps,
+} from '../projects/routes.ts'
 import { projectOf } from './single-routes.ts'
 
 const pollMs = 100
@@ -47,6 +53,7 @@ export function releasesApi(
     if (names.length > 0 || input.is_single)
       await own.visit.review({ type: 'batch', commands: draft.commands })
     if (names.length === 0) return new Response('{"event":"done"}\n', { headers: jsonLinesHeaders })
+    announceRestarts(own, draft)
     if (draft.redis === 'enable') await enableRedis(own, draft)
     // The state may change while this deploy waits for its turn.
     const makePlan = (): ReleasePlan => {

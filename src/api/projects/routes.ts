@@ -31,12 +31,16 @@ export function projectsApi(shared: ProjectsApiDeps): RouteHandlers {
       const deps = withVisit(shared, request)
       const draft = await draftPlan(deps, body)
       const kept = pruneOnlyChanges(deps, draft)
-      if (body.dry_run) return jsonResponse({ changes: [...draft.changes, ...kept], functions: [] })
+      if (body.dry_run) {
+        announceRestarts(deps, draft)
+        return jsonResponse({ changes: [...draft.changes, ...kept], functions: [] })
+      }
       checkPlan(deps, draft)
       // The starts of many functions can take longer than the connection's idle timeout.
       holdConnection(request)
       // The client repeats the request after its question, and nothing should run twice.
       if (deps.visit.asksFirst) await deps.visit.review({ type: 'batch', commands: draft.commands })
+      announceRestarts(deps, draft)
       if (draft.redis === 'enable') await enableRedis(deps, draft)
       const tried = await runTrialStarts(deps, draft, request.signal)
       const { changes, functions, error } = await commitProject(deps, tried, draft.newIds)
@@ -85,6 +89,11 @@ export function checkPlan(deps: Deps, draft: Plan): void {
     )
   deps.visit.check({ type: 'batch', commands: draft.commands })
   checkRequired(deps, draft)
+}
+
+export function announceRestarts(deps: Deps, { app, commands, redis, input }: Plan): void {
+  const ofRedis = redis === undefined ? [] : [redisCommand(deps, redis, app.id)]
+  deps.visit.announceRestarts([...commands, ...ofRedis], { isDry: input.dry_run === true })
 }
 
 /** A new app is created first. Both stay if the deploy fails later. */

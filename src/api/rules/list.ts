@@ -5,6 +5,7 @@ import type { NetworkSurvey } from '../../network/survey.ts'
 import type { Rules } from '../access/visit.ts'
 import { allowedApps } from './allowed-apps.ts'
 import { endedCanary, endingSteps, oneVersion } from './canaries.ts'
+import { databaseRestarts } from './database-restarts.ts'
 import type { FileReview } from './files.ts'
 import { fitsQuota } from './quota.ts'
 import { networkNotices, reviewNetwork } from './reachability.ts'
@@ -34,6 +35,7 @@ const rules: readonly Rule[] = [
 export function rulesWith(facts: Facts, reviewFiles?: FileReview, survey?: NetworkSurvey): Rules {
   return {
     checkLimits: all => void limits.flatMap(rule => all.flatMap(one => rule(one, facts))),
+    restartsOf: all => all.flatMap(databaseRestarts),
     reviewUnchanged: async app => (survey ? networkNotices(app, [], facts, survey) : []),
     async review(all, author) {
       const notices: Notice[] = []

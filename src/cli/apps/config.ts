@@ -11,7 +11,6 @@ import { listSecrets, requireFn, requireOwnerApp } from '../objects.ts'
 import { printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { canariesOf, noteCanaries, versionsOf } from './canaries.ts'
-import { changeOf, confirmConfigChange } from './database-restarts.ts'
 import { printForAllOwners } from './owners.ts'
 
 type Values = Readonly<Record<string, string>>
@@ -146,7 +145,6 @@ async function targetOf(session: Session, path: string): Promise<Target> {
     values: object.config ?? {},
     put: async (config, empty = []) => {
       const body = { config, ...(empty.length === 0 ? {} : { empty_config: empty }) }
-      if (fn === undefined) await confirmConfigChange(session, app, changeOf(config, empty))
       const changed = fn
         ? await changeAndWait(session, 'PUT /v2/fns/:fn_id', { fn_id: fn.id, body })
         : await changeAndWait(session, 'PUT /v2/apps/:app_id', { app_id: app.id, body })

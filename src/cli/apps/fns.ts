@@ -9,6 +9,7 @@ import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { fetchSummary, historyFields, type Summary } from '../calls/history/summary.ts'
 import { changeAndWait } from '../changes.ts'
 import type { FndClient } from '../client.ts'
+import { yesOption } from '../confirm.ts'
 import { addFnOptions, fnFieldsFrom } from '../flags/function-options.ts'
 import { type FnOptions, fnArgumentHelp, noWaitOption } from '../flags/options.ts'
 import { fetchKind } from '../fn-kinds.ts'
@@ -148,6 +149,7 @@ function addUpdate(fns: CliCommand): void {
     .argument('<app/fn>', fnArgumentHelp)
     .option('--image <image>', 'run this Docker image, or bundle:sha256-<hex>')
     .addOption(noWaitOption())
+    .option(...yesOption)
     .example('fnd fns update shop/pay --memory 1GiB --timeout 1m', 'change limits')
     .example('fnd fns update shop/pay --config KEY=', 'remove a variable')
     .run(async (session, path: string, options: FnOptions & { image?: string }) => {

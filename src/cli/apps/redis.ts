@@ -51,8 +51,7 @@ export function addRedis(program: CliCommand): void {
       .example(`fnd redis ${name} shop`, 'for the app shop')
   for (const { name, description, route, done } of changes) {
     const deletesKeys = name === 'flush' || name === 'disable'
-    const command = add(name, description)
-    if (deletesKeys) command.option(...yesOption)
+    const command = add(name, description).option(...yesOption)
     command.run(async (session, app: string, { yes }: { readonly yes?: boolean }) => {
       const { client, terminal } = session
       const input = await appInput(session, app)

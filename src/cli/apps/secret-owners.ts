@@ -1,7 +1,6 @@
 /** Finds whose secrets a command means. A service can have some before its first deploy. */
 import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
-import type { WireApp } from '../../wire/objects.ts'
 import type { SecretsInput, WirePendingSecret, WireSecret } from '../../wire/secrets.ts'
 import { changeAndWait } from '../changes.ts'
 import type { FndClient } from '../client.ts'
@@ -11,8 +10,6 @@ import { hasCode } from '../server-errors.ts'
 import type { Session } from '../session.ts'
 
 export interface SecretOwner {
-  /** Set if the secrets are those of an app that exists. */
-  readonly app?: WireApp
   list(): Promise<readonly WireSecret[]>
   /** Returns the secrets that it has afterwards. */
   update(body: SecretsInput): Promise<readonly WireSecret[]>
@@ -31,7 +28,7 @@ export async function requireSecretOwner(
   try {
     if (path.includes('/')) return stored(session, { fn_id: (await requireFn(client, path)).fn.id })
     const app = await requireOwnerApp(client, path)
-    return { ...stored(session, { app_id: app.id }), app }
+    return stored(session, { app_id: app.id })
   } catch (error) {
     if (!(error instanceof CliError) || !hasCode(error, 'app-not-found', 'fn-not-found'))
       throw error

@@ -6,7 +6,6 @@ import { noWaitOption, ownerArgumentHelp } from '../flags/options.ts'
 import { listSecrets } from '../objects.ts'
 import { printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { confirmSecretsChange } from './database-restarts.ts'
 import { printForAllOwners } from './owners.ts'
 import { listPendingSecrets, requireSecretOwner } from './secret-owners.ts'
 
@@ -55,12 +54,6 @@ export function addSecrets(program: CliCommand): void {
     .example('fnd secrets unset shop DB_PASSWORD', 'remove a secret')
     .run(async (session, owner: string, names: string[]) => {
       const found = await requireSecretOwner(session, owner)
-      if (found.app !== undefined) {
-        // The server refuses a name that is not set, and then nothing restarts.
-        const known = (await found.list()).map(({ name }) => name)
-        if (names.every(name => known.includes(name)))
-          await confirmSecretsChange(session, found.app)
-      }
       const items = await found.update({ unset: names })
       await session.print(items, () => `removed ${names.join(', ')}`)
     })
@@ -102,7 +95,6 @@ async function setSecrets(
   }
   const names = Object.keys(set)
   if (names.length === 0) throw new CliError('usage', 'name a secret, or pass --env-file')
-  if (found.app !== undefined) await confirmSecretsChange(session, found.app)
   const items = await found.update({ set })
   // In a file that may have been misread, a name can be a piece of a value.
   const shown = options.envFile?.warnings.length

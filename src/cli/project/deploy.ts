@@ -4,8 +4,8 @@ import { resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import type { WireBacklog } from '../../wire/calls.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
-import { confirmConfigChange } from '../apps/database-restarts.ts'
 import { describeKeys, exportAdvice } from '../apps/losses.ts'
+import { listPendingSecrets } from '../apps/secret-owners.ts'
 import { listBacklogs } from '../backlogs.ts'
 import { confirmOnTerminal } from '../confirm.ts'
 import { pathWarning } from '../deploy/flags/address-check.ts'
@@ -122,12 +122,9 @@ async function targetOf(
   const names = new Set(fns.map(({ name }) => name))
   const dropped = project.isWhole ? storedFns.filter(({ name }) => !names.has(name)) : []
   const left = prune ? await listLeftBehind(client, app.name, dropped) : []
+  const pendingSecrets =
+    storedApp && left.length > 0 ? await listPendingSecrets(client, storedApp.id) : []
   const keptPaths = prune ? [] : dropped.map(({ name }) => `${app.name}/${name}`)
-  if (storedApp !== undefined) {
-    const pruned = prune && project.isWhole ? Object.keys(storedApp.config ?? {}) : []
-    const change = { ...Object.fromEntries(pruned.map(name => [name, undefined])), ...app.config }
-    await confirmConfigChange(session, storedApp, change, options)
-  }
   const stage = storedApp === undefined && { [stageKey]: stageValueOf(project) }
   return {
     app: { ...app, annotations: { ...app.annotations, ...stage } },
@@ -144,6 +141,7 @@ async function targetOf(
       const facts = {
         removed,
         left,
+        pendingSecrets,
         kinds,
         reword: (text: string) => inFieldWords(text, host.argv),
       }

@@ -40,12 +40,20 @@ export async function listLeftBehind(
   return all
 }
 
-/** `successor` is the `app/name` that may take its place. */
-export function describeLeftBehind(left: LeftBehind, successor: string): string[] {
+/** `successor` is the `app/name` that may take its place, and has the secrets `present` already. */
+export function describeLeftBehind(
+  left: LeftBehind,
+  successor: string,
+  present: readonly string[],
+): string[] {
   const { function: name, secrets, volumes } = left
+  const missing = secrets.filter(secret => !present.includes(secret))
+  const which = missing.length < secrets.length ? missing.join(', ') : 'each'
   const ofSecrets = [
     `removing ${name} deletes its secrets, which cannot be read back: ${secrets.join(', ')}`,
-    `  if it is renamed, set each for the new name: fnd secrets set ${successor} ${secrets[0]}`,
+    missing.length === 0
+      ? `  ${successor} has secrets of these names already`
+      : `  if it is renamed, set ${which} for the new name: fnd secrets set ${successor} ${missing[0]}`,
   ]
   const ofVolumes = volumes.flatMap(path => [
     `removing ${name} leaves its volume ${path} behind; under a new name, a service starts empty`,

@@ -6,6 +6,8 @@ import type { ResultOf, RouteKey } from '../../wire/routes.ts'
 export const token = signal<string | undefined>(undefined)
 /** Set when the server no longer accepts the token. */
 export const rejection = signal<ApiError | undefined>(undefined)
+/** Set while an action runs whose user has agreed to the restart of a database. */
+export const mayRestartDatabases = signal(false)
 
 export class ApiError extends Error {
   /** 0 if there was no response. */
@@ -56,6 +58,7 @@ export async function send(
     headers: {
       ...(sent && { authorization: `Bearer ${sent}` }),
       ...(method === 'GET' && { 'fnd-consistency': 'local' }),
+      ...(method !== 'GET' && !mayRestartDatabases.peek() && { prefer: 'confirm-restarts' }),
       ...(isJson && { 'content-type': 'application/json' }),
     },
     body: isJson ? JSON.stringify(body) : ((body as string | undefined) ?? null),

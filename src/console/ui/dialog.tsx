@@ -2,7 +2,8 @@
 import { signal, useSignal } from '@preact/signals'
 import type { ComponentChildren, VNode } from 'preact'
 import { useLayoutEffect, useRef } from 'preact/hooks'
-import { errorOf } from '../state/api.ts'
+import { sentence } from '../lib/format.ts'
+import { errorOf, mayRestartDatabases } from '../state/api.ts'
 import { useCluster } from '../state/cluster.ts'
 import { refresh } from '../state/query.ts'
 import { Button, type Children, Command, Notice } from './basics.tsx'
@@ -57,10 +58,13 @@ function useAction(run: ActionProps['run'], close: () => void) {
   const isBusy = useSignal(false)
   const error = useSignal('')
   const result = useSignal<ComponentChildren>(undefined)
+  /** The server's notes about the databases that the action would restart. */
+  const restarts = useSignal<readonly string[]>([])
   const submit = async () => {
     if (isBusy.value) return
     isBusy.value = true
     error.value = ''
+    mayRestartDatabases.value = restarts.value.length > 0
     try {
       const outcome = await run()
       if (typeof outcome === 'string') {
@@ -68,17 +72,25 @@ function useAction(run: ActionProps['run'], close: () => void) {
         toast(outcome)
       } else result.value = outcome
     } catch (cause) {
-      const { status, message } = errorOf(cause)
-      error.value = status === 0 ? `${message} The action may have been carried out.` : message
+      const { status, code, message } = errorOf(cause)
+      if (code === 'restarts-database') restarts.value = message.split('\n')
+      else error.value = status === 0 ? `${message} The action may have been carried out.` : message
     }
+    mayRestartDatabases.value = false
     isBusy.value = false
     refresh()
   }
-  return { isBusy: isBusy.value, error: error.value, result: result.value, submit }
+  return {
+    isBusy: isBusy.value,
+    error: error.value,
+    result: result.value,
+    restarts: restarts.value,
+    submit,
+  }
 }
 
 export function Action(props: ActionProps) {
-  const { title, verb, command, isDestructive, invalid, children } = props
+  const { title, command, invalid, children } = props
   const element = useRef<HTMLDialogElement>(null)
   const close = () => {
     // The close event comes late, when the next dialog may be open.
@@ -90,17 +102,19 @@ export function Action(props: ActionProps) {
       document.querySelector('main')?.focus({ preventScroll: true })
     }
   }
-  const { isBusy, error, result, submit } = useAction(props.run, close)
+  const { isBusy, error, result, restarts, submit } = useAction(props.run, close)
+  const asksAgain = restarts.length > 0
+  const verb = asksAgain ? `${props.verb} and restart` : props.verb
+  const isDestructive = props.isDestructive || asksAgain
   const { hasQuorum } = useCluster()
   useLayoutEffect(() => {
     const dialog = element.current
     if (!dialog?.open) dialog?.showModal()
     // Enter must not confirm a destructive action by accident.
     const button = isDestructive || result ? 'footer button' : 'footer button[type=submit]'
-    dialog
-      ?.querySelector<HTMLElement>(`input:not([readonly]), textarea, select, ${button}`)
-      ?.focus()
-  }, [result])
+    const fields = asksAgain ? '' : 'input:not([readonly]), textarea, select, '
+    dialog?.querySelector<HTMLElement>(fields + button)?.focus()
+  }, [result, asksAgain])
   const onSubmit = (event: Event) => {
     event.preventDefault()
     if (!invalid) void submit()
@@ -123,6 +137,11 @@ export function Action(props: ActionProps) {
         {!hasQuorum && !props.worksWithoutQuorum && (
           <Notice tone="warn">This needs a quorum, and the cluster has none.</Notice>
         )}
+        {restarts.map(note => (
+          <Notice key={note} tone="warn">
+            {sentence(note.replace(/^note: /, ''))}
+          </Notice>
+        ))}
         {(invalid || error) && <Notice tone="bad">{invalid || error}</Notice>}
         <footer>
           <Button onClick={close} disabled={isBusy}>

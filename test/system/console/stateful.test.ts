@@ -112,6 +112,19 @@ test(
   storyMs,
 )
 
+test('a change that restarts the database names it, and needs a second click', async () => {
+  await visit('/apps/shop?tab=storage')
+  await tab.button('Enable Redis').click()
+  await tab.button('Enable').click()
+  await tab.sees('This restarts the database shop/db')
+  expect(await work.json('redis info shop')).toMatchObject({ enabled: false })
+  await tab.hasFocus(tab.button('Close'))
+  await tab.button('Enable and restart').click()
+  await tab.sees('Enabled Redis')
+  expect(await work.json('redis info shop')).toMatchObject({ enabled: true })
+  expect(tab.problems.splice(0)).toEqual([expect.stringContaining('status of 409')])
+})
+
 test("stderr is marked for a function's handler, and not for a service", async () => {
   await work.ok('deploy pay.js --app shop --name pay --min-instances 1')
   await work.get('/t/shop/pay')

@@ -8,6 +8,7 @@ import { isScheduleKey, schedulePrefix } from '../../../model/schedules/schedule
 import type { WireVersion } from '../../../wire/versions.ts'
 import { printForAllOwners } from '../../apps/owners.ts'
 import { changeAndFollow } from '../../changes.ts'
+import { yesOption } from '../../confirm.ts'
 import { fnArgumentHelp, noWaitOption } from '../../flags/options.ts'
 import { requireFn } from '../../objects.ts'
 import type { ShownAnnotations } from '../../output/schedule-text.ts'
@@ -46,6 +47,7 @@ export function addVersions(program: CliCommand): void {
       versionOrCode,
     )
     .addOption(noWaitOption())
+    .option(...yesOption)
     .example('fnd rollback shop/pay', 'undo the last deploy')
     .example('fnd rollback shop/pay v3', 'roll back to version 3')
     .run(async (session, path: string, given: number | string | undefined) => {
@@ -59,6 +61,7 @@ export function addVersions(program: CliCommand): void {
     .argument('<app/fn>', fnArgumentHelp)
     .argument('[version=percent...]', 'shares to set; the current version gets the rest', share)
     .addOption(noWaitOption())
+    .option(...yesOption)
     .example('fnd traffic shop/pay v7=10%', 'send one call in ten to v7')
     .example('fnd traffic shop/pay v7=100%', 'make it the current version')
     .run(async (session, path: string, shares: Shares) => {

@@ -53,7 +53,7 @@ export async function afterReleaseCommands<T>(
     }
     if (line === undefined || line.event === 'failed') throw failureOf(request, line)
     if (line.event === 'done') break
-    if (line.event === 'notice') session.showNotice(line.message)
+    if (line.event === 'notice') session.showNotice(line)
     if (line.event === 'waiting')
       terminal.note(
         `waiting for another deploy of this app; if its release command is stuck: fnd abort ${app}`,

@@ -5,6 +5,7 @@ import { type FnKind, nounOf } from '../../../model/fn-noun.ts'
 import type { WireBacklog } from '../../../wire/calls.ts'
 import type { ProjectChange } from '../../../wire/deploys.ts'
 import type { WireFn } from '../../../wire/objects.ts'
+import type { WirePendingSecret } from '../../../wire/secrets.ts'
 import { processNotes } from '../../apps/processes.ts'
 import { describeRemoval } from '../../backlogs.ts'
 import type { FndClient } from '../../client.ts'
@@ -24,6 +25,8 @@ interface ProjectFacts {
   /** The queues of the functions that are removed. */
   readonly removed: readonly WireBacklog[]
   readonly left: readonly LeftBehind[]
+  /** The secrets that were set ahead for functions that did not exist yet. */
+  readonly pendingSecrets: readonly WirePendingSecret[]
   readonly kinds: Kinds
   /** Puts advice into the words of the project file. */
   readonly reword: (text: string) => string
@@ -54,7 +57,7 @@ export async function fetchChangedKinds(
 export async function describeProject(
   app: string,
   result: DeployResult,
-  { removed, left, kinds, reword }: ProjectFacts,
+  { removed, left, pendingSecrets, kinds, reword }: ProjectFacts,
   { prune: isPruned, isDry }: DeployOptions,
 ): Promise<string> {
   const schedules = result.fns.map(({ name, stored, annotations: sent }) =>
@@ -64,9 +67,12 @@ export async function describeProject(
     one => one.action === 'create' && one.kind === 'function',
   )
   const successor = created && !other ? shellWord(created.name) : `${app}/<name>`
+  const present = pendingSecrets
+    .filter(one => !other && `${app}/${one.function}` === created?.name)
+    .map(({ name }) => name)
   const lines = [
     describeChanges(app, result, kinds, isDry),
-    ...left.flatMap(one => describeLeftBehind(one, successor)),
+    ...left.flatMap(one => describeLeftBehind(one, successor, present)),
     ...removed.flatMap(describeRemoval),
   ]
   return [...lines.map(reword), ...(await Promise.all(schedules)).flat()].join('\n')

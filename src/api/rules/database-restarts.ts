@@ -1,0 +1,45 @@
+/** Finds the databases that a change restarts. A database is a service with a private port. */
+import { instanceIdentityOf } from '../../model/deploys/rollout.ts'
+import { type Notice, notice } from '../../model/notices.ts'
+import { hasTcpPorts } from '../../model/private-ports.ts'
+import { isStopped } from '../../model/services/stopped.ts'
+import { replacesInstances } from '../../rollout/affected.ts'
+import type { FnChange, Transition } from '../../store/state/transition.ts'
+
+export function databaseRestarts(transition: Transition): Notice[] {
+  return transition.fns.flatMap(change => {
+    const { before, after, steps } = change
+    if (!before || !after || !hasTcpPorts(before.fn)) return []
+    if (isStopped(before.fn) || isStopped(after.fn) || !replacesInstances(change)) return []
+    // Its author has asked for exactly that.
+    if (steps.some(({ type }) => type === 'fn.restart')) return []
+    const reason = reasonOf(transition, change)
+    const text = `note: this restarts the database ${before.app.name}/${before.fn.name}`
+    return reason === undefined ? [] : notice('database-restarts', `${text}, because ${reason}`)
+  })
+}
+
+/** Undefined if the change leaves everything as it is, as enabling Redis a second time does. */
+function reasonOf(app: Transition, { before, after, steps }: FnChange): string | undefined {
+  if (!before || !after || !app.before || !app.after) return undefined
+  const changesSecrets = (fnId: string): boolean =>
+    steps.some(({ type }) => type === 'secrets.update') &&
+    !Bun.deepEquals(app.before?.secretsOf(fnId), app.after?.secretsOf(fnId))
+  const identity = instanceIdentityOf(before)
+  if (instanceIdentityOf(after) !== identity) {
+    if (instanceIdentityOf({ app: before.app, fn: after.fn }) !== identity)
+      return 'its code, settings or config change'
+    if (before.app.syslogUrl !== after.app.syslogUrl) return "the app's syslog URL changes"
+    return sharedReason('config')
+  }
+  if (changesSecrets(before.fn.id)) return 'its secrets change'
+  if (changesSecrets('')) return sharedReason('secrets')
+  const rotatesRedis = app.before.hasRedis() && steps.some(({ type }) => type === 'redis.rotate')
+  if (rotatesRedis || app.before.hasRedis() !== app.after.hasRedis())
+    return "every service gets the app's REDIS_URL"
+  return before.rollout && 'its unfinished rollout begins again'
+}
+
+function sharedReason(kind: 'config' | 'secrets'): string {
+  return `every service gets the app's ${kind}; to avoid that, set variables on a service`
+}
