@@ -9,6 +9,7 @@ import { sourceAddressFor } from './host-routes.ts'
 import { updateContainerHosts, withNames, writeHostsFile } from './hosts-file.ts'
 import { NamedPorts, type NamedPortsDeps, type ServiceName } from './named-ports.ts'
 import { type OpenedTable, openTable } from './open-table.ts'
+import { openResolver } from './resolver.ts'
 import { type ContainerSet, containerTable, type HostSet, labelOf } from './rulesets.ts'
 
 export interface LocalAppDeps extends Pick<NamedPortsDeps, 'clock' | 'listen' | 'isOpen'> {
@@ -36,6 +37,7 @@ interface LocalContainer {
   readonly table: Table<ContainerSet>
   readonly ports: NamedPorts
   readonly instanceOf: string | undefined
+  resolver?: Disposable
   /** What its hosts file has. A retry for one container then costs nothing for the others. */
   written?: readonly ServiceName[] | undefined
 }
@@ -110,7 +112,7 @@ export class LocalApp implements Disposable {
       openTable(redirect => containerTable(host, foreignTtl, redirect)),
     )
     const ports = this.#namedPortsIn(table, run => network.enter(run))
-    const container = { network, table, ports, instanceOf }
+    const container: LocalContainer = { network, table, ports, instanceOf }
     using resources = new DisposableStack()
     this.#containers.add(container)
     resources.defer(() => {
@@ -126,6 +128,10 @@ export class LocalApp implements Disposable {
     }
     this.#updatePeers()
     this.#updateContainerNames(container)
+    if (instanceOf !== undefined)
+      container.resolver = network.enter(() =>
+        openResolver(name => this.#addresses(container).get(name)),
+      )
     return Object.assign(resources.move(), { whyNoNames })
   }
 
@@ -220,7 +226,8 @@ export class LocalApp implements Disposable {
 }
 
 /** The table closes first, so that a container which outlives fnd keeps all its rules. */
-function closeContainer({ table, ports }: LocalContainer): void {
+function closeContainer({ table, ports, resolver }: LocalContainer): void {
+  resolver?.[Symbol.dispose]()
   table[Symbol.dispose]()
   ports[Symbol.dispose]()
 }
