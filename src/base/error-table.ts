@@ -531,7 +531,7 @@ const other = {
   'secret-not-found': { status: 404, message: 'There is no such secret' },
   'secrets-too-many': {
     status: 400,
-    message: 'An app, service or function can have at most 100 secrets, of 380 KiB in total',
+    message: 'An app, service or function can have at most 500 secrets, of 380 KiB in total',
   },
   'pending-secrets-conflict': {
     status: 409,

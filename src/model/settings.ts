@@ -241,6 +241,11 @@ export function settingsConflict(annotations: Annotations): string | undefined {
     : undefined
 }
 
+export function deployedSecretsOf(fn: { readonly annotations: Annotations } | undefined): string[] {
+  const text = fn?.annotations[deployedSecretsKey]
+  return text === undefined ? [] : String(JSON.parse(text)).split(',')
+}
+
 export function fnSettings(annotations: Annotations): FnSettings {
   return readSettings(instance, annotations)
 }

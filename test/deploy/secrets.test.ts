@@ -1,8 +1,10 @@
 /** Secrets and env files, through the compiled command line. */
+
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
 import { respondsWith, utf16, Workspace } from './workspace.ts'
 
 const fnd = new Fnd({ FND_LOG_LEVEL: 'debug' })
@@ -71,11 +73,37 @@ test('secrets are limited', async () => {
     { K: 1 },
     { K: {} },
     many(1, 'x'.repeat(65_537)),
-    many(101, ''),
+    many(501, ''),
     many(7, 'x'.repeat(65_536)),
   ]
   for (const set of bad) expect((await fnd.request('PUT', path, { set })).status).toBe(400)
   expect(await fnd.api('GET', path)).toEqual({ items: [] })
+})
+
+test('the release command and the trial start get the secrets that their deploy brings', async () => {
+  using work = new Workspace(fnd, {
+    'web/Procfile': 'web: node server.js\nrelease: echo "key=$KEY"',
+    'web/server.js': `if (process.env.KEY === 'bad') process.exit(1)
+      require('http').createServer((_, res) => res.end(process.env.KEY)).listen(process.env.PORT)`,
+  })
+  const { fn_id, url } = await work.json('deploy web --app brought')
+  const { image } = await fnd.api('GET', `/v2/fns/${fn_id}`)
+  const send = (path: string, KEY: string) =>
+    fnd.request('POST', path, {
+      name: 'brought',
+      check: true,
+      functions: [{ name: 'web', image, secrets: { KEY } }],
+    })
+  let events = ''
+  for await (const chunk of (await send('/fnd/v1/projects/release', 'new')).body ?? []) {
+    events += Buffer.from(chunk)
+    if (events.includes('"done"')) break
+  }
+  expect(events).toContain('key=new')
+  expect((await send('/fnd/v1/projects', 'bad')).ok).toBe(false)
+  expect(await fnd.api('GET', `/fnd/v1/fns/${fn_id}/secrets`)).toEqual({ items: [] })
+  expect((await send('/fnd/v1/projects', 'new')).ok).toBe(true)
+  await until(async () => (await work.get(url)) === 'new', 'the new secret is rolled out')
 })
 
 test('--env-file sets config, and the file stays out of the bundle', async () => {

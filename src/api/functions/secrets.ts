@@ -1,5 +1,7 @@
 /** Secrets of apps and functions. They can be set and removed; responses hold only their names. */
+
 import { FndError } from '../../base/errors.ts'
+import { deployedSecretsOf } from '../../model/settings.ts'
 import { ownerOfSecret, type SecretScope } from '../../store/state/kinds/secrets.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
 import { type AdminDeps, fnStampFrom, requireApp, requireFn } from '../admin.ts'
@@ -31,7 +33,7 @@ export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }): R
     pendingName?: string,
   ) => {
     const sealed = Object.entries(set).map(([name, value]) => {
-      checkSecret(name, value)
+      checkSecret(name, value, deployedSecretsOf(state.fn(scope.fnId)).includes(name))
       return [name, secrets.seal(value, ownerOfSecret(scope, name))]
     })
     if (sealed.length + unset.length === 0) throw invalid('set and unset are both empty')
@@ -75,12 +77,11 @@ function invalid(message: string): FndError {
   return new FndError('invalid-field', { field: 'set', message })
 }
 
-export function checkSecret(name: string, value: string): void {
+/** Images take names such as `discovery.type` from a deploy. Typed, that may be a pasted value. */
+export function checkSecret(name: string, value: string, isDeployed: boolean): void {
   // An invalid name is not echoed, because it may be a secret value passed by mistake.
-  if (!/^[A-Za-z_][\w.-]{0,127}$/.test(name)) {
-    throw invalid(
-      'a secret name must be 1 to 128 letters, digits, _, . or -, and start with a letter or _',
-    )
+  if (!/^[A-Za-z_]\w{0,127}$/.test(isDeployed ? name.replace(/[.-]/g, '_') : name)) {
+    throw invalid('a secret name must be 1 to 128 letters, digits or _, and not start with a digit')
   }
   if (name.startsWith('FN_')) throw invalid(`${name}: names that begin with FN_ are reserved`)
   if (value.includes('\0')) throw invalid(`${name} must not contain a NUL character`)

@@ -1,7 +1,7 @@
 /** Plans the secrets that a deploy brings. They are stored in its log entry, for one restart. */
 
 import type { Fn } from '../../model/objects.ts'
-import { deployedSecretsKey } from '../../model/settings.ts'
+import { deployedSecretsKey, deployedSecretsOf } from '../../model/settings.ts'
 import type { SecretBox } from '../../store/secrets.ts'
 import {
   ownerOfSecret,
@@ -41,13 +41,13 @@ export function planSecrets(
   const scope = { appId: fn.appId, fnId: fn.id }
   const atMs = clock.nowMs()
   const rows = new Map(state.secrets(scope).map(row => [row.name, row]))
-  const brought = String(JSON.parse(old?.annotations[deployedSecretsKey] ?? '""')).split(',')
+  const brought = deployedSecretsOf(old)
   const unset = brought.filter(name => rows.has(name) && !Object.hasOwn(values, name))
   for (const name of unset) rows.delete(name)
   const details = unset.map(name => `secret ${name} removed`)
   const set = new Map<string, string>()
   for (const [name, value] of Object.entries(values)) {
-    checkSecret(name, value)
+    checkSecret(name, value, true)
     const [stored, owner] = [rows.get(name), ownerOfSecret(scope, name)]
     if (stored !== undefined && box.open(stored.sealed, owner) === value) continue
     const sealed = box.seal(value, owner)

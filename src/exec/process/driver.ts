@@ -157,11 +157,9 @@ export class ProcessDriver implements Driver {
     if (manifest.kind === 'static') {
       throw new FndError('init-failed', { detail: 'a static site has no instances' })
     }
-    if (manifest.kind === 'files')
-      throw new FndError('init-failed', { detail: 'the bundle holds mounted files, and no code' })
-    if (manifest.kind === 'image') {
+    if (manifest.kind === 'image' || manifest.kind === 'files') {
       throw new FndError('init-failed', {
-        detail: 'the bundle holds an image; name it in fnd.io/layers',
+        detail: 'the bundle is for a container; name it in fnd.io/layers or fnd.io/files',
       })
     }
     if (manifest.kind === 'service') {

@@ -97,3 +97,22 @@ test('a single project finds its trigger by the path, and a project file by the 
   expect(items[0]).toMatchObject({ app: 'a', object: 'f', summary: '' })
   expect((await send({ source: '/by-hand' }, false)).body.code).toBe('trigger-source-exists')
 })
+
+test("a deploy's secrets share its log entry, and replace only those of earlier deploys", async () => {
+  await api.store.state.propose({ type: 'cluster.version', version: commandVersion })
+  const send = (secrets: object) =>
+    api.call('POST', '/fnd/v1/projects', {
+      name: 'env',
+      functions: [{ name: 'a', image, secrets }],
+    })
+  const first = { KEY: 'hush-1', 'discovery.type': '' }
+  expect(await entriesOf(() => send(first))).toBe(1)
+  expect(await entriesOf(() => send(first))).toBe(0)
+  const { body, text } = await send({ ...first, KEY: 'hush-2' })
+  expect(body.changes).toMatchObject([{ name: 'env/a', details: ['secret KEY changed'] }])
+  expect(text).not.toContain('hush')
+  const path = `/fnd/v1/fns/${body.functions[0].fn.id}/secrets`
+  await api.call('PUT', path, { set: { BY_HAND: '1', 'discovery.type': 'single' } })
+  await send({})
+  expect((await api.call('GET', path)).body.items).toMatchObject([{ name: 'BY_HAND' }])
+})

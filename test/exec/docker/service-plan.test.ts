@@ -1,6 +1,12 @@
 import { expect, test } from 'bun:test'
 import { planImage, removedCommands } from '../../../src/cli/deploy/build/image-mode.ts'
-import { commandOf, needsInit, portOf, userIdsOf } from '../../../src/exec/docker/service/plan.ts'
+import {
+  commandOf,
+  exactCommandOf,
+  needsInit,
+  portOf,
+  userIdsOf,
+} from '../../../src/exec/docker/service/plan.ts'
 
 const wrapped = { entrypoint: ['/entry.sh'], cmd: ['postgres'] }
 const single = { entrypoint: ['/server'], cmd: [] }
@@ -14,6 +20,28 @@ test('a command goes to the entry point, and gets a shell only if it needs one',
   expect(commandOf('exec run', wrapped)).toEqual({ Cmd: ['/bin/sh', '-c', 'exec run'] })
   expect(commandOf('/worker', single)).toEqual({ Entrypoint: ['/worker'] })
   expect(commandOf('--quiet', single)).toEqual({ Cmd: ['--quiet'] })
+})
+
+test.each([
+  [`postgres -c listen_addresses='*'`, ['postgres', '-c', 'listen_addresses=*']],
+  [`--save "" --listen=* 'a $b'"'c"`, ['--save', '', '--listen=*', "a $b'c"]],
+  ['cat *.txt', ['/bin/sh', '-c', 'exec cat *.txt']],
+  ['echo "$HOME"', ['/bin/sh', '-c', 'exec echo "$HOME"']],
+  [`echo 'open`, ['/bin/sh', '-c', `exec echo 'open`]],
+])('quotes alone need no shell: %s', (line, Cmd) => {
+  expect(commandOf(line, wrapped)).toEqual({ Cmd })
+})
+
+test("args and entrypoint_args replace the image's words as in Docker", () => {
+  const wordsOf = (settings: object, line = '', image = wrapped) =>
+    exactCommandOf(line, image, 'SIGTERM', settings)?.Entrypoint
+  expect(wordsOf({ args: ['', '$A'] })).toEqual(['/entry.sh', '', '$A'])
+  expect(wordsOf({ args: ['serve'] }, '', single)).toEqual(['/server', 'serve'])
+  expect(wordsOf({ args: [] })).toEqual(['/entry.sh'])
+  expect(wordsOf({ entrypointArgs: ['/other'] })).toEqual(['/other'])
+  expect(wordsOf({ entrypointArgs: [''], args: ['ls'] })).toEqual(['ls'])
+  expect(wordsOf({ entrypointArgs: ['/other'], args: ['a'] }, 'job')).toEqual(['/other', 'job'])
+  expect(wordsOf({ args: ['a'] }, 'job')).toBeUndefined()
 })
 
 test('--entrypoint runs every command, or none', () => {
