@@ -8,7 +8,12 @@ export interface FirewallGaps {
   readonly names?: string | undefined
 }
 
-export function describeNameGap({ names }: FirewallGaps): string | undefined {
+/** Empty if there are none. */
+export function describeAllGaps(gaps: FirewallGaps): string {
+  return [describeGaps(gaps), describeNameGap(gaps)].filter(Boolean).join('; ')
+}
+
+function describeNameGap({ names }: FirewallGaps): string | undefined {
   return names && `connections to service names such as db:5432 are refused (${names})`
 }
 

@@ -37,6 +37,7 @@ import { versionsApi } from '../api/functions/versions.ts'
 import { volumesApi } from '../api/functions/volumes.ts'
 import { healthApi } from '../api/health.ts'
 import { historyApi } from '../api/history/routes.ts'
+import { networkApi } from '../api/inspection/network.ts'
 import { searchApi } from '../api/inspection/search.ts'
 import { testRequestApi } from '../api/inspection/test-request.ts'
 import { type UsageApiDeps, usageApi } from '../api/inspection/usage.ts'
@@ -208,6 +209,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       projectsApi(admin),
       versionsApi(admin),
       rolloutsApi(admin),
+      networkApi(admin, deps.access.survey),
       servicesApi(admin, cluster.nodeId, fnIds => deps.services.list(fnIds)),
       secretsApi(admin),
       redisApi(admin),

@@ -2,7 +2,7 @@
 
 import { describeListen, isLoopback } from '../base/parse/address.ts'
 import type { Config } from '../config/config.ts'
-import type { DockerRuntime } from '../exec/docker/open.ts'
+import type { Engine } from '../exec/docker/engine.ts'
 import { isSnap, snapAdvice, snapProblem } from '../exec/docker/snap.ts'
 import type { Isolation, IsolationMeasure } from '../exec/driver.ts'
 import type { ExecParts } from '../exec/parts.ts'
@@ -10,17 +10,18 @@ import { type Privileges, readPrivileges } from '../exec/process/namespaces/requ
 import type { Runner } from '../exec/runner.ts'
 import type { OpenAddresses } from '../health/addresses.ts'
 import type { Check } from '../health/checks.ts'
-import { describeGaps, describeNameGap, type FirewallGaps } from '../model/firewall-gaps.ts'
+import { describeAllGaps, type FirewallGaps } from '../model/firewall-gaps.ts'
 
 const memoryMbMin = 256
 /** The bit of CAP_LEASE; see capabilities(7). */
 const capLease = 1n << 28n
 
-export function doctorChecks(
+export async function doctorChecks(
   config: Config,
   { driver, docker, runner }: ExecParts,
   addresses: OpenAddresses,
-): Check[] {
+): Promise<Check[]> {
+  const daemon = await daemonChecks(docker.engine, () => docker.driver.probe())
   const isolation = driver.isolation()
   const containers = docker.engine.state.kind === 'up' ? docker.driver.isolation().measures : []
   return [
@@ -38,7 +39,7 @@ export function doctorChecks(
       return { name: `address for ${use}`, status: 'ok', note: describeListen(address) }
     }),
     ...config.warnings.map((note): Check => ({ name: 'settings', status: 'warn', note })),
-    daemonCheck(docker),
+    ...daemon,
     isolation.level === 'process'
       ? { name: 'isolation', status: 'warn', note: 'level process', hint: driver.isolationHint() }
       : { name: 'isolation', status: 'ok', note: `level ${isolation.level}` },
@@ -52,7 +53,7 @@ export function doctorChecks(
 
 export function firewallCheck(gaps: FirewallGaps): Check {
   const name = 'firewall between apps'
-  const note = [describeGaps(gaps), describeNameGap(gaps)].filter(Boolean).join('; ')
+  const note = describeAllGaps(gaps)
   if (note === '') {
     return {
       name,
@@ -165,7 +166,32 @@ function memoryCheck(runner: Runner): Check {
   return { name, status: 'warn', note, hint }
 }
 
-function daemonCheck({ engine }: DockerRuntime): Check {
+/** A daemon that responds may still be unable to run a container, so `probe` tries one. */
+export async function daemonChecks(
+  engine: Engine,
+  probe: () => Promise<string | undefined>,
+): Promise<Check[]> {
+  const { kind } = engine.state
+  if (kind === 'absent' || kind === 'down') return [daemonCheck(engine)]
+  const failure = await probe()
+  return [
+    ...(engine.state.kind === 'unknown' ? [] : [daemonCheck(engine)]),
+    containerCheck(engine, failure),
+  ]
+}
+
+function containerCheck({ isConfigured, lastFacts }: Engine, failure: string | undefined): Check {
+  const name = 'container'
+  if (failure === undefined) return { name, status: 'ok', note: 'a test container has run' }
+  const advice = lastFacts?.isPodman
+    ? 'check that catatonit is installed, and read journalctl -u podman'
+    : 'check /etc/docker/daemon.json, and read journalctl -u docker'
+  const hint = `no image can run; ${isSnap(lastFacts) ? 'replace the snap' : advice}`
+  // A daemon that fnd has only found may be meant for something else.
+  return { name, status: isConfigured ? 'fail' : 'warn', note: failure, hint }
+}
+
+function daemonCheck(engine: Engine): Check {
   const { state, address } = engine
   const name = 'docker'
   if (state.kind === 'up' && isSnap(engine.lastFacts))

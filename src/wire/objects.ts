@@ -123,6 +123,10 @@ export const storedTriggerSchema = () =>
   })
 export type WireTrigger = Json<typeof storedTriggerSchema>
 
+const appNetworkSchema = () =>
+  t.Object({ gaps: t.Array(t.Object({ nodes: t.Array(t.String()), message: t.String() })) })
+export type WireNetworkGap = Json<typeof appNetworkSchema>['gaps'][number]
+
 const triggerParams = t.Object({ trigger_id: idParameter('Id of the trigger') })
 
 export const objectRoutes = {
@@ -146,6 +150,14 @@ export const objectRoutes = {
       description: 'Looks up by id; use the list with `name` to find an id.',
       params: appParams,
       response: json(storedAppSchema, 'The app'),
+      errors: [404],
+    },
+    'GET /fnd/v1/apps/:app_id/network': {
+      summary: "Show what is not in force of an app's firewall and service names",
+      description: 'Nodes that do not respond are left out.',
+      note: 'Each of its `gaps` has the names of `nodes`, and a `message`.',
+      params: appParams,
+      response: json(appNetworkSchema, 'Without gaps if everything is in force'),
       errors: [404],
     },
     'PUT /v2/apps/:app_id': {

@@ -140,6 +140,7 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'GET /fnd/v1/fns/:fn_id/versions': read(fn),
   'PUT /fnd/v1/fns/:fn_id/traffic': deploy(fn, 'fn.traffic'),
   'GET /fnd/v1/fns/:fn_id/rollouts': read(fn),
+  'GET /fnd/v1/apps/:app_id/network': read(app),
   'GET /fnd/v1/apps/:app_id/rollouts': read(app),
   'POST /fnd/v1/fns/:fn_id/restart': deploy(fn, 'fn.restart'),
   'POST /fnd/v1/fns/:fn_id/stop': deploy(fn, 'fn.stop'),

@@ -2,7 +2,7 @@ import { CliError } from '../../base/cli-error.ts'
 import { networkAnnotations } from '../../model/app-network.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import type { BodyOf } from '../../wire/client.ts'
-import type { WireTrigger } from '../../wire/objects.ts'
+import type { WireNetworkGap, WireTrigger } from '../../wire/objects.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { changeAndWait } from '../changes.ts'
 import { confirmOnTerminal, yesOption } from '../confirm.ts'
@@ -21,7 +21,7 @@ import {
   withDomainColumn,
 } from './domains.ts'
 import { describeKeys, describeSecrets, exportAdvice } from './losses.ts'
-import { allowFromFlag, networkFields, networkOf } from './network.ts'
+import { allowFromFlag, networkFields, networkOf, readNetworkGaps } from './network.ts'
 
 interface AppOptions {
   readonly config?: Readonly<Record<string, string>>
@@ -96,8 +96,14 @@ function addShow(apps: CliCommand): void {
       const domains = domainsOf(await listTriggers(session.client, app.id))
       const fns = domains.length === 0 ? [] : await listFns(session.client, app.id)
       const names = new Map(fns.map(({ id, name }) => [id, name]))
-      const shown = { ...app, ...networkOf(app), ...(domains.length > 0 && { domains }) }
-      await session.print(shown, () => describeApp(app, domains, names))
+      const gaps = await readNetworkGaps(session.client, app)
+      const shown = {
+        ...app,
+        ...networkOf(app),
+        ...(gaps.length > 0 && { network_gaps: gaps }),
+        ...(domains.length > 0 && { domains }),
+      }
+      await session.print(shown, () => describeApp(app, domains, names, gaps))
     })
 }
 
@@ -225,6 +231,7 @@ function describeApp(
   app: AppWithUse,
   domains: readonly Domain[],
   fnNames: ReadonlyMap<string, string>,
+  gaps: readonly WireNetworkGap[],
 ): string {
   return formatFields([
     ['name', app.name],
@@ -232,7 +239,7 @@ function describeApp(
     ...domainFields(domains, fnNames),
     ...(app.syslog_url === undefined ? [] : [['syslog', app.syslog_url] as const]),
     ...quotaFields(app),
-    ...networkFields(app),
+    ...networkFields(app, gaps),
     ['created', app.created_at ?? ''],
     ['updated', app.updated_at ?? ''],
     ...entries('config', app.config),

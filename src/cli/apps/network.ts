@@ -6,8 +6,10 @@ import {
   isolatedSetting,
   parseAppNames,
 } from '../../model/app-network.ts'
-import type { WireApp } from '../../wire/objects.ts'
+import type { WireApp, WireNetworkGap } from '../../wire/objects.ts'
+import type { FndClient } from '../client.ts'
 import { joinValues } from '../flags/options.ts'
+import { isUnknownRoute } from '../provenance.ts'
 
 export function allowFromFlag(text: string, before: readonly string[] = []): readonly string[] {
   const names = parseAppNames(joinValues(text, before.join()))
@@ -23,8 +25,24 @@ export function networkOf({ annotations }: WireApp): { isolated: boolean; allow_
   }
 }
 
-export function networkFields(app: WireApp): [string, string][] {
+/** Empty on a server of an older release. */
+export async function readNetworkGaps(
+  client: FndClient,
+  app: WireApp,
+): Promise<readonly WireNetworkGap[]> {
+  try {
+    return (await client.request('GET /fnd/v1/apps/:app_id/network', { app_id: app.id })).gaps
+  } catch (error) {
+    if (isUnknownRoute(error)) return []
+    throw error
+  }
+}
+
+export function networkFields(app: WireApp, gaps: readonly WireNetworkGap[]): [string, string][] {
   const { isolated, allow_from: names } = networkOf(app)
   const fields: [string, string][] = [['isolated', isolated ? 'yes' : 'no']]
-  return names.length === 0 ? fields : [...fields, ['allow from', names.join(', ')]]
+  if (names.length > 0) fields.push(['allow from', names.join(', ')])
+  for (const { nodes, message } of gaps)
+    fields.push(['not in force', `on ${nodes.join(', ')}: ${message}`])
+  return fields
 }

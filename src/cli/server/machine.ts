@@ -8,9 +8,12 @@ import { type Config, readConfig } from '../../config/config.ts'
 import type { Env } from '../../config/reader.ts'
 import { parseSettings, servicePaths } from '../../config/service.ts'
 import type { CertificatePaths } from '../../config/tls.ts'
+import { Engine } from '../../exec/docker/engine.ts'
+import { probeDaemon } from '../../exec/docker/own-containers.ts'
 import { type Check, checksOf } from '../../health/checks.ts'
 import { diskProblems, diskUsage } from '../../health/disk.ts'
 import { fileSystemCheck, mountProblems } from '../../health/file-system.ts'
+import { daemonChecks } from '../../status/doctor.ts'
 import { loadCertificate } from '../../tls/files.ts'
 import { certificateProblems } from '../../tls/health.ts'
 import { hasService } from '../service/find.ts'
@@ -35,7 +38,19 @@ export async function checkMachine(session: Session): Promise<Check[]> {
     ...(await orFailure('disk', async () => checkDataDir(config.dataDir))),
     ...(await Promise.all((config.tls?.files ?? []).map(checkCertificate))).flat(),
     ...(isAboutService(session.host.env) ? withoutCgroups(tried) : tried),
+    ...(await checkDaemon(config)),
   ]
+}
+
+/** It only warns, because the server may run as another user, who has access to the daemon. */
+async function checkDaemon({ docker: config }: Config): Promise<Check[]> {
+  const engine = new Engine({ config, onState: () => undefined })
+  try {
+    const checks = await daemonChecks(engine, () => probeDaemon(engine, config))
+    return checks.map(check => (check.status === 'fail' ? { ...check, status: 'warn' } : check))
+  } finally {
+    engine.close()
+  }
 }
 
 /** For root the checks are about the installed service, unless FND_DATA is set. */

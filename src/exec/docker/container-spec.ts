@@ -238,6 +238,29 @@ function functionPrivilegesOf({ spec, config, network }: ContainerPlan): HostCon
   return config.isPrivileged || network === 'none' ? {} : { CapDrop: ['NET_RAW'] }
 }
 
+export function diskLimitOf({ fsMbMax }: DockerConfig): HostConfig {
+  return fsMbMax === 0 ? {} : { StorageOpt: { size: `${fsMbMax}M` } }
+}
+
+/**
+ * Adds what daemon.json or containers.conf would otherwise decide. It is no part of
+ * `createOptions`, whose hash decides on an adoption, because 0.6.0 did not set it.
+ */
+export function overrideDefaults(
+  { isPodman, hasCgroupV2 }: Pick<EngineFacts, 'isPodman' | 'hasCgroupV2'>,
+  host: HostConfig = {},
+): HostConfig {
+  return {
+    IpcMode: 'private',
+    ShmSize: Math.max(dockerShmMb * mib, host.Memory ?? 0),
+    // Programs read their limits at the top of /sys/fs/cgroup, which would be that of the host.
+    ...(hasCgroupV2 && { CgroupnsMode: 'private' }),
+    // Docker has no other default for these, and refuses the word.
+    ...(isPodman && { PidMode: 'private', UTSMode: 'private' }),
+    ...host,
+  }
+}
+
 function hostConfig(plan: ContainerPlan): HostConfig {
   const { spec, config, limits } = plan
   const inodes = config.tmpInodesMax === 0 ? '' : `,nr_inodes=${config.tmpInodesMax}`
@@ -263,7 +286,7 @@ function hostConfig(plan: ContainerPlan): HostConfig {
       ulimit('msgqueue', config.messageQueueBytesMax),
       ...(plan.userProcessesMax === undefined ? [] : [ulimit('nproc', plan.userProcessesMax)]),
     ],
-    ...(config.fsMbMax === 0 ? {} : { StorageOpt: { size: `${config.fsMbMax}M` } }),
+    ...diskLimitOf(config),
     NetworkMode: plan.network,
     // Output is read from the attached stream; nothing of it is written to a disk.
     LogConfig: { Type: 'none', Config: {} },

@@ -10,7 +10,7 @@ import { closeSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { assert, FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
-import { Serial } from '../../base/serial.ts'
+import { Serial, SingleFlight } from '../../base/serial.ts'
 import { backgroundClock } from '../../base/time/clock.ts'
 import { Client } from '../../http/client/client.ts'
 import type { ExchangeLimits } from '../../http/client/exchange.ts'
@@ -74,6 +74,7 @@ export class DockerDriver implements Driver {
   #sweep: Disposable | undefined
   #lateSweep: ReturnType<typeof setTimeout> | undefined
   readonly #sweeping = new Serial()
+  readonly #probing = new SingleFlight(() => this.#launcher.probe())
   #isClosed = false
   #isLeavingRunning = false
   /** Whether the daemon was found to share fnd's mount namespace. */
@@ -212,11 +213,15 @@ export class DockerDriver implements Driver {
       : toStartError(cause, this.#options.engine)
   }
 
+  /** Runs a test container. Returns the reason if that fails. */
+  probe(): Promise<string | undefined> {
+    return this.#probing.run()
+  }
+
   isolation(spec?: FnSpec): Isolation {
     const { config, limits, engine } = this.#options
     const hasSmallIofs = canUseTmpfs(this.#areMountsShared())
-    const hasCpuWeights = engine.lastFacts?.hasCpuWeights ?? true
-    return containerIsolation({ config, limits, hasSmallIofs, hasCpuWeights, spec })
+    return containerIsolation({ config, limits, hasSmallIofs, daemon: engine.lastFacts, spec })
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -225,7 +230,7 @@ export class DockerDriver implements Driver {
     this.#sweep?.[Symbol.dispose]()
     clearTimeout(this.#lateSweep)
     await this.#sweeping.settled()
-    await this.#launcher.close()
+    await Promise.all([this.#launcher.close(), this.#probing.settled()])
     this.#options.engine.close()
     // Where they could not be opened there is nothing to remove.
     const dirs = await this.#dirs?.catch(() => undefined)

@@ -42,6 +42,11 @@ export interface EngineFacts {
   readonly hasSelinux: boolean
   readonly isPodman: boolean
   readonly hasCpuWeights: boolean
+  readonly hasCgroupV2: boolean
+  /** Without these, the daemon starts containers all the same. */
+  readonly hasMemoryLimits: boolean
+  readonly hasPidsLimits: boolean
+  readonly hasSeccomp: boolean
   /** Where it keeps its images, on its own host. */
   readonly rootDir: string
 }
@@ -177,16 +182,6 @@ export class Engine {
   rereadFacts(): Promise<EngineFacts> {
     this.#facts = undefined
     return this.facts()
-  }
-
-  /** Sets `lastFacts`, if the daemon responds. */
-  async refreshFacts(): Promise<void> {
-    if (this.#state.kind !== 'up') return
-    try {
-      await this.facts()
-    } catch (cause) {
-      if (!(cause instanceof FndError || cause instanceof DockerError)) throw cause
-    }
   }
 
   async #fetchFacts(): Promise<EngineFacts> {
@@ -352,6 +347,11 @@ async function fetchFacts(docker: Docker): Promise<EngineFacts> {
     hasSelinux: security.includes('name=selinux'),
     isPodman,
     rootDir: info.DockerRootDir ?? '',
+    hasCgroupV2: info.CgroupVersion === '2',
+    // Only Docker's values are known to be reliable.
+    hasMemoryLimits: isPodman || info.MemoryLimit !== false,
+    hasPidsLimits: isPodman || info.PidsLimit !== false,
+    hasSeccomp: security.some(option => /^name=seccomp(?!,profile=unconfined)/.test(option)),
     // Not every podman can update a container through this API.
     hasCpuWeights: info.CPUShares === true && !isPodman,
   }

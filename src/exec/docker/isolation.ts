@@ -3,19 +3,53 @@ import type { FnSpec, Isolation, IsolationMeasure } from '../driver.ts'
 import { openFilesMaxFor } from '../instances/open-files.ts'
 import { servicePidsFactor } from '../service/running.ts'
 import { type ContainerLimits, isOldRoute } from './container-spec.ts'
+import type { EngineFacts } from './engine.ts'
 
 export interface ContainerFacts {
   readonly config: DockerConfig
   readonly limits: ContainerLimits
   /** Whether the socket directory is a size-limited tmpfs. */
   readonly hasSmallIofs: boolean
-  readonly hasCpuWeights: boolean
+  /** Undefined until the daemon has responded. */
+  readonly daemon: EngineFacts | undefined
   readonly spec: FnSpec | undefined
+}
+
+function byDaemon(
+  name: string,
+  isOffered: boolean | undefined,
+  note: string,
+  gap: string,
+): IsolationMeasure {
+  return isOffered === false ? { name, enforced: false, note: gap } : { name, enforced: true, note }
+}
+
+function cgroupMeasures(daemon: EngineFacts | undefined, pidsMax: number): IsolationMeasure[] {
+  return [
+    byDaemon(
+      'process-count',
+      daemon?.hasPidsLimits,
+      `at most ${pidsMax} processes and threads`,
+      'no limit, because the daemon lacks the cgroup controller pids',
+    ),
+    byDaemon(
+      'memory',
+      daemon?.hasMemoryLimits,
+      'by the kernel, in a cgroup',
+      'no limit, because the daemon lacks the cgroup controller memory',
+    ),
+    byDaemon(
+      'cpu',
+      daemon?.hasCpuWeights,
+      "apps have about equal weights, divided among each app's containers",
+      'a busy app can slow down others, because the daemon offers no CPU weights',
+    ),
+  ]
 }
 
 /** Describes a container's isolation for `fnd doctor`, with the same names as for processes. */
 export function containerIsolation(facts: ContainerFacts): Isolation {
-  const { config, limits, spec } = facts
+  const { config, limits, daemon, spec } = facts
   const isIron = spec?.dialect === 'iron'
   const isRoute = spec !== undefined && isOldRoute(spec)
   const isService = spec?.isService === true
@@ -55,15 +89,7 @@ export function containerIsolation(facts: ContainerFacts): Isolation {
         ? measure('uid', isConfined, `the image's user, ${isConfined ? 'never' : 'possibly'} root`)
         : measure('uid', isConfined, isConfined ? `uid 1000, no capabilities${ofServices}` : why),
       measure('pids', true, 'sees and signals only its own processes'),
-      measure('process-count', true, `at most ${pidsMax} processes and threads`),
-      measure('memory', true, 'by the kernel, in a cgroup'),
-      measure(
-        'cpu',
-        facts.hasCpuWeights,
-        facts.hasCpuWeights
-          ? "apps have about equal weights, divided among each app's containers"
-          : 'a busy app can slow down others, because the daemon offers no CPU weights',
-      ),
+      ...cgroupMeasures(daemon, pidsMax),
       measure(
         'open-files',
         true,
@@ -74,7 +100,12 @@ export function containerIsolation(facts: ContainerFacts): Isolation {
         isConfined || isService,
         isConfined || isService ? 'setuid programs give no privileges' : why,
       ),
-      measure('system-calls', true, "Docker's own seccomp filter"),
+      byDaemon(
+        'system-calls',
+        daemon?.hasSeccomp,
+        "Docker's own seccomp filter",
+        'the daemon has no seccomp filter, or its seccomp-profile is unconfined',
+      ),
       measure('left-behind', true, 'all its processes are killed when it exits'),
       measure(
         'network',

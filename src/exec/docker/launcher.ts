@@ -15,11 +15,13 @@ import {
   instanceLabel,
   labelsOf,
   nodeLabel,
+  overrideDefaults,
   type ServicePlan,
 } from './container-spec.ts'
 import { DockerError } from './engine.ts'
 import { isOperational } from './failures.ts'
 import { type Network, Networks } from './networks.ts'
+import { probeDaemon } from './own-containers.ts'
 import { userProcessesMaxOn } from './process-limit.ts'
 import type { ContainerStdio } from './stdio/container-stdio.ts'
 import { dataDirLabel, marksOf } from './survivors/data-dir-label.ts'
@@ -212,6 +214,7 @@ export class ContainerLauncher {
       const options = label ? withServiceLabel(plan, label) : createOptions(plan)
       // It is not among the options that decide on an adoption, because 0.6.0 did not set it.
       options.Labels = { ...options.Labels, [dataDirLabel]: this.#dataDirMarks }
+      options.HostConfig = overrideDefaults(await engine.facts(), options.HostConfig)
       const { id } = await engine.request(docker => docker.createContainer(options))
       const { alwaysStopsGracefully } = policyOf(spec, spec.purpose)
       const own = { instanceId, id, output, stdout, service, alwaysStopsGracefully }
@@ -233,20 +236,28 @@ export class ContainerLauncher {
   }
 
   /** Gives `use` the id of a container that is never started, so that it can read the image. */
-  async withIdleContainer<T>(image: string, use: (id: string) => Promise<T>): Promise<T> {
-    const { engine, config, nodeId, newId } = this.#options
-    const label = newId()
-    const options = {
-      Image: image,
-      Entrypoint: ['/none'],
-      Labels: labelsOf(nodeId, label, config.labelTag),
-      HostConfig: { NetworkMode: 'none' },
-    }
-    this.#containers.set(label, undefined)
-    try {
-      const { id } = await engine.request(docker => docker.createContainer(options))
+  withIdleContainer<T>(image: string, use: (id: string) => Promise<T>): Promise<T> {
+    const { engine } = this.#options
+    const options = { Image: image, Entrypoint: ['/none'], HostConfig: { NetworkMode: 'none' } }
+    return this.#withLabels(async Labels => {
+      const { id } = await engine.request(docker => docker.createContainer({ ...options, Labels }))
       await using _ = { [Symbol.asyncDispose]: () => this.#removeStray(id) }
       return await use(id)
+    })
+  }
+
+  probe(): Promise<string | undefined> {
+    const { engine, config } = this.#options
+    return this.#withLabels(labels => probeDaemon(engine, config, labels))
+  }
+
+  /** The sweep spares a container with these labels until `use` has ended. */
+  async #withLabels<T>(use: (labels: Record<string, string>) => Promise<T>): Promise<T> {
+    const { config, nodeId, newId } = this.#options
+    const label = newId()
+    this.#containers.set(label, undefined)
+    try {
+      return await use(labelsOf(nodeId, label, config.labelTag))
     } finally {
       this.#containers.delete(label)
     }

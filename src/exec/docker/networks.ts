@@ -5,18 +5,17 @@
  */
 
 import { existsSync } from 'node:fs'
-import type { ContainerCreateOptions, ContainerInfo, ContainerInspectInfo } from 'dockerode'
+import type { ContainerInfo, ContainerInspectInfo } from 'dockerode'
 import { assert, FndError } from '../../base/errors.ts'
 import { SingleFlight } from '../../base/serial.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import type { StartSpec } from '../driver.ts'
-import { pauseProgram } from '../host/pause-program.ts'
 import { instanceLabel, labelsOf } from './container-spec.ts'
 import { DockerError, type Engine } from './engine.ts'
 import { openNetworkOf, waitForHolder } from './enter-network.ts'
 import { isOperational } from './failures.ts'
-import { userProcessesMaxOn } from './process-limit.ts'
+import { describeExit, ensureOwnImage, holderImage, ownContainerOptions } from './own-containers.ts'
 import { isSnap, snapAdvice, snapProblem } from './snap.ts'
 
 export interface Network {
@@ -44,16 +43,11 @@ export interface NetworksOptions {
   readonly onGivenUp: (reason: string) => void
 }
 
-const holderImage = 'fnd.io/network-holder:1'
-/**
- * The holder needs one thread and a few pages. But the limits already bind `runc init`, which
- * precedes it, has several threads and 4 MB, and aborts if it cannot start a further thread.
- */
-const holderMemoryBytes = 32 * 1024 * 1024
-const holderThreadsMax = 64
 /** Delay before a spare is replaced, so that the start that took it gets the CPU first. */
 const refillMs = 500
 const failuresMax = 3
+const exitPollMs = 50
+const exitPollsMax = 20
 const retryMs = 30_000
 const removeTimeoutMs = 20_000
 
@@ -100,10 +94,7 @@ export class Networks {
     const holder = spare ?? (await this.#createHolder(hostName))
     const network = this.#held(holder)
     try {
-      const info = await this.#inspect(holder.id)
-      if (!info.State.Running) throw this.#exitError(info)
-      await waitForHolder(info.State.Pid)
-      return connect(network, spec, info)
+      return connect(network, spec, await this.#awaitHolder(holder.id))
     } catch (cause) {
       network.release()
       // A spare holder may be gone, and a new one can fail after Docker has reported its start.
@@ -128,10 +119,21 @@ export class Networks {
     }
   }
 
-  #exitError({ State }: ContainerInspectInfo): FndError {
-    const cause = isSnap(this.#options.engine.lastFacts) ? `: ${snapProblem}; ${snapAdvice}` : ''
-    const detail = `the holder of its network has exited with code ${State.ExitCode}${cause}`
-    return new FndError('init-failed', { detail })
+  /** Resolves when the holder's program runs. Rejects with its output if it has exited. */
+  async #awaitHolder(id: string): Promise<ContainerInspectInfo> {
+    let info = await this.#inspect(id)
+    if (info.State.Running) await waitForHolder(info.State.Pid)
+    // The daemon learns of an exit a moment later. A process that fnd cannot see looks the same.
+    for (let polls = 0; polls < exitPollsMax && info.State.Running; polls++) {
+      if (existsSync(`/proc/${info.State.Pid}`)) break
+      await Bun.sleep(exitPollMs)
+      info = await this.#inspect(id)
+    }
+    if (info.State.Running) return info
+    const { engine } = this.#options
+    const exit = await describeExit(engine, id, info.State.ExitCode)
+    const cause = isSnap(engine.lastFacts) ? `; ${snapProblem}; ${snapAdvice}` : ''
+    throw new FndError('init-failed', { detail: `the holder of its network ${exit}${cause}` })
   }
 
   #inspect(id: string): Promise<ContainerInspectInfo> {
@@ -224,20 +226,24 @@ export class Networks {
 
   async #createHolder(hostName?: string): Promise<Holder> {
     const { engine, config, nodeId, newId } = this.#options
-    this.#image ??= this.#ensureImage()
+    this.#image ??= ensureOwnImage(engine, holderImage)
     await this.#image.catch(cause => {
       this.#image = undefined
       throw cause
     })
-    const processesMax = userProcessesMaxOn(await engine.facts())
+    const daemon = await engine.facts()
     const network = this.#leastUsed()
     const name = newId().toLowerCase()
     const label = `network-${name}`
     const labels = labelsOf(nodeId, label, config.labelTag)
     this.known.add(label)
-    const options = { labels, name, network, processesMax, hostName: hostName ?? `fnd-${name}` }
+    const options = {
+      ...ownContainerOptions(holderImage, { labels, network, daemon }),
+      name: `fnd-net-${name}`,
+      Hostname: hostName ?? `fnd-${name}`,
+    }
     const container = await engine
-      .request(docker => docker.createContainer(holderOptions(options)))
+      .request(docker => docker.createContainer(options))
       .catch(cause => {
         // If it was created anyway, the sweep removes it. The image may have been deleted.
         this.known.delete(label)
@@ -253,28 +259,6 @@ export class Networks {
       await this.#remove(holder)
       throw cause
     }
-  }
-
-  /** Imports the holder image, unless the daemon has it. */
-  async #ensureImage(): Promise<void> {
-    const { engine } = this.#options
-    try {
-      await engine.request(docker => docker.getImage(holderImage).inspect())
-      return
-    } catch (cause) {
-      if (!(cause instanceof DockerError) || cause.statusCode !== 404) throw cause
-    }
-    const { Arch = '' } = await engine.request(docker => docker.version())
-    const cpu = Arch === 'arm64' || Arch === 'aarch64' ? 'arm64' : 'x64'
-    const archive = (await import('tar-stream')).default.pack()
-    archive.entry({ name: 'hold', mode: 0o755 }, Buffer.from(pauseProgram(cpu)))
-    archive.finalize()
-    await engine.request(async docker => {
-      const changes = ['ENTRYPOINT ["/hold"]']
-      // podman ignores a separate `tag`.
-      const response = await docker.importImage(archive, { repo: holderImage, changes } as never)
-      for await (const _ of response as unknown as AsyncIterable<Uint8Array>);
-    })
   }
 
   #remove(holder: Holder): Promise<void> {
@@ -311,38 +295,4 @@ function connect(network: Network, spec: StartSpec, owner: ContainerInspectInfo)
   if (mode.startsWith('container:')) resources.use(spec.listenInside?.(owner.State.Pid))
   resources.use(spec.appNetwork?.addContainer(openNetworkOf(owner, resources)))
   return network
-}
-
-function holderOptions(about: {
-  readonly name: string
-  readonly hostName: string
-  readonly labels: Record<string, string>
-  readonly network: string
-  readonly processesMax: number | undefined
-}): ContainerCreateOptions {
-  return {
-    name: `fnd-net-${about.name}`,
-    Hostname: about.hostName,
-    Image: holderImage,
-    User: '65534:65534',
-    // As PID 1 the holder ignores other signals, and the daemon's shutdown would wait for it.
-    StopSignal: 'SIGKILL',
-    Labels: about.labels,
-    HostConfig: {
-      NetworkMode: about.network,
-      // With the daemon's default init, fnd would not recognise the holder's process.
-      Init: false,
-      ReadonlyRootfs: true,
-      CapDrop: ['ALL'],
-      SecurityOpt: ['no-new-privileges'],
-      Memory: holderMemoryBytes,
-      MemorySwap: holderMemoryBytes,
-      PidsLimit: holderThreadsMax,
-      // podman's defaults are the kernel's maxima, which not every root may set.
-      Ulimits: Object.entries({ nofile: 256, nproc: about.processesMax }).flatMap(([Name, max]) =>
-        max === undefined ? [] : { Name, Soft: max, Hard: max },
-      ),
-      LogConfig: { Type: 'none', Config: {} },
-    },
-  }
 }

@@ -16,7 +16,7 @@ import type { Config } from '../../config/config.ts'
 import type { NodeCatchUp } from '../../gateway/node-catch-up.ts'
 import { Rotation } from '../../keys/rotation.ts'
 import type { AppNetworks } from '../../network/app-networks.ts'
-import { openNetworkSurvey } from '../../network/survey.ts'
+import { type NetworkSurvey, openNetworkSurvey } from '../../network/survey.ts'
 import { fnIdOf } from '../../queue/envelope.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import { databaseWarnings } from '../../volumes/outside/databases.ts'
@@ -31,6 +31,7 @@ export interface AccessNode extends Disposable {
   readonly tokens: Tokens
   readonly links: Links
   readonly rotation: Rotation
+  readonly survey: NetworkSurvey
 }
 
 const catchUpMethod = new PeerMethod('tokens.catch-up', { request: nothing(), response: nothing() })
@@ -74,6 +75,7 @@ export function openAccess(deps: {
   cluster.problems.add(() => databaseWarnings(exec.driver))
   const isSandboxed = () => exec.driver.isolation().level === 'namespaces'
   const facts = { state, bundles: store.bundles, secrets: cluster.secrets, isSandboxed }
+  const survey = openNetworkSurvey(cluster, deps.networks)
   const guard = new Guard({
     config,
     state,
@@ -86,11 +88,7 @@ export function openAccess(deps: {
     rollouts: deps.rollouts,
     discards,
     routes: store.routes,
-    rules: rulesWith(
-      facts,
-      openFileReview(cluster, exec, discards),
-      openNetworkSurvey(cluster, deps.networks),
-    ),
+    rules: rulesWith(facts, openFileReview(cluster, exec, discards), survey),
     fnOfCall(id) {
       const row = idForm.test(id) ? store.queue.call(id) : undefined
       return row && fnIdOf(row.fnId)
@@ -108,5 +106,5 @@ export function openAccess(deps: {
     rotation[Symbol.dispose]()
     tokens[Symbol.dispose]()
   }
-  return { authorizer, guard, tokens, links, rotation, [Symbol.dispose]: close }
+  return { authorizer, guard, tokens, links, rotation, survey, [Symbol.dispose]: close }
 }

@@ -48,14 +48,11 @@ export function makeReports(deps: ReportDeps): NodeReports {
     status: () => describeNode(deps),
     cluster: status.cluster,
     async doctor() {
-      const [host] = await Promise.all([status.checkHost(), exec.docker.engine.refreshFacts()])
-      return {
-        checks: [
-          ...host,
-          ...doctorChecks(config, exec, deps.addresses),
-          firewallCheck(deps.firewall.gaps()),
-        ],
-      }
+      const groups = await Promise.all([
+        status.checkHost(),
+        doctorChecks(config, exec, deps.addresses),
+      ])
+      return { checks: [...groups.flat(), firewallCheck(deps.firewall.gaps())] }
     },
   }
 }

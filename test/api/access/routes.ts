@@ -98,6 +98,7 @@ export const samples: readonly Sample[] = [
   ['GET /fnd/v1/fns/{fn}/versions', 'read app'],
   ['PUT /fnd/v1/fns/{fn}/traffic', 'deploy app', { shares: { 1: 100 } }],
   ['GET /fnd/v1/fns/{fn}/rollouts', 'read app'],
+  ['GET /fnd/v1/apps/{appId}/network', 'read app'],
   ['GET /fnd/v1/apps/{appId}/rollouts', 'read app'],
   ['POST /fnd/v1/fns/{fn}/restart', 'deploy app', {}],
   ['POST /fnd/v1/fns/{fn}/stop', 'deploy app'],

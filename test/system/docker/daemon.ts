@@ -45,6 +45,8 @@ export interface DaemonOptions {
   readonly isRemapped?: boolean
   /** Binds the daemon and its containers. */
   readonly memoryLimit?: MemoryLimit
+  /** For its daemon.json. */
+  readonly settings?: object
   /** Containers outlive the daemon. */
   readonly liveRestore?: boolean
   /**
@@ -91,7 +93,8 @@ export class Daemon implements AsyncDisposable {
     this.tcpHost = tcpPort === undefined ? undefined : `tcp://127.0.0.1:${tcpPort}`
     const owner = ownerText(bridge === undefined ? {} : { bridge: bridge.name })
     writeFileSync(join(dir, ownerFile), owner)
-    writeFileSync(join(dir, 'daemon.json'), process.env.FND_TEST_DAEMON ?? '{}')
+    const settings = { ...JSON.parse(process.env.FND_TEST_DAEMON ?? '{}'), ...options.settings }
+    writeFileSync(join(dir, 'daemon.json'), JSON.stringify(settings))
     mkdirSync(join(dir, 'data'))
     if (isTuned || options.diskMb !== undefined) {
       const size = `size=${options.diskMb ?? 2048}m`

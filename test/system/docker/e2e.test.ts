@@ -148,6 +148,7 @@ test("an FDK image can be deployed and called as Fn's tools do it", async () => 
 
   const doctor = await cli(fnd, 'doctor')
   expect(doctor.stdout).toMatch(/ok\s+docker: reachable at unix:/)
+  expect(doctor.stdout).toMatch(/ok\s+container: a test container has run/)
   expect(doctor.stdout).toMatch(/containers: memory/)
   await fnd.api('DELETE', `/v2/fns/${fn.id}`)
   await until(

@@ -200,6 +200,7 @@ test('without nftables, addresses work, and the doctor and a deploy say what is 
     )
   }
   expect((await owner.run('doctor')).stdout.replace(/\s+/g, ' ')).toMatch(new RegExp(open))
+  expect(await owner.ok('apps show b')).toMatch(new RegExp(`not in force +on .*${open}`))
   await owner.ok('deploy web --app a --name web')
   const [host, hashed] = (await owner.json('fns show b/db')).tcp[0].address.split(':')
   expect(await run('a/web', `dial('${host}', ${hashed})`, owner)).toBe('b')
