@@ -6,42 +6,14 @@
 
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { basename, dirname, join } from 'node:path'
+import { basename, join } from 'node:path'
 import { $ } from 'bun'
 import { until } from '../../until.ts'
-
-export interface Result {
-  readonly code: number
-  /** Standard output and standard error, trimmed. */
-  readonly text: string
-}
+import { type Debian, debian12, installDebian } from './debian.ts'
+import { RootShell } from './root-shell.ts'
 
 /** For the hook or test that boots the first machine. */
 export const firstBootMs = 480_000
-
-const packages =
-  'systemd,systemd-sysv,dbus,sudo,curl,procps,iproute2,openssl,busybox-static,docker.io'
-const base = `/var/cache/fnd-tests/bookworm-${Bun.hash(packages).toString(16)}`
-
-/** Arguments: the directory and the packages. Tests that need Docker start it. */
-const installScript = `
-  [ -d "$1" ] && exit
-  draft=$(mktemp -d "$1.XXXXXX")
-  chmod 755 "$draft"
-  unshare --mount debootstrap --variant=minbase --include="$2" bookworm "$draft"
-  systemctl --root="$draft" disable docker.service docker.socket containerd.service
-  truncate -s 0 "$draft/etc/machine-id"
-  mv -T "$draft" "$1"`
-
-async function installDebian(): Promise<void> {
-  const needed = { debootstrap: 'debootstrap', 'systemd-nspawn': 'systemd-container' }
-  for (const [program, name] of Object.entries(needed)) {
-    if (Bun.which(program) === null) throw new Error(`${program} is missing: install ${name}`)
-  }
-  mkdirSync(dirname(base), { recursive: true })
-  // Test files run at the same time, and the first one installs for all.
-  await $`flock -o ${base}.lock sh -ec ${installScript} sh ${base} ${packages}`.quiet()
-}
 
 /** This process's cgroup in every mounted hierarchy. */
 function ownCgroups(): string[] {
@@ -74,7 +46,7 @@ const bootScript = `
   done
   # The overlay of an earlier boot has marked its work directory as not reusable.
   rm -rf work
-  mkdir -p upper work root docker
+  mkdir -p upper work root docker containerd containers
   mount -t overlay overlay -o "lowerdir=$BASE,upperdir=upper,workdir=work,volatile" root
   # Every daemon-reload would run a dozen generators, and Debian's timers could fire during a test.
   rm -rf root/lib/systemd/system-generators root/etc/systemd/system/timers.target.wants
@@ -85,24 +57,26 @@ const bootScript = `
     --link-journal=no $MORE --system-call-filter='@keyring bpf pidfd_getfd'`
 
 export interface MachineOptions {
+  readonly system?: Debian
   readonly memoryMb?: number
-  /** Keeps Docker's files outside the overlay, on which it would copy each container's image. */
+  /** Keeps the daemon's files outside the overlay, where it would copy each container's image. */
   readonly hasDockerDisk?: boolean
 }
 
-export class Machine implements AsyncDisposable {
+export class Machine extends RootShell implements AsyncDisposable {
   readonly #dir = mkdtempSync(join(tmpdir(), 'fnd-machine-'))
   readonly #cgroups = ownCgroups().map(group => join(group, basename(this.#dir)))
   readonly #name: string
   readonly #options: MachineOptions
-  readonly #commands = new Set<Bun.Subprocess>()
+  readonly #base: string
   #nspawn: Bun.Subprocess
   /** The pid of the machine's systemd, as this process sees it. */
   #init = ''
 
   static async boot(name = 'node1', options: MachineOptions = {}): Promise<Machine> {
-    await installDebian()
-    const machine = new Machine(name, options)
+    if (Bun.which('systemd-nspawn') === null)
+      throw new Error('systemd-nspawn is missing: install systemd-container')
+    const machine = new Machine(name, await installDebian(options.system ?? debian12), options)
     try {
       await machine.#booted()
     } catch (cause) {
@@ -113,7 +87,9 @@ export class Machine implements AsyncDisposable {
     return machine
   }
 
-  private constructor(name: string, options: MachineOptions) {
+  private constructor(name: string, base: string, options: MachineOptions) {
+    super()
+    this.#base = base
     this.#name = name
     this.#options = options
     this.#nspawn = this.#powerOn()
@@ -122,15 +98,18 @@ export class Machine implements AsyncDisposable {
   #powerOn(): Bun.Subprocess {
     const { memoryMb, hasDockerDisk } = this.#options
     if (memoryMb !== undefined) limitMemory(this.#cgroups, memoryMb)
+    const binds = ['docker', 'containerd', 'containers'].map(
+      dir => `--bind=${this.#dir}/${dir}:/var/lib/${dir}`,
+    )
     const log = Bun.file(join(this.#dir, 'log'))
     return Bun.spawn(['unshare', '--mount', 'sh', '-ec', bootScript], {
       cwd: this.#dir,
       env: {
         PATH: process.env.PATH,
-        BASE: base,
+        BASE: this.#base,
         NAME: this.#name,
         CGROUPS: this.#cgroups.join(' '),
-        MORE: hasDockerDisk ? `--bind=${this.#dir}/docker:/var/lib/docker` : '',
+        MORE: hasDockerDisk ? binds.join(' ') : '',
       },
       stdio: ['ignore', log, log],
     })
@@ -141,7 +120,7 @@ export class Machine implements AsyncDisposable {
     // A shutdown briefly stops every process. nsenter then stops itself, misses the SIGCONT because
     // it is outside the machine, and keeps the machine from exiting by not reaping its child.
     using _resuming = setInterval(() => {
-      for (const command of this.#commands) command.kill('SIGCONT')
+      for (const command of this.commands) command.kill('SIGCONT')
     }, 200)
     await this.attempt('systemctl poweroff')
     await this.#nspawn.exited
@@ -174,34 +153,13 @@ export class Machine implements AsyncDisposable {
         xargs -r -n 1 mount -o remount,bind,rw`)
   }
 
-  /** Runs a bash script as root in /root, with an empty environment. It stops at a failure. */
-  async attempt(script: string, stdin: Blob = new Blob()): Promise<Result> {
-    const env = ['HOME=/root', 'PATH=/usr/local/bin:/usr/sbin:/usr/bin']
-    const bash = ['bash', '-e', '-o', 'pipefail', '-c', `exec 2>&1; cd; ${script}`]
-    const child = Bun.spawn(['nsenter', '-t', this.#init, '-a', 'env', '-i', ...env, ...bash], {
-      stdio: [stdin, 'pipe', 'ignore'],
-    })
-    this.#commands.add(child)
-    const [code, text] = await Promise.all([child.exited, child.stdout.text()])
-    this.#commands.delete(child)
-    return { code, text: text.trim() }
-  }
-
-  /** Like `attempt`, but returns the output and throws on a failure. */
-  async run(script: string, stdin?: Blob): Promise<string> {
-    const { code, text } = await this.attempt(script, stdin)
-    if (code === 0) return text
-    const journal = await this.attempt('journalctl -u fnd -n 20 -o cat')
-    throw new Error(`${script}\nexited with ${code}:\n${text}\n\nJournal:\n${journal.text}`)
+  protected enter(command: readonly string[]): string[] {
+    return ['nsenter', '-t', this.#init, '-a', ...command]
   }
 
   /** Copies a file of this machine to `path`, which is relative to /root. */
   async put(source: string, path = basename(source)): Promise<void> {
     await $`cp ${source} ${join('/proc', this.#init, 'root/root', path)}`
-  }
-
-  async write(path: string, text: string): Promise<void> {
-    await this.run(`mkdir -p "$(dirname '${path}')"; cat > '${path}'`, new Blob([text]))
   }
 
   /** Connects two machines with a virtual cable: this one is 10.0.0.1, the other 10.0.0.2. */

@@ -1,0 +1,96 @@
+/** Runs fnd on other systems than that of the other tests. */
+import { expect } from 'bun:test'
+import type { Debian } from '../service/debian.ts'
+import { Machine } from '../service/machine.ts'
+import type { RootShell } from '../service/root-shell.ts'
+import { runSteps } from '../story.ts'
+import { checkArm64 } from './arm64.ts'
+import { prepareFiles, Shop, type Tool } from './shop.ts'
+import { withDocker, withKernel, withNewestDocker, withPodman } from './systems.ts'
+import { VirtualMachine } from './virtual-machine.ts'
+
+/** It gets an empty directory, and resolves with the versions of what has run. */
+type HostCheck = (scratch: string) => Promise<string>
+
+/** Root in a container may not raise limits, and a build's defaults are the kernel's maxima. */
+const podmanLimits = {
+  '/etc/containers/containers.conf':
+    '[containers]\ndefault_ulimits = ["nproc=1000:1000", "nofile=1024:1024"]\n',
+}
+const containerdStore = {
+  '/etc/docker/daemon.json': '{ "features": { "containerd-snapshotter": true } }',
+}
+
+export const hostChecks: Readonly<Record<string, HostCheck>> = {
+  docker: scratch => checkDaemon(withDocker, 'docker', scratch),
+  podman: scratch => checkDaemon(withPodman, 'podman', scratch, podmanLimits),
+  containerd: scratch => checkDaemon(withDocker, 'docker', scratch, containerdStore),
+  'newest-docker': scratch => checkDaemon(withNewestDocker, 'docker', scratch),
+  kernel: checkKernel,
+  arm64: checkArm64,
+}
+
+/** The restore replaces the database's container, so the kill meets only those of this build. */
+function stepsOf(shop: Shop) {
+  const { installLastRelease, deploy, upgrade, runDoctor, deployAgain, restoreSnapshot } = shop
+  return [
+    installLastRelease,
+    deploy,
+    upgrade,
+    runDoctor,
+    deployAgain,
+    restoreSnapshot,
+    shop.killFnd,
+  ]
+}
+
+async function checkDaemon(
+  system: Debian,
+  tool: Tool,
+  scratch: string,
+  settings: Readonly<Record<string, string>> = {},
+): Promise<string> {
+  const files = await prepareFiles(scratch)
+  await using machine = await Machine.boot('node1', { system, hasDockerDisk: true })
+  for (const [name, source] of Object.entries(files)) await machine.put(source, name)
+  for (const [path, text] of Object.entries(settings)) await machine.write(path, text)
+  const shop = new Shop(machine, tool)
+  async function reboot(): Promise<void> {
+    await machine.reboot()
+    await shop.order()
+    const starts = (await machine.run('fnd logs shop/db')).match(/database system was .*/g)
+    expect(starts?.at(-1)).toContain('was shut down at')
+  }
+  await runSteps([...stepsOf(shop), shop.upgrade, reboot, shop.stopFnd])
+  return describeSystem(machine, tool)
+}
+
+async function checkKernel(scratch: string): Promise<string> {
+  await using machine = await VirtualMachine.boot(withKernel, scratch, await prepareFiles(scratch))
+  expect(await machine.run('stat -f -c %T /sys/fs/cgroup')).toBe('cgroup2fs')
+  // An emulated processor misses the usual deadlines.
+  await machine.write(
+    '/etc/fnd/fnd.env',
+    'FND_HOT_START_TIMEOUT_MSECS=120000\nFND_SPARE_WORKERS=0\n',
+  )
+  await machine.write('/etc/systemd/system/fnd.service.d/slow.conf', '[Service]\nWatchdogSec=300\n')
+  const shop = new Shop(machine, 'docker')
+  await machine.run(
+    `cd /sys/kernel/tracing; echo 1 > events/syscalls/sys_exit_fanotify_mark/enable`,
+  )
+  async function expectFanotify(): Promise<void> {
+    expect(await machine.run('cat /sys/kernel/tracing/trace')).toContain('fanotify_mark -> 0x0')
+    expect(await machine.run('journalctl -u fnd -o cat')).not.toContain('had to check all files')
+  }
+  await runSteps([...stepsOf(shop), expectFanotify, shop.stopFnd])
+  return describeSystem(machine, 'docker')
+}
+
+async function describeSystem(machine: RootShell, tool: Tool): Promise<string> {
+  const field = tool === 'docker' ? 'Server' : 'Client'
+  const lines = await machine.run(`${tool} version -f '${tool} {{.${field}.Version}}' 2> /dev/null
+    systemctl --version | sed -n 1p
+    uname -sr
+    [ -e /sys/fs/cgroup/cgroup.controllers ] && echo cgroup v2 || echo cgroup v1`)
+  return lines.replaceAll('\n', ', ')
+}

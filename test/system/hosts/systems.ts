@@ -1,0 +1,32 @@
+/** The systems on which the release check runs fnd, besides that of the other tests. */
+import { version } from '../../../package.json' with { type: 'json' }
+import { type Debian, debian13 } from '../service/debian.ts'
+
+export const withDocker: Debian = { name: 'trixie-docker', base: debian13, packages: 'docker.io' }
+
+export const withPodman: Debian = {
+  name: 'trixie-podman',
+  base: debian13,
+  packages: 'podman,catatonit',
+}
+
+/** The name makes each release of fnd install what is the newest then. */
+export const withNewestDocker: Debian = {
+  name: `trixie-newest-docker-${version}`,
+  base: debian13,
+  packages: 'docker.io',
+  from: 'sid',
+}
+
+export const withKernel: Debian = {
+  name: 'trixie-kernel',
+  base: withDocker,
+  packages: 'linux-image-cloud-amd64,openssh-server',
+}
+
+/** The minus leaves out the package that would register QEMU for the whole host. */
+export const withArm64: Debian = {
+  name: 'trixie-arm64',
+  base: debian13,
+  packages: 'qemu-user,qemu-user-binfmt-,libc6-arm64-cross,redis-tools',
+}
