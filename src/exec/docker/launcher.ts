@@ -7,6 +7,7 @@ import type { OutputSink, StartSpec } from '../driver.ts'
 import { failureGraceMsOf } from '../instances/stops.ts'
 import { policyOf } from '../policy.ts'
 import { Container } from './container.ts'
+import { ContainerFiles } from './container-files.ts'
 import {
   type ContainerLimits,
   type ContainerPlan,
@@ -69,6 +70,7 @@ export class ContainerLauncher {
   readonly survivors: Survivors
   readonly #options: LauncherOptions
   readonly #dataDirMarks: string
+  readonly #files: ContainerFiles
   /** By `containerId`, from before the container is created until it is removed. */
   readonly #containers = new Map<string, Container | undefined>()
   readonly #specs = new WeakMap<Container, StartSpec>()
@@ -85,6 +87,7 @@ export class ContainerLauncher {
   constructor(options: LauncherOptions) {
     this.#options = options
     this.#dataDirMarks = marksOf(options.dataDir)
+    this.#files = new ContainerFiles(options.dataDir, options.onNotice)
     const { engine, config, nodeId, newId, onNotice } = options
     const onGivenUp = (reason: string) => onNotice(`cannot create spare networks: ${reason}`)
     this.networks = new Networks({ engine, config, nodeId, newId, onGivenUp })
@@ -158,6 +161,7 @@ export class ContainerLauncher {
       config,
       limits,
       iofsSource,
+      fileRoots: this.#files.roots,
       network: '',
       daemon,
       userProcessesMax: userProcessesMaxOn(daemon),
@@ -176,6 +180,7 @@ export class ContainerLauncher {
     const weight = this.#weightOf(plan)
     this.#containers.set(containerId, container)
     this.#adoptable.add(container)
+    void container.removed.then(() => this.#removeFiles(spec, survivor.instanceId, container))
     try {
       await this.networks.connectRunning(network, spec, container.id)
     } catch (cause) {
@@ -215,6 +220,8 @@ export class ContainerLauncher {
       // It is not among the options that decide on an adoption, because 0.6.0 did not set it.
       options.Labels = { ...options.Labels, [dataDirLabel]: this.#dataDirMarks }
       options.HostConfig = overrideDefaults(await engine.facts(), options.HostConfig)
+      const { idOffsets } = await engine.facts()
+      await this.#files.create(containerId, spec, idOffsets, service?.filesOwner)
       const { id } = await engine.request(docker => docker.createContainer(options))
       const { alwaysStopsGracefully } = policyOf(spec, spec.purpose)
       const own = { instanceId, id, output, stdout, service, alwaysStopsGracefully }
@@ -227,12 +234,20 @@ export class ContainerLauncher {
       if (!needsHolder(spec)) await this.networks.connectRunning(network, spec, id)
       if (label !== undefined) this.#adoptable.add(container)
       weight?.attach(container)
+      void container.removed.then(() => this.#removeFiles(spec, containerId, container))
       return container
     } catch (cause) {
       if (container === undefined) this.#forget(containerId, network, weight)
       else await container.stop(failureGraceMsOf(spec, spec.purpose))
+      await this.#removeFiles(spec, containerId, container)
       throw cause
     }
+  }
+
+  /** If the container still exists, the sweep of strays removes them after it has gone. */
+  async #removeFiles(spec: StartSpec, id: string, container: Container | undefined): Promise<void> {
+    if (container?.isLeftRunning || container?.isAbandoned || container?.isHeld) return
+    if (spec.files || spec.secretFiles) await this.#files.remove(id)
   }
 
   /** Gives `use` the id of a container that is never started, so that it can read the image. */
@@ -281,17 +296,21 @@ export class ContainerLauncher {
     const { engine, nodeId, onNotice } = this.#options
     try {
       await this.survivors.find()
+      const withFiles = (await this.#files.list()).filter(id => !this.#containers.has(id))
       const filters = { label: [`${nodeLabel}=${nodeId}`] }
       const listed = await engine.request(docker => docker.listContainers({ all: true, filters }))
       if (!Array.isArray(listed)) return onNotice(`${engine.address} is not a Docker daemon`)
       for (const [id, { isHeld }] of this.#held) if (!isHeld) this.#held.delete(id)
       const strays = this.#straysOf(listed)
+      const staying = listed.filter(one => !strays.includes(one) || this.#abandoned.has(one.Id))
       const removers = Array.from({ length: removersMax }, async () => {
         for (let stray = strays.pop(); stray !== undefined; stray = strays.pop()) {
           await this.#removeStray(stray.Id)
         }
       })
       await Promise.all(removers)
+      for (const id of withFiles)
+        if (!staying.some(one => one.Labels[instanceLabel] === id)) await this.#files.remove(id)
     } catch (cause) {
       // The daemon is unreachable; the sweep runs again when it is back.
       if (!isOperational(cause)) throw cause
@@ -358,6 +377,7 @@ export class ContainerLauncher {
     await Promise.allSettled(this.#launches)
     await Promise.all([...this.#held.values()].map(container => container.delete()))
     await this.networks.close()
+    await this.#files.close()
   }
 
   #failureGraceMsOf(container: Container): number {
