@@ -61,6 +61,11 @@ const images = {
     entrypoint: 'wordpress-entrypoint.sh',
     stopSignal: 'SIGWINCH',
   },
+  'php:8-fpm': {
+    install: () => install('php'),
+    changes: ['EXPOSE 9000', 'CMD ["php-fpm"]'],
+    stopSignal: 'SIGQUIT',
+  },
   'redis:8': {
     install: () => install('tools'),
     changes: ['CMD ["redis-server", "--protected-mode", "no"]'],
@@ -69,8 +74,9 @@ const images = {
 
 export type ImageName = keyof typeof images
 
-export async function importImage({ host, docker }: Daemon, name: ImageName): Promise<void> {
-  const { install, changes, entrypoint, stopSignal }: Image = images[name]
+/** The arguments for `tar`, and the Dockerfile lines for `docker import`. */
+export async function importArgumentsOf(name: ImageName) {
+  const { install, changes, entrypoint }: Image = images[name]
   const files = ['-C', `${await install()}/root`, '.']
   const settings = ['ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin LANG=C.UTF-8', ...changes]
   if (entrypoint !== undefined) {
@@ -78,6 +84,12 @@ export async function importImage({ host, docker }: Daemon, name: ImageName): Pr
     files.push('-C', dirname(path), basename(path))
     settings.push(`ENTRYPOINT ["/${basename(path)}"]`)
   }
+  return { files, settings }
+}
+
+export async function importImage({ host, docker }: Daemon, name: ImageName): Promise<void> {
+  const { files, settings } = await importArgumentsOf(name)
+  const { stopSignal }: Image = images[name]
   const flags = settings.flatMap(line => ['--change', line])
   await $`tar -c --numeric-owner ${files} | docker -H ${host} import ${flags} - ${name}`.quiet()
   if (stopSignal === undefined) return
