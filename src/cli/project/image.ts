@@ -11,14 +11,13 @@ import {
   parseBuildSecret,
   type StoredBuild,
 } from '../deploy/build/inputs.ts'
-import { buildForServer, requireTool } from '../deploy/build/local-docker.ts'
+import { buildForServer, pushBuild, requireTool } from '../deploy/build/local-docker.ts'
 import type { DeployOptions } from '../deploy/types.ts'
 import type { Session } from '../session.ts'
 import { dockerfileOf } from './dockerfile.ts'
 import { isProjectFile } from './find.ts'
 import type { ProjectFn } from './load.ts'
 import { mapTexts } from './request.ts'
-import { runTool } from './run-tool.ts'
 import { expandVariables, type Variables } from './variables.ts'
 
 export function imageNameOf({ name, fields }: ProjectFn, registry: string | undefined): string {
@@ -73,7 +72,7 @@ export async function buildImage(
   }: BuildInputs & { readonly image: string; readonly owner: string; readonly isPushed: boolean },
   stored: StoredBuild,
 ): Promise<string> {
-  const tool = requireTool()
+  requireTool()
   const recipe = recipeOf(fn)
   const scratch = await mkdtemp(join(tmpdir(), 'fnd-build-'))
   try {
@@ -81,8 +80,7 @@ export async function buildImage(
       recipe === undefined ? (fn.fields.dockerfile ?? 'Dockerfile') : join(scratch, 'Dockerfile')
     if (recipe !== undefined) await writeFile(file, recipe)
     const ownName = await buildForServer(session, { ...build, dir: fn.dir, file }, stored)
-    if (isPushed) await runTool([tool, 'push', build.image], fn.dir)
-    return ownName
+    return isPushed ? await pushBuild(ownName, build.image, scratch) : ownName
   } finally {
     await rm(scratch, { recursive: true })
   }

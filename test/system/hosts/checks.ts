@@ -44,6 +44,17 @@ function stepsOf(shop: Shop) {
   ]
 }
 
+/** The machine is deleted after a failure, so this prints its logs first. */
+async function runWithLogs(machine: RootShell, steps: readonly (() => unknown)[]): Promise<void> {
+  try {
+    await runSteps(steps)
+  } catch (error) {
+    const logs = 'journalctl -t fnd -t systemd -n 150 -o short; fnd logs shop/db; fnd logs shop/web'
+    console.error((await machine.attempt(logs)).text)
+    throw error
+  }
+}
+
 async function checkDaemon(
   system: Debian,
   tool: Tool,
@@ -61,7 +72,7 @@ async function checkDaemon(
     const starts = (await machine.run('fnd logs shop/db')).match(/database system was .*/g)
     expect(starts?.at(-1)).toContain('was shut down at')
   }
-  await runSteps([...stepsOf(shop), shop.upgrade, reboot, shop.stopFnd])
+  await runWithLogs(machine, [...stepsOf(shop), shop.upgrade, reboot, shop.stopFnd])
   return describeSystem(machine, tool)
 }
 
@@ -82,7 +93,7 @@ async function checkKernel(scratch: string): Promise<string> {
     expect(await machine.run('cat /sys/kernel/tracing/trace')).toContain('fanotify_mark -> 0x0')
     expect(await machine.run('journalctl -u fnd -o cat')).not.toContain('had to check all files')
   }
-  await runSteps([...stepsOf(shop), expectFanotify, shop.stopFnd])
+  await runWithLogs(machine, [...stepsOf(shop), expectFanotify, shop.stopFnd])
   return describeSystem(machine, 'docker')
 }
 

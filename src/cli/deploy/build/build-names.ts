@@ -31,8 +31,7 @@ export async function removeOldBuilds(
   image: string,
   replacedId: string,
 ): Promise<string | undefined> {
-  const tags = await ask(tool, ['images', '--format', '{{.Tag}}', repository])
-  for (const tag of tags.output.split('\n'))
+  for (const tag of await tagsOf(tool, repository))
     if (Date.now() - Number.parseInt(tag, 10) > leftAfterMs)
       await removeBuildName(tool, `${repository}:${tag}`)
   const names = await ask(tool, ['image', 'inspect', '--format', '{{.RepoTags}}', replacedId])
@@ -55,12 +54,24 @@ export async function replaceStages(
   const stages = `${ownImageDomain}/stages-${Bun.hash(service).toString(16)}`
   const nowMs = Date.now()
   for (const [at, id] of ids.entries()) await ask(tool, ['tag', id, `${stages}:${nowMs}-${at}`])
-  const { output } = await ask(tool, ['images', '--format', '{{.Tag}}', stages])
-  const tags = output.split('\n').filter(Boolean)
+  const tags = await tagsOf(tool, stages)
   const timeOf = (tag: string) => Number.parseInt(tag, 10)
   const kept = [...new Set([nowMs, ...tags.map(timeOf)])].sort((a, b) => b - a).slice(0, 2)
   for (const tag of tags)
     if (!kept.includes(timeOf(tag))) await removeBuildName(tool, `${stages}:${tag}`)
+}
+
+/** Also if it is installed under the name `docker`. Docker writes its name with a capital. */
+export async function isPodman(tool: string): Promise<boolean> {
+  return /^(podman|docker)\S* version/.test((await ask(tool, ['--version'])).output)
+}
+
+/** podman also lists the other names of the repository's images. */
+async function tagsOf(tool: string, name: string): Promise<string[]> {
+  const { output } = await ask(tool, ['images', '--format', '{{.Repository}}:{{.Tag}}', name])
+  return output
+    .split('\n')
+    .flatMap(one => (one.startsWith(`${name}:`) ? one.slice(name.length + 1) : []))
 }
 
 async function ask(tool: string, args: string[]): Promise<{ output: string; error?: string }> {

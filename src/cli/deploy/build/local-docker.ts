@@ -1,6 +1,6 @@
 /** The caller's `docker` or `podman` command, which knows their daemon, builder and logins. */
 
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
@@ -20,6 +20,7 @@ import type { Session } from '../../session.ts'
 import { platformsOf } from '../old-servers/features.ts'
 import {
   imageIdOf,
+  isPodman,
   newBuildName,
   removeBuildName,
   removeOldBuilds,
@@ -72,7 +73,7 @@ export async function buildForServer(
   // Secrets need BuildKit, which Docker uses by default only since version 23.
   const env = hasSecrets ? { DOCKER_BUILDKIT: '1', ...host.env } : undefined
   // podman's cache ignores the mounts of a step too.
-  const usesCache = build.usesCache && !(hasSecrets && tool === 'podman')
+  const usesCache = build.usesCache && !(hasSecrets && (await isPodman(tool)))
   const ownName = newBuildName()
   const replacedId = await imageIdOf(tool, build.image)
   const stages = new StageReader()
@@ -120,11 +121,33 @@ export function keepBuild(image: string, digest: string): Promise<void> {
   return runTool([requireTool(), 'tag', image, name], '.')
 }
 
+/** Pushes the build as `image`. Returns its own name, which takes the place of `ownName`. */
+export async function pushBuild(ownName: string, image: string, scratch: string): Promise<string> {
+  const tool = requireTool()
+  if (!(await isPodman(tool))) {
+    await runTool([tool, 'push', image], '.')
+    return ownName
+  }
+  const file = join(scratch, 'digest')
+  await runTool(
+    [tool, 'push', '--digestfile', file, ownName, image],
+    '.',
+    undefined,
+    `${tool} push ${image}`,
+  )
+  // podman also lists digests that no registry has, so the name records the one that was pushed.
+  const name = `${ownName}-${(await readFile(file, 'utf8')).trim().slice(-64)}`
+  await runTool([tool, 'tag', ownName, name], '.')
+  await removeBuildName(tool, ownName)
+  return name
+}
+
 /** What names a pushed build in its registry, where another deploy may have moved `image`. */
 export async function pushedNameOf(ownName: string, image: string): Promise<string> {
   const reference = parseReference(image)
-  // podman also lists digests that no registry has.
-  if (requireTool() === 'podman' || reference === undefined) return image
+  if (reference === undefined) return image
+  const recorded = /[\da-f]{64}$/.exec(ownName)?.[0]
+  if (recorded !== undefined) return `${image}@sha256:${recorded}`
   const pushed = ((await findLocalImage(ownName))?.digests ?? [])
     .flatMap(one => parseReference(one) ?? [])
     .find(one => repositoryOf(one) === repositoryOf(reference))
@@ -156,8 +179,8 @@ export async function findLocalImage(name: string): Promise<LocalImage | undefin
 
 function originOf(id: string, digests: readonly string[]): LocalImage['origin'] {
   if (digests.every(one => one.startsWith('localhost/'))) return 'built'
-  const isPodman = !id.startsWith('sha256:')
-  return isPodman || digests.some(one => one.endsWith(id)) ? 'unknown' : 'registry'
+  const isOfPodman = !id.startsWith('sha256:')
+  return isOfPodman || digests.some(one => one.endsWith(id)) ? 'unknown' : 'registry'
 }
 
 /** Writes the image's files below `dir`, for one of the `architectures` if the daemon has that. */
