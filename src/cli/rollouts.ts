@@ -6,7 +6,7 @@ import { shellWord } from '../base/shell-word.ts'
 import { commandWaitText } from '../model/deploys/rollout-text.ts'
 import type { RolloutList, RolloutStatus, RootError } from '../wire/versions.ts'
 import type { FndClient } from './client.ts'
-import { reportOf, rootWarning } from './deploy/commit/start-failure.ts'
+import { reportOf, rootWarning, runOnceHint } from './deploy/commit/start-failure.ts'
 import type { Session } from './session.ts'
 
 /** The rollouts that one change has started. */
@@ -17,6 +17,8 @@ export interface StartedRollouts {
   readonly id: string | undefined
   /** When the change was sent, by `performance.now()`. */
   readonly sentMs: number
+  /** A later step of the same command may repair the app's earlier failures. */
+  readonly isPartial?: boolean
 }
 
 export interface EndedRollouts {
@@ -50,7 +52,9 @@ export async function followRollouts(
     .map(({ app, fn, status }) => rootWarning(`${app}/${fn}`, status))
   // Several nodes may report the same.
   for (const warning of new Set(warnings)) terminal.note(warning)
-  throwIfFailed(failed)
+  throwIfFailed(
+    failed.filter(one => !started.isPartial || one.isSuperseded || one.id === started.id),
+  )
 }
 
 /** Shows the progress until the rollouts have ended. */
@@ -212,6 +216,7 @@ function throwIfFailed(failed: EndedRollouts['failed']): void {
   const secretHint = hasExited
     ? `; if it lacks a secret: fnd secrets set ${shellWord(path)} NAME`
     : ''
-  const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${shellWord(path)}${healthHint}${secretHint}`
+  const exitHint = first.failure?.reason === 'exit code 0' ? `; ${runOnceHint}` : ''
+  const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${shellWord(path)}${healthHint}${secretHint}${exitHint}`
   throw new CliError('failed', lines.join('\n'), { hint, failedFn: path })
 }

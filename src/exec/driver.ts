@@ -113,6 +113,8 @@ export interface StartSpec extends FnSpec {
   readonly heapMb?: number
   /** Set for a service with private ports. */
   readonly hasTrigger?: boolean
+  /** Set if its `port` is a private port too: whether visitors may use that now. */
+  readonly sharesPort?: () => boolean
   /** Called again and again while a check has no response, and with undefined when it has ended. */
   readonly onUnanswered?: ((check: UnansweredCheck | undefined) => void) | undefined
 }

@@ -22,6 +22,7 @@ export const noticeCodes = [
   'service-address',
   'service-name-clash',
   'service-name-unresolved',
+  'service-stays-private',
   'volume-added',
   'volume-not-mounted',
   'volume-path-is-file',

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto'
 import { type Address, formatAddress } from '../base/parse/address.ts'
 import { appNetworkOf } from './app-network.ts'
 import { annotationKeyOf, functionSettings, readSettings } from './function-settings.ts'
-import { commandsSetting } from './images/service.ts'
+import { commandsSetting, isOneShot } from './images/service.ts'
 import type { App, Config, Fn } from './objects.ts'
 
 export const tcpSetting = annotationKeyOf(functionSettings.service.tcpPorts)
@@ -21,7 +21,11 @@ const reference = /\$\{tcp(-host|-port)?:([^\s:{}]+):(\d{1,5})\}/g
 
 /** Whether its app reaches all its TCP ports. The setting applies only to an image's service. */
 export function opensAnyPort({ annotations }: Pick<Fn, 'annotations'>): boolean {
-  return annotations[anyPortSetting] === 'true' && commandsSetting in annotations
+  return (
+    annotations[anyPortSetting] === 'true' &&
+    commandsSetting in annotations &&
+    !isOneShot({ annotations })
+  )
 }
 
 /** Such a service holds state, is always on, and runs on one node of the cluster. */

@@ -4,6 +4,7 @@ import { contain } from '../base/faults.ts'
 import type { FnSpec, StartSpec, TcpPorts } from '../exec/driver.ts'
 import type { ContainerNetwork } from '../exec/network.ts'
 import { admits, hasPrivatePorts, referencesIn, resolveReferences } from '../model/private-ports.ts'
+import { sharedPortMarker } from '../model/services/visitors.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { Target } from './peer-streams.ts'
 import type { PrivatePorts, PrivatePortsDeps } from './private-ports.ts'
@@ -43,9 +44,13 @@ export class LazyPorts implements AsyncDisposable {
     if (this.#isClosed || !usesPorts) return spec
     const env = resolveReferences(spec.appId, spec.env)
     const { state } = (await this.#deps.promise).cluster.store
-    const triggers = state.triggers({ appId: spec.appId, fnId: spec.fnId }, { after: '', limit: 1 })
+    const owner = { appId: spec.appId, fnId: spec.fnId }
+    const hasTrigger = (): boolean => state.triggers(owner, { after: '', limit: 1 }).length > 0
+    const { port = 0, tcpPorts, opensAnyPort } = spec.service ?? {}
+    const isMarked = state.fn(spec.fnId)?.annotations[sharedPortMarker] !== undefined
+    const isShared = isMarked && !opensAnyPort && tcpPorts?.includes(port)
     await this.#load()
-    return { ...spec, env, hasTrigger: triggers.length > 0 }
+    return { ...spec, env, hasTrigger: hasTrigger(), ...(isShared && { sharesPort: hasTrigger }) }
   }
 
   /** Whether its app has ports, or is admitted to those of another. */

@@ -13,7 +13,7 @@ import type { ServiceProcess } from '../exec/service/service-process.ts'
 import { waitToReplace } from '../exec/start/memory-wait.ts'
 import { commandWaitText } from '../model/deploys/rollout-text.ts'
 import { defaultsOf, functionSettings, readSettings } from '../model/function-settings.ts'
-import { imageServiceOf } from '../model/images/service.ts'
+import { imageServiceOf, isOneShot } from '../model/images/service.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -60,12 +60,9 @@ export async function runReleases(
     await deps.cluster.readBarrier.linearize()
     const { app, fns } = makePlan()
     for (const fn of fns) {
-      const manifest =
-        imageServiceOf(fn) ??
-        (await deps.cluster.replicator.ensure(fn.image.slice('bundle:'.length))).manifest
-      const command = manifest.kind === 'service' ? manifest.processes.release : undefined
+      const command = await commandOf(deps, fn)
       if (writer.signal.aborted) return
-      if (manifest.kind !== 'service' || command === undefined) continue
+      if (command === undefined) continue
       fnName = fn.name
       writer.write({ event: 'started', fn: fnName, command })
       const failure = await runAnywhere(deps, { app, fn }, writer)
@@ -77,6 +74,15 @@ export async function runReleases(
     if (!(error instanceof FndError)) throw error
     writer.write({ event: 'failed', fn: fnName, message: error.message })
   }
+}
+
+/** A service with `run-once` is a release command and nothing else. */
+async function commandOf({ cluster }: ReleaseDeps, fn: FnRoute['fn']): Promise<string | undefined> {
+  if (isOneShot(fn)) return readSettings(functionSettings.service, fn.annotations).commands?.web
+  const manifest =
+    imageServiceOf(fn) ??
+    (await cluster.replicator.ensure(fn.image.slice('bundle:'.length))).manifest
+  return manifest.kind === 'service' ? manifest.processes.release : undefined
 }
 
 function abortOf(signal: AbortSignal): Promise<undefined> {

@@ -12,10 +12,16 @@ import { startTimeoutMsOf } from '../exec/service/web.ts'
 import type { StartOrder } from '../exec/start/steps.ts'
 import type { Balancer } from '../lb/balancer.ts'
 import { handOffTimeoutMs } from '../lb/drain.ts'
-import { hasTcpPorts } from '../model/private-ports.ts'
-import { type OrderedFn, serversOf } from '../model/services/order.ts'
+import {
+  allServersOf,
+  dependenciesOf,
+  type OrderedFn,
+  roleOf,
+  serverGraphOf,
+} from '../model/services/order.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import { isKeptWarm } from './kept.ts'
 
 export interface OrderDeps {
   readonly cluster: ClusterParts
@@ -32,27 +38,48 @@ interface LocalProcess {
   readonly purpose: Purpose
 }
 
+interface Servers {
+  /** They include the servers of those that do not keep running. */
+  readonly awaited: readonly FnRoute[]
+  readonly declared: ReadonlySet<FnRoute>
+  /** With the servers of all servers. */
+  readonly all: readonly FnRoute[]
+}
+
+type Phase = 'start' | 'stop'
+
 const pollMs = 50
+/** A first start may include the pull of an image. This leaves a rollout time for its own start. */
+const startingMsMax = 600_000
 
 export class ServiceOrder implements StartOrder, Disposable {
   readonly #deps: OrderDeps
   /** Since when starts have found a server down, by the id of its function. */
   readonly #downSinceMs = new Map<string, number>()
+  /** By phase and function id. Waits ask often, and the answer needs the decrypted secrets. */
+  readonly #servers = new Map<string, Servers>()
+  readonly #unsubscribe: () => void
   #isClosed = false
 
   constructor(deps: OrderDeps) {
     this.#deps = deps
+    this.#unsubscribe = deps.cluster.store.routes.onChange(({ fnId }) => {
+      this.#servers.clear()
+      // A changed server gets a new wait.
+      this.#downSinceMs.delete(fnId)
+    })
   }
 
   serverAwaitedBy(spec: FnSpec, process = 'web'): string | undefined {
     const exec = this.#deps.exec()
     // A container that outlived fnd is running already.
     if (!spec.isService || exec.docker.driver.survivors.hasProcess(spec, process)) return undefined
-    const servers = this.#serversOf(spec)
+    const { awaited, declared, all } = this.#serversOf(spec, 'start')
     const startMsOf = (route: FnRoute) => startTimeoutMsOf(exec.invocations.specOf(route))
     // They may have to start one after the other.
-    const waitMsMax = servers.reduce((sum, route) => sum + startMsOf(route), 0)
-    return servers.filter(route => this.#isExpected(route, waitMsMax))[0]?.fn.name
+    const waitMsMax = all.reduce((sum, route) => sum + startMsOf(route), 0)
+    return awaited.filter(route => this.#isExpected(route, waitMsMax, declared.has(route)))[0]?.fn
+      .name
   }
 
   async waitForServers(spec: FnSpec, signal: AbortSignal, process?: string): Promise<void> {
@@ -63,7 +90,7 @@ export class ServiceOrder implements StartOrder, Disposable {
   }
 
   async waitForClients(spec: FnSpec): Promise<void> {
-    if (spec.service?.tcpPorts === undefined) return
+    if (!spec.isService) return
     const clients = () => this.#leavingClientsOf(spec)
     const stopMs = clients().reduce((sum, one) => sum + stopTimeoutMsOf(one.spec), 0)
     const timeoutMs = handOffTimeoutMs + stopMs
@@ -72,18 +99,22 @@ export class ServiceOrder implements StartOrder, Disposable {
 
   [Symbol.dispose](): void {
     this.#isClosed = true
+    this.#unsubscribe()
   }
 
   /** Whether the server is down or about to restart, and likely to be up soon. */
-  #isExpected(route: FnRoute, waitMsMax: number): boolean {
+  #isExpected(route: FnRoute, waitMsMax: number, isDeclared: boolean): boolean {
     const { cluster, balancer } = this.#deps
     const exec = this.#deps.exec()
     const { key, volume, isService, isStopped } = exec.invocations.specOf(route)
-    const isUp =
-      exec.runner.tcpPortsOf(key) !== undefined ||
-      balancer()
-        .explain(route)
-        .seen.some(one => !one.isLocal && one.free + one.running > 0)
+    const { ready, starting, hasFailed } = exec.runner.holdingOf(key)
+    const peers = balancer()
+      .explain(route)
+      .seen.filter(one => !one.isLocal)
+    const isHere = roleOf(route.fn) === 'client' ? ready > 0 : exec.runner.tcpPortsOf(key)
+    // Any other service starts at its next request, or has no instance at all.
+    const isKept = isKeptWarm(route.fn) && exec.specs.needsInstances(route)
+    const isUp = !isKept || isHere || peers.some(one => one.free + one.running > 0)
     // A change of the app's config replaces a server and its clients at the same time.
     const isChanging = route.rollout !== undefined && route.rollout.failure === undefined
     if ((isUp && !isChanging) || isStopped || (!isService && exec.specs.isLocal(route))) {
@@ -95,7 +126,9 @@ export class ServiceOrder implements StartOrder, Disposable {
     this.#downSinceMs.set(route.fn.id, sinceMs)
     const refusal = volume && (exec.volumes.failureOf(route) ?? exec.volumes.refusalOf(volume))
     if (refusal !== undefined && refusal.code !== 'volume-busy') return false
-    return !exec.runner.holdingOf(key).hasFailed && nowMs - sinceMs < waitMsMax
+    if (!isDeclared) return !hasFailed && nowMs - sinceMs < waitMsMax
+    const isStarting = (starting > 0 && !hasFailed) || peers.some(one => one.startingSlots > 0)
+    return nowMs - sinceMs < Math.max(waitMsMax, isStarting ? startingMsMax : 0)
   }
 
   /** What runs here, may use the server, and is about to stop because the node stops or drains. */
@@ -106,11 +139,13 @@ export class ServiceOrder implements StartOrder, Disposable {
     if (!isStopping() && !isDrained) return []
     return this.#localProcesses().filter(({ spec, purpose }) => {
       if (spec.fnId === server.fnId) return false
-      const isClient = () => this.#serversOf(spec).some(({ fn }) => fn.id === server.fnId)
+      const isClient = () =>
+        this.#serversOf(spec, 'stop').all.some(({ fn }) => fn.id === server.fnId)
       if (!isStopping()) return policyOf(spec, purpose).leavesDrainedNode && isClient()
       if (exec().staysRunning(spec, purpose)) return false
-      // The processes of other apps can connect too.
-      return spec.service?.tcpPorts === undefined || isClient()
+      if (spec.appId === server.appId) return isClient()
+      // The processes of other apps can connect too. Those with clients would wait in a circle.
+      return hasPorts(server) && !hasPorts(spec) && !this.#isDependency(spec)
     })
   }
 
@@ -122,13 +157,36 @@ export class ServiceOrder implements StartOrder, Disposable {
     ]
   }
 
-  #serversOf({ appId, fnName }: FnSpec): FnRoute[] {
+  #isDependency({ appId, fnName }: FnSpec): boolean {
     const routes = this.#deps.cluster.store.routes.fnsOfApp(appId)
-    const servers = routes.filter(({ fn }) => hasTcpPorts(fn))
-    if (!servers.some(({ fn }) => fn.name === fnName)) return servers
-    if (servers.length === 1) return []
-    const ordered = servers.map(route => ({ ...this.#orderedFnOf(route), route }))
-    return serversOf({ name: fnName }, ordered).map(({ route }) => route)
+    return routes.some(({ fn }) => dependenciesOf(fn).includes(fnName))
+  }
+
+  #serversOf(spec: FnSpec, phase: Phase): Servers {
+    const key = `${phase} ${spec.fnId}`
+    const servers = this.#servers.get(key) ?? this.#findServers(spec, phase)
+    this.#servers.set(key, servers)
+    return servers
+  }
+
+  #findServers({ appId, fnId }: FnSpec, phase: Phase): Servers {
+    const routes = this.#deps.cluster.store.routes.fnsOfApp(appId)
+    const named = new Set(routes.flatMap(({ fn }) => dependenciesOf(fn)))
+    const involved = routes.filter(
+      ({ fn }) => fn.id === fnId || named.has(fn.name) || roleOf(fn) !== 'client',
+    )
+    const fns =
+      involved.length > 1 ? involved.map(route => ({ ...this.#orderedFnOf(route), route })) : []
+    const own = fns.find(({ route }) => route.fn.id === fnId)
+    if (own === undefined) return { awaited: [], declared: new Set(), all: [] }
+    const graph = serverGraphOf(fns, phase)
+    const awaited = [...allServersOf(graph, own, ({ route }) => !isKeptWarm(route.fn))]
+    const names = new Set([own, ...awaited].flatMap(dependenciesOf))
+    return {
+      awaited: awaited.map(({ route }) => route),
+      declared: new Set(awaited.flatMap(({ name, route }) => (names.has(name) ? route : []))),
+      all: Array.from(allServersOf(graph, own), ({ route }) => route),
+    }
   }
 
   #orderedFnOf(route: FnRoute): OrderedFn {
@@ -142,4 +200,8 @@ export class ServiceOrder implements StartOrder, Disposable {
       return { name, annotations, config: spec.env }
     }
   }
+}
+
+function hasPorts({ service }: FnSpec): boolean {
+  return service?.tcpPorts !== undefined || service?.opensAnyPort === true
 }

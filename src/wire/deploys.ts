@@ -143,6 +143,12 @@ const projectBody = wireObject(
       'The request has one function, and comes from no project file. The function counts as ' +
         'changed, and `source` selects its trigger by the path.',
     ),
+    run_once: t.Optional(
+      t.Array(t.String(), {
+        description:
+          'Only for `/projects/release`: run these stored services with `fnd.io/run-once`.',
+      }),
+    ),
     prune: flag('Remove everything that the request does not mention.'),
     check: flag(
       'Start each changed bundle once before anything is changed. A service that holds state is ' +

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { systemClock } from '../../src/base/time/clock.ts'
 import { UidRange } from '../../src/exec/process/uids.ts'
 import { namesHost, serviceNameOf } from '../../src/model/services/names.ts'
-import { startOrderOf } from '../../src/model/services/order.ts'
+import { stopGroupsOf } from '../../src/model/services/order.ts'
 import { hasName, updateContainerHosts, withNames } from '../../src/network/hosts-file.ts'
 import { nameAddressOf } from '../../src/network/name-address.ts'
 import { TakenNames } from '../../src/network/taken-names.ts'
@@ -43,7 +43,12 @@ test('a server starts after one that its config names as a host', () => {
     { name: 'pool', annotations, config: { PGHOST: 'db' } },
     { name: 'db', annotations },
   ]
-  expect(startOrderOf(fns).map(({ name }) => name)).toEqual(['db', 'pool'])
+  expect(
+    stopGroupsOf(fns)
+      .flat()
+      .reverse()
+      .map(({ name }) => name),
+  ).toEqual(['db', 'pool'])
 })
 
 test("a service's name replaces the same name in other lines", () => {

@@ -2,7 +2,7 @@
 import { expect, test } from 'bun:test'
 import { once } from 'node:events'
 import { resolveReferences } from '../../src/model/private-ports.ts'
-import { startOrderOf } from '../../src/model/services/order.ts'
+import { stopGroupsOf } from '../../src/model/services/order.ts'
 import { claimAddress } from '../../src/ports/claim.ts'
 import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../deploy/workspace.ts'
@@ -62,7 +62,12 @@ test('a service is deployed after those that it refers to, even in a cycle', () 
     annotations: { 'fnd.io/tcp': '1' },
   })
   const fns = [{ name: 'web' }, needs('api', 'pool'), needs('db', 'api'), needs('pool', 'db')]
-  expect(startOrderOf(fns).map(({ name }) => name)).toEqual(['db', 'pool', 'api'])
+  expect(
+    stopGroupsOf(fns)
+      .flat()
+      .reverse()
+      .map(({ name }) => name),
+  ).toEqual(['db', 'pool', 'api', 'web'])
 })
 
 test('nodes on one machine share an address, but a restored copy does not', () => {

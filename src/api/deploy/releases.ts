@@ -1,8 +1,10 @@
 /** Runs the `release` commands that a deploy needs, before the deploy itself is sent. */
 
+import { FndError } from '../../base/errors.ts'
 import { writeJsonLines } from '../../base/streams/json-lines.ts'
 import { joinLists } from '../../cluster/link/peer-method.ts'
 import { holdConnection } from '../../http/server/request.ts'
+import { isOneShot } from '../../model/images/service.ts'
 import type { Fn } from '../../model/objects.ts'
 import type { ReleaseControl, ReleasePlan, RunReleases } from '../../processes/types.ts'
 import type { ProjectInput, ReleaseEvent } from '../../wire/deploys.ts'
@@ -12,7 +14,7 @@ import { missingNodesHeader } from '../cluster/queried-nodes.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import { jsonLinesHeaders, jsonResponse } from '../objects/json.ts'
-import { Plan } from '../projects/plan.ts'
+import { invalid, Plan } from '../projects/plan.ts'
 import {
   announceRestarts,
   checkPlan,
@@ -37,6 +39,18 @@ async function abortReleases(releases: ReleaseControl, app: string, request: Req
   if (aborted.missing.length > 0)
     response.headers.set(missingNodesHeader, aborted.missing.join(', '))
   return response
+}
+
+function oneShotsOf({ state }: ProjectsApiDeps, input: ProjectInput): ReleasePlan {
+  const first = { after: '', limit: 1 }
+  const [app] = state.apps({ name: input.name }, first)
+  if (app?.name !== input.name) throw new FndError('app-not-found')
+  const fns = [...new Set(input.run_once)].map(name => {
+    const [fn] = state.fns({ appId: app.id, name }, first)
+    if (fn?.name === name && isOneShot(fn)) return fn
+    throw invalid('run_once', `${app.name} has no service ${name} with run_once`)
+  })
+  return { app, fns }
 }
 
 export function releasesApi(
@@ -70,10 +84,21 @@ export function releasesApi(
     })
     return new Response(events, { headers: jsonLinesHeaders })
   }
+  // They are stored first, so they find their volumes, files and secrets as any service does.
+  const runOneShots = async (request: Request, input: ProjectInput): Promise<Response> => {
+    await deps.readBarrier.linearize()
+    const makePlan = (): ReleasePlan => oneShotsOf(deps, input)
+    // A wrong name gets an error status, which is impossible once the events have begun.
+    makePlan()
+    holdConnection(request)
+    const events = writeJsonLines<ReleaseEvent>(writer => deps.runReleases(makePlan, writer))
+    return new Response(events, { headers: jsonLinesHeaders })
+  }
   return {
     'DELETE /fnd/v1/releases/:app': ({ params, request }) =>
       abortReleases(deps.releases, params.app, request),
     'POST /fnd/v1/deploys/release': ({ body, request }) => release(request, projectOf(body)),
-    'POST /fnd/v1/projects/release': ({ body, request }) => release(request, body),
+    'POST /fnd/v1/projects/release': ({ body, request }) =>
+      (body.run_once && !body.dry_run ? runOneShots : release)(request, body),
   }
 }

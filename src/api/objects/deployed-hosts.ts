@@ -3,7 +3,7 @@
 import { imageServiceOf } from '../../model/images/service.ts'
 import { type BundleManifest, isWholeApp } from '../../model/manifests/manifest.ts'
 import type { Annotations, App, Fn } from '../../model/objects.ts'
-import { hasPrivatePorts } from '../../model/private-ports.ts'
+import { hasPrivatePorts, opensAnyPort } from '../../model/private-ports.ts'
 import {
   appDomainsOf,
   defaultHostSetting,
@@ -13,6 +13,7 @@ import {
   hostSetting,
   wildcardOf,
 } from '../../model/routing/hosts.ts'
+import { refusesVisitors } from '../../model/services/visitors.ts'
 import { ownDomainsOf } from '../access/host-reach.ts'
 import type { AdminDeps } from '../admin.ts'
 import { ownHosts } from '../own-hosts.ts'
@@ -65,7 +66,7 @@ export function needsTrigger(
   fn: Fn,
   input: DeployedTrigger['input'] & { readonly is_app?: boolean | undefined },
 ): boolean {
-  if (!takesRequests(deps, fn)) return false
+  if (!takesRequests(deps, fn) || (opensAnyPort(fn) && refusesVisitors(fn))) return false
   if (!hasPrivatePorts(fn) || input.is_app || input.source || input.host?.length) return true
   return deps.state.triggers({ appId: fn.appId, fnId: fn.id }, { after: '', limit: 1 }).length > 0
 }

@@ -15,6 +15,7 @@ import { annotationOf, protectionAskedBy, protectiveAnnotationOf } from '../../m
 import { hostSetting, shareHostSetting } from '../../model/routing/hosts.ts'
 import { patternError } from '../../model/routing/patterns.ts'
 import { isScheduleKey, replacingSchedule } from '../../model/schedules/schedule.ts'
+import { withSharedPortMarker } from '../../model/services/visitors.ts'
 import {
   digestSetting,
   hiddenValue,
@@ -307,7 +308,9 @@ export function newFn(input: FnInput, stamp: Stamp, defaults = fnDefaults): Fn {
     timeoutS: timeout,
     idleTimeoutS: idleTimeout,
     config: { ...configFrom(input.config), ...emptyFrom(input) },
-    annotations: validateAnnotations('fn', withDefaults(input, defaults), {}, true),
+    annotations: withSharedPortMarker(
+      validateAnnotations('fn', withDefaults(input, defaults), {}, true),
+    ),
     shape: '',
     createdMs: stamp.nowMs,
     updatedMs: stamp.nowMs,
@@ -322,13 +325,14 @@ export function fnPatch(input: FnInput, old: Fn): FnPatch {
     idleTimeout: input.idle_timeout || old.idleTimeoutS,
     isRoute: !!(input.annotations?.[routeSetting] ?? old.annotations[routeSetting]),
   })
+  const { annotations } = withoutImageCommands(fnAnnotations(input, old), input, old)
   return {
     ...(input.image ? { image: input.image } : {}),
     ...(input.memory ? { memoryMb: input.memory } : {}),
     ...(input.timeout ? { timeoutS: input.timeout } : {}),
     ...(input.idle_timeout ? { idleTimeoutS: input.idle_timeout } : {}),
     ...configPatch(input),
-    ...withoutImageCommands(fnAnnotations(input, old), input, old),
+    ...(annotations && { annotations: withSharedPortMarker(annotations, old.annotations) }),
   }
 }
 

@@ -3,7 +3,7 @@
 import { FndError } from '../../base/errors.ts'
 import type { Trial } from '../../exec/instances/trial.ts'
 import type { Fn } from '../../model/objects.ts'
-import { describeTcpPorts } from '../../model/private-ports.ts'
+import { describeTcpPorts, hasPrivatePorts } from '../../model/private-ports.ts'
 import { processCountsOf } from '../../model/process-types.ts'
 import type { Outcome } from '../../store/state/applied.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
@@ -18,6 +18,7 @@ import { type NewIds, Plan } from './plan.ts'
 import { checkRealStarts, type RealStartDeps } from './real-starts.ts'
 import type { SecretsDeps } from './secrets.ts'
 import type { TriedProject } from './trial-starts.ts'
+import { visitorNotice } from './visitors.ts'
 
 export type CommitDeps = VersionDeps & RedisDeps & RealStartDeps & SecretsDeps
 
@@ -67,10 +68,16 @@ export async function commitProject(
   deps.visit.rollouts.includeInCheck(stored.map(({ id }) => id))
   const functions = (error ? [] : stored).map(({ id, name, version }) => {
     const trial = trials.get(name)
+    const fn = requireStored(deps, id)
+    const triggerId = last?.mainTriggerIds.get(id) ?? plan.mainTriggerIds.get(id)
+    const { host, source } = input.functions.find(one => one.name === name) ?? {}
+    const isAddressed = Boolean(triggerId ?? source ?? host?.length)
+    const staysPrivate = visitorNotice(fn, { isAddressed, isApp: results.get(name)?.isApp })
+    if (staysPrivate) deps.visit.addNotice(staysPrivate)
     return deployToWire(deps, {
-      fn: requireStored(deps, id),
+      fn,
       version,
-      triggerId: last?.mainTriggerIds.get(id) ?? plan.mainTriggerIds.get(id),
+      triggerId: staysPrivate ? undefined : triggerId,
       formerSources: plan.formerSources,
       start: trial?.isPostponed || trial === undefined ? results.get(name) : trial,
     })
@@ -147,7 +154,7 @@ function deployToWire(deps: Deps, deployed: Deployed): WireDeploy {
   const service = serviceOf(deps, fn)
   const counts = service && processCountsOf(service, fn.annotations)
   const tcp = service && describeTcpPorts(fn)
-  const hasWeb = takesRequests(deps, fn) && (tcp === undefined || trigger !== undefined)
+  const hasWeb = takesRequests(deps, fn) && (!hasPrivatePorts(fn) || trigger !== undefined)
   const formerSource = formerSources.get(triggerId)
   const isWidened = formerSource?.endsWith('/*') === false && trigger?.source.endsWith('/*')
   const { status, node, skipped } = start ?? {}

@@ -12,6 +12,7 @@ import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.
 import { pausedSetting } from '../../model/retry-policy.ts'
 import { needsNodeMarker, runtimeSetting } from '../../model/services/runtime.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
+import { sharedPortMarker } from '../../model/services/visitors.ts'
 import {
   deployedSecretsKey,
   digestSetting,
@@ -59,7 +60,13 @@ export function differences(old: Stored, wanted: Stored): string[] {
 }
 
 /** The markers mean nothing to a reader, and the others have lines of their own. */
-const unlistedKeys = [isolatedSetting, allowFromSetting, serviceNamesMarker, needsNodeMarker]
+const unlistedKeys = [
+  isolatedSetting,
+  allowFromSetting,
+  serviceNamesMarker,
+  needsNodeMarker,
+  sharedPortMarker,
+]
 
 /** These values are shown, since who is admitted is no secret and is what a reviewer looks for. */
 function networkDifferences(old: Stored, wanted: Stored): string[] {

@@ -2,25 +2,30 @@
  * A service that holds state has no trial start, because what a start writes cannot be taken back.
  * Its deploy is stored first, and then checks the real start in the same way.
  */
+
 import { FndError, ignoreOperational } from '../../base/errors.ts'
 import { servicePolicyOf } from '../../exec/specs/service-policy.ts'
 import { commandsSetting } from '../../model/images/service.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import { notice } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
+import { opensAnyPort } from '../../model/private-ports.ts'
+import { dependenciesOf, serverGraphOf } from '../../model/services/order.ts'
 import { needsNodeMarker, onNodeAnnotations, runtimeSetting } from '../../model/services/runtime.ts'
 import { isStopped } from '../../model/services/stopped.ts'
+import { refusesVisitors } from '../../model/services/visitors.ts'
 import { volumeSettings } from '../../model/volume-settings.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import type { StartQuery, StartResult } from '../../uptime/start-results.ts'
 import { databaseNotice } from '../../volumes/outside/databases.ts'
 import type { ProjectFn } from '../../wire/deploys.ts'
 import type { AdminDeps, WithVisit } from '../admin.ts'
-import { type AsFunction, neitherWarning } from '../deploy/image-mode.ts'
+import { type AsFunction, type ImageMode, neitherWarning } from '../deploy/image-mode.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import type { EnvironmentDeps } from '../objects/environment.ts'
 import { fnPatch } from '../objects/validate.ts'
 import { blameFn, type Plan } from './plan.ts'
+import { type StackMember, settleStack } from './settle.ts'
 import { type TriedProject, triedService } from './trial-starts.ts'
 import { type Attempt, attemptOf, type StartMethod, tryService } from './try-service.ts'
 
@@ -50,16 +55,13 @@ export async function checkRealStarts(
 ): Promise<RealStarts> {
   const { input, app } = plan
   const results = new Map<string, StartResult>()
-  const check = async (given: ProjectFn): Promise<void> => {
+  const check = async (given: ProjectFn, fn: Fn, sinceMs: number): Promise<void> => {
     const { name } = given
-    const [fn] = deps.state.fns({ appId: app.id, name }, { after: '', limit: 1 })
-    if (fn === undefined || servicePolicyOf(fn, 'trial').trial !== 'none' || isStopped(fn)) return
-    if (serviceOf(deps, fn)?.processes.web === undefined) return
-    const { isPostponed, asFunction } = trials.get(name) ?? {}
-    const scope = asFunction ? 'rollout' : isPostponed ? 'start' : 'repair'
+    const { asFunction } = trials.get(name) ?? {}
+    const scope = scopeOf(plan, fn, trials.get(name))
     const service = triedService(input, given)
     try {
-      const method = realStartOf(deps, { ...timing, fn, scope }, service.mayUseNode)
+      const method = realStartOf(deps, { ...timing, sinceMs, fn, scope }, service.mayUseNode)
       const { result } = await tryService(deps.visit, service, method)
       if (result !== undefined) results.set(name, result)
       if (result?.database !== undefined)
@@ -79,10 +81,32 @@ export async function checkRealStarts(
       await turnIntoFunction(deps, fn, asFunction, reason)
     }
   }
-  const checks = await Promise.allSettled(input.check ? input.functions.map(check) : [])
-  const error: unknown = checks.find(one => one.status === 'rejected')?.reason
-  if (error !== undefined && !(error instanceof FndError)) throw error
-  return { results, error }
+  const graph = serverGraphOf(input.check ? plan.fns : [], 'start')
+  const members = [...graph].flatMap(([{ id, name }, servers]): StackMember[] => {
+    const fn = deps.state.fn(id)
+    const given = input.functions.find(one => one.name === name)
+    if (fn === undefined || given === undefined || !startsOnlyForReal(deps, fn)) return []
+    const member: StackMember = {
+      name,
+      dependencies: dependenciesOf(fn).filter(one => servers.some(other => other.name === one)),
+      mayNeedSiblings: opensAnyPort(fn),
+      waitForStart: isRetry => check(given, fn, isRetry ? performance.now() : timing.sinceMs),
+    }
+    return [member]
+  })
+  return { results, error: await settleStack(members) }
+}
+
+function startsOnlyForReal(deps: Deps, fn: Fn): boolean {
+  const hasWeb = serviceOf(deps, fn)?.processes.web !== undefined
+  return hasWeb && servicePolicyOf(fn, 'trial').trial === 'none' && !isStopped(fn)
+}
+
+function scopeOf(plan: Plan, fn: Fn, trial: ImageMode | undefined): StartQuery['scope'] {
+  if (trial?.asFunction) return 'rollout'
+  if (!opensAnyPort(fn)) return trial?.isPostponed ? 'start' : 'repair'
+  // An earlier step may have stored it unchecked, and only a start shows that it needs a trigger.
+  return refusesVisitors(fn) || plan.mainTriggerIds.has(fn.id) ? 'start' : 'rollout'
 }
 
 /** Each change of the runtime is stored, and starts the service again on the same files. */

@@ -7,6 +7,7 @@
 import { FndError } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { functionMemoryMbMax } from '../../model/function-settings.ts'
+import { dependenciesOf } from '../../model/services/order.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
 import type { ProjectChange, ProjectInput } from '../../wire/deploys.ts'
 import type { JsonResponse } from '../../wire/route.ts'
@@ -17,6 +18,7 @@ import { changeRedis, redisCommand } from '../functions/redis.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
+import { checkDependencies } from '../rules/order.ts'
 import { type CommitDeps, commitProject } from './commit.ts'
 import { invalid, Plan } from './plan.ts'
 import { runTrialStarts } from './trial-starts.ts'
@@ -78,7 +80,19 @@ export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Plan> 
       ? { ...withOwnCommand(fn), is_app: true, detect: false }
       : fn,
   )
-  return new Plan(deps, { ...input, functions })
+  const plan = new Plan(deps, { ...input, functions })
+  checkOrder(deps, plan)
+  return plan
+}
+
+/** A rule checks this too, but not in a dry run, which comes before the first step of a deploy. */
+function checkOrder({ state }: Deps, { input, app, fns }: Plan): void {
+  const dependants = fns.filter(fn => dependenciesOf(fn).length > 0)
+  if (dependants.length === 0) return
+  const page = { after: '', limit: 2 ** 31 - 1 }
+  const stored = input.is_whole && input.prune ? [] : state.fns({ appId: app.id }, page)
+  const all = [...fns, ...stored.filter(({ id }) => !fns.some(fn => fn.id === id))]
+  for (const fn of dependants) checkDependencies(fn, all)
 }
 
 export function checkPlan(deps: Deps, draft: Plan): void {

@@ -7,6 +7,7 @@ import { allowedApps } from './allowed-apps.ts'
 import { endedCanary, endingSteps, oneVersion } from './canaries.ts'
 import { databaseRestarts } from './database-restarts.ts'
 import type { FileReview } from './files.ts'
+import { declaredOrder, runsOneCommand } from './order.ts'
 import { fitsQuota } from './quota.ts'
 import { networkNotices, reviewNetwork } from './reachability.ts'
 import { type Facts, isWritten, type Rule } from './rule.ts'
@@ -20,6 +21,8 @@ const limits: readonly Rule[] = [fitsProcess, fitsQuota]
 const rules: readonly Rule[] = [
   ...limits,
   oneVersion,
+  declaredOrder,
+  runsOneCommand,
   hasStartCommand,
   runsCommands,
   endedCanary,

@@ -5,7 +5,7 @@ import { followRollouts } from '../rollouts.ts'
 import { checkServices } from '../service-states.ts'
 import type { Session } from '../session.ts'
 import { commit } from './commit/commit.ts'
-import { afterReleaseCommands } from './commit/release-command.ts'
+import { afterReleaseCommands, runOneShots } from './commit/release-command.ts'
 import { checkStillDeployed } from './commit/superseded.ts'
 import { planRequests } from './plan/requests.ts'
 import { warnOfHiddenValues } from './plan/secrets.ts'
@@ -45,7 +45,13 @@ async function store(
   const requests = await planRequests(session, target, fns, options)
   const parts: Stored[] = []
   for (const request of requests) {
-    if (request === requests.at(-1) && !options.isDry && fns.some(mayWaitForDatabase))
+    if (request.isAhead) {
+      // It may not work before the other steps, so the last one checks it.
+      parts.push(noteEarlyPart(session, await commit(session, request)))
+      continue
+    }
+    const isLast = request === requests.at(-1)
+    if (isLast && !options.isDry && fns.some(mayWaitForDatabase))
       await warnOfDownDatabases(
         session,
         target.app.name,
@@ -53,12 +59,14 @@ async function store(
       )
     const part = await afterReleaseCommands(session, request, async () => {
       const committed = await commit(session, request)
-      await followRollouts(session, committed.rollouts, committed.warnedFnIds)
+      const rollouts = committed.rollouts && { ...committed.rollouts, isPartial: !isLast }
+      await followRollouts(session, rollouts, committed.warnedFnIds)
       await checkStillDeployed(session.client, committed)
       return committed
     })
     await checkServices(session, part.changed, options.expectation ?? 'stored')
-    parts.push(request === requests.at(-1) ? part : noteEarlyPart(session, part))
+    parts.push(isLast ? part : noteEarlyPart(session, part, request.runs))
+    await runOneShots(session, request)
   }
   return { ...join(parts), fns }
 }
@@ -69,9 +77,10 @@ function mayWaitForDatabase({ appId, content }: UploadedFn): boolean {
 }
 
 /** The last request reports these functions again, and what `--prune` would do to them. */
-function noteEarlyPart({ terminal }: Session, part: Stored): Stored {
+function noteEarlyPart({ terminal }: Session, part: Stored, runs: readonly string[] = []): Stored {
   for (const { app, fn } of part.functions)
-    terminal.note(`deployed ${app}/${fn} first; that stays if the rest fails`)
+    if (!runs.includes(fn))
+      terminal.note(`deployed ${app}/${fn} first; that stays if the rest fails`)
   return { changes: part.changes.filter(({ action }) => action !== 'keep'), functions: [] }
 }
 

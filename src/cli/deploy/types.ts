@@ -162,6 +162,10 @@ export interface DeployRequest {
   readonly body: ProjectBody
   /** In the order of `body.functions`. */
   readonly fns: readonly UploadedFn[]
+  /** The names of the services with `run-once` that run when it is stored. */
+  readonly runs?: readonly string[]
+  /** The deploy goes on without waiting for its services. */
+  readonly isAhead?: boolean
 }
 
 export interface Stored {

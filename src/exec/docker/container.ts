@@ -91,13 +91,13 @@ export class Container {
   #pid: number | undefined
   #holds = 0
   #isLeftRunning = false
-  readonly #createdMs: number
+  readonly createdMs: number
   readonly #exited = Promise.withResolvers<Exit>()
 
   constructor(options: ContainerOptions) {
     this.#options = options
     this.id = options.id
-    this.#createdMs = options.createdMs ?? Date.now()
+    this.createdMs = options.createdMs ?? Date.now()
     const { promise, resolve } = Promise.withResolvers<Exit>()
     this.removed = promise
     this.#settle = resolve
@@ -199,7 +199,7 @@ export class Container {
   holdFiles(): HeldFiles | undefined {
     const { id, pid } = this
     if (pid === undefined || this.#removing !== undefined) return undefined
-    const files = holdContainerFiles({ id, pid, createdMs: this.#createdMs }, () => {
+    const files = holdContainerFiles({ id, pid, createdMs: this.createdMs }, () => {
       this.#holds -= 1
       if (!this.isHeld) void this.#removing?.then(() => this.delete())
     })
@@ -347,6 +347,10 @@ export class Container {
       if (!(await resolvesWithin(systemClock, this.exited, exitStatusWaitMs))) throw cause
     }
     return thaw
+  }
+
+  get freezerRequests(): number {
+    return this.#freezer.requests
   }
 
   get isActive(): boolean {

@@ -27,6 +27,8 @@ const refusalsMax = 3
 export class Freezer {
   /** Also true while the result of a request is unknown. */
   isPaused = false
+  /** Counts the pauses and resumes, so that others can tell whether one came between. */
+  requests = 0
   readonly #target: FreezerTarget
   readonly #isDisposable: boolean
   /** Set until the daemon has confirmed that a container that is not disposable runs again. */
@@ -103,6 +105,7 @@ export class Freezer {
   }
 
   async #change(act: (handle: Handle) => Promise<unknown>): Promise<void> {
+    this.requests += 1
     try {
       await this.#target.request(act, this.#isDisposable ? responseMsMax : lateResponseMsMax)
     } catch (cause) {

@@ -240,7 +240,7 @@ export class Lifecycle {
     const isWorthKeeping =
       running.instance !== null || policyOf(running.spec, 'instance').alwaysStopsGracefully
     if (why === 'draining' && isWorthKeeping && staysRunning?.(running.spec)) return
-    if (running.instance?.tcp !== undefined && (why === 'draining' || why === 'idle'))
+    if (running.instance && running.spec.isService && (why === 'draining' || why === 'idle'))
       await order?.().waitForClients(running.spec)
     await this.stop(id, why, spec)
   }

@@ -1,13 +1,15 @@
-/** A service with private ports as an instance. It is ready when they accept. */
-import { connect } from 'node:net'
-import { FndError } from '../../base/errors.ts'
+/** A service with private ports as an instance. It may serve HTTP as well. */
+
 import type { TcpAddress } from '../../http/client/client.ts'
 import { PlainClient } from '../../http/client/plain.ts'
-import type { Instance, StartSpec } from '../driver.ts'
+import type { Instance, StartSpec, TcpPorts } from '../driver.ts'
 import { readIfRunning } from '../process/sandboxed-process.ts'
 import { listeningPorts } from '../process/sockets/listeners.ts'
 import type { Endpoint } from './endpoint.ts'
 import { findPostmasters, isPostgresReady, shutDownPostgres } from './postgres.ts'
+import type { Health } from './ready/health.ts'
+import { accepts, findProtocol, type Reaction } from './ready/protocol.ts'
+import { StartWait } from './ready/start-wait.ts'
 import type { ServiceProcess } from './service-process.ts'
 import { Web, type WebOptions } from './web.ts'
 
@@ -16,57 +18,113 @@ export interface InstanceOptions extends WebOptions {
   readonly port: number
 }
 
+/** What a container adds to the checks of a start. */
+export interface StartChecks {
+  readonly wait: StartWait
+  readonly health?: Health | undefined
+  /** Whether the instance before it spoke HTTP on the same port; undefined if that is unknown. */
+  readonly hasSpokenHttp?: boolean | undefined
+  /** Waits for a service that declares no port, and returns those on which it listens. */
+  readonly settle?: () => Promise<readonly number[]>
+}
+
 const pollMs = 25
 /** PostgreSQL logs each attempt that comes too early. */
 const postgresPollMs = 200
-const connectMsMax = 1000
+const postgresPort = 5432
 /** How long after its private ports a service may begin to listen on `$PORT`. */
 const httpWaitMs = { usual: 1000, withTrigger: 15_000 }
+const protocolPollMs = 500
+const protocolWaitMsMin = 3000
+/** A port that closes so many connections in a row without a response does not speak HTTP. */
+const closesMax = { usual: 6, withTrigger: 30 }
+/** The page of a proxy may need a sibling that starts only after the proxy. */
+const firstPageMsMax = 10_000
 
 /** Waits until the process serves. Rejects with `FndError`; the caller must then stop it. */
-export function startInstance(
+export async function startInstance(
   process: ServiceProcess,
   spec: StartSpec,
   options: InstanceOptions,
+  checks: StartChecks = { wait: new StartWait(process, options.startTimeoutMs, options.signal) },
 ): Promise<Instance> {
-  const ports = spec.isService ? spec.service?.tcpPorts : undefined
-  if (ports === undefined) return new Web(process, options).start()
-  return new TcpService(process, ports, options).start(spec)
+  const { tcpPorts, opensAnyPort } = spec.service ?? {}
+  if (spec.isService && (tcpPorts || opensAnyPort))
+    return new TcpService(process, spec, options, checks).start()
+  await checks.health?.waitUntilPassed()
+  return new Web(process, options).start()
 }
 
 class TcpService {
   readonly #process: ServiceProcess
-  readonly #ports: readonly number[]
+  readonly #spec: StartSpec
   readonly #options: InstanceOptions
+  readonly #checks: StartChecks
   readonly #stopping = new AbortController()
+  readonly #postgresPorts = new Set<number>()
   #hasPostgres = false
+  #hasResponded = false
 
-  constructor(process: ServiceProcess, ports: readonly number[], options: InstanceOptions) {
+  constructor(
+    process: ServiceProcess,
+    spec: StartSpec,
+    options: InstanceOptions,
+    checks: StartChecks,
+  ) {
     this.#process = process
-    this.#ports = ports
+    this.#spec = spec
     this.#options = options
+    this.#checks = checks
   }
 
-  async start(spec: StartSpec): Promise<Instance> {
-    const { endpoint, port: httpPort, healthPath, startTimeoutMs } = this.#options
-    const deadlineMs = performance.now() + startTimeoutMs
-    for (const port of this.#ports) await this.#waitForPort(port, deadlineMs)
-    // Visitors must never reach a private port, even if it speaks HTTP.
-    const isApp = !this.#ports.includes(httpPort) && (await this.#servesHttp(spec))
-    const options = { ...this.#options, endpoint: onlyAt(endpoint, httpPort) }
-    const isChecked = isApp || healthPath !== undefined
-    const inner = isChecked ? await new Web(this.#process, options).start() : this.#withoutHttp()
+  async start(): Promise<Instance> {
+    const { endpoint, healthPath } = this.#options
+    const { service: { tcpPorts = [], opensAnyPort } = {}, sharesPort } = this.#spec
+    await this.#waitUntilReady()
+    // A trigger that is added later opens the port without a restart.
+    const opensLater = sharesPort?.() ? undefined : sharesPort
+    const isApp = await this.#servesHttp()
+    const inner =
+      isApp || healthPath !== undefined ? await this.#startWeb(isApp) : this.#withoutHttp()
     void inner.exited.then(() => this.#stopping.abort())
-    const addressOf = (port: number) => {
-      const found = this.#ports.includes(port) ? endpoint.addressOf(port) : undefined
-      return found && { host: found.hostname, port: found.port }
+    let isOpen = isApp
+    const tcp: TcpPorts = {
+      addressOf(port) {
+        const found = opensAnyPort || tcpPorts.includes(port) ? endpoint.addressOf(port) : undefined
+        return found && { host: found.hostname, port: found.port }
+      },
+      stopping: this.#stopping.signal,
+      get refusesCalls() {
+        isOpen ||= opensLater?.() === true
+        return !isOpen
+      },
     }
-    return {
-      ...inner,
-      isApp,
-      tcp: { addressOf, stopping: this.#stopping.signal, refusesCalls: !isApp },
-      stop: graceMs => this.#stop(inner, graceMs),
+    return { ...inner, isApp, tcp, stop: graceMs => this.#stop(inner, graceMs) }
+  }
+
+  async #waitUntilReady(): Promise<void> {
+    const { tcpPorts = [], opensAnyPort, port: httpPort } = this.#spec.service ?? {}
+    const { health, settle } = this.#checks
+    for (const port of tcpPorts) await this.#waitForPrivatePort(port)
+    if (opensAnyPort && httpPort !== undefined) await this.#waitForHttpPort(httpPort)
+    else if (tcpPorts.length === 0) {
+      // It runs again below, because an entry point may since have replaced a temporary server.
+      await health?.waitUntilPassed()
+      for (const port of (await settle?.()) ?? []) await this.#waitForPostgres(port)
     }
+    await health?.waitUntilPassed()
+  }
+
+  #startWeb(isApp: boolean): Promise<Instance> {
+    const { endpoint, port, healthPath, isChecked, onUnanswered } = this.#options
+    const needsPage = !this.#hasResponded || isChecked || healthPath !== undefined
+    return new Web(this.#process, {
+      ...this.#options,
+      endpoint: onlyAt(endpoint, port),
+      // It would admit calls during the start.
+      onUnanswered: isApp ? onUnanswered : undefined,
+      pageMsMax: needsPage ? undefined : firstPageMsMax,
+    }).start()
   }
 
   async #stop(inner: Instance, graceMs: number): Promise<void> {
@@ -79,30 +137,49 @@ class TcpService {
     await inner.stop(Math.max(0, Math.ceil(deadlineMs - performance.now())))
   }
 
-  async #waitForPort(port: number, deadlineMs: number): Promise<void> {
-    const { endpoint, startTimeoutMs } = this.#options
-    const within = `within ${startTimeoutMs / 1000} s`
-    const isOpen = await this.#poll(() => accepts(endpoint.addressOf(port)), deadlineMs, pollMs)
-    const address = endpoint.addressOf(port)
-    if (!isOpen || address === undefined) {
-      const where = this.#process.sandboxed.hostname === undefined ? '' : ' at 0.0.0.0'
-      const reason = `it did not listen on its private port ${port}${where} ${within}`
-      throw this.#process.error('not-listening', reason, { private_port: port })
-    }
+  #listensOn(port: number, limitMs?: number): Promise<boolean> {
+    const isOpen = (): Promise<boolean> => accepts(this.#options.endpoint.addressOf(port))
+    return this.#checks.wait.poll(isOpen, pollMs, limitMs)
+  }
+
+  async #waitForPrivatePort(port: number): Promise<void> {
+    if (await this.#listensOn(port)) return this.#waitForPostgres(port)
+    const where = this.#process.sandboxed.hostname === undefined ? '' : ' at 0.0.0.0'
+    const reason = `it did not listen on its private port ${port}${where} ${this.#checks.wait.within}`
+    throw this.#process.error('not-listening', reason, { private_port: port })
+  }
+
+  async #waitForHttpPort(port: number): Promise<void> {
+    if (await this.#listensOn(port)) return this.#waitForPostgres(port)
+    const { cause, reason } = this.#options.endpoint.whyAbsent(this.#checks.wait.within)
+    throw this.#process.error(cause, reason)
+  }
+
+  async #waitForPostgres(port: number): Promise<void> {
+    const { wait } = this.#checks
+    const address = this.#options.endpoint.addressOf(port)
     const postmasters = findPostmasters(this.#process.sandboxed.pids())
-    if (!listeningPorts(postmasters).includes(address.port)) return
-    this.#hasPostgres = true
-    if (await this.#poll(() => isPostgresReady(address), deadlineMs, postgresPollMs)) return
-    const reason = `PostgreSQL was not ready on its private port ${port} ${within}`
+    if (address === undefined || postmasters.length === 0) return
+    // Without root, fnd can neither see the sockets of a container's processes nor signal them.
+    const isVisible = listeningPorts(postmasters).includes(address.port)
+    if (!isVisible && port !== postgresPort) return
+    this.#hasPostgres ||= isVisible
+    this.#postgresPorts.add(port)
+    if (await wait.poll(() => isPostgresReady(address), postgresPollMs)) return
+    const reason = `PostgreSQL was not ready on its private port ${port} ${wait.within}`
     throw this.#process.error('no-response', reason, { private_port: port })
   }
 
-  async #servesHttp({ service, hasTrigger }: StartSpec): Promise<boolean> {
-    const { endpoint, port, healthPath } = this.#options
-    if ((healthPath ?? service?.port) !== undefined) return true
+  async #servesHttp(): Promise<boolean> {
+    const { port, healthPath } = this.#options
+    const { service = {}, hasTrigger, sharesPort } = this.#spec
+    if (service.opensAnyPort) return service.port !== undefined && this.#speaksHttp()
+    // Visitors must not reach a private port only because it speaks HTTP.
+    if (service.tcpPorts?.includes(port))
+      return service.port === port && sharesPort?.() === true && this.#speaksHttp()
+    if ((healthPath ?? service.port) !== undefined) return true
     const usualMs = this.#hasPostgres ? 0 : httpWaitMs.usual
-    const deadlineMs = performance.now() + (hasTrigger ? httpWaitMs.withTrigger : usualMs)
-    const listens = await this.#poll(() => accepts(endpoint.addressOf(port)), deadlineMs, pollMs)
+    const listens = await this.#listensOn(port, hasTrigger ? httpWaitMs.withTrigger : usualMs)
     if (!listens && hasTrigger) {
       this.#process.note(
         'it has a trigger, but did not listen on $PORT, so only its private ports work; ' +
@@ -112,30 +189,47 @@ class TcpService {
     return listens
   }
 
-  /** False at the deadline. */
-  async #poll(
-    isMet: () => Promise<boolean>,
-    deadlineMs: number,
-    everyMs: number,
-  ): Promise<boolean> {
-    for (; !(await isMet()); await Bun.sleep(everyMs)) {
-      if (this.#process.sandboxed.child.hasExited) throw await this.#process.exitError()
-      if (this.#options.signal.aborted) {
-        throw new FndError('init-failed', { detail: 'the start was cancelled' })
-      }
-      if (performance.now() >= deadlineMs) return false
+  async #speaksHttp(): Promise<boolean> {
+    const { endpoint, port, healthPath } = this.#options
+    const { hasTrigger, isStandby } = this.#spec
+    const { hasSpokenHttp, wait } = this.#checks
+    // A new version that does not respond must fail, instead of taking the site down.
+    if (healthPath !== undefined || (isStandby && (hasSpokenHttp ?? hasTrigger))) return true
+    const address = this.#postgresPorts.has(port) ? undefined : endpoint.addressOf(port)
+    const reaction = address ? await this.#reactionOf(address) : 'other'
+    this.#hasResponded = reaction === 'http'
+    if (this.#hasResponded) return true
+    if (hasSpokenHttp || reaction === 'refused' || (reaction === 'silent' && hasTrigger))
+      throw this.#process.error('no-response', `no HTTP response on port ${port} ${wait.within}`)
+    this.#process.note(`port ${port} does not speak HTTP, so the service stays private`)
+    return false
+  }
+
+  async #reactionOf(address: TcpAddress): Promise<Reaction> {
+    const { wait } = this.#checks
+    const [host = 'localhost'] = this.#options.site?.().hosts ?? []
+    const limit = this.#spec.hasTrigger ? closesMax.withTrigger : closesMax.usual
+    const timeout = AbortSignal.timeout(Math.max(protocolWaitMsMin, Math.ceil(wait.leftMs)))
+    const signal = AbortSignal.any([wait.signal, timeout])
+    for (let closes = 0; ; ) {
+      const reaction = await findProtocol(address, host, signal)
+      if (reaction === 'http' || reaction === 'other') return reaction
+      closes = reaction === 'closed' ? closes + 1 : 0
+      await Bun.sleep(protocolPollMs)
+      await wait.checkAlive()
+      if (closes === limit || timeout.aborted) return reaction
     }
-    return true
   }
 
   #withoutHttp(): Instance {
     const { sandboxed, pid, exited } = this.#process
+    const { id, endpoint, port, fndUrl } = this.#options
     return {
-      id: this.#options.id,
+      id,
       pid,
       exited,
-      // The runner refuses its calls, and so never uses the client.
-      connect: limits => new PlainClient(0, limits),
+      // The runner refuses its calls, unless a later trigger opens a shared port.
+      connect: limits => new PlainClient(endpoint.addressOf(port) ?? 0, limits, fndUrl),
       stop: graceMs => this.#process.stop(graceMs),
       memoryBytes: () => readIfRunning(sandboxed, () => sandboxed.memoryBytes()),
       cpuMs: () => readIfRunning(sandboxed, () => sandboxed.cpuMs()),
@@ -156,18 +250,4 @@ function onlyAt(endpoint: Endpoint, port: number): Endpoint {
       reason: `it did not listen on $PORT ${within}`,
     }),
   }
-}
-
-async function accepts(address: TcpAddress | undefined): Promise<boolean> {
-  if (address === undefined) return false
-  const { hostname: host, port } = address
-  return new Promise(resolve => {
-    const socket = connect({ host, port, timeout: connectMsMax }, () => {
-      resolve(true)
-      // Closing with an unread greeting would reset the connection, which crashes some servers.
-      socket.resume().end()
-    })
-    for (const event of ['timeout', 'error']) socket.on(event, () => socket.destroy())
-    socket.on('close', () => resolve(false))
-  })
 }

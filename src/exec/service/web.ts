@@ -24,6 +24,8 @@ export interface WebOptions {
   /** Whether it must respond to a request even without a health path. */
   readonly isChecked: boolean
   readonly startTimeoutMs: number
+  /** Set if it is known to speak HTTP. It then counts as started without a page after this time. */
+  readonly pageMsMax?: number | undefined
   readonly callTimeoutMs: number
   /** Its time to stop after failed checks. */
   readonly failedGraceMs: number
@@ -142,7 +144,8 @@ export class Web {
   async #waitUntilReady(): Promise<number | undefined> {
     const { endpoint, healthPath, isChecked, key, habit, signal, startTimeoutMs } = this.#options
     const { child } = this.#process.sandboxed
-    const deadlineMs = performance.now() + startTimeoutMs
+    const { pageMsMax } = this.#options
+    const deadlineMs = performance.now() + (pageMsMax ?? startTimeoutMs)
     const mustRespond = healthPath !== undefined || isChecked || habit.checkedKey !== key
     let result: ProbeResult | undefined
     for (;;) {
@@ -155,9 +158,11 @@ export class Web {
       }
       if (child.hasExited) throw await this.#process.exitError()
       if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
-      if (performance.now() >= deadlineMs) throw this.#timeoutError(result)
+      if (performance.now() >= deadlineMs) break
       await (target === undefined ? endpoint.waitForChange() : Bun.sleep(100))
     }
+    if (pageMsMax === undefined || this.#target.port === 0) throw this.#timeoutError(result)
+    return result?.status
   }
 
   /**

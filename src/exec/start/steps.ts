@@ -78,7 +78,9 @@ function waitForServers({ order }: StepDeps): Step {
   return {
     isWait: true,
     async run(spec, { policy, request }) {
-      if (policy.waitsForServers) await order().waitForServers(spec, request.signal, spec.process)
+      const isOneShot = spec.purpose === 'release' && spec.service?.isOneShot
+      if (policy.waitsForServers || isOneShot)
+        await order().waitForServers(spec, request.signal, spec.process)
       return spec
     },
   }

@@ -11,9 +11,17 @@ export const ownCommandOnly: Readonly<Record<string, string>> = { web: '' }
 /** The `runtime` in the result of such a service's trial start. */
 export const containerRuntime = 'container'
 
+const runOnceSetting = annotationKeyOf(functionSettings.service.isOneShot)
+
+/** Only deploys run such a service, so it has no process types. */
+export function isOneShot({ annotations }: Pick<Fn, 'annotations'>): boolean {
+  return annotations[runOnceSetting] === 'true' && commandsSetting in annotations
+}
+
 /** Undefined for a bundle, and for an image that follows Fn's contract. */
 export function imageServiceOf(fn: Pick<Fn, 'image' | 'annotations'>): ServiceManifest | undefined {
   if (fn.image.startsWith('bundle:') || !(commandsSetting in fn.annotations)) return undefined
+  if (isOneShot(fn)) return { version: 1, kind: 'service', processes: {} }
   const { commands: processes } = readSettings({ commands }, fn.annotations)
   return processes && { version: 1, kind: 'service', processes }
 }

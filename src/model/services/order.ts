@@ -1,75 +1,152 @@
 /**
- * The order in which the functions of an app start and stop. A server is a service with a private
- * port. It starts before its clients, and stops after them. Pure.
+ * The order in which the functions of an app start and stop. A function starts after its servers,
+ * and stops before them. Those are the services in its `depends-on`, and the services with private
+ * ports that it seems to use. Pure.
  */
 
-import { referencesIn, tcpSetting } from '../private-ports.ts'
-import { volumesSetting } from '../volume-settings.ts'
+import { annotationKeyOf, functionSettings } from '../function-settings.ts'
+import { referencesIn } from '../private-ports.ts'
 import { namesHost } from './names.ts'
 
 export interface OrderedFn {
   readonly name: string
   /** The variables in which to look for the names of servers, and references to their ports. */
   readonly config?: Readonly<Record<string, string>> | null | undefined
+  /** As they are stored, or as the API shows them. */
   readonly annotations?: Readonly<Record<string, unknown>> | null | undefined
 }
 
-function isServer({ annotations }: OrderedFn): boolean {
-  return Boolean(annotations?.[tcpSetting])
+/** The servers of each function. It has no cycles. */
+export type ServerGraph<F> = ReadonlyMap<F, readonly F[]>
+
+/** `tcp` and `any-port` have private ports, and `client` is everything without a role. */
+export type Role = 'run-once' | 'any-port' | 'tcp' | 'client'
+
+type Phase = 'start' | 'stop'
+
+const { service, volume } = functionSettings
+
+function textOf(
+  { annotations }: OrderedFn,
+  setting: Parameters<typeof annotationKeyOf>[0],
+): string {
+  return String(annotations?.[annotationKeyOf(setting)] ?? '').replaceAll('"', '')
 }
 
-function isLikelyDatabase({ annotations }: OrderedFn): boolean {
-  return Boolean(annotations?.[volumesSetting])
+export function roleOf(fn: OrderedFn): Role {
+  const isImageService = textOf(fn, service.commands) !== ''
+  if (isImageService && textOf(fn, service.isOneShot) === 'true') return 'run-once'
+  if (isImageService && textOf(fn, service.opensAnyPort) === 'true') return 'any-port'
+  return textOf(fn, service.tcpPorts) === '' ? 'client' : 'tcp'
+}
+
+/** The names in its `depends-on`. */
+export function dependenciesOf(fn: OrderedFn): string[] {
+  return textOf(fn, service.dependsOn).split(',').filter(Boolean)
+}
+
+function isServer(fn: OrderedFn): boolean {
+  return roleOf(fn) === 'tcp' || roleOf(fn) === 'any-port'
+}
+
+/** A public service with `any-port` is more likely to use its siblings than to serve them. */
+export function isBackEnd(fn: OrderedFn): boolean {
+  return roleOf(fn) === 'tcp' || (roleOf(fn) === 'any-port' && textOf(fn, service.port) === '')
+}
+
+function isLikelyDatabase(fn: OrderedFn): boolean {
+  return isBackEnd(fn) && [volume.paths, volume.namedMounts].some(one => textOf(fn, one) !== '')
 }
 
 function refersTo(fn: OrderedFn, other: OrderedFn): boolean {
   const config = fn.config ?? {}
+  const names = [other.name, ...textOf(other, service.aliases).split(',')]
   return (
-    namesHost(config, other.name) ||
+    names.some(name => namesHost(config, name)) ||
     referencesIn(config).some(({ fnName }) => fnName === other.name)
   )
 }
 
-/**
- * The servers, each after those that it refers to. An address may also be stored where fnd cannot
- * see it, so otherwise those with a volume come first.
- */
-export function startOrderOf<F extends OrderedFn>(fns: readonly F[]): F[] {
-  const servers = fns
-    .filter(isServer)
-    .sort((a, b) => Number(isLikelyDatabase(b)) - Number(isLikelyDatabase(a)))
-  const visited = new Set<F>()
-  const visit = (fn: F): F[] => {
-    if (visited.has(fn)) return []
-    visited.add(fn)
-    return [...servers.filter(other => refersTo(fn, other)).flatMap(visit), fn]
-  }
-  return servers.flatMap(visit)
+/** An address may also be stored where fnd cannot see it. */
+function mayUse(fn: OrderedFn, server: OrderedFn, phase: Phase): boolean {
+  if (roleOf(fn) === 'client') return isBackEnd(server)
+  if (roleOf(fn) === 'run-once')
+    return roleOf(server) === 'tcp' || (isLikelyDatabase(server) && !dependenciesOf(fn).length)
+  // With `any-port`, the one with the volume may be the client, and both would wait for each other.
+  if (phase === 'start' && roleOf(server) === 'any-port') return false
+  return isLikelyDatabase(server) && !isLikelyDatabase(fn) && !refersTo(fn, server)
 }
 
 /**
- * The servers among `fns` of which `fn` counts as a client. Two servers that refer to each other,
- * as they do through the app's config, are independent. The relation has no cycles.
+ * The rules apply from the surest to the weakest, and none may contradict an earlier one. Two
+ * servers that refer to each other, as they do through the app's config, are independent.
  */
-export function serversOf<F extends OrderedFn>(fn: OrderedFn, fns: readonly F[]): F[] {
-  const servers = startOrderOf(fns)
-  const at = servers.findIndex(({ name }) => name === fn.name)
-  const own = servers[at]
-  if (own === undefined) return servers
-  return servers.slice(0, at).filter(other => {
-    if (refersTo(own, other)) return !refersTo(other, own)
-    return isLikelyDatabase(other) && !isLikelyDatabase(own)
-  })
+export function serverGraphOf<F extends OrderedFn>(
+  fns: readonly F[],
+  phase: Phase,
+): ServerGraph<F> {
+  const graph = new Map<F, F[]>(fns.map(fn => [fn, []]))
+  // Every node and the command line must break a cycle at the same place.
+  const sorted = fns.toSorted((a, b) => (a.name < b.name ? -1 : 1))
+  const servers = sorted.filter(isServer)
+  const rules: ((fn: F) => F[])[] = [
+    fn => dependenciesOf(fn).flatMap(name => fns.find(one => one.name === name) ?? []),
+    fn => servers.filter(one => refersTo(fn, one) && !(isServer(fn) && refersTo(one, fn))),
+    fn => servers.filter(one => mayUse(fn, one, phase)),
+  ]
+  for (const rule of rules) {
+    const visited = new Set<F>()
+    const visit = (fn: F): void => {
+      if (visited.has(fn)) return
+      visited.add(fn)
+      const own = graph.get(fn) ?? []
+      for (const server of rule(fn)) {
+        if (server !== fn && !own.includes(server) && !allServersOf(graph, server).has(fn))
+          own.push(server)
+        visit(server)
+      }
+    }
+    sorted.forEach(visit)
+  }
+  return graph
+}
+
+/** Its servers, theirs, and so on. It follows only those for which `isFollowed` holds. */
+export function allServersOf<F>(
+  graph: ServerGraph<F>,
+  fn: F,
+  isFollowed: (server: F) => boolean = () => true,
+): Set<F> {
+  const found = new Set(graph.get(fn))
+  for (const one of found)
+    if (isFollowed(one)) for (const next of graph.get(one) ?? []) found.add(next)
+  return found
 }
 
 /** Groups of functions that can stop together, in the order in which the groups must stop. */
 export function stopGroupsOf<F extends OrderedFn>(fns: readonly F[]): F[][] {
-  const servers = new Map(fns.map(fn => [fn, serversOf(fn, fns)]))
+  return clientsFirst(serverGraphOf(fns, 'stop'))
+}
+
+export function clientsFirst<F>(graph: ServerGraph<F>): F[][] {
   const groups: F[][] = []
-  for (let left = fns; left.length > 0; ) {
-    const needed = new Set(left.flatMap(fn => servers.get(fn) ?? []))
+  for (let left = [...graph.keys()]; left.length > 0; ) {
+    const needed = new Set(left.flatMap(fn => graph.get(fn) ?? []))
     groups.push(left.filter(fn => !needed.has(fn)))
     left = left.filter(fn => needed.has(fn))
   }
   return groups
+}
+
+/** The shortest chain of declared dependencies from `fn` back to itself, as names. */
+export function findCycle(fn: OrderedFn, fns: readonly OrderedFn[]): string[] | undefined {
+  const paths = new Map([[fn, [fn.name]]])
+  for (const [last, path] of paths) {
+    for (const name of dependenciesOf(last)) {
+      if (name === fn.name) return [...path, name]
+      const next = fns.find(one => one.name === name)
+      if (next !== undefined && !paths.has(next)) paths.set(next, [...path, name])
+    }
+  }
+  return undefined
 }

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { type OrderedFn, serversOf, stopGroupsOf } from '../../../src/model/services/order.ts'
+import { type OrderedFn, serverGraphOf, stopGroupsOf } from '../../../src/model/services/order.ts'
 import { hostNameOf, movesWhenNodeIsAway } from '../../../src/model/services/stateful.ts'
 import { seeded } from '../../seed.ts'
 
@@ -57,7 +57,8 @@ test('whatever they refer to, each function stops once, and before its servers',
       const rankOf = (fn: OrderedFn) => groups.findIndex(group => group.includes(fn))
       expect(groups.flat()).toHaveLength(fns.length)
       for (const fn of fns)
-        for (const server of serversOf(fn, fns)) expect(rankOf(server)).toBeGreaterThan(rankOf(fn))
+        for (const server of serverGraphOf(fns, 'start').get(fn) ?? [])
+          expect(rankOf(server)).toBeGreaterThan(rankOf(fn))
     }),
     seeded(100),
   )

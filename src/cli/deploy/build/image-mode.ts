@@ -25,7 +25,15 @@ export interface ImagePlan {
 }
 
 const entryPointSetting = 'fnd.io/service-entrypoint'
-const serviceSettings = ['fnd.io/port', 'fnd.io/tcp', entryPointSetting, commandsSetting]
+const serviceSettings = [
+  'fnd.io/port',
+  'fnd.io/tcp',
+  'fnd.io/any-port',
+  'fnd.io/run-once',
+  'fnd.io/health-command',
+  entryPointSetting,
+  commandsSetting,
+]
 const functionOnlySettings = ['fnd.io/format', 'fnd.io/dialect', 'fnd.io/route']
 
 export function planImage(choices: ImageChoices, sent: Values, stored: Values = {}): ImagePlan {

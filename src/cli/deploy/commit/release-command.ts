@@ -1,4 +1,4 @@
-/** Has the server run a Procfile's `release` command, and shows its output. */
+/** Has the server run a Procfile's `release` command or a service with `run-once`. */
 
 import { CliError } from '../../../base/cli-error.ts'
 import { commandsSetting } from '../../../model/images/service.ts'
@@ -11,7 +11,7 @@ import { takesSingleProjects } from '../old-servers/features.ts'
 import { releaseCauseIn } from '../old-servers/messages.ts'
 import type { DeployRequest, UploadedFn } from '../types.ts'
 
-function hasReleaseCommand({ content, annotations }: UploadedFn): boolean {
+export function hasReleaseCommand({ content, annotations }: UploadedFn): boolean {
   if (Object(annotations[commandsSetting]).release !== undefined) return true
   return content?.manifest.kind === 'service' && content.manifest.processes.release !== undefined
 }
@@ -41,31 +41,70 @@ export async function afterReleaseCommands<T>(
   if (!response.ok || response.body === null) throw await client.failure(response)
   // The server may first have enabled Redis, or added a volume.
   await followRollouts(session, rollouts)
-  const events = response.lines()
-  let unfinished = ''
-  for (;;) {
-    const { value: line } = await events.next().catch(() => ({ value: undefined }))
-    const text = line?.event === 'output' ? line.text : unfinished && '\n'
-    const lines = (unfinished + text).split(/\r\n?|\n/)
-    unfinished = lines.pop() ?? ''
-    for (const one of lines) {
-      terminal.note(`  ${one.replaceAll('\t', '  ')}`)
-    }
-    if (line === undefined || line.event === 'failed') throw failureOf(request, line)
-    if (line.event === 'done') break
-    if (line.event === 'notice') session.showNotice(line)
-    if (line.event === 'waiting')
-      terminal.note(
-        `waiting for another deploy of this app; if its release command is stuck: fnd abort ${app}`,
-      )
-    if (line.event === 'started') terminal.note(printable(`release of ${line.fn}: ${line.command}`))
-    hasRun ||= line.event === 'started'
-  }
+  const end = await showEvents(session, app, response.lines(), ({ fn, command }) => {
+    terminal.note(printable(`release of ${fn}: ${command}`))
+    hasRun = true
+  })
+  if (end?.event !== 'done') throw failureOf(request, end)
   try {
     return await deploy()
   } catch (error) {
     if (hasRun) terminal.note('the release command has run, and fnd cannot undo its effects')
     throw error
+  }
+}
+
+/** Runs the services with `run-once` of a request that is stored. Throws `CliError`. */
+export async function runOneShots(session: Session, request: DeployRequest): Promise<void> {
+  const { client, terminal } = session
+  const { runs = [] } = request
+  if (runs.length === 0) return
+  const app = request.body.name
+  const turn = new AbortController()
+  using _ = { [Symbol.dispose]: () => turn.abort() }
+  const unfinished = `${runs.join(' or ')} may still be running; stop it with: fnd abort ${app}`
+  using _phase = terminal.interrupts.explain(() => `the deploy is incomplete, and ${unfinished}`)
+  const body = { name: app, functions: [], run_once: [...runs] }
+  const response = await client.open('POST /fnd/v1/projects/release', { body, signal: turn.signal })
+  if (!response.ok || response.body === null) throw await client.failure(response)
+  const end = await showEvents(session, app, response.lines(), ({ fn }) =>
+    terminal.note(printable(`running ${fn}`)),
+  )
+  if (end?.event === 'done') return
+  if (end === undefined)
+    throw new CliError('failed', 'the connection was lost', { hint: unfinished })
+  const name = end.fn ?? runs[0]
+  throw new CliError('failed', `${name} failed: ${end.message}`, {
+    hint: 'the services that depend on it were not deployed; the next deploy runs it again',
+    failedFn: `${app}/${name}`,
+  })
+}
+
+type EventOf<Name> = Extract<ReleaseEvent, { event: Name }>
+
+/** Returns the last event; undefined if the connection was lost. The response stays open. */
+async function showEvents(
+  session: Session,
+  app: string,
+  events: AsyncIterator<ReleaseEvent, unknown>,
+  onStarted: (event: EventOf<'started'>) => void,
+): Promise<EventOf<'done' | 'failed'> | undefined> {
+  const { terminal } = session
+  let unfinished = ''
+  for (;;) {
+    const next = await events.next().catch(() => undefined)
+    const line = next?.done ? undefined : next?.value
+    const text = line?.event === 'output' ? line.text : unfinished && '\n'
+    const lines = (unfinished + text).split(/\r\n?|\n/)
+    unfinished = lines.pop() ?? ''
+    for (const one of lines) terminal.note(`  ${one.replaceAll('\t', '  ')}`)
+    if (line === undefined || line.event === 'failed' || line.event === 'done') return line
+    if (line.event === 'notice') session.showNotice(line)
+    if (line.event === 'waiting')
+      terminal.note(
+        `waiting for another deploy of this app; if its release command is stuck: fnd abort ${app}`,
+      )
+    if (line.event === 'started') onStarted(line)
   }
 }
 

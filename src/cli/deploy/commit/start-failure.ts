@@ -112,6 +112,12 @@ const containerHints: typeof causeHints = {
   'no-response': `name its HTTP port with --port; ${causeHints['no-response']}`,
 }
 
+export const runOnceHint =
+  'it must stay in the foreground; for an image that is meant to end, set run_once: true'
+
+const healthCommandHint =
+  'if it starts slowly, raise --start-timeout; to turn the check off, set health_command: []'
+
 const tcpHint =
   'name the port that it listens on with --tcp; if it starts slowly, raise --start-timeout'
 
@@ -178,6 +184,8 @@ function hintFor(
     return `if it is a database or speaks no HTTP, pass --tcp ${exposed[0]}; ${slowHint}`
   if (runtime === containerRuntime && missingProgram.test(output)) return missingProgramHint
   if (runtime === containerRuntime) {
+    if (exit_code === 0) return runOnceHint
+    if (/health command|HEALTHCHECK/.test(reason)) return healthCommandHint
     const exitHint = `${variablesHint(failed)}; for one of Fn's images, pass --mode function`
     return pidOneHintFor(output) ?? (cause === 'exit' ? exitHint : containerHints[cause])
   }

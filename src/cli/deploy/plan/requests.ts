@@ -1,20 +1,21 @@
 /** Turns an app and its uploaded code into the bodies for `POST /fnd/v1/projects`. */
 
 import { isWholeApp } from '../../../model/manifests/manifest.ts'
-import { startOrderOf } from '../../../model/services/order.ts'
+import { roleOf } from '../../../model/services/order.ts'
 import { runtimeSetting } from '../../../model/services/runtime.ts'
 import type { FndClient } from '../../client.ts'
 import { findApp } from '../../objects.ts'
 import type { Session } from '../../session.ts'
 import { commit } from '../commit/commit.ts'
+import { hasReleaseCommand } from '../commit/release-command.ts'
 import { percentOf } from '../flags/code-options.ts'
 import type { DeployOptions, DeployRequest, ProjectBody, Target, UploadedFn } from '../types.ts'
 import { digestKey } from './conflicts.ts'
 import { startsInRollout } from './stateful.ts'
+import { type StepFn, stepsOf } from './steps.ts'
 
 /**
- * Release commands and trial starts may need the private ports, so their services go first. The
- * last request covers all functions.
+ * Returns a request for each step of `steps.ts` that has work. The last one covers all functions.
  */
 export async function planRequests(
   session: Session,
@@ -23,21 +24,43 @@ export async function planRequests(
   options: DeployOptions,
 ): Promise<DeployRequest[]> {
   const body = bodyOf(session, target, fns, options)
-  const servers = body.dry_run || fns.length === 1 ? [] : startOrderOf(body.functions)
-  if (servers.length === 0) return [{ body, fns }]
+  if (body.dry_run) return [{ body, fns }]
+  const all = fns.map((fn, at) => stepFnOf(fn, body, at))
+  const { early, ahead } = stepsOf(fns.length === 1 ? [] : all)
+  const late = all.filter(fn => !early.some(step => step.includes(fn)))
+  const last = { body, fns, runs: runsOf(late) }
+  if (early.length === 0) return [last]
   // This also refuses a mistake anywhere in the project before a database is touched.
   const { changes } = await commit(session, { body: { ...body, dry_run: true }, fns })
   // Redis is enabled before a release command, and would restart the database in the middle of it.
   const enablesRedis = body.redis === true && !(await hasRedis(session.client, body.name))
   const changed = changes.filter(({ action }) => action !== 'keep').map(({ name }) => name)
   const part = { ...body, is_whole: false, redis: body.redis || undefined }
-  const early = servers
-    .filter(fn => enablesRedis || changed.includes(`${body.name}/${fn.name}`))
-    .map(fn => ({
-      body: { ...part, functions: [fn] },
-      fns: fns.filter(({ name }) => name === fn.name),
-    }))
-  return [...early, { body, fns }]
+  const requestsOf = (step: readonly StepFn[], isAhead = false): DeployRequest[] => {
+    const isIn = ({ name }: { name: string }): boolean => step.some(fn => fn.name === name)
+    const own = { ...part, functions: body.functions.filter(isIn), check: body.check && !isAhead }
+    return step.length === 0
+      ? []
+      : [{ body: own, fns: fns.filter(isIn), runs: runsOf(step), isAhead }]
+  }
+  const hasWork = (fn: StepFn): boolean =>
+    enablesRedis || roleOf(fn) === 'run-once' || changed.includes(`${body.name}/${fn.name}`)
+  const steps = early.flatMap(step => requestsOf(step.filter(hasWork)))
+  return [...requestsOf(steps.length > 0 ? ahead : [], true), ...steps, last]
+}
+
+function stepFnOf(fn: UploadedFn, { functions, prune }: ProjectBody, at: number): StepFn {
+  return {
+    name: fn.name,
+    config: { ...functions[at]?.config, ...functions[at]?.secrets },
+    annotations: { ...(!prune && fn.stored), ...fn.annotations },
+    isNew: fn.storedId === undefined,
+    hasRelease: hasReleaseCommand(fn),
+  }
+}
+
+function runsOf(step: readonly StepFn[]): string[] {
+  return step.filter(fn => roleOf(fn) === 'run-once').map(({ name }) => name)
 }
 
 function bodyOf(

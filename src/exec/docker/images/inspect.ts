@@ -1,8 +1,18 @@
 /** Looks up images in the Docker daemon. */
+import type { HealthConfig } from 'dockerode'
 import { FndError } from '../../../base/errors.ts'
 import { parseReference, repositoryOf } from '../../../model/images/reference.ts'
 import { layersSetting, ownImageDomain } from '../../../model/images/stored-image.ts'
 import { DockerError, type Engine } from '../engine.ts'
+
+/** Its numbers are 0 where the image leaves them to the default. */
+export interface ImageHealthCheck {
+  readonly command: readonly string[]
+  readonly healthIntervalS: number
+  readonly healthTimeoutS: number
+  readonly healthRetries: number
+  readonly startPeriodS: number
+}
 
 export interface FoundImage {
   readonly id: string
@@ -17,6 +27,7 @@ export interface FoundImage {
   /** The TCP ports of its `EXPOSE`, in ascending order. */
   readonly ports: readonly number[]
   readonly stopSignal: string
+  readonly healthCheck?: ImageHealthCheck | undefined
   readonly bytes: number
   /** It was loaded from the cluster's files. */
   readonly isStored: boolean
@@ -55,12 +66,34 @@ export async function findImage(engine: Engine, name: string): Promise<FoundImag
       .map(port => Number.parseInt(port, 10))
       .sort((a, b) => a - b),
     stopSignal: (config as { StopSignal?: string }).StopSignal || 'SIGTERM',
+    healthCheck: readHealthCheck(config as HealthFields),
     bytes: info.Size ?? 0,
     isStored: config.Labels?.[layersSetting] !== undefined,
     labels: config.Labels ?? {},
     tags: fullNames(info.RepoTags ?? []),
     digests,
     hasDigest: digest => info.Id === digest || digests.some(one => one.endsWith(`@${digest}`)),
+  }
+}
+
+interface HealthFields {
+  readonly Healthcheck?: HealthConfig | null
+  readonly Shell?: readonly string[] | null
+}
+
+function readHealthCheck({
+  Healthcheck: given,
+  Shell,
+}: HealthFields): ImageHealthCheck | undefined {
+  const [kind, ...words] = given?.Test ?? []
+  if (!given || (kind !== 'CMD' && kind !== 'CMD-SHELL')) return undefined
+  const secondsOf = (nanoseconds = 0): number => Math.min(86_400, Math.ceil(nanoseconds / 1e9))
+  return {
+    command: kind === 'CMD' ? words : [...(Shell ?? ['/bin/sh', '-c']), ...words],
+    healthIntervalS: secondsOf(given.Interval),
+    healthTimeoutS: secondsOf(given.Timeout),
+    healthRetries: given.Retries ?? 0,
+    startPeriodS: secondsOf(given.StartPeriod),
   }
 }
 

@@ -17,7 +17,7 @@ export class ContainerCommand implements RunningCommand, MeasuredProcess {
   readonly released: Promise<Exit>
   readonly hostname: string | undefined
   readonly input: CommandInput | undefined
-  readonly #container: Container
+  readonly container: Container
   #nodeMemory: string | undefined
 
   constructor(
@@ -25,7 +25,7 @@ export class ContainerCommand implements RunningCommand, MeasuredProcess {
     hostname: string | undefined,
     deliverTo: (receiver: OutputReceiver) => void,
   ) {
-    this.#container = container
+    this.container = container
     this.hostname = hostname
     this.input = container.stdin && inputOf(container)
     this.released = container.removed.then(exit =>
@@ -43,19 +43,19 @@ export class ContainerCommand implements RunningCommand, MeasuredProcess {
   }
 
   get stopReason(): string | undefined {
-    return this.#container.stopReason
+    return this.container.stopReason
   }
 
   set stopReason(reason: string | undefined) {
-    this.#container.stopReason = reason
+    this.container.stopReason = reason
   }
 
   stop(graceMs: number): Promise<void> {
-    return this.#container.stop(graceMs)
+    return this.container.stop(graceMs)
   }
 
   kill(): void {
-    void this.#container.remove()
+    void this.container.remove()
   }
 
   endForNode(reason: string, graceMs: number): void {
@@ -65,16 +65,16 @@ export class ContainerCommand implements RunningCommand, MeasuredProcess {
   }
 
   pids(): number[] {
-    const { pid } = this.#container
+    const { pid } = this.container
     return pid === undefined ? [] : containerPids(pid)
   }
 
   outOfMemoryKills(): number {
-    return containerOutOfMemoryKills(this.#container.pid)
+    return containerOutOfMemoryKills(this.container.pid)
   }
 
   heldBytes(): number | undefined {
-    return containerHeldBytes(this.#container.pid)
+    return containerHeldBytes(this.container.pid)
   }
 
   memoryBytes(): number | undefined {
@@ -82,7 +82,7 @@ export class ContainerCommand implements RunningCommand, MeasuredProcess {
   }
 
   cpuMs(): number | undefined {
-    return containerCpuMs(this.#container.pid)
+    return containerCpuMs(this.container.pid)
   }
 }
 

@@ -12,7 +12,6 @@ import type { OutputReceiver } from '../../process/child.ts'
 import type { ServiceRecords } from '../../service/records.ts'
 import type { CommandOptions } from '../../service/running.ts'
 import { ServiceProcess } from '../../service/service-process.ts'
-import { startInstance } from '../../service/tcp.ts'
 import { webOptionsOf } from '../../service/web.ts'
 import type { ContainerLimits, ServicePlan } from '../container-spec.ts'
 import type { Engine } from '../engine.ts'
@@ -30,6 +29,7 @@ import {
   portOf,
   releasedWordsOf,
 } from './plan.ts'
+import { ContainerReadiness } from './readiness.ts'
 
 export interface ContainerServicesDeps {
   readonly config: DockerConfig
@@ -43,10 +43,12 @@ export interface ContainerServicesDeps {
 /** The methods reject with `FndError`, `DockerError` or a system error. */
 export class ContainerServices {
   readonly #deps: ContainerServicesDeps
+  readonly #readiness: ContainerReadiness
   readonly #imageIds = new Map<ServiceProcess, string>()
 
   constructor(deps: ContainerServicesDeps) {
     this.#deps = deps
+    this.#readiness = new ContainerReadiness(deps.engine)
   }
 
   imagesInUse(): Iterable<string> {
@@ -57,7 +59,7 @@ export class ContainerServices {
     const { images, records } = this.#deps
     const image = await images.ensure(spec)
     const port = portOf(spec, image)
-    let process: ServiceProcess | undefined
+    let process: ServiceProcess<ContainerCommand> | undefined
     try {
       await this.#checkReachable(spec)
       const env = spec.service?.setsPort === false ? {} : { PORT: String(port) }
@@ -71,7 +73,7 @@ export class ContainerServices {
       })
       const habit = records.habitOf(spec)
       const options = { ...webOptionsOf(spec), id, signal, port, endpoint, habit }
-      const instance = await startInstance(process, spec, options)
+      const instance = await this.#readiness.start({ process, spec, image }, options)
       if (spec.purpose === 'trial') await records.searchTrial(spec, process)
       for (const text of imageVolumeWarnings(image, spec.volume?.paths)) process.note(text)
       return instance
@@ -101,10 +103,11 @@ export class ContainerServices {
     image: ImageInfo,
     type: string,
     options: CommandOptions,
-  ): Promise<ServiceProcess> {
+  ): Promise<ServiceProcess<ContainerCommand>> {
     const { launcher, engine, records } = this.#deps
     const { id, oneOff } = options
-    const service = await this.#planOf(spec, image, type, options)
+    const isOneShot = type === 'release' && spec.service?.isOneShot
+    const service = await this.#planOf(spec, image, isOneShot ? 'web' : type, options)
     // These would make a program that can do both wait for Fn's calls.
     const { FN_LISTENER, FN_FORMAT, ...env } = { ...spec.env, ...options.env }
     // Output can arrive before its receiver exists. The container's stream pauses meanwhile.

@@ -1,0 +1,31 @@
+/** Warns of a service whose settings keep out the visitors that it seems to be meant for. */
+import { type Notice, notice } from '../../model/notices.ts'
+import type { Fn } from '../../model/objects.ts'
+import { hasPortTwice, httpPortOf, refusesVisitors } from '../../model/services/visitors.ts'
+
+export interface Exposure {
+  /** It has a trigger, or the deploy asks for one. */
+  readonly isAddressed: boolean
+  /** Whether its start has responded in HTTP; undefined if that is unknown. */
+  readonly isApp: boolean | undefined
+}
+
+export function visitorNotice(fn: Fn, exposure: Exposure): Notice | undefined {
+  const reason = whyPrivate(fn, exposure)
+  return reason ? notice('service-stays-private', `${fn.name} stays private, ${reason}`) : undefined
+}
+
+function whyPrivate(fn: Fn, { isAddressed, isApp }: Exposure): string | false {
+  const port = httpPortOf(fn)
+  if (refusesVisitors(fn)) {
+    const reason =
+      port === undefined
+        ? 'because it has any_port and no port; to serve visitors, name its HTTP port'
+        : `because an earlier release closed port ${port} to visitors, as it is in tcp too; ` +
+          'to serve both, add any_port'
+    return isAddressed && reason
+  }
+  if (hasPortTwice(fn) && !isAddressed)
+    return `because port ${port} is in tcp too; to serve visitors as well, give it a host or a path`
+  return port !== undefined && isApp === false && `because its port ${port} does not speak HTTP`
+}

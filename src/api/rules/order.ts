@@ -1,0 +1,54 @@
+/** Checks `depends-on` and `run-once`. */
+import { FndError } from '../../base/errors.ts'
+import { functionSettings, readSettings } from '../../model/function-settings.ts'
+import type { Fn } from '../../model/objects.ts'
+import { dependenciesOf, findCycle, roleOf } from '../../model/services/order.ts'
+import { enforce, forWrittenFns, isRollback, type Rule } from './rule.ts'
+
+/** A restore creates functions one by one, and a removal must stay possible, so both only warn. */
+export const declaredOrder: Rule = ({ after: app, fns }) => {
+  const states = [...(app?.fns.values() ?? [])]
+  const all = states.map(({ wanted }) => wanted)
+  const removed = fns.flatMap(({ before, after }) => (before && !after ? before.fn.name : []))
+  return states.flatMap(state => {
+    const names = dependenciesOf(state.wanted)
+    if (names.length === 0) return []
+    const change = fns.find(({ after }) => after?.fn.id === state.fn.id)
+    const former = change?.before ? dependenciesOf(change.before.wanted) : []
+    const isAdded = change !== undefined && names.some(name => !former.includes(name))
+    if (!isAdded && !names.some(name => removed.includes(name))) return []
+    const isRefused = isAdded && change.before !== undefined && !isRollback(change)
+    return enforce(state, !isRefused, () => checkDependencies(state.wanted, all))
+  })
+}
+
+/** `all` has the functions of its app. Throws `FndError`. */
+export function checkDependencies(fn: Fn, all: readonly Fn[]): void {
+  const unknown = dependenciesOf(fn).find(name => !all.some(one => one.name === name))
+  if (unknown !== undefined) {
+    throw refusal(
+      `${fn.name} depends on ${unknown}, but its app has no such service; ` +
+        'deploy that, or remove it from depends_on',
+    )
+  }
+  const cycle = findCycle(fn, all)
+  if (cycle !== undefined)
+    throw refusal(`depends_on has a cycle: ${cycle.join(' -> ')}; remove one of these dependencies`)
+}
+
+export const runsOneCommand: Rule = forWrittenFns(change =>
+  enforce(change.after, isRollback(change), () => {
+    const { wanted: fn } = change.after
+    if (roleOf(fn) !== 'run-once') return
+    const { commands = {}, tcpPorts } = readSettings(functionSettings.service, fn.annotations)
+    if (Object.keys(commands).join() === 'web' && tcpPorts === undefined) return
+    throw refusal(
+      `${fn.name} has run_once, so it runs only its start command and has no ports; ` +
+        'move commands and tcp to another service',
+    )
+  }),
+)
+
+function refusal(message: string): FndError {
+  return new FndError('invalid-field', { field: 'annotations', message })
+}

@@ -1,0 +1,120 @@
+/** Runs a service's health command: often during its start, and at its interval afterwards. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { contain } from '../../../base/faults.ts'
+import type { Instance } from '../../driver.ts'
+import type { StartWait } from './start-wait.ts'
+
+export interface HealthCheck {
+  /** What messages call it. */
+  readonly name: string
+  readonly command: readonly string[]
+  readonly intervalMs: number
+  readonly timeoutMs: number
+  readonly retries: number
+  /** It may be meant for another program, so it counts only if it passes during the start. */
+  readonly isOptional: boolean
+}
+
+export interface HealthResult {
+  /** `unknown`: the container was frozen, or the daemon was slow. */
+  readonly kind: 'passed' | 'failed' | 'unknown'
+  readonly reason: string
+  readonly output: string
+}
+
+export type RunHealthCommand = (timeoutMs: number, signal: AbortSignal) => Promise<HealthResult>
+
+const startPauseMs = { min: 250, max: 2000 }
+/** A run just before the deadline still gets this long. */
+const lastRunMs = 5000
+const optionalWaitMsMax = 30_000
+
+export class Health {
+  readonly #check: HealthCheck
+  readonly #run: RunHealthCommand
+  readonly #wait: StartWait
+  #isDropped = false
+
+  constructor(check: HealthCheck, run: RunHealthCommand, wait: StartWait) {
+    this.#check = check
+    this.#run = run
+    this.#wait = wait
+  }
+
+  /** Rejects with `FndError`. */
+  async waitUntilPassed(): Promise<void> {
+    if (this.#isDropped) return
+    const { name, isOptional } = this.#check
+    const { process, within } = this.#wait
+    const { kind, reason, output } = await this.#repeat()
+    if (kind === 'passed') return
+    this.#noteOutput(output)
+    if (!isOptional) throw process.error('unhealthy', `${name} did not pass ${within}: ${reason}`)
+    this.#isDropped = true
+    process.note(
+      `ignoring ${name}, which does not pass with this command (${reason}); ` +
+        'to start without this wait, set health_command: []',
+    )
+  }
+
+  async #repeat(): Promise<HealthResult> {
+    const { timeoutMs, isOptional } = this.#check
+    const wait = this.#wait
+    const startMs = performance.now()
+    const limitMs = isOptional ? Math.min(optionalWaitMsMax, wait.leftMs / 2) : Infinity
+    let failed: HealthResult | undefined
+    for (;;) {
+      const runMs = performance.now()
+      const result = await this.#run(Math.min(timeoutMs, wait.leftMs + lastRunMs), wait.signal)
+      if (result.kind === 'passed') return result
+      await Bun.sleep(Math.min(startPauseMs.max, startPauseMs.min + (runMs - startMs) / 10))
+      await wait.checkAlive()
+      if (result.kind === 'failed') failed = result
+      else wait.extend(performance.now() - runMs)
+      if (wait.leftMs === 0 || performance.now() - startMs >= limitMs) return failed ?? result
+    }
+  }
+
+  /** The result stops by itself when it has become unhealthy, and gets `graceMs` for that. */
+  watch(instance: Instance, graceMs: number): Instance {
+    if (this.#isDropped) return instance
+    const ended = new AbortController()
+    let failedCheck: string | undefined
+    contain({ operation: 'running a health command' }, async () => {
+      const failed = await this.#waitUntilUnhealthy(ended.signal)
+      if (failed === undefined) return
+      failedCheck = `${this.#check.name}: ${failed.reason}`
+      this.#noteOutput(failed.output)
+      this.#wait.process.note(`replacing the instance: ${failedCheck}`)
+      await instance.stop(graceMs)
+    })
+    return {
+      ...instance,
+      exited: instance.exited.then(exit => {
+        ended.abort()
+        return failedCheck === undefined ? exit : { ...exit, failedCheck }
+      }),
+      stop(ms) {
+        ended.abort()
+        return instance.stop(ms)
+      },
+    }
+  }
+
+  async #waitUntilUnhealthy(signal: AbortSignal): Promise<HealthResult | undefined> {
+    const { intervalMs, timeoutMs, retries } = this.#check
+    let failures = 0
+    while (await sleep(intervalMs, true, { signal, ref: false }).catch(() => false)) {
+      const result = await this.#run(timeoutMs, signal)
+      if (result.kind === 'unknown' || signal.aborted) continue
+      failures = result.kind === 'failed' ? failures + 1 : 0
+      if (failures >= retries) return result
+    }
+    return undefined
+  }
+
+  /** It may hold secrets, so it goes where the service's output goes, and not into a reason. */
+  #noteOutput(output: string): void {
+    if (output !== '') this.#wait.process.note(`${this.#check.name} printed: ${output}`)
+  }
+}

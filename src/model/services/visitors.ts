@@ -1,0 +1,38 @@
+/** Whether a service with private ports may get visitors too. Pure. */
+import { annotationKeyOf, functionSettings, readSettings } from '../function-settings.ts'
+import type { Annotations, Fn } from '../objects.ts'
+import { opensAnyPort, tcpPortsOf } from '../private-ports.ts'
+
+type Settings = Pick<Fn, 'annotations'>
+
+const { port } = functionSettings.service
+
+export const portSetting = annotationKeyOf(port)
+
+/**
+ * Up to 0.6.0, a port in both `port` and `tcp` refused visitors, even if the service had a trigger.
+ * Only a later change that names the port twice adds this marker, so an upgrade publishes nothing.
+ */
+export const sharedPortMarker = 'fnd-deploy/shared-port'
+
+export function httpPortOf({ annotations }: Settings): number | undefined {
+  return readSettings({ port }, annotations).port
+}
+
+export function hasPortTwice(fn: Settings): boolean {
+  return tcpPortsOf(fn).some(one => one === httpPortOf(fn)) && !opensAnyPort(fn)
+}
+
+/** Whether its settings rule out visitors, whichever triggers it has. */
+export function refusesVisitors(fn: Settings): boolean {
+  if (opensAnyPort(fn)) return httpPortOf(fn) === undefined
+  return hasPortTwice(fn) && !(sharedPortMarker in fn.annotations)
+}
+
+/** Adds the marker to the annotations that a change writes, if that change needs it. */
+export function withSharedPortMarker(written: Annotations, old: Annotations = {}): Annotations {
+  const kept = Object.entries({ ...old, ...written }).filter(([, value]) => value !== '""')
+  const isNew =
+    hasPortTwice({ annotations: Object.fromEntries(kept) }) && !hasPortTwice({ annotations: old })
+  return isNew ? { ...written, [sharedPortMarker]: 'true' } : written
+}

@@ -1,0 +1,176 @@
+/** When services with `any_port` are ready, and in which order they start and stop. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { join } from 'node:path'
+import { Workspace } from '../../deploy/workspace.ts'
+import { Fnd } from '../../e2e/fnd.ts'
+import { until } from '../../until.ts'
+import { Daemon } from './daemon.ts'
+import { makeServiceImage } from './service-images.ts'
+
+const waitMs = 90_000
+setDefaultTimeout(4 * waitMs)
+
+/** Prints its events. It listens after $DELAY, and is healthy after $WARM_UP more. */
+const server = `#!/bin/sh
+trap 'sleep \${LINGER:-0}; echo "event $FN_FN_NAME stopped"; exit' TERM
+echo "event $FN_FN_NAME started"
+sleep \${DELAY:-0}
+echo "page $VERSION" > /www/index.html
+httpd -p 80 -h /www
+sleep \${WARM_UP:-0}
+echo "event $FN_FN_NAME ready"
+touch /tmp/ready
+sleep 9999 & wait`
+const healthy = { health_command: ['cat', '/tmp/ready'], health_interval: 1 }
+
+let daemon: Daemon
+let fnd: Fnd
+let work: Workspace
+const resources = new AsyncDisposableStack()
+
+beforeAll(async () => {
+  daemon = await Daemon.start({ bridge: true })
+  await makeServiceImage(daemon.docker, 'httpd', 'server:1', ['CMD ["/server"]', 'EXPOSE 80'], {
+    '/server': server,
+  })
+  fnd = resources.use(await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
+  resources.use(daemon)
+  work = resources.use(new Workspace(fnd))
+})
+
+afterAll(() => resources.disposeAsync())
+
+/** Returns the exit code and the messages. */
+async function deploy(name: string, services: Record<string, object>): Promise<string> {
+  const common = { image: 'server:1', pull: 'never', any_port: true, memory: 64 }
+  const all = Object.entries(services).map(([key, own]) => [key, { ...common, ...own }])
+  const project = { name, services: Object.fromEntries(all) }
+  await Bun.write(join(work.dir, 'app.yaml'), JSON.stringify(project))
+  const { code, stdout, stderr } = await work.run('deploy')
+  return `${code} ${stderr}${stdout}`
+}
+
+function stoppedAfterwards(app: string): AsyncDisposable {
+  return { [Symbol.asyncDispose]: async () => void (await work.run(`stop ${app} --yes`)) }
+}
+
+async function events(app: string): Promise<string[]> {
+  return (await work.ok(`logs ${app} -n 1000`)).match(/(?<=event )\w+ \w+/g) ?? []
+}
+
+async function invoke(path: string): Promise<string> {
+  return work.get(`/invoke/${(await work.json(`fns show ${path}`)).id}`, { method: 'POST' })
+}
+
+test('only a port that speaks HTTP gets visitors', async () => {
+  await using _ = stoppedAfterwards('kinds')
+  const services = {
+    site: { port: 80 },
+    search: {},
+    worker: { start: 'sleep 9999' },
+    store: { port: 7000, host: 'store.example', start: 'nc -ll -p 7000 -e echo hello' },
+    both: { any_port: false, port: 80, tcp: [80] },
+  }
+  const output = await deploy('kinds', services)
+  expect(output).toMatch(/^0 .*store stays private, because its port 7000 does not speak HTTP/s)
+  expect(output).toContain('both stays private')
+  expect(output).not.toContain('//store.example')
+  expect(await work.get('/t/kinds/site/')).toStartWith('page')
+  for (const name of ['search', 'worker', 'store', 'both']) {
+    expect(await work.get(`/t/kinds/${name}/`)).toBe('404')
+    expect(await invoke(`kinds/${name}`)).toBe('404')
+  }
+  const opened = { search: { port: 80 }, both: { ...services.both, host: 'both.example' } }
+  expect(await deploy('kinds', { ...services, ...opened })).toStartWith('0 ')
+  expect(await work.get('/t/kinds/search/')).toStartWith('page')
+  expect(await work.get('/', { headers: { host: 'both.example' } })).toStartWith('page')
+})
+
+test('a start that ends, or a new version that does not listen, fails the deploy', async () => {
+  await using _ = stoppedAfterwards('ends')
+  expect(await deploy('ends', { api: { start: 'true' } })).toMatch(/^1 .*run_once/s)
+  expect(await deploy('ends', { api: { config: { DELAY: '7' } } })).toStartWith('0 ')
+  expect(await events('ends')).toContain('api ready')
+  const late = { config: { DELAY: '999' }, start_timeout: 6, stop_timeout: 1 }
+  expect(await deploy('ends', { api: late })).toMatch(/^1 .*did not listen on port 80/s)
+})
+
+test('a stack settles although a service exits until its sibling is up', async () => {
+  await using _ = stoppedAfterwards('settles')
+  const output = await deploy('settles', {
+    db: { tcp: [80], config: { DELAY: '5' } },
+    api: { port: 80, start: 'timeout 1 wget -qO- db:80 && exec /server' },
+    front: { port: 80, depends_on: ['api'] },
+  })
+  expect(output).toStartWith('0 ')
+  expect(await work.get('/t/settles/front/')).toStartWith('page')
+  expect((await events('settles')).filter(one => one.endsWith('started'))).toEqual(
+    ['db', 'api', 'front'].map(name => `${name} started`),
+  )
+})
+
+test('the declared order holds in a deploy, at a reboot, and for stop and start', async () => {
+  await using _ = stoppedAfterwards('shop')
+  const stack = (version: string, migration = 'wget -qO- db:80 && echo event migrate ran') => ({
+    web: { port: 80, depends_on: ['migrate'], config: { VERSION: version, LINGER: '1' } },
+    migrate: { run_once: true, depends_on: ['db'], args: ['sh', '-c', migration] },
+    db: { ...healthy, tcp: [80], config: { WARM_UP: '2' } },
+  })
+  let seen = 0
+  const expectEvents = async (...expected: string[]): Promise<void> => {
+    const hasAll = async () => (await events('shop')).length >= seen + expected.length
+    await until(hasAll, expected.join(), waitMs)
+    expect((await events('shop')).slice(seen)).toEqual(expected)
+    seen += expected.length
+  }
+  const starts = ['db started', 'db ready', 'web started', 'web ready']
+  expect(await deploy('shop', stack('one'))).toStartWith('0 ')
+  await expectEvents(...starts.toSpliced(2, 0, 'migrate ran'))
+  expect(await deploy('shop', stack('one'))).toMatch(/^0 .*no changes/s)
+  await expectEvents('migrate ran')
+  const failed = await deploy('shop', stack('two', 'echo no table; exit 3'))
+  expect(failed).toMatch(/^1 .*no table.*migrate failed: exit code 3/s)
+  expect(await work.get('/t/shop/web/')).toBe('page one\n')
+  expect((await work.run('status')).stdout).not.toContain('migrate')
+  await work.ok('stop shop --yes')
+  await work.ok('start shop')
+  await expectEvents('web stopped', 'db stopped', ...starts)
+  await fnd.stop()
+  await fnd.start()
+  await expectEvents('web stopped', 'db stopped', ...starts)
+
+  expect((await work.run('fns update shop/db --depends-on web')).stderr).toContain(
+    'db -> web -> migrate -> db',
+  )
+  expect(await deploy('shop', { web: { depends_on: ['bd'] } })).toContain('web depends on bd, but')
+})
+
+test('a health command replaces an adopted container, but not for a daemon that stalls', async () => {
+  await using _ = stoppedAfterwards('checked')
+  expect(await deploy('checked', { db: { ...healthy, health_retries: 1 } })).toStartWith('0 ')
+  daemon.freeze()
+  await until(() => /docker.*no response/i.test(fnd.logText()), 'the stall is noticed', waitMs)
+  daemon.thaw()
+  await fnd.stop('SIGKILL')
+  await fnd.start()
+  await until(async () => /\bup\b/.test(await work.ok('fns list checked')), 'it is up', waitMs)
+  expect(await events('checked')).toEqual(['db started', 'db ready'])
+  const label = [`fnd.io/fn-id=${(await work.json('fns show checked/db')).id}`]
+  const [found] = await daemon.docker.listContainers({ filters: { label } })
+  const container = daemon.docker.getContainer(found?.Id ?? '')
+  await (await container.exec({ Cmd: ['rm', '/tmp/ready'] })).start({ Detach: true })
+  await until(async () => (await events('checked')).length === 5, 'it is replaced', waitMs)
+  expect(await work.ok('logs checked')).toMatch(/health command printed: .*\/tmp\/ready/)
+})
+
+test("an image's HEALTHCHECK counts, unless it is turned off or meant for another program", async () => {
+  await using _ = stoppedAfterwards('own')
+  const Healthcheck = { Test: ['CMD-SHELL', 'echo not yet; exit 7'] }
+  const container = await daemon.docker.createContainer({ Image: 'server:1', Healthcheck })
+  await container.commit({ repo: 'checked:1' })
+  await container.remove()
+  const api = { image: 'checked:1', start_timeout: 6 }
+  expect(await deploy('own', { api })).toMatch(/^1 .*HEALTHCHECK.*exit code 7.*not yet/s)
+  const worker = { ...api, start: 'sleep 9999' }
+  expect(await deploy('own', { api: { ...api, health_command: [] }, worker })).toStartWith('0 ')
+})
