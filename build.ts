@@ -340,8 +340,11 @@ export async function build(options: BuildOptions): Promise<void> {
         // run in this same executable.
         autoloadPackageJson: true,
         autoloadTsconfig: true,
-        ...(runtime === undefined ? {} : { executablePath: runtime }),
-        ...(os === 'linux' ? {} : { target: `bun-${os}-${cpu}` as const }),
+        // Bun replaces `process.arch` with that of the target, which is otherwise this machine's.
+        ...(runtime !== undefined && {
+          executablePath: runtime,
+          target: `bun-${os}-${cpu}` as const,
+        }),
       },
     })
     for (const log of built.logs) console.error(String(log))
