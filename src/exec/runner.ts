@@ -596,6 +596,7 @@ export class Runner {
       ),
     )
     await withTimeout(systemClock, stopped, Math.max(0, untilMs - this.#now()))
+    this.#lifecycle.overdue.abort()
     this.#lifecycle.stops.hurryAll(Math.max(shortGraceMs, Math.min(lastGraceMs, lastGraceMsMax)))
     await stopped
   }

@@ -206,7 +206,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       fnsApi(admin),
       triggersApi(admin),
       singleDeploysApi(admin),
-      projectsApi(admin),
+      projectsApi({ ...admin, announceNames: deps.access.announceNames }),
       versionsApi(admin),
       rolloutsApi(admin),
       networkApi(admin, deps.access.survey),

@@ -183,6 +183,7 @@ export class Standbys {
         reason: refusal.message,
       }
     standby.wanted ||= Math.min(instancesWanted(before, spec.instancesMin, step), spec.instancesMax)
+    if (standby.wanted > 0 && spec.service?.opensAnyPort) standby.wanted = spec.instancesMax
     const { wanted } = standby
     const mustWait = step !== 'replace' && !this.#holdsMemory(standby) && this.#isReplacing()
     if (mustWait) return { state: 'starting', old }

@@ -264,6 +264,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     redis: { report: noRedis, urls: noRedis, waitForPeers: noRedis },
     reports,
     tryStart: options.tryStart ?? (() => Promise.resolve({ isApp: false })),
+    announceNames: () => Promise.resolve(),
     waitForStart: () => Promise.resolve(undefined),
     recordFailedTrial: () => undefined,
     recentTrials: new RecentTrials<RecentTrial>(),

@@ -8,6 +8,7 @@ import { FndError } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { functionMemoryMbMax } from '../../model/function-settings.ts'
 import { dependenciesOf } from '../../model/services/order.ts'
+import type { AnnounceNames } from '../../network/announce.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
 import type { ProjectChange, ProjectInput } from '../../wire/deploys.ts'
 import type { JsonResponse } from '../../wire/route.ts'
@@ -18,6 +19,7 @@ import { changeRedis, redisCommand } from '../functions/redis.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
+import { checkAliases } from '../rules/aliases.ts'
 import { checkDependencies } from '../rules/order.ts'
 import { type CommitDeps, commitProject } from './commit.ts'
 import { invalid, Plan } from './plan.ts'
@@ -27,11 +29,15 @@ export type ProjectsApiDeps = CommitDeps & ModeDeps
 
 type Deps = WithVisit<ProjectsApiDeps>
 
-export function projectsApi(shared: ProjectsApiDeps): RouteHandlers {
+export function projectsApi(
+  shared: ProjectsApiDeps & { announceNames: AnnounceNames },
+): RouteHandlers {
   return {
     'POST /fnd/v1/projects': async ({ body, request }) => {
       const deps = withVisit(shared, request)
       const draft = await draftPlan(deps, body)
+      // A dry run passes no rules, and precedes a deploy in several requests.
+      checkAliases(draft.fns)
       const kept = pruneOnlyChanges(deps, draft)
       if (body.dry_run) {
         announceRestarts(deps, draft)

@@ -4,7 +4,7 @@ import { appNetworkOf } from '../../model/app-network.ts'
 import { describeGaps } from '../../model/firewall-gaps.ts'
 import { type Notice, notice } from '../../model/notices.ts'
 import type { App, Fn } from '../../model/objects.ts'
-import { tcpPortsOf } from '../../model/private-ports.ts'
+import { opensAnyPort, tcpPortsOf } from '../../model/private-ports.ts'
 import { serviceNameOf } from '../../model/services/names.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import type { NetworkSurvey, NodeNetwork } from '../../network/survey.ts'
@@ -40,11 +40,13 @@ export async function networkNotices(
   const checked = prefersServiceNames ? written : Array.from(fns.values(), ({ wanted }) => wanted)
   const names = checked.flatMap(named).map(({ name }) => name)
   if (!isIsolated && names.length === 0) return []
-  const nodes = await survey({ names, isThorough: !prefersServiceNames })
+  const usesAnyPort = fns.values().some(({ wanted }) => opensAnyPort(wanted))
+  const nodes = await survey({ names, isThorough: !prefersServiceNames, usesAnyPort })
   const isKeptByHost = (name: string) =>
     !prefersServiceNames && nodes.some(({ taken }) => taken.includes(name))
   return [
     ...(isIsolated ? isolationWarnings(app, nodes) : []),
+    ...(usesAnyPort ? anyPortWarnings(app, nodes) : []),
     ...names.flatMap(name => clashNotices(app, name, nodes)),
     ...written
       .flatMap(named)
@@ -61,6 +63,15 @@ function isolationWarnings(app: App, nodes: readonly NodeNetwork[]): Notice[] {
           `warning: ${app.name} cannot be isolated on ${listOf(alike)}: ${text}`,
         ),
   )
+}
+
+function anyPortWarnings(app: App, nodes: readonly NodeNetwork[]): Notice[] {
+  const reasonOf = ({ gaps, whyNoAnyPort }: NodeNetwork) =>
+    gaps.node ?? gaps.names ?? gaps.containers ?? whyNoAnyPort
+  return [...Map.groupBy(nodes, reasonOf)].flatMap(([reason, alike]) => {
+    const message = `warning: the services of ${app.name} cannot reach each other by name and port on ${listOf(alike)}: ${reason}`
+    return reason === undefined ? [] : notice('service-name-unresolved', message)
+  })
 }
 
 function clashNotices(app: App, name: string, nodes: readonly NodeNetwork[]): Notice[] {

@@ -6,7 +6,14 @@ import type { IdSource } from '../../base/ids.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { ExchangeLimits } from '../../http/client/exchange.ts'
 import type { ActiveCall, RunningInstance } from '../calls/active-call.ts'
-import { exitText, type FnSpec, hasFailed, type Instance, type UnansweredCheck } from '../driver.ts'
+import {
+  exitText,
+  type FnSpec,
+  hasFailed,
+  type Instance,
+  type TcpPorts,
+  type UnansweredCheck,
+} from '../driver.ts'
 import type { NodeMemory, Reservation } from '../memory/node-memory.ts'
 import type { InstanceEventBody, InstanceObserver } from '../observers.ts'
 import { policyOf } from '../policy.ts'
@@ -21,6 +28,8 @@ export interface LifecycleOptions extends ExchangeLimits {
   readonly order?: () => Omit<StartOrder, 'waitForServers'>
   /** Whether its containers go on running, because fnd stops only for an upgrade. */
   readonly staysRunning?: (spec: FnSpec) => boolean
+  /** Waits for the requests that an instance has got through its private ports. */
+  readonly finishRequests?: (spec: FnSpec, tcp: TcpPorts, overdue: AbortSignal) => Promise<void>
   readonly keptTrials?: Pick<KeptTrials, 'take'>
   readonly clock: Clock
   readonly ids: IdSource
@@ -54,6 +63,8 @@ export class Lifecycle {
   readonly #owner: LifecycleOwner
   readonly #pauses = new Pauses()
   readonly stops = new Stops()
+  /** Aborted when a shutdown has no more time for requests. */
+  readonly overdue = new AbortController()
 
   constructor(options: LifecycleOptions, pool: Pool<ActiveCall>, owner: LifecycleOwner) {
     this.#options = options
@@ -242,6 +253,9 @@ export class Lifecycle {
     if (why === 'draining' && isWorthKeeping && staysRunning?.(running.spec)) return
     if (running.instance && running.spec.isService && (why === 'draining' || why === 'idle'))
       await order?.().waitForClients(running.spec)
+    const { tcp } = running.instance ?? {}
+    if (tcp !== undefined && !running.isUnfit && ['draining', 'idle', 'retired'].includes(why))
+      await this.#options.finishRequests?.(running.spec, tcp, this.overdue.signal)
     await this.stop(id, why, spec)
   }
 

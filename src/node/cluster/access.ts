@@ -15,6 +15,7 @@ import { PeerMethod, silentMembers } from '../../cluster/link/peer-method.ts'
 import type { Config } from '../../config/config.ts'
 import type { NodeCatchUp } from '../../gateway/node-catch-up.ts'
 import { Rotation } from '../../keys/rotation.ts'
+import { type AnnounceNames, openAnnouncements } from '../../network/announce.ts'
 import type { AppNetworks } from '../../network/app-networks.ts'
 import { type NetworkSurvey, openNetworkSurvey } from '../../network/survey.ts'
 import { fnIdOf } from '../../queue/envelope.ts'
@@ -31,6 +32,7 @@ export interface AccessNode extends Disposable {
   readonly tokens: Tokens
   readonly links: Links
   readonly rotation: Rotation
+  readonly announceNames: AnnounceNames
   readonly survey: NetworkSurvey
 }
 
@@ -102,9 +104,19 @@ export function openAccess(deps: {
     () => undefined,
   )
   const rotation = new Rotation(cluster, log)
+  const announceNames = openAnnouncements(cluster, deps.networks)
   const close = () => {
     rotation[Symbol.dispose]()
     tokens[Symbol.dispose]()
   }
-  return { authorizer, guard, tokens, links, rotation, survey, [Symbol.dispose]: close }
+  return {
+    authorizer,
+    guard,
+    tokens,
+    links,
+    rotation,
+    announceNames,
+    survey,
+    [Symbol.dispose]: close,
+  }
 }
