@@ -1,10 +1,12 @@
 /** The instances that run without calls: `min-instances` on every node, `always-on` on one. */
+
 import { contain, unitOfRoute } from '../base/faults.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { Runner } from '../exec/runner.ts'
 import type { Specs } from '../exec/specs/specs.ts'
 import type { NodeCandidate } from '../lb/candidate.ts'
 import { keeperOf, runsInstances, soleKeeperOf, takesCalls } from '../lb/keeper.ts'
+import { isOneShot } from '../model/images/service.ts'
 import { hasPrivatePorts, instanceCountOf } from '../model/private-ports.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { fnSettings } from '../model/settings.ts'
@@ -35,7 +37,7 @@ interface Kept {
 }
 
 export function isKeptWarm({ annotations }: FnRoute['fn']): boolean {
-  if (isStopped({ annotations })) return false
+  if (isStopped({ annotations }) || isOneShot({ annotations })) return false
   if (hasPrivatePorts({ annotations })) return true
   // Few functions have these, and reading the settings of many is slow.
   if (!('fnd.io/always-on' in annotations || 'fnd.io/min-instances' in annotations)) return false

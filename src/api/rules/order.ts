@@ -1,13 +1,17 @@
 /** Checks `depends-on` and `run-once`. */
+
 import { FndError } from '../../base/errors.ts'
 import { functionSettings, readSettings } from '../../model/function-settings.ts'
 import type { Fn } from '../../model/objects.ts'
 import { dependenciesOf, findCycle, roleOf } from '../../model/services/order.ts'
+import { restoringSetting } from '../../model/settings.ts'
 import { enforce, forWrittenFns, isRollback, type Rule } from './rule.ts'
 
-/** A restore creates functions one by one, and a removal must stay possible, so both only warn. */
+/** The removal of a dependency only warns, so that services can be removed in any order. */
 export const declaredOrder: Rule = ({ after: app, fns }) => {
-  const states = [...(app?.fns.values() ?? [])]
+  // A restore writes the functions one by one.
+  if (app === undefined || restoringSetting in app.app.annotations) return []
+  const states = [...app.fns.values()]
   const all = states.map(({ wanted }) => wanted)
   const removed = fns.flatMap(({ before, after }) => (before && !after ? before.fn.name : []))
   return states.flatMap(state => {
@@ -17,7 +21,7 @@ export const declaredOrder: Rule = ({ after: app, fns }) => {
     const former = change?.before ? dependenciesOf(change.before.wanted) : []
     const isAdded = change !== undefined && names.some(name => !former.includes(name))
     if (!isAdded && !names.some(name => removed.includes(name))) return []
-    const isRefused = isAdded && change.before !== undefined && !isRollback(change)
+    const isRefused = isAdded && !isRollback(change)
     return enforce(state, !isRefused, () => checkDependencies(state.wanted, all))
   })
 }

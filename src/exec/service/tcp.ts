@@ -36,6 +36,8 @@ const postgresPort = 5432
 const httpWaitMs = { usual: 1000, withTrigger: 15_000 }
 const protocolPollMs = 500
 const protocolWaitMsMin = 3000
+/** Without a trigger, a port that stays silent for this long does not speak HTTP. */
+const silenceMsMax = 60_000
 /** A port that closes so many connections in a row without a response does not speak HTTP. */
 const closesMax = { usual: 6, withTrigger: 30 }
 /** The page of a proxy may need a sibling that starts only after the proxy. */
@@ -209,7 +211,8 @@ class TcpService {
     const { wait } = this.#checks
     const [host = 'localhost'] = this.#options.site?.().hosts ?? []
     const limit = this.#spec.hasTrigger ? closesMax.withTrigger : closesMax.usual
-    const timeout = AbortSignal.timeout(Math.max(protocolWaitMsMin, Math.ceil(wait.leftMs)))
+    const waitMs = Math.min(wait.leftMs, this.#spec.hasTrigger ? Infinity : silenceMsMax)
+    const timeout = AbortSignal.timeout(Math.max(protocolWaitMsMin, Math.ceil(waitMs)))
     const signal = AbortSignal.any([wait.signal, timeout])
     for (let closes = 0; ; ) {
       const reaction = await findProtocol(address, host, signal)

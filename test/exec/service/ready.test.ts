@@ -27,6 +27,10 @@ test.each([
   ],
   ['a worker whose image exposes a port', server, after(15_000), true],
   ['a server that has just begun to listen', server, { ...after(0), ports: [80] }, false],
+  ['a script that only waits', server, { ...after(60_000), sinceScriptMs: 0 }, true],
+  ['a long import', server, { ...after(200_000), sinceScriptMs: 0, idleMs: 0 }, false],
+  ['a server that has become a worker', { formerPorts: [80] }, after(60_000), true],
+  ['one with the same command', { formerPorts: [80], mustListen: true }, after(200_000), false],
   ['a server that listens', server, { ...after(1000), ports: [80] }, true],
   ['a new version that does not listen yet', { formerPorts: [80] }, after(50_000), false],
   [
@@ -37,7 +41,12 @@ test.each([
   ],
   ['one that has changed its port', { formerPorts: [80] }, { ...after(15_000), ports: [81] }, true],
 ])('whether it has settled: %s', (_, expected, seen, isSettled) => {
-  const nothing = { formerPorts: [], isLikelyServer: false, hasHealthCommand: false }
+  const nothing = {
+    formerPorts: [],
+    isLikelyServer: false,
+    hasHealthCommand: false,
+    mustListen: false,
+  }
   expect(hasSettled({ ...nothing, ...expected }, seen)).toBe(isSettled)
 })
 

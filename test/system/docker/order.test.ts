@@ -138,6 +138,9 @@ test('the declared order holds in a deploy, at a reboot, and for stop and start'
   await fnd.stop()
   await fnd.start()
   await expectEvents('web stopped', 'db stopped', ...starts)
+  await work.ok('backup saved.fnd')
+  await work.ok('restore saved.fnd --app shop --yes')
+  await expectEvents('web stopped', 'db stopped', ...starts)
 
   expect((await work.run('fns update shop/db --depends-on web')).stderr).toContain(
     'db -> web -> migrate -> db',
@@ -149,8 +152,8 @@ test('a health command replaces an adopted container, but not for a daemon that 
   await using _ = stoppedAfterwards('checked')
   expect(await deploy('checked', { db: { ...healthy, health_retries: 1 } })).toStartWith('0 ')
   daemon.freeze()
-  await until(() => /docker.*no response/i.test(fnd.logText()), 'the stall is noticed', waitMs)
-  daemon.thaw()
+  const isNoticed = () => fnd.logText().includes('the Docker daemon is down')
+  await until(isNoticed, 'the stall is noticed', waitMs).finally(() => daemon.thaw())
   await fnd.stop('SIGKILL')
   await fnd.start()
   await until(async () => /\bup\b/.test(await work.ok('fns list checked')), 'it is up', waitMs)

@@ -20,11 +20,12 @@ import { isStopped } from '../../../model/services/stopped.ts'
 import { restoringSetting } from '../../../model/settings.ts'
 import type { WireApp } from '../../../wire/objects.ts'
 import { describeKeys } from '../../apps/losses.ts'
-import { changeAndFollow, switchFns } from '../../changes.ts'
+import { changeAndFollow } from '../../changes.ts'
 import type { FndClient } from '../../client.ts'
 import { confirmLoss } from '../../confirm.ts'
 import { countByKind } from '../../fn-kinds.ts'
 import { findApp, listFns, listTriggers } from '../../objects.ts'
+import { startInOrder, stopInOrder } from '../../ordered-switch.ts'
 import { checkServices } from '../../service-states.ts'
 import type { Session } from '../../session.ts'
 import type { OpenedPoint } from '../point.ts'
@@ -97,16 +98,14 @@ export async function restoreApp(
   // By then, the newest point may be one of the partly restored app.
   const retry = `run the same command again${isPoint ? `, with --at ${createdAt}` : ''}`
   const { fns, keys } = await replaceApp(session, backup, saved, retry)
-  const toStart = isCopy ? [] : [...fns].flatMap(([id, { fn }]) => (isStopped(fn) ? [] : id))
-  const started = await switchFns(session, 'start', toStart)
+  const restored = Array.from(fns, ([id, { fn }]) => ({ ...fn, id }))
+  const toStart = isCopy ? [] : restored.filter(fn => !isStopped(fn))
+  const started = await startInOrder(session, toStart)
 
   const volumes = mountedVolumes(saved).length
   const stopped = toStart.length === 0 && fns.size > 0
   const parts = [
-    await countByKind(
-      client,
-      [...fns.values()].map(one => one.fn),
-    ),
+    await countByKind(client, restored),
     countOf(volumes, 'volume'),
     countOf(keys, 'Redis key'),
   ]
@@ -176,7 +175,7 @@ async function replaceApp(
   const unfinished = `${name} is partly restored and stays stopped; ${retry}`
   using _ = terminal.interrupts.explain(() => unfinished)
   try {
-    await checkServices(session, await switchFns(session, 'stop', presentIds), 'stopped')
+    await stopInOrder(session, present.fns)
     const fns = await writeObjects(session, app, saved, present)
     await sendVolumes(session, backup, saved)
     const keys = await sendKeys(session, backup, saved, app.id)

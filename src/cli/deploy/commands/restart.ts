@@ -1,5 +1,6 @@
 import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
+import { roleOf } from '../../../model/services/order.ts'
 import { stoppedSetting } from '../../../model/services/stopped.ts'
 import { changeAndWait } from '../../changes.ts'
 import { yesOption } from '../../confirm.ts'
@@ -36,6 +37,10 @@ export function addRestart(program: CliCommand): void {
           hint: `start it with: fnd start ${shellWord(path)}`,
         })
       }
+      if (roleOf(fn) === 'run-once')
+        throw new CliError('failed', `${path} has run_once, so nothing of it is running`, {
+          hint: 'to run it again, deploy it',
+        })
       const body = { stop_first: options.stopFirst === true }
       await changeAndWait(
         session,

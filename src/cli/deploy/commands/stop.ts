@@ -1,13 +1,13 @@
 /** `fnd stop` and `fnd start`. */
 
 import { CliError } from '../../../base/cli-error.ts'
-import { stopGroupsOf } from '../../../model/services/order.ts'
+import { dependenciesOf } from '../../../model/services/order.ts'
 import { stoppedSetting } from '../../../model/services/stopped.ts'
 import type { WireApp, WireFn } from '../../../wire/objects.ts'
-import { switchFns } from '../../changes.ts'
 import type { FndClient } from '../../client.ts'
 import { yesOption } from '../../confirm.ts'
 import { listFns, requireApp, requireFn } from '../../objects.ts'
+import { startInOrder, stopInOrder } from '../../ordered-switch.ts'
 import { checkServices } from '../../service-states.ts'
 import type { CliCommand, Session } from '../../session.ts'
 
@@ -36,14 +36,15 @@ export function addStart(program: CliCommand): void {
 
 async function change(session: Session, target: string, verb: 'stop' | 'start'): Promise<void> {
   const { app, fns } = await findTargets(session.client, target)
-  // Clients need their database from their start until they have finished their work.
-  const groups = stopGroupsOf(fns).map(group => group.map(({ id }) => id))
   if (verb === 'start') {
-    const started = await switchFns(session, 'start', groups.reverse().flat())
-    await checkServices(session, started, 'running')
+    await warnOfStoppedDependencies(session, app, fns)
+    await checkServices(session, await startInOrder(session, fns), 'running')
   } else {
-    await session.discards.confirmAhead(session.client, groups.flat())
-    await stopInOrder(session, groups)
+    await session.discards.confirmAhead(
+      session.client,
+      fns.map(({ id }) => id),
+    )
+    await stopInOrder(session, fns)
   }
   const results = fns.map(fn => ({
     app: app.name,
@@ -59,17 +60,17 @@ async function change(session: Session, target: string, verb: 'stop' | 'start'):
   await session.print(results, () => lines.join('\n'))
 }
 
-/** A group that does not stop fails the command, but the later ones are stopped all the same. */
-async function stopInOrder(
-  session: Session,
-  [fnIds, ...later]: readonly string[][],
+async function warnOfStoppedDependencies(
+  { client, terminal }: Session,
+  app: WireApp,
+  fns: readonly WireFn[],
 ): Promise<void> {
-  if (fnIds === undefined) return
-  const stopped = await switchFns(session, 'stop', fnIds)
-  try {
-    await checkServices(session, stopped, 'stopped')
-  } finally {
-    await stopInOrder(session, later)
+  const others = fns.flatMap(dependenciesOf).filter(name => !fns.some(fn => fn.name === name))
+  for (const { name, annotations } of others.length > 0 ? await listFns(client, app.id) : []) {
+    if (!others.includes(name) || annotations?.[stoppedSetting] === undefined) continue
+    terminal.note(
+      `warning: it depends on ${name}, which stays stopped; start all with: fnd start ${app.name}`,
+    )
   }
 }
 

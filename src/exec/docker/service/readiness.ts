@@ -117,16 +117,17 @@ async function settle(
   const { isAdopted, createdMs } = process.sandboxed.container
   // Its start is long over, and its clients are waiting.
   if (isAdopted && Date.now() - createdMs > wait.leftMs) return openPortsOf(start, [])
+  const mustListen = spec.isStandby === true && isSameCommand && !isKnownWorker && !hasHealthCommand
   const observe = observerOf(start)
   let ports: readonly number[] = []
   const isSettled = await wait.poll(async () => {
     ports = await openPortsOf(start, ports)
-    return hasSettled({ formerPorts, isLikelyServer, hasHealthCommand }, observe(ports))
+    return hasSettled({ formerPorts, isLikelyServer, hasHealthCommand, mustListen }, observe(ports))
   }, pollMs)
   await wait.checkAlive()
   const [missing] = ports.length > 0 ? [] : [...formerPorts, ...(isLikelyServer ? image.ports : [])]
   if (missing === undefined || (isSettled && hasHealthCommand)) return ports
-  if (spec.isStandby && isSameCommand && !hasHealthCommand) {
+  if (mustListen) {
     const reason =
       `it did not listen on port ${missing} ${wait.within}, as the version before it did; ` +
       'if it no longer should, give it a health_command'

@@ -11,6 +11,8 @@ export interface Expectation {
   /** It runs the program of an image with an `EXPOSE`, and is not known to be a worker. */
   readonly isLikelyServer: boolean
   readonly hasHealthCommand: boolean
+  /** It is to replace a server with the same command, and nothing else shows that it works. */
+  readonly mustListen: boolean
 }
 
 export interface Observation {
@@ -32,16 +34,21 @@ const stayUpMs = 5000
 const likelyServerQuietMs = 15_000
 /** A service that is busy for longer is taken to do its work. */
 const busyMsMax = 30_000
+/** A script that is idle after this time is more likely a worker's loop than an init script. */
+const patienceMs = 60_000
 
 export function hasSettled(expected: Expectation, seen: Observation): boolean {
-  const { formerPorts, isLikelyServer, hasHealthCommand } = expected
-  const { ports, ageMs, stableMs, idleMs, sinceScriptMs } = seen
+  const { formerPorts, isLikelyServer, hasHealthCommand, mustListen } = expected
+  const { ports, ageMs, idleMs, sinceScriptMs } = seen
   if (ports.length > 0) return hasHealthCommand || hasAllPorts(formerPorts, seen)
+  if (mustListen) return false
+  const isIdle = idleMs >= quietMs
+  if (isIdle && ageMs >= patienceMs) return true
   if (formerPorts.length > 0) return false
   // The check of a database also passes on the temporary server of its init scripts.
   if (hasHealthCommand) return (isLikelyServer ? sinceScriptMs : ageMs) >= quietMs
-  if (isLikelyServer) return Math.min(idleMs, sinceScriptMs, stableMs) >= likelyServerQuietMs
-  return ageMs >= stayUpMs && (idleMs >= quietMs || ageMs >= busyMsMax)
+  if (isLikelyServer) return isIdle && sinceScriptMs >= likelyServerQuietMs
+  return ageMs >= stayUpMs && (isIdle || ageMs >= busyMsMax)
 }
 
 function hasAllPorts(formerPorts: readonly number[], seen: Observation): boolean {
