@@ -6,7 +6,11 @@
 
 import { FndError } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
-import { functionMemoryMbMax } from '../../model/function-settings.ts'
+import {
+  functionMemoryMbMax,
+  functionSettings,
+  readSettings,
+} from '../../model/function-settings.ts'
 import { dependenciesOf } from '../../model/services/order.ts'
 import type { AnnounceNames } from '../../network/announce.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
@@ -158,10 +162,17 @@ function prunedChanges(deps: Deps, input: ProjectInput): ProjectChange[] {
 
 function checkRequired({ state }: ProjectsApiDeps, { input, app, changedFns }: Plan): void {
   for (const fn of changedFns) {
-    const { requires = [] } = input.functions.find(({ name }) => name === fn.name) ?? {}
+    const { requires = [], secrets: brought } =
+      input.functions.find(({ name }) => name === fn.name) ?? {}
     const secrets = state.secretsFor(app.id, fn.id).map(({ name }) => name)
-    const given = new Set([...Object.keys({ ...app.config, ...fn.config }), ...secrets])
+    const given = new Set([...Object.keys({ ...app.config, ...fn.config, ...brought }), ...secrets])
     if (input.redis ?? state.redisApp(app.id)) given.add('REDIS_URL')
+    const { secretFiles = {} } = readSettings(functionSettings.service, fn.annotations)
+    for (const [path, name] of Object.entries(secretFiles)) {
+      if (secrets.includes(name) || brought?.[name] !== undefined) continue
+      const command = `fnd secrets set ${app.name}/${fn.name} ${name}`
+      throw invalid('requires', `${fn.name} needs a secret for ${path}; set it with: ${command}`)
+    }
     const missing = requires.filter(name => !given.has(name)).join(', ')
     if (missing !== '')
       throw invalid(
