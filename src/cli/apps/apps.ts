@@ -12,7 +12,6 @@ import { type AppWithUse, quotaFields, quotaFlag, withQuotaUse } from '../limits
 import { listApps, listFns, listTriggers, requireApp } from '../objects.ts'
 import { formatFields, formatTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
-import { changeOf, confirmConfigChange } from './database-restarts.ts'
 import {
   type Domain,
   domainFields,
@@ -137,7 +136,6 @@ function addUpdate(apps: CliCommand): void {
     .example('fnd apps update db --isolated --allow-from shop', 'admit only shop')
     .run(async (session, name: string, options: AppOptions) => {
       const old = await requireApp(session.client, name)
-      await confirmConfigChange(session, old, changeOf(options.config ?? {}))
       const app = await changeAndWait(session, 'PUT /v2/apps/:app_id', {
         app_id: old.id,
         body: appFieldsFrom(options),
