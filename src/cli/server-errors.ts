@@ -18,11 +18,12 @@ const reasons: Readonly<Record<number, ExitReason>> = {
   404: 'not-found',
 }
 
-/** These errors have Fn's messages, which do not state the rule or the way out. */
+/** The messages of these errors do not state the rule or the way out. */
 const hints: ReadonlyMap<unknown, string> = new Map<ErrorCode, string>([
   ['app-name-invalid', 'an app name may contain letters, digits, - and _'],
   ['trigger-name-invalid', 'a trigger name may contain letters, digits, - and _'],
   ['fn-name-invalid', 'the name may contain ASCII letters, digits and -_.~$&+:=@'],
+  ['disk-full', 'enlarge that disk, or free space on it; fnd status names the node'],
   ['fn-timeout-range', 'a queued call may run longer: --async-timeout'],
 ])
 
@@ -69,7 +70,7 @@ export function serverError(
     })
   }
   const retryAfter = headers.get('retry-after')
-  const hint = retryAfter === null ? hints.get(code) : `try again in ${retryAfter} s`
+  const hint = hints.get(code) ?? (retryAfter === null ? undefined : `try again in ${retryAfter} s`)
   return new CliError(reason, message, { code, hint })
 }
 

@@ -1,6 +1,7 @@
 import { expect, test } from 'bun:test'
 import type { StartFailure } from '../../src/base/errors.ts'
 import { serviceFailure } from '../../src/cli/deploy/commit/start-failure.ts'
+import { containerRuntime } from '../../src/model/images/service.ts'
 
 function hintOf(
   cause: StartFailure['cause'],
@@ -21,6 +22,16 @@ test.each([
   ['touch: /opt/state: Read-only file system', '<path>'],
 ])('after "%s", a service is told where it can write', (output, dir) => {
   expect(hintOf('exit', output)).toMatch(new RegExp(`can write only to .* --volume ${dir}$`))
+})
+
+test.each([
+  ['exit', 'exit code 1', 'exec /server: exec format error', "server's processor"],
+  ['exit', 'exit code 2', '/server: line 1: \x7fELF\x02\x01@8: not found', "server's processor"],
+  ['not-listening', 'fnd cannot reach the container at 172.17.0.3', '', "Docker's bridge"],
+] as const)('the hint fits a container: %s, %s', (cause, reason, output, hint) => {
+  const failure = { cause, reason, output, runtime: containerRuntime }
+  const context = { omitted: [], volumes: [], secretAdvice: '' }
+  expect(serviceFailure('web', { ...context, failure }).hint).toContain(hint)
 })
 
 test('a missing file of the project is not taken for a refused write', () => {

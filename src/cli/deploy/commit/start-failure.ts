@@ -118,6 +118,12 @@ export const runOnceHint =
 const healthCommandHint =
   'if it starts slowly, raise --start-timeout; to turn the check off, set health_command: []'
 
+const firewallHint =
+  "let the node's firewall pass connections from the host to Docker's bridge; the server must listen on 0.0.0.0"
+
+/** Docker's init hands a program that the kernel refuses to the shell, which quotes its header. */
+const foreignProgram = /[Ee]xec format error|\bELF\b.*: not found/
+
 const tcpHint =
   'name the port that it listens on with --tcp; if it starts slowly, raise --start-timeout'
 
@@ -184,6 +190,9 @@ function hintFor(
     return `if it is a database or speaks no HTTP, pass --tcp ${exposed[0]}; ${slowHint}`
   if (runtime === containerRuntime && missingProgram.test(output)) return missingProgramHint
   if (runtime === containerRuntime) {
+    if (reason.startsWith('fnd cannot reach the container')) return firewallHint
+    if (foreignProgram.test(output))
+      return "build the image for the server's processor; a script needs a #! line"
     if (exit_code === 0) return runOnceHint
     if (/health command|HEALTHCHECK/.test(reason)) return healthCommandHint
     const exitHint = `${variablesHint(failed)}; for one of Fn's images, pass --mode function`

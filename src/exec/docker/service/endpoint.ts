@@ -63,14 +63,17 @@ export class ContainerEndpoint implements Endpoint {
 
   whyAbsent(within: string): ReturnType<Endpoint['whyAbsent']> {
     const { hostname, pid, port } = this.#ports
-    if (this.#isUnreachable) {
+    const candidates = this.#candidates()
+    // A firewall that rejects a connection looks like a closed port.
+    const isOpen = listeners(pid).some(one => !one.isLoopback && candidates.includes(one.port))
+    if (this.#isUnreachable || isOpen) {
       const reason = `fnd cannot reach the container at ${hostname}; check the node's firewall`
       return { cause: 'not-listening', reason }
     }
     const own = listeningPorts(containerPids(pid))
     if (own.length === 0)
       return { cause: 'not-listening', reason: `it did not listen on port ${port} ${within}` }
-    const local = this.#candidates().find(one => own.includes(one))
+    const local = candidates.find(one => own.includes(one))
     const reason =
       local === undefined
         ? `it listens on port ${own[0]} instead of ${port}`
