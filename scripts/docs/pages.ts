@@ -1,6 +1,7 @@
 /** The generated pages of docs/reference. The text outside their regions is written by hand. */
 import { join } from 'node:path'
 import { renderCommands } from './commands.ts'
+import { renderComposeKeys } from './compose-keys.ts'
 import { renderErrors } from './errors.ts'
 import { paragraph, type Regions } from './markdown.ts'
 import { renderMetrics } from './metrics.ts'
@@ -19,6 +20,7 @@ interface Page {
 export const pages: readonly Page[] = [
   { name: 'cli.md', source: 'src/cli', render: renderCommands },
   { name: 'function-settings.md', source: 'src/model', render: renderSettings },
+  { name: 'compose-keys.md', source: 'src/cli/compose/keys.ts', render: renderComposeKeys },
   { name: 'configuration.md', source: 'src/config/variables.ts', render: renderVariables },
   { name: 'warnings.md', source: 'src/model/warning-table.ts', render: renderWarnings },
   { name: 'errors.md', source: 'src/base/error-table.ts', render: renderErrors },

@@ -36,12 +36,38 @@ export interface EnvFiles {
   readonly paths: readonly string[]
   readonly values: Readonly<Record<string, string>>
   readonly warnings: readonly string[]
+  /** For a Compose file, whose env files have other rules. */
+  readonly texts?: readonly { readonly path: string; readonly text: string }[]
 }
 
 /** Parses a repeatable `--env-file`. Later files override earlier ones. */
 export function envFile(path: string, before?: EnvFiles): EnvFiles {
+  return withText(path, readTextFile(path), before)
+}
+
+/** Like `envFile`, but it parses the files only when their values or warnings are asked for. */
+export function lazyEnvFile(path: string, before?: EnvFiles): EnvFiles {
+  const text = readTextFile(path)
+  let parsed: EnvFiles | undefined
+  const parse = (): EnvFiles => {
+    parsed ??= withText(path, text, before)
+    return parsed
+  }
+  return {
+    paths: [...(before?.paths ?? []), path],
+    texts: [...(before?.texts ?? []), { path, text }],
+    get values() {
+      return parse().values
+    },
+    get warnings() {
+      return parse().warnings
+    },
+  }
+}
+
+function withText(path: string, text: string, before?: EnvFiles): EnvFiles {
   const warnings = [...(before?.warnings ?? [])]
-  const values = Object.fromEntries(parseEnv(path, readTextFile(path), one => warnings.push(one)))
+  const values = Object.fromEntries(parseEnv(path, text, one => warnings.push(one)))
   return {
     paths: [...(before?.paths ?? []), path],
     values: { ...before?.values, ...values },

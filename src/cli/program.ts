@@ -40,6 +40,7 @@ import { addNodes } from './cluster/nodes.ts'
 import { addRoute } from './cluster/route.ts'
 import { addStatus } from './cluster/status.ts'
 import { addWebhook } from './cluster/webhook.ts'
+import { isComposeFile } from './compose/find.ts'
 import { addAbort } from './deploy/commands/abort.ts'
 import { addDeploy, addDiff } from './deploy/commands/deploy.ts'
 import { addExport } from './deploy/commands/export.ts'
@@ -103,6 +104,9 @@ export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands
     .exitOverride()
     .hook('preAction', (_, command) => {
       checkContextUse(command)
+      // The reader of Compose files parses their env files itself.
+      if (['deploy', 'diff', 'dev'].includes(command.name()) && isComposeFile(command.args[0]))
+        return
       for (const warning of flagWarnings(command.opts())) host.terminal.note(warning)
     })
   addCommands(program)

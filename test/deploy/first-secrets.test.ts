@@ -81,7 +81,7 @@ test('a name that the project does not have is an error, and creates nothing', a
   expect(await work.fails('secrets unset typo/web A')).toStartWith('5 error: there is no app')
   expect(await work.fails('secrets set other/web A=1')).toStartWith('5 error: there is no service')
   expect(await elsewhere.fails('secrets set other/web A=1')).toEndWith(
-    'before a first deploy, set secrets in the directory of its app.yaml, or on the app\n',
+    'before a first deploy, set secrets in the directory of its app.yaml or Compose file, or on the app\n',
   )
   elsewhere.write({ 'app.yaml': 'a: 1\n---\nb: 2' })
   expect(await elsewhere.fails('secrets set other/web A=1')).toMatch(/^5 .*here cannot be read: /s)

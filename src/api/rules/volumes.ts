@@ -2,6 +2,7 @@
 
 import { shellWord } from '../../base/shell-word.ts'
 import { annotationKeyOf, functionSettings, readSettings } from '../../model/function-settings.ts'
+import { imageServiceOf } from '../../model/images/service.ts'
 import { notice } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
 import { volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
@@ -47,6 +48,8 @@ export const keptVolume: Rule = forWrittenFns(({ before, after }, { state }) => 
 
 export const diskInMemory: Rule = forWrittenFns(({ before, after: { wanted: fn } }, facts) => {
   if (fn.annotations[annotationKeyOf(functionSettings.service.diskMb)] === undefined) return []
+  // A container writes to its daemon's disk.
+  if (imageServiceOf(fn) !== undefined) return []
   const diskMbOf = (one: Fn) => readSettings(functionSettings.service, one.annotations).diskMb ?? 0
   const isUnchanged = before?.fn.memoryMb === fn.memoryMb && diskMbOf(before.fn) === diskMbOf(fn)
   if (isUnchanged || diskMbOf(fn) <= fn.memoryMb || !facts.isSandboxed()) return []

@@ -123,7 +123,7 @@ async function requireInProject(path: string, hasApp: boolean, notFound: CliErro
   if (name === undefined || (hasApp && notFound.hint?.startsWith('did you mean'))) throw notFound
   if (names === undefined || names.length === 0) {
     const advice =
-      'before a first deploy, set secrets in the directory of its app.yaml, or on the app'
+      'before a first deploy, set secrets in the directory of its app.yaml or Compose file, or on the app'
     throw withHint(`${notFound.hint}; ${advice}`)
   }
   const near = nearNames(name, names)

@@ -8,7 +8,7 @@ import {
   toApiSettings,
 } from '../../model/setting-texts.ts'
 import type { FnFields } from '../../wire/objects.ts'
-import { envFile } from '../env-file.ts'
+import { lazyEnvFile } from '../env-file.ts'
 import { overriddenKeys, spacedNameWarnings, unprotectedWarnings } from './input-warnings.ts'
 import { type FnOptions, joinValues, keyJson, keyValue } from './options.ts'
 
@@ -21,7 +21,7 @@ export function addFnOptions<C extends Command>(command: C): C {
       keyValue,
     ),
     new Option('--env-file <file>', 'set the variables of a .env file; repeatable').argParser(
-      envFile,
+      lazyEnvFile,
     ),
     new Option('--annotation <KEY=JSON>', 'set an annotation; repeatable').argParser(keyJson),
   ]

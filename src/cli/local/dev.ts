@@ -6,7 +6,9 @@ import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
 import { changeAndFollow } from '../changes.ts'
-import { prepareDeploy } from '../deploy/commands/deploy.ts'
+import { composeFilesAmong } from '../compose/find.ts'
+import { checkWithoutCompose } from '../compose/options.ts'
+import { deployComposeOnce, prepareDeploy } from '../deploy/commands/deploy.ts'
 import { namesOf } from '../deploy/flags/names.ts'
 import type { DeployOptions } from '../deploy/types.ts'
 import { deployOnChange, type Sources } from '../deploy/watch.ts'
@@ -29,9 +31,12 @@ const drainMs = 2000
 export async function dev(
   session: Session,
   path: string,
+  more: readonly string[],
   { port: givenPort, ...options }: DevOptions,
 ): Promise<void> {
   if (!existsSync(path)) throw new CliError('usage', `there is no file or directory ${path}`)
+  const files = composeFilesAmong(path, more)
+  if (files === undefined) checkWithoutCompose(session, 'dev', path, options)
   const port = givenPort ?? (isFree(portDefault) ? portDefault : 0)
   const settings = { port, data: options.data, isAnnounced: true, drainMs }
   const since = new Date()
@@ -47,7 +52,7 @@ export async function dev(
       onlyApp: () => run.onlyApp,
       signal: stopped.signal,
     })
-    const deploy = (onBuild: () => void) => run.deploy(onBuild)
+    const deploy = (onBuild: () => void) => (files ? run.deployCompose(files) : run.deploy(onBuild))
     await Promise.race([closed, deployOnChange(node.session, deploy, path, stopped.signal)])
     await closed
   })
@@ -135,6 +140,21 @@ class DevRun {
       inputs: [...sources.inputs, ...this.#envPaths.map(path => resolve(path))],
       omitted: (sources.omitted ?? []).filter(path => !envNames.includes(basename(path))),
     }
+  }
+
+  /** The files give each service its variables, and run their own Redis. */
+  async deployCompose(files: readonly string[]): Promise<Sources> {
+    const { host, flags } = this.#session
+    const session = new Session(host, { ...flags, watch: true })
+    const { stackOf } = await import('../compose/deploy.ts')
+    const { name, services, reading } = stackOf(session, files, this.#options)
+    // A file that is only half saved does not rename the app.
+    if (services.size > 0 && reading.refusals.size === 0) {
+      for (const other of this.#apps.names) if (other !== name) await this.#removeApp(other)
+      this.#apps.set(name, this.#apps.secretsOf(name))
+    }
+    const always = { trigger: true, check: true, watch: true, prune: true, force: true }
+    return deployComposeOnce(session, files, { ...this.#options, ...always })
   }
 
   #readEnv(): EnvFiles {

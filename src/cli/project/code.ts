@@ -20,7 +20,7 @@ import {
   storedBuildOf,
 } from '../deploy/build/dockerfile.ts'
 import { type ImagePlan, planImage } from '../deploy/build/image-mode.ts'
-import { findLocalImage } from '../deploy/build/local-docker.ts'
+import { findLocalImage, reuseBuild } from '../deploy/build/local-docker.ts'
 import { buildProject, packageOf } from '../deploy/build/scripts.ts'
 import { buildFlagIn } from '../deploy/flags/code-options.ts'
 import { digestKey } from '../deploy/plan/conflicts.ts'
@@ -59,6 +59,8 @@ export interface CodeJob {
   readonly config: Readonly<Record<string, string>>
   /** The names of the scheduled commands that earlier services of the project have declared. */
   readonly claimedCommands: Set<string>
+  /** The images that this deploy has built for several services, by the name of the build. */
+  readonly builtIds: Map<string, string>
 }
 
 interface FnCode extends Pick<BuiltFn, 'code' | 'annotations'> {
@@ -76,8 +78,9 @@ export async function buildFn(job: CodeJob): Promise<BuiltFn> {
     resolve(file),
     ...(content ? watchedFiles(content) : (mountedFiles?.inputs ?? [])),
   ]
-  // Build commands may read any file.
-  const inputDir = content?.inputDir ?? (fields.build?.length ? resolve(dir) : undefined)
+  // A build may read any file.
+  const inputDir =
+    content?.inputDir ?? (fields.build?.length || job.fn.build ? resolve(dir) : undefined)
   const tree = inputDir !== undefined && { inputDir, omitted: content?.omitted ?? [] }
   const obstacle = fields.schedules && `${file} lists its schedules`
   const declared = content?.schedules ?? (contextDir ? ofAppJson({ dir: contextDir }) : [])
@@ -118,6 +121,14 @@ async function buildCode(job: CodeJob): Promise<FnCode> {
   if (image !== undefined) {
     warnOfUnbuilt(job)
     return fromImage(job, image)
+  }
+  if (fn.build !== undefined) {
+    const inContext = { ...fn, dir: resolve(fn.dir, fn.fields.code ?? '.') }
+    const { code, annotations } = await fromDockerfile(
+      { ...job, fn: inContext },
+      fn.fields.dockerfile,
+    )
+    return { code, annotations }
   }
   const built = needsImage(fn, options) ? fn : await withDockerfile(job)
   if (built !== undefined) return fromDockerfile({ ...job, fn: built }, fn.fields.dockerfile)
@@ -174,9 +185,10 @@ function needsImage({ dir, fields }: ProjectFn, options: ProjectOptions): boolea
 async function fromDockerfile(job: CodeJob, named: string | undefined): Promise<FnCode> {
   const { fn, options, session } = job
   const hasFnName = fn.fields.dockerfile === undefined || options.push
+  const name = fn.build?.name ?? fn.name
   const image = hasFnName
-    ? imageNameOf(fn, options.registry ?? session.host.env.FN_REGISTRY)
-    : builtImageName(job.appName, fn.name)
+    ? imageNameOf({ ...fn, name }, options.registry ?? session.host.env.FN_REGISTRY)
+    : builtImageName(job.appName, name)
   const inputs = projectBuildInputs(fn, options, session.host.env)
   const file = fn.fields.dockerfile === named ? undefined : fn.fields.dockerfile
   const source = {
@@ -186,11 +198,15 @@ async function fromDockerfile(job: CodeJob, named: string | undefined): Promise<
   let buildName: string | undefined
   if (options.isDry && inputs.secrets.length > 0)
     session.terminal.note(`${fn.name}: its build secrets are not compared, because none is stored`)
-  if (!options.isDry) {
+  const builtId = job.builtIds.get(name)
+  if (builtId !== undefined) buildName = await reuseBuild(builtId)
+  else if (!options.isDry) {
     // A registry decides who gets a pushed image, and several apps may follow an unpinned tag.
     const owner = options.push || fn.fields.pin === false ? '' : job.appName
     const build = { ...inputs, image, owner, isPushed: options.push === true }
     buildName = await buildImage(session, fn, build, storedBuildOf(job.existing, job.config))
+    const built = fn.build && (await findLocalImage(buildName))
+    if (built) job.builtIds.set(name, built.id)
   }
   // Never pull an image that was not pushed: a registry may have another one of the same name.
   const { code, annotations } = await fromImage(job, image, options.push ? 'always' : 'never')
@@ -208,7 +224,8 @@ async function fromImage(job: CodeJob, image: string, pull?: string): Promise<Fn
     return { code, annotations: { [digestKey]: '' } }
   if (options.isDry) return { code, annotations: {} }
   // Only a build passes `pull`, and its result is always meant to run.
-  const current = currentPinOf(job.existing.fn, image, pull === undefined && !options.updateImages)
+  const keepsDatabases = pull === undefined && !options.updateImages && !fn.followsTag
+  const current = currentPinOf(job.existing.fn, image, keepsDatabases)
   const transfer = { pull: pull ?? policy, isBuilt: pull === 'never', current }
   // The transfer decides the digest.
   return { code: { ...code, transfer }, annotations: { [digestKey]: undefined } }

@@ -34,9 +34,18 @@ export async function deployProjects(
   const projects = dirs.map(dir => loadProject(dir, options, warn))
   checkUse(projects, options)
   const reword = (text: string) => inFieldWords(text, session.host.argv)
+  return withRewording(session, reword, () => deployLoaded(session, projects, options))
+}
+
+/** Passes the notes and the error of `run` through `reword`. */
+export async function withRewording<T>(
+  session: Session,
+  reword: (text: string) => string,
+  run: () => Promise<T>,
+): Promise<T> {
   using _ = session.terminal.rewordNotes(reword)
   try {
-    return await deployLoaded(session, projects, options)
+    return await run()
   } catch (error) {
     if (!(error instanceof CliError)) throw error
     // Later lines of a message may be a program's output.
@@ -46,7 +55,7 @@ export async function deployProjects(
 }
 
 /** What `--json` reports of the functions that are removed. */
-interface Removals {
+export interface Removals {
   readonly queues: WireBacklog[]
   readonly left_behind: LeftBehind[]
 }
@@ -56,13 +65,9 @@ async function deployLoaded(
   projects: readonly Project[],
   options: ProjectOptions,
 ) {
-  const warn = (text: string) => session.terminal.note(text)
-  for (const fn of projects.flatMap(one => one.fns)) warnOfPaths(fn, warn)
   const removals: Removals = { queues: [], left_behind: [] }
   const targets: Target[] = []
   for (const project of projects) targets.push(await targetOf(session, project, options, removals))
-  for (const { name, fields } of projects)
-    if (fields.redis === false) await confirmLossOfKeys(session, name, options)
   const { fns, ...all } = await deploy(session, targets, options)
   // With a single function, the document also has the fields that the deploy of a file prints.
   const document = {
@@ -77,7 +82,7 @@ async function deployLoaded(
 }
 
 /** Its report adds to `removals`. */
-async function targetOf(
+export async function targetOf(
   session: Session,
   project: Project,
   options: ProjectOptions,
@@ -86,6 +91,7 @@ async function targetOf(
   const { client, terminal, host } = session
   const { prune, isDry } = options
   const variables = { ...host.env, ...options.envFile?.values }
+  for (const fn of project.fns) warnOfPaths(fn, text => terminal.note(text))
   // With --no-trigger, it is no mistake that a path or a host is ignored.
   const routed = project.fns.map(one => withFlags(one, { ...options, trigger: true }))
   for (const text of projectWarnings({ ...project, fns: routed }, variables)) terminal.note(text)
@@ -93,7 +99,8 @@ async function targetOf(
   const storedApp = await findApp(client, app.name)
   const storedFns = storedApp === undefined ? [] : await listFns(client, storedApp.id)
   await checkStage(session, project, { app: storedApp, fns: storedFns }, options)
-  const claimedCommands = new Set<string>()
+  if (app.redis === false) await confirmLossOfKeys(session, app.name, options)
+  const shared = { claimedCommands: new Set<string>(), builtIds: new Map<string, string>() }
   const fns = project.fns.map(given => {
     const fn = withFlags(given, options)
     const { name, annotations, ...fields } = fnRequest(fn, fnFieldsFrom(options), variables)
@@ -102,10 +109,11 @@ async function targetOf(
     const build = async (): Promise<BuiltFn> => {
       const path = resolve(fn.dir, fn.fields.code ?? '.')
       const target = { app: app.name, name, config, file: project.file }
-      // The packages in the directory are not those of a ready image.
-      if (app.redis === undefined && !isDry && !fn.fields.image)
+      // A ready image has other packages than the directory, and a Compose file its own Redis.
+      if (app.redis === undefined && !isDry && !fn.fields.image && !fn.build)
         await hintAtRedis(session, target, existing, path)
       return buildFn({
+        ...shared,
         session,
         options,
         appName: app.name,
@@ -113,7 +121,6 @@ async function targetOf(
         annotations,
         existing,
         config,
-        claimedCommands,
       })
     }
     return { name, isLabelled: true, build, fields }

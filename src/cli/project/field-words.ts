@@ -43,28 +43,39 @@ const advice = new RegExp(
   'g',
 )
 
+/** Writes a field of app.yaml as the user's file has it. */
+export type FieldWriter = (field: string, value?: string) => string
+
+const writeField: FieldWriter = (field, value) =>
+  value === undefined ? field : `${field}: ${value}`
+
 /** `given` are the arguments of the command. A flag among them overrides the file, and so stays. */
-export function inFieldWords(text: string, given: readonly string[] = []): string {
+export function inFieldWords(
+  text: string,
+  given: readonly string[] = [],
+  write = writeField,
+): string {
   // Indented lines are the output of the user's programs.
-  return text.replace(/^\S.*/gm, line => rewordLine(line, given))
+  return text.replace(/^\S.*/gm, line => rewordLine(line, given, write))
 }
 
-function rewordLine(line: string, given: readonly string[]): string {
+function rewordLine(line: string, given: readonly string[], write: FieldWriter): string {
   return line.replace(advice, (found, before: string | undefined, flags: string, name: string) => {
     const isOff = name.startsWith('no-') && switches.includes(name.slice(3))
     const field = fields.get(isOff ? name.slice(3) : name)
     if (field === undefined || given.some(word => word.split('=')[0] === `--${name}`)) return found
     const values = [...flags.matchAll(new RegExp(flag, 'g'))].flatMap(match => match[2] ?? [])
-    const written = isOff ? `${field}: false` : writtenField(field, values)
-    if (before === undefined) return written ?? `the field ${field}`
+    const text = isOff ? 'false' : valueText(field, values)
+    const written = `${text === undefined && before !== 'its' ? 'the field ' : ''}${write(field, text)}`
+    if (before === undefined) return written
     const verb = /^(?:pass|fnd )/.test(before) ? 'set' : before
-    return `${verb} ${written ?? (before === 'its' ? field : `the field ${field}`)}`
+    return `${verb} ${written}`
   })
 }
 
-function writtenField(field: string, values: readonly string[]): string | undefined {
+function valueText(field: string, values: readonly string[]): string | undefined {
   const [first] = values
-  if (first === undefined) return switches.includes(field) ? `${field}: true` : undefined
-  if (!listFields.includes(field)) return `${field}: ${first}`
-  return `${field}: [${values.filter(one => one !== "''").join(', ')}]`
+  if (first === undefined) return switches.includes(field) ? 'true' : undefined
+  if (!listFields.includes(field)) return first
+  return `[${values.filter(one => one !== "''").join(', ')}]`
 }

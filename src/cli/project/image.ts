@@ -27,6 +27,7 @@ export function imageNameOf({ name, fields }: ProjectFn, registry: string | unde
 }
 
 function recipeOf(fn: ProjectFn): string | undefined {
+  if (fn.build !== undefined) return fn.build.recipe
   const has = (name: string) => existsSync(join(fn.dir, name))
   return fn.fields.dockerfile !== undefined || has('Dockerfile') ? undefined : dockerfileOf(fn, has)
 }

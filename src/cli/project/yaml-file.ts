@@ -38,11 +38,25 @@ interface Extent {
   readonly depth: number
 }
 
+/** What differs between the formats that are written in YAML. */
+interface Dialect {
+  /** Those that it has besides the standard ones. */
+  readonly tags: readonly string[]
+  readonly secondDocumentFix: string
+}
+
+const projectDialect: Dialect = {
+  tags: [],
+  secondDocumentFix:
+    'remove the ---, or list several entries under services: or functions: in app.yaml',
+}
+
 export class YamlFile {
   readonly path: string
   readonly root: unknown
   readonly #text: string
   readonly #warn: (text: string) => void
+  readonly #dialect: Dialect
   readonly #lines = new LineCounter()
   readonly #anchors = new Map<string, Node>()
   readonly #extents = new Map<Node, Extent>()
@@ -50,8 +64,9 @@ export class YamlFile {
   #aliasSize = 0
 
   /** Throws `CliError`. */
-  constructor(path: string, text: string, warn: (text: string) => void) {
+  constructor(path: string, text: string, warn: (text: string) => void, dialect = projectDialect) {
     this.path = path
+    this.#dialect = dialect
     // The library does not take a lone carriage return for a line break.
     this.#text = text.replace(/\r(?!\n)/g, '\n')
     this.#warn = warn
@@ -62,9 +77,7 @@ export class YamlFile {
     if (error !== undefined) this.#explain(error)
     const [first, second] = documents.filter(({ contents }) => !isBlank(contents))
     if (second !== undefined) {
-      const fix =
-        'remove the ---, or list several entries under services: or functions: in app.yaml'
-      this.fail(second.range[0], `a second YAML document begins here; ${fix}`)
+      this.fail(second.range[0], `a second YAML document begins here; ${dialect.secondDocumentFix}`)
     }
     this.root = first?.contents ?? null
     this.#check(this.root, 0)
@@ -117,7 +130,11 @@ export class YamlFile {
     if (!isNode(node)) return { size: 0, depth: 0 }
     if (level > depthMax) this.fail(node, reasons.depth)
     if (isAlias(node)) return this.#checkAlias(node, level)
-    if (node.tag !== undefined && !standardTag.test(node.tag)) {
+    if (
+      node.tag !== undefined &&
+      !standardTag.test(node.tag) &&
+      !this.#dialect.tags.includes(node.tag)
+    ) {
       // The tag is not shown, since it may be a password that begins with `!`.
       const fix = 'put a value that begins with ! in quotes, and set secrets with: fnd secrets set'
       this.fail(node, `fnd does not read YAML tags such as !secret or !Ref; ${fix}`)

@@ -97,6 +97,13 @@ export async function buildForServer(
   return ownName
 }
 
+/** Returns what `buildForServer` does, for an image that this deploy has built already. */
+export async function reuseBuild(id: string): Promise<string> {
+  const ownName = newBuildName()
+  await runTool([requireTool(), 'tag', id, ownName], '.')
+  return ownName
+}
+
 /** The image then stays only if it has another name. */
 export function releaseBuild(ownName: string): Promise<void> {
   return removeBuildName(requireTool(), ownName)

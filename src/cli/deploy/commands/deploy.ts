@@ -1,6 +1,8 @@
 import { CliError } from '../../../base/cli-error.ts'
 import { configOf } from '../../../bundler/content.ts'
 import { gitCommitOf } from '../../access/git-commit.ts'
+import { composeFilesAmong } from '../../compose/find.ts'
+import { addComposeOptions, checkWithoutCompose } from '../../compose/options.ts'
 import { yesOption } from '../../confirm.ts'
 import { addFnOptions } from '../../flags/function-options.ts'
 import { noWaitOption } from '../../flags/options.ts'
@@ -33,10 +35,12 @@ export function addDeploy(program: CliCommand): void {
       '--stage',
       '--watch',
     )
-    .description('deploy a function, a web service, a static site, an image or a project')
+    .description(
+      'deploy a function, a web service, a static site, an image, a project or Compose files',
+    )
     .argument(
       '[file-or-dir]',
-      'TypeScript or JavaScript code, a directory with a start command, a Dockerfile or an index.html, a project, or with --exec an executable (default: the project in this directory)',
+      'TypeScript or JavaScript code, a directory with a start command, a Dockerfile or an index.html, a project, a Compose file, or with --exec an executable (default: the project in this directory)',
     )
     .option('--image <reference>', 'deploy this Docker image, pinned to its current digest')
     .option('--dockerfile [file]', "build the directory's Dockerfile, and deploy the image")
@@ -69,6 +73,7 @@ export function addDeploy(program: CliCommand): void {
     .example('fnd deploy --watch hello.ts', 'redeploy on every save')
     .example('fnd deploy --image registry.example/pay:3 --app shop', 'a container, as shop/pay')
     .example('fnd deploy --stage production --prune', 'the project in this directory')
+    .example('fnd deploy compose.yaml fnd.yaml', 'a Compose file, and one that overrides it')
     .run(deployAny)
 }
 
@@ -77,7 +82,10 @@ export function addDiff(program: CliCommand): void {
     .command('diff')
     .commonOptions('--app', '--stage', '--prune', '--exit-code')
     .description('show what deploying a project would change')
-    .argument('[dir]', 'directory with app.yaml or func.yaml (default: this directory)')
+    .argument(
+      '[file-or-dir]',
+      'directory with app.yaml or func.yaml, or a Compose file (default: this directory)',
+    )
     .option('--app <app>', 'app name (default: from app.yaml)')
     .option('--exit-code', 'exit with 1 if there are changes')
   addFnOptions(addProjectOptions(command))
@@ -86,24 +94,30 @@ export function addDiff(program: CliCommand): void {
       async (
         session,
         path: string | undefined,
+        more: readonly string[],
         options: DeployOptions & { exitCode?: boolean },
       ) => {
-        const dirs = await projectsAt(path)
-        if (dirs.length === 0)
-          throw new CliError('usage', `${path ?? 'this directory'} has no app.yaml or func.yaml`)
-        const { deployProjects } = await import('../../project/deploy.ts')
-        const { changes } = await deployProjects(session, dirs, {
-          ...withServerChecks(session.client, options),
-          isDry: true,
-        })
+        const files = composeFilesAmong(path, more)
+        const dry = { ...withServerChecks(session.client, options), isDry: true }
+        const { changes } = files
+          ? await (await import('../../compose/deploy.ts')).deployCompose(session, files, dry)
+          : await diffProjects(session, path, dry)
         if (options.exitCode && changes.some(({ action }) => action !== 'keep'))
           throw new CliError('failed', 'the server differs from the files')
       },
     )
 }
 
+async function diffProjects(session: Session, path: string | undefined, options: DeployOptions) {
+  checkWithoutCompose(session, 'diff', path, options)
+  const dirs = await projectsAt(path)
+  if (dirs.length === 0)
+    throw new CliError('usage', `${path ?? 'this directory'} has no app.yaml or func.yaml`)
+  return (await import('../../project/deploy.ts')).deployProjects(session, dirs, options)
+}
+
 function addProjectOptions(command: CliCommand): CliCommand {
-  return addBuildOptions(command)
+  return addComposeOptions(addBuildOptions(command))
     .option('--stage <name>', 'use this stage of the project')
     .option('--prune', 'remove everything that the project does not mention')
     .option('--registry <prefix>', 'prefix for the names of built images (env: FN_REGISTRY)')
@@ -118,15 +132,34 @@ async function projectsAt(path: string | undefined): Promise<readonly string[]> 
 async function deployAny(
   session: Session,
   path: string | undefined,
-  options: DeployOptions,
+  more: readonly string[],
+  flags: DeployOptions,
 ): Promise<void> {
-  const { deploy } = await prepareDeploy(session, path, { ...options, expectation: 'running' })
+  const options: DeployOptions = { ...flags, expectation: 'running' }
+  const files = composeFilesAmong(path, more)
+  if (files === undefined) checkWithoutCompose(session, 'deploy', path, options)
+  const deploy = files
+    ? () => deployComposeOnce(session, files, options)
+    : (await prepareDeploy(session, path, options)).deploy
   if (options.watch !== true) {
     await deploy()
     return
   }
   const { deployOnChange } = await import('../watch.ts')
   await deployOnChange(session, deploy, path ?? '.')
+}
+
+export async function deployComposeOnce(
+  session: Session,
+  files: readonly string[],
+  options: DeployOptions,
+): Promise<Sources> {
+  const [first = '.'] = files
+  session.client.deployStartedMs = performance.now()
+  session.client.commit = await gitCommitOf(first, session.host.env)
+  const { deployCompose } = await import('../../compose/deploy.ts')
+  const { sources } = await deployCompose(session, files, options)
+  return (await import('../watch.ts')).mergeSources(first, sources)
 }
 
 export interface PreparedDeploy {

@@ -1,0 +1,134 @@
+/** `fnd deploy`, `fnd diff` and `fnd dev` for Compose files. */
+
+import { CliError } from '../../base/cli-error.ts'
+import { functionSettings } from '../../model/function-settings.ts'
+import type { ProjectChange } from '../../wire/deploys.ts'
+import { hasCommandVersion } from '../deploy/old-servers/features.ts'
+import { deploy } from '../deploy/pipeline.ts'
+import { warnOfCertificates } from '../deploy/report/certificates.ts'
+import type { DeployOptions, Target } from '../deploy/types.ts'
+import { fnFieldsFrom } from '../flags/function-options.ts'
+import { printable } from '../output/terminal-text.ts'
+import type { ProjectOptions } from '../project/code.ts'
+import { type Removals, targetOf, withRewording } from '../project/deploy.ts'
+import { inFieldWords } from '../project/field-words.ts'
+import { withRenameHint } from '../project/left-behind.ts'
+import type { Project } from '../project/load.ts'
+import { tooOldError } from '../provenance.ts'
+import type { Session } from '../session.ts'
+import { localDisk } from './disk.ts'
+import { checkAgainstDeployed, type Deployment, fetchDeployment } from './history.ts'
+import type { ComposeFlags } from './options.ts'
+import { anyOf } from './patterns.ts'
+import { projectOf, refusalOf } from './project.ts'
+import { describePlannedPublic, describePublic, fetchPublic } from './public.ts'
+import { readStack, type Stack } from './spec/stack.ts'
+import { writeComposeKey } from './words.ts'
+
+export function stackOf(
+  { host }: Session,
+  paths: readonly string[],
+  { app, profile, envFile }: ComposeFlags & Pick<DeployOptions, 'app' | 'envFile'>,
+): Stack {
+  const { env } = host
+  return readStack({
+    paths,
+    disk: localDisk(),
+    env,
+    envFiles: envFile?.texts,
+    profiles: profile,
+    app,
+  })
+}
+
+export async function deployCompose(
+  session: Session,
+  paths: readonly string[],
+  flags: ProjectOptions,
+) {
+  const { client, terminal, host } = session
+  // Here an env file only fills in the Compose files, and is not config of every service.
+  const { envFile: _, ...options } = flags
+  checkFlags(options)
+  const stack = stackOf(session, paths, flags)
+  const deployed = await fetchDeployment(client, stack.name)
+  const project = projectOf(stack, deployed)
+  checkAgainstDeployed(stack, project, deployed)
+  const refusal = refusalOf(stack)
+  for (const note of stack.reading.notes)
+    if (refusal === undefined || note.startsWith('warning:')) terminal.note(printable(note))
+  if (refusal !== undefined) throw refusal
+  if (!(await hasCommandVersion(client, functionSettings.service.opensAnyPort.since)))
+    throw tooOldError(client.url, 'for Compose files')
+  const reword = (text: string): string => inFieldWords(text, host.argv, writeComposeKey)
+  const { fns, ...result } = await withRewording(session, reword, () =>
+    deployProject(session, project, deployed, options),
+  )
+  await warnOfCertificates(session, result.functions)
+  const open = options.isDry ? undefined : await fetchPublic(client, project.name)
+  if (session.isJson) {
+    await terminal.line(JSON.stringify({ ...result, public: open }, null, options.watch ? 0 : 2))
+  } else {
+    const lines = open
+      ? describePublic(project, result.functions, open)
+      : describePlannedPublic(project)
+    await terminal.line(lines.map(reword).map(printable).join('\n'))
+  }
+  const sources = [{ inputs: [...stack.reading.inputs], files: [] }, ...fns.map(one => one.sources)]
+  return { ...result, sources }
+}
+
+/**
+ * The files say everything about their services, so these are always pruned: a service whose
+ * `ports` are gone must lose its address. Only `--prune` extends that to the rest of the app.
+ */
+async function deployProject(
+  session: Session,
+  project: Project,
+  { fns: stored }: Deployment,
+  flags: ProjectOptions,
+) {
+  const isWhole = flags.prune === true
+  const options = { ...flags, prune: true }
+  const removals: Removals = { queues: [], left_behind: [] }
+  const own = await targetOf(session, { ...project, isWhole }, options, removals)
+  const orphans = stored
+    .filter(({ name }) => !isWhole && !project.fns.some(one => one.name === name))
+    .map(({ name }) => `${project.name}/${name}`)
+  const kept = orphans.map(
+    (name): ProjectChange => ({ action: 'keep', kind: 'function', name, details: [] }),
+  )
+  const target: Target = {
+    ...own,
+    explain: error => withRenameHint(error, orphans),
+    report: async () => undefined,
+  }
+  const { changes, ...rest } = await deploy(session, [target], options)
+  const result = { ...rest, changes: [...changes, ...kept] }
+  // The list of what is public takes the place of the addresses.
+  await own.report?.({ ...result, functions: [] })
+  return { ...result, ...removals }
+}
+
+const foreignFlags = anyOf(`
+  image exec entry name path host shareHost redirectWww start mode stage dockerfile include
+  exclude override`)
+
+/** A flag would apply to every service, and the next deploy would undo it. */
+function checkFlags(options: ProjectOptions): void {
+  const { annotations = {}, ...fields } = fnFieldsFrom(options)
+  const [given] = [
+    ...Object.keys(options).filter(one => foreignFlags.test(one)),
+    ...Object.keys({ ...fields, ...annotations }),
+  ]
+  if (given === undefined) return
+  const field = given
+    .replace('fnd.io/', '')
+    .replace(/-|(?=[A-Z])/g, '_')
+    .toLowerCase()
+  throw new CliError('usage', `a flag cannot set ${field} for the services of a Compose file`, {
+    hint: ['stage', 'name'].includes(field)
+      ? 'name a second file with the differences, and choose the app with --app'
+      : `set ${writeComposeKey(field)} in the service, if need be in a second file`,
+  })
+}

@@ -1,0 +1,33 @@
+/** Recognizes Compose files by their names. */
+import { readdirSync, statSync } from 'node:fs'
+import { basename, join } from 'node:path'
+import { CliError } from '../../base/cli-error.ts'
+
+/** Any YAML file that a command names is one, unless it is a project file. */
+export function isComposeFile(path: string | undefined): boolean {
+  if (path === undefined || !/^(?!(?:app|func)\.ya?ml$).*\.ya?ml$/i.test(basename(path)))
+    return false
+  return statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true
+}
+
+/** Returns the arguments of a command if they are Compose files, which alone can be several. */
+export function composeFilesAmong(
+  path: string | undefined,
+  more: readonly string[],
+): string[] | undefined {
+  if (path !== undefined && isComposeFile(path) && more.every(isComposeFile)) return [path, ...more]
+  if (more.length === 0) return undefined
+  throw new CliError('usage', `too many arguments: ${more.join(' ')}`, {
+    hint: 'name one file or directory, or several Compose files',
+  })
+}
+
+/** Those with a usual name. The first is the one that Compose would choose, if there is one. */
+export function composeFilesIn(dir: string): string[] {
+  if (!statSync(dir, { throwIfNoEntry: false })?.isDirectory()) return []
+  const rank = (name: string): number => (/compose\.ya?ml$/.test(name) ? 0 : 1)
+  return readdirSync(dir)
+    .filter(name => /^(?:docker-)?compose(?:[.-][\w.-]+)?\.ya?ml$/.test(name))
+    .sort((a, b) => rank(a) - rank(b) || (a < b ? -1 : 1))
+    .map(name => join(dir, name))
+}

@@ -1,0 +1,51 @@
+/** What earlier deploys have left on the server, so that no mount changes its meaning silently. */
+import { namedMounts } from '../../model/container-setting-types.ts'
+import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
+import { volumesSetting } from '../../model/volume-settings.ts'
+import type { WireFn } from '../../wire/objects.ts'
+import type { FndClient } from '../client.ts'
+import { findApp, listFns } from '../objects.ts'
+import type { Project } from '../project/load.ts'
+import { uploadsKey } from './project.ts'
+import type { Stack } from './spec/stack.ts'
+import type { MountHistory } from './translate/mounts.ts'
+
+export interface Deployment extends MountHistory {
+  readonly fns: readonly WireFn[]
+}
+
+const mountsIn = (stored: unknown) => namedMounts.read(String(stored ?? '')) ?? []
+const mountsOf = (fn: WireFn) =>
+  mountsIn(fn.annotations?.[annotationKeyOf(functionSettings.volume.namedMounts)])
+
+export async function fetchDeployment(client: FndClient, name: string): Promise<Deployment> {
+  const app = name === '' ? undefined : await findApp(client, name)
+  const fns = app === undefined ? [] : await listFns(client, app.id)
+  return {
+    fns,
+    volumes: new Set(fns.flatMap(mountsOf).map(one => one.name)),
+    uploads: new Set(fns.flatMap(fn => String(fn.annotations?.[uploadsKey] ?? '').split(','))),
+  }
+}
+
+/** Adds to the stack's notes and refusals. */
+export function checkAgainstDeployed(stack: Stack, project: Project, { fns }: Deployment): void {
+  for (const { name, fields } of project.fns) {
+    const [stored, service] = [fns.find(one => one.name === name), stack.services.get(name)]
+    if (stored === undefined || service === undefined) continue
+    const paths = stored.annotations?.[volumesSetting]
+    if (paths) {
+      service.refuse(
+        `would replace ${project.name}/${name}, which was not deployed from a Compose file, and ` +
+          `start without its data in ${paths}; choose another --app, and copy the data there`,
+      )
+    }
+    for (const { name: volume, target } of mountsIn(fields.named_volumes)) {
+      const former = mountsOf(stored).find(one => one.target === target)?.name ?? volume
+      if (former !== volume)
+        service.warn(
+          `now has the volume ${volume} at ${target}; its data so far stays in ${former}`,
+        )
+    }
+  }
+}

@@ -1,0 +1,105 @@
+/** Decides whether a service is public, and at which port. Pure. */
+import { anyOf } from '../patterns.ts'
+import type { Value } from '../spec/value.ts'
+import type { Fields } from './settings.ts'
+
+/** Some of them speak HTTP, and often without a password, so a start could not tell. */
+const databaseImage = anyOf(`
+  postgres(ql)? postgis pgvector timescaledb(-ha)? pgbouncer mysql(-server)? mariadb
+  percona(-server)? mongo(db)? redis(mod|-stack(-server)?)? valkey keydb dragonfly memcached
+  elasticsearch opensearch solr meilisearch typesense qdrant weaviate chroma
+  clickhouse(-server)? couchdb influxdb questdb neo4j arangodb surrealdb rethinkdb cassandra
+  scylla cockroach etcd zookeeper (cp-)?kafka rabbitmq nats`)
+const databasePorts = [
+  1433, 1521, 2181, 2379, 3306, 5432, 5984, 6379, 6432, 7687, 9042, 9200, 9300, 11_211, 26_257,
+  27_017, 33_060,
+]
+/** FTP, SSH, mail, DNS, LDAP and message brokers. */
+const otherProtocolPorts = [
+  21, 22, 25, 53, 110, 143, 389, 465, 587, 636, 993, 995, 1025, 1883, 2222, 4222, 5672, 8883, 9092,
+]
+/** Node's debugger speaks HTTP, and runs any code that it is sent. */
+const debuggerPorts = [9229, 9230]
+const tlsPorts = [443]
+const usualWebPorts = [80, 8080, 8000, 3000]
+
+const tlsImage = anyOf(`
+  traefik caddy-docker-proxy nginx-proxy(-manager)? acme-companion https-portal swag certbot`)
+
+function imageNameOf(service: Value): string {
+  return (service.textOf('image') ?? '').replace(/^.*\//, '').replace(/[:@].*/, '')
+}
+
+interface Published {
+  readonly port: number
+  readonly label: string
+  /** It is bound to one address of the host, such as 127.0.0.1. */
+  readonly isLocal: boolean
+  readonly whyPrivate: string | undefined
+}
+
+function publishedOf(service: Value, item: Value): Published | undefined {
+  const target = item.textOf('target') ?? ''
+  const port = Number(/^(\d+)(?:-\d+)?$/.exec(target)?.[1])
+  if (!(port >= 1 && port <= 65_535)) return item.refuse('needs a port from 1 to 65535')
+  const protocol = item.textOf('protocol') ?? 'tcp'
+  const isDatabase = databaseImage.test(imageNameOf(service)) || databasePorts.includes(port)
+  const reasons = [
+    protocol !== 'tcp' && 'fnd carries only TCP, also between services',
+    isDatabase && 'it belongs to a database',
+    otherProtocolPorts.includes(port) && 'it does not speak HTTP',
+    debuggerPorts.includes(port) && 'it belongs to a debugger',
+    tlsPorts.includes(port) && 'fnd ends TLS itself',
+    target.includes('-') && 'it is a range; choose one with x-fnd.port',
+  ]
+  return {
+    port,
+    label: protocol === 'tcp' ? target : `${target}/${protocol}`,
+    isLocal: !['0.0.0.0', '::'].includes(item.textOf('host_ip') ?? '::'),
+    whyPrivate: reasons.find(Boolean) || undefined,
+  }
+}
+
+/** `own` has the fields under `x-fnd`. */
+export function publicFields(name: string, service: Value, own: Fields): Fields {
+  const { notes } = service.origin.scope.reading
+  const all = service.itemsOf('ports').flatMap(item => publishedOf(service, item) ?? [])
+  const hasHost = Boolean(own.host?.some(Boolean) || own.triggers?.some(one => one.host?.length))
+  const open = all.filter(one => hasHost || !one.isLocal)
+  const web = open.filter(one => one.whyPrivate === undefined)
+  const usable = web.filter(one => !one.isLocal || web.every(it => it.isLocal)).map(one => one.port)
+  const chosen = own.port || (usable.find(one => usualWebPorts.includes(one)) ?? usable[0])
+  const port = hasHost || open.length > 0 ? chosen : undefined
+  for (const one of all.filter(({ label }) => label !== String(port))) {
+    const otherwise = open.includes(one)
+      ? `a service has one public port, here ${port}; x-fnd.port chooses another`
+      : 'it is bound to one address of the host; x-fnd.host makes it public'
+    notes.add(`${name}: port ${one.label} stays private, because ${one.whyPrivate ?? otherwise}`)
+  }
+  if (port !== undefined) return { port }
+  if (hasHost || own.port || own.path || own.triggers?.length) {
+    const fix = 'to make it public, list a web port in ports, or set both host and port here'
+    service.get('x-fnd')?.warn(`gives the service no address, because it is private; ${fix}`)
+  }
+  return {
+    port: undefined,
+    host: undefined,
+    path: undefined,
+    redirect_www: undefined,
+    triggers: [],
+  }
+}
+
+/** Undefined unless the service looks like a proxy that ends TLS, or gets certificates for one. */
+export function proxyAdvice(name: string, service: Value): string | undefined {
+  const endsTls = service
+    .itemsOf('ports')
+    .some(one => [one.textOf('target'), one.textOf('published')].includes('443'))
+  if (!endsTls && !tlsImage.test(imageNameOf(service))) return undefined
+  return (
+    `warning: ${name} seems to provide HTTPS, which fnd does itself. If it is only a proxy for ` +
+    `that, remove it, or write "${name}: !reset null" in a second file, and give the service ` +
+    'behind it "x-fnd: {host: example.com, port: <its port>}". If it stays, it must serve plain ' +
+    'HTTP without a redirect to HTTPS'
+  )
+}

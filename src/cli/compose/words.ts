@@ -1,0 +1,38 @@
+/** Puts advice into the words of a Compose file. Pure. */
+import type { FieldWriter } from '../project/field-words.ts'
+
+/** The fields of app.yaml that a key of Compose sets, and that `x-fnd` therefore lacks. */
+const fieldsByKey = {
+  environment: 'config expects',
+  image: 'image',
+  build: 'build code dockerfile target build_args build_secrets',
+  command: 'start cmd args',
+  entrypoint: 'entrypoint service_entrypoint entrypoint_args',
+  volumes: 'volumes named_volumes files',
+  secrets: 'secret_files',
+  depends_on: 'depends_on',
+}
+
+/** These can be set in both ways. */
+const preferredKeys: Readonly<Record<string, string>> = {
+  memory: 'mem_limit',
+  stop_timeout: 'stop_grace_period',
+  instances: 'deploy.replicas',
+  ...Object.fromEntries(
+    'cpus init user working_dir stop_signal tmpfs'.split(' ').map(one => [one, one]),
+  ),
+}
+
+export function composeKeyOf(field: string): string | undefined {
+  return Object.entries(fieldsByKey).find(([, all]) => all.split(' ').includes(field))?.[0]
+}
+
+const units: Readonly<Record<string, string>> = { memory: 'm', stop_timeout: 's' }
+
+export const writeComposeKey: FieldWriter = (field, value) => {
+  const key = composeKeyOf(field) ?? preferredKeys[field] ?? `x-fnd.${field}`
+  if (value === undefined) return key
+  if (field === 'config') return `${key}: [${value}]`
+  if (key === 'entrypoint' && value === 'none') return `${key}: []`
+  return `${key}: ${value}${/^\d+$/.test(value) ? (units[field] ?? '') : ''}`
+}
