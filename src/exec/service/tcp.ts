@@ -22,7 +22,7 @@ export interface InstanceOptions extends WebOptions {
 export interface StartChecks {
   readonly wait: StartWait
   readonly health?: Health | undefined
-  /** Whether the instance before it spoke HTTP on the same port; undefined if that is unknown. */
+  /** Whether the instance before it served visitors; undefined if that is unknown. */
   readonly hasSpokenHttp?: boolean | undefined
   /** Waits for a service that declares no port, and returns those on which it listens. */
   readonly settle?: () => Promise<readonly number[]>

@@ -148,7 +148,7 @@ test('the declared order holds in a deploy, at a reboot, and for stop and start'
   expect(await deploy('shop', { web: { depends_on: ['bd'] } })).toContain('web depends on bd, but')
 })
 
-test('a health command replaces an adopted container, but not for a daemon that stalls', async () => {
+test('a health command replaces an adopted container, but not if the daemon stalls', async () => {
   await using _ = stoppedAfterwards('checked')
   expect(await deploy('checked', { db: { ...healthy, health_retries: 1 } })).toStartWith('0 ')
   daemon.freeze()
@@ -166,7 +166,7 @@ test('a health command replaces an adopted container, but not for a daemon that 
   expect(await work.ok('logs checked')).toMatch(/health command printed: .*\/tmp\/ready/)
 })
 
-test("an image's HEALTHCHECK counts, unless it is turned off or meant for another program", async () => {
+test("an image's HEALTHCHECK counts, unless it is off or for another program", async () => {
   await using _ = stoppedAfterwards('own')
   const Healthcheck = { Test: ['CMD-SHELL', 'echo not yet; exit 7'] }
   const container = await daemon.docker.createContainer({ Image: 'server:1', Healthcheck })

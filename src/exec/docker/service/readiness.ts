@@ -22,7 +22,7 @@ interface Start {
 /** The last instance of a service with `any-port` that was ready on this node. */
 interface Predecessor {
   readonly command: string
-  readonly httpPort: number | undefined
+  readonly isApp: boolean
   ports: readonly number[]
   /** Updates `ports`. Undefined once it stops. */
   refresh: (() => Promise<void>) | undefined
@@ -70,7 +70,7 @@ export class ContainerReadiness {
     const instance = await startInstance(process, spec, options, {
       wait,
       health,
-      hasSpokenHttp: former ? former.httpPort === options.port : undefined,
+      hasSpokenHttp: former ? former.isApp : undefined,
       settle: () => settle(start, wait, former, hasHealthCommand),
     })
     if (service.opensAnyPort) await this.#remember(start, instance)
@@ -78,10 +78,10 @@ export class ContainerReadiness {
   }
 
   async #remember(start: Start, { tcp, isApp }: Instance): Promise<void> {
-    const { fnId, service } = start.spec
+    const { fnId } = start.spec
     const own: Predecessor = {
       command: commandOf(start),
-      httpPort: isApp ? service?.port : undefined,
+      isApp: isApp === true,
       ports: [],
       async refresh() {
         const ports = await openPortsOf(start, own.ports)
@@ -160,7 +160,7 @@ function observerOf({ process }: Start): (ports: readonly number[]) => Observati
   }
 }
 
-/** It never connects to a `known` port again, because MySQL blocks a host that does so too often. */
+/** It does not connect to a `known` port again, because MySQL would soon block this host. */
 async function openPortsOf({ process, image }: Start, known: readonly number[]): Promise<number[]> {
   const { hostname, child } = process.sandboxed
   if (hostname === undefined || child.hasExited) return []
