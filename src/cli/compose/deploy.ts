@@ -51,6 +51,8 @@ export async function deployCompose(
   const { envFile: _, ...options } = flags
   checkFlags(options)
   const stack = stackOf(session, paths, flags)
+  if (!(await hasCommandVersion(client, functionSettings.service.opensAnyPort.since)))
+    throw tooOldError(client.url, 'for Compose files')
   const deployed = await fetchDeployment(client, stack.name)
   const project = projectOf(stack, deployed)
   checkAgainstDeployed(stack, project, deployed)
@@ -58,8 +60,6 @@ export async function deployCompose(
   for (const note of stack.reading.notes)
     if (refusal === undefined || note.startsWith('warning:')) terminal.note(printable(note))
   if (refusal !== undefined) throw refusal
-  if (!(await hasCommandVersion(client, functionSettings.service.opensAnyPort.since)))
-    throw tooOldError(client.url, 'for Compose files')
   const reword = (text: string): string => inFieldWords(text, host.argv, writeComposeKey)
   const { fns, ...result } = await withRewording(session, reword, () =>
     deployProject(session, project, deployed, options),

@@ -21,9 +21,11 @@ const mountsOf = (fn: WireFn) =>
 export async function fetchDeployment(client: FndClient, name: string): Promise<Deployment> {
   const app = name === '' ? undefined : await findApp(client, name)
   const fns = app === undefined ? [] : await listFns(client, app.id)
+  const { items } = await client.request('GET /fnd/v1/volumes')
+  const kept = items.filter(one => one.function.startsWith(`${name}/`)).flatMap(one => one.paths)
   return {
     fns,
-    volumes: new Set(fns.flatMap(mountsOf).map(one => one.name)),
+    volumes: new Set([...fns.flatMap(mountsOf).map(one => one.name), ...kept.map(one => one.path)]),
     uploads: new Set(fns.flatMap(fn => String(fn.annotations?.[uploadsKey] ?? '').split(','))),
   }
 }

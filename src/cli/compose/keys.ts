@@ -184,7 +184,9 @@ const resources = {
   ),
   'cpus deploy.resources.limits.cpus': applied('sets `cpus`'),
   'scale deploy.replicas': applied('sets `instances`. With 0, the service is left out'),
-  shm_size: ignored('`/dev/shm` may be as large as the memory of the service'),
+  shm_size: applied(
+    '`/dev/shm` has the size of the memory limit, or else this one, but at least 512 MiB',
+  ),
   'mem_reservation deploy.resources.reservations.memory deploy.resources.reservations.cpus':
     ignored('fnd places a service by what it uses'),
   'mem_swappiness memswap_limit oom_kill_disable oom_score_adj': ignored(

@@ -30,6 +30,7 @@ import { environmentOf, grantsOf } from './translate/variables.ts'
 /** The annotation from which the next deploy learns which paths were uploaded. */
 export const uploadsKey = 'fnd-deploy/uploads'
 
+const jobTimeoutS = 3600
 const refusalsShownMax = 50
 
 /** The result is valid only if `stack.reading` has no refusals afterwards. */
@@ -95,8 +96,8 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
     ...processFields(service),
     ...healthFields(service),
     ...resources,
-    limit_memory: (own.memory ?? resources.memory) !== undefined,
-    run_once: isOneShot || undefined,
+    limit_memory: own.memory !== undefined || resources.limit_memory,
+    ...(isOneShot && { run_once: true, release_timeout: jobTimeoutS }),
     config,
     named_volumes: checked(functionSettings.volume.namedMounts, service.get('volumes'), volumes),
     tmpfs: [...new Set(mounts.tmpfs)].sort().join(),

@@ -186,6 +186,10 @@ test('services get their names, their order, and one build for the same inputs',
   ])
 })
 
+test.each(['disable: true', 'test: [NONE]'])("%s turns off the image's health check", keys => {
+  expect(withWeb(`healthcheck: {${keys}}`).fn().fields.health_command).toEqual([])
+})
+
 test('memory is limited only if a file says so', () => {
   expect(withWeb('').fn().fields.limit_memory).toBe(false)
   for (const keys of ['mem_limit: 1g', 'x-fnd: {memory: 1GiB}'])

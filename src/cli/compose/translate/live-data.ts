@@ -1,6 +1,6 @@
 /** Tells project files from data that a service has written. Pure. */
 
-import { basename, extname, join } from 'node:path'
+import { basename, extname, resolve } from 'node:path'
 import type { Disk } from '../disk.ts'
 import { anyOf } from '../patterns.ts'
 
@@ -34,7 +34,7 @@ export function inspectFolder(disk: Disk, path: string, writtenAt: readonly stri
   let isEmpty = true
   let count = 0
   for (const below of pending) {
-    const entries = disk.list(join(path, below))
+    const entries = disk.list(resolve(path, below))
     if (entries === undefined)
       return { isEmpty: false, evidence: `${below || 'it'} cannot be read` }
     for (const { name, isFolder } of entries.filter(one => !placeholder.test(one.name))) {

@@ -90,8 +90,13 @@ export function resourceFields(service: Value): Fields {
   const cores = Number(cpus?.text() ?? 0)
   if (Number.isNaN(cores)) cpus?.refuse('must be a number of cores, such as 0.5')
   const replicas = replicasOf(service)
+  const limitMb = checked(limits.memoryMb, memory, mebibytesOf(memory))
+  const shm = service.get('shm_size')
+  const shmMb = checked(limits.memoryMb, shm, mebibytesOf(shm)) ?? 0
   return {
-    memory: checked(limits.memoryMb, memory, mebibytesOf(memory)),
+    // Even where it is no limit, `memory` is the size of /dev/shm.
+    memory: limitMb ?? (shmMb > limits.memoryMb.serviceDefault ? shmMb : undefined),
+    limit_memory: limitMb !== undefined,
     cpus: checked(instance.milliCpus, cpus, Math.round(cores * 1000) || undefined),
     instances: checked(rows.instanceCount, replicas, replicas?.count()),
   }
@@ -99,9 +104,10 @@ export function resourceFields(service: Value): Fields {
 
 export function healthFields(service: Value): Fields {
   const check = service.get('healthcheck')
-  if (check === undefined || check.get('disable')?.flag()) return {}
-  const command = commandOf(check.get('test'), testOf)
-  if (command?.length === 0) return {}
+  if (check === undefined) return {}
+  const command = check.get('disable')?.flag() ? [] : commandOf(check.get('test'), testOf)
+  // That also turns off the image's own check.
+  if (command?.length === 0) return { health_command: [] }
   const seconds = (key: string, setting: Setting) =>
     checked(setting, check.get(key), secondsOf(check.get(key)) || undefined)
   const intervalS = seconds('interval', rows.healthIntervalS)
