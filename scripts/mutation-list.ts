@@ -685,7 +685,7 @@ export const mutations: readonly Mutation[] = [
     'a volume is handed over while its app still writes',
     ['control'],
     'src/volumes/home.ts',
-    'await this.#close(this.volume?.move?.restores ? closeReasons.restore : closeReasons.move)',
+    'await this.#switching.close(isRestore ? closeReasons.restore : closeReasons.move)',
     '',
   ),
   singleEdit(

@@ -60,7 +60,7 @@ const coreHelpers = [
   'src/model/routing/methods.ts',
   'src/model/objects.ts',
   'src/model/routing/patterns.ts',
-  'src/model/volume.ts',
+  ...['volume', 'named-volumes/layout'].map(name => `src/model/${name}.ts`),
   'src/model/webhook.ts',
   'src/model/images/stored-image.ts',
   'src/store/state/references.ts',
@@ -123,6 +123,7 @@ const consoleHelpers = [
   'src/model/deploys/rollout-text.ts',
   'src/model/deploys/version-changes.ts',
   'src/offsite/remarks.ts',
+  'src/volumes/sharing-texts.ts',
   'src/model/services/state.ts',
   'src/wire/client.ts',
 ]

@@ -51,6 +51,7 @@ function fieldOf(name: string, value: unknown, depth: number): unknown {
   if (Array.isArray(value) && value.every(each => typeof each === 'string')) return value
   if (!isPlainObject(value)) return scalarOf(value)
   if (name === 'annotations') return value
+  if (name === 'rest' && depth === 0) return fieldsOf({ ...value, rest: null }, depth)
   return mapFields.includes(name) ? configOf(value) : true
 }
 

@@ -99,7 +99,10 @@ export interface StartSpec extends FnSpec {
   /** Set if it has a volume. */
   readonly mount?: VolumeMount
   /** The files of its project that a container mounts. `copyTo` creates a directory with them. */
-  readonly files?: { readonly mounts: readonly FileMount[]; copyTo(dir: string): Promise<void> }
+  readonly files?: {
+    readonly mounts: readonly (FileMount & { readonly isFile: boolean })[]
+    copyTo(dir: string): Promise<void>
+  }
   readonly secretFiles?: readonly { readonly target: string; readonly value: string }[]
   /** Opens a port in a container's network, given a process in that network. */
   readonly listenInside?: (pid: number) => Disposable | undefined

@@ -8,7 +8,7 @@ const storedLengthMax = 65_536
 const itemsMax = 64
 
 /** A value without a text form, and so without a flag. */
-function structure<T>(range: string, isValid: (value: unknown) => boolean): SettingType<T> {
+export function structure<T>(range: string, isValid: (value: unknown) => boolean): SettingType<T> {
   return {
     range,
     syntax: range,

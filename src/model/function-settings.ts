@@ -14,6 +14,7 @@ import {
   secretFileMap,
   serviceNames,
 } from './container-setting-types.ts'
+import { imageVolumeMap, volumeLayout } from './named-volumes/layout.ts'
 import type { Annotations } from './objects.ts'
 import {
   boolean,
@@ -504,6 +505,15 @@ const service = {
     isAnnotationOnly: true,
     ignoredWhen: isNotImageService,
   },
+  imageVolumes: {
+    name: 'image-volumes',
+    since: 10,
+    type: imageVolumeMap,
+    defaultText: 'set by fnd deploy',
+    help: 'for --keep-image-volumes: each VOLUME of the image, with false if files are mounted there',
+    restarts: true,
+    isAnnotationOnly: true,
+  },
   secretFiles: {
     name: 'secret-files',
     since: 10,
@@ -613,7 +623,7 @@ const volume = {
     since: 10,
     type: namedMounts,
     help: 'mount a volume of the app, which other services can mount too',
-    note: 'In YAML, it is a list.',
+    note: 'See [Volumes](../topics/volumes.md#named-and-shared-volumes). In YAML, it is a list.',
     restarts: true,
     ignoredWhen: isNotImageService,
   },
@@ -625,6 +635,15 @@ const volume = {
     help: 'keep each VOLUME of the image at which nothing else is mounted',
     restarts: true,
     ignoredWhen: isNotImageService,
+  },
+  layout: {
+    name: 'volume-layout',
+    since: 10,
+    type: volumeLayout,
+    defaultText: 'set by the server',
+    help: "where a service's named volumes are stored",
+    restarts: true,
+    isAnnotationOnly: true,
   },
   sizeMb: {
     name: 'volume-size',
@@ -1015,7 +1034,8 @@ function isNeverPaused(facts: FnFacts): Reason {
 }
 
 function hasNoVolume({ annotations }: FnFacts): Reason {
-  return !readSettings(volume, annotations).paths && 'it needs a volume'
+  const { paths, namedMounts, keepsImageVolumes } = readSettings(volume, annotations)
+  return !(paths || namedMounts || keepsImageVolumes) && 'it needs a volume'
 }
 
 function hasNoRateLimit({ annotations }: FnFacts): Reason {

@@ -28,6 +28,7 @@ export const noticeCodes = [
   'volume-path-is-file',
   'volume-path-removed',
   'volume-reused',
+  'volume-shared',
 ] as const
 
 export type NoticeCode = (typeof noticeCodes)[number]

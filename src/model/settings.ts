@@ -87,6 +87,7 @@ export const longSettings = [
   ...[service.args, service.entrypointArgs, service.healthCommand].map(annotationKeyOf),
   ...[service.aliases, service.dependsOn].map(annotationKeyOf),
   ...[service.secretFiles, service.tmpfs, volume.namedMounts].map(annotationKeyOf),
+  ...[service.imageVolumes, volume.layout].map(annotationKeyOf),
   hostSetting,
   allowFromSetting,
   deployedSecretsKey,

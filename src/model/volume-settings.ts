@@ -3,11 +3,16 @@
 import { shellWord } from '../base/shell-word.ts'
 import type { Rollout } from './deploys/rollout.ts'
 import { annotationKeyOf, defaultsOf, functionSettings, readSettings } from './function-settings.ts'
+import type { PlacedMount } from './named-volumes/layout.ts'
 import type { Annotations, App, Fn } from './objects.ts'
 
 export const volumesSetting = annotationKeyOf(functionSettings.volume.paths)
+export const namedVolumesSetting = annotationKeyOf(functionSettings.volume.namedMounts)
+export const layoutSetting = annotationKeyOf(functionSettings.volume.layout)
+export const keepImageVolumesSetting = annotationKeyOf(functionSettings.volume.keepsImageVolumes)
+export const imageVolumesSetting = annotationKeyOf(functionSettings.service.imageVolumes)
 
-interface StoredFn {
+export interface StoredFn {
   readonly app: App
   readonly fn: Fn
   readonly rollout?: Rollout | undefined
@@ -16,24 +21,71 @@ interface StoredFn {
 const defaults = defaultsOf(functionSettings.volume)
 
 export function volumeSettings(annotations: Annotations = {}) {
-  return { ...defaults, paths: [], ...readSettings(functionSettings.volume, annotations) }
+  const given = readSettings(functionSettings.volume, annotations)
+  const paths: readonly string[] = given.paths ?? []
+  return { ...defaults, ...given, paths, mounts: given.layout?.mounts ?? [] }
+}
+
+type Values = Readonly<Record<string, unknown>>
+
+/** For a function as the server has stored or planned it. */
+export function mountsVolume(annotations: Values | undefined): boolean {
+  return Boolean(annotations?.[volumesSetting] || annotations?.[layoutSetting])
+}
+
+/** For a function whose named volumes may not have been placed yet. */
+export function mayUseVolumes(annotations: Values = {}): boolean {
+  const keys = [namedVolumesSetting, keepImageVolumesSetting, imageVolumesSetting]
+  return mountsVolume(annotations) || keys.some(key => annotations[key])
 }
 
 /** During a rollout, either version counts. */
 export function hasVolume({ fn, rollout }: StoredFn): boolean {
-  return (
-    (fn.annotations[volumesSetting] ?? rollout?.previous.annotations[volumesSetting]) !== undefined
-  )
+  return mountsVolume(fn.annotations) || mountsVolume(rollout?.previous.annotations)
 }
 
-/** The paths of both versions. */
-export function mountedPathsOf(route: StoredFn | undefined): string[] {
-  const versions = [route?.fn, route?.rollout?.previous]
-  return [...new Set(versions.flatMap(one => volumeSettings(one?.annotations).paths))]
+/** What both versions mount of the function's volume. A path of `--volume` is its own target. */
+export function mountsOf(route: StoredFn): (Omit<PlacedMount, 'name'> & { name?: string })[] {
+  const { app, fn, rollout } = route
+  return [fn, { ...fn, annotations: rollout?.previous.annotations ?? {} }]
+    .filter(one => volumeNameOf({ app, fn: one }) === volumeNameOf(route))
+    .flatMap(({ annotations }) => {
+      const { paths, mounts } = volumeSettings(annotations)
+      return [...paths.map(dir => ({ dir, target: dir, isReadOnly: false })), ...mounts]
+    })
 }
 
-export function volumeNameOf({ app, fn }: StoredFn): string {
-  return `${app.name}/${fn.name}`
+export function mountedDirsOf(routes: readonly StoredFn[]): string[] {
+  return [...new Set(routes.flatMap(mountsOf).map(({ dir }) => dir))]
+}
+
+/** Every call asks for the volume of its function. */
+const sharedNames = new WeakMap<Annotations, string>()
+
+/** If a rollout changes the volume, it is the new one until the rollout fails. */
+export function volumeNameOf({ app, fn, rollout }: StoredFn): string {
+  const previous = rollout?.previous.annotations
+  const isPrevious = rollout?.failure !== undefined || !mountsVolume(fn.annotations)
+  const annotations = previous && isPrevious && mountsVolume(previous) ? previous : fn.annotations
+  if (layoutSetting in annotations && !sharedNames.has(annotations))
+    sharedNames.set(annotations, volumeSettings(annotations).layout?.volume ?? fn.name)
+  return `${app.name}/${sharedNames.get(annotations) ?? fn.name}`
+}
+
+/** The functions that share a volume get the largest limit that is set, and fail over together. */
+export function sharedSettingsOf(members: readonly StoredFn[]): {
+  sizeMb: number
+  failsOver: boolean
+} {
+  const all = members.map(({ fn }) => readSettings(functionSettings.volume, fn.annotations))
+  return {
+    sizeMb: Math.max(0, ...all.map(one => one.sizeMb ?? 0)) || defaults.sizeMb,
+    failsOver: all.some(one => one.failsOver),
+  }
+}
+
+export function membersOf<T extends StoredFn>(volume: string, routes: readonly T[]): T[] {
+  return routes.filter(route => hasVolume(route) && volumeNameOf(route) === volume)
 }
 
 /** Whether `path` is `dir` or lies below it. */

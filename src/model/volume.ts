@@ -1,10 +1,13 @@
 /** The replicated record of a function's volume, and its state machine. Pure. */
+
 import * as is from '../base/shape.ts'
+import type { DirsByName } from './named-volumes/layout.ts'
 
 export const volumesSince = 7
 export const snapshotDeletionSince = 8
 /** The command version with `isSaved`, `losses` and their changes. */
 export const failoverRecordsSince = 8
+export const namedVolumesSince = 10
 
 export const snapshotReasons = ['periodic', 'manual', 'rollout', 'move', 'restore', 'copy'] as const
 export type SnapshotReason = (typeof snapshotReasons)[number]
@@ -46,8 +49,10 @@ export interface StoredSnapshot extends VolumeSnapshot {
 
 export interface Volume {
   readonly id: string
-  /** `app/function` */
+  /** `app/function`. Other functions of the app mount it too if they use one of its `names`. */
   readonly name: string
+  /** Its named volumes, whether or not they are mounted. No other row of the app has these. */
+  readonly names?: DirsByName | undefined
   /** A change names the revision that it was decided on, and is void after any other change. */
   readonly revision: number
   readonly home: number

@@ -193,7 +193,10 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     const outlivesFnd = policyOf(spec, purpose).outlivesFnd && !driver.takes(spec.image)
     const route = store.routes.fnById(spec.fnId)
     if (!deps.lifecycle().isUpgrading || !outlivesFnd || route === undefined) return false
-    return store.state.nodes().length === 1 || !movesWhenNodeIsAway(route.fn, purpose === 'worker')
+    return (
+      store.state.nodes().length === 1 ||
+      !movesWhenNodeIsAway(route, purpose === 'worker', store.routes.fnsOfApp(route.app.id))
+    )
   }
 
   const cpus = availableCores()

@@ -138,7 +138,11 @@ export class SurvivorAdoption implements Disposable {
     return (
       route !== undefined &&
       this.#deps.cluster.store.state.nodes().length > 1 &&
-      movesWhenNodeIsAway(route.fn, label.process !== 'web')
+      movesWhenNodeIsAway(
+        route,
+        label.process !== 'web',
+        this.#deps.cluster.store.routes.fnsOfApp(route.app.id),
+      )
     )
   }
 

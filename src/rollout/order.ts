@@ -139,6 +139,8 @@ export class ServiceOrder implements StartOrder, Disposable {
     if (!isStopping() && !isDrained) return []
     return this.#localProcesses().filter(({ spec, purpose }) => {
       if (spec.fnId === server.fnId) return false
+      // The move of a shared volume stops its services in their order.
+      if (!isStopping() && spec.volume && spec.volume.name === server.volume?.name) return false
       const isClient = () =>
         this.#serversOf(spec, 'stop').all.some(({ fn }) => fn.id === server.fnId)
       if (!isStopping()) return policyOf(spec, purpose).leavesDrainedNode && isClient()

@@ -31,24 +31,27 @@ export interface VolumeDisk {
 
 /** The functions that use volumes, by the name of the volume. */
 export interface VolumeUsers {
-  /** The version that should run; undefined if none mounts the volume. */
-  versionOf(name: string): string | undefined
+  /** The version that should run, by the name of each function that mounts the volume. */
+  versionsOf(name: string): ReadonlyMap<string, string>
+  /** Sorts users into groups that stop one after the other, clients first. */
+  stopGroupsOf?(name: string, users: readonly string[]): (readonly string[])[]
   settingsOf(name: string): { readonly limitBytes: number; readonly failsOver: boolean }
   /** Lets running calls finish, and stops the instances. */
-  evict(name: string, reason: string): Promise<void>
+  evict(name: string, user: string, reason: string): Promise<void>
   /** The instances are about to be killed with their calls. */
   onKill?(name: string, reason: string): void
   /**
    * Finds the containers that mount the volume without the gate's knowledge. It adds those of the
-   * version that should run to the gate, and stops the others. Rejects if some may remain.
+   * versions that should run to the gate, and stops the others. Rejects if some may remain.
    */
   settleStrays?(name: string, gate: VolumeGate): Promise<void>
   /** Resolves when the clients that leave this node together with the volume have stopped. */
   waitForClients?(name: string): Promise<void>
-  onGateChange(name: string): void
+  /** Without `user`, the change concerns all. */
+  onGateChange(name: string, user?: string): void
   /** Fetches the code. Rejects with `FndError` if this node cannot run it. */
   prepare(name: string): Promise<void>
-  /** The nodes that have its runtime; undefined if all do. */
+  /** The nodes that have the runtimes of all; undefined if all do. */
   fittingNodes(name: string): Promise<readonly number[] | undefined>
 }
 

@@ -1,4 +1,7 @@
-/** Everything that mounts a volume starts through its gate, which can stop or freeze all of it. */
+/**
+ * Everything that mounts a volume starts through its gate, which can stop or freeze all of it.
+ * It admits one version of each user, which is the name of a function.
+ */
 import { FndError } from '../base/errors.ts'
 import { Serial } from '../base/serial.ts'
 import type { VolumeMount, VolumeWriter } from '../exec/files/volume.ts'
@@ -19,91 +22,127 @@ export const closeReasons = {
 } as const
 
 export interface GateObserver {
-  onChange(): void
+  onChange(user: string): void
   /** Its writers are about to be killed. */
   onKill(reason: string): void
 }
 
+interface Admission {
+  /** Undefined while the gate is closed to the user. */
+  version?: string | undefined
+  closings: number
+  whyClosed?: string
+  /** With the time that each gets to stop. */
+  readonly writers: Map<VolumeWriter, number>
+}
+
 export class VolumeGate {
   readonly #observer: GateObserver | undefined
-  /** With the time that each gets to stop. */
-  readonly #writers = new Map<VolumeWriter, number>()
+  readonly #admissions = new Map<string, Admission>()
   /** Nothing starts during a freeze. */
   readonly #turns = new Serial()
-  #version: string | undefined
-  #closings = 0
   /** Whether anything may have written since this was last cleared. */
   wasUsed = true
-  /** The reason of the last closing. It completes a sentence that ends in "because". */
-  whyClosed: string | undefined
 
   constructor(observer?: GateObserver) {
     this.#observer = observer
   }
 
-  /** The version that may run. Undefined while the gate is closed. */
-  get version(): string | undefined {
-    return this.#version
+  /** All that it has ever seen. */
+  get users(): string[] {
+    return [...this.#admissions.keys()]
   }
 
   get hasWriters(): boolean {
-    return this.#writers.size > 0
+    return this.#admissions.values().some(({ writers }) => writers.size > 0)
   }
 
-  open(version: string | undefined): void {
-    if (version === this.#version) return
-    this.#version = version
-    this.#observer?.onChange()
+  isUsedBy(user: string): boolean {
+    return (this.#admissions.get(user)?.writers.size ?? 0) > 0
   }
 
-  /** Returns the right to start writers, which lasts until the gate is next closed. */
-  pass(graceMs: number): VolumeMount['start'] {
-    const closings = this.#closings
+  /** The version that may run. Undefined while the gate is closed to the user. */
+  versionOf(user: string): string | undefined {
+    return this.#admissions.get(user)?.version
+  }
+
+  /** The reason of the last closing. It completes a sentence that ends in "because". */
+  whyClosedTo(user: string): string | undefined {
+    return this.#admissions.get(user)?.whyClosed
+  }
+
+  open(user: string, version: string | undefined): void {
+    if (version === this.versionOf(user)) return
+    this.#admissionOf(user).version = version
+    this.#observer?.onChange(user)
+  }
+
+  /** Returns the right to start writers, which lasts until the gate is next closed to the user. */
+  pass(user: string, graceMs: number): VolumeMount['start'] {
+    const admission = this.#admissionOf(user)
+    const { closings } = admission
     return start =>
       this.#turns.run(async () => {
-        if (closings !== this.#closings) throw new FndError('volume-busy')
+        if (closings !== admission.closings) throw new FndError('volume-busy')
         const writer = await start()
-        this.add(writer, graceMs)
-        if (closings !== this.#closings) await this.#stop(writer, 0)
+        this.add(user, writer, graceMs)
+        if (closings !== admission.closings) await stop(admission, writer, 0)
         return writer
       })
   }
 
   /** Registers a writer that is running already. */
-  add(writer: VolumeWriter, graceMs: number): void {
+  add(user: string, writer: VolumeWriter, graceMs: number): void {
+    const { writers } = this.#admissionOf(user)
     this.wasUsed = true
-    this.#writers.set(writer, graceMs)
-    void writer.released.then(() => this.#writers.delete(writer))
+    writers.set(writer, graceMs)
+    void writer.released.then(() => writers.delete(writer))
   }
 
-  /** Resolves when nothing writes. `drain` lets instances finish first. */
-  async close(reason: string, drain?: () => Promise<void>): Promise<void> {
-    this.whyClosed = reason
-    this.open(undefined)
+  /** Resolves when nothing of the user writes. `drain` lets instances finish first. */
+  async close(user: string, reason: string, drain?: () => Promise<void>): Promise<void> {
+    const admission = this.#admissionOf(user)
+    admission.whyClosed = reason
+    this.open(user, undefined)
     await drain?.()
-    this.#closings += 1
+    admission.closings += 1
     await this.#turns.settled()
-    await Promise.all(Array.from(this.#writers, ([writer, graceMs]) => this.#stop(writer, graceMs)))
+    await Promise.all(Array.from(admission.writers, one => stop(admission, ...one)))
   }
 
   kill(reason: string): void {
-    this.whyClosed = reason
     if (this.hasWriters) this.#observer?.onKill(reason)
-    this.#closings += 1
-    for (const writer of this.#writers.keys()) void this.#stop(writer, 0)
-    this.open(undefined)
-  }
-
-  #stop(writer: VolumeWriter, graceMs: number): Promise<void> {
-    writer.stopReason ??= this.whyClosed
-    return writer.stop(graceMs)
+    for (const [user, admission] of this.#admissions) {
+      admission.whyClosed = reason
+      admission.closings += 1
+      for (const writer of admission.writers.keys()) void stop(admission, writer, 0)
+      this.open(user, undefined)
+    }
   }
 
   frozen(task: () => Promise<void>): Promise<void> {
     return this.#turns.run(async () => {
-      await using thaws = new AsyncDisposableStack()
-      for (const writer of [...this.#writers.keys()]) thaws.use(await writer.freeze())
+      await using _ = await this.freezeWriters()
       await task()
     })
   }
+
+  /** For a start, which has the turn already. Disposing of the result lets them go on. */
+  async freezeWriters(): Promise<AsyncDisposable> {
+    await using thaws = new AsyncDisposableStack()
+    for (const { writers } of this.#admissions.values())
+      for (const writer of [...writers.keys()]) thaws.use(await writer.freeze())
+    return thaws.move()
+  }
+
+  #admissionOf(user: string): Admission {
+    const admission = this.#admissions.get(user) ?? { closings: 0, writers: new Map() }
+    this.#admissions.set(user, admission)
+    return admission
+  }
+}
+
+function stop({ whyClosed }: Admission, writer: VolumeWriter, graceMs: number): Promise<void> {
+  writer.stopReason ??= whyClosed
+  return writer.stop(graceMs)
 }

@@ -24,6 +24,7 @@ import { isFenced, isIdle, mayWrite, nextLease } from './decide.ts'
 import type { VolumeDeps } from './deps.ts'
 import { closeReasons, VolumeGate } from './gate.ts'
 import { snapshotsToDrop } from './retention.ts'
+import { Switching } from './switching.ts'
 import type { VolumeView } from './view.ts'
 
 export interface HomeDeps extends VolumeDeps {
@@ -51,8 +52,6 @@ const atRiskMsMax = 120_000
 /** Fewer files are checked in about 10 ms, which watching them would hardly shorten. */
 const watchedFilesMin = 2000
 const retryMs = 1000
-/** A daemon that restarts is back sooner, and calls and rollouts wait for it. */
-const dockerWaitMs = 5000
 const copyRoundsMax = 3
 /** After a longer round of a move, too much may have changed for a short pause. */
 const shortRoundMs = 2000
@@ -69,11 +68,7 @@ export class Home {
   /** Snapshots, and all that needs the gate closed. The gate opens only in a turn. */
   readonly #turns = new Serial()
   readonly #jobs = new Set<Job>()
-  #lastVersion: string | undefined
-  /** The version for whose release command a snapshot has been kept. */
-  #releasedVersion: string | undefined
-  /** The gate cannot open for this version, because only Docker knows who else has the volume. */
-  #dockerOutage: { version: string | undefined; error: FndError; sinceMs: number } | undefined
+  readonly #switching: Switching
   #snapshotDueMs: number
   /** Until then, a long pause keeps periodic snapshots from being taken. */
   #restUntilMs = -Infinity
@@ -91,12 +86,13 @@ export class Home {
     this.#deps = deps
     this.first = first
     this.gate = new VolumeGate({
-      onChange: () => {
+      onChange: user => {
         deps.onUnsettled()
-        deps.users.onGateChange(first.name)
+        deps.users.onGateChange(first.name, user)
       },
       onKill: reason => deps.users.onKill?.(first.name, reason),
     })
+    this.#switching = new Switching(first.name, this.gate, deps.users, () => this.#now())
     this.#savedMs = this.#now()
     this.#compactedMs = this.#now()
     // The writes from before a restart of fnd may have been waiting for a snapshot already.
@@ -131,9 +127,7 @@ export class Home {
 
   /** Set if the gate stays closed until the Docker daemon is back. */
   get dockerFailure(): FndError | undefined {
-    const outage = this.#dockerOutage
-    if (outage === undefined || this.#now() - outage.sinceMs < dockerWaitMs) return undefined
-    return outage.version === this.#deps.users.versionOf(this.first.name) ? outage.error : undefined
+    return this.#switching.dockerFailure
   }
 
   /** For how long writes may have gone without a snapshot. */
@@ -168,7 +162,7 @@ export class Home {
     if (phase === 'fenced') return this.#start('open', () => view.change(volume, { do: 'open' }))
     if (phase !== 'open') this.#start('move', () => this.#move(volume))
     if (!this.mayWrite) return
-    if (gate.version !== users.versionOf(name)) {
+    if (this.#switching.outdated().length > 0) {
       this.#start('switch', () => this.#turns.run(() => this.#switchVersion()))
     }
     const lease = nextLease(volume, users.settingsOf(name).failsOver)
@@ -186,17 +180,22 @@ export class Home {
     return this.#turns.run(() => this.#snapshot(reason, compacts()))
   }
 
-  /** Runs a task that has the directory to itself, between two snapshots. Calls wait meanwhile. */
-  exclusively<T>(work: 'release' | 'copy' | 'removal', task: () => Promise<T>): Promise<T> {
+  /** Runs a task between two snapshots, while all users or `only` these stop. Calls wait. */
+  exclusively<T>(
+    work: 'release' | 'copy' | 'removal',
+    task: () => Promise<T>,
+    only?: readonly string[],
+  ): Promise<T> {
     // A release or a removal may be the cure for whatever makes snapshots fail.
     const onFailure = work === 'copy' ? refuseCopy : ignoreOperational
     const done = this.#turns.run(async () => {
       // This one does most of the copying, while the app still serves.
       await this.#snapshot(routine).catch(onFailure)
-      await this.#close(closeReasons[work])
+      await this.#switching.close(closeReasons[work], only)
       await this.#snapshot(work === 'release' ? 'rollout' : 'copy').catch(onFailure)
       if (!this.mayWrite) throw new FndError('volume-busy')
-      assert(this.gate.version === undefined, 'the gate stays closed for the whole turn')
+      const isClosed = (only ?? this.gate.users).every(user => !this.gate.versionOf(user))
+      assert(isClosed, 'the gate stays closed for the whole turn')
       this.gate.wasUsed = true
       const result = await task()
       // Gigabytes may have been added, and the app need not wait until they are replicated.
@@ -214,7 +213,7 @@ export class Home {
       if (!this.mayWrite) throw new FndError('volume-busy')
       const details = { volume: this.first.name }
       this.#deps.log.warn(details, 'no room for a snapshot; stopping the app to copy its volume')
-      await this.#close(closeReasons.reading)
+      await this.#switching.close(closeReasons.reading)
       await new Promise<void>(resume => stopped.resolve({ [Symbol.dispose]: resume }))
     })
     turn.catch(stopped.reject)
@@ -222,11 +221,12 @@ export class Home {
   }
 
   /** Runs the release command of a version. Its deploy keeps only the snapshot from before that. */
-  release<T>(version: string | undefined, task: () => Promise<T>): Promise<T> {
-    return this.exclusively('release', () => {
-      this.#releasedVersion = this.snapshotFailure ? undefined : version
+  release<T>(user: string, version: string | undefined, task: () => Promise<T>): Promise<T> {
+    const run = () => {
+      this.#switching.releasedVersions.set(user, this.snapshotFailure ? undefined : version)
       return task()
-    })
+    }
+    return this.exclusively('release', run, [user])
   }
 
   /** Takes a last snapshot, and records that a failover would now lose nothing. */
@@ -234,7 +234,7 @@ export class Home {
     const { view } = this.#deps
     if (this.#state === 'active') this.#state = 'stopping'
     return this.#turns.run(async () => {
-      await this.gate.close(closeReasons.shutdown)
+      await Promise.all(this.gate.users.map(user => this.gate.close(user, closeReasons.shutdown)))
       if (this.gate.wasUsed) await this.#snapshot(routine)
       const volume = this.#current()
       if (volume.lease === 'on' && view.recordsFailovers)
@@ -288,53 +288,12 @@ export class Home {
     await view.change(volume, { do: 'open' })
   }
 
-  async #close(reason: string): Promise<void> {
-    const { users } = this.#deps
-    const { name } = this.first
-    // Containers that have outlived fnd are known by now, unless the gate has never been open.
-    if (this.#lastVersion === undefined) await this.#settleStrays()
-    await this.gate.close(reason, () => users.evict(name, reason))
-    await this.#settleStrays()
-  }
-
-  async #settleStrays(): Promise<void> {
-    const { users } = this.#deps
-    const version = users.versionOf(this.first.name)
-    try {
-      await users.settleStrays?.(this.first.name, this.gate)
-      this.#dockerOutage = undefined
-    } catch (error) {
-      const isOutage = error instanceof FndError && error.code === 'docker-unavailable'
-      const sinceMs = this.#dockerOutage?.sinceMs ?? this.#now()
-      this.#dockerOutage = isOutage ? { version, error, sinceMs } : undefined
-      throw error
-    }
-  }
-
-  /** Whether containers of the version that should run have outlived fnd, and no others write. */
-  async #findSurvivors(): Promise<boolean> {
-    const { users } = this.#deps
-    const { name } = this.first
-    if (this.#lastVersion !== undefined || users.settleStrays === undefined) return false
-    const version = users.versionOf(name)
-    await this.#settleStrays()
-    return this.gate.hasWriters && version === users.versionOf(name)
-  }
-
-  async #switchVersion(): Promise<void> {
-    const wanted = () => this.#deps.users.versionOf(this.first.name)
-    if (!this.mayWrite || this.gate.version === wanted()) return
-    if (!(await this.#findSurvivors())) await this.#close(closeReasons.version)
-    if (this.#lastVersion !== undefined && this.#lastVersion !== wanted()) {
-      const isReleased = wanted() !== undefined && wanted() === this.#releasedVersion
-      this.#releasedVersion = undefined
+  #switchVersion(): Promise<void> {
+    return this.#switching.switchVersions(
+      () => this.mayWrite,
       // The new version may be the cure for whatever makes snapshots fail.
-      await this.#snapshot(isReleased ? routine : 'rollout').catch(ignoreOperational)
-    }
-    if (!this.mayWrite) return
-    this.#lastVersion = wanted()
-    assert(this.gate.version === undefined, 'two versions never share a volume')
-    this.gate.open(this.#lastVersion)
+      reason => this.#snapshot(reason).catch(ignoreOperational),
+    )
   }
 
   async #move({ phase, name }: Volume): Promise<void> {
@@ -367,7 +326,8 @@ export class Home {
   }
 
   async #handOver(): Promise<void> {
-    await this.#close(this.volume?.move?.restores ? closeReasons.restore : closeReasons.move)
+    const isRestore = this.volume?.move?.restores !== undefined
+    await this.#switching.close(isRestore ? closeReasons.restore : closeReasons.move)
     await this.#stage(await this.#snapshot(this.#current().move?.restores ? 'restore' : 'move'))
     await this.#deps.view.change(this.#current(), { do: 'hand-over' })
   }

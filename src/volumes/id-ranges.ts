@@ -47,7 +47,7 @@ export async function shiftToRange(dirs: Directories, dir: string, to: IdOffsets
   if (isSame(to, unmapped)) rmSync(markerOf(files, to))
 }
 
-function markedRanges(files: string): IdOffsets[] {
+export function markedRanges(files: string): IdOffsets[] {
   return readdirSync(files).flatMap(name => {
     const [, uid, gid] = markerPattern.exec(name) ?? []
     return uid === undefined ? [] : { uid: Number(uid), gid: Number(gid) }

@@ -1,7 +1,6 @@
 /** Gives a new volume the files and the owner that a service's image has at its path. */
 
 import { chmod, chown, lstat, mkdir, readdir } from 'node:fs/promises'
-import type { ImageInfo } from '../exec/docker/images/images.ts'
 import type { DockerRuntime } from '../exec/docker/open.ts'
 import type { ImageFiles } from '../exec/docker/service/image-files.ts'
 import type { UserIds } from '../exec/docker/service/plan.ts'
@@ -14,15 +13,16 @@ export interface ImageSeed {
   readonly path: string
   /** The directory to create. */
   readonly draft: string
+  readonly isReadOnly?: boolean
   /** Throws if the disk is too full for more files. */
   readonly checkRoom: () => void
 }
 
-/** Rejects with `FndError` or a system error. */
+/** Returns whether the image has prepared the path. Rejects with `FndError` or a system error. */
 export async function copyFromImage(
   docker: DockerRuntime,
-  { spec, path, draft, checkRoom }: ImageSeed,
-): Promise<void> {
+  { spec, path, draft, isReadOnly, checkRoom }: ImageSeed,
+): Promise<boolean> {
   const image = await docker.images.ensure(spec)
   await mkdir(draft)
   // fnd's umask would lock out a user that the entry point changes to.
@@ -37,24 +37,26 @@ export async function copyFromImage(
     }
     // Unless the image has prepared the directory, its user must be able to write there.
     const isOwnedByRoot = [0, idOffsets.uid].includes((await lstat(draft)).uid)
-    if (!withOwners || !isOwnedByRoot || (await readdir(draft)).length > 0) return
-    const { uid, gid } = await userOf(docker, image, files)
+    if ((withOwners && !isOwnedByRoot) || (await readdir(draft)).length > 0) return true
+    if (!withOwners || isReadOnly) return false
+    const { uid, gid } = await userOf(docker, spec.service?.user ?? image.user, files)
     await chown(draft, uid, gid)
+    return false
   }
-  await docker.driver.withServices(all => all.readImage(image, copy))
+  return docker.driver.withServices(all => all.readImage(image, copy))
 }
 
 /** The ids that the image's user has on this machine. Rejects with `FndError`. */
 export async function findImageUser(docker: DockerRuntime, spec: FnSpec): Promise<UserIds> {
   const image = await docker.images.ensure(spec)
   return docker.driver.withServices(all =>
-    all.readImage(image, files => userOf(docker, image, files)),
+    all.readImage(image, files => userOf(docker, spec.service?.user ?? image.user, files)),
   )
 }
 
 async function userOf(
   { engine }: DockerRuntime,
-  { user }: ImageInfo,
+  user: string,
   files: ImageFiles,
 ): Promise<UserIds> {
   const { idOffsets } = await engine.facts()

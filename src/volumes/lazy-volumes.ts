@@ -15,6 +15,7 @@ import type { FnRoute } from '../store/state/state.ts'
 import type { WireVolume } from '../wire/volumes.ts'
 import type { UnwrittenSnapshot } from './copying/reading.ts'
 import type { Evacuation } from './evacuation.ts'
+import { VolumeMembers } from './members.ts'
 import type { NodeVolumes, NodeVolumesDeps } from './node-volumes.ts'
 import type { OperatorCommands } from './operator-commands.ts'
 
@@ -26,8 +27,7 @@ interface Loaded {
 
 export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
   readonly #cluster: ClusterParts
-  /** The functions that have a volume, by its name. */
-  readonly #routes = new Map<string, FnRoute>()
+  readonly #members = new VolumeMembers()
   readonly #deps = Promise.withResolvers<NodeVolumesDeps>()
   #loading: Promise<Loaded> | undefined
   #loaded: Loaded | undefined
@@ -46,12 +46,7 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
         async () => this.#isClosed || (await this.#load()).service.wake(),
       )
     store.routes.follow(({ before, after }) => {
-      const oldName = before && hasVolume(before) ? volumeNameOf(before) : ''
-      // One batch can delete a function and create another of its name.
-      if (this.#routes.get(oldName)?.fn.id === before?.fn.id) this.#routes.delete(oldName)
-      if (after && hasVolume(after)) this.#routes.set(volumeNameOf(after), after)
-      else if (oldName === '') return
-      wake()
+      if (this.#members.update(before, after)) wake()
     })
     store.onTable('volumes', () => this.#loading ?? (store.state.hasHadVolumes() && wake()))
     if (store.state.hasHadVolumes()) wake()
@@ -105,7 +100,7 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
 
   /** Calls wait for a rollout's new instances, so that the old version gets them if those fail. */
   callRefusalOf(volume: VolumeSpec): FndError | undefined {
-    const rollout = this.#routes.get(volume.name)?.rollout
+    const rollout = this.#members.of(volume.name).find(({ fn }) => fn.name === volume.user)?.rollout
     const isReplacing = rollout?.steps[this.#cluster.nodeId] === 'replace'
     return isReplacing && !rollout?.workers?.areSwitched
       ? new FndError('volume-busy')
@@ -113,7 +108,8 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
   }
 
   whyClosed(route: FnRoute): string | undefined {
-    return this.#loaded?.service.reconciler.homes.get(volumeNameOf(route))?.gate.whyClosed
+    const home = this.#loaded?.service.reconciler.homes.get(volumeNameOf(route))
+    return home?.gate.whyClosedTo(route.fn.name)
   }
 
   async requireHome(route: FnRoute): Promise<number> {
@@ -164,7 +160,7 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
       const { NodeVolumes } = await import('./node-volumes.ts')
       const { OperatorCommands } = await import('./operator-commands.ts')
       const { Evacuation } = await import('./evacuation.ts')
-      const service = new NodeVolumes(deps, this.#routes)
+      const service = new NodeVolumes(deps, this.#members)
       const evacuation = new Evacuation(this.#cluster, service.view)
       this.#loaded = { service, evacuation, operations: new OperatorCommands(service) }
       return this.#loaded

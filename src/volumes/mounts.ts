@@ -8,12 +8,13 @@ import { operationalError } from '../cluster/files/kind.ts'
 import type { Config } from '../config/config.ts'
 import { containerUid, isConfined } from '../exec/docker/container-spec.ts'
 import type { FnSpec } from '../exec/driver.ts'
-import type { VolumeDir, VolumeMount } from '../exec/files/volume.ts'
+import type { MountPoint, VolumeDir, VolumeMount } from '../exec/files/volume.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
 import { type Directories, sourceOf } from './directories.ts'
 import type { VolumeGate } from './gate.ts'
 import { shiftToRange } from './id-ranges.ts'
 import { copyFromImage, findImageUser } from './image-seed.ts'
+import { addMountPoints, fillIfEmpty } from './named-mounts.ts'
 import { hasDirectory, innerPathsOf, narrowTo, widenTo } from './nesting.ts'
 import type { Adoption } from './outside/adoption.ts'
 import { isShipped, mountPathOf } from './paths.ts'
@@ -32,7 +33,7 @@ export async function mountOf(
   gate: VolumeGate,
   adoption?: Adoption,
 ): Promise<VolumeMount> {
-  const pass = gate.pass(stopTimeoutMsOf(spec))
+  const pass = gate.pass(spec.fnName, stopTimeoutMsOf(spec))
   const hash = /^bundle:(.*)/.exec(spec.image)?.[1]
   const bundle = hash === undefined ? undefined : await deps.cluster.replicator.ensure(hash)
   const dirs = (spec.volume?.paths ?? []).map(path => ({
@@ -41,32 +42,32 @@ export async function mountOf(
     source: sourceOf(dir, path),
     hasSeed: bundle === undefined ? spec.isService === true : isShipped(bundle, path),
   }))
+  const named = (spec.volume?.mounts ?? []).map(({ dir: stored, target, isReadOnly }) => ({
+    path: target,
+    source: sourceOf(dir, stored),
+    isReadOnly,
+  }))
   const uid = uidOf(deps, spec)
   const isRoot = process.geteuid?.() === 0
   const prepare = async (one: (typeof dirs)[number], owner: number) => {
     // The sources of a directory's content, in the order of their precedence: the volume itself,
     // the processes that ran without it, and the project.
-    if (!gate.hasWriters) narrowTo(dir, one.volumePath)
+    if (!gate.isUsedBy(spec.fnName)) narrowTo(dir, one.volumePath)
     await adoption?.adopt(spec.volume?.name ?? '', one.volumePath)
     if (!existsSync(one.source)) {
       if (one.hasSeed) await seed(deps, spec, one, innerPathsOf(dir, one.volumePath))
       await makeDir(one.source, 0o755)
     }
-    if (!gate.hasWriters) widenTo(dir, one.volumePath)
+    if (!gate.isUsedBy(spec.fnName)) widenTo(dir, one.volumePath)
     const stats = lstatSync(one.source)
     if (stats.uid !== owner && !hasOwnUser(deps, spec) && isRoot)
       await deps.dirs.run('changeOwner', one.source, owner)
-    // The service ran as a process before, with a uid that no image knows.
-    const wasOfProcess = stats.uid === deps.exec.driver.volumeUid(spec.volume?.name ?? '')
-    if (hash === undefined && spec.isService && wasOfProcess) {
-      const user = await findImageUser(deps.exec.docker, spec)
-      await deps.dirs.run('changeOwner', one.source, user.uid)
-    }
+    if (hash === undefined && spec.isService) await takeFromProcess(deps, spec, one.source)
     // The daemon may map uids. Only fnd can enter the directory above.
     if (hash === undefined && !spec.isService && (stats.mode & 0o777) === 0o755)
       chmodSync(one.source, 0o777)
   }
-  const prepareAll = async () => {
+  const prepareAll = async (others: readonly MountPoint[]) => {
     let owner = uid
     if (hash === undefined && isRoot) {
       const { engine } = deps.exec.docker
@@ -76,18 +77,35 @@ export async function mountOf(
       owner += idOffsets.uid
     }
     for (const one of dirs) await prepare(one, owner)
+    for (const one of named) {
+      await fillIfEmpty({ dirs: deps.dirs, docker: deps.exec.docker, gate }, spec, one)
+      if (!one.isReadOnly) await takeFromProcess(deps, spec, one.source)
+    }
+    await addMountPoints(gate, named, [...dirs, ...named, ...others])
   }
   return {
-    dirs,
+    dirs: [...dirs, ...named],
     uid,
-    start: start =>
+    start: (start, others = []) =>
       pass(async () => {
         // The preparation may change files, even if the start then fails.
         gate.wasUsed = true
-        await prepareAll().catch(cause => Promise.reject(operationalError(cause, 'volume-failed')))
+        await prepareAll(others).catch(cause =>
+          Promise.reject(operationalError(cause, 'volume-failed')),
+        )
         return start()
       }),
   }
+}
+
+/** The service may have run as a process before, with a uid that no image knows. */
+async function takeFromProcess(
+  { exec, dirs }: MountDeps,
+  spec: FnSpec,
+  dir: string,
+): Promise<void> {
+  if (lstatSync(dir).uid !== exec.driver.volumeUid(spec.volume?.name ?? '')) return
+  await dirs.run('changeOwner', dir, (await findImageUser(exec.docker, spec)).uid)
 }
 
 /** Such a container runs as the user that its image names, or that its entry point changes to. */

@@ -25,6 +25,7 @@ import type { FnSpec } from '../exec/driver.ts'
 import type { VolumeMount, VolumeSpec } from '../exec/files/volume.ts'
 import type { Trial } from '../exec/instances/trial.ts'
 import type { Metrics } from '../metrics/metrics.ts'
+import { dirsByNameOf } from '../model/named-volumes/layout.ts'
 import { routine, type Volume } from '../model/volume.ts'
 import { volumeNameOf, volumeSettings } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -32,6 +33,7 @@ import { mayWrite } from './decide.ts'
 import { Directories } from './directories.ts'
 import { VolumeGate } from './gate.ts'
 import type { Home } from './home.ts'
+import type { VolumeMembers } from './members.ts'
 import { hasOwnUser, type MountDeps, mountOf } from './mounts.ts'
 import { Adoption } from './outside/adoption.ts'
 import { findUnkept } from './outside/unkept.ts'
@@ -78,12 +80,12 @@ export class NodeVolumes implements AsyncDisposable {
   readonly #openedMs = performance.now()
   readonly #resources = new DisposableStack()
 
-  constructor(deps: NodeVolumesDeps, routes: ReadonlyMap<string, FnRoute>) {
+  constructor(deps: NodeVolumesDeps, members: VolumeMembers) {
     const { cluster, config, packs, log } = deps
     const resources = this.#resources
     this.dirs = resources.use(new Directories(config.dataDir, packs, log))
     this.deps = { ...deps, dirs: this.dirs }
-    this.users = new FunctionUsers(deps, routes, name => {
+    this.users = new FunctionUsers(deps, members, name => {
       const volume = this.view.get(name)
       return volume && this.dirs.dirOf(volume)
     })
@@ -104,7 +106,7 @@ export class NodeVolumes implements AsyncDisposable {
     this.#adoption = resources.use(
       new Adoption({
         ...this.deps,
-        routes,
+        routes: members.routes,
         reconciler: this.reconciler,
         hasOwnUser: spec => hasOwnUser(this.deps, spec),
       }),
@@ -142,8 +144,8 @@ export class NodeVolumes implements AsyncDisposable {
     const { store, nodeId } = this.deps.cluster
     this.#adoption.update()
     if (store.member.lead !== nodeId) return
-    for (const [name, route] of this.users.routes) {
-      if (this.view.get(name) === undefined) this.create(route).catch(ignoreOperational)
+    for (const [name, [route]] of this.users.members.byVolume) {
+      if (route && !this.view.get(name)) this.create(route).catch(ignoreOperational)
     }
   }
 
@@ -156,7 +158,8 @@ export class NodeVolumes implements AsyncDisposable {
       const { paths } = volumeSettings(route.fn.annotations)
       const [largest] = await findUnkept(this.deps, { fnId: route.fn.id, paths })
       this.view.watchPeers()
-      const [emptiest = nodeId] = this.view.candidates(await this.users.fittingNodes(name, route))
+      const routes = [...new Set([route, ...this.users.members.of(name)])]
+      const [emptiest = nodeId] = this.view.candidates(await this.users.fittingNodes(name, routes))
       // Calls go to the home from now on, and should still reach the instance with the most files.
       const home = largest?.node ?? emptiest
       // A conflict means that another node was first.
@@ -167,7 +170,7 @@ export class NodeVolumes implements AsyncDisposable {
   /** The current row. Rejects with `FndError` if there is none. */
   async require(name: string): Promise<Volume> {
     await this.deps.cluster.readBarrier.linearize()
-    const route = this.users.routes.get(name)
+    const [route] = this.users.members.of(name)
     if (route !== undefined) await this.create(route)
     const volume = this.view.get(name)
     if (volume !== undefined) return volume
@@ -219,8 +222,8 @@ export class NodeVolumes implements AsyncDisposable {
   }
 
   /** A full volume admits only one-off commands, which can make room. */
-  admits({ name, version }: VolumeSpec, mayWait = false): boolean {
-    const isOpen = this.reconciler.homes.get(name)?.gate.version === version
+  admits({ name, user, version }: VolumeSpec, mayWait = false): boolean {
+    const isOpen = this.reconciler.homes.get(name)?.gate.versionOf(user) === version
     return isOpen && (mayWait || this.whyFull(name) === undefined)
   }
 
@@ -247,6 +250,8 @@ export class NodeVolumes implements AsyncDisposable {
       await pollUntil(this.deps.cluster.clock, isOpen, { ...waitOptions, timeoutMs: 15_000 })
     const home = this.reconciler.homes.get(volume.name)
     if (home === undefined) throw this.refusalOf(volume)
+    await this.view.addNames(volume.name, dirsByNameOf(volume.mounts ?? []))
+    await this.users.waitForStopped(volume)
     if (isOpen()) await this.#adoption.stopDonors(spec)
     await (mayWait ? this.space.protectLogFromCommand(home) : this.space.protectLog())
     if (home.volume === undefined) throw new FndError('volume-busy')
@@ -259,7 +264,8 @@ export class NodeVolumes implements AsyncDisposable {
     await specs.fetch(route)
     const home = await this.homeOf(volumeNameOf(route))
     const spec = specs.of(route)
-    return home.release(spec.volume?.version, async () => {
+    await this.view.addNames(home.first.name, dirsByNameOf(spec.volume?.mounts ?? []))
+    return home.release(spec.fnName, spec.volume?.version, async () => {
       await this.space.protectLogFromCommand(home)
       return run(
         await mountOf(this.deps, spec, this.dirs.dirOf(home.first), home.gate, this.#adoption),

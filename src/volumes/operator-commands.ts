@@ -1,7 +1,7 @@
 /** What operators do with volumes, through any node. All methods reject with `FndError`. */
 
 import { lstatSync, readdirSync, renameSync } from 'node:fs'
-import { basename, join, posix, resolve } from 'node:path'
+import { basename, join, resolve } from 'node:path'
 import { FndError } from '../base/errors.ts'
 import { makeDir } from '../base/files/fsync.ts'
 import * as is from '../base/shape.ts'
@@ -12,9 +12,10 @@ import { inHead, nothing } from '../cluster/link/formats.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
 import { PeerUpload } from '../cluster/link/peer-stream.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
-import { openToAll } from '../exec/service/copies.ts'
+import type { DirsByName } from '../model/named-volumes/layout.ts'
 import {
   isSnapshot,
+  namedVolumesSince,
   routine,
   type SnapshotReason,
   snapshotReasons,
@@ -22,10 +23,12 @@ import {
   type VolumeChange,
   type VolumeSnapshot,
 } from '../model/volume.ts'
-import { mountedPathsOf } from '../model/volume-settings.ts'
+import { layoutSetting, mountedDirsOf, volumeNameOf } from '../model/volume-settings.ts'
 import { spaceForVolumes } from '../store/disk/volume-space.ts'
 import type { WireVolume } from '../wire/volumes.ts'
+import { innermostFirst, isEncodedPath, namedDirsOf, namesOf, storedPathOf } from './addressing.ts'
 import { unpackInto } from './copying/archive.ts'
+import { giveToApp, keptOwnersFor } from './copying/owners.ts'
 import {
   type Selection,
   takeUnwrittenSnapshot,
@@ -36,7 +39,7 @@ import {
 import { sourceOf } from './directories.ts'
 import type { Home } from './home.ts'
 import { isIdMarker } from './id-ranges.ts'
-import { hasOwnUser } from './mounts.ts'
+import { Merging } from './merging.ts'
 import { hasDirectory, narrowTo, widenTo } from './nesting.ts'
 import type { NodeVolumes } from './node-volumes.ts'
 import { VolumeReports } from './reports.ts'
@@ -56,7 +59,10 @@ const removeMethod = new PeerMethod('volume.remove-path', {
   response: nothing(),
   timeoutMs: longMs,
 })
-const copyInMethod = new PeerUpload('volume.copy-in', { request: isPlace, response: is.unknown })
+const copyInMethod = new PeerUpload('volume.copy-in', {
+  request: is.object({ name: is.text, path: is.text, keepsOwners: is.optional(is.boolean) }),
+  response: is.unknown,
+})
 const replaceMethod = new PeerUpload('volume.replace', {
   request: is.object({ name: is.text }),
   response: is.unknown,
@@ -70,6 +76,7 @@ export interface CopyOutOptions {
 }
 
 export class OperatorCommands {
+  readonly merging: Merging
   readonly #service: NodeVolumes
   readonly #cluster: ClusterParts
   readonly #reports: VolumeReports
@@ -77,6 +84,7 @@ export class OperatorCommands {
   constructor(service: NodeVolumes) {
     this.#service = service
     this.#cluster = service.deps.cluster
+    this.merging = new Merging(service, this)
     this.#reports = new VolumeReports(service)
     this.#cluster.handlers.register({
       calls: {
@@ -85,8 +93,8 @@ export class OperatorCommands {
       },
       uploads: {
         ...replaceMethod.serve(({ name }, tar) => this.replace(name, tar).then(() => ({}))),
-        ...copyInMethod.serve(({ name, path }, tar) =>
-          this.copyIn(name, path, tar).then(() => ({})),
+        ...copyInMethod.serve(({ name, path, keepsOwners }, tar) =>
+          this.copyIn(name, path, tar, keepsOwners).then(() => ({})),
         ),
       },
     })
@@ -94,6 +102,29 @@ export class OperatorCommands {
 
   list(): Promise<WireVolume[]> {
     return this.#reports.list()
+  }
+
+  /** The other methods take a volume's name. `given` may also be a function that shares it. */
+  async nameOf(given: string): Promise<string> {
+    const { view, users } = this.#service
+    await this.#cluster.readBarrier.linearize()
+    const route = users.members.routes.get(given)
+    return route === undefined || view.get(given) ? given : volumeNameOf(route)
+  }
+
+  /** Turns a path as the function `user` sees it into the one that the other methods take. */
+  async pathOf(name: string, user: string, path: string): Promise<string> {
+    const volume = await this.#service.require(name)
+    return storedPathOf(volume, this.#service.users.members.of(name), user, path)
+  }
+
+  fnIdsOf(name: string): string[] {
+    return this.#service.users.members.of(name).map(({ fn }) => fn.id)
+  }
+
+  /** For a restore. The names leave any other volume of the app. */
+  async replaceNames(name: string, names: DirsByName): Promise<void> {
+    await this.#service.view.addNames(name, names, true)
   }
 
   async snapshots(name: string): Promise<VolumeSnapshot[]> {
@@ -167,10 +198,13 @@ export class OperatorCommands {
     const { users, dirs } = this.#service
     const { id, home: node } = await this.#service.require(name)
     const checkUnused = () => {
-      const mounted = mountedPathsOf(users.routes.get(name))
-      const isInUse = path === undefined ? mounted.length > 0 : mounted.includes(path)
-      if (!isInUse) return
-      throw refusal(`${name} still mounts it. First run fnd fns rm, or change its --volume`)
+      const user = users.members
+        .of(name)
+        .find(route => path === undefined || mountedDirsOf([route]).includes(path))
+      if (user === undefined) return
+      const flag = layoutSetting in user.fn.annotations ? '--named-volumes' : '--volume'
+      const who = `${user.app.name}/${user.fn.name}`
+      throw refusal(`${who} still mounts it. First run fnd fns rm, or change its ${flag}`)
     }
     checkUnused()
     if (path !== undefined) {
@@ -180,11 +214,11 @@ export class OperatorCommands {
       const all = readdirSync(join(dirs.dirOf(home.first), 'files')).filter(one => !isIdMarker(one))
       if (!all.includes(encodeURIComponent(path)))
         return this.#removeFiles(home, path, innermostFirst(all.map(decodeURIComponent)))
-      if (all.length > 1 || users.routes.has(name)) {
+      if (all.length > 1 || users.members.byVolume.has(name)) {
         return home.exclusively('removal', async () => {
           checkUnused()
           // A narrowed path leaves this directory at its first mount, which may be yet to come.
-          for (const mounted of mountedPathsOf(users.routes.get(name)))
+          for (const mounted of mountedDirsOf(users.members.of(name)))
             narrowTo(dirs.dirOf(home.first), mounted)
           dirs.discard(source)
           await this.#service.space.measureNow(home)
@@ -228,32 +262,46 @@ export class OperatorCommands {
   }
 
   /** The app stops only while the files are renamed into place. */
-  async copyIn(name: string, path: string, tar: AsyncIterable<Uint8Array>): Promise<void> {
+  async copyIn(
+    name: string,
+    path: string,
+    tar: AsyncIterable<Uint8Array>,
+    keepsOwners = false,
+  ): Promise<void> {
     const { nodeId, peers } = this.#cluster
     const { dirs, users } = this.#service
-    const { home: node, last } = await this.#service.settled(name)
+    const volume = await this.#service.settled(name)
+    const { home: node, last } = volume
     const names = namesOf(path, [
-      ...mountedPathsOf(users.routes.get(name)),
+      ...mountedDirsOf(users.members.of(name)),
       ...Object.keys(last?.sizes ?? {}),
     ])
+    if (keepsOwners && this.#cluster.state.clusterVersion() < namedVolumesSince)
+      throw refusal('--keep-owners needs a newer fnd on every node')
     if (node !== nodeId) {
-      await copyInMethod.send(peers, node, { name, path }, tar)
+      await copyInMethod.send(peers, node, { name, path, ...(keepsOwners && { keepsOwners }) }, tar)
       return
     }
     const home = await this.#service.homeOf(name)
     await using scratch = dirs.scratch()
-    await this.#unpack(tar, scratch.dir, users.settingsOf(name).limitBytes)
+    const owners = keepsOwners ? keptOwnersFor(this.#service, home) : {}
+    await this.#unpack(tar, scratch.dir, users.settingsOf(name).limitBytes, owners)
+    // A service that is stopped may never have mounted its names.
+    await this.#service.view.addNames(
+      name,
+      Object.fromEntries(namedDirsOf(volume, users.members.of(name))),
+    )
     await home.exclusively('copy', async () => {
       const [top = '', ...below] = names
       const base = join(dirs.dirOf(home.first), 'files', top)
       const volumePath = decodeURIComponent(top)
       // The function may not have started since its path was widened or narrowed.
-      const isMounted = mountedPathsOf(users.routes.get(name)).includes(volumePath)
+      const isMounted = mountedDirsOf(users.members.of(name)).includes(volumePath)
       if (isMounted) narrowTo(dirs.dirOf(home.first), volumePath)
       await makeDir(base, 0o755)
       if (isMounted) widenTo(dirs.dirOf(home.first), volumePath)
-      await this.#giveToApp(name, scratch.dir, base)
-      await dirs.run('mergeInto', scratch.dir, base, below)
+      if (!keepsOwners) await giveToApp(this.#service, name, scratch.dir, base)
+      await dirs.run('mergeInto', scratch.dir, base, below, keepsOwners)
       await dirs.run('syncFileSystem', base)
     })
   }
@@ -296,7 +344,7 @@ export class OperatorCommands {
     tar: AsyncIterable<Uint8Array>,
     dir: string,
     limitBytes: number,
-    options: { readonly isExact?: boolean; readonly withOwners?: boolean } = {},
+    options: Parameters<typeof unpackInto>[3] = {},
   ): Promise<void> {
     const { dirs } = this.#service
     let roomBytes = limitBytes
@@ -346,19 +394,6 @@ export class OperatorCommands {
     })
   }
 
-  /** Lets the app write to the files in `dir`, which are about to be moved into `base`. */
-  async #giveToApp(name: string, dir: string, base: string): Promise<void> {
-    const { dirs, users, deps } = this.#service
-    const route = users.routes.get(name)
-    const isRoot = process.geteuid?.() === 0
-    if (route === undefined || !hasOwnUser(deps, deps.exec.specs.of(route))) {
-      if (isRoot) await dirs.run('changeOwner', dir, lstatSync(base).uid)
-      return
-    }
-    const uid = isRoot ? await dirs.run('findOwner', base) : undefined
-    await (uid === undefined ? openToAll(dir) : dirs.run('changeOwner', dir, uid))
-  }
-
   /** Rejects if the failure may pass by itself, because that is no reason to give up writes. */
   async #whyNoSnapshot(name: string): Promise<string | undefined> {
     try {
@@ -402,31 +437,6 @@ export class OperatorCommands {
       const detail = service.whyLost(volume) ?? (await this.#reports.arrivalProblemOf(volume))
       if (detail !== undefined) throw new FndError('volume-unavailable', { detail })
     }
-  }
-}
-
-/** Turns a path as the app sees it into the names below `files`. */
-function namesOf(path: string, volumePaths: readonly string[]): string[] {
-  const clean = `${posix.normalize(path)}/`
-  const top = volumePaths.find(one => clean.startsWith(`${one}/`))
-  if (top === undefined || path.includes('\0')) {
-    const tops = [...new Set(volumePaths)].join(' or ') || 'a directory of --volume'
-    throw notFound(`${path} is outside the volume; the path must begin with ${tops}`)
-  }
-  return [encodeURIComponent(top), ...clean.slice(top.length).split('/').filter(Boolean)]
-}
-
-/** A volume that was narrowed keeps the rest of its former path, without the new one. */
-function innermostFirst(paths: readonly string[]): string[] {
-  return paths.toSorted((a, b) => b.length - a.length)
-}
-
-function isEncodedPath(name: string): boolean {
-  try {
-    const path = decodeURIComponent(name)
-    return encodeURIComponent(path) === name && !path.split('/').includes('..')
-  } catch {
-    return false
   }
 }
 

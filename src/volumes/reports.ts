@@ -9,8 +9,8 @@ import type { Series } from '../metrics/series.ts'
 import type { MetricName } from '../metrics/table.ts'
 import type { Warning } from '../model/health.ts'
 import type { Volume } from '../model/volume.ts'
-import { mountedPathsOf } from '../model/volume-settings.ts'
 import type { WireVolume } from '../wire/volumes.ts'
+import { wirePathsOf } from './addressing.ts'
 import type { Home } from './home.ts'
 import type { NodeVolumes } from './node-volumes.ts'
 import { ageText, lastSnapshotText, sizeText, totalBytes, wireSnapshotOf } from './texts.ts'
@@ -57,14 +57,14 @@ export class VolumeReports {
       const { name, home, last, phase, epoch } = volume
       const report = reports.find(one => one.name === name && one.epoch === epoch)
       const sizes = report?.sizes ?? last?.sizes ?? {}
-      const mounted = mountedPathsOf(users.routes.get(name))
+      const members = users.members.of(name)
       const isSilent = !view.isConnected(home)
       const problem = isSilent ? `${view.nodeText(home)} does not respond` : report?.problem
       const states = [
         ['unavailable', problem !== undefined],
         ['full', report?.whyFull !== undefined],
         ['moving', phase !== 'open' && volume.revision > 0],
-        ['unused', mounted.length === 0],
+        ['unused', members.length === 0],
       ] as const
       return {
         function: name,
@@ -73,12 +73,8 @@ export class VolumeReports {
         state: states.find(([, applies]) => applies)?.[0] ?? 'ready',
         problem: problem ?? report?.whyFull ?? view.whyStuck(volume),
         bytes: totalBytes(sizes),
-        bytes_max: mounted.length === 0 ? null : users.settingsOf(name).limitBytes,
-        paths: Array.from(new Set([...mounted, ...Object.keys(sizes)]), path => ({
-          path,
-          bytes: new Map(Object.entries(sizes)).get(path) ?? 0,
-          mounted: mounted.includes(path),
-        })),
+        bytes_max: members.length === 0 ? null : users.settingsOf(name).limitBytes,
+        paths: wirePathsOf(volume, members, new Map(Object.entries(sizes))),
         last_snapshot: last === undefined ? null : wireSnapshotOf(last),
       }
     })
@@ -117,7 +113,7 @@ export class VolumeReports {
   }
 
   #ownWarnings(): Warning[] {
-    const { reconciler, space, setAside } = this.#service
+    const { reconciler, space, setAside, users } = this.#service
     const warnings: Warning[] = setAside.map(({ name, dir }) => ({
       code: 'volume-set-aside',
       message: `${dir} is a former copy of the volume ${name}, set aside with its newer writes`,
@@ -133,9 +129,11 @@ export class VolumeReports {
         const state = whyFull
           ? `is full, and its app is stopped: ${whyFull}`
           : `holds ${sizeText(totalBytes(sizes))}, and its limit is ${sizeText(limitBytes)}`
+        const [member] = users.members.of(name)
+        const service = member ? `${member.app.name}/${member.fn.name}` : name
         const growth =
           totalBytes(sizes) > almostFullShare * limitBytes
-            ? `run: fnd fns update ${shellWord(name)} --volume-size <size>`
+            ? `run: fnd fns update ${shellWord(service)} --volume-size <size>`
             : 'enlarge the disk'
         warnings.push({
           code: 'volume-full',

@@ -1,17 +1,22 @@
 /** The functions that mount volumes, as the reconciler sees them. */
 
-import { FndError } from '../base/errors.ts'
+import { assert, FndError } from '../base/errors.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Trials } from '../cluster/trials.ts'
 import { isOperational } from '../exec/docker/failures.ts'
+import type { FnSpec } from '../exec/driver.ts'
+import type { VolumeSpec } from '../exec/files/volume.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { volumeMbMax } from '../model/function-settings.ts'
+import { stopGroupsOf } from '../model/services/order.ts'
+import { isStopped } from '../model/services/stopped.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
-import { volumeSettings } from '../model/volume-settings.ts'
+import { sharedSettingsOf } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { VolumeUsers } from './deps.ts'
 import { findMounterOf } from './foreign-mounts.ts'
-import type { VolumeGate } from './gate.ts'
+import { closeReasons, type VolumeGate } from './gate.ts'
+import type { VolumeMembers } from './members.ts'
 
 export interface UsersDeps {
   readonly cluster: ClusterParts
@@ -23,9 +28,8 @@ type Settings = ReturnType<VolumeUsers['settingsOf']>
 
 export class FunctionUsers implements VolumeUsers {
   readonly #deps: UsersDeps
-  readonly #settings = new WeakMap<FnRoute, Settings>()
-  /** By the name of the volume. */
-  readonly routes: ReadonlyMap<string, FnRoute>
+  readonly #settings = new WeakMap<readonly FnRoute[], Settings>()
+  readonly members: VolumeMembers
 
   /** The volumes that were found to be in no container, although no daemon could confirm it. */
   readonly #unmounted = new Set<string>()
@@ -33,32 +37,44 @@ export class FunctionUsers implements VolumeUsers {
 
   constructor(
     deps: UsersDeps,
-    routes: ReadonlyMap<string, FnRoute>,
+    members: VolumeMembers,
     dirOf: (name: string) => string | undefined,
   ) {
     this.#deps = deps
-    this.routes = routes
+    this.members = members
     this.#dirOf = dirOf
   }
 
-  versionOf(name: string): string | undefined {
-    const route = this.routes.get(name)
-    return route && this.#deps.exec.invocations.specOf(route).volume?.version
+  versionsOf(name: string): Map<string, string> {
+    return new Map(this.#specsOf(name).map(spec => [spec.fnName, spec.volume?.version ?? '']))
   }
 
   settingsOf(name: string): Settings {
-    const route = this.routes.get(name)
-    const known = route && this.#settings.get(route)
+    const members = this.members.of(name)
+    const known = this.#settings.get(members)
     if (known !== undefined) return known
-    const { sizeMb, failsOver } = volumeSettings(route?.fn.annotations)
+    const { sizeMb, failsOver } = sharedSettingsOf(members)
     // A volume that has outlived its function may have had any limit.
-    const settings = { limitBytes: (route ? sizeMb : volumeMbMax) * 2 ** 20, failsOver }
-    if (route !== undefined) this.#settings.set(route, settings)
+    const settings = { limitBytes: (members[0] ? sizeMb : volumeMbMax) * 2 ** 20, failsOver }
+    this.#settings.set(members, settings)
     return settings
   }
 
-  evict(name: string, reason: string): Promise<void> {
-    return this.#deps.exec.runner.evict(spec => spec.volume?.name === name, reason)
+  stopGroupsOf(name: string, users: readonly string[]): string[][] {
+    const members = this.members.of(name)
+    const fns = users.map(user => members.find(({ fn }) => fn.name === user)?.fn ?? { name: user })
+    return stopGroupsOf(fns).map(group => group.map(fn => fn.name))
+  }
+
+  evict(name: string, user: string, reason: string): Promise<void> {
+    const { runner } = this.#deps.exec
+    return runner.evict(({ volume }) => volume?.name === name && volume.user === user, reason)
+  }
+
+  /** A renamed database must not start while it is still shutting down under its former name. */
+  async waitForStopped({ name, user }: VolumeSpec): Promise<void> {
+    const stopped = this.members.of(name).filter(({ fn }) => isStopped(fn) && fn.name !== user)
+    await Promise.all(stopped.map(({ fn }) => this.evict(name, fn.name, closeReasons.version)))
   }
 
   onKill(name: string, reason: string): void {
@@ -66,14 +82,16 @@ export class FunctionUsers implements VolumeUsers {
   }
 
   async settleStrays(name: string, gate: VolumeGate): Promise<void> {
-    const { driver, docker, invocations } = this.#deps.exec
-    const route = this.routes.get(name)
-    const spec = route && invocations.specOf(route)
-    const version = spec?.isStopped ? undefined : spec?.lastingKey
-    const usesDocker = route !== undefined && !driver.takes(route.fn.image)
+    const { driver, docker } = this.#deps.exec
+    const specs = this.#specsOf(name).filter(spec => !spec.isStopped)
+    const versions = specs.flatMap(spec => spec.lastingKey ?? [])
+    const usesDocker = this.members.of(name).some(({ fn }) => !driver.takes(fn.image))
     try {
-      for (const one of await docker.driver.survivors.keepOnVolume(name, version))
-        gate.add(one.container, stopTimeoutMsOf(spec ?? {}))
+      for (const one of await docker.driver.survivors.keepOnVolume(name, versions)) {
+        const spec = specs.find(({ lastingKey }) => lastingKey === one.label?.version)
+        assert(spec !== undefined, 'only containers of these versions are kept')
+        gate.add(spec.fnName, one.container, stopTimeoutMsOf(spec))
+      }
     } catch (cause) {
       // A service that needs no daemon must start without one, but not beside a known writer.
       const hasOrphan = cause instanceof FndError && cause.code === 'container-refused'
@@ -93,24 +111,23 @@ export class FunctionUsers implements VolumeUsers {
   }
 
   async waitForClients(name: string): Promise<void> {
-    const { order, invocations } = this.#deps.exec
-    const route = this.routes.get(name)
-    if (route !== undefined) await order.waitForClients(invocations.specOf(route))
+    await Promise.all(this.#specsOf(name).map(spec => this.#deps.exec.order.waitForClients(spec)))
   }
 
-  onGateChange(name: string): void {
-    const route = this.routes.get(name)
-    if (route !== undefined) this.#deps.exec.invocations.routeChanged(route.fn.id, route)
+  onGateChange(name: string, user?: string): void {
+    for (const route of this.members.of(name)) {
+      if (user === undefined || user === route.fn.name)
+        this.#deps.exec.invocations.routeChanged(route.fn.id, route)
+    }
   }
 
   async prepare(name: string): Promise<void> {
     const { exec, cluster } = this.#deps
-    const route = this.routes.get(name)
-    if (route === undefined) return
-    const spec = exec.specs.of(route)
-    await (exec.driver.takes(spec.image) ? exec.driver : exec.docker.driver).prepare(spec)
     const { runner } = exec
-    if (runner.needMbOf(spec) > runner.limits.memoryMbMax) throw new FndError('node-too-small')
+    for (const spec of this.members.of(name).map(route => exec.specs.of(route))) {
+      await (exec.driver.takes(spec.image) ? exec.driver : exec.docker.driver).prepare(spec)
+      if (runner.needMbOf(spec) > runner.limits.memoryMbMax) throw new FndError('node-too-small')
+    }
     if ((await this.fittingNodes(name))?.includes(cluster.nodeId) === false) {
       throw new FndError('volume-refused', {
         detail: 'the node has no version of Node or Docker daemon that fits',
@@ -120,8 +137,17 @@ export class FunctionUsers implements VolumeUsers {
 
   async fittingNodes(
     name: string,
-    route = this.routes.get(name),
+    routes = this.members.of(name),
   ): Promise<readonly number[] | undefined> {
-    return route && this.#deps.queries.nodesFor(this.#deps.exec.specs.of(route))
+    const { queries, exec } = this.#deps
+    const all = await Promise.all(routes.map(route => queries.nodesFor(exec.specs.of(route))))
+    const [first, ...others] = all.filter(nodes => nodes !== undefined)
+    return first?.filter(id => others.every(nodes => nodes.includes(id)))
+  }
+
+  /** During a rollout, the version that should run here may have no volume, or another. */
+  #specsOf(name: string): FnSpec[] {
+    const specs = this.members.of(name).map(route => this.#deps.exec.invocations.specOf(route))
+    return specs.filter(({ volume }) => volume?.name === name)
   }
 }

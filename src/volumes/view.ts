@@ -5,6 +5,7 @@ import { nothing } from '../cluster/link/formats.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
 import { isLostFor } from '../cluster/lost-nodes.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
+import type { DirsByName } from '../model/named-volumes/layout.ts'
 import type { Node } from '../model/objects.ts'
 import {
   failoverRecordsSince,
@@ -80,6 +81,17 @@ export class VolumeView {
       ...(audit && { audit }),
     })
     if (!outcome.ok) throw new FndError(outcome.code)
+  }
+
+  /** Call it before files are stored under these names. Rejects if one stands for other files. */
+  async addNames(volume: string, names: DirsByName, replaces = false): Promise<void> {
+    const { id = '', names: known } = this.get(volume) ?? {}
+    const added = Object.keys(names).filter(name => known?.[name] !== names[name])
+    if (added.length === 0) return
+    const outcome = await this.#cluster.state.propose({ type: 'volume.name', id, names, replaces })
+    if (outcome.ok) return
+    const detail = `another change has put ${added.join(' or ')} outside ${volume}; deploy again`
+    throw new FndError(outcome.code, { detail })
   }
 
   get nodeCount(): number {

@@ -139,6 +139,18 @@ const projectBody = wireObject(
     functions: t.Array(fn),
     redis: flag('Enable or disable Redis. Disabling deletes its keys.'),
     is_whole: flag('The request describes the whole app, not only some of its functions.'),
+    rest: t.Optional(
+      t.Object(
+        {
+          is_whole: t.Optional(t.Boolean()),
+          functions: t.Array(t.Pick(fn, ['name', 'image', 'annotations'])),
+        },
+        {
+          description:
+            'For one part of a deploy: the whole project, by which named volumes are placed.',
+        },
+      ),
+    ),
     is_single: flag(
       'The request has one function, and comes from no project file. The function counts as ' +
         'changed, and `source` selects its trigger by the path.',

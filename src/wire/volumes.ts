@@ -22,14 +22,28 @@ export type WireVolumeSnapshot = Json<typeof snapshotSchema>
 const volumeSchema = () =>
   t.Object(
     {
-      function: t.String({ description: '`app/function`' }),
+      function: t.String({
+        description: '`app/function`. A shared volume keeps the name of the first.',
+      }),
       node: t.Number(),
       node_name: t.String(),
       state: oneOf(['ready', 'moving', 'full', 'unavailable', 'unused']),
       problem: optional('Why it is full or unavailable, or cannot leave a drained node.'),
       bytes: t.Number(),
       bytes_max: t.Nullable(t.Number()),
-      paths: t.Array(t.Object({ path: t.String(), bytes: t.Number(), mounted: t.Boolean() })),
+      paths: t.Array(
+        t.Object({
+          path: t.String({ description: 'A path of `--volume`, or the name of a named volume.' }),
+          bytes: t.Number(),
+          mounted: t.Boolean(),
+          mounts: t.Optional(
+            t.Array(
+              t.Object({ function: t.String(), target: t.String(), read_only: t.Boolean() }),
+              { description: 'Present if the volume has named volumes.' },
+            ),
+          ),
+        }),
+      ),
       last_snapshot: t.Nullable(snapshotSchema()),
     },
     { title: 'Volume', description: 'The directories that a function keeps.' },
@@ -38,7 +52,7 @@ export type WireVolume = Json<typeof volumeSchema>
 
 const params = t.Object({
   app: idParameter('Name of the app'),
-  fn: idParameter('Name of the function'),
+  fn: idParameter('Name of the volume, or of a function that mounts it'),
 })
 const path = optional('A path as the app sees it, such as `data/app.db`')
 const tarType = 'application/x-tar'
@@ -56,6 +70,7 @@ export const volumeRoutes = group({ tag: 'Functions', isReplicated: true })({
       'Takes a tar with a directory for each path, named by the URL-encoded path. A snapshot keeps the previous files.',
     note: '`fnd restore --app` uses it.',
     params,
+    query: t.Object({ names: optional('A JSON object with the path of each named volume') }),
     isRaw: true,
     rawBody: { type: tarType, schema: () => t.String({ format: 'binary' }) },
     response: noBody('Replaced'),
@@ -108,6 +123,18 @@ export const volumeRoutes = group({ tag: 'Functions', isReplicated: true })({
     response: noBody('Acknowledged'),
     errors: [404, 409],
   },
+  'POST /fnd/v1/volumes/:app/:fn/merge': {
+    summary: 'Merge a volume into another of its app',
+    description:
+      'Moves its named volumes, and deletes its snapshots. Its services must be stopped.',
+    params,
+    body: wireObject(
+      { into: t.String({ description: 'Its name, without the app.' }) },
+      'The other volume.',
+    ),
+    response: noBody('Merged'),
+    errors: [400, 404, 409, 507],
+  },
   'POST /fnd/v1/volumes/:app/:fn/move': {
     summary: 'Move a volume to another node',
     description: 'Responds when that node serves it.',
@@ -146,7 +173,7 @@ export const volumeRoutes = group({ tag: 'Functions', isReplicated: true })({
     description:
       'Takes a tar with one entry at its top, or a SQLite database and its logs. The function is restarted.',
     params,
-    query: t.Object({ path }),
+    query: t.Object({ path, owners: optional('With true, the files keep the owners in the tar') }),
     isRaw: true,
     rawBody: { type: tarType, schema: () => t.String({ format: 'binary' }) },
     response: noBody('Copied'),

@@ -49,8 +49,10 @@ export class SimVolumes {
     return volume === undefined || this.refusalOf(volume) === undefined
   }
 
-  refusalOf({ name, version }: VolumeSpec): FndError | undefined {
-    return this.#gates.get(name)?.version === version ? undefined : new FndError('volume-busy')
+  refusalOf({ name, user, version }: VolumeSpec): FndError | undefined {
+    return this.#gates.get(name)?.versionOf(user) === version
+      ? undefined
+      : new FndError('volume-busy')
   }
 
   gateOf(route: FnRoute): VolumeGate | undefined {
@@ -58,7 +60,7 @@ export class SimVolumes {
   }
 
   whyClosed(route: FnRoute): string | undefined {
-    return this.gateOf(route)?.whyClosed
+    return this.gateOf(route)?.whyClosedTo(route.fn.name)
   }
 
   /** Hands the volume to the version that this node should serve. */
@@ -68,15 +70,15 @@ export class SimVolumes {
     const gate = this.gateOf(route) ?? new VolumeGate({ onChange, onKill: () => undefined })
     this.#gates.set(volumeNameOf(route), gate)
     const wanted = () => node.servingSpecOf(node.routeOf(route.fn.id)).volume?.version
-    if (gate.version === wanted() || this.#closing.has(gate)) return
+    if (gate.versionOf(route.fn.name) === wanted() || this.#closing.has(gate)) return
     this.#closing.add(gate)
-    await gate.close(closeReasons.version, async () => {
+    await gate.close(route.fn.name, closeReasons.version, async () => {
       while ([...node.instances.values()].some(({ spec }) => spec.fnId === route.fn.id)) {
         await new Promise<void>(resolve => node.after(50, resolve))
       }
     })
     this.#closing.delete(gate)
-    gate.open(wanted())
+    gate.open(route.fn.name, wanted())
   }
 }
 
@@ -113,7 +115,7 @@ export class SimWorkers {
           startCommand: async ({ spec, process }) => {
             const start = async () => this.#start(process, spec)
             const route = node.routes.fnById(spec.fnId)
-            return (route && node.volumes.gateOf(route)?.pass(0)(start)) ?? start()
+            return (route && node.volumes.gateOf(route)?.pass(route.fn.name, 0)(start)) ?? start()
           },
         },
       },

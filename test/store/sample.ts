@@ -242,6 +242,7 @@ const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kin
     revision: 0,
     numbers: [1],
   },
+  'volume.name': { type: 'volume.name', id: 'v', names: { media: ':media' }, replaces: false },
   'volume.delete': { type: 'volume.delete', id: 'v' },
   'redis.enable': { type: 'redis.enable', appId: 'a', atMs: 9, sealed: 's', generation: 'g' },
   'redis.rotate': { type: 'redis.rotate', appId: 'a', atMs: 10, sealed: 't' },

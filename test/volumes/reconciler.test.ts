@@ -69,7 +69,7 @@ function openLeader(volumes: Volume[]) {
     },
   }
   const users = {
-    versionOf: () => undefined,
+    versionsOf: () => new Map(),
     settingsOf: () => ({ limitBytes: 1, failsOver: true }),
     fittingNodes: async () => undefined,
   }
@@ -100,7 +100,7 @@ test('after a long pause, a snapshot is overdue once a write has waited two minu
   await pass(1)
   const home = node.homes.get('a/f')
   const writer = { released: Promise.withResolvers().promise, freeze: async () => undefined }
-  await home?.gate.pass(0)(async () => ({ ...writer, stop: async () => undefined }) as never)
+  await home?.gate.pass('f', 0)(async () => ({ ...writer, stop: async () => undefined }) as never)
   Object.assign(node.files, { pauseMs: 5000, changedMs: Date.now() })
   await pass(300)
   expect(node.files.snapshots).toBe(1)

@@ -182,6 +182,7 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'DELETE /fnd/v1/volumes/:app/:fn/snapshots/:number': deploy(appName, 'volume.delete-snapshot'),
   'POST /fnd/v1/volumes/:app/:fn/restore': deploy(appName, 'volume.restore'),
   'POST /fnd/v1/volumes/:app/:fn/acknowledge': admin('volume.acknowledge'),
+  'POST /fnd/v1/volumes/:app/:fn/merge': deploy(appName, 'volume.merge'),
   'POST /fnd/v1/volumes/:app/:fn/move': admin('volume.move'),
   'GET /fnd/v1/volumes/:app/:fn/files': deploy(appName, 'volume.download'),
   'PUT /fnd/v1/volumes/:app/:fn/files': deploy(appName, 'volume.upload'),

@@ -50,8 +50,10 @@ export interface VisitDeps extends Owners, Stored {
   readonly discards?: Pick<DiscardReview, 'review' | 'databases'> | undefined
 }
 
-/** Both throw `FndError` to refuse a change. */
+/** They throw `FndError` to refuse a change. */
 export interface Rules {
+  /** Adds the settings that the server derives from the state after the command. */
+  complete(command: Command, all: readonly Transition[]): Command
   checkLimits(all: readonly Transition[]): void
   /** Returns the notices for the change's author, and the steps that must be added to it. */
   review(
@@ -204,9 +206,10 @@ export class Visit {
   }
 
   /** Checks the change, and proposes it with its audit record. The steps in `later` follow it. */
-  async propose(given: Command, later: readonly ObjectCommand[] = []): Promise<Outcome> {
+  async propose(asked: Command, later: readonly ObjectCommand[] = []): Promise<Outcome> {
     const { state, rules } = this.#deps
     const ageMs = this.#deployAgeMs()
+    const given = rules.complete(asked, this.#permitted(asked))
     const transitions = this.#permitted(given)
     const [notices, added] = await rules.review(transitions, this)
     const restarts = this.#checkRestarts(transitions)

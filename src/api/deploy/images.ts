@@ -66,7 +66,7 @@ export function imagesApi(deps: ImagesDeps): RouteHandlers {
         const message = `image: "${image}" is not a reference to an image`
         throw new FndError('image-invalid', { field: 'image', message })
       }
-      const volume = { name: '', paths, version: '' }
+      const volume = { name: '', user: '', paths, version: '' }
       const appName = state.app(appId)?.name ?? deps.guard.visitOf(request).app
       const spec = { appId, appName, fnId: '', image, pull: pullFrom(pull), volume, isService }
       // A slow registry may outlast the idle timeout.

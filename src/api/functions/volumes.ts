@@ -4,7 +4,7 @@ import { FndError, ignoreOperational, invalidParameter } from '../../base/errors
 import { streamOf } from '../../base/streams/adapters.ts'
 import { bodyChunks } from '../../http/read-body.ts'
 import { holdConnection } from '../../http/server/request.ts'
-import { volumeSettings } from '../../model/volume-settings.ts'
+import { type DirsByName, isDirsByName } from '../../model/named-volumes/layout.ts'
 import type { LazyVolumes } from '../../volumes/lazy-volumes.ts'
 import type { OperatorCommands } from '../../volumes/operator-commands.ts'
 import { wireSnapshotOf } from '../../volumes/texts.ts'
@@ -18,13 +18,12 @@ interface Named {
 }
 
 type Volumes = Pick<LazyVolumes, 'list' | 'operations'>
-type Deps = Pick<AdminDeps, 'guard' | 'state'>
+type Deps = Pick<AdminDeps, 'guard'>
 
-const one = { after: '', limit: 1 }
+const noContent = () => new Response(null, { status: 204 })
 
 export function volumesApi(volumes: Volumes, deps: Deps): RouteHandlers {
   const { audited, interrupting } = wrappersOf(volumes, deps)
-  const noContent = () => new Response(null, { status: 204 })
   return {
     'GET /fnd/v1/volumes': async ({ request }) => {
       const visit = deps.guard.visitOf(request)
@@ -33,9 +32,11 @@ export function volumesApi(volumes: Volumes, deps: Deps): RouteHandlers {
       )
       return jsonResponse({ items })
     },
-    'PUT /fnd/v1/volumes/:app/:fn': ({ request, params }) =>
+    'PUT /fnd/v1/volumes/:app/:fn': ({ request, params, query }) =>
       interrupting({ request, params }, '', async (operations, name) => {
+        const names = namesFrom(query.names)
         await operations.replace(name, bodyChunks(request))
+        await operations.replaceNames(name, names)
         return noContent()
       }),
     'DELETE /fnd/v1/volumes/:app/:fn': ({ request, params, query }) =>
@@ -43,12 +44,16 @@ export function volumesApi(volumes: Volumes, deps: Deps): RouteHandlers {
         { request, params },
         query.path ?? '',
         async (operations, name) => {
-          await operations.remove(name, query.path)
+          const path = query.path && (await operations.pathOf(name, String(params.fn), query.path))
+          await operations.remove(name, path)
           return noContent()
         },
       ),
     'GET /fnd/v1/volumes/:app/:fn/snapshots': async ({ params }) => {
-      const snapshots = await (await volumes.operations()).snapshots(`${params.app}/${params.fn}`)
+      const operations = await volumes.operations()
+      const snapshots = await operations.snapshots(
+        await operations.nameOf(`${params.app}/${params.fn}`),
+      )
       return jsonResponse({ items: snapshots.map(wireSnapshotOf) })
     },
     'POST /fnd/v1/volumes/:app/:fn/snapshots': ({ request, params }) =>
@@ -82,23 +87,45 @@ export function volumesApi(volumes: Volumes, deps: Deps): RouteHandlers {
           return jsonResponse({ from_snapshot: !(await operations.move(name, node, force)) })
         },
       ),
+    ...copyRoutes(volumes, deps),
+  }
+}
+
+function copyRoutes(volumes: Volumes, deps: Deps): RouteHandlers {
+  const { audited, interrupting } = wrappersOf(volumes, deps)
+  return {
+    'POST /fnd/v1/volumes/:app/:fn/merge': ({ request, params, body }) =>
+      audited({ request, params }, `into ${body.into}`, async (operations, name) => {
+        const into = await operations.nameOf(`${params.app}/${body.into}`)
+        await operations.merging.merge(name, into, async id => {
+          const update = { type: 'fn.update', id, atMs: Date.now(), patch: {} } as const
+          const outcome = await deps.guard.visitOf(request).propose(update)
+          if (!outcome.ok) throw new FndError(outcome.code)
+        })
+        return noContent()
+      }),
     'GET /fnd/v1/volumes/:app/:fn/files': ({ request, params, query: { path = '', ...query } }) =>
       audited({ request, params }, path, async (operations, name) => {
-        const tar = await operations.copyOut(name, path, {
-          snapshot: query.snapshot ? Number(query.snapshot) : undefined,
-          withLogs: query.logs === 'true',
-        })
+        const tar = await operations.copyOut(
+          name,
+          await operations.pathOf(name, String(params.fn), path),
+          {
+            snapshot: query.snapshot ? Number(query.snapshot) : undefined,
+            withLogs: query.logs === 'true',
+          },
+        )
         return new Response(streamOf(tar), { headers: { 'content-type': 'application/x-tar' } })
       }),
-    'PUT /fnd/v1/volumes/:app/:fn/files': ({ request, params, query: { path = '' } }) =>
+    'PUT /fnd/v1/volumes/:app/:fn/files': ({ request, params, query: { path = '', owners } }) =>
       interrupting({ request, params }, path, async (operations, name) => {
-        await operations.copyIn(name, path, bodyChunks(request))
+        const stored = await operations.pathOf(name, String(params.fn), path)
+        await operations.copyIn(name, stored, bodyChunks(request), owners === 'true')
         return noContent()
       }),
   }
 }
 
-function wrappersOf(volumes: Volumes, { guard, state }: Deps) {
+function wrappersOf(volumes: Volumes, { guard }: Deps) {
   /** The record comes first, because the work itself takes several entries, or none. */
   const audited = async <T>(
     { request, params }: Named,
@@ -110,7 +137,8 @@ function wrappersOf(volumes: Volumes, { guard, state }: Deps) {
     await visit.record({ app, object, summary })
     holdConnection(request)
     try {
-      return await work(await volumes.operations(), `${app}/${object}`)
+      const operations = await volumes.operations()
+      return await work(operations, await operations.nameOf(`${app}/${object}`))
     } catch (error) {
       if (error instanceof FndError) {
         const failure = `failed (${error.code}) ${summary}`.trim()
@@ -121,15 +149,20 @@ function wrappersOf(volumes: Volumes, { guard, state }: Deps) {
   }
   /** For work during which everything that mounts the volume stops. */
   const interrupting: typeof audited = async (named, summary, work) => {
-    await guard.visitOf(named.request).reviewEnding({ fnIds: mountingIdsOf(state, named) })
+    const operations = await volumes.operations()
+    const name = await operations.nameOf(`${named.params.app}/${named.params.fn}`)
+    await guard.visitOf(named.request).reviewEnding({ fnIds: operations.fnIdsOf(name) })
     return audited(named, summary, work)
   }
   return { audited, interrupting }
 }
 
-/** Empty if no function mounts the volume. */
-function mountingIdsOf(state: Deps['state'], { params }: Named): string[] {
-  const [app] = state.apps({ name: String(params.app) }, one)
-  const fns = app === undefined ? [] : state.fns({ appId: app.id, name: String(params.fn) }, one)
-  return fns.filter(fn => volumeSettings(fn.annotations).paths.length > 0).map(({ id }) => id)
+function namesFrom(text = '{}'): DirsByName {
+  try {
+    const names: unknown = JSON.parse(text)
+    if (isDirsByName(names)) return names
+  } catch (cause) {
+    if (!(cause instanceof SyntaxError)) throw cause
+  }
+  throw invalidParameter('names', 'must be a JSON object with the path of each named volume')
 }

@@ -19,6 +19,7 @@ import {
   invokeKeySetting,
   privateSetting,
 } from '../../model/settings.ts'
+import { imageVolumesSetting } from '../../model/volume-settings.ts'
 
 type Stored = Partial<App & Fn & Trigger>
 
@@ -109,6 +110,7 @@ export function withRemovals<T extends Maps>(input: T, old: Stored): T {
 
 /** An omission must not open a function or an app, start a function or queue, or lift a quota. */
 const unprunable = [
+  imageVolumesSetting,
   digestSetting,
   layersSetting,
   invokeKeySetting,

@@ -6,6 +6,7 @@ import type { App, Fn, Trigger } from '../../model/objects.ts'
 import { hasPrivatePorts } from '../../model/private-ports.ts'
 import { hostsOf } from '../../model/routing/hosts.ts'
 import { methodsOverlap } from '../../model/routing/methods.ts'
+import { stoppedSetting } from '../../model/services/stopped.ts'
 import {
   digestSetting,
   hiddenValue,
@@ -50,6 +51,7 @@ import {
   widenToPrefix,
 } from './default-trigger.ts'
 import { planSecrets, type SecretsDeps, withSecretNames } from './secrets.ts'
+import { findRenamed, planVolumes } from './volumes.ts'
 
 type PlanDeps = WithVisit<AdminDeps & EnvironmentDeps & SecretsDeps>
 
@@ -103,7 +105,10 @@ export class Plan {
     this.redis = this.#planRedis()
     checkUniqueNames(input.functions, 'functions')
     const appId = this.app.id
-    for (const wanted of input.functions) {
+    const stored = deps.state.fns({ appId }, all)
+    for (const wanted of known.onlyTriggers
+      ? input.functions
+      : planVolumes(deps.state, input, stored)) {
       const { name } = wanted
       try {
         const [old] = deps.state.fns({ appId, name }, all)
@@ -117,8 +122,8 @@ export class Plan {
     }
     if (input.is_whole && input.prune) {
       const names = new Set(input.functions.map(({ name }) => name))
-      for (const fn of deps.state.fns({ appId }, all)) if (!names.has(fn.name)) this.#removeFn(fn)
-    }
+      for (const fn of stored) if (!names.has(fn.name)) this.#removeFn(fn)
+    } else for (const pair of findRenamed(input, stored, this.fns)) this.#stopRenamed(...pair)
     if (!input.is_single) this.#checkAddresses()
   }
 
@@ -227,6 +232,17 @@ export class Plan {
     this.#writes.push({ type: 'fn.deploy', id: old.id, atMs, patch, percent })
     this.#recordChange('update', [fn.name], details)
     return fn
+  }
+
+  #stopRenamed({ id, name }: Fn, successor: Fn): void {
+    const atMs = this.#deps.clock.nowMs()
+    const patch = { annotations: { [stoppedSetting]: String(atMs) } }
+    this.#removals.push({ type: 'fn.update', id, atMs, patch })
+    this.#recordChange(
+      'update',
+      [name],
+      [`stopped, because ${successor.name} takes over its volume`],
+    )
   }
 
   #removeFn(fn: Fn): void {

@@ -4,7 +4,7 @@ import { ignoreOperational } from '../../base/errors.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ExecParts } from '../../exec/parts.ts'
 import type { Notice } from '../../model/notices.ts'
-import { pathsOutside, volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
+import { pathsOutside, volumeSettings } from '../../model/volume-settings.ts'
 import type { FnChange } from '../../store/state/transition.ts'
 import { databaseNotice, trialDatabasesMethod } from '../../volumes/outside/databases.ts'
 import type { DiscardReview } from '../../volumes/outside/discard-review.ts'
@@ -31,7 +31,11 @@ export function openFileReview(
       const { image, annotations } = after.wanted
       const isDeploy = before?.fn.image !== image || steps.some(({ type }) => type === 'fn.deploy')
       if (!isDeploy || serviceOf(cluster.store, after.wanted) === undefined) return []
-      return { name: volumeNameOf(after), image, paths: volumeSettings(annotations).paths }
+      return {
+        name: `${after.app.name}/${after.fn.name}`,
+        image,
+        paths: volumeSettings(annotations).paths,
+      }
     })
     if (deployed.length === 0) return []
     const { responses } = await gather(deployed)

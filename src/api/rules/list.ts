@@ -7,6 +7,12 @@ import { allowedApps } from './allowed-apps.ts'
 import { endedCanary, endingSteps, oneVersion } from './canaries.ts'
 import { databaseRestarts } from './database-restarts.ts'
 import type { FileReview } from './files.ts'
+import {
+  changedMounts,
+  sharedFailover,
+  unknownImageVolumes,
+  withVolumeLayouts,
+} from './named-volumes.ts'
 import { declaredOrder, runsOneCommand } from './order.ts'
 import { fitsQuota } from './quota.ts'
 import { networkNotices, reviewNetwork } from './reachability.ts'
@@ -29,6 +35,9 @@ const rules: readonly Rule[] = [
   removedPaths,
   keptVolume,
   addedPaths,
+  changedMounts,
+  sharedFailover,
+  unknownImageVolumes,
   diskInMemory,
   portReferences,
   hiddenRedis,
@@ -37,6 +46,7 @@ const rules: readonly Rule[] = [
 
 export function rulesWith(facts: Facts, reviewFiles?: FileReview, survey?: NetworkSurvey): Rules {
   return {
+    complete: (command, all) => withVolumeLayouts(command, all, facts),
     checkLimits: all => void limits.flatMap(rule => all.flatMap(one => rule(one, facts))),
     restartsOf: all => all.flatMap(databaseRestarts),
     reviewUnchanged: async app => (survey ? networkNotices(app, [], facts, survey) : []),

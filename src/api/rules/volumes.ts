@@ -18,7 +18,8 @@ function pathsOf(state: FnState | undefined): readonly string[] {
 export const removedPaths: Rule = ({ fns }) =>
   fns.flatMap(({ before, after }) => {
     if (before === undefined) return []
-    const removed = pathsOf(before).filter(path => !pathsOf(after).includes(path))
+    const named = volumeSettings(after?.fn.annotations).mounts.map(({ dir }) => dir)
+    const removed = pathsOf(before).filter(path => ![...pathsOf(after), ...named].includes(path))
     return removed.map(path => removalNotice(volumeNameOf(before), path, after && pathsOf(after)))
   })
 
@@ -35,7 +36,8 @@ export const addedPaths: Rule = forWrittenFns(({ before, after }) => {
 export const keptVolume: Rule = forWrittenFns(({ before, after }, { state }) => {
   const name = volumeNameOf(after)
   const volume = before === undefined && state.volumes().find(one => one.name === name)
-  if (!volume) return []
+  // Named volumes belong to the app, and have notices of their own.
+  if (!volume || volume.names || volumeSettings(after.fn.annotations).layout) return []
   if (pathsOf(after).length > 0)
     return [notice('volume-reused', `note: ${name} gets the volume that was kept under this name`)]
   const paths =

@@ -2,6 +2,7 @@
 
 import { FndError } from '../../base/errors.ts'
 import { served } from '../../model/deploys/rollout.ts'
+import type { DirsByName } from '../../model/named-volumes/layout.ts'
 import { type App, type Fn, ownerOfLogin, type Trigger } from '../../model/objects.ts'
 import type { StoredSnapshot } from '../../model/volume.ts'
 import type { SecretBox } from '../../store/secrets.ts'
@@ -37,6 +38,7 @@ export interface SavedLogin {
 export interface SavedVolume {
   readonly id: string
   readonly fnName: string
+  readonly names?: DirsByName | undefined
   readonly snapshot: StoredSnapshot | undefined
 }
 
@@ -106,7 +108,8 @@ function volumesOf(rows: Rows, appName: string): SavedVolume[] {
   return queries
     .volumes()
     .filter(({ name }) => name.startsWith(prefix))
-    .map(({ id, name }) => ({
+    .map(({ id, name, names }) => ({
+      names,
       id,
       fnName: name.slice(prefix.length),
       snapshot: queries.volumeSnapshots(id).at(-1),

@@ -21,6 +21,7 @@ import {
 import { stoppedSetting } from '../../model/services/stopped.ts'
 import { parseSetting } from '../../model/setting-texts.ts'
 import { invokeKeySetting } from '../../model/settings.ts'
+import { imageVolumesSetting, layoutSetting } from '../../model/volume-settings.ts'
 import type { WireRegistry } from '../../wire/images.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../wire/objects.ts'
 import type { WireSecret } from '../../wire/secrets.ts'
@@ -224,6 +225,7 @@ function funcFileOf(fn: WireFn, code: object, triggers: readonly WireTrigger[]):
       schedules[key.slice(schedulePrefix.length)] = scheduleFieldsOf(value as ScheduleFields)
     else if (
       ![invokeEndpoint, ...bundleSettings, pausedSetting, stoppedSetting].includes(key) &&
+      ![layoutSetting, imageVolumesSetting].includes(key) &&
       !key.startsWith('fnd-deploy/')
     )
       annotations[key] = value

@@ -2,7 +2,7 @@
 import type { RunningFn } from '../../wire/functions.ts'
 
 export function hasVolume({ annotations }: Pick<RunningFn, 'annotations'>): boolean {
-  return annotations?.['fnd.io/volumes'] !== undefined
+  return (annotations?.['fnd.io/volumes'] ?? annotations?.['fnd.io/volume-layout']) !== undefined
 }
 
 /**

@@ -1,3 +1,4 @@
+import { pathsText, usersOf } from '../../volumes/sharing-texts.ts'
 import type { WireVolume } from '../../wire/volumes.ts'
 import { bytes, duration } from '../lib/format.ts'
 import { appOf } from '../lib/route.ts'
@@ -25,8 +26,8 @@ function Size({ of: { bytes: used, bytes_max: max } }: { of: WireVolume }) {
 export function Volumes({ app, fn }: { app?: string; fn?: string }) {
   const { nodeName } = useCluster()
   const query = useQuery(api('GET /fnd/v1/volumes'))
-  const isWanted = ({ function: name }: WireVolume) =>
-    app ? appOf(name) === app : fn === undefined || name === fn
+  const isWanted = (one: WireVolume) =>
+    app ? appOf(one.function) === app : fn === undefined || usersOf(one).includes(fn)
   if (!app && !fn && !query.data?.items.length) return null
   return (
     <Card title={fn ? 'Volume' : 'Volumes'}>
@@ -39,15 +40,16 @@ export function Volumes({ app, fn }: { app?: string; fn?: string }) {
               {
                 title: 'Name',
                 cell: one =>
-                  one.state === 'unused' ? one.function : <FnLink name={one.function} />,
+                  usersOf(one).includes(one.function) ? (
+                    <FnLink name={one.function} />
+                  ) : (
+                    one.function
+                  ),
               },
               {
                 title: 'Paths',
                 kind: 'wrap',
-                cell: ({ paths }) =>
-                  paths
-                    .map(({ path, mounted }) => (mounted ? path : `${path} (not mounted)`))
-                    .join(', '),
+                cell: pathsText,
               },
               { title: 'State', cell: ({ state }) => <Badge tone={tones[state]}>{state}</Badge> },
               { title: 'Node', cell: one => nodeName(one.node) },

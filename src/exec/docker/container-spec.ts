@@ -203,7 +203,8 @@ interface Bind {
 /** Only `Binds` can ask for an SELinux label; only `Mounts` reports a source that is missing. */
 function bindMounts(plan: ContainerPlan): HostConfig {
   const { spec, iofsSource, daemon, workingDir = '' } = plan
-  const binds: Bind[] = (spec.mount?.dirs ?? []).map(({ path, source }) => ({
+  const binds: Bind[] = (spec.mount?.dirs ?? []).map(({ path, source, isReadOnly }) => ({
+    isReadOnly,
     Source: source,
     Target: resolve('/', workingDir, path),
     label: 'z',

@@ -24,6 +24,7 @@ import { isOperational } from './failures.ts'
 import { type Network, Networks } from './networks.ts'
 import { probeDaemon } from './own-containers.ts'
 import { userProcessesMaxOn } from './process-limit.ts'
+import { otherMountsOf } from './service/image-volumes.ts'
 import type { ContainerStdio } from './stdio/container-stdio.ts'
 import { dataDirLabel, marksOf } from './survivors/data-dir-label.ts'
 import { type ServiceLabel, serviceLabelOf, withServiceLabel } from './survivors/label.ts'
@@ -101,9 +102,9 @@ export class ContainerLauncher {
   /** Creates, attaches to and starts a container. Rejects with `FndError` or `DockerError`. */
   launch(request: LaunchRequest): Promise<Container> {
     const start = () => this.#launch(request)
-    const launch = (request.spec.mount?.start(start) ?? start()).finally(() =>
-      this.#launches.delete(launch),
-    )
+    const launch = (
+      request.spec.mount?.start(start, otherMountsOf(request.spec)) ?? start()
+    ).finally(() => this.#launches.delete(launch))
     this.#launches.add(launch)
     return launch
   }

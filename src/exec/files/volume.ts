@@ -1,9 +1,14 @@
 /** What drivers need in order to mount a volume. */
 
+import type { PlacedMount } from '../../model/named-volumes/layout.ts'
+
 export interface VolumeSpec {
   readonly name: string
   readonly paths: readonly string[]
-  /** Specs of one version may use the volume at the same time. */
+  readonly mounts?: readonly PlacedMount[]
+  /** The name of the function. Several may share the volume. */
+  readonly user: string
+  /** A user's specs may have the volume at the same time only if they are of one version. */
   readonly version: string
 }
 
@@ -21,12 +26,25 @@ export interface VolumeDir {
   /** Absolute, or relative to the code's root. */
   readonly path: string
   readonly source: string
+  readonly isReadOnly?: boolean
+}
+
+/** A path of a container at which something is mounted. */
+export interface MountPoint {
+  readonly path: string
+  readonly isFile?: boolean
 }
 
 export interface VolumeMount {
   readonly dirs: readonly VolumeDir[]
   /** The owner of the files. */
   readonly uid: number
-  /** Every writer starts through this. Rejects with `FndError` if the volume has been closed. */
-  start<Writer extends VolumeWriter>(start: () => Promise<Writer>): Promise<Writer>
+  /**
+   * Every writer starts through this. `others` are its mounts besides `dirs`. Rejects with
+   * `FndError` if the volume has been closed.
+   */
+  start<Writer extends VolumeWriter>(
+    start: () => Promise<Writer>,
+    others?: readonly MountPoint[],
+  ): Promise<Writer>
 }

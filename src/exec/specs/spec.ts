@@ -47,7 +47,8 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
   const { format } = settings
   const { hotInstancesMax, jwtKey, headers, ...route } = routeSettings(fn.annotations)
   const routeMax = format === 'default' ? undefined : hotInstancesMax
-  const { paths } = volumeSettings(fn.annotations)
+  const { paths, mounts } = volumeSettings(fn.annotations)
+  const hasVolume = paths.length + mounts.length > 0
   const spec = {
     ...settings,
     fnId: fn.id,
@@ -58,7 +59,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     memoryMb: fn.memoryMb,
     ...(hasNoMemoryLimit(app, fn) && { hasNoMemoryLimit: true }),
     timeoutMs: fn.timeoutS * 1000,
-    idleTimeoutMs: runsOnce && paths.length === 0 ? handOverMs : fn.idleTimeoutS * 1000,
+    idleTimeoutMs: runsOnce && !hasVolume ? handOverMs : fn.idleTimeoutS * 1000,
     env: environmentOf(app, fn, format),
     // The older formats can only carry one call at a time.
     concurrency: format === 'http-stream' ? (settings.concurrency ?? defaults.concurrency) : 1,
@@ -75,9 +76,13 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     ...(redis === undefined ? {} : { redis }),
     ...(holdsState(fn) && { holdsState: true }),
   } as const
-  const lasting = defaults.isService && { lastingKey: lastingKeyOf(spec, paths, given.restarts) }
-  if (paths.length === 0) return { ...spec, ...lasting, key: keyOf(spec) }
-  const volume = { name: volumeNameOf({ app, fn }), paths, version: '' }
+  const name = volumeNameOf({ app, fn })
+  const named = mounts.map(one => [name, one.dir, one.target, one.isReadOnly].join())
+  const lasting = defaults.isService && {
+    lastingKey: lastingKeyOf(spec, [...paths, ...named], given.restarts),
+  }
+  if (!hasVolume) return { ...spec, ...lasting, key: keyOf(spec) }
+  const volume = { name, paths, version: '', ...(mounts.length > 0 && { mounts }) }
   const key = keyOf({ ...spec, volume })
   const instancesMax = settings.instancesMax ?? Math.max(1, settings.instancesMin)
   // Only snapshots pause its containers.
@@ -87,7 +92,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     key,
     instancesMax,
     pauseAfterMs: Infinity,
-    volume: { ...volume, version: key },
+    volume: { ...volume, user: fn.name, version: key },
   }
 }
 
@@ -98,7 +103,7 @@ function serviceSettingsOf(fn: Fn): NonNullable<FnSpec['service']> {
 }
 
 /** A new key replaces the instances, so it leaves out the limits that fnd applies from outside. */
-function keyOf(spec: Omit<FnSpec, 'key'>): string {
+function keyOf(spec: Omit<FnSpec, 'key' | 'volume'> & { volume?: object }): string {
   const { timeoutMs, idleTimeoutMs, instancesMin, instancesMax, pauseAfterMs, ...rest } = spec
   const { stopTimeoutS, env, service: settings = {}, ...inside } = rest
   const { startTimeoutS, aliases, instanceCount, dependsOn, ...service } = settings

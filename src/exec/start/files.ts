@@ -1,6 +1,10 @@
 /** The steps that give a container the files of its project, and secrets as files. */
+
+import { lstatSync } from 'node:fs'
+import { join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import { shellWord } from '../../base/shell-word.ts'
+import { bundlePathOf } from '../../model/images/mounted-files.ts'
 import type { Bundle } from '../../store/bundles/bundles.ts'
 import type { FnSpec } from '../driver.ts'
 import type { Step } from './starter.ts'
@@ -21,10 +25,15 @@ export function fetchFiles(bundles: FileSource): Step {
     async run(spec) {
       const hash = containerSettingsOf(spec)?.files
       if (hash === undefined) return spec
-      const { manifest } = await bundles.ensure(hash)
+      const { manifest, dir, base = dir } = await bundles.ensure(hash)
       if (manifest.kind !== 'files') throw refusal(`the bundle ${hash} has no files to mount`)
       const copyTo = (dir: string) => bundles.trees.copy(hash, dir)
-      return { ...spec, files: { mounts: manifest.mounts, copyTo } }
+      const mounts = manifest.mounts.map((mount, index) => {
+        const statIn = (layer: string) =>
+          lstatSync(join(layer, bundlePathOf(mount, index)), { throwIfNoEntry: false })
+        return { ...mount, isFile: (statIn(dir) ?? statIn(base))?.isFile() === true }
+      })
+      return { ...spec, files: { mounts, copyTo } }
     },
   }
 }

@@ -18,8 +18,12 @@ export function uncoveredVolumes(image: DeclaredVolumes, paths: readonly string[
 export function whyVolumeIsHidden(
   image: DeclaredVolumes,
   paths: readonly string[] = [],
+  namedTargets: readonly string[] = [],
 ): string | undefined {
   for (const inner of uncoveredVolumes(image, paths)) {
+    const named = namedTargets.find(target => isWithin(inner, target))
+    if (named !== undefined)
+      return `the image's VOLUME ${inner} would not be kept inside ${named}; mount a named volume there, or pass --keep-image-volumes`
     const outer = paths.find(path => isWithin(inner, targetOf(image, path)))
     if (outer === undefined) continue
     return `the image's VOLUME ${inner} would not be kept inside ${outer}; use --volume ${shellWord(inner)}`

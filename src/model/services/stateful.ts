@@ -2,15 +2,22 @@
  * Which functions hold state, and so cannot be thrown away and started again at will.
  * docs/decisions/0037-stateful-services.md lists what fnd does differently for them. Pure.
  */
+
 import type { Fn } from '../objects.ts'
 import { hasPrivatePorts } from '../private-ports.ts'
-import { volumeSettings, volumesSetting } from '../volume-settings.ts'
+import {
+  membersOf,
+  mountsVolume,
+  type StoredFn,
+  sharedSettingsOf,
+  volumeNameOf,
+} from '../volume-settings.ts'
 
 const hostNameLengthMax = 63
 
 /** A private port counts without a volume too: a cache or a broker has its state in memory. */
 export function holdsState(fn: Pick<Fn, 'annotations'>): boolean {
-  return fn.annotations[volumesSetting] !== undefined || hasPrivatePorts(fn)
+  return mountsVolume(fn.annotations) || hasPrivatePorts(fn)
 }
 
 /**
@@ -29,9 +36,14 @@ export function hostNameOf(fnName: string, process?: string): string {
 
 /**
  * Whether another node of a cluster takes over this work while its node is away, although it must
- * run only once. Its container then cannot go on without fnd.
+ * run only once. Its container then cannot go on without fnd. `ofApp` are all functions of its app.
  */
-export function movesWhenNodeIsAway(fn: Pick<Fn, 'annotations'>, isWorker: boolean): boolean {
-  const { paths, failsOver } = volumeSettings(fn.annotations)
-  return paths.length > 0 ? failsOver : isWorker || hasPrivatePorts(fn)
+export function movesWhenNodeIsAway(
+  route: StoredFn,
+  isWorker: boolean,
+  ofApp: readonly StoredFn[],
+): boolean {
+  const { fn } = route
+  const { failsOver } = sharedSettingsOf(membersOf(volumeNameOf(route), ofApp))
+  return mountsVolume(fn.annotations) ? failsOver : isWorker || hasPrivatePorts(fn)
 }

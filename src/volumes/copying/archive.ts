@@ -29,11 +29,13 @@ export function packPath(path: string, name: string): AsyncGenerator<Uint8Array>
 export async function* entriesOfPath(
   source: Buffer,
   name: string | Buffer,
+  withOwners = false,
 ): AsyncGenerator<ArchiveEntry> {
   const stats = await lstat(source)
   const own = Buffer.from(name)
   const target = stats.isSymbolicLink() ? await readlink(source, 'buffer') : undefined
-  const header = { ...nameFields(own, target), mode: stats.mode & 0o777, mtime: stats.mtime }
+  const owner = withOwners ? exactFields(stats.uid, stats.gid, stats.mode & 0o777) : {}
+  const header = { ...nameFields(own, target, owner), mode: stats.mode & 0o777, mtime: stats.mtime }
   if (target !== undefined) {
     yield { header: { ...header, type: 'symlink' } }
   } else if (stats.isFile()) {
@@ -44,7 +46,11 @@ export async function* entriesOfPath(
     yield { header: { ...header, type: 'directory' } }
     for (const child of await readdir(source, 'latin1')) {
       const suffix = Buffer.from(`/${child}`, 'latin1')
-      yield* entriesOfPath(Buffer.concat([source, suffix]), Buffer.concat([own, suffix]))
+      yield* entriesOfPath(
+        Buffer.concat([source, suffix]),
+        Buffer.concat([own, suffix]),
+        withOwners,
+      )
     }
   }
 }

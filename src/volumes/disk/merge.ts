@@ -22,8 +22,14 @@ const journalSuffixes = [...sqliteLogSuffixes, '-shm']
  * `source` holds one file or directory, which goes to `names` below `base`. A directory's content
  * is added to what is there. A file goes into an existing directory, or else gets that name.
  * A SQLite database may come with its logs, which follow it. Returns their new paths.
+ * With `keepsOwners`, directories that exist get the owner and mode of the copied ones.
  */
-export function mergeInto(source: string, base: string, names: readonly string[]): string[] {
+export function mergeInto(
+  source: string,
+  base: string,
+  names: readonly string[],
+  keepsOwners = false,
+): string[] {
   const [name, ...others] = readdirSync(source).sort()
   const logs = name === undefined ? [] : findLogSuffixes(join(source, name))
   if (name === undefined || others.length > logs.length)
@@ -33,9 +39,7 @@ export function mergeInto(source: string, base: string, names: readonly string[]
   for (const next of names) {
     if (kindOf(to) === undefined) {
       mkdirSync(to)
-      const { uid, gid, mode } = lstatSync(source)
-      lchownSync(to, uid, gid)
-      chmodSync(to, mode)
+      copyOwner(keepsOwners ? base : source, to)
     }
     if (kindOf(to) !== 'directory') throw refusal(`${basename(to)} is not a directory`)
     to = join(to, next)
@@ -43,7 +47,8 @@ export function mergeInto(source: string, base: string, names: readonly string[]
   const target = kindOf(from) === 'other' && kindOf(to) === 'directory' ? join(to, name) : to
   for (const suffix of ['', ...logs])
     checkMove(Buffer.from(from + suffix), Buffer.from(target + suffix))
-  for (const suffix of ['', ...logs]) move(Buffer.from(from + suffix), Buffer.from(target + suffix))
+  for (const suffix of ['', ...logs])
+    move(Buffer.from(from + suffix), Buffer.from(target + suffix), keepsOwners)
   return logs.map(suffix => target + suffix)
 }
 
@@ -60,11 +65,18 @@ function checkMove(from: Buffer, to: Buffer): void {
     checkMove(append(from, `/${name}`), append(to, `/${name}`))
 }
 
-function move(from: Buffer, to: Buffer): void {
+function copyOwner(model: string | Buffer, path: string | Buffer): void {
+  const { uid, gid, mode } = lstatSync(model)
+  lchownSync(path, uid, gid)
+  chmodSync(path, mode)
+}
+
+function move(from: Buffer, to: Buffer, keepsOwners: boolean): void {
   if (kindOf(to) === 'directory') {
+    if (keepsOwners) copyOwner(from, to)
     // In this order, a database comes before its own journals.
     for (const name of readdirSync(from, 'latin1').sort())
-      move(append(from, `/${name}`), append(to, `/${name}`))
+      move(append(from, `/${name}`), append(to, `/${name}`), keepsOwners)
     return
   }
   const obsolete = isDatabase(from) ? journalSuffixes.map(suffix => append(to, suffix)) : []

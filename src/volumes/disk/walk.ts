@@ -184,10 +184,10 @@ export function lastChangeMs(files: string): number {
 }
 
 /** The top comes last, so its owner shows that the work is complete. */
-export function changeOwner(path: string, uid: number): void {
+export function changeOwner(path: string, uid: number, gid = uid): void {
   using top = new Handle(path)
-  new Walk().descend(top, '/', (dir, entry) => lchownSync(dir.pathOf(entry.name()), uid, uid))
-  lchownSync(path, uid, uid)
+  new Walk().descend(top, '/', (dir, entry) => lchownSync(dir.pathOf(entry.name()), uid, gid))
+  lchownSync(path, uid, gid)
 }
 
 /** A user other than root who owns the directory or one of its entries. */

@@ -5,7 +5,7 @@ import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ExecParts } from '../../exec/parts.ts'
 import { served } from '../../model/deploys/rollout.ts'
 import { type Notice, notice } from '../../model/notices.ts'
-import { pathsOutside, volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
+import { pathsOutside, volumeSettings } from '../../model/volume-settings.ts'
 import type { WireDiscard } from '../../wire/services.ts'
 import { adoptionNotices } from '../path-notices.ts'
 import { type DataFile, discardNotice, type SearchDataFiles, shareDataFiles } from './discards.ts'
@@ -69,7 +69,7 @@ export class DiscardReview {
 
   async #judge({ route, after }: Ending, files: readonly DataFile[]): Promise<Finding> {
     const [cluster, exec] = [this.#cluster, this.#exec]
-    const name = volumeNameOf(route)
+    const name = `${route.app.name}/${route.fn.name}`
     const { paths } = volumeSettings(after?.annotations)
     const added = pathsOutside(paths, volumeSettings(served(route).fn.annotations).paths)
     const unkept = await findUnkept({ cluster, exec }, { fnId: route.fn.id, paths: added })

@@ -1,4 +1,5 @@
 /** Which containers of other node ids a node stops, and that no volume opens before. */
+
 import { expect, test } from 'bun:test'
 import { cpSync, mkdirSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,6 +10,7 @@ import {
   shareMark,
 } from '../../../src/exec/docker/survivors/data-dir-label.ts'
 import { VolumeGate } from '../../../src/volumes/gate.ts'
+import { VolumeMembers } from '../../../src/volumes/members.ts'
 import { FunctionUsers, type UsersDeps } from '../../../src/volumes/users.ts'
 import { until } from '../../until.ts'
 import { FakeDaemon } from './fake-daemon.ts'
@@ -22,7 +24,7 @@ function addForeign(daemon: FakeDaemon, nodeId: string, dataDir?: string) {
 /** The volume is one that no container needs, which would open even without a daemon. */
 function openVolume({ launcher }: FakeDaemon): Promise<void> {
   const deps = { exec: { docker: { driver: launcher } } } as unknown as UsersDeps
-  return new FunctionUsers(deps, new Map(), () => undefined).settleStrays(
+  return new FunctionUsers(deps, new VolumeMembers(), () => undefined).settleStrays(
     'shop/db',
     new VolumeGate(),
   )

@@ -48,7 +48,7 @@ test('a container that is stopping is awaited instead of adopted', async () => {
 test('a volume waits for its writer of another version, and leaves the others', async () => {
   const [old, current] = [daemon.add({ version: 'old' }), daemon.add()]
   const foreign = daemon.add({ volume: 'blog/db', version: 'old' })
-  const kept = await expectWaitFor(old, survivors.keepOnVolume('shop/db', dbLabel.version))
+  const kept = await expectWaitFor(old, survivors.keepOnVolume('shop/db', [dbLabel.version]))
   expect(kept.map(one => one.container.id)).toEqual([current.id])
   expect([current.state, foreign.state]).toEqual(['running', 'running'])
 })
@@ -79,7 +79,7 @@ test('after a failed inspection, nothing starts or is swept until a retry finds 
 test('a volume stays closed while the daemon cannot stop its old writer', async () => {
   const old = daemon.add({ version: 'old' })
   old.failing.add('kill').add('delete')
-  await survivors.keepOnVolume('shop/db', dbLabel.version)
+  await survivors.keepOnVolume('shop/db', [dbLabel.version])
   await expect(daemon.launcher.removeVolumeStrays()).rejects.toMatchObject({
     detail: 'a container with a volume does not stop',
   })

@@ -82,7 +82,7 @@ test.each([
   ["Error: ENOENT: no such file or directory, open '/fn/data/x'", [], undefined],
 ])('after "%s" with the volumes %j, a call is told once to add %p', async (line, paths, dir) => {
   const { output, write } = capture()
-  const volume = { name: 'shop/web', version: '1', paths }
+  const volume = { name: 'shop/web', user: 'web', version: '1', paths }
   output.open('i1', { ...sourceOf({ fnId: 'f1' }), image: 'bundle:1', volume })
   output.begin('i1', 'f1', a)
   write('i1', `${line}\n${line}\n`, 'stderr')

@@ -2,6 +2,7 @@ import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { type OrderedFn, serverGraphOf, stopGroupsOf } from '../../../src/model/services/order.ts'
 import { hostNameOf, movesWhenNodeIsAway } from '../../../src/model/services/stateful.ts'
+import type { StoredFn } from '../../../src/model/volume-settings.ts'
 import { seeded } from '../../seed.ts'
 
 const tcp = { 'fnd.io/tcp': '"1"' }
@@ -22,8 +23,17 @@ test('host names never change, and are valid', () => {
 
 test('work moves to another node unless a volume binds it to this one', () => {
   const failover = { ...volume, 'fnd.io/volume-failover': 'true' }
-  const moves = (annotations = {}, isWorker = false) =>
-    movesWhenNodeIsAway({ annotations }, isWorker)
+  const routeOf = (name: string, annotations: object) =>
+    ({ app: { name: 'shop' }, fn: { name, annotations } }) as StoredFn
+  const moves = (annotations = {}, isWorker = false, ...others: StoredFn[]) => {
+    const route = routeOf('web', annotations)
+    return movesWhenNodeIsAway(route, isWorker, [route, ...others])
+  }
+  const sharing = { 'fnd.io/volume-layout': '{"volume":"db","mounts":[]}' }
+  expect([sharing, volume].map(own => moves(own, false, routeOf('db', failover)))).toEqual([
+    true,
+    false,
+  ])
   expect([moves(), moves({ ...tcp, ...volume }), moves(volume, true)]).toEqual([
     false,
     false,

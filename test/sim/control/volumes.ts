@@ -1,7 +1,10 @@
 /**
- * Stands in for the directories of a volume and the app that writes to them. A directory's content
- * is the number of its last write. Checks that there is one writer, and that a move loses nothing.
+ * Stands in for the directories of a volume and two services that share it. A directory's content
+ * is the number of its last write. Checks that one node and one version of each service write, that
+ * all stand still for a snapshot, that a deploy stops no other service, and that a move loses
+ * nothing.
  */
+
 import { pino } from 'pino'
 import { FndError, ignoreOperational } from '../../../src/base/errors.ts'
 import { sleep } from '../../../src/base/time/wait.ts'
@@ -9,12 +12,14 @@ import type { ClusterParts } from '../../../src/cluster/parts.ts'
 import type { VolumeWriter } from '../../../src/exec/files/volume.ts'
 import type { Volume } from '../../../src/model/volume.ts'
 import type { State } from '../../../src/store/state/state.ts'
+import { closeReasons } from '../../../src/volumes/gate.ts'
 import { VolumeReconciler } from '../../../src/volumes/reconciler.ts'
 import type { Cluster } from '../cluster.ts'
 import type { Prng } from '../prng.ts'
 import type { World } from '../world.ts'
 
 const name = 'services/db'
+const users = ['db', 'web']
 const writeEveryMs = 200
 
 export class SimVolumes {
@@ -22,8 +27,10 @@ export class SimVolumes {
   readonly #prng: Prng
   /** By node, volume and epoch. */
   readonly #dirs = new Map<string, number>()
-  #version = 1
-  #last = { write: 0, epoch: 0, version: 0, atMs: 0 }
+  /** By user. */
+  readonly #versions = new Map(users.map(user => [user, '1']))
+  readonly #lastOf = new Map<string, { version: number; atMs: number }>()
+  #last = { write: 0, epoch: 0 }
 
   constructor({ world }: Cluster) {
     this.#world = world
@@ -31,7 +38,8 @@ export class SimVolumes {
   }
 
   get isWritten(): boolean {
-    return this.#world.nowMs - this.#last.atMs < 5 * writeEveryMs
+    const sinceMs = this.#world.nowMs - 5 * writeEveryMs
+    return users.every(user => (this.#lastOf.get(user)?.atMs ?? 0) > sinceMs)
   }
 
   open(cluster: ClusterParts): VolumeReconciler {
@@ -45,8 +53,14 @@ export class SimVolumes {
       disk: {
         has: volume => this.#dirs.has(keyOf(nodeId, volume)),
         changedAgoMs: async () => 0,
-        capture: async volume => {
-          const root = String(this.#dirs.get(keyOf(nodeId, volume)))
+        capture: async (volume, { frozen }) => {
+          const read = () => String(this.#dirs.get(keyOf(nodeId, volume)))
+          let root = ''
+          await frozen(async () => {
+            root = read()
+            await work(30)
+            if (read() !== root) this.#world.fail('a service has written during a snapshot')
+          })
           await work(300)
           if (this.#prng.chance(0.05)) throw new FndError('disk-full')
           return { root, packs: {}, sizes: {}, copiedBytes: 0 }
@@ -57,10 +71,11 @@ export class SimVolumes {
         unstage: id => void staged.delete(id),
       },
       users: {
-        versionOf: () => String(this.#version),
+        versionsOf: () => new Map(this.#versions),
         settingsOf: () => ({ limitBytes: 1, failsOver: true }),
         evict: () => work(100),
-        onGateChange: changed => changed === name && this.#startApp(cluster, control),
+        onGateChange: (changed, user = '') =>
+          changed === name && this.#startApp(cluster, control, user),
         prepare: async () => undefined,
         fittingNodes: async () => undefined,
       },
@@ -72,38 +87,50 @@ export class SimVolumes {
   async act({ view }: VolumeReconciler, state: State): Promise<void> {
     const volume = view.get(name)
     const to = this.#prng.pick(view.candidates())
+    const user = this.#prng.pick(users) ?? ''
     if (to === undefined) return
     if (volume === undefined)
       await state.propose({ type: 'volume.create', id: 'db', name, home: to })
-    else if (this.#prng.chance(0.3)) this.#version += 1
+    else if (this.#prng.chance(0.3))
+      this.#versions.set(user, String(Number(this.#versions.get(user)) + 1))
     else await view.change(volume, { do: 'move', to })
   }
 
   /** Like a worker, it writes until the gate stops it. */
-  #startApp({ clock, nodeId }: ClusterParts, control: VolumeReconciler): void {
+  #startApp({ clock, nodeId }: ClusterParts, control: VolumeReconciler, user: string): void {
     const home = control.homes.get(name)
-    if (home?.gate.version === undefined) return
-    const version = Number(home.gate.version)
+    if (home?.gate.versionOf(user) === undefined) return
+    const version = Number(home.gate.versionOf(user))
     const start = async (): Promise<VolumeWriter> => {
       const released = Promise.withResolvers<void>()
+      let isFrozen = false
       // A machine that has been suspended acknowledges nothing until it has looked at its lease.
       const cancel = clock.repeat(
         writeEveryMs,
-        () => control.isInDoubt || this.#write(nodeId, home.first, version),
+        () => isFrozen || control.isInDoubt || this.#write(nodeId, home.first, user, version),
       )
       const stop = async (graceMs: number) => {
+        const isCurrent = this.#versions.get(user) === String(version)
+        if (isCurrent && writer.stopReason === closeReasons.version)
+          this.#world.fail(`${user} was stopped for the deploy of another service`)
         if (graceMs > 0) await sleep(clock, this.#prng.between(0, graceMs))
         cancel()
         released.resolve()
       }
-      return { released: released.promise, stop, freeze: async () => new AsyncDisposableStack() }
+      const setFrozen = async (value: boolean) => {
+        isFrozen = value
+      }
+      const freeze = () =>
+        setFrozen(true).then(() => ({ [Symbol.asyncDispose]: () => setFrozen(false) }))
+      const writer: VolumeWriter = { released: released.promise, stop, freeze }
+      return writer
     }
-    home.gate.pass(500)(start).catch(ignoreOperational)
+    home.gate.pass(user, 500)(start).catch(ignoreOperational)
   }
 
-  #write(node: number, volume: Volume, version: number): void {
+  #write(node: number, volume: Volume, user: string, version: number): void {
     const [world, last, { epoch, savedEpochs }] = [this.#world, this.#last, volume]
-    if (epoch < last.epoch || version < last.version) {
+    if (epoch < last.epoch || version < (this.#lastOf.get(user)?.version ?? 0)) {
       world.fail(`two writers: version ${version} on node ${node} writes after its successor`)
     }
     if (epoch > last.epoch && last.epoch > 0) {
@@ -112,7 +139,8 @@ export class SimVolumes {
       if (isPlanned && this.#dirs.get(keyOf(node, volume)) !== last.write)
         world.fail(`the move to node ${node} has lost writes`)
     }
-    this.#last = { write: last.write + 1, epoch, version, atMs: world.nowMs }
+    this.#last = { write: last.write + 1, epoch }
+    this.#lastOf.set(user, { version, atMs: world.nowMs })
     this.#dirs.set(keyOf(node, volume), this.#last.write)
   }
 }

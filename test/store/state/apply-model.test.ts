@@ -162,6 +162,8 @@ class Model {
         throw new Error(`${given.type} is tested in tls/acme.test.ts`)
       case 'volume.snapshots.delete':
         throw new Error(`${given.type} is tested in deploy/snapshots.test.ts`)
+      case 'volume.name':
+        throw new Error(`${given.type} is tested in api/named-volumes.test.ts`)
       case 'volume.create':
       case 'volume.change':
       case 'volume.delete':

@@ -1,10 +1,12 @@
 /** Finds the writer of a volume without a Docker daemon. */
+
 import { expect, test } from 'bun:test'
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { FndError } from '../../../src/base/errors.ts'
 import { VolumeGate } from '../../../src/volumes/gate.ts'
+import { VolumeMembers } from '../../../src/volumes/members.ts'
 import { FunctionUsers, type UsersDeps } from '../../../src/volumes/users.ts'
 
 async function mountElsewhere(source: string, mode: 'rw' | 'ro') {
@@ -27,7 +29,7 @@ test('without a daemon, a volume stays closed while another namespace has it', a
   for (const epoch of ['1', '10']) mkdirSync(join(root, epoch, 'files/data'), { recursive: true })
   const survivors = { keepOnVolume: () => Promise.reject(new FndError('docker-unavailable')) }
   const deps = { exec: { docker: { driver: { survivors } } } } as unknown as UsersDeps
-  const users = new FunctionUsers(deps, new Map(), () => join(root, '1'))
+  const users = new FunctionUsers(deps, new VolumeMembers(), () => join(root, '1'))
   const open = () => users.settleStrays('shop/db', new VolumeGate())
 
   await using _reader = await mountElsewhere(join(root, '1/files/data'), 'ro')

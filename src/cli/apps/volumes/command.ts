@@ -1,6 +1,7 @@
 import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
+import { pathsText } from '../../../volumes/sharing-texts.ts'
 import { ageText, sizeText } from '../../../volumes/texts.ts'
 import type { WireVolumeSnapshot } from '../../../wire/volumes.ts'
 import { requireNode } from '../../cluster/nodes.ts'
@@ -9,7 +10,8 @@ import { fnArgumentHelp } from '../../flags/options.ts'
 import { formatTable, printTable } from '../../output/table.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { printForOwners } from '../owners.ts'
-import { listVolumes, requireVolume } from './find.ts'
+import type { CopyOptions } from './copy.ts'
+import { listVolumes, requireShared, requireVolume } from './find.ts'
 
 interface Confirmed {
   readonly yes?: boolean
@@ -77,7 +79,17 @@ export function addVolumes(program: CliCommand): void {
     .argument('<source>', 'local path, or app/fn:path')
     .argument('<target>', 'the other of the two')
     .option('--snapshot <number>', 'copy out of this snapshot instead of a new one', snapshotNumber)
+    .option('--keep-owners', 'copy in with the numeric owners of the local files')
     .run(copy)
+  add(
+    'merge',
+    'move named volumes into another volume of their app',
+    'shop/db shop/web',
+    'so that one service can mount both',
+  )
+    .argument('<into>', 'the volume that gets them')
+    .option(...yesOption)
+    .run(merge)
   add(
     'rm',
     'delete files or snapshots, or a volume that is no longer mounted',
@@ -117,7 +129,7 @@ async function list(session: Session): Promise<void> {
   const items = await listVolumes(session.client)
   const rows = items.map(one => [
     one.function,
-    one.paths.map(({ path, mounted }) => (mounted ? path : `${path} (not mounted)`)).join(', '),
+    pathsText(one),
     `${one.node_name} (${one.node})`,
     sizeText(one.bytes) + (one.bytes_max === null ? '' : ` of ${sizeText(one.bytes_max)}`),
     takenText(one.last_snapshot),
@@ -132,14 +144,14 @@ async function list(session: Session): Promise<void> {
 }
 
 async function snapshot(session: Session, name: string): Promise<void> {
-  const { names } = await requireVolume(session.client, name)
+  const { names } = await requireShared(session, name)
   const taken = await session.client.request('POST /fnd/v1/volumes/:app/:fn/snapshots', names)
   const cost = `copied ${sizeText(taken.copied_bytes)}, and paused the app for ${taken.pause_ms} ms`
   await session.print(taken, () => `took snapshot ${taken.number} of ${name}: ${cost}`)
 }
 
 async function acknowledge(session: Session, name: string): Promise<void> {
-  const { names } = await requireVolume(session.client, name)
+  const { names } = await requireVolume(session, name)
   await session.client.request('POST /fnd/v1/volumes/:app/:fn/acknowledge', names)
   await session.print({ acknowledged: name }, () => `acknowledged the failovers of ${name}`)
 }
@@ -149,7 +161,7 @@ async function listSnapshots(session: Session, name: string | undefined): Promis
   const heading = ['SNAPSHOT', 'TAKEN', 'REASON', 'SIZE', 'COPIED', 'PAUSE']
   const empty = 'no snapshots yet'
   const snapshotsOf = async (path: string) => {
-    const { names } = await requireVolume(client, path)
+    const { names } = await requireVolume(session, path)
     return (await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)).items
   }
   if (name !== undefined) {
@@ -183,7 +195,7 @@ async function restore(
   { yes }: Confirmed,
 ): Promise<void> {
   const { client, terminal } = session
-  const { names } = await requireVolume(client, name)
+  const { names } = await requireShared(session, name)
   if (!yes) {
     const { items } = await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
     const taken = items.find(({ number }) => number === snapshot)
@@ -213,7 +225,7 @@ async function move(
   { force = false, yes }: Confirmed & { force?: boolean },
 ): Promise<void> {
   const { client, terminal } = session
-  const { names, volume } = await requireVolume(client, name)
+  const { names, volume } = await requireShared(session, name)
   const node = await requireNode(client, word)
   const last = volume.last_snapshot
   const loss = last
@@ -241,9 +253,18 @@ async function copy(
   session: Session,
   source: string,
   target: string,
-  options: { snapshot?: number },
+  options: CopyOptions,
 ): Promise<void> {
-  await (await import('./copy.ts')).copyFiles(session, source, target, options.snapshot)
+  await (await import('./copy.ts')).copyFiles(session, source, target, options)
+}
+
+async function merge(
+  session: Session,
+  from: string,
+  into: string,
+  options: Confirmed,
+): Promise<void> {
+  await (await import('./merge.ts')).mergeVolumes(session, from, into, options)
 }
 
 async function removeSnapshots(
@@ -253,7 +274,7 @@ async function removeSnapshots(
   yes: boolean | undefined,
 ): Promise<void> {
   const { client, terminal } = session
-  const { names, volume } = await requireVolume(client, name)
+  const { names, volume } = await requireShared(session, name)
   const { items } = await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
   const unknown = numbers.find(number => !items.some(one => one.number === number))
   if (unknown !== undefined) throw noSuchSnapshot(name, unknown)
@@ -288,7 +309,7 @@ async function remove(
     })
   }
   const { client, terminal } = session
-  const { names, volume } = await requireVolume(client, name)
+  const { names, volume } = await requireShared(session, name)
   const paths = volume.paths.map(one => one.path)
   const what =
     path === undefined || paths.includes(path)

@@ -5,71 +5,107 @@ import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { basename, dirname, join, posix, resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
 import { streamOf } from '../../../base/streams/adapters.ts'
+import { namedVolumesSince } from '../../../model/volume.ts'
 import { unpackInto } from '../../../volumes/copying/archive.ts'
 import { mergeInto } from '../../../volumes/disk/merge.ts'
+import { usersOf } from '../../../volumes/sharing-texts.ts'
+import { hasCommandVersion } from '../../deploy/old-servers/features.ts'
 import { requireFn } from '../../objects.ts'
 import type { Session } from '../../session.ts'
-import { requireVolume } from './find.ts'
+import { type FoundVolume, requireShared, requireVolume } from './find.ts'
 import { LocalSource } from './local-source.ts'
 
 const remotePattern = /^([\w-]+\/[^/:]+|[\w-]{2,}):(.*)$/s
+
+export interface CopyOptions {
+  readonly snapshot?: number
+  readonly keepOwners?: boolean
+}
+
+interface Remote extends FoundVolume {
+  readonly path: string
+}
 
 export async function copyFiles(
   session: Session,
   source: string,
   target: string,
-  snapshot: number | undefined,
+  { snapshot, keepOwners = false }: CopyOptions,
 ): Promise<void> {
-  const { client } = session
   const [from, to] = [remotePattern.exec(source), remotePattern.exec(target)]
   if ((from === null) === (to === null) || (to !== null && snapshot !== undefined)) {
     throw new CliError('usage', 'one side must be <app/fn>:<path>, and the other a local path', {
       hint: 'for example: fnd volumes cp ./data shop/web:data; --snapshot is for copying out',
     })
   }
+  if (keepOwners && to === null) throw new CliError('usage', '--keep-owners is for copying in')
   const [, name = '', given] = from ?? to ?? []
-  const { names, volume } = await requireVolume(client, name)
-  const path = given || volume.paths[0]?.path
-  if (from === null) {
-    if (session.discards.asks && volume.state !== 'unused')
-      await session.discards.confirmAhead(client, [
-        (await requireFn(client, volume.function)).fn.id,
-      ])
-    const local = new LocalSource(realpathSync(source), basename(resolve(source)))
-    const bytes = streamOf(local.tar())
-    const isIntoDirectory = path?.endsWith('/') && statSync(source).isFile()
-    const headers = { 'content-type': 'application/x-tar' }
-    const response = await client
-      .open('PUT /fnd/v1/volumes/:app/:fn/files', {
-        ...names,
-        query: { path: isIntoDirectory ? path + basename(source) : path },
-        headers,
-        bytes,
-      })
-      .catch(error => Promise.reject(local.failure ?? error))
-    if (!response.ok) throw local.failure ?? (await client.failure(response))
-    for (const changed of local.changed)
-      session.terminal.note(`warning: ${changed} changed meanwhile, so its copy is not current`)
-  } else {
-    const response = await client.open('GET /fnd/v1/volumes/:app/:fn/files', {
-      ...names,
-      query: { path, snapshot, logs: 'true' },
-    })
-    if (!response.ok || response.body === null) throw await client.failure(response)
-    if (target.endsWith('/')) await mkdir(target, { recursive: true })
-    const local = existsSync(target) ? realpathSync(target) : resolve(target)
-    for (const log of await receive(response.body, local))
-      session.terminal.note(
-        `note: also copied ${basename(log)}, the database's log; keep the two together`,
-      )
-  }
-  const inner = volume.paths.filter(one => one.path.startsWith(posix.join(path ?? '', '/')))
-  for (const one of snapshot === undefined ? inner : []) {
+  const found = await (from === null ? requireShared : requireVolume)(session, name)
+  const user = `${found.names.app}/${found.names.fn}`
+  const seen = found.volume.paths.flatMap(
+    ({ path, mounts }) =>
+      mounts?.filter(one => one.function === user).map(one => one.target) ?? path,
+  )
+  const path = given || (seen[0] ?? found.volume.paths[0]?.path ?? '')
+  if (from === null) await copyIn(session, source, { ...found, path }, keepOwners)
+  else await copyOut(session, { ...found, path }, target, snapshot)
+  const inner = seen.filter(one => one.startsWith(posix.join(path, '/')))
+  for (const one of snapshot === undefined ? inner : [])
     session.terminal.note(
-      `warning: ${one.path} is kept apart from ${path}; copy ${volume.function}:${one.path} separately`,
+      `warning: ${one} is kept apart from ${path}; copy ${user}:${one} separately`,
+    )
+  await session.print({ from: source, to: target }, () => `copied ${source} to ${target}`)
+}
+
+async function copyIn(
+  session: Session,
+  source: string,
+  { volume, names, path }: Remote,
+  keepsOwners: boolean,
+): Promise<void> {
+  const { client, discards } = session
+  if (keepsOwners && !(await hasCommandVersion(client, namedVolumesSince)))
+    throw new CliError('failed', '--keep-owners needs a newer fnd on every node')
+  if (discards.asks && volume.state !== 'unused') {
+    const users = await Promise.all(usersOf(volume).map(user => requireFn(client, user)))
+    await discards.confirmAhead(
+      client,
+      users.map(({ fn }) => fn.id),
     )
   }
-  await session.print({ from: source, to: target }, () => `copied ${source} to ${target}`)
+  const local = new LocalSource(realpathSync(source), basename(resolve(source)), keepsOwners)
+  const isIntoDirectory = path.endsWith('/') && statSync(source).isFile()
+  const response = await client
+    .open('PUT /fnd/v1/volumes/:app/:fn/files', {
+      ...names,
+      query: {
+        path: isIntoDirectory ? path + basename(source) : path,
+        owners: keepsOwners ? 'true' : undefined,
+      },
+      headers: { 'content-type': 'application/x-tar' },
+      bytes: streamOf(local.tar()),
+    })
+    .catch(error => Promise.reject(local.failure ?? error))
+  if (!response.ok) throw local.failure ?? (await client.failure(response))
+  for (const changed of local.changed)
+    session.terminal.note(`warning: ${changed} changed meanwhile, so its copy is not current`)
+}
+
+async function copyOut(
+  { client, terminal }: Session,
+  { names, path }: Remote,
+  target: string,
+  snapshot: number | undefined,
+): Promise<void> {
+  const response = await client.open('GET /fnd/v1/volumes/:app/:fn/files', {
+    ...names,
+    query: { path, snapshot, logs: 'true' },
+  })
+  if (!response.ok || response.body === null) throw await client.failure(response)
+  if (target.endsWith('/')) await mkdir(target, { recursive: true })
+  const local = existsSync(target) ? realpathSync(target) : resolve(target)
+  for (const log of await receive(response.body, local))
+    terminal.note(`note: also copied ${basename(log)}, the database's log; keep the two together`)
 }
 
 /** Returns the paths of the logs that came with a database. */

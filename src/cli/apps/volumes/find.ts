@@ -1,7 +1,10 @@
-/** Finds a volume by the name of its function, which may no longer exist. */
+/** Finds a volume by its own name, or by that of a function that mounts it. */
+
 import { CliError } from '../../../base/cli-error.ts'
+import { pathsText, usersOf } from '../../../volumes/sharing-texts.ts'
 import type { WireVolume } from '../../../wire/volumes.ts'
 import type { FndClient } from '../../client.ts'
+import type { Session } from '../../session.ts'
 
 export interface FoundVolume {
   readonly volume: WireVolume
@@ -16,9 +19,15 @@ export async function listVolumes(client: FndClient): Promise<readonly WireVolum
   throw new CliError('failed', `the fnd at ${client.url} has no volumes`, { hint: 'upgrade it' })
 }
 
-export async function requireVolume(client: FndClient, name: string): Promise<FoundVolume> {
+export async function requireVolume(
+  { client, terminal }: Session,
+  name: string,
+): Promise<FoundVolume> {
   const all = await listVolumes(client)
-  const [volume, other] = all.filter(one => `/${one.function}`.endsWith(`/${name}`))
+  const known = new Set(all.flatMap(one => [one.function, ...usersOf(one)]))
+  const [path = '', other] = [...known].filter(one => `/${one}`.endsWith(`/${name}`))
+  const mounted = all.find(one => usersOf(one).includes(path))
+  const volume = all.find(one => one.function === path) ?? mounted
   if (volume === undefined) {
     throw new CliError('not-found', `${name} has no volume`, {
       hint: 'list them with fnd volumes, or add one with: fnd fns update <app>/<service> --volume <path>',
@@ -26,6 +35,21 @@ export async function requireVolume(client: FndClient, name: string): Promise<Fo
   }
   if (other !== undefined)
     throw new CliError('usage', `several apps have ${name}; write <app>/${name}`)
-  const [app = '', fn = ''] = volume.function.split('/')
+  if (mounted !== undefined && mounted !== volume)
+    terminal.note(
+      `warning: this is the volume that ${path} has left; it now uses ${mounted.function}`,
+    )
+  const [app = '', fn = ''] = path.split('/')
   return { volume, names: { app, fn } }
+}
+
+/** For a command that affects all services of the volume, and therefore names the others. */
+export async function requireShared(session: Session, name: string): Promise<FoundVolume> {
+  const { volume, names } = await requireVolume(session, name)
+  const others = usersOf(volume).filter(one => one !== `${names.app}/${names.fn}`)
+  if (others.length > 0)
+    session.terminal.note(
+      `note: this also affects ${others.join(' and ')}, because the volume has ${pathsText(volume)}`,
+    )
+  return { volume, names }
 }

@@ -13,9 +13,11 @@ export class LocalSource {
   changed: readonly string[] = []
   readonly #path: string
   readonly #name: string
+  readonly #withOwners: boolean
   readonly #sent = new Map<string, Headers>()
 
-  constructor(path: string, name: string) {
+  constructor(path: string, name: string, withOwners = false) {
+    this.#withOwners = withOwners
     this.#path = path
     this.#name = name
   }
@@ -36,7 +38,11 @@ export class LocalSource {
 
   async *#entries(): AsyncGenerator<ArchiveEntry> {
     for (const suffix of ['', ...findLogSuffixes(this.#path)]) {
-      const entries = entriesOfPath(Buffer.from(this.#path + suffix), this.#name + suffix)
+      const entries = entriesOfPath(
+        Buffer.from(this.#path + suffix),
+        this.#name + suffix,
+        this.#withOwners,
+      )
       for await (const entry of entries) {
         const { header, content } = entry
         if (content) this.#sent.set(this.#path + header.name.slice(this.#name.length), header)

@@ -60,13 +60,14 @@ export async function sendVolumes(
   backup: UnpackedBackup,
   saved: SavedApp,
 ): Promise<void> {
-  for (const { fnName, snapshot } of mountedVolumes(saved)) {
+  for (const { fnName, names, snapshot } of mountedVolumes(saved)) {
     assert(snapshot !== undefined, 'the backup was checked')
     const bar = new ProgressBar(terminal, `restoring the volume of ${fnName}`)
     for (const bytes of Object.values(snapshot.sizes)) bar.expect(bytes)
     const response = await client.open('PUT /fnd/v1/volumes/:app/:fn', {
       app: saved.app.name,
       fn: fnName,
+      query: { names: names && JSON.stringify(names) },
       headers: { 'content-type': 'application/x-tar' },
       bytes: streamOf(counted(backup.tarOf(snapshot), bar)),
     })

@@ -21,7 +21,7 @@ import {
   privateSetting,
   restoringSetting,
 } from '../../../model/settings.ts'
-import { volumeSettings, volumesSetting } from '../../../model/volume-settings.ts'
+import { membersOf, mountsVolume } from '../../../model/volume-settings.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
 import { stageKey } from '../../project/stage-rule.ts'
 
@@ -125,9 +125,9 @@ export function findOldAddresses(saved: SavedApp, present: PresentApp): string[]
 }
 
 /** Only a function that mounts a volume makes the cluster create it. */
-export function mountedVolumes({ fns, volumes }: SavedApp): SavedApp['volumes'] {
-  const users = fns.filter(({ fn }) => volumeSettings(fn.annotations).paths.length > 0)
-  return volumes.filter(({ fnName }) => users.some(({ fn }) => fn.name === fnName))
+export function mountedVolumes({ app, fns, volumes }: SavedApp): SavedApp['volumes'] {
+  const routes = fns.map(({ fn }) => ({ app, fn }))
+  return volumes.filter(({ fnName }) => membersOf(`${app.name}/${fnName}`, routes).length > 0)
 }
 
 /** As `app/function`. */
@@ -160,9 +160,11 @@ export function describeLosses(saved: SavedApp, present: PresentApp): string[] {
     if (now?.annotations?.[privateSetting] === true && fn.annotations[privateSetting] !== 'true')
       lines.push(`makes ${name}/${fn.name} public, because it is not private in the backup`)
   }
-  const mounted = mountedVolumes(saved).map(({ fnName }) => fnName)
+  const mounted = saved.fns
+    .filter(({ fn }) => mountsVolume(fn.annotations))
+    .map(({ fn }) => fn.name)
   for (const fn of present.fns) {
-    if (fn.annotations?.[volumesSetting] !== undefined && !mounted.includes(fn.name))
+    if (mountsVolume(fn.annotations) && !mounted.includes(fn.name))
       lines.push(`stops mounting the volume ${name}/${fn.name}, whose files are kept`)
   }
   if (present.keys)

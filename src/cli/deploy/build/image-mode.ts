@@ -26,6 +26,8 @@ export interface ImagePlan {
 
 const entryPointSetting = 'fnd.io/service-entrypoint'
 const serviceSettings = [
+  'fnd.io/named-volumes',
+  'fnd.io/keep-image-volumes',
   'fnd.io/port',
   'fnd.io/tcp',
   'fnd.io/any-port',

@@ -1,8 +1,10 @@
 /** Decides whether a deploy keeps the image that a function is pinned to. Pure. */
+
 import { layersSetting } from '../../../model/images/stored-image.ts'
 import { digestSetting } from '../../../model/settings.ts'
+import { mountsVolume } from '../../../model/volume-settings.ts'
 import type { WireFn } from '../../../wire/objects.ts'
-import { isDatabase, volumePathsOf } from '../../objects.ts'
+import { isDatabase } from '../../objects.ts'
 
 export interface CurrentPin {
   readonly digest: string
@@ -22,7 +24,6 @@ export function currentPinOf(
   const digest = stored?.annotations?.[digestSetting]
   if (stored?.image !== image || typeof digest !== 'string' || digest === '') return undefined
   if (stored.annotations?.[layersSetting] !== undefined) return undefined
-  const isKept =
-    keepsDatabases && isDatabase(stored) && volumePathsOf(stored.annotations).length > 0
+  const isKept = keepsDatabases && isDatabase(stored) && mountsVolume(stored.annotations)
   return { digest, keptFor: isKept ? stored.name : undefined }
 }

@@ -3,6 +3,7 @@
 import { isWholeApp } from '../../../model/manifests/manifest.ts'
 import { roleOf } from '../../../model/services/order.ts'
 import { runtimeSetting } from '../../../model/services/runtime.ts'
+import { namedVolumesSetting } from '../../../model/volume-settings.ts'
 import type { FndClient } from '../../client.ts'
 import { findApp } from '../../objects.ts'
 import type { Session } from '../../session.ts'
@@ -35,7 +36,7 @@ export async function planRequests(
   // Redis is enabled before a release command, and would restart the database in the middle of it.
   const enablesRedis = body.redis === true && !(await hasRedis(session.client, body.name))
   const changed = changes.filter(({ action }) => action !== 'keep').map(({ name }) => name)
-  const part = { ...body, is_whole: false, redis: body.redis || undefined }
+  const part = { ...body, ...restOf(body, fns), is_whole: false, redis: body.redis || undefined }
   const requestsOf = (step: readonly StepFn[], isAhead = false): DeployRequest[] => {
     const isIn = ({ name }: { name: string }): boolean => step.some(fn => fn.name === name)
     const own = { ...part, functions: body.functions.filter(isIn), check: body.check && !isAhead }
@@ -61,6 +62,16 @@ function stepFnOf(fn: UploadedFn, { functions, prune }: ProjectBody, at: number)
 
 function runsOf(step: readonly StepFn[]): string[] {
   return step.filter(fn => roleOf(fn) === 'run-once').map(({ name }) => name)
+}
+
+/** The service that connects two named volumes may come in a later request than they do. */
+function restOf(
+  { is_whole = false }: ProjectBody,
+  fns: readonly UploadedFn[],
+): Pick<ProjectBody, 'rest'> {
+  if (!fns.some(fn => ({ ...fn.stored, ...fn.annotations })[namedVolumesSetting])) return {}
+  const all = fns.map(({ name, image, annotations }) => ({ name, image, annotations }))
+  return { rest: { is_whole, functions: all } }
 }
 
 function bodyOf(

@@ -10,7 +10,8 @@ import { adoptSchedules } from '../plan/schedules.ts'
 import { secretAdviceFor } from '../plan/secrets.ts'
 import type { BuiltFn, DeployOptions, FnSource, Target, UploadedFn } from '../types.ts'
 import { uploadBundle } from './bundle.ts'
-import { provideImage } from './image.ts'
+import { inspectImage, provideImage } from './image.ts'
+import { ImageVolumes } from './image-volumes.ts'
 
 export async function buildAndUpload(
   session: Session,
@@ -52,9 +53,10 @@ async function uploadMountedFiles(
 
 async function upload(
   session: Session,
-  { existing, code, annotations }: BuiltFn,
-  { isDry }: DeployOptions,
+  built: BuiltFn,
+  { isDry, prune }: DeployOptions,
 ): Promise<Pick<UploadedFn, 'image' | 'content' | 'imageMode' | 'annotations'>> {
+  const { existing, code, annotations } = built
   if ('content' in code) {
     await checkStaysService(session.client, existing, code.content)
     return { ...code, image: await uploadBundle(session, code.content, isDry), annotations }
@@ -64,12 +66,18 @@ async function upload(
     [Symbol.asyncDispose]: async () => void (buildName && (await releaseBuild(buildName))),
   }
   const appId = existing.app?.id ?? ''
+  const volumes = new ImageVolumes(built, prune)
+  if (plan && !transfer && volumes.areKept && !isDry) {
+    const pull = buildName ? 'never' : (annotations['fnd.io/pull'] as string | undefined)
+    await inspectImage(session, { appId, image, pull, plan, volumes })
+  }
   const pin =
     plan &&
     transfer &&
-    (await provideImage(session, { ...transfer, appId, image, buildName, plan }))
+    (await provideImage(session, { ...transfer, appId, image, buildName, plan, volumes }))
   const pinned = {
     ...annotations,
+    ...volumes.annotations,
     ...(pin && { [digestKey]: annotations[digestKey] ?? pin.digest }),
     ...(pin?.layers && { [layersSetting]: pin.layers }),
   }

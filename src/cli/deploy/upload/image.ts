@@ -11,11 +11,6 @@ import { largeTmpDir } from '../../../base/files/scratch.ts'
 import type { ImageProgram } from '../../../model/images/entry-point.ts'
 import { isReference } from '../../../model/images/reference.ts'
 import { architectureOf, layersSetting } from '../../../model/images/stored-image.ts'
-import {
-  type DeclaredVolumes,
-  imageVolumeWarnings,
-  whyVolumeIsHidden,
-} from '../../../model/images/volumes.ts'
 import { storedImages } from '../../../store/bundles/features.ts'
 import type { PullEvent } from '../../../wire/images.ts'
 import { listFns } from '../../objects.ts'
@@ -31,6 +26,7 @@ import {
 import { hasCommandVersion, platformsOf } from '../old-servers/features.ts'
 import { digestKey } from '../plan/conflicts.ts'
 import type { CurrentPin } from '../plan/current-pin.ts'
+import type { ImageVolumes } from './image-volumes.ts'
 
 export interface ImageRequest {
   /** `''` while the app does not exist. */
@@ -38,6 +34,7 @@ export interface ImageRequest {
   readonly image: string
   readonly pull: string | undefined
   readonly plan: ImagePlan
+  readonly volumes: ImageVolumes
   /** The caller has just built it, and has not pushed it. */
   readonly isBuilt?: boolean | undefined
   /** What names the result of the caller's build. Another deploy may have moved `image`. */
@@ -60,6 +57,15 @@ export async function provideImage(session: Session, request: ImageRequest): Pro
   if (request.isBuilt && pin.layers === undefined)
     await keepBuild(request.buildName ?? request.image, pin.digest)
   return pin
+}
+
+/** For an image that the deploy does not pin, and so would not look at. */
+export async function inspectImage(session: Session, request: ImageRequest): Promise<void> {
+  const outcome = await prepareOnServer(session, request, false)
+  if (outcome.status === 'ready') return checkPrepared(session, request, outcome)
+  // The start refuses an image that has another `VOLUME` than the known ones.
+  if (!request.volumes.areKnown)
+    throw new CliError('failed', `cannot read the volumes of ${request.image}: ${outcome.message}`)
 }
 
 async function pullOrStore(session: Session, request: ImageRequest): Promise<ImagePin> {
@@ -133,21 +139,8 @@ function checkPrepared(
   const { uncovered_volumes: volumes = [], entrypoint = [], cmd = [] } = prepared
   // The server does not report the working directory, so only absolute paths can be compared.
   const absolute = request.plan.volumes.filter(path => path.startsWith('/'))
-  checkVolumes(session, request.image, { volumes, workingDir: '/' }, absolute)
+  request.volumes.check(session, request.image, { volumes, workingDir: '/' }, absolute)
   checkEntryPoint(session, request, { entrypoint, cmd })
-}
-
-/** The start would refuse a hidden `VOLUME` too, but only after the service had been stopped. */
-function checkVolumes(
-  { terminal }: Session,
-  image: string,
-  declared: DeclaredVolumes,
-  paths: readonly string[],
-): void {
-  const whyHidden = whyVolumeIsHidden(declared, paths)
-  if (whyHidden !== undefined) throw new CliError('failed', `${image}: ${whyHidden}`)
-  for (const text of imageVolumeWarnings(declared, paths))
-    terminal.note(`warning: ${image}: ${text}`)
 }
 
 function checkEntryPoint({ terminal }: Session, request: ImageRequest, image: ImageProgram): void {
@@ -179,7 +172,7 @@ async function uploadImage(
   request: ImageRequest,
   local: LocalImage,
 ): Promise<ImagePin> {
-  checkVolumes(session, request.image, local, request.plan.volumes)
+  request.volumes.check(session, request.image, local, request.plan.volumes)
   checkEntryPoint(session, request, local)
   try {
     return (await findStored(session, request, local.id)) ?? (await send(session, request, local))
@@ -232,7 +225,7 @@ async function send(
 
 async function prepareOnServer(
   { client, terminal }: Session,
-  { appId, image, pull, plan }: ImageRequest,
+  { appId, image, pull, plan, volumes }: ImageRequest,
   store: boolean,
 ): Promise<Prepared> {
   if (store) terminal.progress(`storing ${image} in the cluster`)
@@ -241,7 +234,8 @@ async function prepareOnServer(
       app_id: appId,
       image,
       pull,
-      volumes: plan.volumes,
+      // Without paths, the server reports every `VOLUME`.
+      volumes: volumes.areKept ? [] : plan.volumes,
       may_be_service: plan.mode !== 'function',
       ...(store && { store }),
     },

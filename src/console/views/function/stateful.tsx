@@ -1,7 +1,9 @@
 /** What matters of a service that holds state, such as a database. */
+
 import type { ComponentChildren } from 'preact'
 import { nounOf } from '../../../model/fn-noun.ts'
 import { serviceNameOf } from '../../../model/services/names.ts'
+import { usersOf } from '../../../volumes/sharing-texts.ts'
 import type { RunningFn, WireFnMatch } from '../../../wire/functions.ts'
 import { hasVolume } from '../../lib/fn-page.ts'
 import { capitalised, count, none } from '../../lib/format.ts'
@@ -53,7 +55,7 @@ export function StatefulFigures({ fn, details }: { fn: WireFnMatch; details: Run
 function LastSnapshot({ name }: { name: string }) {
   const { data } = useQuery(api('GET /fnd/v1/volumes'))
   if (data === undefined) return <>{none}</>
-  const last = data.items.find(one => one.function === name)?.last_snapshot
+  const last = data.items.find(one => usersOf(one).includes(name))?.last_snapshot
   return (
     <a href={hrefWith({ tab: 'volume' })}>
       <Time at={last?.created_at} absent="None yet" />

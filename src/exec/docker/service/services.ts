@@ -2,7 +2,6 @@
 
 import { FndError } from '../../../base/errors.ts'
 import type { DockerConfig } from '../../../config/docker.ts'
-import { imageVolumeWarnings, whyVolumeIsHidden } from '../../../model/images/volumes.ts'
 import type { FnSpec, Instance, OutputSink, StartSpec } from '../../driver.ts'
 import { openFilesHardMax } from '../../host/host.ts'
 import { fileUseOfService, openFilesMaxFor } from '../../instances/open-files.ts'
@@ -20,6 +19,7 @@ import type { ContainerLauncher } from '../launcher.ts'
 import { ContainerCommand } from './command.ts'
 import { ContainerEndpoint } from './endpoint.ts'
 import { ImageFiles } from './image-files.ts'
+import { volumeWarningsOf, whyFilesAreLost } from './image-volumes.ts'
 import { findLayout } from './layout.ts'
 import {
   commandOf,
@@ -75,7 +75,7 @@ export class ContainerServices {
       const options = { ...webOptionsOf(spec), id, signal, port, endpoint, habit }
       const instance = await this.#readiness.start({ process, spec, image }, options)
       if (spec.purpose === 'trial') await records.searchTrial(spec, process)
-      for (const text of imageVolumeWarnings(image, spec.volume?.paths)) process.note(text)
+      for (const text of volumeWarningsOf(spec, image)) process.note(text)
       return instance
     } catch (cause) {
       await process?.stop(failureGraceMsOf(spec, spec.purpose))
@@ -151,7 +151,7 @@ export class ContainerServices {
     type: string,
     { oneOff }: CommandOptions,
   ): Promise<ServicePlan> {
-    const whyHidden = whyVolumeIsHidden(image, spec.volume?.paths)
+    const whyHidden = whyFilesAreLost(spec, image)
     if (whyHidden !== undefined) throw refusal(whyHidden)
     const line = oneOff?.line ?? spec.service?.commands?.[type]
     if (line === undefined) throw refusal(`${spec.appName}/${spec.fnName} has no ${type} process`)

@@ -102,13 +102,15 @@ export class Survivors {
     return undefined
   }
 
-  /** Returns those of one version that mount the volume, and stops its other writers. */
-  async keepOnVolume(name: string, version: string | undefined): Promise<Survivor[]> {
+  /** Returns those of these versions that mount the volume, and stops its other writers. */
+  async keepOnVolume(name: string, versions: readonly string[]): Promise<Survivor[]> {
     await this.find()
     const writers = this.list().filter(
       one => one.mountsVolume && (one.label?.volume ?? name) === name,
     )
-    const kept = writers.filter(one => !one.isStopping && one.label?.version === version)
+    const kept = writers.filter(
+      one => !one.isStopping && versions.includes(one.label?.version ?? ''),
+    )
     await Promise.all(writers.filter(one => !kept.includes(one)).map(one => one.stop()))
     return kept
   }

@@ -2,9 +2,11 @@
 
 import { assert } from '../../../base/errors.ts'
 import * as is from '../../../base/shape.ts'
+import { isDirsByName } from '../../../model/named-volumes/layout.ts'
 import {
   changedVolume,
   isVolumeChange,
+  namedVolumesSince,
   nextSnapshotNumber,
   type StoredSnapshot,
   snapshotDeletionSince,
@@ -48,10 +50,12 @@ const isId = is.where(is.text, id => /^[\w-]{1,64}$/.test(id))
 const createShape = { id: isId, name: is.text, home: is.positive }
 const changeShape = { id: is.text, revision: is.count, change: isVolumeChange }
 const deletionShape = { id: is.text, revision: is.count, numbers: is.array(is.positive) }
+const namingShape = { id: is.text, names: isDirsByName, replaces: is.boolean }
 
 const rules = {
   'volume.create': rule(volumesSince, createShape, createVolume),
   'volume.change': rule(volumesSince, changeShape, changeVolume),
+  'volume.name': rule(namedVolumesSince, namingShape, nameDirectories),
   'volume.snapshots.delete': rule(snapshotDeletionSince, deletionShape, deleteSnapshots),
   'volume.delete': rule(volumesSince, { id: is.text }, (tx, { id }) => {
     if (findVolume(tx, id) === undefined) return conflict('volume-not-found')
@@ -176,6 +180,24 @@ function changeVolume(tx: Tx, { id, revision, change }: is.Fields<typeof changeS
     next = { ...next, last }
   }
   putVolume(tx, next)
+  return changed
+}
+
+/** Only a restore or a merge `replaces` what a name stands for, because it brings the files. */
+function nameDirectories(tx: Tx, { id, names, replaces }: is.Fields<typeof namingShape>): Applied {
+  const volume = findVolume(tx, id)
+  if (volume === undefined) return conflict('volume-not-found')
+  const [app] = volume.name.split('/')
+  for (const row of allVolumes(tx).filter(({ name }) => name.startsWith(`${app}/`))) {
+    const all = Object.entries(row.names ?? {})
+    const staying = all.filter(
+      ([name, dir]) => !Object.hasOwn(names, name) || (row.id === id && names[name] === dir),
+    )
+    if (staying.length === all.length) continue
+    if (!replaces) return conflict('volume-refused')
+    putVolume(tx, { ...row, names: Object.fromEntries(staying) })
+  }
+  putVolume(tx, { ...volume, names: { ...volume.names, ...names } })
   return changed
 }
 

@@ -1,0 +1,76 @@
+/** Places the named volumes of a project, including those that a later request brings. */
+
+import { assignVolumes } from '../../model/named-volumes/assign.ts'
+import type { ChangedService } from '../../model/named-volumes/wanted.ts'
+import type { Fn } from '../../model/objects.ts'
+import { isStopped } from '../../model/services/stopped.ts'
+import { mayUseVolumes, volumeSettings, volumesSetting } from '../../model/volume-settings.ts'
+import { mergeAnnotations } from '../../store/state/patch.ts'
+import type { Reads } from '../../store/state/state.ts'
+import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
+import { withRemovals } from './compare.ts'
+
+/** Returns the request's functions with their layouts. Throws `FndError` to refuse the project. */
+export function planVolumes(
+  state: Pick<Reads, 'volumes'>,
+  input: ProjectInput,
+  stored: readonly Fn[],
+): readonly ProjectFn[] {
+  const changed = allFunctionsOf(input)
+    .map((wanted): ChangedService => {
+      const old = stored.find(({ name }) => name === wanted.name)
+      const { annotations = {} } = input.prune && old ? withRemovals(wanted, old) : wanted
+      const patch = Object.entries(annotations).map(([key, value]) => [key, JSON.stringify(value)])
+      return {
+        name: wanted.name,
+        image: wanted.image || (old?.image ?? ''),
+        annotations: mergeAnnotations(old?.annotations ?? {}, Object.fromEntries(patch)),
+        setsPaths: volumesSetting in annotations,
+      }
+    })
+    .filter(({ annotations }) => mayUseVolumes(annotations))
+  if (changed.length === 0) return input.functions
+  const assigned = assignVolumes(
+    { name: input.name, services: stored, volumes: state.volumes() },
+    changed,
+  )
+  return input.functions.map(fn => ({
+    ...fn,
+    annotations: { ...fn.annotations, ...assigned.get(fn.name) },
+  }))
+}
+
+/**
+ * The running services that the project has renamed, each with its successor. Under both names, a
+ * database would run twice on the same files.
+ */
+export function findRenamed(
+  input: ProjectInput,
+  stored: readonly Fn[],
+  planned: readonly Fn[],
+): [former: Fn, successor: Fn][] {
+  if (!input.is_whole && !input.rest?.is_whole) return []
+  const names = allFunctionsOf(input).map(({ name }) => name)
+  const writtenBy = (fn: Fn) => volumeSettings(fn.annotations).mounts.filter(one => !one.isReadOnly)
+  const replaces = (fn: Fn, old: Fn) =>
+    writtenBy(fn).some(({ name, target }) =>
+      writtenBy(old).some(
+        one => one.name === name && (one.target === target || fn.image === old.image),
+      ),
+    )
+  const added = planned.filter(fn => !stored.some(({ id }) => id === fn.id))
+  return stored
+    .filter(old => !names.includes(old.name) && !isStopped(old))
+    .flatMap((old): [Fn, Fn][] => {
+      const successor = added.find(fn => replaces(fn, old))
+      return successor === undefined ? [] : [[old, successor]]
+    })
+}
+
+function allFunctionsOf({
+  functions,
+  rest,
+}: ProjectInput): Pick<ProjectFn, 'name' | 'image' | 'annotations'>[] {
+  const others = rest?.functions.filter(one => !functions.some(({ name }) => name === one.name))
+  return [...functions, ...(others ?? [])]
+}

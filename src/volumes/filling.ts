@@ -1,0 +1,91 @@
+/**
+ * Changes the directory of a named volume in place, because other services may have it mounted.
+ * They must be frozen meanwhile, so that none replaces a directory with a link.
+ *
+ * A mount inside a volume needs a mount point there, which Docker cannot create in a read-only one.
+ * Such a placeholder has a fixed time, by which a volume that has nothing else counts as empty.
+ */
+
+import {
+  chmodSync,
+  lchownSync,
+  lstatSync,
+  lutimesSync,
+  mkdirSync,
+  opendirSync,
+  readdirSync,
+  renameSync,
+  type Stats,
+  writeFileSync,
+} from 'node:fs'
+import { join } from 'node:path'
+import { fsyncDirSync } from '../base/files/fsync.ts'
+import { stepsTo } from '../exec/service/volume-mounts.ts'
+
+/** Reproducible images give their own files the time 0 or 1 s. */
+const placeholderTime = new Date('1971-01-01T00:00:00Z')
+/** An app can give any number of files that time, and the search runs on the event loop. */
+const placeholdersMax = 1000
+
+export function isUnfilled(dir: string, budget = { entries: placeholdersMax }): boolean {
+  const listing = opendirSync(dir)
+  try {
+    for (let entry = listing.readSync(); entry !== null; entry = listing.readSync()) {
+      const path = join(dir, entry.name)
+      const stats = statsOf(path)
+      if (stats === undefined || !isPlaceholder(stats) || --budget.entries < 0) return false
+      if (stats.isDirectory() ? !isUnfilled(path, budget) : stats.size > 0) return false
+    }
+    return true
+  } finally {
+    listing.closeSync()
+  }
+}
+
+/** False also if a file or a link is in the way, which is left to the daemon. */
+export function lacksMountPoint(dir: string, below: string): boolean {
+  const step = stepsTo(below).find(one => !statsOf(join(dir, one))?.isDirectory())
+  return step !== undefined && statsOf(join(dir, step)) === undefined
+}
+
+export function addMountPoint(dir: string, below: string, isFile: boolean): void {
+  if (!lacksMountPoint(dir, below)) return
+  const steps = stepsTo(below).map(step => join(dir, step))
+  const placeholders = steps.filter(path => {
+    const stats = statsOf(path)
+    return stats === undefined || isPlaceholder(stats)
+  })
+  for (const path of steps.filter(one => statsOf(one) === undefined)) {
+    if (isFile && path === steps.at(-1)) writeFileSync(path, '', { flag: 'wx' })
+    else mkdirSync(path)
+    copyOwner(dir, path)
+  }
+  for (const path of placeholders) lutimesSync(path, placeholderTime, placeholderTime)
+}
+
+/** Placeholders stay, because deleting one would detach what is mounted on it. */
+export function fillFrom(draft: string, dir: string): void {
+  copyOwner(draft, dir)
+  for (const name of readdirSync(draft)) {
+    const [from, to] = [join(draft, name), join(dir, name)]
+    const present = statsOf(to)
+    if (present === undefined) renameSync(from, to)
+    else if (present.isDirectory() && lstatSync(from).isDirectory()) fillFrom(from, to)
+  }
+  fsyncDirSync(dir)
+}
+
+/** With the mode. */
+function copyOwner(model: string, path: string): void {
+  const { uid, gid, mode } = lstatSync(model)
+  if (process.geteuid?.() === 0) lchownSync(path, uid, gid)
+  chmodSync(path, mode)
+}
+
+function isPlaceholder({ mtimeMs }: Stats): boolean {
+  return mtimeMs === placeholderTime.getTime()
+}
+
+function statsOf(path: string): Stats | undefined {
+  return lstatSync(path, { throwIfNoEntry: false })
+}

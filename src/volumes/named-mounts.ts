@@ -1,0 +1,63 @@
+/** Prepares the named volumes of a container. It runs in a turn of their gate. */
+
+import { existsSync, lstatSync, readdirSync } from 'node:fs'
+import { dirname, join, relative } from 'node:path'
+import type { DockerRuntime } from '../exec/docker/open.ts'
+import type { FnSpec } from '../exec/driver.ts'
+import type { MountPoint, VolumeDir } from '../exec/files/volume.ts'
+import { isWithin } from '../model/volume-settings.ts'
+import type { Directories } from './directories.ts'
+import { addMountPoint, fillFrom, isUnfilled, lacksMountPoint } from './filling.ts'
+import type { VolumeGate } from './gate.ts'
+import { copyFromImage } from './image-seed.ts'
+import { moveUnlessTaken } from './nesting.ts'
+
+export interface NamedMountDeps {
+  readonly dirs: Directories
+  readonly docker: DockerRuntime
+  readonly gate: VolumeGate
+}
+
+/** As in Docker, an empty volume gets what the image has at the mount point, with its owner. */
+export async function fillIfEmpty(
+  { dirs, docker, gate }: NamedMountDeps,
+  spec: FnSpec,
+  { path, source, isReadOnly = false }: VolumeDir,
+): Promise<void> {
+  // A service that is running has had its turn, and its entry point may have chosen another owner.
+  if (existsSync(source) && (gate.isUsedBy(spec.fnName) || !isUnfilled(source))) return
+  await using scratch = dirs.scratch()
+  const draft = join(scratch.dir, 'image')
+  const checkRoom = () => dirs.checkRoom()
+  const isOfImage = await copyFromImage(docker, { spec, path, draft, isReadOnly, checkRoom })
+  const hasFiles = readdirSync(draft).length > 0
+  if (hasFiles) await dirs.run('syncFileSystem', scratch.dir)
+  if (!existsSync(source) && moveUnlessTaken(draft, source)) return
+  const [present, wanted] = [lstatSync(source), lstatSync(draft)]
+  const roots = [0, (await docker.engine.facts()).idOffsets.uid]
+  const isUnclaimed = roots.includes(present.uid) && (present.mode & 0o777) === 0o755
+  const differs = (['uid', 'gid', 'mode'] as const).some(key => present[key] !== wanted[key])
+  // A front server must not take an empty directory from the app that is going to write to it.
+  if (!hasFiles && !(differs && (isUnclaimed || (isOfImage && !isReadOnly)))) return
+  await using _ = await gate.freezeWriters()
+  if (isUnfilled(source)) fillFrom(draft, source)
+}
+
+/** `points` are all mounts of the container, including `volumes`. */
+export async function addMountPoints(
+  gate: VolumeGate,
+  volumes: readonly VolumeDir[],
+  points: readonly MountPoint[],
+): Promise<void> {
+  const innermostFirst = points.toSorted((a, b) => b.path.length - a.path.length)
+  const missing = points.flatMap(({ path, isFile = false }) => {
+    const outer = innermostFirst.find(one => isWithin(dirname(path), one.path))
+    const volume = volumes.find(one => one.path === outer?.path)
+    if (volume === undefined) return []
+    const below = relative(volume.path, path)
+    return lacksMountPoint(volume.source, below) ? { dir: volume.source, below, isFile } : []
+  })
+  if (missing.length === 0) return
+  await using _ = await gate.freezeWriters()
+  for (const { dir, below, isFile } of missing) addMountPoint(dir, below, isFile)
+}

@@ -1,0 +1,123 @@
+/** Closes and opens a gate as the versions of its users change. Call it in a turn of the home. */
+
+import { assert, FndError } from '../base/errors.ts'
+import { routine, type SnapshotReason } from '../model/volume.ts'
+import type { VolumeUsers } from './deps.ts'
+import { closeReasons, type VolumeGate } from './gate.ts'
+
+/** A daemon that restarts is back sooner, and calls and rollouts wait for it. */
+const dockerWaitMs = 5000
+
+/** The gate cannot open for these versions, because only Docker knows who else has the volume. */
+interface DockerOutage {
+  readonly versions: ReadonlyMap<string, string>
+  readonly error: FndError
+  readonly sinceMs: number
+}
+
+export class Switching {
+  readonly #name: string
+  readonly #gate: VolumeGate
+  readonly #users: VolumeUsers
+  readonly #now: () => number
+  #dockerOutage: DockerOutage | undefined
+  /** By user: the version to which the gate was last opened. */
+  readonly #lastVersions = new Map<string, string | undefined>()
+  /** By user: the version for whose release command a snapshot has been kept. */
+  readonly releasedVersions = new Map<string, string | undefined>()
+
+  constructor(name: string, gate: VolumeGate, users: VolumeUsers, now: () => number) {
+    this.#name = name
+    this.#gate = gate
+    this.#users = users
+    this.#now = now
+  }
+
+  get dockerFailure(): FndError | undefined {
+    const outage = this.#dockerOutage
+    if (outage === undefined || this.#now() - outage.sinceMs < dockerWaitMs) return undefined
+    const isCurrent = Bun.deepEquals(outage.versions, this.#users.versionsOf(this.#name))
+    return isCurrent ? outage.error : undefined
+  }
+
+  /** The users of which the gate does not admit the version that should run. */
+  outdated(): string[] {
+    const wanted = this.#users.versionsOf(this.#name)
+    const all = new Set([...this.#gate.users, ...wanted.keys()])
+    return [...all].filter(user => this.#gate.versionOf(user) !== wanted.get(user))
+  }
+
+  /** Resolves when nothing of these users writes, or by default nothing at all. */
+  async close(reason: string, only?: readonly string[]): Promise<void> {
+    const [name, gate, users] = [this.#name, this.#gate, this.#users]
+    // Containers that have outlived fnd are known by now, unless the gate has never been open.
+    if (this.#lastVersions.size === 0) await this.#settleStrays()
+    const all = only ?? gate.users
+    for (const group of users.stopGroupsOf?.(name, all) ?? [all]) {
+      await Promise.all(
+        group.map(user => gate.close(user, reason, () => users.evict(name, user, reason))),
+      )
+    }
+    await this.#settleStrays()
+  }
+
+  /** All outdated users stop before any starts, because one may be another under a new name. */
+  async switchVersions(
+    mayWrite: () => boolean,
+    snapshot: (reason: SnapshotReason) => Promise<unknown>,
+  ): Promise<void> {
+    if (!mayWrite() || this.outdated().length === 0) return
+    const survivors = await this.#findSurvivors()
+    // These must be adopted before their time runs out, however long the others take to stop.
+    if (mayWrite()) for (const user of survivors) this.#open(user)
+    const outdated = this.outdated()
+    if (outdated.length === 0) return
+    await this.close(closeReasons.version, outdated)
+    const reason = this.#snapshotReasonFor(outdated)
+    if (reason !== undefined) await snapshot(reason)
+    if (mayWrite()) for (const user of outdated) this.#open(user)
+  }
+
+  async #settleStrays(): Promise<void> {
+    const versions = this.#users.versionsOf(this.#name)
+    try {
+      await this.#users.settleStrays?.(this.#name, this.#gate)
+      this.#dockerOutage = undefined
+    } catch (error) {
+      const isOutage = error instanceof FndError && error.code === 'docker-unavailable'
+      const sinceMs = this.#dockerOutage?.sinceMs ?? this.#now()
+      this.#dockerOutage = isOutage ? { versions, error, sinceMs } : undefined
+      throw error
+    }
+  }
+
+  #open(user: string): void {
+    const version = this.#users.versionsOf(this.#name).get(user)
+    this.#lastVersions.set(user, version)
+    assert(this.#gate.versionOf(user) === undefined, 'two versions never share a volume')
+    this.#gate.open(user, version)
+  }
+
+  #snapshotReasonFor(outdated: readonly string[]): SnapshotReason | undefined {
+    const wanted = this.#users.versionsOf(this.#name)
+    const replaced = outdated.filter(
+      user => ![undefined, wanted.get(user)].includes(this.#lastVersions.get(user)),
+    )
+    if (replaced.length === 0) return undefined
+    const areReleased = replaced.every(
+      user => wanted.has(user) && wanted.get(user) === this.releasedVersions.get(user),
+    )
+    for (const user of replaced) this.releasedVersions.delete(user)
+    return areReleased ? routine : 'rollout'
+  }
+
+  /** The users of which containers of the version that should run have outlived fnd. */
+  async #findSurvivors(): Promise<string[]> {
+    const [name, gate, users] = [this.#name, this.#gate, this.#users]
+    if (this.#lastVersions.size > 0 || users.settleStrays === undefined) return []
+    const before = users.versionsOf(name)
+    await this.#settleStrays()
+    const after = users.versionsOf(name)
+    return gate.users.filter(user => gate.isUsedBy(user) && before.get(user) === after.get(user))
+  }
+}
