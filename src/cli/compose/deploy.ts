@@ -65,7 +65,7 @@ export async function deployCompose(
     deployProject(session, project, deployed, options),
   )
   await warnOfCertificates(session, result.functions)
-  const open = options.isDry ? undefined : await fetchPublic(client, project.name)
+  const open = options.isDry ? undefined : await fetchPublic(client, project.name, result.functions)
   if (session.isJson) {
     await terminal.line(JSON.stringify({ ...result, public: open }, null, options.watch ? 0 : 2))
   } else {

@@ -14,10 +14,16 @@ export interface PublicService {
 }
 
 /** Asks the server, since a port may not speak HTTP, and a service may have left the files. */
-export async function fetchPublic(client: FndClient, app: string): Promise<PublicService[]> {
+export async function fetchPublic(
+  client: FndClient,
+  app: string,
+  deployed: readonly Deployed[],
+): Promise<PublicService[]> {
   const { id } = await requireApp(client, app)
   const triggers = await listTriggers(client, id)
   return (await listFns(client, id)).flatMap(fn => {
+    // It may have a trigger, but refuses every call.
+    if (deployed.some(one => one.fn_id === fn.id && one.has_web === false)) return []
     const urls = triggers
       .filter(one => one.fn_id === fn.id)
       .flatMap(one => [

@@ -74,7 +74,7 @@ test('only a port that speaks HTTP gets visitors', async () => {
   const output = await deploy('kinds', services)
   expect(output).toMatch(/^0 .*store stays private, because its port 7000 does not speak HTTP/s)
   expect(output).toContain('both stays private')
-  expect(output).not.toContain('//store.example')
+  expect(output).toMatch(/store +v1 +no URL/)
   expect(await work.get('/t/kinds/site/')).toStartWith('page')
   for (const name of ['search', 'worker', 'store', 'both']) {
     expect(await work.get(`/t/kinds/${name}/`)).toBe('404')

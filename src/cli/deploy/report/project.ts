@@ -107,10 +107,13 @@ function describeChanges(
   if (applied.length === 0) lines.push(`${name}: no changes`)
   else if (!isDry) lines.push(`deployed ${name}`)
   const width = Math.max(...functions.map(one => one.fn.length))
-  for (const { fn, version, staged, url, invoke_url, host_urls = [], tcp } of functions) {
+  for (const { fn, version, staged, url, invoke_url, host_urls = [], tcp, has_web } of functions) {
     const address = staged
       ? `${staged.url} (${staged.percent}% of calls)`
-      : [...host_urls, url ?? tcp?.[0]?.address ?? invoke_url].join('  ')
+      : [
+          ...host_urls,
+          url ?? tcp?.[0]?.address ?? (has_web === false ? 'no URL' : invoke_url),
+        ].join('  ')
     lines.push(`  ${fn.padEnd(width)}  v${version}  ${address}`)
   }
   lines.push(...functions.flatMap(one => one.note?.split('\n') ?? []))
