@@ -23,6 +23,7 @@ export const noticeCodes = [
   'service-name-clash',
   'service-name-unresolved',
   'service-stays-private',
+  'setting-overridden',
   'volume-added',
   'volume-not-mounted',
   'volume-path-is-file',

@@ -6,7 +6,7 @@
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { deployAgeHeader, includesRole, type Role } from '../../model/access.ts'
-import { storedHashOf } from '../../model/images/stored-image.ts'
+import { storedHashesOf } from '../../model/images/stored-image.ts'
 import { confirmRestartsPreference, type Notice, noticesPreference } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
 import type { RolloutService } from '../../rollout/service.ts'
@@ -137,9 +137,8 @@ export class Visit {
 
   /** Throws `FndError` unless the caller may run this code. */
   checkCode(fn: Fn): void {
-    const hash = storedHashOf(fn)
-    const reason =
-      this.app && hash && whyForeignCode(this.#deps.state, this.app, [`bundle:${hash}`])
+    const images = storedHashesOf(fn).map(hash => `bundle:${hash}`)
+    const reason = this.app && whyForeignCode(this.#deps.state, this.app, images)
     if (reason) throw this.refuseOutside(reason)
   }
 

@@ -5,6 +5,7 @@ import type { NetworkSurvey } from '../../network/survey.ts'
 import type { Rules } from '../access/visit.ts'
 import { allowedApps } from './allowed-apps.ts'
 import { endedCanary, endingSteps, oneVersion } from './canaries.ts'
+import { memoryLimit, replacedPort } from './containers.ts'
 import { databaseRestarts } from './database-restarts.ts'
 import type { FileReview } from './files.ts'
 import {
@@ -42,6 +43,8 @@ const rules: readonly Rule[] = [
   portReferences,
   hiddenRedis,
   overriddenSecrets,
+  replacedPort,
+  memoryLimit,
 ]
 
 export function rulesWith(facts: Facts, reviewFiles?: FileReview, survey?: NetworkSurvey): Rules {

@@ -54,7 +54,3 @@ export function fitsImage(daemon: string | undefined, image: string | undefined)
   if (daemon === undefined || image === undefined) return true
   return image === anyArchitecture ? daemon !== noDaemon : daemon === image
 }
-
-export function storedHashOf(fields: CodeFields): string | undefined {
-  return storedHashesOf(fields)[0]
-}

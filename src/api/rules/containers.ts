@@ -1,0 +1,33 @@
+/** Warns of values that the container of a service will not get. */
+
+import { functionSettings, readSettings } from '../../model/function-settings.ts'
+import { imageServiceOf } from '../../model/images/service.ts'
+import { notice } from '../../model/notices.ts'
+import { asksForNoMemoryLimit, hasNoMemoryLimit } from '../../model/services/memory-limit.ts'
+import type { Rule } from './rule.ts'
+
+/** Some images use the variable for something else, such as the port of their database. */
+export const replacedPort: Rule = ({ fns }) =>
+  fns.flatMap(({ after }) => {
+    const { PORT: given } = { ...after?.app.config, ...after?.wanted.config }
+    if (after === undefined || given === undefined || !imageServiceOf(after.wanted)) return []
+    const { port, setsPort } = readSettings(functionSettings.service, after.wanted.annotations)
+    if (port === undefined || setsPort === false || given === String(port)) return []
+    const message =
+      `warning: ${after.fn.name} gets PORT=${port} from its --port, and not the PORT of its ` +
+      'config; to leave the variable alone, pass --no-port-variable'
+    return notice('setting-overridden', message)
+  })
+
+export const memoryLimit: Rule = ({ fns }) =>
+  fns.flatMap(({ before, after }) => {
+    if (after === undefined || !asksForNoMemoryLimit(after.wanted)) return []
+    const { name, memoryMb } = after.wanted
+    if (!hasNoMemoryLimit(after.app, after.wanted)) {
+      const message = `warning: ${name} is limited to its --memory of ${memoryMb} MiB, because its app has a memory quota`
+      return notice('setting-overridden', message)
+    }
+    if (!before || !asksForNoMemoryLimit(before.fn) || before.fn.memoryMb === memoryMb) return []
+    const message = `warning: ${name} has no memory limit; to hold it to ${memoryMb} MiB, pass --limit-memory`
+    return notice('setting-overridden', message)
+  })
