@@ -67,7 +67,7 @@ export interface ExecNodeDeps {
   readonly callObservers: readonly CallObserver[]
   readonly exceptions: Exceptions
   readonly redis: Pick<RedisNode, 'connect'>
-  readonly ports: Pick<LazyPorts, 'connect'>
+  readonly ports: Pick<LazyPorts, 'connect' | 'finishRequests'>
   readonly volumes: LazyVolumes
   /** These three are not called before the node has been built. */
   readonly networks: () => Pick<AppNetworks, 'connect' | 'planNames'>
@@ -214,6 +214,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     ids,
     starter,
     order: () => order,
+    finishRequests: (...stop) => deps.ports.finishRequests(...stop),
     staysRunning: spec => staysRunning(spec, 'instance'),
     pool: {
       memoryMbMax: Math.min(hostMemory.usableMb, capMb),

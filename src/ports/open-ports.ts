@@ -17,6 +17,8 @@ export interface OpenPortsDeps {
   readonly clock: TimerClock
   /** Asks the node of the service. Undefined if that does not respond. */
   readonly stateOf: (target: Target) => Promise<PortState | undefined>
+  /** Calls `expect` on the other nodes, to which a client may move together with its server. */
+  readonly share: (target: Target) => void
   /** Whether `tcp` lists it. */
   readonly isDeclared: (target: Target) => boolean
   /** How long a client may wait. 0 if the service is stopped or gone. */
@@ -27,16 +29,24 @@ export interface OpenPortsDeps {
 const freshMs = 1000
 /** The members of a database cluster become ready only once they have reached each other. */
 const earlyWaitMs = 15_000
+/** A port in use is shared again after this time, for the nodes that have started since. */
+const shareMs = 10_000
 const rememberedMax = 10_000
 const retryMsMin = 20
 const retryMsMax = 250
+
+interface Found {
+  readonly state: SettledState
+  readonly atMs: number
+  readonly sharedMs?: number
+}
 
 const keyOf = ({ fnId, port }: Target): string => `${fnId}:${port}`
 
 export class OpenPorts {
   readonly #deps: OpenPortsDeps
   /** The ports that were open at their last lookup, oldest first. */
-  readonly #found = new Map<string, { readonly state: SettledState; readonly atMs: number }>()
+  readonly #found = new Map<string, Found>()
   readonly #lookups = new Map<string, Promise<SettledState>>()
 
   constructor(deps: OpenPortsDeps) {
@@ -59,12 +69,32 @@ export class OpenPorts {
     const key = keyOf(target)
     return joinOrRun(this.#lookups, key, async () => {
       const state = await this.#settle(target)
-      this.#found.delete(key)
-      if (state !== 'closed') this.#found.set(key, { state, atMs: this.#deps.clock.monotonicMs() })
-      const [oldest = ''] = this.#found.keys()
-      if (this.#found.size > rememberedMax) this.#found.delete(oldest)
+      const atMs = this.#deps.clock.monotonicMs()
+      const { sharedMs = -Infinity } = this.#found.get(key) ?? {}
+      const isDue = state === 'ready' && atMs - sharedMs >= shareMs
+      if (state === 'closed') this.#found.delete(key)
+      else this.#remember(key, { state, atMs, sharedMs: isDue ? atMs : sharedMs })
+      if (isDue) this.#deps.share(target)
       return state
     })
+  }
+
+  /** Another node has found the port open. */
+  expect(target: Target): void {
+    const key = keyOf(target)
+    this.#remember(key, { atMs: -Infinity, ...this.#found.get(key), state: 'ready' })
+  }
+
+  /** After `fnd stop`, a service may start long after those that try its ports. */
+  forget(fnId: string): void {
+    for (const key of this.#found.keys()) if (key.startsWith(`${fnId}:`)) this.#found.delete(key)
+  }
+
+  #remember(key: string, found: Found): void {
+    this.#found.delete(key)
+    this.#found.set(key, found)
+    const [oldest = ''] = this.#found.keys()
+    if (this.#found.size > rememberedMax) this.#found.delete(oldest)
   }
 
   async #settle(target: Target): Promise<SettledState> {

@@ -11,7 +11,7 @@ import { ignoreOperational } from '../base/errors.ts'
 import { contain } from '../base/faults.ts'
 import { formatAddress } from '../base/parse/address.ts'
 import * as is from '../base/shape.ts'
-import { inBody } from '../cluster/link/formats.ts'
+import { inBody, nothing } from '../cluster/link/formats.ts'
 import { gatherTimeoutMs, PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Config } from '../config/config.ts'
@@ -75,6 +75,7 @@ const stateMethod = new PeerMethod('port.state', {
   response: inBody(is.literal(...portStates)),
   timeoutMs: gatherTimeoutMs,
 })
+const foundMethod = new PeerMethod('port.found', { request: inBody(isTarget), response: nothing() })
 
 export class PrivatePorts implements Disposable {
   readonly servers: LocalServers
@@ -103,6 +104,7 @@ export class PrivatePorts implements Disposable {
       specOf: fnId => this.#specOf(fnId),
     })
     handlers.register({ calls: stateMethod.serve(target => this.servers.stateOf(target)) })
+    handlers.register({ calls: foundMethod.serve(target => void this.open.expect(target)) })
     this.open = new OpenPorts({
       clock,
       stateOf: async target => {
@@ -110,6 +112,7 @@ export class PrivatePorts implements Disposable {
         if (node === nodeId) return this.servers.stateOf(target)
         return stateMethod.call(peers, node, target).catch(ignoreOperational)
       },
+      share: target => contain(unit, () => foundMethod.gather(peers, target)),
       isDeclared: target => this.#isDeclared(target),
       waitMsOf: target => this.#waitMsOf(target),
     })
@@ -149,6 +152,7 @@ export class PrivatePorts implements Disposable {
         return { ...name, appId: app.id, appName: app.name, fnId: fn.id, address }
       }),
     )
+    for (const { fn } of oldestFirst) if (isStopped(fn)) this.open.forget(fn.id)
     this.#clients.keepOnly(oldestFirst.map(({ app }) => ({ appName: app.name })))
     this.#openListeners()
   }

@@ -151,6 +151,14 @@ const projectBody = wireObject(
         },
       ),
     ),
+    service_names: t.Optional(
+      t.Array(t.String(), {
+        maxItems: 1000,
+        description:
+          'Names and aliases of services that later requests of this deploy will store. They ' +
+          'resolve within the app from now on.',
+      }),
+    ),
     is_single: flag(
       'The request has one function, and comes from no project file. The function counts as ' +
         'changed, and `source` selects its trigger by the path.',

@@ -19,17 +19,19 @@ function fastClock(onTime: (nowMs: number) => void = () => undefined): TimerCloc
 }
 
 type States = (PortState | undefined)[]
-const lookups: [before: 'new' | 'open' | 'declared', states: States, result: string][] = [
-  ['new', ['pending', 'ready'], 'closed'],
-  ['new', [undefined, 'ready'], 'ready'],
-  ['new', ['early', 'ready'], 'early'],
-  ['open', ['pending', 'early', 'ready'], 'ready'],
-  ['open', ['closed', 'ready'], 'closed'],
-  ['open', ['early'], 'early'],
-  ['open', ['pending'], 'closed'],
-  ['declared', ['pending', 'ready'], 'ready'],
-  ['declared', ['early'], 'closed'],
-]
+const lookups: [before: 'new' | 'open' | 'shared' | 'declared', states: States, result: string][] =
+  [
+    ['new', ['pending', 'ready'], 'closed'],
+    ['new', [undefined, 'ready'], 'ready'],
+    ['new', ['early', 'ready'], 'early'],
+    ['open', ['pending', 'early', 'ready'], 'ready'],
+    ['open', ['closed', 'ready'], 'closed'],
+    ['open', ['early'], 'early'],
+    ['open', ['pending'], 'closed'],
+    ['shared', ['pending', 'ready'], 'ready'],
+    ['declared', ['pending', 'ready'], 'ready'],
+    ['declared', ['early'], 'closed'],
+  ]
 
 test.each(lookups)(
   'a port that was %s, and is then %j, counts as %s',
@@ -38,10 +40,12 @@ test.each(lookups)(
     const ports = new OpenPorts({
       clock: fastClock(),
       stateOf: async () => (left.length > 1 ? left.shift() : left[0]),
+      share: () => undefined,
       isDeclared: () => before === 'declared',
       waitMsOf: () => 60_000,
     })
     const target = { fnId: 'db', port: 5432 }
+    if (before === 'shared') ports.expect(target)
     if (before === 'open') await ports.lookUp(target)
     expect<string>(await ports.lookUp(target)).toBe(result)
   },

@@ -54,6 +54,7 @@ export function projectsApi(
       if (deps.visit.asksFirst) await deps.visit.review({ type: 'batch', commands: draft.commands })
       announceRestarts(deps, draft)
       if (draft.redis === 'enable') await enableRedis(deps, draft)
+      if (body.service_names) await shared.announceNames(draft.app.id, body.service_names)
       const tried = await runTrialStarts(deps, draft, request.signal)
       const { changes, functions, error } = await commitProject(deps, tried, draft.newIds)
       if (error !== undefined) return storedFailure(request, error)

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto'
 import { defaultsOf, functionSettings, readSettings } from '../../model/function-settings.ts'
 import type { App, Fn } from '../../model/objects.ts'
-import { hasPrivatePorts, opensAnyPort } from '../../model/private-ports.ts'
+import { hasPrivatePorts, instanceCountOf, opensAnyPort } from '../../model/private-ports.ts'
 import { hasNoMemoryLimit } from '../../model/services/memory-limit.ts'
 import { holdsState } from '../../model/services/stateful.ts'
 import { type FnSettings, routeSettings } from '../../model/settings.ts'
@@ -42,7 +42,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     ...given,
     // A format may be left over from the time when the image was one of Fn's.
     ...(defaults.isService && { format: tableDefaults.format }),
-    ...(runsOnce && { instancesMin: 0, instancesMax: 1 }),
+    ...(runsOnce && { instancesMin: 0, instancesMax: instanceCountOf(fn) }),
   }
   const { format } = settings
   const { hotInstancesMax, jwtKey, headers, ...route } = routeSettings(fn.annotations)

@@ -73,7 +73,8 @@ function modeOf(
   if (mode === 'function' || mode === 'service') return mode
   if (functionOnlySettings.some(key => sent[key])) return 'function'
   if ((start ?? commands) !== undefined || serviceSettings.some(key => sent[key])) return 'service'
-  if (stored[commandsSetting] || sent['fnd.io/init'] === false) return 'service'
+  if (stored[commandsSetting] || sent['fnd.io/init'] === false || sent['fnd.io/any-port'])
+    return 'service'
   const all = { ...stored, ...sent }
   const isFunction = functionOnlySettings.some(key => all[key]) || all['fnd.io/network'] === 'none'
   return isFunction || check === false ? 'function' : 'detect'

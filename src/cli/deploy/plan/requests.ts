@@ -12,6 +12,7 @@ import { hasReleaseCommand } from '../commit/release-command.ts'
 import { percentOf } from '../flags/code-options.ts'
 import type { DeployOptions, DeployRequest, ProjectBody, Target, UploadedFn } from '../types.ts'
 import { digestKey } from './conflicts.ts'
+import { serviceNamesOf } from './service-names.ts'
 import { startsInRollout } from './stateful.ts'
 import { type StepFn, stepsOf } from './steps.ts'
 
@@ -96,7 +97,15 @@ function bodyOf(
     }
   })
   const { prune, check, isDry } = options
-  return { ...app, functions, prune, check, dry_run: isDry, percent: percentOf(options) }
+  return {
+    ...app,
+    functions,
+    service_names: serviceNamesOf(fns),
+    prune,
+    check,
+    dry_run: isDry,
+    percent: percentOf(options),
+  }
 }
 
 /** The user has chosen no runtime, and the service is in JavaScript. */
