@@ -3,6 +3,7 @@
 import type { Notice } from '../../model/notices.ts'
 import type { NetworkSurvey } from '../../network/survey.ts'
 import type { Rules } from '../access/visit.ts'
+import { uniqueAliases } from './aliases.ts'
 import { allowedApps } from './allowed-apps.ts'
 import { endedCanary, endingSteps, oneVersion } from './canaries.ts'
 import { memoryLimit, replacedPort } from './containers.ts'
@@ -28,6 +29,7 @@ const limits: readonly Rule[] = [fitsProcess, fitsQuota]
 const rules: readonly Rule[] = [
   ...limits,
   oneVersion,
+  uniqueAliases,
   declaredOrder,
   runsOneCommand,
   hasStartCommand,
