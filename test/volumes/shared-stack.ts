@@ -53,7 +53,7 @@ export class SharedStack {
   /** Returns all that it prints. */
   async deploy(functions: object, flags = '', code = 0): Promise<string> {
     this.#work.write({ 'app.yaml': JSON.stringify({ name: this.#app, functions }) })
-    const run = await this.#work.run(`deploy --all ${flags}`.trim(), { env: this.#env })
+    const run = await this.#work.run(`deploy . ${flags}`.trim(), { env: this.#env })
     expect(run.code, run.stderr).toBe(code)
     return run.stderr + run.stdout
   }
