@@ -63,7 +63,9 @@ export async function checkRealStarts(
     try {
       const method = realStartOf(deps, { ...timing, sinceMs, fn, scope }, service.mayUseNode)
       const { result } = await tryService(deps.visit, service, method)
-      if (result !== undefined) results.set(name, result)
+      // An unchanged service may have started long ago, when its siblings were still down.
+      const isStale = scope !== 'repair' && !trials.has(name)
+      if (result !== undefined) results.set(name, isStale ? { isApp: result.isApp } : result)
       if (result?.database !== undefined)
         deps.visit.addNotice(
           databaseNotice(

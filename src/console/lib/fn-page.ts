@@ -10,8 +10,10 @@ export function hasVolume({ annotations }: Pick<RunningFn, 'annotations'>): bool
  * or on an older node, a trigger stands for that.
  */
 export function takesCalls(
-  fn: Pick<RunningFn, 'tcp' | 'serves_http'>,
+  fn: Pick<RunningFn, 'tcp' | 'serves_http' | 'annotations'>,
   hasTrigger: boolean,
 ): boolean {
-  return fn.tcp === undefined || (fn.serves_http ?? hasTrigger)
+  if (fn.annotations?.['fnd.io/run-once'] === true) return false
+  const hasPrivatePorts = fn.tcp !== undefined || fn.annotations?.['fnd.io/any-port'] === true
+  return !hasPrivatePorts || (fn.serves_http ?? hasTrigger)
 }

@@ -162,7 +162,7 @@ export class Web {
       await (target === undefined ? endpoint.waitForChange() : Bun.sleep(100))
     }
     if (pageMsMax === undefined || this.#target.port === 0) throw this.#timeoutError(result)
-    return result?.status
+    return undefined
   }
 
   /**

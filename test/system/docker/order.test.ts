@@ -111,9 +111,16 @@ test('a stack settles although a service exits until its sibling is up', async (
 
 test('the declared order holds in a deploy, at a reboot, and for stop and start', async () => {
   await using _ = stoppedAfterwards('shop')
-  const stack = (version: string, migration = 'wget -qO- db:80 && echo event migrate ran') => ({
-    web: { port: 80, depends_on: ['migrate'], config: { VERSION: version, LINGER: '1' } },
-    migrate: { run_once: true, depends_on: ['db'], args: ['sh', '-c', migration] },
+  const shared = { named_volumes: ['assets:/www/assets'] }
+  const working = 'wget -qO /www/assets/copy db:80 && echo event migrate ran'
+  const stack = (version: string, migration = working) => ({
+    web: {
+      ...shared,
+      port: 80,
+      depends_on: ['migrate'],
+      config: { VERSION: version, LINGER: '1' },
+    },
+    migrate: { ...shared, run_once: true, depends_on: ['db'], args: ['sh', '-c', migration] },
     db: { ...healthy, tcp: [80], config: { WARM_UP: '2' } },
   })
   let seen = 0
@@ -128,6 +135,7 @@ test('the declared order holds in a deploy, at a reboot, and for stop and start'
   await expectEvents(...starts.toSpliced(2, 0, 'migrate ran'))
   expect(await deploy('shop', stack('one'))).toMatch(/^0 .*no changes/s)
   await expectEvents('migrate ran')
+  expect(await work.get('/t/shop/web/assets/copy')).toStartWith('page')
   const failed = await deploy('shop', stack('two', 'echo no table; exit 3'))
   expect(failed).toMatch(/^1 .*no table.*migrate failed: exit code 3/s)
   expect(await work.get('/t/shop/web/')).toBe('page one\n')
@@ -148,9 +156,16 @@ test('the declared order holds in a deploy, at a reboot, and for stop and start'
   expect(await deploy('shop', { web: { depends_on: ['bd'] } })).toContain('web depends on bd, but')
 })
 
-test('a health command replaces an adopted container, but not if the daemon stalls', async () => {
+test('a health command survives a freeze and a stall, and checks an adopted container', async () => {
   await using _ = stoppedAfterwards('checked')
   expect(await deploy('checked', { db: { ...healthy, health_retries: 1 } })).toStartWith('0 ')
+  const label = [`fnd.io/fn-id=${(await work.json('fns show checked/db')).id}`]
+  const [found] = await daemon.docker.listContainers({ filters: { label } })
+  const container = daemon.docker.getContainer(found?.Id ?? '')
+  // The freeze of a snapshot is too short to be sure that it meets a check.
+  await container.pause()
+  await Bun.sleep(3000)
+  await container.unpause()
   daemon.freeze()
   const isNoticed = () => fnd.logText().includes('the Docker daemon is down')
   await until(isNoticed, 'the stall is noticed', waitMs).finally(() => daemon.thaw())
@@ -158,9 +173,6 @@ test('a health command replaces an adopted container, but not if the daemon stal
   await fnd.start()
   await until(async () => /\bup\b/.test(await work.ok('fns list checked')), 'it is up', waitMs)
   expect(await events('checked')).toEqual(['db started', 'db ready'])
-  const label = [`fnd.io/fn-id=${(await work.json('fns show checked/db')).id}`]
-  const [found] = await daemon.docker.listContainers({ filters: { label } })
-  const container = daemon.docker.getContainer(found?.Id ?? '')
   await (await container.exec({ Cmd: ['rm', '/tmp/ready'] })).start({ Detach: true })
   await until(async () => (await events('checked')).length === 5, 'it is replaced', waitMs)
   expect(await work.ok('logs checked')).toMatch(/health command printed: .*\/tmp\/ready/)
