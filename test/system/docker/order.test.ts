@@ -156,7 +156,7 @@ test('the declared order holds in a deploy, at a reboot, and for stop and start'
   expect(await deploy('shop', { web: { depends_on: ['bd'] } })).toContain('web depends on bd, but')
 })
 
-test('a health command survives a freeze and a stall, and checks an adopted container', async () => {
+test('a health command goes on through a freeze, a stall and an adoption', async () => {
   await using _ = stoppedAfterwards('checked')
   expect(await deploy('checked', { db: { ...healthy, health_retries: 1 } })).toStartWith('0 ')
   const label = [`fnd.io/fn-id=${(await work.json('fns show checked/db')).id}`]
