@@ -100,7 +100,7 @@ export class LocalApp implements Disposable {
     }
   }
 
-  /** `instanceOf` is the id of its function, for an instance with `any-port`. Throws a system error. */
+  /** `instanceOf` is the function id of an instance with `any-port`. Throws a system error. */
   addContainer(
     network: ContainerNetwork,
     instanceOf?: string,

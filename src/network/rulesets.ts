@@ -132,7 +132,7 @@ function redirectRules(redirect: Redirect): RedirectRules {
 /** fnd gives this mark to a queued packet whose port is closed. */
 export const refusedMark = 0x666e_6400
 
-/** Its chains run before those that redirect, so fnd can add the redirect for a packet that waits. */
+/** Its chains run before those that redirect, so fnd can add a redirect while a packet waits. */
 export function gateTable(queue: number, module: QueueModule): TableDefinition<'gated'> {
   const isGated = [isIpv4, isSyn, isIn('gated', destination)]
   const before = (steps: number) => ({ ...earlyOutput, priority: earlyOutput.priority - steps })

@@ -1,4 +1,4 @@
-/** The instances with private ports on this node: which gets a connection, and where they listen. */
+/** This node's instances with private ports: which gets a connection, and where they listen. */
 import { setImmediate } from 'node:timers/promises'
 import { joinOrRun } from '../base/serial.ts'
 import type { Clock } from '../base/time/clock.ts'

@@ -64,7 +64,7 @@ export class OpenPorts {
     return this.#found.get(keyOf(target))?.state === 'early'
   }
 
-  /** Waits only for a port that is declared or was open before, whose service must be restarting. */
+  /** Waits only for a port that is declared or was open before, whose service is restarting. */
   lookUp(target: Target): Promise<SettledState> {
     const key = keyOf(target)
     return joinOrRun(this.#lookups, key, async () => {

@@ -277,7 +277,7 @@ export class PrivatePorts implements Disposable {
   }
 }
 
-/** With a volume, the next instance starts only after this one, so a wait would add to the pause. */
+/** With a volume, the next instance starts only after this one, so a wait adds to the pause. */
 function finishesRequests(spec: FnSpec | undefined): boolean {
   return spec?.service?.opensAnyPort === true && spec.volume === undefined
 }

@@ -126,7 +126,7 @@ export class KeptInstances {
     return ready < wanted && starting > 0 && !hasFailed
   }
 
-  /** The functions that lack their `min-instances` or `instances` here, for want of memory or quota. */
+  /** The functions that lack some of their kept instances here, for want of memory or quota. */
   withoutRoom(): FnRoute[] {
     const { specOf, runner } = this.#deps
     return [...this.#all.values()].flatMap(({ route, isKeeper }) => {

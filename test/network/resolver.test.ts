@@ -8,7 +8,7 @@ const sources: NameSources = {
     name === 'mail.test' ? ['192.0.2.1', '192.0.2.2'] : Promise.reject({ code: 'ENOTFOUND' }),
 }
 
-test('a DNS client gets the names of services and others, and a cut query gets nothing', async () => {
+test('a DNS client gets services and other names, and a cut query gets nothing', async () => {
   using stack = new DisposableStack()
   const queries: Buffer[] = []
   const server = await Bun.udpSocket({

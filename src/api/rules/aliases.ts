@@ -23,9 +23,10 @@ export function checkAliases(fns: readonly Fn[], only?: Fn): void {
         one => one.id !== fn.id && (isNamed(one) || aliasesOf(one).includes(alias)),
       )
       if (other === undefined) continue
+      const role = isNamed(other) ? 'the name' : 'an alias'
       const message =
-        `${alias} is an alias of ${fn.name}, and also ${isNamed(other) ? 'the name' : 'an alias'} ` +
-        `of ${other.name}; a name can lead to only one service, so first remove it from one of them`
+        `${alias} is an alias of ${fn.name}, and also ${role} of ${other.name}; ` +
+        'a name can lead to only one service, so first remove it from one of them'
       throw new FndError('invalid-field', { field: 'annotations', message })
     }
   }

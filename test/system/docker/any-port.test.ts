@@ -167,7 +167,7 @@ const nodeServer = `require('http').createServer((request, response) => {
   setTimeout(() => response.end(process.env.REVISION), request.url === '/slow' ? 2000 : 0)
 }).listen(3000)`
 
-test('nginx loses no request on its kept connections while both services are redeployed', async () => {
+test('nginx loses no request on its kept connections through redeploys', async () => {
   await using daemon = await Daemon.start({ bridge: true })
   await makeServiceImage(daemon.docker, 'nginx', 'front:1', [], {
     '/etc/nginx/nginx.conf': nginxConf,
