@@ -340,6 +340,13 @@ test.each([
   expect(func(field).warnings).toEqual([expect.stringContaining(` is ignored; ${advice}`)])
 })
 
+test.each(['instances: max', 'files: [src]', 'args: {A: 1}', 'depends_on: {db: {condition: up}}'])(
+  '%s is still ignored with a warning, as in 0.6.0',
+  field => {
+    expect(func(field).warnings).toEqual([expect.stringMatching(/ is ignored; [\w.]+ must be /)])
+  },
+)
+
 test.each([
   ['host: a.example', 'it belongs in an entry of services'],
   ['domain: a.example', 'it belongs in an entry of services; did you mean host?'],

@@ -24,7 +24,7 @@ import type { RouteHandlers } from '../handlers.ts'
 import { fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { checkAliases } from '../rules/aliases.ts'
-import { checkDependencies } from '../rules/order.ts'
+import { checkNoCycle } from '../rules/order.ts'
 import { type CommitDeps, commitProject } from './commit.ts'
 import { invalid, Plan } from './plan.ts'
 import { runTrialStarts } from './trial-starts.ts'
@@ -103,7 +103,7 @@ function checkOrder({ state }: Deps, { input, app, fns }: Plan): void {
   const page = { after: '', limit: 2 ** 31 - 1 }
   const stored = input.is_whole && input.prune ? [] : state.fns({ appId: app.id }, page)
   const all = [...fns, ...stored.filter(({ id }) => !fns.some(fn => fn.id === id))]
-  for (const fn of dependants) checkDependencies(fn, all)
+  for (const fn of dependants) checkNoCycle(fn, all)
 }
 
 export function checkPlan(deps: Deps, draft: Plan): void {

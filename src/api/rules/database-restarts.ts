@@ -1,7 +1,9 @@
 /** Finds the databases that a change restarts. A database is a service with a private port. */
+
 import { instanceIdentityOf } from '../../model/deploys/rollout.ts'
 import { type Notice, notice } from '../../model/notices.ts'
 import { hasTcpPorts } from '../../model/private-ports.ts'
+import { isLikelyDatabase } from '../../model/services/order.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { replacesInstances } from '../../rollout/affected.ts'
 import type { FnChange, Transition } from '../../store/state/transition.ts'
@@ -9,12 +11,16 @@ import type { FnChange, Transition } from '../../store/state/transition.ts'
 export function databaseRestarts(transition: Transition): Notice[] {
   return transition.fns.flatMap(change => {
     const { before, after, steps } = change
-    if (!before || !after || !hasTcpPorts(before.fn)) return []
+    if (!before || !after) return []
+    // With `any-port` it may as well be an app with uploads, whose every deploy must not ask.
+    const isDeployed = steps.some(({ type }) => type === 'fn.deploy' || type === 'fn.traffic')
+    if (!hasTcpPorts(before.fn) && (isDeployed || !isLikelyDatabase(before.fn))) return []
     if (isStopped(before.fn) || isStopped(after.fn) || !replacesInstances(change)) return []
     // Its author has asked for exactly that.
     if (steps.some(({ type }) => type === 'fn.restart')) return []
     const reason = reasonOf(transition, change)
-    const text = `note: this restarts the database ${before.app.name}/${before.fn.name}`
+    const noun = hasTcpPorts(before.fn) ? 'database' : 'stateful service'
+    const text = `note: this restarts the ${noun} ${before.app.name}/${before.fn.name}`
     return reason === undefined ? [] : notice('database-restarts', `${text}, because ${reason}`)
   })
 }

@@ -7,7 +7,10 @@ import { dependenciesOf, findCycle, roleOf } from '../../model/services/order.ts
 import { restoringSetting } from '../../model/settings.ts'
 import { enforce, forWrittenFns, isRollback, type Rule } from './rule.ts'
 
-/** The removal of a dependency only warns, so that services can be removed in any order. */
+/**
+ * An unknown name only warns. Services can then be removed in any order, and 0.6.0 deployed
+ * projects that list anything in this field.
+ */
 export const declaredOrder: Rule = ({ after: app, fns }) => {
   // A restore writes the functions one by one.
   if (app === undefined || restoringSetting in app.app.annotations) return []
@@ -22,12 +25,14 @@ export const declaredOrder: Rule = ({ after: app, fns }) => {
     const isAdded = change !== undefined && names.some(name => !former.includes(name))
     if (!isAdded && !names.some(name => removed.includes(name))) return []
     const isRefused = isAdded && !isRollback(change)
-    return enforce(state, !isRefused, () => checkDependencies(state.wanted, all))
+    return [
+      ...enforce(state, true, () => checkNames(state.wanted, all)),
+      ...enforce(state, !isRefused, () => checkNoCycle(state.wanted, all)),
+    ]
   })
 }
 
-/** `all` has the functions of its app. Throws `FndError`. */
-export function checkDependencies(fn: Fn, all: readonly Fn[]): void {
+function checkNames(fn: Fn, all: readonly Fn[]): void {
   const unknown = dependenciesOf(fn).find(name => !all.some(one => one.name === name))
   if (unknown !== undefined) {
     throw refusal(
@@ -35,6 +40,10 @@ export function checkDependencies(fn: Fn, all: readonly Fn[]): void {
         'deploy that, or remove it from depends_on',
     )
   }
+}
+
+/** `all` has the functions of its app. Throws `FndError`. */
+export function checkNoCycle(fn: Fn, all: readonly Fn[]): void {
   const cycle = findCycle(fn, all)
   if (cycle !== undefined)
     throw refusal(`depends_on has a cycle: ${cycle.join(' -> ')}; remove one of these dependencies`)

@@ -1,5 +1,7 @@
 /** Reads func.yaml and app.yaml into typed values. Every error names its file, line and field. */
+
 import { isAlias, isMap, isScalar, isSeq } from 'yaml'
+import { CliError } from '../../base/cli-error.ts'
 import { parseExact, stringifyExact } from '../../base/parse/json-text.ts'
 import { isApiField, type Setting, type StoredValue } from '../../model/function-settings.ts'
 import { placeOf, protectionAskedBy } from '../../model/protective.ts'
@@ -256,6 +258,22 @@ export function mapIfOwn<T>(
     const all = isMap(yaml.node) ? entries(yaml) : undefined
     if (all?.length === 0 || all?.some(([, one]) => isOwn(one))) return map(value)(yaml)
     return ignore('', yaml, 'it must map each name to its fields, as in web: {code: .}')
+  }
+}
+
+/**
+ * For a field that 0.6.0 ignored, under a name that other tools use too. A value in their form,
+ * such as `instances: max`, must not fail a project that has deployed until now.
+ */
+export function orIgnored<T>(value: Reader<T>): Reader<T | undefined> {
+  return yaml => {
+    try {
+      return value(yaml)
+    } catch (error) {
+      if (!(error instanceof CliError)) throw error
+      const { message } = error
+      return ignore('', yaml, message.slice(Math.max(0, message.indexOf(` ${yaml.field}`) + 1)))
+    }
   }
 }
 

@@ -14,7 +14,6 @@ const pointers: readonly Pointer[] = [
   { words: ['timezone', 'tz'], beside: 'zone' },
   { words: ['schedule'], beside: 'cron' },
   { words: ['env', 'environment', 'envvars', 'variables'], beside: 'config' },
-  { words: ['args'], beside: 'build_args' },
   { words: ['command', 'startcommand', 'runcommand', 'run'], beside: 'start' },
   { words: ['buildcommand'], beside: 'build' },
   { words: ['context', 'sourcedir', 'rootdir'], beside: 'code' },
@@ -31,7 +30,7 @@ const pointers: readonly Pointer[] = [
     advice: 'write health_path, as in health_path: /up',
   },
   {
-    words: ['replicas', 'numreplicas', 'instances', 'instancecount', 'scale', 'formation'],
+    words: ['replicas', 'numreplicas', 'instancecount', 'scale', 'formation'],
     beside: 'min_instances',
     advice: 'write min_instances, which applies to each node, or processes for workers',
   },
@@ -55,11 +54,7 @@ const pointers: readonly Pointer[] = [
     beside: 'always_on',
     advice: 'fnd restarts a service that exits; see always_on',
   },
-  {
-    words: ['dependson', 'links'],
-    beside: 'tcp',
-    advice: 'services that have tcp start before their clients',
-  },
+  { words: ['links'], beside: 'depends_on' },
   {
     words: ['secrets', 'secret'],
     beside: 'config',

@@ -54,7 +54,7 @@ export function isBackEnd(fn: OrderedFn): boolean {
   return roleOf(fn) === 'tcp' || (roleOf(fn) === 'any-port' && textOf(fn, service.port) === '')
 }
 
-function isLikelyDatabase(fn: OrderedFn): boolean {
+export function isLikelyDatabase(fn: OrderedFn): boolean {
   return isBackEnd(fn) && [volume.paths, volume.namedMounts].some(one => textOf(fn, one) !== '')
 }
 

@@ -153,7 +153,9 @@ test('the declared order holds in a deploy, at a reboot, and for stop and start'
   expect((await work.run('fns update shop/db --depends-on web')).stderr).toContain(
     'db -> web -> migrate -> db',
   )
-  expect(await deploy('shop', { web: { depends_on: ['bd'] } })).toContain('web depends on bd, but')
+  expect((await work.run('fns update shop/web --depends-on bd')).stderr).toContain(
+    'web depends on bd, but',
+  )
 })
 
 test('a health command goes on through a freeze, a stall and an adoption', async () => {
