@@ -11,19 +11,18 @@ import { fnFieldsFrom } from '../flags/function-options.ts'
 import { printable } from '../output/terminal-text.ts'
 import type { ProjectOptions } from '../project/code.ts'
 import { type Removals, targetOf, withRewording } from '../project/deploy.ts'
-import { inFieldWords } from '../project/field-words.ts'
 import { withRenameHint } from '../project/left-behind.ts'
 import type { Project } from '../project/load.ts'
 import { tooOldError } from '../provenance.ts'
 import type { Session } from '../session.ts'
 import { localDisk } from './disk.ts'
-import { checkAgainstDeployed, type Deployment, fetchDeployment } from './history.ts'
+import { type Deployment, fetchDeployment, warnOfRenamedVolumes } from './history.ts'
 import type { ComposeFlags } from './options.ts'
 import { anyOf } from './patterns.ts'
 import { projectOf, refusalOf } from './project.ts'
 import { describePlannedPublic, describePublic, fetchPublic } from './public.ts'
 import { readStack, type Stack } from './spec/stack.ts'
-import { writeComposeKey } from './words.ts'
+import { inComposeWords, writeComposeKey } from './words.ts'
 
 export function stackOf(
   { host }: Session,
@@ -55,12 +54,12 @@ export async function deployCompose(
     throw tooOldError(client.url, 'for Compose files')
   const deployed = await fetchDeployment(client, stack.name)
   const project = projectOf(stack, deployed)
-  checkAgainstDeployed(stack, project, deployed)
+  warnOfRenamedVolumes(stack, project, deployed)
   const refusal = refusalOf(stack)
   for (const note of stack.reading.notes)
     if (refusal === undefined || note.startsWith('warning:')) terminal.note(printable(note))
   if (refusal !== undefined) throw refusal
-  const reword = (text: string): string => inFieldWords(text, host.argv, writeComposeKey)
+  const reword = (text: string): string => inComposeWords(text, host.argv)
   const { fns, ...result } = await withRewording(session, reword, () =>
     deployProject(session, project, deployed, options),
   )

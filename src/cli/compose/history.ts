@@ -1,7 +1,6 @@
 /** What earlier deploys have left on the server, so that no mount changes its meaning silently. */
 import { namedMounts } from '../../model/container-setting-types.ts'
 import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
-import { volumesSetting } from '../../model/volume-settings.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
 import { findApp, listFns } from '../objects.ts'
@@ -30,18 +29,11 @@ export async function fetchDeployment(client: FndClient, name: string): Promise<
   }
 }
 
-/** Adds to the stack's notes and refusals. */
-export function checkAgainstDeployed(stack: Stack, project: Project, { fns }: Deployment): void {
+/** Adds to the stack's notes. */
+export function warnOfRenamedVolumes(stack: Stack, project: Project, { fns }: Deployment): void {
   for (const { name, fields } of project.fns) {
     const [stored, service] = [fns.find(one => one.name === name), stack.services.get(name)]
     if (stored === undefined || service === undefined) continue
-    const paths = stored.annotations?.[volumesSetting]
-    if (paths) {
-      service.refuse(
-        `would replace ${project.name}/${name}, which was not deployed from a Compose file, and ` +
-          `start without its data in ${paths}; choose another --app, and copy the data there`,
-      )
-    }
     for (const { name: volume, target } of mountsIn(fields.named_volumes)) {
       const former = mountsOf(stored).find(one => one.target === target)?.name ?? volume
       if (former !== volume)

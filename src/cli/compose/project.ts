@@ -5,6 +5,7 @@ import { countOf } from '../../base/format.ts'
 import { isBelow } from '../../bundler/platform.ts'
 import type { NamedMount } from '../../model/container-setting-types.ts'
 import { functionSettings } from '../../model/function-settings.ts'
+import { printable } from '../output/terminal-text.ts'
 import type { FuncFile } from '../project/format.ts'
 import type { Project, ProjectFn } from '../project/load.ts'
 import { checkKeys } from './check-keys.ts'
@@ -13,7 +14,7 @@ import type { Value } from './spec/value.ts'
 import { appExtension, serviceExtension } from './translate/extension.ts'
 import { type ImageSource, imagesOf } from './translate/images.ts'
 import { type MountHistory, mountsOf, type ServiceMounts } from './translate/mounts.ts'
-import { proxyAdvice, publicFields } from './translate/ports.ts'
+import { privateFields, proxyAdvice, publicFields } from './translate/ports.ts'
 import { aliasesOf, dependenciesOf, isJob } from './translate/relations.ts'
 import {
   checked,
@@ -105,7 +106,8 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
     secret_files: Object.keys(grants.secretFiles).length > 0 ? grants.secretFiles : undefined,
     expects: { config: grants.external.map(one => ({ name: one, required: true })) },
     ...own,
-    ...publicFields(name, service, own),
+    // A job may have inherited `ports` from the service whose image it uses.
+    ...(isOneShot ? privateFields : publicFields(name, service, own)),
     annotations: { ...own.annotations, [uploadsKey]: mounts.uploads.sort().join() },
   }
   const set = Object.entries(fields).filter(([, value]) => value !== undefined && value !== '')
@@ -140,7 +142,7 @@ function mountText({ name, target, isReadOnly }: NamedMount): string {
 export function refusalOf({ file, reading }: Stack): CliError | undefined {
   const all = [...reading.refusals].sort(new Intl.Collator('en', { numeric: true }).compare)
   if (all.length === 0) return undefined
-  const lines = all.slice(0, refusalsShownMax)
+  const lines = all.slice(0, refusalsShownMax).map(printable)
   if (all.length > lines.length) lines.push(`and ${all.length - lines.length} more`)
   const head = `${file} cannot be deployed, for ${countOf(all.length, 'reason')}:`
   const hint = 'to leave the file as it is, name a second one that has "<key>: !reset null"'

@@ -48,12 +48,6 @@ export function describePublic(
   })
   return [
     ...deployed.flatMap(one => [...processNotes(one), ...hostNotes(one), ...prefixNotes(one)]),
-    ...closed
-      .filter(isPublished)
-      .map(
-        ({ name, fields }) =>
-          `${name}: port ${fields.port} stays private, because it has not responded to HTTP`,
-      ),
     ...listOf(closed, 'public', rows),
   ]
 }

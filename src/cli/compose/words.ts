@@ -1,5 +1,6 @@
 /** Puts advice into the words of a Compose file. Pure. */
-import type { FieldWriter } from '../project/field-words.ts'
+import { fieldNameOf, flagSettings } from '../../model/function-settings.ts'
+import { type FieldWriter, inFieldWords } from '../project/field-words.ts'
 
 /** The fields of app.yaml that a key of Compose sets, and that `x-fnd` therefore lacks. */
 const fieldsByKey = {
@@ -35,4 +36,17 @@ export const writeComposeKey: FieldWriter = (field, value) => {
   if (field === 'config') return `${key}: [${value}]`
   if (key === 'entrypoint' && value === 'none') return `${key}: []`
   return `${key}: ${value}${/^\d+$/.test(value) ? (units[field] ?? '') : ''}`
+}
+
+/** Some advice names a field of app.yaml instead of a flag. */
+const advisedField = new RegExp(
+  String.raw`(?<=\b(?:set|raise) )(?=[a-z]+[_:])(?:${flagSettings.map(fieldNameOf).join('|')})\b`,
+  'g',
+)
+
+/** `given` are the arguments of the command. Indented lines are the output of programs. */
+export function inComposeWords(text: string, given: readonly string[] = []): string {
+  return inFieldWords(text, given, writeComposeKey).replace(/^\S.*/gm, line =>
+    line.replace(advisedField, field => writeComposeKey(field)),
+  )
 }

@@ -65,6 +65,12 @@ test('a folder stays what it has become', () => {
   expect(mount('./x:/a', undefined, '', { uploads }).refusals.join()).toContain('now missing')
 })
 
+test('a volume that nothing fills, and one within an upload, are pointed out', () => {
+  expect(mount('./dist:/a:ro').notes).toContain('warning: ./dist has no files')
+  const { notes } = mount('.:/code, ./x:/a', 'x/file', '', { volumes: new Set(['folder.x']) })
+  expect(notes).toContain('the data in ./x lies within the uploaded folder .;')
+})
+
 test('an upload that contains an env file is pointed out', () => {
   const { notes } = withWeb('env_file: conf/a.env, volumes: [./conf:/a]', { 'conf/a.env': 'A=b' })
   expect(notes).toContain('conf/a.env is in the uploaded folder')

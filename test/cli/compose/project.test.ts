@@ -1,7 +1,6 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: these are the variables of Compose
 import { describe, expect, test } from 'bun:test'
-import { writeComposeKey } from '../../../src/cli/compose/words.ts'
-import { inFieldWords } from '../../../src/cli/project/field-words.ts'
+import { inComposeWords } from '../../../src/cli/compose/words.ts'
 import { fnRequest } from '../../../src/cli/project/request.ts'
 import { read, withWeb } from './read.ts'
 
@@ -143,6 +142,7 @@ test.each([
   ['ports: [5432, 22, 80/udp, 9229]', undefined],
   ['ports: [443, 9100, 3000]', 3000],
   ['ports: [9000, 9001], x-fnd: {port: 9001}', 9001],
+  ['ports: [80], x-fnd: {run_once: true}', undefined],
   ['x-fnd: {host: a.example}', undefined],
   ['x-fnd: {host: a.example, port: 81}', 81],
 ])('with %s, the public port is %p', (keys, port) => {
@@ -199,7 +199,8 @@ test('memory is limited only if a file says so', () => {
 test.each([
   ['pass --memory 1024', 'set mem_limit: 1024m'],
   ['raise --start-timeout', 'raise the field x-fnd.start_timeout'],
+  ['set run_once: true', 'set x-fnd.run_once: true'],
   ['add --volume /data', 'add volumes: [/data]'],
 ])('the advice "%s" names a key', (advice, reworded) => {
-  expect(inFieldWords(advice, [], writeComposeKey)).toBe(reworded)
+  expect(inComposeWords(advice)).toBe(reworded)
 })

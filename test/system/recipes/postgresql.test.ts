@@ -126,11 +126,11 @@ const photos = {
     }`,
 }
 
-test('an app moves from Compose with its rows and files, and its worker goes on', async () => {
+test('an app moves from Compose with its rows, its files and a job that waits', async () => {
   const page = new Page('compose')
   const reader = new Reader(server)
   await makeServiceImages(new Docker({ socketPath: new URL(server.dockerHost).pathname }), ['bun'])
-  reader.write({ ...photos, ...page.files('compose.yaml', 'app.yaml') })
+  reader.write({ ...photos, ...page.files('compose.yaml', 'fnd.yaml') })
   await reader.run(`mkdir ~/.docker
     ln -s ${await install('tools')}/cli-plugins ~/.docker
     DOCKER_BUILDKIT=0 docker compose up --detach --pull never`)
@@ -141,12 +141,13 @@ test('an app moves from Compose with its rows and files, and its worker goes on'
   expect(await reader.visit(site)).toBe('[]')
   await reader.run(`${visitOld} -d cat`)
   await reader.waitFor(visitOld, /CAT/)
+  await reader.run(`docker compose stop worker; ${visitOld} -d cow`)
 
   await reader.run(page.take('Move the data'))
   await reader.run('docker compose down')
   await reader.run(page.take('Move the data'))
-  expect(await reader.visit(site)).toBe('["CAT"]')
+  await reader.waitFor(`curl -fsS ${site}`, /^\["CAT","COW"\]$/)
   await reader.visit(site, '-d dog')
-  await reader.waitFor(`curl -fsS ${site}`, /"CAT","DOG"/)
+  await reader.waitFor(`curl -fsS ${site}`, /"CAT","COW","DOG"/)
   page.expectAllUsed()
 })

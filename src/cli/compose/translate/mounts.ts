@@ -135,16 +135,18 @@ function addBinds(stack: Stack, binds: readonly Mount[], history: MountHistory):
     chosen.set(path, choice ?? value.refuse('must be volume, upload or omit'))
   }
   const volumes: Source[] = []
+  const uploads: Source[] = []
   for (const [path, mounts] of byPath) {
     const source = sourceOf(stack, path, mounts)
     const choice = chosen.get(path) ?? choose(stack, source, history)
-    if (choice === 'upload') addUpload(stack, source)
+    if (choice === 'upload') uploads.push(source)
     if (choice === 'volume') volumes.push(source)
     for (const mount of choice === 'omit' ? mounts : [])
       describe(mount, `stays as it is in the image, without ${source.label}`)
   }
+  for (const source of uploads) addUpload(stack, source)
   for (const source of volumes) {
-    addFolderVolume(stack, source, history)
+    addFolderVolume(stack, source, history, uploads)
     const outer = volumes.find(one => isBelow(source.path, one.path))
     if (outer === undefined || chosen.has(source.path)) continue
     const cause = `which would be a volume apart from that of ${outer.label}`
@@ -206,14 +208,31 @@ function choose(stack: Stack, source: Source, history: MountHistory): Choice | u
   return kind === 'missing' && mustExist ? refuse(source, `which does not exist; ${fix}`) : 'volume'
 }
 
-function addFolderVolume(stack: Stack, source: Source, history: MountHistory): void {
+function addFolderVolume(
+  stack: Stack,
+  source: Source,
+  history: MountHistory,
+  uploads: readonly Source[],
+): void {
   const { disk, notes } = stack.reading
   const { path, label, volume } = source
   for (const mount of source.mounts) addVolume(mount, volume, `, in place of ${label}`)
   const kind = disk.kindOf(path)
   if (kind === 'file')
     refuse(source, `which is a file, and so cannot be a volume; write ${fixOf(source, 'upload')}`)
-  if (kind !== 'folder' || inspectFolder(disk, path, []).isEmpty) return
+  if (kind !== 'folder' || inspectFolder(disk, path, []).isEmpty) {
+    if (source.writtenAt.length === 0 && !history.volumes.has(volume))
+      notes.add(
+        `warning: ${label} has no files, and no service can write any; is it not built yet?`,
+      )
+    return
+  }
+  for (const outer of uploads.filter(one => isBelow(path, one.path))) {
+    const fix = "make sure that this folder's .fndignore names it"
+    notes.add(
+      `warning: the data in ${label} lies within the uploaded folder ${outer.label}; ${fix}`,
+    )
+  }
   const copy = `to copy them in: ${copyCommand(stack, source)}`
   notes.add(
     history.volumes.has(volume)

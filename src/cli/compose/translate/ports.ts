@@ -60,6 +60,14 @@ function publishedOf(service: Value, item: Value): Published | undefined {
   }
 }
 
+export const privateFields: Fields = {
+  port: undefined,
+  host: undefined,
+  path: undefined,
+  redirect_www: undefined,
+  triggers: [],
+}
+
 /** `own` has the fields under `x-fnd`. */
 export function publicFields(name: string, service: Value, own: Fields): Fields {
   const { notes } = service.origin.scope.reading
@@ -81,13 +89,7 @@ export function publicFields(name: string, service: Value, own: Fields): Fields 
     const fix = 'to make it public, list a web port in ports, or set both host and port here'
     service.get('x-fnd')?.warn(`gives the service no address, because it is private; ${fix}`)
   }
-  return {
-    port: undefined,
-    host: undefined,
-    path: undefined,
-    redirect_www: undefined,
-    triggers: [],
-  }
+  return privateFields
 }
 
 /** Undefined unless the service looks like a proxy that ends TLS, or gets certificates for one. */

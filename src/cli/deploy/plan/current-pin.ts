@@ -1,8 +1,9 @@
 /** Decides whether a deploy keeps the image that a function is pinned to. Pure. */
 
 import { layersSetting } from '../../../model/images/stored-image.ts'
+import { anyPortSetting } from '../../../model/private-ports.ts'
 import { digestSetting } from '../../../model/settings.ts'
-import { mountsVolume } from '../../../model/volume-settings.ts'
+import { mayUseVolumes } from '../../../model/volume-settings.ts'
 import type { WireFn } from '../../../wire/objects.ts'
 import { isDatabase } from '../../objects.ts'
 
@@ -24,6 +25,9 @@ export function currentPinOf(
   const digest = stored?.annotations?.[digestSetting]
   if (stored?.image !== image || typeof digest !== 'string' || digest === '') return undefined
   if (stored.annotations?.[layersSetting] !== undefined) return undefined
-  const isKept = keepsDatabases && isDatabase(stored) && mountsVolume(stored.annotations)
+  // Every service of a Compose file counts, as Compose follows no tag either. Otherwise a
+  // migration could run from a newer image than the service with the volume.
+  const hasPorts = isDatabase(stored) || stored.annotations?.[anyPortSetting] === true
+  const isKept = keepsDatabases && hasPorts && mayUseVolumes(stored.annotations)
   return { digest, keptFor: isKept ? stored.name : undefined }
 }

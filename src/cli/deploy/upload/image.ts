@@ -13,6 +13,7 @@ import { isReference } from '../../../model/images/reference.ts'
 import { architectureOf, layersSetting } from '../../../model/images/stored-image.ts'
 import { storedImages } from '../../../store/bundles/features.ts'
 import type { PullEvent } from '../../../wire/images.ts'
+import type { FndClient } from '../../client.ts'
 import { listFns } from '../../objects.ts'
 import type { Session } from '../../session.ts'
 import { entryPointWarning, type ImagePlan } from '../build/image-mode.ts'
@@ -152,15 +153,20 @@ function warnOfUnstored({ terminal }: Session, image: string, reason: string): v
   terminal.note(`warning: ${image} runs only where a daemon has it, and is in no backup: ${reason}`)
 }
 
+/** The layers of the images that a command has sent, by id. Several services may share one. */
+const sentLayers = new WeakMap<FndClient, Map<string, string>>()
+
 /** Finds the image among the app's functions, so that an unchanged one is not read again. */
 async function findStored(
   { client }: Session,
   { appId }: ImageRequest,
   digest: string,
 ): Promise<ImagePin | undefined> {
-  for (const { annotations = {} } of appId === '' ? [] : await listFns(client, appId)) {
-    const hash = annotations[layersSetting]
-    if (annotations[digestKey] !== digest || typeof hash !== 'string') continue
+  const stored = (appId === '' ? [] : await listFns(client, appId))
+    .filter(fn => fn.annotations?.[digestKey] === digest)
+    .map(fn => fn.annotations?.[layersSetting])
+  for (const hash of [...stored, sentLayers.get(client)?.get(digest)]) {
+    if (typeof hash !== 'string') continue
     const response = await client.open('HEAD /fnd/v1/bundles/:hash', { hash })
     if (response.ok) return { digest, layers: hash }
   }
@@ -216,6 +222,7 @@ async function send(
     const bytes = await sendTree(session, saved)
     terminal.clearProgress()
     terminal.note(`stored this machine's ${image} in the cluster: ${mb(bytes)} MB were new`)
+    sentLayers.set(client, new Map(sentLayers.get(client)).set(saved.id, saved.hash))
     return { digest: saved.id, layers: saved.hash }
   } finally {
     terminal.clearProgress()

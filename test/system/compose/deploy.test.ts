@@ -1,0 +1,112 @@
+/** Deploys the example of docs/topics/compose.md, and then changes it as its owner would. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import Docker from 'dockerode'
+import { examplesOf } from '../../e2e/project.ts'
+import { makeServiceImages } from '../docker/service-images.ts'
+import { Reader, recipeMs, type Server, startServer } from '../recipes/reader.ts'
+
+setDefaultTimeout(recipeMs)
+
+let server: Server
+beforeAll(async () => {
+  server = await startServer({ images: ['postgres:17'], isPlainHttp: true })
+  await makeServiceImages(new Docker({ socketPath: new URL(server.dockerHost).pathname }), [
+    'httpd',
+  ])
+})
+afterAll(() => server?.[Symbol.asyncDispose]())
+
+const page = 'docs/topics/compose.md'
+const Dockerfile =
+  'FROM like-httpd:1\nWORKDIR /srv\nCMD ["httpd", "-f", "-p", "8080", "-h", "/srv"]'
+
+test('the files decide what runs and what is public, and no change loses data', async () => {
+  const reader = new Reader(server)
+  const deploy = (more = '') => reader.run(`fnd deploy compose.yaml ${more}`)
+  const note = (host = 'web.shop.localhost') => reader.statusOf(`http://${host}/uploads/note`)
+  const containers = () => reader.run('docker ps -q --filter status=running | sort')
+  reader.write({
+    ...Object.fromEntries(examplesOf(page)),
+    Dockerfile,
+    'shop.conf': '',
+    '.env': 'DB_PASSWORD=made-up',
+  })
+  const first = (await deploy()).replaceAll(`:${server.fnd.port}`, ':8080')
+
+  await reader.run('fnd exec shop/web -- touch /srv/uploads/note')
+  reader.write({ 'uploads/local': '', '.dockerignore': '*' })
+  expect(await note()).toBe(200)
+  const before = await containers()
+  expect(await deploy()).toContain('./uploads stays a volume')
+  expect(await containers()).toBe(before)
+  await reader.run('fnd diff compose.yaml --exit-code')
+
+  await deploy('fnd.yaml')
+  expect(await note('shop.example.com')).toBe(200)
+  reader.write({
+    'closed.yaml': 'services: {web: {ports: !reset [], volumes: !reset []}}',
+    'gone.yaml': 'services: {web: !reset null}',
+  })
+  expect(await deploy('gone.yaml')).toMatch(/shop\/web: would be removed.*\(not in the file\)$/s)
+  expect(await deploy('closed.yaml')).toEndWith('private: web, db\npublic: nothing')
+  expect(await reader.run('fnd triggers list shop --json')).toBe('[]')
+  expect(await deploy('gone.yaml --prune')).toContain('- service shop/web')
+  await deploy()
+  expect(await note()).toBe(200)
+
+  const text = readFileSync(join(import.meta.dir, '../../..', page), 'utf8')
+  const shown = /^\$ fnd deploy compose.yaml\n(.*?)\n```/ms.exec(text)?.[1] ?? 'no output is shown'
+  for (const part of shown.split('\n…\n')) expect(first).toContain(part)
+  expect(first).not.toMatch(/made-up|warning:/)
+})
+
+test('services share a build, and a port that does not speak HTTP stays private', async () => {
+  const reader = new Reader(server)
+  reader.write({
+    Procfile: 'release: false',
+    'compose.yaml': `services:
+  echo: {image: own, ports: [7000], command: nc -ll -p 7000 -e echo hello}
+  web: {image: own, ports: [8080], build: {dockerfile_inline: ${JSON.stringify(Dockerfile)}}}`,
+  })
+  const output = await reader.run('fnd deploy compose.yaml --app pair')
+  expect(output).toMatch(/private: echo\npublic:\n {2}web .*$/)
+  expect(output.match(/stored this machine's/g)).toHaveLength(1)
+})
+
+test('a file takes over the volume of a service that was translated by hand', async () => {
+  const reader = new Reader(server)
+  reader.write({
+    'compose.yaml': `name: former
+services:
+  web: {image: 'like-httpd:1', ports: [80], environment: [PORT=80], volumes: ['pages:/www']}
+volumes: {pages: }`,
+  })
+  await reader.run(`fnd deploy --image like-httpd:1 --app former --name web --port 80 --volume /www
+    fnd exec former/web -- touch /www/note
+    fnd deploy compose.yaml`)
+  expect(await reader.statusOf('http://web.former.localhost/note')).toBe(200)
+})
+
+test('fnd dev deploys the files again when .env changes', async () => {
+  const reader = new Reader(server)
+  reader.write({
+    '.env': 'WORD=one',
+    'compose.yaml': `services:
+  web:
+    image: like-httpd:1
+    ports: [80]
+    environment: [WORD]
+    command: sh -c 'echo "has $$WORD$$REDIS_URL."; exec httpd -f -h /tmp'`,
+  })
+  const pid = await reader.run('fnd dev compose.yaml --port 0 > ~/dev.log 2>&1 & echo $!')
+  try {
+    await reader.waitFor('cat ~/dev.log', /waiting for changes/)
+    expect(await reader.run('cat ~/dev.log')).toContain('public:\n  web')
+    reader.write({ '.env': 'WORD=two' })
+    await reader.waitFor('cat ~/dev.log', /has one\..*has two\./s)
+  } finally {
+    await reader.run(`kill ${pid}; timeout 60 tail --pid ${pid} -f /dev/null`)
+  }
+})
