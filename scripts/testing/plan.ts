@@ -50,7 +50,7 @@ export const sandboxedFiles = new RegExp(
  * Chromium aborts its requests whenever another test adds a network interface, and the apps of the
  * recipes must not reach the internet. The recipe for a domain boots a machine without a network.
  */
-export const ownNetworkFiles = /^test\/system\/(console\/|clients\/|recipes\/(?!domain))/
+export const ownNetworkFiles = /^test\/system\/(compose\/|console\/|clients\/|recipes\/(?!domain))/
 
 /** These measure the memory of their process, which the heap of earlier files would distort. */
 export const unbatchedFiles: readonly string[] = [
