@@ -1,6 +1,5 @@
 /** The value types of the settings that describe a service's container. Pure. */
 
-import { posix } from 'node:path'
 import { serviceNameOf } from './services/names.ts'
 import { type SettingType, string } from './setting-types.ts'
 
@@ -46,7 +45,7 @@ export function listOf<T>(
 export function isMountTarget(path: string): boolean {
   return (
     /^\/[^\p{Cc}:,]{1,255}$/u.test(path) &&
-    posix.resolve(path) === path &&
+    !/\/\.{0,2}(?:\/|$)/.test(path) &&
     !/^\/(?:proc|sys|dev|\.fnd)(?:\/|$)/.test(path)
   )
 }

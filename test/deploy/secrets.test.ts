@@ -80,7 +80,7 @@ test('secrets are limited', async () => {
   expect(await fnd.api('GET', path)).toEqual({ items: [] })
 })
 
-test('the release command and the trial start get the secrets that their deploy brings', async () => {
+test('the release command and the trial start get the secrets of their deploy', async () => {
   using work = new Workspace(fnd, {
     'web/Procfile': 'web: node server.js\nrelease: echo "key=$KEY"',
     'web/server.js': `if (process.env.KEY === 'bad') process.exit(1)

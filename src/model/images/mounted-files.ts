@@ -1,5 +1,4 @@
 /** The files of a project that the containers of a service get, beside their image. Pure. */
-import { posix } from 'node:path'
 import * as is from '../../base/shape.ts'
 import { isMountTarget } from '../container-setting-types.ts'
 
@@ -23,5 +22,5 @@ export interface FilesManifest {
  * container writes to it can be measured, and reported under the name that the container sees.
  */
 export function bundlePathOf({ target }: Pick<FileMount, 'target'>, index: number): string {
-  return `${index}/${posix.basename(target)}`
+  return `${index}/${target.split('/').at(-1)}`
 }

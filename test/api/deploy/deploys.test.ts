@@ -98,7 +98,7 @@ test('a single project finds its trigger by the path, and a project file by the 
   expect((await send({ source: '/by-hand' }, false)).body.code).toBe('trigger-source-exists')
 })
 
-test("a deploy's secrets share its log entry, and replace only those of earlier deploys", async () => {
+test("a deploy's secrets share its log entry, and replace only deployed ones", async () => {
   await api.store.state.propose({ type: 'cluster.version', version: commandVersion })
   const send = (secrets: object) =>
     api.call('POST', '/fnd/v1/projects', {

@@ -82,7 +82,8 @@ export function grantsOf(stack: Stack, service: Value): Grants {
       const external = definition.get('external')
       const file = section === 'configs' ? configFileOf(definition) : undefined
       if (external?.content instanceof Map || external?.flag()) {
-        grants.secretFiles[target] = declaredName(definition) ?? source
+        // `fnd secrets set` takes only the names of variables.
+        grants.secretFiles[target] = (declaredName(definition) ?? source).replace(/\W/g, '_')
         grants.external.push(grants.secretFiles[target])
       } else if (file !== undefined) grants.files.push({ ...file, target, read_only: true })
       else {
