@@ -1,8 +1,10 @@
 /** Looks up apps, functions and triggers by name, in the JSON form of the API. */
+
 import { CliError } from '../base/cli-error.ts'
 import type { ErrorCode } from '../base/errors.ts'
 import { nearNames } from '../base/near.ts'
 import { tcpSetting } from '../model/private-ports.ts'
+import { isLikelyDatabase } from '../model/services/order.ts'
 import { volumesSetting } from '../model/volume-settings.ts'
 import type { RunningFn } from '../wire/functions.ts'
 import type { WireApp, WireFn, WireTrigger } from '../wire/objects.ts'
@@ -198,9 +200,9 @@ function notFoundError(
   return new CliError('not-found', `there is no ${kind} named ${name}`, { code, hint })
 }
 
-/** To messages, any service with a private port is one. */
-export function isDatabase({ annotations }: WireFn): boolean {
-  return Boolean(annotations?.[tcpSetting])
+/** To messages, any service with a private port is one. With `any-port`, it needs a volume too. */
+export function isDatabase(fn: WireFn): boolean {
+  return Boolean(fn.annotations?.[tcpSetting]) || isLikelyDatabase(fn)
 }
 
 export function volumePathsOf(annotations: WireFn['annotations']): string[] {

@@ -1,7 +1,9 @@
 /** Whether a service with private ports may get visitors too. Pure. */
+
 import { annotationKeyOf, functionSettings, readSettings } from '../function-settings.ts'
 import type { Annotations, Fn } from '../objects.ts'
 import { opensAnyPort, tcpPortsOf } from '../private-ports.ts'
+import { isStopped } from './stopped.ts'
 
 type Settings = Pick<Fn, 'annotations'>
 
@@ -31,6 +33,8 @@ export function refusesVisitors(fn: Settings): boolean {
 
 /** Adds the marker to the annotations that a change writes, if that change needs it. */
 export function withSharedPortMarker(written: Annotations, old: Annotations = {}): Annotations {
+  // Only a restore writes ports together with a stop, and it brings the marker if there was one.
+  if (isStopped({ annotations: written })) return written
   const kept = Object.entries({ ...old, ...written }).filter(([, value]) => value !== '""')
   const isNew =
     hasPortTwice({ annotations: Object.fromEntries(kept) }) && !hasPortTwice({ annotations: old })

@@ -80,6 +80,8 @@ test('a port that an earlier release stored in port and tcp stays closed to visi
   const both = { ...port, 'fnd.io/tcp': '"9200"' }
   expect(refusesVisitors({ annotations: both })).toBe(true)
   expect(withSharedPortMarker(both, both)).toEqual(both)
+  const restored = { ...both, 'fnd.io/stopped-at': '1' }
+  expect(withSharedPortMarker(restored)).toEqual(restored)
   for (const old of [{}, port])
     expect(refusesVisitors({ annotations: withSharedPortMarker(both, old) })).toBe(false)
 })
