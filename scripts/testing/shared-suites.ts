@@ -54,6 +54,7 @@ export const sharedSuites: readonly Job[] = [
   suite('raft', ['node', join(shared, 'raft-conformance/run.mjs'), ...raftShim], 'computing'),
   suite('redis/commands', ['node', '.ci/redis-cases.mjs', join(shared, 'redis/cts.json'), binary]),
   suite('redis/libraries', ['node', '.ci/redis.mjs', join(shared, 'redis/run.mjs'), binary]),
+  suite('compose', ['node', join(shared, 'compose/run.mjs'), binary]),
   samples('zoo', 'zoo/cases'),
   samples('apps', 'apps'),
   cases('cases'),
