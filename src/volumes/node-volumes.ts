@@ -251,7 +251,7 @@ export class NodeVolumes implements AsyncDisposable {
     const home = this.reconciler.homes.get(volume.name)
     if (home === undefined) throw this.refusalOf(volume)
     await this.view.addNames(volume.name, dirsByNameOf(volume.mounts ?? []))
-    await this.users.waitForStopped(volume)
+    await this.users.waitForStopped(volume, home.gate)
     if (isOpen()) await this.#adoption.stopDonors(spec)
     await (mayWait ? this.space.protectLogFromCommand(home) : this.space.protectLog())
     if (home.volume === undefined) throw new FndError('volume-busy')

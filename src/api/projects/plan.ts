@@ -51,7 +51,7 @@ import {
   widenToPrefix,
 } from './default-trigger.ts'
 import { planSecrets, type SecretsDeps, withSecretNames } from './secrets.ts'
-import { findRenamed, planVolumes } from './volumes.ts'
+import { findRenamed, planVolumes, retirementOf } from './volumes.ts'
 
 type PlanDeps = WithVisit<AdminDeps & EnvironmentDeps & SecretsDeps>
 
@@ -234,13 +234,9 @@ export class Plan {
     return fn
   }
 
-  #stopRenamed({ id, name }: Fn, successor: Fn): void {
-    const atMs = this.#deps.clock.nowMs()
-    const patch = { annotations: { [stoppedSetting]: String(atMs) } }
-    this.#removals.push({ type: 'fn.update', id, atMs, patch })
-    this.#recordChange(
-      'update',
-      [name],
+  #stopRenamed(fn: Fn, successor: Fn): void {
+this.#removals.push(retirementOf(fn, this.#deps.clock.nowMs()))
+this.#recordChange('update', [fn.name],
       [`stopped, because ${successor.name} takes over its volume`],
     )
   }

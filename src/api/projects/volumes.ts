@@ -1,10 +1,11 @@
 /** Places the named volumes of a project, including those that a later request brings. */
 
+import { type ObjectCommand } from '../../store/state/commands.ts'
 import { assignVolumes } from '../../model/named-volumes/assign.ts'
 import type { ChangedService } from '../../model/named-volumes/wanted.ts'
 import type { Fn } from '../../model/objects.ts'
-import { isStopped } from '../../model/services/stopped.ts'
-import { mayUseVolumes, volumeSettings, volumesSetting } from '../../model/volume-settings.ts'
+import { stoppedSetting } from '../../model/services/stopped.ts'
+import { keepImageVolumesSetting, mayUseVolumes, namedVolumesSetting, volumeSettings, volumesSetting } from '../../model/volume-settings.ts'
 import { mergeAnnotations } from '../../store/state/patch.ts'
 import type { Reads } from '../../store/state/state.ts'
 import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
@@ -41,7 +42,7 @@ export function planVolumes(
 }
 
 /**
- * The running services that the project has renamed, each with its successor. Under both names, a
+ * The services that the project has renamed, each with its successor. Under both names, a
  * database would run twice on the same files.
  */
 export function findRenamed(
@@ -51,20 +52,29 @@ export function findRenamed(
 ): [former: Fn, successor: Fn][] {
   if (!input.is_whole && !input.rest?.is_whole) return []
   const names = allFunctionsOf(input).map(({ name }) => name)
-  const writtenBy = (fn: Fn) => volumeSettings(fn.annotations).mounts.filter(one => !one.isReadOnly)
+  const writtenBy = (fn?: Fn) => volumeSettings(fn?.annotations).mounts.filter(one => !one.isReadOnly)
+const addedTo = (fn: Fn) => {
+const before = writtenBy(stored.find(({ id }) => id === fn.id))
+return writtenBy(fn).filter(({ name }) => !before.some(one => one.name === name))
+}
   const replaces = (fn: Fn, old: Fn) =>
-    writtenBy(fn).some(({ name, target }) =>
+    addedTo(fn).some(({ name, target }) =>
       writtenBy(old).some(
         one => one.name === name && (one.target === target || fn.image === old.image),
       ),
     )
-  const added = planned.filter(fn => !stored.some(({ id }) => id === fn.id))
   return stored
-    .filter(old => !names.includes(old.name) && !isStopped(old))
+    .filter(old => !names.includes(old.name))
     .flatMap((old): [Fn, Fn][] => {
-      const successor = added.find(fn => replaces(fn, old))
+      const successor = planned.find(fn => replaces(fn, old))
       return successor === undefined ? [] : [[old, successor]]
     })
+}
+
+/** It also loses its mounts, because `fnd start` of the whole app would start it again. */
+export function retirementOf({ id }: Fn, atMs: number): ObjectCommand {
+const annotations = { [stoppedSetting]: String(atMs), [namedVolumesSetting]: '""', [keepImageVolumesSetting]: '""' }
+return { type: 'fn.update', id, atMs, patch: { annotations } }
 }
 
 function allFunctionsOf({

@@ -1,5 +1,6 @@
 /** Places the named volumes of every changed service, and says what becomes of their data. */
 
+import { refusal } from '../../model/named-volumes/wanted.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import { assignVolumes } from '../../model/named-volumes/assign.ts'
 import { type Notice, notice } from '../../model/notices.ts'
@@ -28,6 +29,8 @@ export function withVolumeLayouts(
   const patches = new Map(all.flatMap(one => layoutPatchesOf(one, facts)))
   if (patches.size === 0) return command
   return mapSteps(command, step => {
+    if (step.type === 'fn.traffic' && patches.has(step.id))
+throw refusal('that version cannot mount the same named volumes; deploy it instead')
     if (step.type === 'fn.create')
       return { ...step, fn: patchedFn(step.fn, { annotations: patches.get(step.fn.id) ?? {} }) }
     if (step.type !== 'fn.update' && step.type !== 'fn.deploy') return step

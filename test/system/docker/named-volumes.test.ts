@@ -6,7 +6,7 @@ import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import {
   db,
-  front,
+  front as plainFront,
   makeStackImages,
   SharedStack,
   stackFiles,
@@ -28,8 +28,9 @@ beforeAll(async () => {
 afterAll(() => resources.disposeAsync(), 120_000)
 
 test('two services share files through a deploy, a crash, a restore and a copy', async () => {
-  using work = new Workspace(fnd, { ...stackFiles, 'old/photo': 'old' })
+  using work = new Workspace(fnd, { ...stackFiles, robots: 'none', 'old/photo': 'old' })
   const stack = new SharedStack(work, 'shop', daemon.host)
+  const front = { ...plainFront, files: ['./robots:/site/robots.txt:ro'], tmpfs: ['/site/cache'] }
   await stack.deploy({ front })
   const reader = await stack.runOf('front')
   await stack.deploy({ front, web })
@@ -38,6 +39,7 @@ test('two services share files through a deploy, a crash, a restore and a copy',
   const ownersOf = (paths: string) => stack.sh('front', `stat -c %u:%g ${paths}`)
   expect(await read()).toBe('seeded\none')
   expect(await ownersOf('/site /site/up/media')).toBe('1001:101\n1001:101')
+  expect(await stack.sh('front', 'touch /site/cache/a; cat /site/robots.txt')).toBe('none')
   expect(await stack.sh('front', 'touch /site/up/media/b')).toContain('Read-only')
 
   await stack.deploy({
@@ -71,7 +73,7 @@ test('two services share files through a deploy, a crash, a restore and a copy',
 test('data follows its name through a rename, a removal, a merge and a backup', async () => {
   using work = new Workspace(fnd)
   const stack = new SharedStack(work, 'blog', daemon.host)
-  const mounting = (...named_volumes: string[]) => ({ ...front, named_volumes })
+  const mounting = (...named_volumes: string[]) => ({ ...plainFront, named_volumes })
   const store = { ...db, named_volumes: ['all:/var/db'] }
   const first = await stack.deploy({
     store,
@@ -84,9 +86,13 @@ test('data follows its name through a rename, a removal, a merge and a backup', 
   await stack.sh('store', 'echo row > /var/db/rows/a; echo top > /var/db/a')
   await stack.sh('app', 'echo post > /data/a')
 
-  await stack.deploy({ store, app: mounting('posts:/data') })
-  expect(await stack.deploy({ store, renamed: mounting('posts:/new') })).toContain('stopped')
-  expect(await stack.sh('renamed', 'cat /new/a')).toBe('post')
+// Like a database, it saves its files for a while after the stop signal.
+const slow = 'trap "sleep 3; echo saved > /data/b; exit" TERM; /start & wait'
+const app = { ...mounting('posts:/data'), args: ['sh', '-c', slow], stop_timeout: 30 }
+const renamed = { ...mounting('posts:/new'), args: ['sh', '-c', 'cp /new/b /tmp; exec /start'] }
+await stack.deploy({ store, app })
+  expect(await stack.deploy({ store, renamed })).toContain('stopped')
+  expect(await stack.sh('renamed', 'cat /new/a /tmp/b')).toBe('post\nsaved')
   await stack.deploy({ store, renamed: mounting('all:/new:ro') }, '--prune')
   expect(await stack.sh('renamed', 'cat /new/a')).toBe('top')
   await stack.deploy({ store }, '--prune')
