@@ -34,6 +34,7 @@ export const steps: readonly Step[] = [
   { name: 'kill-points', command: 'scripts/soak.ts --only crashes --hours 0.01 --cores 1' },
   { name: 'soak/apps', command: 'scripts/chaos.ts --apps --nodes 3 --rounds 90' },
   { name: 'soak/volumes', command: 'scripts/volume-drill.ts' },
+  { name: 'soak/shared-volumes', command: 'scripts/shared-volume-drill.ts' },
   ...['admin', 'injection'].map(soak),
   ...allReleases.map(({ commit }) => ({
     name: `upgrade/${commit}`,

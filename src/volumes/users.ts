@@ -73,9 +73,9 @@ export class FunctionUsers implements VolumeUsers {
 
   /** A renamed database must not start while it is still shutting down under its former name. */
   async waitForStopped({ name, user }: VolumeSpec, gate: VolumeGate): Promise<void> {
-const wanted = this.members.of(name).flatMap(({ fn }) => (isStopped(fn) ? [] : fn.name))
-const leaving = gate.users.filter(one => one !== user && !wanted.includes(one))
-await Promise.all(leaving.map(one => this.evict(name, one, closeReasons.version)))
+    const wanted = this.members.of(name).flatMap(({ fn }) => (isStopped(fn) ? [] : fn.name))
+    const leaving = gate.users.filter(one => one !== user && !wanted.includes(one))
+    await Promise.all(leaving.map(one => this.evict(name, one, closeReasons.version)))
   }
 
   onKill(name: string, reason: string): void {

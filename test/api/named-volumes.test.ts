@@ -103,18 +103,18 @@ test('a renamed service stops under its former name, and a reader goes on', asyn
   await shop.deploy([service('postgres', 'rows:/data')])
   expect(shop.placeOf('postgres')).toBe('db :rows')
   expect(['db', 'viewer'].map(name => isStopped(shop.fnOf(name)))).toEqual([true, false])
-expect(shop.placeOf('db')).toBe('')
-await shop.deploy([service('db', 'rows:/data')])
-expect(['db', 'postgres'].map(shop.placeOf)).toEqual(['db :rows', ''])
+  expect(shop.placeOf('db')).toBe('')
+  await shop.deploy([service('db', 'rows:/data')])
+  expect(['db', 'postgres'].map(shop.placeOf)).toEqual(['db :rows', ''])
 })
 
 test('a rollback to a version that cannot mount the names is refused', async () => {
-await using shop = await openShop()
-await shop.deploy([{ name: 'web', image: 'function:1' }])
-await shop.deploy([service('web', 'media:/srv')])
-const path = `/fnd/v1/fns/${shop.fnOf('web')?.id}/traffic`
-const { body } = await shop.call('PUT', path, { shares: { 1: 100 } })
-expect(body.message).toContain('cannot mount the same named volumes')
+  await using shop = await openShop()
+  await shop.deploy([{ name: 'web', image: 'function:1' }])
+  await shop.deploy([service('web', 'media:/srv')])
+  const path = `/fnd/v1/fns/${shop.fnOf('web')?.id}/traffic`
+  const { body } = await shop.call('PUT', path, { shares: { 1: 100 } })
+  expect(body.message).toContain('cannot mount the same named volumes')
 })
 
 test.each([

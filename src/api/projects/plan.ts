@@ -6,7 +6,6 @@ import type { App, Fn, Trigger } from '../../model/objects.ts'
 import { hasPrivatePorts } from '../../model/private-ports.ts'
 import { hostsOf } from '../../model/routing/hosts.ts'
 import { methodsOverlap } from '../../model/routing/methods.ts'
-import { stoppedSetting } from '../../model/services/stopped.ts'
 import {
   digestSetting,
   hiddenValue,
@@ -235,8 +234,10 @@ export class Plan {
   }
 
   #stopRenamed(fn: Fn, successor: Fn): void {
-this.#removals.push(retirementOf(fn, this.#deps.clock.nowMs()))
-this.#recordChange('update', [fn.name],
+    this.#removals.push(retirementOf(fn, this.#deps.clock.nowMs()))
+    this.#recordChange(
+      'update',
+      [fn.name],
       [`stopped, because ${successor.name} takes over its volume`],
     )
   }

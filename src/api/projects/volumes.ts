@@ -1,11 +1,17 @@
 /** Places the named volumes of a project, including those that a later request brings. */
 
-import { type ObjectCommand } from '../../store/state/commands.ts'
 import { assignVolumes } from '../../model/named-volumes/assign.ts'
 import type { ChangedService } from '../../model/named-volumes/wanted.ts'
 import type { Fn } from '../../model/objects.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
-import { keepImageVolumesSetting, mayUseVolumes, namedVolumesSetting, volumeSettings, volumesSetting } from '../../model/volume-settings.ts'
+import {
+  keepImageVolumesSetting,
+  mayUseVolumes,
+  namedVolumesSetting,
+  volumeSettings,
+  volumesSetting,
+} from '../../model/volume-settings.ts'
+import type { ObjectCommand } from '../../store/state/commands.ts'
 import { mergeAnnotations } from '../../store/state/patch.ts'
 import type { Reads } from '../../store/state/state.ts'
 import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
@@ -52,11 +58,12 @@ export function findRenamed(
 ): [former: Fn, successor: Fn][] {
   if (!input.is_whole && !input.rest?.is_whole) return []
   const names = allFunctionsOf(input).map(({ name }) => name)
-  const writtenBy = (fn?: Fn) => volumeSettings(fn?.annotations).mounts.filter(one => !one.isReadOnly)
-const addedTo = (fn: Fn) => {
-const before = writtenBy(stored.find(({ id }) => id === fn.id))
-return writtenBy(fn).filter(({ name }) => !before.some(one => one.name === name))
-}
+  const writtenBy = (fn?: Fn) =>
+    volumeSettings(fn?.annotations).mounts.filter(one => !one.isReadOnly)
+  const addedTo = (fn: Fn) => {
+    const before = writtenBy(stored.find(({ id }) => id === fn.id))
+    return writtenBy(fn).filter(({ name }) => !before.some(one => one.name === name))
+  }
   const replaces = (fn: Fn, old: Fn) =>
     addedTo(fn).some(({ name, target }) =>
       writtenBy(old).some(
@@ -73,8 +80,12 @@ return writtenBy(fn).filter(({ name }) => !before.some(one => one.name === name)
 
 /** It also loses its mounts, because `fnd start` of the whole app would start it again. */
 export function retirementOf({ id }: Fn, atMs: number): ObjectCommand {
-const annotations = { [stoppedSetting]: String(atMs), [namedVolumesSetting]: '""', [keepImageVolumesSetting]: '""' }
-return { type: 'fn.update', id, atMs, patch: { annotations } }
+  const annotations = {
+    [stoppedSetting]: String(atMs),
+    [namedVolumesSetting]: '""',
+    [keepImageVolumesSetting]: '""',
+  }
+  return { type: 'fn.update', id, atMs, patch: { annotations } }
 }
 
 function allFunctionsOf({

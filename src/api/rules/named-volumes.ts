@@ -1,8 +1,8 @@
 /** Places the named volumes of every changed service, and says what becomes of their data. */
 
-import { refusal } from '../../model/named-volumes/wanted.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import { assignVolumes } from '../../model/named-volumes/assign.ts'
+import { refusal } from '../../model/named-volumes/wanted.ts'
 import { type Notice, notice } from '../../model/notices.ts'
 import type { Annotations } from '../../model/objects.ts'
 import { restoringSetting } from '../../model/settings.ts'
@@ -30,7 +30,7 @@ export function withVolumeLayouts(
   if (patches.size === 0) return command
   return mapSteps(command, step => {
     if (step.type === 'fn.traffic' && patches.has(step.id))
-throw refusal('that version cannot mount the same named volumes; deploy it instead')
+      throw refusal('that version cannot mount the same named volumes; deploy it instead')
     if (step.type === 'fn.create')
       return { ...step, fn: patchedFn(step.fn, { annotations: patches.get(step.fn.id) ?? {} }) }
     if (step.type !== 'fn.update' && step.type !== 'fn.deploy') return step

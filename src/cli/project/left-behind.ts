@@ -1,8 +1,9 @@
 /** What `--prune` costs a function that the project has dropped. To fnd, a rename is just that. */
-import { layoutSetting } from '../../model/volume-settings.ts'
-import { type VolumeLayout } from '../../model/named-volumes/layout.ts'
+
 import type { CliError } from '../../base/cli-error.ts'
 import { shellWord } from '../../base/shell-word.ts'
+import type { VolumeLayout } from '../../model/named-volumes/layout.ts'
+import { layoutSetting } from '../../model/volume-settings.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
 import { isDatabase, listSecrets, volumePathsOf } from '../objects.ts'
@@ -31,9 +32,9 @@ export async function listLeftBehind(
       throw error
     })
     // The other named volumes belong to the app, and so follow a rename.
-const { mounts = [] }: Partial<VolumeLayout> = Object(annotations?.[layoutSetting])
-const ofImage = mounts.filter(one => one.isOfImage).map(({ target }) => target)
-const volumes = [...volumePathsOf(annotations), ...ofImage]
+    const { mounts = [] }: Partial<VolumeLayout> = Object(annotations?.[layoutSetting])
+    const ofImage = mounts.filter(one => one.isOfImage).map(({ target }) => target)
+    const volumes = [...volumePathsOf(annotations), ...ofImage]
     if (secrets.length + volumes.length > 0)
       all.push({
         function: `${app}/${name}`,

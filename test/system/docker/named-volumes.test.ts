@@ -6,8 +6,8 @@ import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import {
   db,
-  front as plainFront,
   makeStackImages,
+  front as plainFront,
   SharedStack,
   stackFiles,
   web,
@@ -86,11 +86,11 @@ test('data follows its name through a rename, a removal, a merge and a backup', 
   await stack.sh('store', 'echo row > /var/db/rows/a; echo top > /var/db/a')
   await stack.sh('app', 'echo post > /data/a')
 
-// Like a database, it saves its files for a while after the stop signal.
-const slow = 'trap "sleep 3; echo saved > /data/b; exit" TERM; /start & wait'
-const app = { ...mounting('posts:/data'), args: ['sh', '-c', slow], stop_timeout: 30 }
-const renamed = { ...mounting('posts:/new'), args: ['sh', '-c', 'cp /new/b /tmp; exec /start'] }
-await stack.deploy({ store, app })
+  // Like a database, it saves its files for a while after the stop signal.
+  const slow = 'trap "sleep 3; echo saved > /data/b; exit" TERM; /start & wait'
+  const app = { ...mounting('posts:/data'), args: ['sh', '-c', slow], stop_timeout: 30 }
+  const renamed = { ...mounting('posts:/new'), args: ['sh', '-c', 'cp /new/b /tmp; exec /start'] }
+  await stack.deploy({ store, app })
   expect(await stack.deploy({ store, renamed })).toContain('stopped')
   expect(await stack.sh('renamed', 'cat /new/a /tmp/b')).toBe('post\nsaved')
   await stack.deploy({ store, renamed: mounting('all:/new:ro') }, '--prune')
