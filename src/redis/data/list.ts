@@ -136,12 +136,13 @@ export class List {
     else this.left = reached
   }
 
-  /** Writes chunks whose items were changed. At most one of them may have grown. */
+  /** Writes chunks whose items were changed. Only a removal may change several. */
   update(chunks: readonly Chunk[], addedItems: number): void {
     this.head.count += addedItems
     for (const chunk of chunks) {
       let { position, items } = chunk
-      if (isOverfull(items)) {
+      // A half can stay overfull. A removal must not split it, since it relies on the positions.
+      if (addedItems >= 0 && isOverfull(items)) {
         this.write({ position, items: items.splice(0, items.length >> 1) })
         // The second half takes the next position, and moves what is there on, up to a gap.
         for (

@@ -135,3 +135,15 @@ test('each item of a dump counts towards the limits, however small it is', () =>
     }
   }
 })
+
+test.each([
+  ['rpop l', 3, 'a b c L e'],
+  ['ltrim l 0 4', 3, 'a b c L e'],
+  ['lrem l 0 b', 0, 'L c d e'],
+])('%s loses nothing from a chunk that is still too large', (line, index, expected) => {
+  const redis = new MemoryRedis()
+  redis.run('rpush l a b c d e b')
+  redis.run(`lset l ${index}`, 'L'.repeat(2000))
+  redis.run(line)
+  expect((redis.run('lrange l 0 -1') as string[]).map(item => item[0]).join(' ')).toBe(expected)
+})
