@@ -31,6 +31,8 @@ const freshMs = 1000
 const earlyWaitMs = 15_000
 /** A port in use is shared again after this time, for the nodes that have started since. */
 const shareMs = 10_000
+/** The port of a server that has crashed is closed before the daemon reports its exit. */
+const exitReportMs = 5000
 const rememberedMax = 10_000
 const retryMsMin = 20
 const retryMsMax = 250
@@ -39,6 +41,7 @@ interface Found {
   readonly state: SettledState
   readonly atMs: number
   readonly sharedMs?: number
+  readonly closedMs?: number
 }
 
 const keyOf = ({ fnId, port }: Target): string => `${fnId}:${port}`
@@ -72,7 +75,7 @@ export class OpenPorts {
       const atMs = this.#deps.clock.monotonicMs()
       const { sharedMs = -Infinity } = this.#found.get(key) ?? {}
       const isDue = state === 'ready' && atMs - sharedMs >= shareMs
-      if (state === 'closed') this.#found.delete(key)
+      if (state === 'closed') this.#noteClosed(key, atMs)
       else this.#remember(key, { state, atMs, sharedMs: isDue ? atMs : sharedMs })
       if (isDue) this.#deps.share(target)
       return state
@@ -88,6 +91,12 @@ export class OpenPorts {
   /** After `fnd stop`, a service may start long after those that try its ports. */
   forget(fnId: string): void {
     for (const key of this.#found.keys()) if (key.startsWith(`${fnId}:`)) this.#found.delete(key)
+  }
+
+  #noteClosed(key: string, nowMs: number): void {
+    const { state, closedMs = nowMs } = this.#found.get(key) ?? {}
+    if (state !== 'ready' || nowMs - closedMs > exitReportMs) this.#found.delete(key)
+    else this.#found.set(key, { state, closedMs, atMs: -Infinity })
   }
 
   #remember(key: string, found: Found): void {

@@ -17,6 +17,7 @@ import {
   dependenciesOf,
   type OrderedFn,
   roleOf,
+  type ServerGraph,
   serverGraphOf,
 } from '../model/services/order.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
@@ -46,6 +47,7 @@ interface Servers {
   readonly all: readonly FnRoute[]
 }
 
+type Graph = ServerGraph<OrderedFn & { readonly route: FnRoute }>
 type Phase = 'start' | 'stop'
 
 const pollMs = 50
@@ -58,6 +60,8 @@ export class ServiceOrder implements StartOrder, Disposable {
   readonly #downSinceMs = new Map<string, number>()
   /** By phase and function id. Waits ask often, and the answer needs the decrypted secrets. */
   readonly #servers = new Map<string, Servers>()
+  /** By phase and the ids of their functions. The services of a stack share one. */
+  readonly #graphs = new Map<string, Graph>()
   readonly #unsubscribe: () => void
   #isClosed = false
 
@@ -65,6 +69,7 @@ export class ServiceOrder implements StartOrder, Disposable {
     this.#deps = deps
     this.#unsubscribe = deps.cluster.store.routes.onChange(({ fnId }) => {
       this.#servers.clear()
+      this.#graphs.clear()
       // A changed server gets a new wait.
       this.#downSinceMs.delete(fnId)
     })
@@ -177,11 +182,9 @@ export class ServiceOrder implements StartOrder, Disposable {
     const involved = routes.filter(
       ({ fn }) => fn.id === fnId || named.has(fn.name) || roleOf(fn) !== 'client',
     )
-    const fns =
-      involved.length > 1 ? involved.map(route => ({ ...this.#orderedFnOf(route), route })) : []
-    const own = fns.find(({ route }) => route.fn.id === fnId)
+    const graph = this.#graphOf(involved.length > 1 ? involved : [], phase)
+    const own = graph.keys().find(({ route }) => route.fn.id === fnId)
     if (own === undefined) return { awaited: [], declared: new Set(), all: [] }
-    const graph = serverGraphOf(fns, phase)
     const awaited = [...allServersOf(graph, own, ({ route }) => !isKeptWarm(route.fn))]
     const names = new Set([own, ...awaited].flatMap(dependenciesOf))
     return {
@@ -189,6 +192,14 @@ export class ServiceOrder implements StartOrder, Disposable {
       declared: new Set(awaited.flatMap(({ name, route }) => (names.has(name) ? route : []))),
       all: Array.from(allServersOf(graph, own), ({ route }) => route),
     }
+  }
+
+  #graphOf(routes: readonly FnRoute[], phase: Phase): Graph {
+    const key = [phase, ...routes.map(({ fn }) => fn.id)].join()
+    const fnsOf = () => routes.map(route => ({ ...this.#orderedFnOf(route), route }))
+    const graph = this.#graphs.get(key) ?? serverGraphOf(fnsOf(), phase)
+    this.#graphs.set(key, graph)
+    return graph
   }
 
   #orderedFnOf(route: FnRoute): OrderedFn {

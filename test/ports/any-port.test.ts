@@ -51,6 +51,19 @@ test.each(lookups)(
   },
 )
 
+test('clients wait for a crashed server, although its port was closed for a moment', async () => {
+  const left: States = ['ready', 'closed', 'pending', 'ready']
+  const ports = new OpenPorts({
+    clock: fastClock(),
+    stateOf: async () => left.shift(),
+    share: () => undefined,
+    isDeclared: () => false,
+    waitMsOf: () => 60_000,
+  })
+  for (const state of ['ready', 'closed', 'ready'])
+    expect<string>(await ports.lookUp({ fnId: 'db', port: 5432 })).toBe(state)
+})
+
 /** Stops an instance whose server responds after 10 s, if at all. */
 async function stopDuring(request: string, response: string | undefined) {
   const none = () => undefined

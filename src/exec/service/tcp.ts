@@ -39,7 +39,7 @@ const protocolWaitMsMin = 3000
 /** Without a trigger, a port that stays silent for this long does not speak HTTP. */
 const silenceMsMax = 60_000
 /** A port that closes so many connections in a row without a response does not speak HTTP. */
-const closesMax = { usual: 6, withTrigger: 30 }
+const closesMax = 6
 /** The page of a proxy may need a sibling that starts only after the proxy. */
 const firstPageMsMax = 10_000
 
@@ -84,7 +84,7 @@ class TcpService {
     const { service: { tcpPorts = [], opensAnyPort } = {}, sharesPort } = this.#spec
     await this.#waitUntilReady()
     // A trigger that is added later opens the port without a restart.
-    const opensLater = sharesPort?.() ? undefined : sharesPort
+    const opensLater = sharesPort?.() === false && (await this.#maySpeakHttp())
     const isApp = await this.#servesHttp()
     const inner =
       isApp || healthPath !== undefined ? await this.#startWeb(isApp) : this.#withoutHttp()
@@ -97,7 +97,8 @@ class TcpService {
       },
       stopping: this.#stopping.signal,
       get refusesCalls() {
-        isOpen ||= opensLater?.() === true
+        // It stays open, because asking reads the database, which a call must not do.
+        isOpen ||= opensLater && sharesPort()
         return !isOpen
       },
     }
@@ -191,17 +192,29 @@ class TcpService {
     return listens
   }
 
+  /** Undefined if PostgreSQL listens there. */
+  #httpAddress(): TcpAddress | undefined {
+    const { endpoint, port } = this.#options
+    return this.#postgresPorts.has(port) ? undefined : endpoint.addressOf(port)
+  }
+
+  async #maySpeakHttp(): Promise<boolean> {
+    const address = this.#httpAddress()
+    const signal = AbortSignal.timeout(protocolWaitMsMin)
+    return address !== undefined && (await findProtocol(address, 'localhost', signal)) !== 'other'
+  }
+
   async #speaksHttp(): Promise<boolean> {
-    const { endpoint, port, healthPath } = this.#options
+    const { port, healthPath } = this.#options
     const { hasTrigger, isStandby } = this.#spec
     const { hasSpokenHttp, wait } = this.#checks
     // A new version that does not respond must fail, instead of taking the site down.
     if (healthPath !== undefined || (isStandby && (hasSpokenHttp ?? hasTrigger))) return true
-    const address = this.#postgresPorts.has(port) ? undefined : endpoint.addressOf(port)
+    const address = this.#httpAddress()
     const reaction = address ? await this.#reactionOf(address) : 'other'
     this.#hasResponded = reaction === 'http'
     if (this.#hasResponded) return true
-    if (hasSpokenHttp || reaction === 'refused' || (reaction === 'silent' && hasTrigger))
+    if (hasSpokenHttp || reaction === 'refused' || (reaction !== 'other' && hasTrigger))
       throw this.#process.error('no-response', `no HTTP response on port ${port} ${wait.within}`)
     this.#process.note(`port ${port} does not speak HTTP, so the service stays private`)
     return false
@@ -210,7 +223,8 @@ class TcpService {
   async #reactionOf(address: TcpAddress): Promise<Reaction> {
     const { wait } = this.#checks
     const [host = 'localhost'] = this.#options.site?.().hosts ?? []
-    const limit = this.#spec.hasTrigger ? closesMax.withTrigger : closesMax.usual
+    // A site must not turn private because its proxy is still waiting for the app behind it.
+    const limit = this.#spec.hasTrigger ? Infinity : closesMax
     const waitMs = Math.min(wait.leftMs, this.#spec.hasTrigger ? Infinity : silenceMsMax)
     const timeout = AbortSignal.timeout(Math.max(protocolWaitMsMin, Math.ceil(waitMs)))
     const signal = AbortSignal.any([wait.signal, timeout])

@@ -70,6 +70,7 @@ test('only a port that speaks HTTP gets visitors', async () => {
     worker: { start: 'sleep 9999' },
     store: { port: 7000, host: 'store.example', start: 'nc -ll -p 7000 -e echo hello' },
     both: { any_port: false, port: 80, tcp: [80] },
+    cache: { any_port: false, port: 7000, tcp: [7000], start: 'nc -ll -p 7000 -e echo hello' },
   }
   const output = await deploy('kinds', services)
   expect(output).toMatch(/^0 .*store stays private, because its port 7000 does not speak HTTP/s)
@@ -81,7 +82,9 @@ test('only a port that speaks HTTP gets visitors', async () => {
     expect(await invoke(`kinds/${name}`)).toBe('404')
   }
   const opened = { search: { port: 80 }, both: { ...services.both, host: 'both.example' } }
-  expect(await deploy('kinds', { ...services, ...opened })).toStartWith('0 ')
+  const cache = { ...services.cache, host: 'cache.example' }
+  expect(await deploy('kinds', { ...services, ...opened, cache })).toStartWith('0 ')
+  expect(await invoke('kinds/cache')).toBe('404')
   expect(await work.get('/t/kinds/search/')).toStartWith('page')
   expect(await work.get('/', { headers: { host: 'both.example' } })).toStartWith('page')
 })

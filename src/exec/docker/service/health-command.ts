@@ -60,7 +60,8 @@ export async function runHealthCommand(run: Run): Promise<HealthResult> {
     if (!isOperational(cause)) throw cause
     if (!(cause instanceof DockerError)) return unknown('the Docker daemon did not respond')
     if (cause.statusCode === notRunningStatus) return frozen
-    return { kind: 'failed', reason: 'it could not be started', output: cause.message }
+    // The fault may be the daemon's, which could then not create a replacement either.
+    return { kind: 'unknown', reason: 'it could not be started', output: cause.message }
   })
   return result.kind === 'passed' || isUndisturbed() ? result : frozen
 }

@@ -69,11 +69,12 @@ export class ContainerReadiness {
     const hasHealthCommand = check?.isOptional === false
     const instance = await startInstance(process, spec, options, {
       wait,
-      health,
+      // Only as many failures as it would have survived without the restart of fnd may stop it.
+      health: hasHealthCommand && hasStartedLongAgo(start, wait) ? undefined : health,
       hasSpokenHttp: former ? former.isApp : undefined,
       settle: () => settle(start, wait, former, hasHealthCommand),
     })
-    if (service.opensAnyPort) await this.#remember(start, instance)
+    if (service.opensAnyPort || spec.sharesPort) await this.#remember(start, instance)
     return health?.watch(instance, options.failedGraceMs) ?? instance
   }
 
@@ -101,6 +102,12 @@ export class ContainerReadiness {
   }
 }
 
+/** It has outlived fnd, and its clients are waiting. */
+function hasStartedLongAgo({ process }: Start, wait: StartWait): boolean {
+  const { isAdopted, createdMs } = process.sandboxed.container
+  return isAdopted && Date.now() - createdMs > wait.leftMs
+}
+
 /** Returns the ports on which it listens. */
 async function settle(
   start: Start,
@@ -114,9 +121,7 @@ async function settle(
   const isKnownWorker = isSameCommand && formerPorts.length === 0
   const isLikelyServer =
     !isKnownWorker && image.ports.length > 0 && runsOwnProgram(spec.service ?? {}, image)
-  const { isAdopted, createdMs } = process.sandboxed.container
-  // Its start is long over, and its clients are waiting.
-  if (isAdopted && Date.now() - createdMs > wait.leftMs) return openPortsOf(start, [])
+  if (hasStartedLongAgo(start, wait)) return openPortsOf(start, [])
   const mustListen = spec.isStandby === true && isSameCommand && !isKnownWorker && !hasHealthCommand
   const observe = observerOf(start)
   let ports: readonly number[] = []

@@ -16,7 +16,7 @@ export interface HealthCheck {
 }
 
 export interface HealthResult {
-  /** `unknown`: the container was frozen, or the daemon was slow. */
+  /** `unknown`: the container was frozen, or the daemon was slow or failed. */
   readonly kind: 'passed' | 'failed' | 'unknown'
   readonly reason: string
   readonly output: string
