@@ -267,7 +267,7 @@ export class Container {
     if (this.pid === undefined) return 0
     const target: ShellTarget = {
       pid: this.pid,
-      request: act => this.#request(act, killTimeoutMs),
+      request: act => this.#freezer.turns.run(() => this.#request(act, killTimeoutMs)),
       hasEnded: () => this.#hasEnded,
       note: line => void this.#deliver('stderr', Buffer.from(line)),
     }
@@ -349,8 +349,8 @@ export class Container {
     return thaw
   }
 
-  get freezerRequests(): number {
-    return this.#freezer.requests
+  get freezer(): Pick<Freezer, 'requests' | 'turns'> {
+    return this.#freezer
   }
 
   get isActive(): boolean {

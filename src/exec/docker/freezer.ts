@@ -2,6 +2,7 @@
 
 import type { Container as Handle } from 'dockerode'
 import { FndError, ignoreOperational } from '../../base/errors.ts'
+import { Serial } from '../../base/serial.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { resolvesWithin } from '../../base/time/wait.ts'
 import { DockerError } from './engine.ts'
@@ -29,6 +30,8 @@ export class Freezer {
   isPaused = false
   /** Counts the pauses and resumes, so that others can tell whether one came between. */
   requests = 0
+  /** Docker deadlocks if a container is paused while a command starts in it, so they take turns. */
+  readonly turns = new Serial()
   readonly #target: FreezerTarget
   readonly #isDisposable: boolean
   /** Set until the daemon has confirmed that a container that is not disposable runs again. */
@@ -46,7 +49,7 @@ export class Freezer {
   async pause(): Promise<void> {
     // A late resume would let it write during a snapshot.
     if (this.#resuming !== undefined) throw noResponse()
-    const pausing = this.#change(handle => handle.pause())
+    const pausing = this.turns.run(() => this.#change(handle => handle.pause()))
     try {
       if (!(await resolvesWithin(systemClock, pausing, responseMsMax))) throw noResponse()
       this.isPaused = true

@@ -163,14 +163,15 @@ test('the declared order holds in a deploy, at a reboot, and for stop and start'
 
 test('a health command goes on through a freeze, a stall and an adoption', async () => {
   await using _ = stoppedAfterwards('checked')
-  expect(await deploy('checked', { db: { ...healthy, health_retries: 1 } })).toStartWith('0 ')
+  expect(
+    await deploy('checked', { db: { ...healthy, health_retries: 1, volumes: ['/kept'] } }),
+  ).toStartWith('0 ')
   const label = [`fnd.io/fn-id=${(await work.json('fns show checked/db')).id}`]
   const [found] = await daemon.docker.listContainers({ filters: { label } })
   const container = daemon.docker.getContainer(found?.Id ?? '')
-  // The freeze of a snapshot is too short to be sure that it meets a check.
-  await container.pause()
-  await Bun.sleep(3000)
-  await container.unpause()
+  // A freeze is short, so it takes many until one meets the start of a check.
+  for (let count = 0; count < 60; count++)
+    await fnd.api('POST', '/fnd/v1/volumes/checked/db/snapshots')
   daemon.freeze()
   const isNoticed = () => fnd.logText().includes('the Docker daemon is down')
   await until(isNoticed, 'the stall is noticed', waitMs).finally(() => daemon.thaw())

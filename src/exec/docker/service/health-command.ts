@@ -18,6 +18,8 @@ const outputLengthMax = 2000
 const slowDaemonMs = 1000
 /** The daemon may report the exit only a moment after the stream has closed. */
 const exitPollMs = 20
+const spawnPollMs = 50
+const spawnMsMax = 30_000
 const notRunningStatus = 409
 
 export function healthCheckOf(
@@ -51,9 +53,9 @@ interface Run {
 /** Rejects only for bugs. */
 export async function runHealthCommand(run: Run): Promise<HealthResult> {
   const { container } = run
-  const { freezerRequests } = container
+  const { requests } = container.freezer
   const isUndisturbed = (): boolean =>
-    container.isActive && container.freezerRequests === freezerRequests && !container.isLeftRunning
+    container.isActive && container.freezer.requests === requests && !container.isLeftRunning
   const frozen = unknown('the container was frozen')
   if (!isUndisturbed()) return frozen
   const result = await execute(run).catch((cause): HealthResult => {
@@ -66,18 +68,25 @@ export async function runHealthCommand(run: Run): Promise<HealthResult> {
   return result.kind === 'passed' || isUndisturbed() ? result : frozen
 }
 
-async function execute({
-  engine,
-  container,
-  command,
-  timeoutMs,
-  signal,
-}: Run): Promise<HealthResult> {
+/** Resolves when its process exists. The daemon responds to the start before that. */
+async function spawn({ engine, container, command, timeoutMs, signal }: Run) {
   const options = { Cmd: [...command], AttachStdout: true, AttachStderr: true }
   const { id } = await engine.request(docker => docker.getContainer(container.id).exec(options))
   const stream = await engine.request(docker => docker.getExec(id).start({ hijack: true }))
+  const reading = readOutput(stream, timeoutMs, signal)
+  for (const untilMs = performance.now() + spawnMsMax; performance.now() < untilMs; ) {
+    const { Pid, Running, ExitCode } = await engine.request(docker => docker.getExec(id).inspect())
+    if (Pid > 0 || (!Running && ExitCode !== null && stream.destroyed)) break
+    await Bun.sleep(spawnPollMs)
+  }
+  return { id, reading }
+}
+
+async function execute(run: Run): Promise<HealthResult> {
+  const { engine, container, timeoutMs, signal } = run
+  const { id, reading } = await container.freezer.turns.run(() => spawn(run))
   const deadlineMs = performance.now() + timeoutMs
-  const output = await readOutput(stream, timeoutMs, signal)
+  const output = await reading
   for (; !signal.aborted; await Bun.sleep(exitPollMs)) {
     const askedMs = performance.now()
     const { Running, ExitCode, Pid } = await engine.request(docker => docker.getExec(id).inspect())
