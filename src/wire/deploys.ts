@@ -169,6 +169,7 @@ const projectBody = wireObject(
           'Only for `/projects/release`: run these stored services with `fnd.io/run-once`.',
       }),
     ),
+    check_required: flag('With `dry_run`: fail if a required variable or secret is missing.'),
     prune: flag('Remove everything that the request does not mention.'),
     check: flag(
       'Start each changed bundle once before anything is changed. A service that holds state is ' +

@@ -1,6 +1,7 @@
 /** Secrets of apps and functions. They can be set and removed; responses hold only their names. */
 
 import { FndError } from '../../base/errors.ts'
+import { fileSecretPrefix } from '../../model/images/mounted-files.ts'
 import { deployedSecretsOf } from '../../model/settings.ts'
 import { ownerOfSecret, type SecretScope } from '../../store/state/kinds/secrets.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
@@ -79,8 +80,9 @@ function invalid(message: string): FndError {
 
 /** Images take names such as `discovery.type` from a deploy. Typed, that may be a pasted value. */
 export function checkSecret(name: string, value: string, isDeployed: boolean): void {
+  const mayHaveDots = isDeployed || name.startsWith(fileSecretPrefix)
   // An invalid name is not echoed, because it may be a secret value passed by mistake.
-  if (!/^[A-Za-z_]\w{0,127}$/.test(isDeployed ? name.replace(/[.-]/g, '_') : name)) {
+  if (!/^[A-Za-z_]\w{0,127}$/.test(mayHaveDots ? name.replace(/[.-]/g, '_') : name)) {
     throw invalid('a secret name must be 1 to 128 letters, digits or _, and not start with a digit')
   }
   if (name.startsWith('FN_')) throw invalid(`${name}: names that begin with FN_ are reserved`)

@@ -43,6 +43,7 @@ export function projectsApi(
       // A dry run passes no rules, and precedes a deploy in several requests.
       checkAliases(draft.fns)
       const kept = pruneOnlyChanges(deps, draft)
+      if (body.check_required) checkRequired(deps, draft)
       if (body.dry_run) {
         announceRestarts(deps, draft)
         return jsonResponse({ changes: [...draft.changes, ...kept], functions: [] })

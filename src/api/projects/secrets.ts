@@ -1,5 +1,6 @@
 /** Plans the secrets that a deploy brings. They are stored in its log entry, for one restart. */
 
+import { fileSecretPrefix } from '../../model/images/mounted-files.ts'
 import type { Fn } from '../../model/objects.ts'
 import { deployedSecretsKey, deployedSecretsOf } from '../../model/settings.ts'
 import type { SecretBox } from '../../store/secrets.ts'
@@ -41,7 +42,7 @@ export function planSecrets(
   const scope = { appId: fn.appId, fnId: fn.id }
   const atMs = clock.nowMs()
   const rows = new Map(state.secrets(scope).map(row => [row.name, row]))
-  const brought = deployedSecretsOf(old)
+  const brought = deployedSecretsOf(old).filter(name => !name.startsWith(fileSecretPrefix))
   const unset = brought.filter(name => rows.has(name) && !Object.hasOwn(values, name))
   for (const name of unset) rows.delete(name)
   const details = unset.map(name => `secret ${name} removed`)

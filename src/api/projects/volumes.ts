@@ -1,5 +1,6 @@
 /** Places the named volumes of a project, including those that a later request brings. */
 
+import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
 import { assignVolumes } from '../../model/named-volumes/assign.ts'
 import type { ChangedService } from '../../model/named-volumes/wanted.ts'
 import type { Fn } from '../../model/objects.ts'
@@ -78,12 +79,13 @@ export function findRenamed(
     })
 }
 
-/** It also loses its mounts, because `fnd start` of the whole app would start it again. */
+/** It also loses its mounts and aliases, because `fnd start` of its app would start it again. */
 export function retirementOf({ id }: Fn, atMs: number): ObjectCommand {
   const annotations = {
     [stoppedSetting]: String(atMs),
     [namedVolumesSetting]: '""',
     [keepImageVolumesSetting]: '""',
+    [annotationKeyOf(functionSettings.service.aliases)]: '""',
   }
   return { type: 'fn.update', id, atMs, patch: { annotations } }
 }

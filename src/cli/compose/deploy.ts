@@ -16,7 +16,12 @@ import type { Project } from '../project/load.ts'
 import { tooOldError } from '../provenance.ts'
 import type { Session } from '../session.ts'
 import { localDisk } from './disk.ts'
-import { type Deployment, fetchDeployment, warnOfRenamedVolumes } from './history.ts'
+import {
+  type Deployment,
+  fetchDeployment,
+  refuseLostSecrets,
+  warnOfRenamedVolumes,
+} from './history.ts'
 import type { ComposeFlags } from './options.ts'
 import { anyOf } from './patterns.ts'
 import { projectOf, refusalOf } from './project.ts'
@@ -55,6 +60,7 @@ export async function deployCompose(
   const deployed = await fetchDeployment(client, stack.name)
   const project = projectOf(stack, deployed)
   warnOfRenamedVolumes(stack, project, deployed)
+  refuseLostSecrets(stack, project, deployed)
   const refusal = refusalOf(stack)
   for (const note of stack.reading.notes)
     if (refusal === undefined || note.startsWith('warning:')) terminal.note(printable(note))
@@ -99,6 +105,7 @@ async function deployProject(
   )
   const target: Target = {
     ...own,
+    listsAllFunctions: true,
     explain: error => withRenameHint(error, orphans),
     report: async () => undefined,
   }

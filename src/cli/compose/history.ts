@@ -1,6 +1,8 @@
 /** What earlier deploys have left on the server, so that no mount changes its meaning silently. */
+
 import { namedMounts } from '../../model/container-setting-types.ts'
 import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
+import { deployedSecretsKey } from '../../model/settings.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
 import { findApp, listFns } from '../objects.ts'
@@ -40,6 +42,22 @@ export function warnOfRenamedVolumes(stack: Stack, project: Project, { fns }: De
         service.warn(
           `now has the volume ${volume} at ${target}; its data so far stays in ${former}`,
         )
+    }
+  }
+}
+
+/** A checkout without `.env` would replace passwords with their defaults, and lose them for good. */
+export function refuseLostSecrets(stack: Stack, project: Project, { fns }: Deployment): void {
+  for (const { name, secrets = {} } of project.fns) {
+    const stored = fns.find(one => one.name === name)?.annotations?.[deployedSecretsKey]
+    const environment = stack.services.get(name)?.get('environment')?.entries()
+    for (const key of String(stored ?? '').split(',')) {
+      const value = Object.hasOwn(secrets, key) ? undefined : environment?.get(key)
+      if (value?.content !== null && !value?.origin.isTemplate) continue
+      value.refuse(
+        `would lose the secret ${key}, because its variable was set in the last deploy and is ` +
+          'not now; set it in .env, to its default value if you mean that',
+      )
     }
   }
 }

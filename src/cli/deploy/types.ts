@@ -101,6 +101,8 @@ export interface Target {
   readonly fns: readonly FnSource[]
   /** Project files name the app and its functions, so these can have secrets already. */
   readonly isNamedByFiles?: boolean
+  /** Without `is_whole`: a stored function that `fns` lacks has left the project, but stays. */
+  readonly listsAllFunctions?: boolean
   /** May add a hint to the server's refusal. */
   readonly explain?: (error: CliError) => CliError
   readonly report?: (result: DeployResult) => Promise<void>

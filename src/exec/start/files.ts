@@ -4,7 +4,7 @@ import { lstatSync } from 'node:fs'
 import { join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import { shellWord } from '../../base/shell-word.ts'
-import { bundlePathOf } from '../../model/images/mounted-files.ts'
+import { bundlePathOf, fileSecretPrefix } from '../../model/images/mounted-files.ts'
 import type { Bundle } from '../../store/bundles/bundles.ts'
 import type { FnSpec } from '../driver.ts'
 import type { Step } from './starter.ts'
@@ -42,16 +42,18 @@ export function fetchFiles(bundles: FileSource): Step {
 export const moveSecretsToFiles: Step = {
   run(spec) {
     const wanted = Object.entries(containerSettingsOf(spec)?.secretFiles ?? {})
-    if (wanted.length === 0) return spec
+    const names = new Set(wanted.map(([, name]) => name))
+    for (const { name } of spec.secrets ?? [])
+      if (name.startsWith(fileSecretPrefix)) names.add(name)
+    if (names.size === 0) return spec
     const secretFiles = wanted.sort().map(([target, name]) => {
       if (spec.secrets?.some(one => one.name === name))
         return { target, value: spec.env[name] ?? '' }
       const command = `fnd secrets set ${shellWord(`${spec.appName}/${spec.fnName}`)} ${name}`
       throw refusal(`the secret for its file ${target} is missing; set it with: ${command}`)
     })
-    const names = new Set(wanted.map(([, name]) => name))
     const env = Object.fromEntries(Object.entries(spec.env).filter(([name]) => !names.has(name)))
-    return { ...spec, env, secretFiles }
+    return { ...spec, env, ...(wanted.length > 0 && { secretFiles }) }
   },
 }
 

@@ -3,6 +3,11 @@ import * as is from '../../base/shape.ts'
 import { isMountTarget } from '../container-setting-types.ts'
 
 export const filesSetting = 'fnd.io/files'
+/**
+ * A secret with such a name is never a variable. No deploy removes it, because a rollback may bring
+ * back the version that mounts it.
+ */
+export const fileSecretPrefix = 'file.'
 export const fileMountsMax = 100
 
 export type FileMount = is.Infer<typeof isFileMount>

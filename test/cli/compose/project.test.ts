@@ -108,15 +108,15 @@ configs: {plain: {content: a $$b}, filled: {content: a $key}}`,
     expect(refusals).toEqual([])
     expect(fn().secrets).toEqual({
       key: 'other',
-      'secrets.key': 'a $b\r\n',
-      'configs.filled': 'a other',
+      'file.secrets.key': 'a $b\r\n',
+      'file.configs.filled': 'a other',
     })
     expect(fn().fields).toMatchObject({
       files: [{ content: 'a $b', target: '/plain', read_only: true }],
       secret_files: {
-        '/run/secrets/key': 'secrets.key',
+        '/run/secrets/key': 'file.secrets.key',
         '/etc/own': 'OWN',
-        '/filled': 'configs.filled',
+        '/filled': 'file.configs.filled',
       },
     })
   })

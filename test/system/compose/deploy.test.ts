@@ -56,6 +56,11 @@ test('the files decide what runs and what is public, and no change loses data', 
   await deploy()
   expect(await note()).toBe(200)
 
+  reader.write({ '.env': '', 'lax.yaml': 'services: {web: {environment: [WORD]}}' })
+  await reader.run('export DB_PASSWORD=made-up; WORD=one fnd deploy compose.yaml lax.yaml')
+  const lost = await reader.run('! DB_PASSWORD=made-up fnd deploy compose.yaml lax.yaml')
+  expect(lost).toContain('would lose the secret WORD')
+
   const text = readFileSync(join(import.meta.dir, '../../..', page), 'utf8')
   const shown = /^\$ fnd deploy compose.yaml\n(.*?)\n```/ms.exec(text)?.[1] ?? 'no output is shown'
   for (const part of shown.split('\n…\n')) expect(first).toContain(part)
@@ -87,6 +92,25 @@ volumes: {pages: }`,
     fnd exec former/web -- touch /www/note
     fnd deploy compose.yaml`)
   expect(await reader.statusOf('http://web.former.localhost/note')).toBe(200)
+})
+
+test('a renamed service takes over its volume and alias, and the former one stops', async () => {
+  const reader = new Reader(server)
+  for (const name of ['old', 'new']) {
+    reader.write({
+      'compose.yaml': `services:
+  ${name}:
+    image: like-httpd:1
+    command: httpd -f -p 80
+    container_name: store
+    volumes: ['rows:/renamed']
+volumes: {rows: }`,
+    })
+    await reader.run(`fnd deploy compose.yaml --app renamed
+      fnd exec renamed/${name} -- touch /renamed/${name}`)
+  }
+  expect(await reader.run('docker ps -q --filter volume=/renamed | wc -l')).toBe('1')
+  expect(await reader.run('fnd exec renamed/new -- ls /renamed')).toBe('new\nold')
 })
 
 test('fnd dev deploys the files again when .env changes', async () => {

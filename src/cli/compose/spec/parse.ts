@@ -66,7 +66,8 @@ function scalarOf({ source = '', type, tag }: Scalar, origin: Origin): Value {
   }
   const { text, used, unset, errors } = interpolate(source, origin.scope.lookup)
   const variables = used.filter(name => !publicVariables.includes(name))
-  const value = new Value(text, { ...origin, variables })
+  const isTemplate = text !== source.replaceAll('$$', '$')
+  const value = new Value(text, { ...origin, variables, isTemplate })
   for (const error of errors) value.refuse(error)
   for (const name of unset)
     origin.scope.reading.notes.add(`warning: ${origin.place}: ${name} is not set, so it is empty`)

@@ -15,6 +15,8 @@ export interface Scope {
 }
 
 export interface Origin {
+  /** Its text refers to variables, whether or not they are set. */
+  readonly isTemplate?: boolean
   readonly scope: Scope
   /** `file:line` */
   readonly place: string

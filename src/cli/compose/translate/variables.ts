@@ -1,5 +1,7 @@
 /** A service's variables, and its `secrets` and `configs`. Pure. */
+
 import { strictTextOf } from '../../../base/text.ts'
+import { fileSecretPrefix } from '../../../model/images/mounted-files.ts'
 import type { FileField } from '../../project/format.ts'
 import { escapeVariables } from '../../project/variables.ts'
 import { type EnvText, parseEnvFiles } from '../spec/env-file.ts'
@@ -88,7 +90,7 @@ export function grantsOf(stack: Stack, service: Value): Grants {
       } else if (file !== undefined) grants.files.push({ ...file, target, read_only: true })
       else {
         // A variable of the service may have the same name as the secret.
-        const name = `${section}.${source}`
+        const name = `${fileSecretPrefix}${section}.${source}`
         grants.secretFiles[target] = name
         grants.secrets[name] = secretTextOf(definition) ?? ''
       }

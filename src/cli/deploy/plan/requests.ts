@@ -25,7 +25,7 @@ export async function planRequests(
   fns: readonly UploadedFn[],
   options: DeployOptions,
 ): Promise<DeployRequest[]> {
-  const body = bodyOf(session, target, fns, options)
+  const body = { ...bodyOf(session, target, fns, options), ...restOf(target, fns) }
   if (body.dry_run) return [{ body, fns }]
   const all = fns.map((fn, at) => stepFnOf(fn, body, at))
   const { early, ahead } = stepsOf(fns.length === 1 ? [] : all)
@@ -33,11 +33,14 @@ export async function planRequests(
   const last = { body, fns, runs: runsOf(late) }
   if (early.length === 0) return [last]
   // This also refuses a mistake anywhere in the project before a database is touched.
-  const { changes } = await commit(session, { body: { ...body, dry_run: true }, fns })
+  const { changes } = await commit(session, {
+    body: { ...body, dry_run: true, check_required: true },
+    fns,
+  })
   // Redis is enabled before a release command, and would restart the database in the middle of it.
   const enablesRedis = body.redis === true && !(await hasRedis(session.client, body.name))
   const changed = changes.filter(({ action }) => action !== 'keep').map(({ name }) => name)
-  const part = { ...body, ...restOf(body, fns), is_whole: false, redis: body.redis || undefined }
+  const part = { ...body, is_whole: false, redis: body.redis || undefined }
   const requestsOf = (step: readonly StepFn[], isAhead = false): DeployRequest[] => {
     const isIn = ({ name }: { name: string }): boolean => step.some(fn => fn.name === name)
     const own = { ...part, functions: body.functions.filter(isIn), check: body.check && !isAhead }
@@ -65,14 +68,17 @@ function runsOf(step: readonly StepFn[]): string[] {
   return step.filter(fn => roleOf(fn) === 'run-once').map(({ name }) => name)
 }
 
-/** The service that connects two named volumes may come in a later request than they do. */
+/**
+ * The service that connects two named volumes may come in a later request than they do. The list
+ * also shows the server which services were renamed.
+ */
 function restOf(
-  { is_whole = false }: ProjectBody,
+  { app, listsAllFunctions }: Target,
   fns: readonly UploadedFn[],
 ): Pick<ProjectBody, 'rest'> {
   if (!fns.some(fn => ({ ...fn.stored, ...fn.annotations })[namedVolumesSetting])) return {}
   const all = fns.map(({ name, image, annotations }) => ({ name, image, annotations }))
-  return { rest: { is_whole, functions: all } }
+  return { rest: { is_whole: listsAllFunctions ?? app.is_whole ?? false, functions: all } }
 }
 
 function bodyOf(
