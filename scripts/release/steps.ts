@@ -35,6 +35,7 @@ export const steps: readonly Step[] = [
   { name: 'soak/apps', command: 'scripts/chaos.ts --apps --nodes 3 --rounds 90' },
   { name: 'soak/volumes', command: 'scripts/volume-drill.ts' },
   { name: 'soak/shared-volumes', command: 'scripts/shared-volume-drill.ts' },
+  { name: 'soak/stacks', command: 'test ./test/system/compose/stacks.drill.ts' },
   ...['admin', 'injection'].map(soak),
   ...allReleases.map(({ commit }) => ({
     name: `upgrade/${commit}`,

@@ -1,5 +1,7 @@
 /** Every function setting behaves alike as a flag, a YAML field and an API field. */
 
+import { assignVolumes } from '../../src/model/named-volumes/assign.ts'
+import { imageVolumesSetting } from '../../src/model/volume-settings.ts'
 import { afterAll, describe, expect, test } from 'bun:test'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -147,10 +149,29 @@ const samples: Readonly<Record<string, Samples>> = {
   'start-timeout': { valid: [...numbers(600, 1), ['2m', 120]], invalid: numbers(-1, 601) },
   tcp: { valid: texts('5432,25', '65535'), invalid: texts('0', '65536', '80:80', 'db') },
   disk: { valid: [...numbers(2 ** 20, 1), ['2GiB', 2048]], invalid: numbers(-1, 2 ** 20 + 1) },
+  user: words('1000:1000', 'www-data'),
+  'working-dir': words('/srv', '/'),
+  'stop-signal': words('SIGQUIT', 'SIGINT'),
+  'port-variable': { valid: [['false', false]], invalid: texts('maybe') },
+  'limit-memory': { valid: [['false', false]], invalid: texts('maybe') },
+  tmpfs: { valid: texts('/run,/tmp', '/cache'), invalid: texts('run', '/', '/a/../b', '/proc') },
+  'any-port': { valid: [['true', true]], invalid: texts('maybe') },
+  aliases: { valid: texts('db,db.internal', 'a_b'), invalid: texts('localhost', '10.0.0.1') },
+  instances: counts(1, 100),
+  'health-interval': counts(1, 86_400),
+  'health-timeout': counts(1, 3600),
+  'health-retries': counts(1, 1000),
+  'depends-on': words('db,cache', 'migrate'),
+  'run-once': { valid: [['true', true]], invalid: texts('maybe') },
   volumes: {
     valid: [...texts('data,/var/lib/app'), ['./files/', 'files']],
     invalid: texts('..', 'a/../b', '/proc/1', 'a,a/b', '/'),
   },
+  'named-volumes': {
+    valid: texts('a:/a,b:/a/b:ro', 'c:/c'),
+    invalid: texts('/a', 'a:b', '../a:/a'),
+  },
+  'keep-image-volumes': { valid: [['true', true]], invalid: texts('maybe') },
   'volume-size': { valid: [...numbers(102_400, 1), ['2GiB', 2048]], invalid: numbers(-1, 102_401) },
   'volume-failover': { valid: [['true', true]], invalid: texts('maybe') },
   processes: {
@@ -215,6 +236,22 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   port: [],
   'service-entrypoint': [],
   init: [],
+  user: [],
+  'working-dir': [],
+  'stop-signal': [],
+  'port-variable': [],
+  'limit-memory': [],
+  tmpfs: [],
+  'any-port': [],
+  aliases: [],
+  instances: [],
+  'health-interval': [],
+  'health-timeout': [],
+  'health-retries': [],
+  'run-once': [],
+  'named-volumes': [],
+  'keep-image-volumes': [],
+  'depends-on': ['service'],
   'health-path': ['service'],
   'start-timeout': ['service'],
   disk: ['directory', 'service'],
@@ -269,8 +306,22 @@ test('every setting with a flag has samples', () => {
   expect(Object.keys(samples)).toEqual(flagSettings.map(({ name }) => name))
 })
 
+const needsImageService = ['any-port', 'named-volumes', 'keep-image-volumes']
+
+/** The function as the server stores it, if its image is a service with a `VOLUME`. */
+function asImageService(fn: Fn): Fn {
+  const ofImage = { 'fnd.io/commands': '{"web":""}', [imageVolumesSetting]: '{"/data":true}' }
+  const annotations: Record<string, string> = { ...fn.annotations, ...ofImage }
+  const app = { name: 'shop', services: [], volumes: [] }
+  const assigned = assignVolumes(app, [{ ...fn, annotations, setsPaths: false }]).get(fn.name)
+  for (const [key, value] of Object.entries(assigned ?? {}))
+    if (value !== '') annotations[key] = JSON.stringify(value)
+  return { ...fn, annotations }
+}
+
 for (const setting of flagSettings) {
   const { valid = [], invalid = [] } = samples[setting.name] ?? {}
+  const asStored = needsImageService.includes(setting.name) ? asImageService : (fn: Fn) => fn
 
   describe(setting.name, () => {
     test.each(valid.map(sample => [...sample]))('%s is stored alike', (text, stored) => {
@@ -296,7 +347,9 @@ for (const setting of flagSettings) {
 
     test('reaches the server, and is warned of where it does nothing', () => {
       const [sample = ['', '']] = valid
-      expect(effectOf(viaApi(setting, sample[1]))).not.toEqual(effectOf(create({})))
+      expect(effectOf(asStored(viaApi(setting, sample[1])))).not.toEqual(
+        effectOf(asStored(create({}))),
+      )
       const silent = kinds.filter(kind => warningsOf(kind, [flagOf(sample)]).length === 0)
       expect(silent).toEqual([...(effectiveOn[setting.name] ?? kinds)])
     })
@@ -318,8 +371,10 @@ for (const setting of flagSettings) {
     }
 
     test(`a change ${setting.restarts ? 'replaces' : 'keeps'} the instances`, () => {
-      const changed = specOfFn(viaApi(setting, valid[0]?.[1]))
-      expect(changed.key !== specOfFn(create({})).key).toBe(setting.restarts)
+      const changed = viaApi(setting, valid[0]?.[1])
+      expect(specOfFn(asStored(changed)).key !== specOfFn(asStored(create({}))).key).toBe(
+        setting.restarts,
+      )
     })
   })
 }
