@@ -1,6 +1,7 @@
 /** What a release must pass. A step's name selects it, and names its log. */
 import { faultNames as callFaultNames } from '../../test/system/chaos/calls/faults.ts'
 import { faultNames } from '../../test/system/chaos/nemesis.ts'
+import { hostChecks } from '../../test/system/hosts/checks.ts'
 import { allReleases } from '../../test/system/upgrade/releases.ts'
 
 export interface Step {
@@ -13,7 +14,7 @@ export interface Step {
   readonly mustMeetTargets?: boolean
   /** Keeps one core busy and starts no cluster, so it can run beside the fault runs. */
   readonly isBackground?: boolean
-  /** Fills the machine and builds the binary again, so it runs before all others. */
+  /** Needs the whole machine, or builds the binary again, so it runs alone before the others. */
   readonly isFirst?: boolean
 }
 
@@ -27,6 +28,11 @@ function soak(name: string): Step {
 
 export const steps: readonly Step[] = [
   { name: 'ci/all', command: 'scripts/ci.ts --all --resume', isFirst: true },
+  ...Object.keys(hostChecks).map(name => ({
+    name: `hosts/${name}`,
+    command: `scripts/hosts.ts ${name}`,
+    isFirst: true,
+  })),
   { name: 'faults/writes', command: `scripts/chaos.ts ${everyFault}` },
   { name: 'faults/redis', command: `scripts/chaos.ts --redis ${everyFault}` },
   { name: 'faults/calls', command: `scripts/chaos.ts --calls ${everyCallFault}` },

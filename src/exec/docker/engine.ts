@@ -298,9 +298,22 @@ export class Engine {
 function withSignal(docker: Docker, signal: AbortSignal, version: string | undefined): Docker {
   const modem: Docker['modem'] = Object.create(docker.modem, { version: { value: version } })
   const dial = (...[options, callback]: Parameters<typeof modem.dial>) =>
-    modem.dial({ ...options, abortSignal: options.abortSignal ?? signal }, callback)
+    modem.dial(
+      { ...withBodyOutOfUrl(options), abortSignal: options.abortSignal ?? signal },
+      callback,
+    )
   const bounded = Object.create(modem, { dial: { value: dial } })
   return Object.create(docker, { modem: { value: bounded } })
+}
+
+type DialOptions = Parameters<Docker['modem']['dial']>[0]
+
+/** dockerode repeats a container's options in the URL, with its secrets, and podman logs URLs. */
+function withBodyOutOfUrl(request: DialOptions): DialOptions {
+  if (!request.path.startsWith('/containers/create')) return request
+  const { name, platform, ...body } = Object(request.options)
+  const query = { ...(name && { name }), ...(platform && { platform }) }
+  return { ...request, options: { _query: query, _body: body } }
 }
 
 /** dockerode follows redirects with requests that have no error handler, which would crash fnd. */

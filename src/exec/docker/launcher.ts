@@ -2,6 +2,7 @@
 
 import type { ContainerInfo } from 'dockerode'
 import { FndError } from '../../base/errors.ts'
+import { Lanes } from '../../base/serial.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import type { OutputSink, StartSpec } from '../driver.ts'
 import { failureGraceMsOf } from '../instances/stops.ts'
@@ -13,6 +14,7 @@ import {
   type ContainerPlan,
   createOptions,
   fixedHostNameOf,
+  fnLabel,
   instanceLabel,
   labelsOf,
   nodeLabel,
@@ -304,12 +306,13 @@ export class ContainerLauncher {
       for (const [id, { isHeld }] of this.#held) if (!isHeld) this.#held.delete(id)
       const strays = this.#straysOf(listed)
       const staying = listed.filter(one => !strays.includes(one) || this.#abandoned.has(one.Id))
-      const removers = Array.from({ length: removersMax }, async () => {
-        for (let stray = strays.pop(); stray !== undefined; stray = strays.pop()) {
-          await this.#removeStray(stray.Id)
-        }
-      })
-      await Promise.all(removers)
+      const lanes = new Lanes(removersMax)
+      const { apps = [], own = [] } = Object.groupBy(strays, one =>
+        fnLabel in one.Labels ? 'apps' : 'own',
+      )
+      // podman refuses to remove a holder before the container that has joined its network.
+      for (const group of [apps, own])
+        await Promise.all(group.map(({ Id }) => lanes.run(() => this.#removeStray(Id))))
       for (const id of withFiles)
         if (!staying.some(one => one.Labels[instanceLabel] === id)) await this.#files.remove(id)
     } catch (cause) {

@@ -196,3 +196,16 @@ test('a daemon with SELinux is made to label the socket directory', async () => 
   })
   expect(HostConfig?.Binds).toEqual(['/data/iofs/a:/tmp/iofs:Z'])
 })
+
+test("a container's variables are in the body, and not in the URL that a daemon logs", async () => {
+  let received = ''
+  const path = await startFakeDaemon((socket, request) => {
+    received += request
+    if (request.startsWith('POST') && !request.endsWith('}')) return
+    socket.end('HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 10\r\n\r\n{"Id":"1"}')
+  })
+  const { engine } = engineOn({ DOCKER_HOST: `unix://${path}` })
+  await engine.request(docker => docker.createContainer({ name: 'db', Env: ['PASSWORD=sample'] }))
+  expect(received).toContain('/containers/create?name=db HTTP/1.1')
+  expect(received).toContain('{"Env":["PASSWORD=sample"]}')
+})

@@ -6,16 +6,28 @@ import type { RootShell } from '../service/root-shell.ts'
 import { runSteps } from '../story.ts'
 import { checkArm64 } from './arm64.ts'
 import { prepareFiles, Shop, type Tool } from './shop.ts'
-import { withDocker, withKernel, withNewestDocker, withPodman } from './systems.ts'
+import {
+  withDocker,
+  withKernel,
+  withNewestDocker,
+  withPodman,
+  withPodmanAndRunc,
+} from './systems.ts'
 import { VirtualMachine } from './virtual-machine.ts'
 
 /** It gets an empty directory, and resolves with the versions of what has run. */
 type HostCheck = (scratch: string) => Promise<string>
 
-/** Root in a container may not raise limits, and a build's defaults are the kernel's maxima. */
-const podmanLimits = {
-  '/etc/containers/containers.conf':
-    '[containers]\ndefault_ulimits = ["nproc=1000:1000", "nofile=1024:1024"]\n',
+/**
+ * Root in a container may not raise limits, and a build's defaults are the kernel's maxima. With
+ * crun in systemd-nspawn on cgroup v1, all containers end when one is killed.
+ */
+const nestedPodman = {
+  '/etc/containers/containers.conf': `[containers]
+default_ulimits = ["nproc=1000:1000", "nofile=1024:1024"]
+[engine]
+runtime = "runc"
+`,
 }
 const containerdStore = {
   '/etc/docker/daemon.json': '{ "features": { "containerd-snapshotter": true } }',
@@ -23,10 +35,11 @@ const containerdStore = {
 
 export const hostChecks: Readonly<Record<string, HostCheck>> = {
   docker: scratch => checkDaemon(withDocker, 'docker', scratch),
-  podman: scratch => checkDaemon(withPodman, 'podman', scratch, podmanLimits),
+  podman: scratch => checkDaemon(withPodmanAndRunc, 'podman', scratch, nestedPodman),
   containerd: scratch => checkDaemon(withDocker, 'docker', scratch, containerdStore),
   'newest-docker': scratch => checkDaemon(withNewestDocker, 'docker', scratch),
-  kernel: checkKernel,
+  'kernel-docker': scratch => checkKernel(withDocker, 'docker', scratch),
+  'kernel-podman': scratch => checkKernel(withPodman, 'podman', scratch),
   arm64: checkArm64,
 }
 
@@ -69,15 +82,22 @@ async function checkDaemon(
   async function reboot(): Promise<void> {
     await machine.reboot()
     await shop.order()
-    const starts = (await machine.run('fnd logs shop/db')).match(/database system was .*/g)
+    const log = await machine.run('fnd logs shop/db')
+    const starts = log.match(/database system was .*/g)
     expect(starts?.at(-1)).toContain('was shut down at')
+    // That is what SIGTERM from systemd would cause. fnd sends the image's SIGINT.
+    expect(log).not.toContain('smart shutdown')
   }
   await runWithLogs(machine, [...stepsOf(shop), shop.upgrade, reboot, shop.stopFnd])
   return describeSystem(machine, tool)
 }
 
-async function checkKernel(scratch: string): Promise<string> {
-  await using machine = await VirtualMachine.boot(withKernel, scratch, await prepareFiles(scratch))
+async function checkKernel(system: Debian, tool: Tool, scratch: string): Promise<string> {
+  await using machine = await VirtualMachine.boot(
+    withKernel(system),
+    scratch,
+    await prepareFiles(scratch),
+  )
   expect(await machine.run('stat -f -c %T /sys/fs/cgroup')).toBe('cgroup2fs')
   // An emulated processor misses the usual deadlines.
   await machine.write(
@@ -85,7 +105,7 @@ async function checkKernel(scratch: string): Promise<string> {
     'FND_HOT_START_TIMEOUT_MSECS=120000\nFND_SPARE_WORKERS=0\n',
   )
   await machine.write('/etc/systemd/system/fnd.service.d/slow.conf', '[Service]\nWatchdogSec=300\n')
-  const shop = new Shop(machine, 'docker')
+  const shop = new Shop(machine, tool)
   await machine.run(
     `cd /sys/kernel/tracing; echo 1 > events/syscalls/sys_exit_fanotify_mark/enable`,
   )
@@ -94,7 +114,7 @@ async function checkKernel(scratch: string): Promise<string> {
     expect(await machine.run('journalctl -u fnd -o cat')).not.toContain('had to check all files')
   }
   await runWithLogs(machine, [...stepsOf(shop), expectFanotify, shop.stopFnd])
-  return describeSystem(machine, 'docker')
+  return describeSystem(machine, tool)
 }
 
 async function describeSystem(machine: RootShell, tool: Tool): Promise<string> {

@@ -108,8 +108,10 @@ export class Shop {
 
   readonly deployAgain = (): Promise<void> =>
     this.#keepsDatabase(async () => {
+      await this.#machine.run('echo -n sample-key | fnd secrets set shop/web KEY')
       await this.#machine.run(`echo second > shop/web/index.html; ${deploy}`)
       expect(await this.#machine.run('curl -fsS 127.0.0.1:8080/t/shop/web/')).toBe('second')
+      expect(await this.#machine.run('journalctl -a -o cat')).not.toContain('sample-key')
     })
 
   /** The volume has so many files that fnd watches it with fanotify, where it can. */

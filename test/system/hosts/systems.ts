@@ -18,10 +18,10 @@ export const withNewestDocker: Debian = {
   from: 'sid',
 }
 
-export const withKernel: Debian = {
-  name: 'trixie-kernel',
-  base: withDocker,
-  packages: 'linux-image-cloud-amd64,openssh-server',
+export const withPodmanAndRunc: Debian = { name: 'trixie-runc', base: withPodman, packages: 'runc' }
+
+export function withKernel(base: Debian): Debian {
+  return { name: 'trixie-kernel', base, packages: 'linux-image-cloud-amd64,openssh-server' }
 }
 
 /** The minus leaves out the package that would register QEMU for the whole host. */

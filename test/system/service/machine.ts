@@ -52,9 +52,10 @@ const bootScript = `
   rm -rf root/lib/systemd/system-generators root/etc/systemd/system/timers.target.wants
   echo "$NAME" > root/etc/hostname
   echo "127.0.0.1 localhost $NAME" > root/etc/hosts
+  # Nothing reads the console, so systemd would block once its status lines have filled it.
   exec systemd-nspawn --quiet --boot --directory root --machine "$NAME" --private-network \\
     --register=no --keep-unit --capability=all --console=passive --resolv-conf=off \\
-    --link-journal=no $MORE --system-call-filter='@keyring bpf pidfd_getfd'`
+    --link-journal=no $MORE --system-call-filter='@keyring bpf pidfd_getfd' systemd.show_status=no`
 
 export interface MachineOptions {
   readonly system?: Debian
