@@ -12,10 +12,10 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
+import { largeTmpDir } from '../../base/files/scratch.ts'
 import { type Config, readConfig } from '../../config/config.ts'
 import type { QueryOf } from '../../wire/client.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
@@ -64,7 +64,7 @@ export async function withPrivateNode(
 }
 
 function temporaryDir(cleanup: AsyncDisposableStack): string {
-  const dir = mkdtempSync(join(tmpdir(), 'fnd-run-'))
+  const dir = mkdtempSync(join(largeTmpDir(), 'fnd-run-'))
   cleanup.defer(() => rm(dir, { recursive: true, force: true }))
   // A second signal exits at once.
   process.on('exit', () => {

@@ -5,14 +5,9 @@ import { Machine } from '../service/machine.ts'
 import type { RootShell } from '../service/root-shell.ts'
 import { runSteps } from '../story.ts'
 import { checkArm64 } from './arm64.ts'
+import { checkKernel, expectFanotify, prepareKernel } from './kernel.ts'
 import { prepareFiles, Shop, type Tool } from './shop.ts'
-import {
-  withDocker,
-  withKernel,
-  withNewestDocker,
-  withPodman,
-  withPodmanAndRunc,
-} from './systems.ts'
+import { withDocker, withKernel, withNewestDocker, withPodmanAndRunc } from './systems.ts'
 import { VirtualMachine } from './virtual-machine.ts'
 
 /** It gets an empty directory, and resolves with the versions of what has run. */
@@ -38,8 +33,8 @@ export const hostChecks: Readonly<Record<string, HostCheck>> = {
   podman: scratch => checkDaemon(withPodmanAndRunc, 'podman', scratch, nestedPodman),
   containerd: scratch => checkDaemon(withDocker, 'docker', scratch, containerdStore),
   'newest-docker': scratch => checkDaemon(withNewestDocker, 'docker', scratch),
-  'kernel-docker': scratch => checkKernel(withDocker, 'docker', scratch),
-  'kernel-podman': scratch => checkKernel(withPodman, 'podman', scratch),
+  kernel: checkKernel,
+  'kernel-docker': checkKernelWithDocker,
   arm64: checkArm64,
 }
 
@@ -92,29 +87,13 @@ async function checkDaemon(
   return describeSystem(machine, tool)
 }
 
-async function checkKernel(system: Debian, tool: Tool, scratch: string): Promise<string> {
-  await using machine = await VirtualMachine.boot(
-    withKernel(system),
-    scratch,
-    await prepareFiles(scratch),
-  )
-  expect(await machine.run('stat -f -c %T /sys/fs/cgroup')).toBe('cgroup2fs')
-  // An emulated processor misses the usual deadlines.
-  await machine.write(
-    '/etc/fnd/fnd.env',
-    'FND_HOT_START_TIMEOUT_MSECS=120000\nFND_SPARE_WORKERS=0\n',
-  )
-  await machine.write('/etc/systemd/system/fnd.service.d/slow.conf', '[Service]\nWatchdogSec=300\n')
-  const shop = new Shop(machine, tool)
-  await machine.run(
-    `cd /sys/kernel/tracing; echo 1 > events/syscalls/sys_exit_fanotify_mark/enable`,
-  )
-  async function expectFanotify(): Promise<void> {
-    expect(await machine.run('cat /sys/kernel/tracing/trace')).toContain('fanotify_mark -> 0x0')
-    expect(await machine.run('journalctl -u fnd -o cat')).not.toContain('had to check all files')
-  }
-  await runWithLogs(machine, [...stepsOf(shop), expectFanotify, shop.stopFnd])
-  return describeSystem(machine, tool)
+async function checkKernelWithDocker(scratch: string): Promise<string> {
+  await using machine = await VirtualMachine.boot(withKernel, scratch, await prepareFiles(scratch))
+  await prepareKernel(machine)
+  const shop = new Shop(machine, 'docker')
+  await runWithLogs(machine, [...stepsOf(shop), shop.stopFnd])
+  await expectFanotify(machine)
+  return describeSystem(machine, 'docker')
 }
 
 async function describeSystem(machine: RootShell, tool: Tool): Promise<string> {

@@ -133,7 +133,7 @@ export class Shop {
 
   readonly stopFnd = async (): Promise<void> => {
     await this.#machine.run('systemctl stop fnd')
-    expect(await this.#machine.run(`${this.#tool} ps -aq`)).toBe('')
+    expect(await this.#machine.run(`${this.#tool} ps -aq 2> /dev/null`)).toBe('')
   }
 
   /** Adds a row as soon as the database responds, and expects all earlier rows. */

@@ -4,7 +4,7 @@ import { type Debian, debian13 } from '../service/debian.ts'
 
 export const withDocker: Debian = { name: 'trixie-docker', base: debian13, packages: 'docker.io' }
 
-export const withPodman: Debian = {
+const withPodman: Debian = {
   name: 'trixie-podman',
   base: debian13,
   packages: 'podman,catatonit',
@@ -20,8 +20,10 @@ export const withNewestDocker: Debian = {
 
 export const withPodmanAndRunc: Debian = { name: 'trixie-runc', base: withPodman, packages: 'runc' }
 
-export function withKernel(base: Debian): Debian {
-  return { name: 'trixie-kernel', base, packages: 'linux-image-cloud-amd64,openssh-server' }
+export const withKernel: Debian = {
+  name: 'trixie-kernel',
+  base: withDocker,
+  packages: 'linux-image-cloud-amd64,openssh-server',
 }
 
 /** The minus leaves out the package that would register QEMU for the whole host. */

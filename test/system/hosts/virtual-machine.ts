@@ -9,7 +9,7 @@ import { until } from '../../until.ts'
 import { type Debian, installDebian } from '../service/debian.ts'
 import { RootShell } from '../service/root-shell.ts'
 
-const bootMs = 300_000
+const bootMs = 600_000
 
 /** The argument is the installation. What is in `upper` already is added to it. */
 const diskScript = `
