@@ -87,5 +87,5 @@ export async function checkArm64(scratch: string): Promise<string> {
   }
 
   await runSteps([callFunction, queueCall, useRedis, joinNodes])
-  return machine.run('qemu-aarch64 --version | sed -n 1p')
+  return await machine.run('qemu-aarch64 --version | sed -n 1p')
 }

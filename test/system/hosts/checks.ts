@@ -84,7 +84,7 @@ async function checkDaemon(
     expect(log).not.toContain('smart shutdown')
   }
   await runWithLogs(machine, [...stepsOf(shop), shop.upgrade, reboot, shop.stopFnd])
-  return describeSystem(machine, tool)
+  return await describeSystem(machine, tool)
 }
 
 async function checkKernelWithDocker(scratch: string): Promise<string> {
@@ -93,7 +93,7 @@ async function checkKernelWithDocker(scratch: string): Promise<string> {
   const shop = new Shop(machine, 'docker')
   await runWithLogs(machine, [...stepsOf(shop), shop.stopFnd])
   await expectFanotify(machine)
-  return describeSystem(machine, 'docker')
+  return await describeSystem(machine, 'docker')
 }
 
 async function describeSystem(machine: RootShell, tool: Tool): Promise<string> {
