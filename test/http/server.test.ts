@@ -43,6 +43,7 @@ describe.each<[string, Partial<ServerOptions>]>([
       allowHalfOpen: true,
       noDelay: true,
     })
+    const tcp = socket
     await once(socket, 'connect')
     if (layers.isProxy) socket.write('PROXY UNKNOWN\r\n')
     if (layers.tls) {
@@ -50,7 +51,7 @@ describe.each<[string, Partial<ServerOptions>]>([
       await once(socket, 'secureConnect')
     }
     socket.on('error', () => {}).write(sent)
-    return { socket, server }
+    return { socket, tcp, server }
   }
   const exchange = async (...args: Parameters<typeof open>) => readAll((await open(...args)).socket)
 
@@ -209,7 +210,9 @@ describe.each<[string, Partial<ServerOptions>]>([
 
   test('backpressure applies in both directions', async () => {
     const { seen, handle } = endlessResponse()
-    const { socket } = await open(rawRequest('POST /', 'content-length: 999999999\r\n'), { handle })
+    const { socket, tcp } = await open(rawRequest('POST /', 'content-length: 999999999\r\n'), {
+      handle,
+    })
     let sentMb = 0
     const send = () => ++sentMb < 100 && socket.write(Buffer.alloc(1e6), send)
     send()
@@ -217,7 +220,8 @@ describe.each<[string, Partial<ServerOptions>]>([
     await Bun.sleep(700)
     expect(sentMb).toBeWithin(1, 50)
     expect(seen.bytes).toBeWithin(1, 50e6)
-    socket.destroy()
+    // In Bun 1.4, `destroy` leaves the connection open while a TLS record is partly written.
+    tcp.resetAndDestroy()
     await until(() => seen.isCancelled, 'the response is finished', 4000)
   })
 
