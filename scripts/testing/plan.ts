@@ -18,14 +18,14 @@ export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
     'test/system/docker/service-volumes.test.ts',
     'test/system/cluster/volume-failover.test.ts',
   ],
-  'the newest cases': ['shared/faults/everyday', 'shared/faults/starts'],
+  'the newest cases': ['shared/faults/compose', 'shared/faults/starts'],
   backups: ['test/system/offsite/offsite.test.ts'],
   'the console': ['test/system/console/console.test.ts'],
   'a recipe': ['test/system/recipes/postgresql.test.ts'],
 }
 
 /** The rest is split into this many parts, and the commit chooses one of them. */
-export const partCount = 4
+export const partCount = 6
 
 /** Seconds on two idle cores. Going over a budget prints a warning, and never fails a run. */
 export const budgets = {
