@@ -8,6 +8,7 @@ import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join, normalize, relative } from 'node:path'
 import { Glob } from 'bun'
+import { coreFiles, coreHelpers } from './pure-cores.ts'
 
 const root = join(import.meta.dir, '..')
 
@@ -17,69 +18,6 @@ const folderOrder = [
   ...(folderTables.match(/(?<=^\| `)[\w-]+(?=\/`)/gm) ?? []),
   'main.ts',
   'client.ts',
-]
-
-/** Pure cores: no side effects, clock or randomness. They import only each other and errors.ts. */
-const coreFiles = [
-  /^src\/model\/retry-policy\.ts$/,
-  /^src\/raft\/core\//,
-  /^src\/store\/state\/(apply|columns|commands|kinds?|kinds\/[\w-]+|patch)\.ts$/,
-  /^src\/store\/queue\/(apply|transaction)\.ts$/,
-  /^src\/exec\/(calls\/call|policy|pool\/[\w-]+|start\/(crashes|restarts))\.ts$/,
-  /^src\/exec\/docker\/stdio\/(format-\w+|sniff)\.ts$/,
-  /^src\/lb\/(placement|process-assignment|cluster-load|load-reporter|autoscale\/hint)\.ts$/,
-  /^src\/lb\/rate-limiter\.ts$/,
-  /^src\/cluster\/lost-nodes\.ts$/,
-  /^src\/cluster\/files\/(census|warnings)\.ts$/,
-  /^src\/cluster\/members\/(autopilot|advice|upgrade)\.ts$/,
-  /^src\/cluster\/virtual-ip\/(lease|packets)\.ts$/,
-  /^src\/rollout\/(decide|workers)\.ts$/,
-  /^src\/webhook\/decide\.ts$/,
-  /^src\/volumes\/(decide|retention)\.ts$/,
-  /^src\/queue\/(dispatch|growth|pacing\/start-rate)\.ts$/,
-]
-/** Pure helper files that a core may import. They obey the same rules. */
-const coreHelpers = [
-  'src/base/time/backoff.ts',
-  'src/base/parse/duration.ts',
-  'src/base/format.ts',
-  'src/base/parse/json-text.ts',
-  'src/base/shape.ts',
-  'src/base/shell-word.ts',
-  'src/base/parse/size.ts',
-  'src/base/text.ts',
-  'src/model/function-settings.ts',
-  'src/model/process-name.ts',
-  'src/model/setting-types.ts',
-  'src/model/container-setting-types.ts',
-  'src/model/services/names.ts',
-  'src/model/images/mounted-files.ts',
-  'src/cluster/members/build.ts',
-  'src/cluster/members/skew.ts',
-  'src/store/queue/bytes.ts',
-  'src/store/queue/entry.ts',
-  'src/store/queue/rows.ts',
-  'src/model/app-network.ts',
-  'src/model/routing/methods.ts',
-  'src/model/objects.ts',
-  'src/model/routing/patterns.ts',
-  ...['volume', 'named-volumes/layout'].map(name => `src/model/${name}.ts`),
-  'src/model/webhook.ts',
-  'src/model/images/stored-image.ts',
-  'src/store/state/references.ts',
-  'src/model/offsite.ts',
-  'src/store/state/rows.ts',
-  'src/lb/busy-cores.ts',
-  'src/lb/expected-wait.ts',
-  'src/lb/load-report.ts',
-  'src/queue/ready-times.ts',
-  'src/lb/node-view.ts',
-  'src/lb/rendezvous.ts',
-
-  'src/lb/autoscale/usage.ts',
-  'src/linux/constants.ts',
-  'src/http/wire.ts',
-  'src/http/headers.ts',
 ]
 
 /** The control plane that the simulation runs. It gets its clock and timers as a dependency. */
@@ -334,6 +272,7 @@ describe('files', () => {
       'test/preload.ts',
       'test/raft/conformance/shim.ts',
       'test/system/clients/through-proxies.ts',
+      'test/system/compose/stacks.drill.ts',
       'test/system/injection/preload.ts',
       'test/volumes/writer.ts',
     )

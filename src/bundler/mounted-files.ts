@@ -51,7 +51,7 @@ export function packMountedFiles(
   const targets = [...sources.map(({ target }) => target), ...otherTargets]
   checkTargets(sources, targets)
   const listing: Listing = { files: [], links: [], dirs: [], inputs: [], notes: [] }
-  for (const [index, { source, target }] of sources.entries()) {
+  for (const [index, { source, target, isReadOnly }] of sources.entries()) {
     const path = bundlePathOf({ target }, index)
     if (typeof source !== 'string') {
       listing.files.push({ path, content: source, isExecutable: false })
@@ -61,6 +61,7 @@ export function packMountedFiles(
       const hidden = targets.filter(one => one.startsWith(`${target}/`))
       const below = hidden.map(one => posix.relative(target, one))
       addSource(listing, realpathSync(source), path, below)
+      if (isReadOnly) checkMountPoints(source, below)
     } catch (cause) {
       if (cause instanceof CliError) throw cause
       const reason = existsSync(source) ? (cause as Error).message : 'it does not exist'
@@ -83,6 +84,16 @@ function checkTargets(sources: readonly FileMount[], targets: readonly string[])
     if (targets.indexOf(target) !== targets.lastIndexOf(target))
       throw new CliError('usage', `two things are mounted at ${target}; remove one`)
   }
+}
+
+/** The daemon cannot create a mount point in a read-only folder. */
+function checkMountPoints(source: string, inner: readonly string[]): void {
+  const outermost = inner.filter(one => !inner.some(other => one.startsWith(`${other}/`)))
+  const missing = outermost.map(one => join(source, one)).find(path => !existsSync(path))
+  if (missing === undefined) return
+  throw new CliError('usage', `${source} is read-only, and lacks the mount point ${missing}`, {
+    hint: 'create an empty folder there, or an empty file if a file is mounted on it',
+  })
 }
 
 function addSource(listing: Listing, root: string, at: string, hidden: readonly string[]): void {

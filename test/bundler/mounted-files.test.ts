@@ -38,5 +38,6 @@ test('a link may be the source or stay inside it, but not leave it', () => {
 test('a missing source and a target that cannot work are named', () => {
   expect(() => pack(join(root, 'absent'))).toThrow('absent for /app: it does not exist')
   expect(() => pack(root, '/proc/sys')).toThrow('nothing can be mounted at /proc/sys')
+  expect(() => pack(folderOf({ a: '' }), '/app', ['/app/b'])).toThrow('lacks the mount point')
   expect(() => pack(root, '/app', ['/app'])).toThrow('two things are mounted at /app')
 })

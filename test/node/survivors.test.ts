@@ -57,7 +57,7 @@ async function decide(situation: Situation, waitedMs = 500): Promise<string> {
       safeMode: { isOn: given.isSafeMode },
       store: {
         versions: { byId: () => route },
-        routes: { fnById: () => route },
+        routes: { fnById: () => route, fnsOfApp: () => [route] },
         state: { nodes: () => given.nodes },
       },
     },

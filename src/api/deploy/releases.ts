@@ -98,7 +98,8 @@ export function releasesApi(
     'DELETE /fnd/v1/releases/:app': ({ params, request }) =>
       abortReleases(deps.releases, params.app, request),
     'POST /fnd/v1/deploys/release': ({ body, request }) => release(request, projectOf(body)),
-    'POST /fnd/v1/projects/release': ({ body, request }) =>
+    // Elysia decides from a handler's source whether to await it, and would miss this promise.
+    'POST /fnd/v1/projects/release': async ({ body, request }) =>
       (body.run_once && !body.dry_run ? runOneShots : release)(request, body),
   }
 }

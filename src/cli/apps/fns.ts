@@ -2,6 +2,7 @@ import { shortImageReference } from '../../base/format.ts'
 import { rolloutText } from '../../model/deploys/rollout-text.ts'
 import { nounOf } from '../../model/fn-noun.ts'
 import { dataWarning } from '../../model/manifests/service.ts'
+import { limitMemorySetting } from '../../model/services/memory-limit.ts'
 import type { RunningFn } from '../../wire/functions.ts'
 import type { WireApp, WireFn } from '../../wire/objects.ts'
 import type { WireService } from '../../wire/services.ts'
@@ -74,7 +75,7 @@ function addList(fns: CliCommand): void {
       const hasStates = fns.some(fn => states.has(fn.id))
       const rows = found.map(({ app, fn }) => [
         `${app.name}/${fn.name}`,
-        `${fn.memory} MiB`,
+        memoryText(fn),
         `${fn.timeout} s`,
         shortImageReference(fn.image),
         fn.updated_at ?? '',
@@ -227,7 +228,7 @@ function describeFn(
 ): string {
   const missing = fn.isolation.measures.filter(measure => !measure.enforced)
   const instances = [
-    ['memory', `${fn.memory} MiB`],
+    ['memory', memoryText(fn)],
     ['timeout', `${fn.timeout} s`],
     ['idle timeout', `${fn.idle_timeout} s`],
     ['concurrency', `${fn.concurrency} per instance`],
@@ -259,4 +260,8 @@ function describeFn(
     ...entries('config', fn.config),
     ...entries('annotation', fn.annotations),
   ])
+}
+
+function memoryText({ memory, annotations }: WireFn): string {
+  return annotations?.[limitMemorySetting] === false ? 'no own limit' : `${memory} MiB`
 }

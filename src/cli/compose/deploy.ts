@@ -16,6 +16,7 @@ import type { Project } from '../project/load.ts'
 import { tooOldError } from '../provenance.ts'
 import type { Session } from '../session.ts'
 import { localDisk } from './disk.ts'
+import { unreadOverrideOf } from './find.ts'
 import {
   type Deployment,
   fetchDeployment,
@@ -61,6 +62,8 @@ export async function deployCompose(
   const project = projectOf(stack, deployed)
   warnOfRenamedVolumes(stack, project, deployed)
   refuseLostSecrets(stack, project, deployed)
+  const override = unreadOverrideOf(paths)
+  if (override) stack.reading.notes.add(`${override} is not read; to merge it, name it as well`)
   const refusal = refusalOf(stack)
   for (const note of stack.reading.notes)
     if (refusal === undefined || note.startsWith('warning:')) terminal.note(printable(note))

@@ -1,5 +1,5 @@
 /** Recognizes Compose files by their names. */
-import { readdirSync, statSync } from 'node:fs'
+import { existsSync, readdirSync, statSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 
@@ -30,4 +30,10 @@ export function composeFilesIn(dir: string): string[] {
     .filter(name => /^(?:docker-)?compose(?:[.-][\w.-]+)?\.ya?ml$/.test(name))
     .sort((a, b) => rank(a) - rank(b) || (a < b ? -1 : 1))
     .map(name => join(dir, name))
+}
+
+/** `docker compose up` would merge this file, and it may be what keeps a port private. */
+export function unreadOverrideOf([path = '', ...others]: readonly string[]): string | undefined {
+  if (others.length > 0 || !/^(?:docker-)?compose\.ya?ml$/.test(basename(path))) return undefined
+  return ['yaml', 'yml'].map(end => path.replace(/ya?ml$/, `override.${end}`)).find(existsSync)
 }

@@ -46,7 +46,7 @@ export function warnOfRenamedVolumes(stack: Stack, project: Project, { fns }: De
   }
 }
 
-/** A checkout without `.env` would replace passwords with their defaults, and lose them for good. */
+/** A checkout without `.env` would replace passwords with their defaults, and so lose them. */
 export function refuseLostSecrets(stack: Stack, project: Project, { fns }: Deployment): void {
   for (const { name, secrets = {} } of project.fns) {
     const stored = fns.find(one => one.name === name)?.annotations?.[deployedSecretsKey]

@@ -1,6 +1,8 @@
 /** The steps of every deploy. `single.ts` and `../project/deploy.ts` describe what is deployed. */
+
 import { CliError } from '../../base/cli-error.ts'
 import { warnOfDownDatabases } from '../down-databases.ts'
+import { listFns } from '../objects.ts'
 import { followRollouts } from '../rollouts.ts'
 import { checkServices } from '../service-states.ts'
 import type { Session } from '../session.ts'
@@ -10,7 +12,7 @@ import { checkStillDeployed } from './commit/superseded.ts'
 import { planRequests } from './plan/requests.ts'
 import { warnOfHiddenValues } from './plan/secrets.ts'
 import { warnOfResult } from './report/warnings.ts'
-import type { DeployOptions, DeployResult, Stored, Target, UploadedFn } from './types.ts'
+import type { Committed, DeployOptions, DeployResult, Stored, Target, UploadedFn } from './types.ts'
 import { buildAndUpload } from './upload/code.ts'
 
 /** No app is changed before the code of all is on the server. */
@@ -64,11 +66,29 @@ async function store(
       await checkStillDeployed(session.client, committed)
       return committed
     })
-    await checkServices(session, part.changed, options.expectation ?? 'stored')
+    await checkServices(
+      session,
+      await withoutRenamed(session, part, fns),
+      options.expectation ?? 'stored',
+    )
     parts.push(isLast ? part : noteEarlyPart(session, part, request.runs))
     await runOneShots(session, request)
   }
   return { ...join(parts), fns }
+}
+
+/** The deploy has stopped a service's former name, and must not advise starting that again. */
+async function withoutRenamed(
+  { client }: Session,
+  { changed, changes }: Committed,
+  fns: readonly UploadedFn[],
+): Promise<readonly string[]> {
+  const renamed = changes
+    .filter(({ kind, action }) => kind === 'function' && action === 'update')
+    .map(({ name }) => name.split('/')[1])
+    .filter(name => !fns.some(fn => fn.name === name))
+  const stored = renamed.length > 0 ? await listFns(client, fns[0]?.appId ?? '') : []
+  return changed.filter(id => !stored.some(fn => fn.id === id && renamed.includes(fn.name)))
 }
 
 /** A function's start is short, and a new app has no database yet. */

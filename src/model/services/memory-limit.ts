@@ -4,10 +4,10 @@ import { imageServiceOf } from '../images/service.ts'
 import { quotaMbOf } from '../memory-quota.ts'
 import type { App, Fn } from '../objects.ts'
 
-const limitSetting = annotationKeyOf(functionSettings.service.limitsMemory)
+export const limitMemorySetting = annotationKeyOf(functionSettings.service.limitsMemory)
 
 export function asksForNoMemoryLimit(fn: Fn): boolean {
-  return fn.annotations[limitSetting] === 'false' && imageServiceOf(fn) !== undefined
+  return fn.annotations[limitMemorySetting] === 'false' && imageServiceOf(fn) !== undefined
 }
 
 /** A quota is a sum of limits, so within one every service keeps its limit. */

@@ -33,7 +33,7 @@ const methodsSince: Readonly<Record<number, string>> = {
       service.trial-databases service.unkept-files volume.make-room volume.contact
       volume.collect-files volume.replace volume.rescued-files`,
   9: 'node.network offsite.was-down service.start-result service.written',
-  10: 'app.names port.found port.state',
+  10: 'app.names port.found port.state volume.merge',
 }
 
 /** Methods for files are defined once, with the name of the kind as their prefix. */

@@ -106,8 +106,9 @@ test('a renamed service takes over its volume and alias, and the former one stop
     volumes: ['rows:/renamed']
 volumes: {rows: }`,
     })
-    await reader.run(`fnd deploy compose.yaml --app renamed
+    const output = await reader.run(`fnd deploy compose.yaml --app renamed
       fnd exec renamed/${name} -- touch /renamed/${name}`)
+    expect(output).not.toContain('fnd start')
   }
   expect(await reader.run('docker ps -q --filter volume=/renamed | wc -l')).toBe('1')
   expect(await reader.run('fnd exec renamed/new -- ls /renamed')).toBe('new\nold')

@@ -195,7 +195,9 @@ async function restore(
   { yes }: Confirmed,
 ): Promise<void> {
   const { client, terminal } = session
-  const { names } = await requireShared(session, name)
+  const { volume, names } = await requireShared(session, name)
+  if (volume.paths.length > 1 && volume.paths.some(one => one.mounts !== undefined))
+    terminal.note('note: a named volume that was added or merged in after the snapshot is emptied')
   if (!yes) {
     const { items } = await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
     const taken = items.find(({ number }) => number === snapshot)

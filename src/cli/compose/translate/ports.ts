@@ -79,9 +79,10 @@ export function publicFields(name: string, service: Value, own: Fields): Fields 
   const chosen = own.port || (usable.find(one => usualWebPorts.includes(one)) ?? usable[0])
   const port = hasHost || open.length > 0 ? chosen : undefined
   for (const one of all.filter(({ label }) => label !== String(port))) {
-    const otherwise = open.includes(one)
-      ? `a service has one public port, here ${port}; x-fnd.port chooses another`
-      : 'it is bound to one address of the host; x-fnd.host makes it public'
+    const otherwise =
+      port !== undefined
+        ? `a service has one public port, here ${port}; x-fnd.port chooses another`
+        : 'it is bound to one address of the host; x-fnd.host makes it public'
     notes.add(`${name}: port ${one.label} stays private, because ${one.whyPrivate ?? otherwise}`)
   }
   if (port !== undefined) return { port }
