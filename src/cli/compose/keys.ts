@@ -163,7 +163,9 @@ const build = {
   'build build.context build.dockerfile build.dockerfile_inline build.args build.target': applied(
     'each deploy builds on your machine, once for all services with the same build. The context must be a local folder',
   ),
-  'build.secrets build.secrets.source build.secrets.target': applied('sets `build_secrets`'),
+  'build.secrets build.secrets.source build.secrets.target': applied(
+    'sets `build_secrets`. A variable must come from your environment, not from `.env`',
+  ),
   'build.secrets.uid build.secrets.gid build.secrets.mode': ignored('the Dockerfile sets them'),
   'build.cache_from build.cache_to': ignored("the build uses your daemon's cache"),
   'build.labels build.tags build.provenance build.sbom': ignored('fnd names and stores the image'),
