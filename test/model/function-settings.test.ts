@@ -1,7 +1,5 @@
 /** Every function setting behaves alike as a flag, a YAML field and an API field. */
 
-import { assignVolumes } from '../../src/model/named-volumes/assign.ts'
-import { imageVolumesSetting } from '../../src/model/volume-settings.ts'
 import { afterAll, describe, expect, test } from 'bun:test'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -26,9 +24,11 @@ import {
   type Setting,
 } from '../../src/model/function-settings.ts'
 import type { FnInput } from '../../src/model/inputs.ts'
+import { assignVolumes } from '../../src/model/named-volumes/assign.ts'
 import type { Fn } from '../../src/model/objects.ts'
 import { policyOf } from '../../src/model/retry-policy.ts'
 import { fnSettings } from '../../src/model/settings.ts'
+import { imageVolumesSetting } from '../../src/model/volume-settings.ts'
 import { isKeptWarm } from '../../src/rollout/kept.ts'
 
 const dir = mkdtempSync(join(tmpdir(), 'fnd-settings-'))
