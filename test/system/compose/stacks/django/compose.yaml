@@ -1,13 +1,13 @@
 x-site: &site
   build: site
   env_file: .env
-  volumes: ['media:/media']
+  volumes: ["media:/media"]
 
 services:
   front:
     image: nginx:1
-    ports: ['8080:80']
-    volumes: ['./nginx.conf:/etc/nginx/nginx.conf:ro', 'media:/srv/media:ro']
+    ports: ["8080:80"]
+    volumes: ["./nginx.conf:/etc/nginx/nginx.conf:ro", "media:/srv/media:ro"]
     depends_on: [web]
   migrate:
     <<: *site
@@ -28,12 +28,12 @@ services:
   redis:
     image: redis:8
     command: redis-server --protected-mode no --save "" --dir /data --appendonly yes --appendfsync always
-    volumes: ['jobs:/data']
+    volumes: ["jobs:/data"]
   db:
     image: postgres:17
     environment:
       POSTGRES_PASSWORD: ${PASSWORD}
-    volumes: ['rows:/var/lib/postgresql/data']
+    volumes: ["rows:/var/lib/postgresql/data"]
     healthcheck:
       test: psql -U postgres -c 'SELECT 1'
 volumes:

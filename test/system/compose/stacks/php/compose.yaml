@@ -1,7 +1,7 @@
 services:
   front:
     image: nginx:1
-    ports: ['80:80']
+    ports: ["80:80"]
     volumes:
       - ./conf/nginx.conf:/etc/nginx/nginx.conf:ro
       - uploads:/srv/media:ro
@@ -18,7 +18,7 @@ services:
     image: mariadb:11.8
     restart: unless-stopped
     environment:
-      MARIADB_RANDOM_ROOT_PASSWORD: 'yes'
+      MARIADB_RANDOM_ROOT_PASSWORD: "yes"
       MARIADB_DATABASE: shop
       MARIADB_USER: shop
       MARIADB_PASSWORD: ${PASSWORD}
