@@ -103,7 +103,8 @@ test('paths are swapped atomically, and only --prune removes anything', async ()
   await work.ok('deploy')
   work.write(project('p', 'a: { code: a.ts, path: /b }'))
   expect(await work.ok('deploy')).toContain(
-    '--prune:\n  function p/a: config K would be removed\n  function p/b: would be removed\n',
+    '--prune:\n  function p/a: config K would be removed\n  function p/b: would be removed\n' +
+      '  function p/b: would no longer serve p.example\n',
   )
   expect([await work.get('/t/p/a'), await work.get('/t/p/b')]).toEqual(['b', 'a k'])
   work.write(project('p', 'a: { code: a.ts, triggers: [{ source: /c, host: p.example }] }'))

@@ -80,12 +80,21 @@ export async function describeProject(
 
 const signs = { create: '+', update: '~', delete: '-', keep: ' ' }
 
-/** The server words what only `--prune` would do as if it had been done. */
-function asPossibility(change: ProjectChange): ProjectChange {
-  const details = change.details.map(one =>
-    one.replace(/ (added|changed|removed)$/, ' would be $1').replace(' -> ', ' would become '),
-  )
-  return { ...change, details: details.length > 0 ? details : ['would be removed'] }
+/**
+ * The server words what only `--prune` would do as if it had been done. Lost domains get a line of
+ * their own, so that they do not take the place of the removal that causes them.
+ */
+function asPossibilities(change: ProjectChange): ProjectChange[] {
+  const lostDomains = change.details.filter(one => one.startsWith('no longer serves '))
+  const details = change.details
+    .filter(one => !lostDomains.includes(one))
+    .map(one =>
+      one.replace(/ (added|changed|removed)$/, ' would be $1').replace(' -> ', ' would become '),
+    )
+  return [
+    details.length > 0 ? details : ['would be removed'],
+    ...lostDomains.map(one => [one.replace('no longer serves', 'would no longer serve')]),
+  ].map(details => ({ ...change, details }))
 }
 
 function describeChanges(
@@ -101,7 +110,7 @@ function describeChanges(
   const applied = changes.filter(({ action }) => action !== 'keep').map(line)
   const kept = changes
     .filter(({ action }) => action === 'keep')
-    .map(asPossibility)
+    .flatMap(asPossibilities)
     .map(line)
   const lines = [...applied, ...(kept.length > 0 ? ['left as it is; with --prune:', ...kept] : [])]
   if (applied.length === 0) lines.push(`${name}: no changes`)
