@@ -10,24 +10,27 @@ import type { FnInput } from '../model/inputs.ts'
 import type { App, Fn, Trigger } from '../model/objects.ts'
 import type { Outcome } from '../store/state/applied.ts'
 import type { Reads, State } from '../store/state/state.ts'
+import type { AdminRequest } from './access/admin-request.ts'
 import type { Guard } from './access/guard.ts'
-import type { Visit } from './access/visit.ts'
 import type { Stamp } from './objects/validate.ts'
 
 export interface AdminDeps {
   readonly config: Config
-  /** Changes go through `Visit.propose`, which checks and records them. */
+  /** Changes go through `AdminRequest.propose`, which checks and records them. */
   readonly state: Omit<State, 'propose'>
   readonly clock: Clock
   readonly ids: IdSource
-  readonly guard: Pick<Guard, 'visitOf'>
+  readonly guard: Pick<Guard, 'adminRequestOf'>
 }
 
 /** The dependencies of work that is done for one request. */
-export type WithVisit<Deps> = Deps & { readonly visit: Visit }
+export type WithAdminRequest<Deps> = Deps & { readonly adminRequest: AdminRequest }
 
-export function withVisit<Deps extends AdminDeps>(deps: Deps, request: Request): WithVisit<Deps> {
-  return { ...deps, visit: deps.guard.visitOf(request) }
+export function withAdminRequest<Deps extends AdminDeps>(
+  deps: Deps,
+  request: Request,
+): WithAdminRequest<Deps> {
+  return { ...deps, adminRequest: deps.guard.adminRequestOf(request) }
 }
 
 export function stampFrom(deps: AdminDeps, id = deps.ids.next()): Stamp {

@@ -4,7 +4,7 @@
  * An admin route is defined in `src/wire`, and its feature supplies only the handler. This file
  * puts the same hooks around all of them: the guard checks the token against `access/table.ts`, and
  * routes of replicated data get the read consistency that the request asks for. A handler changes
- * nothing itself, but proposes a command through the request's `Visit`, which adds the audit
+ * nothing itself, but proposes a command through its `AdminRequest`, which adds the audit
  * record.
  *
  * These hooks are scoped to the admin routes. Calls see only the error hook, which costs nothing

@@ -29,7 +29,7 @@ import type { FnSpec, TcpPorts } from './driver.ts'
 import type { VolumeSpec } from './files/volume.ts'
 import { InstanceChecks } from './instances/instance-checks.ts'
 import { IsolatedSpecs } from './instances/isolated.ts'
-import { Lifecycle, type LifecycleOptions, unitOf } from './instances/lifecycle.ts'
+import { InstanceLifecycle, type LifecycleOptions, unitOf } from './instances/lifecycle.ts'
 import { loadByRoute } from './instances/load-by-route.ts'
 import { PoolRepair } from './instances/pool-repair.ts'
 import { asServiceError, stoppedError } from './instances/service-error.ts'
@@ -68,7 +68,7 @@ export class Runner {
   readonly #specs = new Map<string, FnSpec>()
   /** Specs to forget once the pool has: until then it may still start them for waiting calls. */
   readonly #retired = new Set<string>()
-  readonly #lifecycle: Lifecycle
+  readonly #lifecycle: InstanceLifecycle
   readonly #pins: Pins
   readonly #isolated = new IsolatedSpecs(this)
   /** Calls that wait for a slot or hold one. */
@@ -86,7 +86,7 @@ export class Runner {
     this.#options = options
     const pool = new Pool<ActiveCall>(options.pool)
     this.#pool = pool
-    const lifecycle = new Lifecycle(options, pool, this)
+    const lifecycle = new InstanceLifecycle(options, pool, this)
     this.#lifecycle = lifecycle
     const changePool = <T>(change: (nowMs: number) => T) =>
       this.changePool(() => change(this.#now()))
@@ -195,7 +195,7 @@ export class Runner {
     return Array.from(this.#lifecycle.running.values(), ({ spec }) => spec)
   }
 
-  instancesOf(key: string): ReturnType<Lifecycle['instancesOf']> {
+  instancesOf(key: string): ReturnType<InstanceLifecycle['instancesOf']> {
     return this.#lifecycle.instancesOf(key)
   }
 

@@ -46,7 +46,7 @@ export class NodeCatchUp implements CatchUp {
       this.#isCurrent = true
     })
     if (this.isSingle) return
-    // `current` fails for the same reasons, and `Lifecycle` reports that.
+    // `current` fails for the same reasons, and `NodeLifecycle` reports that.
     const caughtUp = this.#start(connectMsMax.call).catch(() => undefined)
     this.starting = withTimeout(cluster.clock, caughtUp, holdMsMax).then(() => {
       this.starting = undefined

@@ -222,7 +222,9 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       treesApi(admin),
       imagesApi(admin),
       nodeApi(admin),
-      releasesApi(admin, (visit, fn) => addVolumeBeforeRelease({ cluster, exec }, visit, fn)),
+      releasesApi(admin, (adminRequest, fn) =>
+        addVolumeBeforeRelease({ cluster, exec }, adminRequest, fn),
+      ),
       nodesApi(admin),
       nodeActionsApi(admin),
       joinTokensApi(admin),
@@ -247,7 +249,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
         logs: queries.logs,
         hasFn: id => routes.fnById(id) !== undefined,
         readableApps(request) {
-          const { appId } = guard.visitOf(request)
+          const { appId } = guard.adminRequestOf(request)
           return appId === undefined ? undefined : [appId]
         },
       }),
@@ -256,7 +258,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
         state: cluster.state,
         routes,
         clock: systemClock,
-        onlyAppOf: request => guard.visitOf(request).appId,
+        onlyAppOf: request => guard.adminRequestOf(request).appId,
       }),
       quotaUseApi(guard, reportQuotaUse({ cluster, runner: exec.runner, metrics })),
       certificatesApi(certificates, guard),

@@ -54,7 +54,7 @@ import { ServiceOrder } from '../rollout/order.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
-import type { Lifecycle } from './lifecycle.ts'
+import type { NodeLifecycle } from './lifecycle.ts'
 import type { OwnUrls } from './own-url.ts'
 import type { RedisNode } from './redis.ts'
 
@@ -72,7 +72,7 @@ export interface ExecNodeDeps {
   /** These three are not called before the node has been built. */
   readonly networks: () => Pick<AppNetworks, 'connect' | 'planNames'>
   readonly balancer: () => Balancer
-  readonly lifecycle: () => Pick<Lifecycle, 'isStopping' | 'isUpgrading'>
+  readonly lifecycle: () => Pick<NodeLifecycle, 'isStopping' | 'isUpgrading'>
   /** Settles once the node listens; undefined if it failed to. */
   readonly ownUrls: Promise<OwnUrls | undefined>
 }

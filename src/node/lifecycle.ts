@@ -43,7 +43,7 @@ const lastReadMs = 5000
 const roundTripMsMax = 1000
 const pollMs = 20
 
-export class Lifecycle {
+export class NodeLifecycle {
   readonly responses = new OpenResponses()
   readonly #deps: LifecycleDeps
   readonly #state: ReturnType<typeof trackReadiness>

@@ -4,7 +4,7 @@
  * Each phase takes the result of the one before and adds its own parts, so the compiler checks
  * their order. A part that needs one of a later phase gets a function, and must not call it while
  * it is built. All parts are put on one stack, which is closed in reverse order when the node stops
- * or fails to start. Before a planned stop closes it, `Lifecycle` lets running work finish.
+ * or fails to start. Before a planned stop closes it, `NodeLifecycle` lets running work finish.
  */
 
 import type { Logger } from '../base/log.ts'

@@ -12,7 +12,7 @@ import type { NodeCatchUp } from '../gateway/node-catch-up.ts'
 import type { ReadyCheck } from '../model/health.ts'
 import { fitsImage } from '../model/images/stored-image.ts'
 import { isStopped } from '../model/services/stopped.ts'
-import { Coordinator } from '../rollout/coordinator.ts'
+import { RolloutCoordinator } from '../rollout/coordinator.ts'
 import type { NodeReport } from '../rollout/decide.ts'
 import { KeptInstances } from '../rollout/kept.ts'
 import { serveReports } from '../rollout/reports.ts'
@@ -26,7 +26,7 @@ import type { FnRoute } from '../store/state/state.ts'
 import type { BalancerNode } from './balancer.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { ExecNode } from './exec.ts'
-import type { Lifecycle } from './lifecycle.ts'
+import type { NodeLifecycle } from './lifecycle.ts'
 
 export interface RolloutsDeps {
   readonly config: Config
@@ -41,7 +41,7 @@ export interface RolloutsDeps {
   readonly workersOf: StandbyDeps['workersOf']
   readonly commandCallOf: (fnId: string) => string | undefined
   readonly nodeToTry: Trials['nodeToTry']
-  readonly lifecycle: Pick<Lifecycle, 'isStopping' | 'isServing'>
+  readonly lifecycle: Pick<NodeLifecycle, 'isStopping' | 'isServing'>
 }
 
 export interface RolloutsNode extends RolloutService, Disposable {
@@ -60,7 +60,7 @@ export function openRollouts(deps: RolloutsDeps): RolloutsNode {
   const kept = keptInstancesOf(deps)
   const warmUp = new WarmUp(kept)
   const gather = serveReports({ ...deps, standbys, kept })
-  const coordinator = new Coordinator({
+  const coordinator = new RolloutCoordinator({
     isLeader: () => store.member.lead === store.identity.nodeId,
     isPostponed: reports =>
       stopsAlone(deps) &&
@@ -118,7 +118,7 @@ export function openRollouts(deps: RolloutsDeps): RolloutsNode {
         isCurrent = !resources.disposed
         contain({ operation: 'keeping instances' }, assign)
       }
-      // `Lifecycle` reports a failure to catch up.
+      // `NodeLifecycle` reports a failure to catch up.
       if (catchUp.isSingle) begin()
       else catchUp.current.then(begin, () => undefined)
     },

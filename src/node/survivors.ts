@@ -71,7 +71,7 @@ export class SurvivorAdoption implements Disposable {
       const foundMs = cluster.clock.monotonicMs()
       const round = () => this.#round(cluster.clock.monotonicMs() - foundMs)
       this.#resources.use(every(cluster.clock, 'adopting containers', roundMs, round))
-      // `Lifecycle` reports a failure to catch up.
+      // `NodeLifecycle` reports a failure to catch up.
       this.#isCurrent = await current.then(
         () => true,
         () => false,

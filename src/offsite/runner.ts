@@ -42,7 +42,7 @@ const shareRetryMs = 3_600_000
 const damagedMax = 2000
 const gapsMax = 20
 
-export class Runner {
+export class OffsiteRunner {
   progress: Progress | undefined
   readonly #cluster: OffsiteCluster
   readonly #log: Logger

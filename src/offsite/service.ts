@@ -26,7 +26,7 @@ import {
   type Progress,
   progressMethod,
 } from './methods.ts'
-import { Runner } from './runner.ts'
+import { OffsiteRunner } from './runner.ts'
 
 export interface OffsiteRequest {
   readonly address: BucketAddress
@@ -56,7 +56,7 @@ const leaderlessMsMax = 30_000
 const resultKeptMs = 60_000
 
 export class Service implements OffsiteService {
-  readonly runner: Runner
+  readonly runner: OffsiteRunner
   readonly #cluster: OffsiteCluster
   readonly #isStopping: () => boolean
   readonly #jobs = new Map<string, Promise<JobResult>>()
@@ -64,7 +64,7 @@ export class Service implements OffsiteService {
   constructor(cluster: OffsiteCluster, hold: QueueHold, log: Logger, isStopping: () => boolean) {
     this.#cluster = cluster
     this.#isStopping = isStopping
-    this.runner = new Runner(cluster, hold, log, isStopping)
+    this.runner = new OffsiteRunner(cluster, hold, log, isStopping)
   }
 
   async claim({ address, secrets, everyMs, takesOver }: OffsiteRequest): Promise<Claim> {

@@ -73,7 +73,7 @@ interface Unplaced extends ProcessId {
   readonly sinceMs: number
 }
 
-export class Coordinator {
+export class ProcessCoordinator {
   readonly #deps: ProcessesDeps
   readonly #formations: ReadonlyMap<string, Formation>
   readonly #supervisor: Supervisor

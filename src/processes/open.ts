@@ -25,7 +25,7 @@ import type { Store } from '../store/replica.ts'
 import { workerRolloutsSince } from '../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { WireProcessType } from '../wire/functions.ts'
-import type { Coordinator } from './coordinator.ts'
+import type { ProcessCoordinator } from './coordinator.ts'
 import { followFormations } from './formations.ts'
 import { runReleaseMethod } from './release-method.ts'
 import type { WorkersReport } from './reports.ts'
@@ -59,14 +59,14 @@ const holdersMethod = new PeerMethod('release.holders', {
 export function openProcesses(deps: ProcessesDeps): Processes {
   const { cluster, handlers } = deps
   const formations = new Map<string, Formation>()
-  let coordinator: Promise<Coordinator> | undefined
-  let opened: Coordinator | undefined
+  let coordinator: Promise<ProcessCoordinator> | undefined
+  let opened: ProcessCoordinator | undefined
   let isClosed = false
 
   followFormations(cluster.store, formations, () => {
     if (formations.size > 0 && !isClosed) {
-      coordinator ??= import('./coordinator.ts').then(({ Coordinator }) => {
-        opened = new Coordinator(deps, formations)
+      coordinator ??= import('./coordinator.ts').then(({ ProcessCoordinator }) => {
+        opened = new ProcessCoordinator(deps, formations)
         return opened
       })
     }

@@ -3,10 +3,10 @@
  *
  * A change of a function in use is stored at once, together with a row that holds what ran before.
  * While that row exists, calls go to the old version, and nodes start the new one beside it
- * (`standbys.ts`). The leader's `Coordinator` polls all nodes for their progress, and proposes the
- * step that `decide.ts` derives from their reports. Finishing deletes the row, so one log entry
- * switches all nodes. After a failure the row stays, and the old version keeps serving. A new
- * leader needs nothing but the row and the next reports.
+ * (`standbys.ts`). The leader's `RolloutCoordinator` polls all nodes for their progress, and
+ * proposes the step that `decide.ts` derives from their reports. Finishing deletes the row, so one
+ * log entry switches all nodes. After a failure the row stays, and the old version keeps serving. A
+ * new leader needs nothing but the row and the next reports.
  */
 import { FndError } from '../base/errors.ts'
 import { isLostFor } from '../cluster/lost-nodes.ts'
@@ -43,7 +43,7 @@ interface Running {
   last?: { readonly states: string; readonly sinceMs: number }
 }
 
-export class Coordinator {
+export class RolloutCoordinator {
   readonly #deps: CoordinatorDeps
   readonly #running = new Map<string, Running>()
   #silentSinceMs = new Map<number, number>()

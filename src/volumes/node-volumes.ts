@@ -36,7 +36,7 @@ import type { Home } from './home.ts'
 import type { VolumeMembers } from './members.ts'
 import { hasOwnUser, type MountDeps, mountOf } from './mounts.ts'
 import { Adoption } from './outside/adoption.ts'
-import { findUnkept } from './outside/unkept.ts'
+import { findOutsideFiles } from './outside/outside-files.ts'
 import { VolumeReconciler } from './reconciler.ts'
 import { Reclaimer, type ReclaimerDeps } from './room/reclaimer.ts'
 import { ReclaimingDisk } from './room/reclaiming-disk.ts'
@@ -156,7 +156,7 @@ export class NodeVolumes implements AsyncDisposable {
     const { state, nodeId } = this.deps.cluster
     await joinOrRun(this.#creating, name, async () => {
       const { paths } = volumeSettings(route.fn.annotations)
-      const [largest] = await findUnkept(this.deps, { fnId: route.fn.id, paths })
+      const [largest] = await findOutsideFiles(this.deps, { fnId: route.fn.id, paths })
       this.view.watchPeers()
       const routes = [...new Set([route, ...this.users.members.of(name)])]
       const [emptiest = nodeId] = this.view.candidates(await this.users.fittingNodes(name, routes))
@@ -252,7 +252,7 @@ export class NodeVolumes implements AsyncDisposable {
     if (home === undefined) throw this.refusalOf(volume)
     await this.view.addNames(volume.name, dirsByNameOf(volume.mounts ?? []))
     await this.users.waitForStopped(volume, home.gate)
-    if (isOpen()) await this.#adoption.stopDonors(spec)
+    if (isOpen()) await this.#adoption.stopWriters(spec)
     await (mayWait ? this.space.protectLogFromCommand(home) : this.space.protectLog())
     if (home.volume === undefined) throw new FndError('volume-busy')
     if (!isOpen()) throw this.refusalOf(volume)

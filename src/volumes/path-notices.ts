@@ -4,7 +4,7 @@ import { dirname } from 'node:path'
 import { shellWord } from '../base/shell-word.ts'
 import { type Notice, type NoticeCode, notice } from '../model/notices.ts'
 import { isWithin, volumeFlagsWith } from '../model/volume-settings.ts'
-import type { Unkept } from './outside/unkept.ts'
+import type { OutsideFiles } from './outside/outside-files.ts'
 
 const fileEnding = /[^/]\.(?:db3?|sqlite3?|s3db|duckdb|rdb|json|ya?ml|toml|ini|txt|csv|log)$/i
 
@@ -61,12 +61,12 @@ export function removalNotice(
 /** `sizes` are the bytes that the volume has at each path. */
 export function adoptionNotices(
   name: string,
-  unkept: readonly Unkept[],
+  outsideFiles: readonly OutsideFiles[],
   sizes: Readonly<Record<string, number>>,
 ): Notice[] {
   const notices: Notice[] = []
   const add = (code: NoticeCode, message: string) => notices.push({ code, message })
-  for (const [path, writers] of Map.groupBy(unkept, one => one.path)) {
+  for (const [path, writers] of Map.groupBy(outsideFiles, one => one.path)) {
     const files = `files that ${name} has written in ${path}`
     const sets = writers.filter(({ isUnreadable }) => !isUnreadable).length
     const saved = `saved as ${path}.unmerged-<number>; see fnd volumes`

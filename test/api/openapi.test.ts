@@ -62,7 +62,7 @@ function allInstances() {
       healthApi({ ...stamp, readyChecks: () => [] }),
       metricsApi(new Metrics({ clock: systemClock, ...stamp })),
       logsApi({ logs: loneLogs(output), hasFn: () => false, readableApps: () => undefined }),
-      certificatesApi(undefined, { visitOf: () => expect.unreachable() }),
+      certificatesApi(undefined, { adminRequestOf: () => expect.unreachable() }),
       scaleApi(() => Promise.reject(new FndError('busy'))),
     ],
   }

@@ -5,7 +5,7 @@ import { Invocations } from '../../src/exec/invocations.ts'
 import { type Effect, Pool, sweepMs } from '../../src/exec/pool/pool.ts'
 import { Specs } from '../../src/exec/specs/specs.ts'
 import { withoutRollout } from '../../src/model/deploys/rollout.ts'
-import { Coordinator, type CoordinatorDeps } from '../../src/rollout/coordinator.ts'
+import { type CoordinatorDeps, RolloutCoordinator } from '../../src/rollout/coordinator.ts'
 import { type StandbyDeps, Standbys } from '../../src/rollout/standbys.ts'
 import type { StateDb } from '../../src/store/state/db.ts'
 import { queriesOf } from '../../src/store/state/kinds.ts'
@@ -38,7 +38,7 @@ export class SimNode {
   readonly routes: RouteTable
   readonly pool: Pool<object>
   readonly standbys: Standbys
-  readonly coordinator: Coordinator
+  readonly coordinator: RolloutCoordinator
   readonly volumes: SimVolumes = new SimVolumes(this)
   readonly workers: SimWorkers
   readonly defined = new Map<string, FnSpec>()
@@ -85,7 +85,7 @@ export class SimNode {
       whyUnfit: () => undefined,
       isDraining: () => false,
     })
-    this.coordinator = new Coordinator(leader)
+    this.coordinator = new RolloutCoordinator(leader)
     db.onChanges(changes => this.routes.update(changes))
     this.routes.follow(({ fnId, after }) => {
       this.#invocations.routeChanged(fnId, after)

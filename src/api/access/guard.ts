@@ -9,15 +9,17 @@ import { includesRole } from '../../model/access.ts'
 import type { Authorizer, Identity } from '../auth.ts'
 import { adminBodyBytesMax, readObject } from '../body.ts'
 import { jsonResponse } from '../objects/json.ts'
+import { AdminRequest, type AdminRequestDeps } from './admin-request.ts'
 import { Auditor, type AuditorDeps } from './auditor.ts'
 import { redact } from './redact.ts'
 import { type RequestParts, referencesOf } from './scope.ts'
 import { type Validity, whileValid } from './stream.ts'
 import { type AccessTable, accessTable, isOpen, type Rule, ruleOf } from './table.ts'
 import type { Tokens } from './tokens.ts'
-import { Visit, type VisitDeps } from './visit.ts'
 
-export interface GuardDeps extends AuditorDeps, Omit<VisitDeps, keyof AuditorDeps | 'auditor'> {
+export interface GuardDeps
+  extends AuditorDeps,
+    Omit<AdminRequestDeps, keyof AuditorDeps | 'auditor'> {
   readonly config: Config
   readonly authorizer: Authorizer
   readonly tokens: Tokens
@@ -39,9 +41,9 @@ function takesJson({ path, hooks }: AnyElysia['routes'][number]): boolean {
 }
 
 export class Guard implements CallTokens {
-  readonly #deps: GuardDeps & VisitDeps
+  readonly #deps: GuardDeps & AdminRequestDeps
   readonly #table: AccessTable
-  readonly #visits = new WeakMap<Request, Visit>()
+  readonly #adminRequests = new WeakMap<Request, AdminRequest>()
   /** Requests that were let in for the signature in their URL, which the handler verifies. */
   readonly #signed = new WeakMap<Request, RouteRequest>()
 
@@ -72,41 +74,43 @@ export class Guard implements CallTokens {
         return isParsed ? await readObject(request, bytesMax) : {}
       })
       .onTransform(async ({ request, route, params }) => {
-        if (!this.#visits.has(request)) await this.#admit({ request, route, params })
+        if (!this.#adminRequests.has(request)) await this.#admit({ request, route, params })
       })
       .onBeforeHandle(async ({ request, body }) => {
-        const visit = this.#visits.get(request)
-        if (visit !== undefined) await this.#prepare(visit, body)
+        const adminRequest = this.#adminRequests.get(request)
+        if (adminRequest !== undefined) await this.#prepare(adminRequest, body)
       })
       .onAfterHandle(async ({ request, responseValue }) => {
-        const visit = this.#visits.get(request)
-        if (visit === undefined) return undefined
+        const adminRequest = this.#adminRequests.get(request)
+        if (adminRequest === undefined) return undefined
         const value =
-          responseValue instanceof Response ? await visit.addReport(responseValue) : responseValue
-        const validity = this.#validityOf(visit.identity)
-        const limited = validity && (await this.#limitResponse(visit, validity, value))
+          responseValue instanceof Response
+            ? await adminRequest.addReport(responseValue)
+            : responseValue
+        const validity = this.#validityOf(adminRequest.identity)
+        const limited = validity && (await this.#limitResponse(adminRequest, validity, value))
         return limited ?? (value === responseValue ? undefined : value)
       })
       .use(instance)
   }
 
   /** Throws `FndError` for a request that has no token. */
-  visitOf(request: Request): Visit {
-    const visit = this.#visits.get(request)
-    if (visit === undefined) throw new FndError('unauthorized')
-    return visit
+  adminRequestOf(request: Request): AdminRequest {
+    const adminRequest = this.#adminRequests.get(request)
+    if (adminRequest === undefined) throw new FndError('unauthorized')
+    return adminRequest
   }
 
   /** Undefined for a request by a call's signed URL. */
-  findVisit(request: Request): Visit | undefined {
-    return this.#visits.get(request)
+  findAdminRequest(request: Request): AdminRequest | undefined {
+    return this.#adminRequests.get(request)
   }
 
   /** For a request by a signed URL that asks for more than the URL permits. */
-  async requireToken(request: Request): Promise<Visit> {
+  async requireToken(request: Request): Promise<AdminRequest> {
     const parts = this.#signed.get(request)
     if (parts !== undefined) await this.#identify(parts, this.#ruleOf(parts))
-    return this.visitOf(request)
+    return this.adminRequestOf(request)
   }
 
   holdsToken(value: string): boolean {
@@ -154,30 +158,32 @@ export class Guard implements CallTokens {
       await catchUp().catch(cause => Promise.reject(cause instanceof FndError ? error : cause))
       identity = authorizer.authorize(request, route)
     }
-    const visit = new Visit(this.#deps, identity, rule, route, parts)
+    const adminRequest = new AdminRequest(this.#deps, identity, rule, route, parts)
     const { need, scope } = rule
-    if (need !== 'token' && need !== 'anyone' && need !== 'caller') visit.requireRole(need)
-    if (visit.app !== undefined) {
-      if (scope.includes('all-apps')) throw visit.refuseOutside('this request is for all apps')
+    if (need !== 'token' && need !== 'anyone' && need !== 'caller') adminRequest.requireRole(need)
+    if (adminRequest.app !== undefined) {
+      if (scope.includes('all-apps'))
+        throw adminRequest.refuseOutside('this request is for all apps')
       // Ownership is decided by current rows, also that of bundles and host names.
       await catchUp()
-      for (const reference of referencesOf(scope, parts)) visit.requireOwn(reference)
+      for (const reference of referencesOf(scope, parts)) adminRequest.requireOwn(reference)
     }
-    this.#visits.set(request, visit)
+    this.#adminRequests.set(request, adminRequest)
   }
 
-  async #prepare(visit: Visit, body: unknown): Promise<void> {
+  async #prepare(adminRequest: AdminRequest, body: unknown): Promise<void> {
     const { auditor } = this.#deps
-    const { scope, action, isRecordedFirst } = visit.rule
-    visit.parts = { ...visit.parts, body }
-    if (visit.app !== undefined) {
-      for (const reference of referencesOf(scope, visit.parts)) visit.requireOwn(reference)
+    const { scope, action, isRecordedFirst } = adminRequest.rule
+    adminRequest.parts = { ...adminRequest.parts, body }
+    if (adminRequest.app !== undefined) {
+      for (const reference of referencesOf(scope, adminRequest.parts))
+        adminRequest.requireOwn(reference)
     }
     if (action !== undefined && !auditor.isOn) await auditor.waitUntilOnIfUpgraded()
     // A body can take long to arrive, and the admin token may go on without a log entry.
-    const error = this.#deps.authorizer.adminValidityOf(visit.identity)?.error()
+    const error = this.#deps.authorizer.adminValidityOf(adminRequest.identity)?.error()
     if (error !== undefined) throw error
-    if (isRecordedFirst) await visit.record()
+    if (isRecordedFirst) await adminRequest.record()
   }
 
   /** Undefined for a credential that cannot end. */
@@ -200,21 +206,21 @@ export class Guard implements CallTokens {
 
   /** Returns undefined to leave the response as it is. */
   async #limitResponse(
-    visit: Visit,
+    adminRequest: AdminRequest,
     validity: Validity,
     value: unknown,
   ): Promise<Response | undefined> {
     // A read may have waited for minutes. A change was checked when it was applied.
-    const error = visit.rule.action === undefined ? validity.error() : undefined
+    const error = adminRequest.rule.action === undefined ? validity.error() : undefined
     if (error !== undefined) {
       if (value instanceof Response) void value.body?.cancel()
       throw error
     }
-    if (!(value instanceof Response) && visit.has('deploy')) return undefined
+    if (!(value instanceof Response) && adminRequest.has('deploy')) return undefined
     const response = value instanceof Response ? value : Response.json(value)
     const type = response.headers.get('content-type') ?? ''
     const { status, headers } = response
-    if (type.startsWith('application/json') && !visit.has('deploy')) {
+    if (type.startsWith('application/json') && !adminRequest.has('deploy')) {
       const shown = jsonResponse(redact(parseExact(await response.text())) as object, status)
       headers.forEach((text, name) => {
         if (name !== 'content-length') shown.headers.set(name, text)

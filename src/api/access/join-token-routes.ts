@@ -27,24 +27,29 @@ export function joinTokensApi(deps: JoinTokensDeps): RouteHandlers {
     },
     'DELETE /fnd/v1/join-tokens/:id': async ({ request, params }) => {
       const command = { type: 'join-token.delete', id: String(params.id ?? '') } as const
-      return deletedResponse(await guard.visitOf(request).propose(command))
+      return deletedResponse(await guard.adminRequestOf(request).propose(command))
     },
     'DELETE /fnd/v1/join-tokens': async ({ request }) =>
-      deletedResponse(await guard.visitOf(request).propose({ type: 'join-tokens.delete' })),
+      deletedResponse(await guard.adminRequestOf(request).propose({ type: 'join-tokens.delete' })),
   }
 }
 
 /** Responds with a signed token where none can be stored: with older members, or without a log. */
 async function create(deps: JoinTokensDeps, request: Request, ttlMs: number) {
-  const visit = deps.guard.visitOf(request)
+  const adminRequest = deps.guard.adminRequestOf(request)
   const { token: signed, expiresMs, address } = await deps.cluster.mintToken(ttlMs)
   const respond = (token: string, id: string | null) =>
     jsonResponse({ token, expires_at: timeText(expiresMs), address, id })
   if (deps.state.clusterVersion() < joinTokensVersion) return respond(signed, null)
   const token = withRandomProof(signed)
   const key = joinTokenKeyOf(token)
-  const row = { ...key, createdBy: visit.identity.name, createdMs: deps.clock.nowMs(), expiresMs }
-  const outcome = await visit.proposeIfPossible({ type: 'join-token.create', ...row })
+  const row = {
+    ...key,
+    createdBy: adminRequest.identity.name,
+    createdMs: deps.clock.nowMs(),
+    expiresMs,
+  }
+  const outcome = await adminRequest.proposeIfPossible({ type: 'join-token.create', ...row })
   if (outcome === undefined) return respond(signed, null)
   if (!outcome.ok) throw new FndError(outcome.code)
   return respond(token, key.id)

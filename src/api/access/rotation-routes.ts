@@ -16,7 +16,7 @@ export function rotationApi(rotations: Rotations, guard: AdminDeps['guard']): Ro
   const proposeFor =
     (request: Request): Propose =>
     async command => {
-      const outcome = await guard.visitOf(request).propose(command)
+      const outcome = await guard.adminRequestOf(request).propose(command)
       if (!outcome.ok) throw new FndError(outcome.code)
     }
   return {

@@ -24,9 +24,9 @@ export const inBody = (name: string, kind: Kind): Scope => [{ place: 'body', nam
 export const allApps: Scope = ['all-apps']
 /** The route reveals nothing about any app. */
 export const noApp: Scope = []
-/** The handler leaves out what does not belong to `Visit.app`. */
+/** The handler leaves out what does not belong to `AdminRequest.app`. */
 export const limitedByHandler: Scope = []
-/** The handler reads the body itself. `Visit.propose` checks every change in any case. */
+/** The handler reads the body itself. `AdminRequest.propose` checks every change in any case. */
 export const namedByChange: Scope = []
 
 export interface RequestParts {

@@ -25,7 +25,7 @@ export function tokensApi(deps: TokensApiDeps): RouteHandlers {
   const { guard, tokens, readBarrier } = deps
   return {
     'GET /fnd/v1/whoami': ({ request }) => {
-      const { name, role, token } = guard.visitOf(request).identity
+      const { name, role, token } = guard.adminRequestOf(request).identity
       const expires_at = timeOrNull(token?.expiresMs ?? 0)
       return jsonResponse({ name, role, app: token?.app || null, expires_at })
     },
@@ -36,7 +36,7 @@ export function tokensApi(deps: TokensApiDeps): RouteHandlers {
     'POST /fnd/v1/tokens': ({ request, body }) => create(deps, request, body),
     'DELETE /fnd/v1/tokens/:name': async ({ request, params }) => {
       const command = { type: 'token.delete', name: String(params.name ?? '') } as const
-      const response = deletedResponse(await guard.visitOf(request).propose(command))
+      const response = deletedResponse(await guard.adminRequestOf(request).propose(command))
       await tokens.spreadRevocation()
       return response
     },
@@ -44,7 +44,7 @@ export function tokensApi(deps: TokensApiDeps): RouteHandlers {
 }
 
 async function create(deps: TokensApiDeps, request: Request, body: typeof accessTokenBody.static) {
-  const visit = deps.guard.visitOf(request)
+  const adminRequest = deps.guard.adminRequestOf(request)
   const { id, nowMs } = stampFrom(deps)
   const text = newTokenText()
   const { name, ttl_s: ttlS } = body
@@ -55,11 +55,11 @@ async function create(deps: TokensApiDeps, request: Request, body: typeof access
     role: validate(body),
     app: body.app === undefined ? '' : newApp({ name: body.app }, { id, nowMs }).name,
     ...hostsOf(body),
-    createdBy: visit.identity.name,
+    createdBy: adminRequest.identity.name,
     createdMs: nowMs,
     expiresMs: ttlS === undefined ? 0 : nowMs + ttlS * 1000,
   }
-  const outcome = await visit.propose({ type: 'token.create', token })
+  const outcome = await adminRequest.propose({ type: 'token.create', token })
   if (!outcome.ok) throw new FndError(outcome.code)
   await deps.tokens.spreadCreation()
   const warning = warningFor(deps, token.role)

@@ -18,7 +18,7 @@ export function backupApi(deps: AdminDeps & { readonly backups: Backups }): Rout
   return {
     'POST /fnd/v1/backup/saved': async ({ request }) => {
       const command = { type: 'backup.saved', atMs: Date.now() } as const
-      return deletedResponse(await deps.guard.visitOf(request).propose(command))
+      return deletedResponse(await deps.guard.adminRequestOf(request).propose(command))
     },
     'GET /fnd/v1/backup': async ({ request }) => {
       // A large backup on a slow link outlasts the idle timeout.

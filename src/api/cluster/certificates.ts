@@ -37,7 +37,7 @@ export function certificatesApi(
       jsonResponse({ items: (await certificates?.request(params.fn_id)) ?? [] }),
     'POST /fnd/v1/certificates/:name/renew': async ({ params, request }) => {
       if (certificates === undefined) throw new FndError('certificate-not-found')
-      await certificates.renew(params.name.toLowerCase(), guard.visitOf(request).audit())
+      await certificates.renew(params.name.toLowerCase(), guard.adminRequestOf(request).audit())
       return new Response(null, { status: 204 })
     },
   }

@@ -11,9 +11,9 @@ export function leaveApi(deps: AdminDeps & { readonly cluster: ClusterControl })
     'POST /fnd/v1/leave': async ({ request }) => {
       // Its volumes move first.
       holdConnection(request)
-      const visit = deps.guard.visitOf(request)
-      await visit.reviewEnding({ node: (await cluster.nodes()).seenBy })
-      await cluster.leave(visit.audit())
+      const adminRequest = deps.guard.adminRequestOf(request)
+      await adminRequest.reviewEnding({ node: (await cluster.nodes()).seenBy })
+      await cluster.leave(adminRequest.audit())
       return jsonResponse({ state: 'leaving' }, 202)
     },
   }

@@ -29,7 +29,7 @@ export function fnReportApi(deps: AdminDeps & { readonly reports: NodeReports })
   const { state, reports, config } = deps
   return {
     'GET /fnd/v1/fns': ({ query, request }) => {
-      const { app_id: appId = deps.guard.visitOf(request).appId, after = '' } = query
+      const { app_id: appId = deps.guard.adminRequestOf(request).appId, after = '' } = query
       const base = publicBase(config, request)
       const fns = state.fnsById(appId === undefined ? {} : { appId }, { after, limit: listedMax })
       const last = fns.length < listedMax ? undefined : fns.at(-1)
@@ -72,7 +72,7 @@ export function nodeApi(
       const status: FullStatus = await (reports.cluster?.(query.check === 'true') ??
         cluster.status())
       const node = { ...reports.status(), services: status.services }
-      const { appId } = deps.guard.visitOf(request)
+      const { appId } = deps.guard.adminRequestOf(request)
       if (appId === undefined) return jsonResponse({ ...node, cluster: clusterToWire(status) })
       return jsonResponse({
         ...node,

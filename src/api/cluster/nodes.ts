@@ -115,9 +115,9 @@ export function nodesApi(deps: NodesApiDeps): RouteHandlers {
       const id = idFrom(params.node_id)
       const force = isForced(query.force)
       const node = await nodeBody(cluster, id)
-      const visit = deps.guard.visitOf(request)
-      await visit.reviewEnding({ node: id })
-      const audit = visit.audit({ summary: force ? 'forced' : '' })
+      const adminRequest = deps.guard.adminRequestOf(request)
+      await adminRequest.reviewEnding({ node: id })
+      const audit = adminRequest.audit({ summary: force ? 'forced' : '' })
       // Its volumes move first.
       holdConnection(request)
       const lost = await cluster.remove(id, force, audit)
@@ -134,13 +134,13 @@ export function nodeActionsApi(deps: NodesApiDeps): RouteHandlers {
     (act: (id: number, audit: Audit | undefined) => Promise<void>) =>
     async ({ params, request }: { params: { node_id: unknown }; request: Request }) => {
       const id = idFrom(params.node_id)
-      await act(id, deps.guard.visitOf(request).audit())
+      await act(id, deps.guard.adminRequestOf(request).audit())
       return jsonResponse(await nodeBody(cluster, id))
     }
   return {
     'POST /fnd/v1/nodes/:node_id/drain': async context => {
       const node = idFrom(context.params.node_id)
-      await deps.guard.visitOf(context.request).reviewEnding({ node })
+      await deps.guard.adminRequestOf(context.request).reviewEnding({ node })
       return change((id, audit) => cluster.drain(id, audit))(context)
     },
     'POST /fnd/v1/nodes/:node_id/undrain': change((id, audit) => cluster.undrain(id, audit)),

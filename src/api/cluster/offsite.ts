@@ -74,13 +74,13 @@ export function offsiteApi(
         everyMs,
         takesOver: body.take_over === true,
       })
-      const outcome = await guard.visitOf(request).propose(command)
+      const outcome = await guard.adminRequestOf(request).propose(command)
       if (!outcome.ok) throw new FndError(outcome.code)
       const traits = { keeps_versions: keepsVersions, is_locked: isLocked }
       return jsonResponse({ ...(await service.describe()), ...traits })
     },
     'DELETE /fnd/v1/offsite': async ({ request }) =>
-      deletedResponse(await guard.visitOf(request).propose({ type: 'offsite.disable' })),
+      deletedResponse(await guard.adminRequestOf(request).propose({ type: 'offsite.disable' })),
     'POST /fnd/v1/offsite/run': ({ request }) => respondWithJob(request, 'run'),
     'POST /fnd/v1/offsite/verify': ({ request }) => respondWithJob(request, 'verify'),
     'POST /fnd/v1/offsite/release': ({ request }) => respondWithJob(request, 'release'),

@@ -17,7 +17,7 @@ const urlLengthMax = 4096
 export function webhookApi(service: WebhookService, deps: WebhookApiDeps): RouteHandlers {
   const { guard, state, clock, secrets } = deps
   const propose = async (request: Request, command: Command): Promise<void> => {
-    const outcome = await guard.visitOf(request).propose(command)
+    const outcome = await guard.adminRequestOf(request).propose(command)
     if (!outcome.ok) throw new FndError(outcome.code)
   }
   return {

@@ -44,7 +44,7 @@ export function sessionsApi(deps: SessionsDeps): RouteHandlers {
 async function link(deps: SessionsDeps, request: Request): Promise<JsonResponse<WireLink>> {
   const { guard, authorizer, links, clock } = deps
   const { url, ...where } = await deps.locate(request)
-  const { identity } = guard.visitOf(request)
+  const { identity } = guard.adminRequestOf(request)
   // A session must not be able to prolong itself.
   const expiresMs = Math.min(clock.nowMs() + sessionLifeMs, identity.expiresMs ?? Infinity)
   const token = authorizer.sessionOf(identity, expiresMs)

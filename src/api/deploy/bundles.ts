@@ -6,7 +6,7 @@ import { bodyChunks } from '../../http/read-body.ts'
 import type { BundleManifest } from '../../model/manifests/manifest.ts'
 import { bundleFilesMax } from '../../model/objects.ts'
 import type { WireBundle } from '../../wire/bundles.ts'
-import { type AdminDeps, type WithVisit, withVisit } from '../admin.ts'
+import { type AdminDeps, type WithAdminRequest, withAdminRequest } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
 
@@ -23,7 +23,8 @@ export function bundlesApi(deps: AdminDeps & { readonly bundles: Bundles }): Rou
   /** For a token of one app, the bundles of other apps do not exist. */
   const ownHashFrom = (parameter: unknown, request: Request): string => {
     const hash = hashFrom(parameter)
-    if (!deps.guard.visitOf(request).mayUseBundle(hash)) throw new FndError('bundle-not-found')
+    if (!deps.guard.adminRequestOf(request).mayUseBundle(hash))
+      throw new FndError('bundle-not-found')
     return hash
   }
 
@@ -39,7 +40,7 @@ export function bundlesApi(deps: AdminDeps & { readonly bundles: Bundles }): Rou
       if (Number(request.headers.get('content-length') ?? 0) > bytesMax) {
         throw new FndError('bundle-too-large', { detail: `more than ${bytesMax} bytes` })
       }
-      const own = withVisit(deps, request)
+      const own = withAdminRequest(deps, request)
       let isRead = false
       async function* chunks(): AsyncGenerator<Uint8Array> {
         isRead = true
@@ -47,7 +48,7 @@ export function bundlesApi(deps: AdminDeps & { readonly bundles: Bundles }): Rou
       }
       const { manifest } = await bundles.put(hash, chunks(), limits)
       // The store reads nothing if it has the bundle, which may be another app's.
-      if (!isRead && !own.visit.mayUseBundle(hash)) {
+      if (!isRead && !own.adminRequest.mayUseBundle(hash)) {
         // A tree's hash covers only the root of its index.
         if (bundles.trees.has(hash)) throw new FndError('bundle-hash-mismatch')
         await checkHash(chunks(), hash, bytesMax)
@@ -87,8 +88,11 @@ async function checkHash(chunks: AsyncIterable<Uint8Array>, hash: string, bytesM
 }
 
 /** With a token for one app, this also lets that app run the bundle. */
-export async function recordUpload({ visit, clock }: WithVisit<AdminDeps>, hash: string) {
-  const { app } = visit
-  if (app === undefined) return visit.record({ object: hash })
-  await visit.propose({ type: 'bundle.upload', app, hash, atMs: clock.nowMs() })
+export async function recordUpload(
+  { adminRequest, clock }: WithAdminRequest<AdminDeps>,
+  hash: string,
+) {
+  const { app } = adminRequest
+  if (app === undefined) return adminRequest.record({ object: hash })
+  await adminRequest.propose({ type: 'bundle.upload', app, hash, atMs: clock.nowMs() })
 }

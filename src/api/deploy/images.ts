@@ -16,7 +16,7 @@ import { treeFilesMax } from '../../model/objects.ts'
 import type { SavedImage } from '../../store/bundles/images/saved.ts'
 import { copyTree, framesOf } from '../../store/bundles/trees/frames.ts'
 import type { PullEvent } from '../../wire/images.ts'
-import { type AdminDeps, withVisit } from '../admin.ts'
+import { type AdminDeps, withAdminRequest } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonLinesHeaders, jsonResponse, timeText } from '../objects/json.ts'
 import { recordUpload } from './bundles.ts'
@@ -67,7 +67,7 @@ export function imagesApi(deps: ImagesDeps): RouteHandlers {
         throw new FndError('image-invalid', { field: 'image', message })
       }
       const volume = { name: '', user: '', paths, version: '' }
-      const appName = state.app(appId)?.name ?? deps.guard.visitOf(request).app
+      const appName = state.app(appId)?.name ?? deps.guard.adminRequestOf(request).app
       const spec = { appId, appName, fnId: '', image, pull: pullFrom(pull), volume, isService }
       // A slow registry may outlast the idle timeout.
       holdConnection(request)
@@ -89,11 +89,11 @@ async function storeImage(
   request: Request,
 ): Promise<PreparedImage> {
   const limits = { bytesMax: deps.config.limits.bundleBytesMax, filesMax: treeFilesMax }
-  const own = withVisit(deps, request)
+  const own = withAdminRequest(deps, request)
   try {
     return await deps.images.save(spec, limits.bytesMax, async saved => {
       await copyTree(({ ids }) => deps.bundles.putTree(saved.hash, framesOf(saved, ids), limits))
-      if (!own.visit.mayUseBundle(saved.hash)) await recordUpload(own, saved.hash)
+      if (!own.adminRequest.mayUseBundle(saved.hash)) await recordUpload(own, saved.hash)
       return { id: saved.id, pin: saved.id, layers: saved.hash }
     })
   } catch (cause) {

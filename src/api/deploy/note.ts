@@ -9,7 +9,7 @@ export function noteApi(deps: AdminDeps, simulatedVersion: number | undefined): 
   return {
     'POST /fnd/v1/cluster/note': async ({ body, request }) => {
       const outcome = await deps.guard
-        .visitOf(request)
+        .adminRequestOf(request)
         .propose({ type: 'cluster.note', text: body.text })
       if (!outcome.ok) throw new FndError(outcome.code)
       return new Response(null, { status: 204 })

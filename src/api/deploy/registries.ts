@@ -72,7 +72,9 @@ export function registriesApi(deps: AdminDeps & { readonly secrets: Encrypter })
       // Encrypted before the proposal, because the Raft log is retained and replicated.
       const sealed = secrets.seal(secret, ownerOfLogin({ appId, host }))
       const login = { appId, host, username, sealed, updatedMs: clock.nowMs() }
-      const outcome = await deps.guard.visitOf(request).propose({ type: 'registry.set', login })
+      const outcome = await deps.guard
+        .adminRequestOf(request)
+        .propose({ type: 'registry.set', login })
       if (!outcome.ok) throw new FndError(outcome.code)
       return jsonResponse(registryToWire(login))
     },
@@ -80,7 +82,7 @@ export function registriesApi(deps: AdminDeps & { readonly secrets: Encrypter })
       const appId = requireApp(state, params.app_id).id
       const host = hostFrom(params.host)
       return deletedResponse(
-        await deps.guard.visitOf(request).propose({ type: 'registry.delete', appId, host }),
+        await deps.guard.adminRequestOf(request).propose({ type: 'registry.delete', appId, host }),
       )
     },
   }

@@ -14,24 +14,29 @@ import {
   volumeSettings,
 } from '../../model/volume-settings.ts'
 import { rolloutMsMax } from '../../rollout/decide.ts'
-import { findUnkept, type UnkeptDeps } from '../../volumes/outside/unkept.ts'
-import type { Visit } from '../access/visit.ts'
+import { findOutsideFiles, type OutsideFilesDeps } from '../../volumes/outside/outside-files.ts'
+import type { AdminRequest } from '../access/admin-request.ts'
 
 /** `fn` is the function as the deploy would leave it. Rejects with `FndError`. */
 export async function addVolumeBeforeRelease(
-  deps: UnkeptDeps,
-  visit: Visit,
+  deps: OutsideFilesDeps,
+  adminRequest: AdminRequest,
   fn: Fn,
 ): Promise<void> {
   const current = () => deps.cluster.store.routes.fnById(fn.id)
   if (current() === undefined) return
   const before = volumeSettings(current()?.fn.annotations).paths
   const added = pathsOutside(volumeSettings(fn.annotations).paths, before)
-  const unkept = await findUnkept(deps, { fnId: fn.id, paths: added })
-  if (unkept.length === 0) return
-  const written = added.filter(path => unkept.some(one => one.path === path))
+  const outsideFiles = await findOutsideFiles(deps, { fnId: fn.id, paths: added })
+  if (outsideFiles.length === 0) return
+  const written = added.filter(path => outsideFiles.some(one => one.path === path))
   const patch = { annotations: pathsAnnotation(joinPaths(before, written)) }
-  const outcome = await visit.propose({ type: 'fn.update', id: fn.id, atMs: Date.now(), patch })
+  const outcome = await adminRequest.propose({
+    type: 'fn.update',
+    id: fn.id,
+    atMs: Date.now(),
+    patch,
+  })
   if (!outcome.ok) throw new FndError(outcome.code)
   // A failed rollout does not stop the deploy, whose code may be the cure.
   const hasEnded = () => {

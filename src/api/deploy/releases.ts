@@ -8,8 +8,8 @@ import { isOneShot } from '../../model/images/service.ts'
 import type { Fn } from '../../model/objects.ts'
 import type { ReleaseControl, ReleasePlan, RunReleases } from '../../processes/types.ts'
 import type { ProjectInput, ReleaseEvent } from '../../wire/deploys.ts'
-import type { Visit } from '../access/visit.ts'
-import { withVisit } from '../admin.ts'
+import type { AdminRequest } from '../access/admin-request.ts'
+import { withAdminRequest } from '../admin.ts'
 import { missingNodesHeader } from '../cluster/queried-nodes.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
@@ -55,29 +55,29 @@ function oneShotsOf({ state }: ProjectsApiDeps, input: ProjectInput): ReleasePla
 
 export function releasesApi(
   deps: ProjectsApiDeps & { readonly runReleases: RunReleases; readonly releases: ReleaseControl },
-  beforeRelease?: (visit: Visit, fn: Fn) => Promise<void>,
+  beforeRelease?: (adminRequest: AdminRequest, fn: Fn) => Promise<void>,
 ): RouteHandlers {
   const hasRelease = (fn: Fn) => serviceOf(deps, fn)?.processes.release !== undefined
   const release = async (request: Request, input: ProjectInput): Promise<Response> => {
-    const own = withVisit(deps, request)
+    const own = withAdminRequest(deps, request)
     const draft = await draftPlan(own, input)
     // A deploy that would be refused must not migrate anything.
     checkPlan(own, draft)
     const names = (input.dry_run ? [] : draft.changedFns.filter(hasRelease)).map(fn => fn.name)
     if (names.length > 0 || input.is_single)
-      await own.visit.review({ type: 'batch', commands: draft.commands })
+      await own.adminRequest.review({ type: 'batch', commands: draft.commands })
     if (names.length === 0) return new Response('{"event":"done"}\n', { headers: jsonLinesHeaders })
     announceRestarts(own, draft)
     if (draft.redis === 'enable') await enableRedis(own, draft)
     // The state may change while this deploy waits for its turn.
     const makePlan = (): ReleasePlan => {
       const { app, fns, commands } = new Plan(own, draft.input)
-      own.visit.check({ type: 'batch', commands })
+      own.adminRequest.check({ type: 'batch', commands })
       return { app, fns: fns.filter(({ name }) => names.includes(name)) }
     }
     holdConnection(request)
-    for (const fn of makePlan().fns) await beforeRelease?.(own.visit, fn)
-    const notices = own.visit.takeNoticesForStream()
+    for (const fn of makePlan().fns) await beforeRelease?.(own.adminRequest, fn)
+    const notices = own.adminRequest.takeNoticesForStream()
     const events = writeJsonLines<ReleaseEvent>(writer => {
       for (const notice of notices) writer.write({ event: 'notice', ...notice })
       return deps.runReleases(makePlan, writer)

@@ -9,7 +9,7 @@ import { holdConnection } from '../../http/server/request.ts'
 import type { RecentTrials } from '../../model/deploys/recent-trials.ts'
 import { hostAddresses } from '../../model/routing/hosts.ts'
 import type { DeployInput, ProjectInput } from '../../wire/deploys.ts'
-import { withVisit } from '../admin.ts'
+import { withAdminRequest } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
@@ -31,7 +31,7 @@ type Deps = ProjectsApiDeps & { readonly recentTrials: RecentTrials<RecentTrial>
 export function singleDeploysApi(shared: Deps): RouteHandlers {
   return {
     'POST /fnd/v1/trials': async ({ body, query, request }) => {
-      const deps = withVisit(shared, request)
+      const deps = withAdminRequest(shared, request)
       // A web service can take longer to start than the connection's idle timeout.
       holdConnection(request)
       const hosts = query.host ? query.host.split(',') : []
@@ -41,7 +41,7 @@ export function singleDeploysApi(shared: Deps): RouteHandlers {
       const plan = new Plan(deps, projectOf({ ...body, app: query.app, has_trigger: false }))
       const [[fn], [given]] = [plan.fns, plan.input.functions]
       assert(fn && given, 'the project has one function')
-      deps.visit.checkCode(fn)
+      deps.adminRequest.checkCode(fn)
       checkInstanceFits(plan.app, fn)
       const startedMs = deps.clock.monotonicMs()
       const detect = query.detect === 'true'
@@ -59,7 +59,7 @@ export function singleDeploysApi(shared: Deps): RouteHandlers {
       })
     },
     'POST /fnd/v1/deploys': async ({ body, request }) => {
-      const deps = withVisit(shared, request)
+      const deps = withAdminRequest(shared, request)
       await fetchBundles(deps, [body])
       // The plan depends on the triggers that exist, and applying it does not check them.
       if (body.has_trigger === true) await deps.readBarrier.linearize()

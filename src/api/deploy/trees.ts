@@ -5,7 +5,7 @@ import { holdConnection } from '../../http/server/request.ts'
 import { treeFilesMax } from '../../model/objects.ts'
 import type { Frames } from '../../store/bundles/trees/frames.ts'
 import type { TreeProofs } from '../access/tree-proofs.ts'
-import { type AdminDeps, withVisit } from '../admin.ts'
+import { type AdminDeps, withAdminRequest } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { hashFrom, recordUpload } from './bundles.ts'
@@ -36,8 +36,8 @@ export function treesApi(deps: AdminDeps & { readonly bundles: Bundles }): Route
         // Building and replicating a large tree outlasts the idle timeout.
         holdConnection(request)
       }
-      const own = withVisit(deps, request)
-      const { ids, bytes } = await receive(own.visit.app, hash, frames())
+      const own = withAdminRequest(deps, request)
+      const { ids, bytes } = await receive(own.adminRequest.app, hash, frames())
       if (ids.length === 0) await recordUpload(own, hash)
       return jsonResponse({ missing: ids, missing_bytes: bytes })
     },

@@ -15,7 +15,7 @@ export function execApi(oneOffs: OneOffs, guard: AdminDeps['guard']): RouteHandl
     'POST /fnd/v1/fns/:fn_id/exec': async ({ params, body: { command, terminal }, request }) => {
       refuseBrowser(request)
       const fnId = idFrom(params.fn_id)
-      await guard.visitOf(request).record({ summary: summaryOf(command) })
+      await guard.adminRequestOf(request).record({ summary: summaryOf(command) })
       holdConnection(request)
       markEndless(request)
       const events = await oneOffs.start({ fnId, command, ...(terminal && { terminal }) })

@@ -23,14 +23,14 @@ export function redisCommandsApi(
   /** The times of recent records, by app and actor. */
   const recorded = new Map<string, number>()
   const audit = async (request: Request, appId: string): Promise<void> => {
-    const visit = guard.visitOf(request)
+    const adminRequest = guard.adminRequestOf(request)
     const nowMs = clock.nowMs()
     for (const [key, atMs] of recorded) {
       if (Math.abs(nowMs - atMs) >= auditIntervalMs) recorded.delete(key)
     }
-    const key = `${appId} ${visit.identity.name}`
+    const key = `${appId} ${adminRequest.identity.name}`
     if (recorded.has(key)) return
-    await visit.record({ summary: 'read or wrote keys, as an import or export does' })
+    await adminRequest.record({ summary: 'read or wrote keys, as an import or export does' })
     recorded.set(key, nowMs)
   }
   return {

@@ -4,7 +4,7 @@ import { FndError } from '../../base/errors.ts'
 import type { Command, ObjectCommand } from '../../store/state/commands.ts'
 import { ownerOfRedisPassword } from '../../store/state/kinds/redis.ts'
 import type { RedisReport, RedisUrls } from '../../wire/redis.ts'
-import { type AdminDeps, requireApp, type WithVisit, withVisit } from '../admin.ts'
+import { type AdminDeps, requireApp, type WithAdminRequest, withAdminRequest } from '../admin.ts'
 import type { Encrypter } from '../deploy/registries.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, noStore, withHeaders } from '../objects/json.ts'
@@ -36,13 +36,13 @@ export function redisCommand(deps: RedisDeps, action: Action, appId: string): Co
 }
 
 export async function changeRedis(
-  deps: WithVisit<RedisDeps>,
+  deps: WithAdminRequest<RedisDeps>,
   action: Action,
   appId: string,
   later?: readonly ObjectCommand[],
 ): Promise<void> {
   const wasEnabled = deps.state.redisApp(appId) !== undefined
-  const outcome = await deps.visit.propose(redisCommand(deps, action, appId), later)
+  const outcome = await deps.adminRequest.propose(redisCommand(deps, action, appId), later)
   if (!outcome.ok) throw new FndError(outcome.code)
   // An old password must be refused by every node once the change is reported.
   if (wasEnabled || action === 'rotate') await deps.redis.waitForPeers()
@@ -59,7 +59,7 @@ export function redisApi(deps: RedisDeps): RouteHandlers {
     return jsonResponse({ enabled: true, ...(await redis.report(appId)) })
   }
   const change = (action: Action) => async (context: Context) => {
-    await changeRedis(withVisit(deps, context.request), action, appIdOf(context))
+    await changeRedis(withAdminRequest(deps, context.request), action, appIdOf(context))
     return describe(context).catch((cause: unknown) => {
       if (!(cause instanceof FndError) || cause.code !== 'redis-unavailable') throw cause
       const message = 'The change was made, but Redis is unavailable on this node'

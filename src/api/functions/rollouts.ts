@@ -27,7 +27,7 @@ export function rolloutsApi(deps: RolloutsDeps): RouteHandlers {
     'POST /fnd/v1/fns/:fn_id/restart': async ({ params, body, request }) => {
       const [id, stopsFirst] = [idFrom(params.fn_id), body.stop_first === true]
       const command = { type: 'fn.restart', id, atMs: clock.nowMs(), stopsFirst } as const
-      return deletedResponse(await guard.visitOf(request).propose(command))
+      return deletedResponse(await guard.adminRequestOf(request).propose(command))
     },
   }
 }

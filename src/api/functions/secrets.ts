@@ -40,7 +40,7 @@ export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }): R
     if (sealed.length + unset.length === 0) throw invalid('set and unset are both empty')
     const change = { ...scope, atMs: clock.nowMs(), set: Object.fromEntries(sealed), unset }
     const outcome = await deps.guard
-      .visitOf(request)
+      .adminRequestOf(request)
       .propose(
         pendingName === undefined
           ? { type: 'secrets.update', ...change }

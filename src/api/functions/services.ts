@@ -17,18 +17,18 @@ export function servicesApi(
   const store = async (request: Request, id: string, value: number | '') => {
     const patch = { annotations: { [stoppedSetting]: JSON.stringify(value) } }
     const command = { type: 'fn.update', id, atMs: clock.nowMs(), patch } as const
-    return deletedResponse(await guard.visitOf(request).propose(command))
+    return deletedResponse(await guard.adminRequestOf(request).propose(command))
   }
   return {
     'GET /fnd/v1/services': async ({ query, request }) => {
-      const { appId } = guard.visitOf(request)
+      const { appId } = guard.adminRequestOf(request)
       const all = await list(query.fn_ids?.split(','))
       return jsonResponse({ items: all.filter(one => appId === undefined || one.app_id === appId) })
     },
     'GET /fnd/v1/discards': async ({ query, request }) => {
       const node = query.own_node === 'true' ? nodeId : undefined
       const ended = { fnIds: query.fn_ids?.split(','), node }
-      return jsonResponse({ items: await guard.visitOf(request).discardsOf(ended) })
+      return jsonResponse({ items: await guard.adminRequestOf(request).discardsOf(ended) })
     },
     'POST /fnd/v1/fns/:fn_id/stop': ({ params, request }) => {
       const fn = requireFn(state, params.fn_id)

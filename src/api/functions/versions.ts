@@ -36,7 +36,7 @@ export function versionsApi(deps: VersionDeps): RouteHandlers {
       const shares = sharesFrom(body.shares, currentOf(state.versions(fn)).number)
       fnOf(
         await deps.guard
-          .visitOf(request)
+          .adminRequestOf(request)
           .propose({ type: 'fn.traffic', id: fn.id, atMs: clock.nowMs(), shares }),
       )
       return list(requireFn(state, fn.id), request)

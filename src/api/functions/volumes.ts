@@ -26,9 +26,9 @@ export function volumesApi(volumes: Volumes, deps: Deps): RouteHandlers {
   const { audited, interrupting } = wrappersOf(volumes, deps)
   return {
     'GET /fnd/v1/volumes': async ({ request }) => {
-      const visit = deps.guard.visitOf(request)
+      const adminRequest = deps.guard.adminRequestOf(request)
       const items = (await volumes.list()).filter(one =>
-        visit.sees(one.function.split('/')[0] ?? ''),
+        adminRequest.sees(one.function.split('/')[0] ?? ''),
       )
       return jsonResponse({ items })
     },
@@ -99,7 +99,7 @@ function copyRoutes(volumes: Volumes, deps: Deps): RouteHandlers {
         const into = await operations.nameOf(`${params.app}/${body.into}`)
         await operations.merging.merge(name, into, async id => {
           const update = { type: 'fn.update', id, atMs: Date.now(), patch: {} } as const
-          const outcome = await deps.guard.visitOf(request).propose(update)
+          const outcome = await deps.guard.adminRequestOf(request).propose(update)
           if (!outcome.ok) throw new FndError(outcome.code)
         })
         return noContent()
@@ -133,8 +133,8 @@ function wrappersOf(volumes: Volumes, { guard }: Deps) {
     work: (operations: OperatorCommands, name: string) => Promise<T>,
   ): Promise<T> => {
     const [app, object] = [String(params.app), String(params.fn)]
-    const visit = guard.visitOf(request)
-    await visit.record({ app, object, summary })
+    const adminRequest = guard.adminRequestOf(request)
+    await adminRequest.record({ app, object, summary })
     holdConnection(request)
     try {
       const operations = await volumes.operations()
@@ -142,7 +142,7 @@ function wrappersOf(volumes: Volumes, { guard }: Deps) {
     } catch (error) {
       if (error instanceof FndError) {
         const failure = `failed (${error.code}) ${summary}`.trim()
-        await visit.record({ app, object, summary: failure }).catch(ignoreOperational)
+        await adminRequest.record({ app, object, summary: failure }).catch(ignoreOperational)
       }
       throw error
     }
@@ -151,7 +151,7 @@ function wrappersOf(volumes: Volumes, { guard }: Deps) {
   const interrupting: typeof audited = async (named, summary, work) => {
     const operations = await volumes.operations()
     const name = await operations.nameOf(`${named.params.app}/${named.params.fn}`)
-    await guard.visitOf(named.request).reviewEnding({ fnIds: operations.fnIdsOf(name) })
+    await guard.adminRequestOf(named.request).reviewEnding({ fnIds: operations.fnIdsOf(name) })
     return audited(named, summary, work)
   }
   return { audited, interrupting }

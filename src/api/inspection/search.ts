@@ -9,7 +9,7 @@ import { namePage } from './name-page.ts'
 
 export interface InspectionDeps {
   readonly routes: Pick<RouteTable, 'all' | 'fnById' | 'appById'>
-  readonly guard: Pick<Guard, 'visitOf'>
+  readonly guard: Pick<Guard, 'adminRequestOf'>
 }
 
 interface SearchDeps extends InspectionDeps {
@@ -23,9 +23,9 @@ export function nameOf({ app, fn }: FnRoute): string {
 export function searchApi({ routes, guard, state }: SearchDeps): RouteHandlers {
   return {
     'GET /fnd/v1/fns/search': ({ query, request }) => {
-      const visit = guard.visitOf(request)
+      const adminRequest = guard.adminRequestOf(request)
       const isWanted = (route: FnRoute) =>
-        visit.sees(route.app.name) &&
+        adminRequest.sees(route.app.name) &&
         (!query.app_id || query.app_id === route.app.id) &&
         (query.name === undefined || query.name === nameOf(route))
       const { count, items } = namePage([...routes.all()].filter(isWanted), nameOf, query)

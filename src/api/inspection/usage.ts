@@ -25,14 +25,14 @@ export function usageApi(deps: UsageApiDeps): RouteHandlers {
   const { routes, guard } = deps
   return {
     'GET /fnd/v1/usage': async ({ query, request }) => {
-      const visit = guard.visitOf(request)
+      const adminRequest = guard.adminRequestOf(request)
       const { all, ...sources } = await deps.usage()
       const warm = all.flatMap(({ load, warm }) =>
         warm.map(([fnId, instances, busy]) => ({ fnId, node: load.id, instances, busy })),
       )
       const fns = [...Map.groupBy(warm, one => one.fnId)].flatMap(([fnId, places]) => {
         const route = routes.fnById(fnId)
-        if (route === undefined || !visit.sees(route.app.name)) return []
+        if (route === undefined || !adminRequest.sees(route.app.name)) return []
         const on = places.map(({ node, instances, busy }) => ({ node, instances, busy }))
         return [{ fn_id: fnId, function: nameOf(route), on }]
       })
@@ -43,14 +43,14 @@ export function usageApi(deps: UsageApiDeps): RouteHandlers {
       )
     },
     'GET /fnd/v1/memory-use': async ({ query, request }) => {
-      const visit = guard.visitOf(request)
+      const adminRequest = guard.adminRequestOf(request)
       const fnIds = [...new Set(query.fn_ids?.split(','))]
       if (fnIds.length > memoryUseFnsMax) {
         throw invalidParameter('fn_ids', `may name at most ${memoryUseFnsMax} functions`)
       }
       const isVisible = (fnId: string) => {
         const route = routes.fnById(fnId)
-        return route !== undefined && visit.sees(route.app.name)
+        return route !== undefined && adminRequest.sees(route.app.name)
       }
       const { items, ...sources } = await deps.memoryUse(fnIds.filter(isVisible))
       return withHeaders(jsonResponse({ items }), queriedNodesHeaders(sources))
@@ -65,11 +65,11 @@ async function redisUsage(
   request: Request,
   limit: number,
 ): Promise<WireRedisUsage> {
-  const visit = guard.visitOf(request)
+  const adminRequest = guard.adminRequestOf(request)
   const apps = [...(await redis.bytesByApp())]
     .sort((a, b) => b[1] - a[1])
     .flatMap(([appId]) => routes.appById(appId) ?? [])
-    .filter(app => visit.sees(app.name))
+    .filter(app => adminRequest.sees(app.name))
   const items = apps.slice(0, limit).map(async ({ id, name }) => {
     const { keys, bytes, bytes_max, connections } = await redis.report(id)
     return { app_id: id, app: name, keys, bytes, bytes_max, connections }

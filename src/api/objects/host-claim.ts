@@ -15,14 +15,14 @@ import {
 } from '../../model/routing/hosts.ts'
 import type { HostClash } from '../../store/state/routing/addresses.ts'
 import type { Reads } from '../../store/state/state.ts'
+import type { AdminRequest } from '../access/admin-request.ts'
 import { ownDomainsOf, whyHostNotGranted } from '../access/host-reach.ts'
-import type { Visit } from '../access/visit.ts'
 import { type OwnAddresses, ownHosts } from '../own-hosts.ts'
 
 export interface HostClaimDeps {
   readonly state: Reads
   readonly config: OwnAddresses & Pick<Config, 'domain'>
-  readonly visit: Visit
+  readonly adminRequest: AdminRequest
 }
 
 export function checkHostClaim(deps: HostClaimDeps, trigger: Trigger): void {
@@ -36,7 +36,7 @@ export function checkHostClaim(deps: HostClaimDeps, trigger: Trigger): void {
 }
 
 function checkClaim(deps: HostClaimDeps, trigger: Trigger, { name, path }: Host) {
-  const { state, config, visit } = deps
+  const { state, config, adminRequest } = deps
   const stored = state.triggersAtHost(name)
   const isOwn = ({ appId }: Trigger) => appId === trigger.appId
   const hasAddress = ({ annotations }: Trigger) =>
@@ -49,7 +49,7 @@ function checkClaim(deps: HostClaimDeps, trigger: Trigger, { name, path }: Host)
     throw new FndError('trigger-host-reserved', { detail })
   }
 
-  if (visit.app !== undefined) checkScope(deps, visit.app, trigger, name)
+  if (adminRequest.app !== undefined) checkScope(deps, adminRequest.app, trigger, name)
 
   // A name that nobody uses yet belongs to the app whose wildcard covers it.
   const users = stored.length > 0 ? stored : state.triggersAtHost(wildcardOf(name))
@@ -67,18 +67,18 @@ function checkClaim(deps: HostClaimDeps, trigger: Trigger, { name, path }: Host)
 }
 
 function checkScope(deps: HostClaimDeps, app: string, trigger: Trigger, name: string): void {
-  const { state, config, visit } = deps
+  const { state, config, adminRequest } = deps
   const domains = ownDomainsOf(state, app, config.domain)
   const reason = touchesOtherApp(deps, domains, trigger, name)
     ? `the host ${name} overlaps with the host names of another app`
     : whyHostNotGranted(state, {
         name,
         appId: trigger.appId,
-        granted: visit.identity.token?.hosts ?? [],
-        requested: new URL(visit.parts.request.url).hostname.replace(/\.$/, ''),
+        granted: adminRequest.identity.token?.hosts ?? [],
+        requested: new URL(adminRequest.parts.request.url).hostname.replace(/\.$/, ''),
         domains,
       })
-  if (reason !== undefined) throw visit.refuseOutside(reason)
+  if (reason !== undefined) throw adminRequest.refuseOutside(reason)
 }
 
 /** Whether another app has the name, one that it covers or is covered by, or may get it later. */
@@ -103,12 +103,12 @@ function sharesHost({ annotations }: Trigger): boolean {
 
 /** Says who has the address. The owner may be a function that the same deploy creates. */
 export function hostClashMessage(
-  { state, visit }: HostClaimDeps,
+  { state, adminRequest }: HostClaimDeps,
   { host, owner }: HostClash,
 ): string {
   const [app, fn] = [state.app(owner.appId), state.fn(owner.fnId)]
   const path = app && fn ? `${app.name}/${fn.name}/${owner.name}` : owner.name
-  const name = app === undefined || visit.sees(app.name) ? path : 'another app'
+  const name = app === undefined || adminRequest.sees(app.name) ? path : 'another app'
   return (
     `Another trigger already uses this host: ${host.name}${host.path} belongs to ${name}. ` +
     'Choose another name, or first remove it from its owner: in the project file, or else with ' +

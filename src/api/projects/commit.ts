@@ -9,7 +9,7 @@ import type { Outcome } from '../../store/state/applied.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import { contentOf, currentOf, type Version } from '../../store/state/kinds/versions.ts'
 import type { ProjectChange, WireDeploy } from '../../wire/deploys.ts'
-import { type AdminDeps, publicBase, type WithVisit } from '../admin.ts'
+import { type AdminDeps, publicBase, type WithAdminRequest } from '../admin.ts'
 import { changeRedis, type RedisDeps } from '../functions/redis.ts'
 import { type VersionDeps, versionToWire } from '../functions/versions.ts'
 import { serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
@@ -22,7 +22,7 @@ import { visitorNotice } from './visitors.ts'
 
 export type CommitDeps = VersionDeps & RedisDeps & RealStartDeps & SecretsDeps
 
-type Deps = WithVisit<CommitDeps>
+type Deps = WithAdminRequest<CommitDeps>
 
 export interface CommittedProject {
   readonly changes: readonly ProjectChange[]
@@ -39,7 +39,7 @@ export async function commitProject(
   { input, trials }: TriedProject,
   ids: NewIds | undefined,
 ): Promise<CommittedProject> {
-  const { request } = deps.visit.parts
+  const { request } = deps.adminRequest.parts
   const isApp = new Map<string, boolean>()
   for (const { name, detect } of input.functions) {
     const trial = trials.get(name)
@@ -49,7 +49,7 @@ export async function commitProject(
   const sinceMs = performance.now()
   const plan = await proposePlan(deps, () => new Plan(deps, input, { isApp, ids }))
   if (plan.redis === 'disable') await changeRedis(deps, 'disable', plan.app.id)
-  if (plan.changedFns.length === 0) await deps.visit.reviewUnchanged(plan.app.id)
+  if (plan.changedFns.length === 0) await deps.adminRequest.reviewUnchanged(plan.app.id)
   // A later change may replace these while the services start.
   const stored = plan.fns.map(fn => ({ id: fn.id, name: fn.name, version: versionOf(deps, fn) }))
 
@@ -65,7 +65,7 @@ export async function commitProject(
     withHttp.length > 0 ? await proposePlan(deps, () => new Plan(deps, part, known)) : undefined
 
   // A deploy that is repeated after a failure changes nothing, and must fail as well.
-  deps.visit.rollouts.includeInCheck(stored.map(({ id }) => id))
+  deps.adminRequest.rollouts.includeInCheck(stored.map(({ id }) => id))
   const functions = (error ? [] : stored).map(({ id, name, version }) => {
     const trial = trials.get(name)
     const fn = requireStored(deps, id)
@@ -73,7 +73,7 @@ export async function commitProject(
     const { host, source } = input.functions.find(one => one.name === name) ?? {}
     const isAddressed = Boolean(triggerId ?? source ?? host?.length)
     const staysPrivate = visitorNotice(fn, { isAddressed, isApp: results.get(name)?.isApp })
-    if (staysPrivate) deps.visit.addNotice(staysPrivate)
+    if (staysPrivate) deps.adminRequest.addNotice(staysPrivate)
     return deployToWire(deps, {
       fn,
       version,
@@ -100,11 +100,11 @@ async function proposePlan(deps: Deps, makePlan: () => Plan): Promise<Plan> {
 }
 
 async function propose(
-  { state, visit }: WithVisit<AdminDeps>,
+  { state, adminRequest }: WithAdminRequest<AdminDeps>,
   commands: readonly ObjectCommand[],
 ): Promise<Outcome> {
   try {
-    return await visit.propose({ type: 'batch', commands })
+    return await adminRequest.propose({ type: 'batch', commands })
   } catch (error) {
     if (!(error instanceof FndError) || error.code !== 'upgrade-pending') throw error
   }
@@ -115,7 +115,7 @@ async function propose(
   await state.checkUpgrade(steps)
   let outcome: Outcome = { ok: true, object: null }
   for (const step of steps) {
-    if (outcome.ok) outcome = await visit.propose(step)
+    if (outcome.ok) outcome = await adminRequest.propose(step)
   }
   return outcome
 }
@@ -147,7 +147,7 @@ function deployToWire(deps: Deps, deployed: Deployed): WireDeploy {
   const { fn, version, triggerId = '', formerSources, start } = deployed
   const app = deps.state.app(fn.appId)
   if (app === undefined) throw new FndError('fn-not-found')
-  const base = publicBase(deps.config, deps.visit.parts.request)
+  const base = publicBase(deps.config, deps.adminRequest.parts.request)
   const versions = deps.state.versions(fn)
   const current = currentOf(versions)
   const trigger = deps.state.trigger(triggerId)

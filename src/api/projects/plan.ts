@@ -18,7 +18,7 @@ import { patchedFn } from '../../store/state/kinds/fns.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
 import { Addresses } from '../../store/state/routing/addresses.ts'
 import type { ProjectChange, ProjectFn, ProjectInput, ProjectTrigger } from '../../wire/deploys.ts'
-import { type AdminDeps, fnStampFrom, stampFrom, type WithVisit } from '../admin.ts'
+import { type AdminDeps, fnStampFrom, stampFrom, type WithAdminRequest } from '../admin.ts'
 import {
   deployedHosts,
   manifestOf,
@@ -52,7 +52,7 @@ import {
 import { planSecrets, type SecretsDeps, withSecretNames } from './secrets.ts'
 import { findRenamed, planVolumes, retirementOf } from './volumes.ts'
 
-type PlanDeps = WithVisit<AdminDeps & EnvironmentDeps & SecretsDeps>
+type PlanDeps = WithAdminRequest<AdminDeps & EnvironmentDeps & SecretsDeps>
 
 const all = { after: '', limit: 2 ** 31 - 1 }
 

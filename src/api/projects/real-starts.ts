@@ -19,7 +19,7 @@ import type { RolloutService } from '../../rollout/service.ts'
 import type { StartQuery, StartResult } from '../../uptime/start-results.ts'
 import { databaseNotice } from '../../volumes/outside/databases.ts'
 import type { ProjectFn } from '../../wire/deploys.ts'
-import type { AdminDeps, WithVisit } from '../admin.ts'
+import type { AdminDeps, WithAdminRequest } from '../admin.ts'
 import { type AsFunction, type ImageMode, neitherWarning } from '../deploy/image-mode.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import type { EnvironmentDeps } from '../objects/environment.ts'
@@ -35,7 +35,7 @@ export interface RealStartDeps extends EnvironmentDeps {
   readonly rollouts: Pick<RolloutService, 'waitFor' | 'list'>
 }
 
-type Deps = WithVisit<AdminDeps & RealStartDeps>
+type Deps = WithAdminRequest<AdminDeps & RealStartDeps>
 
 type Timing = Pick<StartQuery, 'sinceMs' | 'signal'>
 
@@ -62,12 +62,12 @@ export async function checkRealStarts(
     const service = triedService(input, given)
     try {
       const method = realStartOf(deps, { ...timing, sinceMs, fn, scope }, service.mayUseNode)
-      const { result } = await tryService(deps.visit, service, method)
+      const { result } = await tryService(deps.adminRequest, service, method)
       // An unchanged service may have started long ago, when its siblings were still down.
       const isStale = scope !== 'repair' && !trials.has(name)
       if (result !== undefined) results.set(name, isStale ? { isApp: result.isApp } : result)
       if (result?.database !== undefined)
-        deps.visit.addNotice(
+        deps.adminRequest.addNotice(
           databaseNotice(
             `${app.name}/${name}`,
             result.database,
@@ -171,11 +171,16 @@ async function turnIntoFunction(
     annotations,
   })
   const warning = neitherWarning(reason, serviceReason).slice(0, 1000)
-  deps.visit.addNotice(notice('image-mode-unknown', `warning: ${warning}`))
+  deps.adminRequest.addNotice(notice('image-mode-unknown', `warning: ${warning}`))
 }
 
-async function updateFn({ visit, clock }: Deps, fn: Fn, fields: FnInput): Promise<void> {
+async function updateFn({ adminRequest, clock }: Deps, fn: Fn, fields: FnInput): Promise<void> {
   const patch = fnPatch(fields, fn)
-  const outcome = await visit.propose({ type: 'fn.update', id: fn.id, atMs: clock.nowMs(), patch })
+  const outcome = await adminRequest.propose({
+    type: 'fn.update',
+    id: fn.id,
+    atMs: clock.nowMs(),
+    patch,
+  })
   if (!outcome.ok) throw new FndError(outcome.code)
 }

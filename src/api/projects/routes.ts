@@ -16,7 +16,7 @@ import type { AnnounceNames } from '../../network/announce.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
 import type { ProjectChange, ProjectInput } from '../../wire/deploys.ts'
 import type { JsonResponse } from '../../wire/route.ts'
-import { appOf, type WithVisit, withVisit } from '../admin.ts'
+import { appOf, type WithAdminRequest, withAdminRequest } from '../admin.ts'
 import { type ModeDeps, withOwnCommand } from '../deploy/image-mode.ts'
 import { errorResponseTo } from '../errors.ts'
 import { changeRedis, redisCommand } from '../functions/redis.ts'
@@ -31,14 +31,14 @@ import { runTrialStarts } from './trial-starts.ts'
 
 export type ProjectsApiDeps = CommitDeps & ModeDeps
 
-type Deps = WithVisit<ProjectsApiDeps>
+type Deps = WithAdminRequest<ProjectsApiDeps>
 
 export function projectsApi(
   shared: ProjectsApiDeps & { announceNames: AnnounceNames },
 ): RouteHandlers {
   return {
     'POST /fnd/v1/projects': async ({ body, request }) => {
-      const deps = withVisit(shared, request)
+      const deps = withAdminRequest(shared, request)
       const draft = await draftPlan(deps, body)
       // A dry run passes no rules, and precedes a deploy in several requests.
       checkAliases(draft.fns)
@@ -52,7 +52,8 @@ export function projectsApi(
       // The starts of many functions can take longer than the connection's idle timeout.
       holdConnection(request)
       // The client repeats the request after its question, and nothing should run twice.
-      if (deps.visit.asksFirst) await deps.visit.review({ type: 'batch', commands: draft.commands })
+      if (deps.adminRequest.asksFirst)
+        await deps.adminRequest.review({ type: 'batch', commands: draft.commands })
       announceRestarts(deps, draft)
       if (draft.redis === 'enable') await enableRedis(deps, draft)
       if (body.service_names) await shared.announceNames(draft.app.id, body.service_names)
@@ -113,20 +114,21 @@ export function checkPlan(deps: Deps, draft: Plan): void {
       'functions',
       `a deploy can make at most ${batchMax} changes; deploy fewer functions at a time`,
     )
-  deps.visit.check({ type: 'batch', commands: draft.commands })
+  deps.adminRequest.check({ type: 'batch', commands: draft.commands })
   checkRequired(deps, draft)
 }
 
 export function announceRestarts(deps: Deps, { app, commands, redis, input }: Plan): void {
   const ofRedis = redis === undefined ? [] : [redisCommand(deps, redis, app.id)]
-  deps.visit.announceRestarts([...commands, ...ofRedis], { isDry: input.dry_run === true })
+  deps.adminRequest.announceRestarts([...commands, ...ofRedis], { isDry: input.dry_run === true })
 }
 
 /** A new app is created first. Both stay if the deploy fails later. */
 export async function enableRedis(deps: Deps, { app, commands }: Plan): Promise<void> {
-  const { state, visit } = deps
+  const { state, adminRequest } = deps
   await state.checkUpgrade([redisCommand(deps, 'enable', app.id)])
-  if (state.app(app.id) === undefined) appOf(await visit.propose({ type: 'app.create', app }))
+  if (state.app(app.id) === undefined)
+    appOf(await adminRequest.propose({ type: 'app.create', app }))
   const later = commands.filter(({ type }) => type !== 'app.create')
   await changeRedis(deps, 'enable', app.id, later)
 }

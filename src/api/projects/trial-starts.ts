@@ -6,7 +6,7 @@ import type { Fn } from '../../model/objects.ts'
 import { onNodeAnnotations } from '../../model/services/runtime.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
-import type { AdminDeps, WithVisit } from '../admin.ts'
+import type { AdminDeps, WithAdminRequest } from '../admin.ts'
 import { detectMode, type ImageMode, type ModeDeps, withOwnCommand } from '../deploy/image-mode.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import { fnPatch } from '../objects/validate.ts'
@@ -14,7 +14,7 @@ import { checkStartCommand } from '../rules/starts.ts'
 import { blameFn, type Plan } from './plan.ts'
 import { attemptOf, type TriedService, tryService } from './try-service.ts'
 
-type Deps = WithVisit<AdminDeps & ModeDeps>
+type Deps = WithAdminRequest<AdminDeps & ModeDeps>
 
 export interface TriedProject {
   /** The request, with the modes of images and the runtimes that the trial starts have found. */
@@ -38,7 +38,7 @@ export async function runTrialStarts(
       continue
     }
     // The code gets the app's secrets, and its failure is shown to the caller.
-    await deps.visit.record({ app: plan.app.name, object: fn.name }, 'fn.trial')
+    await deps.adminRequest.record({ app: plan.app.name, object: fn.name }, 'fn.trial')
     const wanted = { ...given, detect: !hasKnownMode(fn) }
     const { trial, found } = await runTrialStart(deps, plan, fn, wanted).catch(error =>
       Promise.reject(blameFn(plan.input, fn.name, error)),
@@ -71,10 +71,14 @@ export async function runTrialStart(
     return { trial, found: trial.isService ? { ...withOwnCommand(given), is_app: true } : given }
   }
   const onNode = { annotations: onNodeAnnotations }
-  const { result, isOnNode } = await tryService(deps.visit, triedService(plan.input, given), {
-    start: () => attemptOf(tryStart(app, fn)),
-    startOnNode: () => attemptOf(tryStart(app, patchedFn(fn, fnPatch(onNode, fn)))),
-  })
+  const { result, isOnNode } = await tryService(
+    deps.adminRequest,
+    triedService(plan.input, given),
+    {
+      start: () => attemptOf(tryStart(app, fn)),
+      startOnNode: () => attemptOf(tryStart(app, patchedFn(fn, fnPatch(onNode, fn)))),
+    },
+  )
   const annotations = { ...given.annotations, ...onNodeAnnotations }
   return { trial: result ?? { isApp: false }, found: isOnNode ? { ...given, annotations } : given }
 }

@@ -2,7 +2,7 @@
 import { FndError } from '../../base/errors.ts'
 import type { Trial } from '../../exec/instances/trial.ts'
 import { notice } from '../../model/notices.ts'
-import type { Visit } from '../access/visit.ts'
+import type { AdminRequest } from '../access/admin-request.ts'
 
 /** How one start has ended. Without a result or an error, nothing is known about it. */
 export interface Attempt<Result extends Trial> {
@@ -30,7 +30,7 @@ export interface TriedService {
 
 /** Rejects with `FndError` if the code does not start. */
 export async function tryService<Result extends Trial>(
-  visit: Pick<Visit, 'addNotice'>,
+  adminRequest: Pick<AdminRequest, 'addNotice'>,
   { subject, mayUseNode }: TriedService,
   method: StartMethod<Result>,
 ): Promise<{ result: Result | undefined; isOnNode: boolean }> {
@@ -44,13 +44,13 @@ export async function tryService<Result extends Trial>(
       const message =
         `${subject} runs on Node ${first.node}, because it ${symptom}; ` +
         'pass --runtime embedded to switch back'
-      visit.addNotice(notice('runtime-switched', message))
+      adminRequest.addNotice(notice('runtime-switched', message))
       return { result: second.result, isOnNode: true }
     }
     if (first.error && second.error) throw combineFailures(first.error, second.error)
     await method.restoreRuntime?.()
     const message = `${subject} ${symptom}, and Node ${first.node} does not help`
-    visit.addNotice(notice('runtime-kept', message))
+    adminRequest.addNotice(notice('runtime-kept', message))
   }
   if (first.error) throw first.error
   return { result: first.result, isOnNode: false }

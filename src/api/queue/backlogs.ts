@@ -40,11 +40,11 @@ export function backlogsApi(deps: BacklogsApiDeps): RouteHandlers {
       await linearize()
       const toFnId =
         type === 'redrive' && query.to !== undefined ? mustRoute(deps, query.to).fn.id : undefined
-      const visit = deps.guard.visitOf(request)
-      const options = changeBy(deps, visit, toFnId)
+      const adminRequest = deps.guard.adminRequestOf(request)
+      const options = changeBy(deps, adminRequest, toFnId)
       const { count, skipped, early } = await bulk.change(
         type,
-        withinApp(deps, visit, filter),
+        withinApp(deps, adminRequest, filter),
         options,
       )
       return jsonResponse({ count, skipped: skipped || undefined, early: early || undefined })
@@ -56,8 +56,8 @@ export function backlogsApi(deps: BacklogsApiDeps): RouteHandlers {
   return {
     'GET /fnd/v1/queues': async ({ request }) => {
       await linearize()
-      const visit = deps.guard.visitOf(request)
-      const backlogs = functions.backlogs().filter(({ name }) => seesFn(visit, name))
+      const adminRequest = deps.guard.adminRequestOf(request)
+      const backlogs = functions.backlogs().filter(({ name }) => seesFn(adminRequest, name))
       return jsonResponse({ items: backlogs.map(backlogToWire) })
     },
     'POST /fnd/v1/matching-calls/cancel': change('cancel'),

@@ -39,7 +39,9 @@ export function inputApi(deps: InputApiDeps): RouteHandlers {
         options: { orderDigest: view.row.orderKey },
         instructions,
       }
-      const audit = guard.visitOf(request).audit({ summary: `call ${view.id} with a new input` })
+      const audit = guard
+        .adminRequestOf(request)
+        .audit({ summary: `call ${view.id} with a new input` })
       return acceptor.respond(request, await intake.submitAudited(submission, audit))
     },
   }

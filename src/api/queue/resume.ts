@@ -14,14 +14,14 @@ export function resumeApi({ guard, linearize }: ResumeApiDeps, state: Reads): Ro
   return {
     'POST /fnd/v1/queue/resume': async ({ request }) => {
       await linearize()
-      const visit = guard.visitOf(request)
+      const adminRequest = guard.adminRequestOf(request)
       const wasPaused = state.isQueuePaused()
-      if (wasPaused) await visit.propose({ type: 'queue.resume' })
+      if (wasPaused) await adminRequest.propose({ type: 'queue.resume' })
       const row = state.offsite()
       const replaced = row && replacementOf(row)
       if (row && replaced?.isHeld) {
         const report = { ...row.report, replaced: { ...replaced, isHeld: false } }
-        await visit.propose({ type: 'offsite.report', setMs: replaced.setMs, report })
+        await adminRequest.propose({ type: 'offsite.report', setMs: replaced.setMs, report })
       }
       return jsonResponse({ was_paused: wasPaused || replaced?.isHeld === true })
     },

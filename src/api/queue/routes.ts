@@ -12,8 +12,8 @@ import type { CallFilter } from '../../queue/call-filter.ts'
 import type { Audience, CallView, ChangeOptions, QueuedCalls } from '../../queue/calls.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { WireCall } from '../../wire/calls.ts'
+import type { AdminRequest } from '../access/admin-request.ts'
 import type { Guard } from '../access/guard.ts'
-import type { Visit } from '../access/visit.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, noStore, withHeaders } from '../objects/json.ts'
 import { filterFrom } from './filter.ts'
@@ -36,32 +36,32 @@ export function mustRoute({ routes }: Pick<NameLookups, 'routes'>, fnId: string)
 }
 
 /** Whether a function, given as `app/name`, belongs to an app that the caller may see. */
-export function seesFn(visit: Visit, path: string | undefined): boolean {
-  return visit.sees(path?.split('/', 1)[0] ?? '')
+export function seesFn(adminRequest: AdminRequest, path: string | undefined): boolean {
+  return adminRequest.sees(path?.split('/', 1)[0] ?? '')
 }
 
 /** For a token of one app, a filter without functions selects those of that app. */
 export function withinApp<F extends CallFilter>(
   { functions }: NameLookups,
-  visit: Visit,
+  adminRequest: AdminRequest,
   filter: F,
 ): F {
-  if (visit.app === undefined || filter.fnIds !== undefined) return filter
-  const own = functions.backlogs().filter(({ name }) => seesFn(visit, name))
+  if (adminRequest.app === undefined || filter.fnIds !== undefined) return filter
+  const own = functions.backlogs().filter(({ name }) => seesFn(adminRequest, name))
   return { ...filter, fnIds: own.map(({ fnId }) => fnId) }
 }
 
-/** A change by a signed URL has no visit and no record, or any caller could flood the audit log. */
+/** A change by a signed URL is not audited, or any caller could flood the audit log. */
 export function changeBy(
   { functions }: NameLookups,
-  visit: Visit | undefined,
+  adminRequest: AdminRequest | undefined,
   toFnId?: string,
 ): ChangeOptions {
   const auditOf = (fnId: string, ids: readonly string[]) => {
     const [object = '', app = ''] = (functions.nameOf(fnId) ?? fnId).split('/').reverse()
     const calls = ids.length === 1 ? `call ${ids[0]}` : `${ids.length} calls`
     const to = toFnId === undefined || toFnId === fnId ? '' : ` to ${functions.nameOf(toFnId)}`
-    return visit?.audit({ app, object, summary: calls + to })
+    return adminRequest?.audit({ app, object, summary: calls + to })
   }
   return { toFnId, auditOf }
 }
@@ -76,7 +76,7 @@ export function callApi(deps: CallsApiDeps): RouteHandlers {
   const find = (name: string, wait?: string) =>
     calls.get(name.includes('.') ? acceptor.verify(name) : name, waitMsFrom(wait))
   const show = (request: Request, view: CallView, status = 200, more = {}) => {
-    const call = guard.findVisit(request)
+    const call = guard.findAdminRequest(request)
       ? callForReader(deps, view)
       : callToWire(deps, view, 'caller')
     return withHeaders(jsonResponse({ ...call, ...more }, status), noStore)
@@ -88,7 +88,7 @@ export function callApi(deps: CallsApiDeps): RouteHandlers {
     },
     'GET /fnd/v1/calls/:call_id/response': async ({ request, params, query }) => {
       if (query.wait !== undefined) holdConnection(request)
-      const audience = guard.findVisit(request) ? 'reader' : 'caller'
+      const audience = guard.findAdminRequest(request) ? 'reader' : 'caller'
       return responseOf(calls, await find(params.call_id, query.wait), audience)
     },
     'DELETE /fnd/v1/calls/:call_id': async ({ request, params }) => {
@@ -96,7 +96,7 @@ export function callApi(deps: CallsApiDeps): RouteHandlers {
       if (view.state === 'cancelled') return show(request, view)
       return show(
         request,
-        await calls.change('cancel', view, changeBy(deps, guard.findVisit(request))),
+        await calls.change('cancel', view, changeBy(deps, guard.findAdminRequest(request))),
       )
     },
     'POST /fnd/v1/calls/:call_id/redrive': async ({ request, params, query }) => {
@@ -106,10 +106,10 @@ export function callApi(deps: CallsApiDeps): RouteHandlers {
       const toFnId = redriveTarget(deps, view, query.to)
       if (toFnId !== view.row.fnId) await guard.requireToken(request)
       // Otherwise a caller could repeat one accepted call without limit.
-      const route = guard.findVisit(request) ? undefined : deps.routes.fnById(toFnId)
+      const route = guard.findAdminRequest(request) ? undefined : deps.routes.fnById(toFnId)
       if (route !== undefined) deps.rateLimits.take(route, request, undefined)
       const more = calls.losesDelay(view.row, toFnId) ? { early: 1 } : {}
-      const options = changeBy(deps, guard.findVisit(request), toFnId)
+      const options = changeBy(deps, guard.findAdminRequest(request), toFnId)
       return show(request, await calls.change('redrive', view, options), 202, more)
     },
   }
@@ -135,7 +135,7 @@ export function callsAdminApi(deps: CallsApiDeps): RouteHandlers {
   return {
     'GET /fnd/v1/calls': async ({ query, request }) => {
       const { after, limit } = callPageFrom(query)
-      const filter = withinApp(deps, deps.guard.visitOf(request), filterFrom(query))
+      const filter = withinApp(deps, deps.guard.adminRequestOf(request), filterFrom(query))
       const { views, next } = await calls.list(filter, limit, after)
       return jsonResponse({
         next_cursor: cursorOf(next),
@@ -145,7 +145,7 @@ export function callsAdminApi(deps: CallsApiDeps): RouteHandlers {
     'GET /fnd/v1/calls/:call_id/request': async ({ params }) =>
       requestOf(calls, await calls.get(params.call_id)),
     'POST /fnd/v1/calls/:call_id/drop': async ({ params, request }) => {
-      const options = changeBy(deps, deps.guard.visitOf(request))
+      const options = changeBy(deps, deps.guard.adminRequestOf(request))
       await calls.change('drop', await calls.get(params.call_id), options)
       return new Response(null, { status: 204 })
     },

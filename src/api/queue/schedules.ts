@@ -81,7 +81,11 @@ export function schedulesApi(deps: SchedulesApiDeps): RouteHandlers {
   }
   const store = async (request: Request, { fn_id: id, name }: ScheduleParams, text: string) => {
     const patch = { annotations: { [schedulePrefix + name]: text } }
-    fnOf(await guard.visitOf(request).propose({ type: 'fn.update', id, atMs: Date.now(), patch }))
+    fnOf(
+      await guard
+        .adminRequestOf(request)
+        .propose({ type: 'fn.update', id, atMs: Date.now(), patch }),
+    )
   }
   const setPause = async (request: Request, params: ScheduleParams, isPaused: boolean) => {
     const { route, schedule, text } = await find(params)
@@ -94,8 +98,8 @@ export function schedulesApi(deps: SchedulesApiDeps): RouteHandlers {
     'GET /fnd/v1/schedules': async ({ query, request }) => {
       await linearize()
       const routes = query.fn_id === undefined ? deps.allRoutes() : [mustRoute(deps, query.fn_id)]
-      const visit = guard.visitOf(request)
-      const shown = [...routes].filter(({ app }) => visit.sees(app.name))
+      const adminRequest = guard.adminRequestOf(request)
+      const shown = [...routes].filter(({ app }) => adminRequest.sees(app.name))
       if (query.details === 'true') return jsonResponse(await listDetails(deps, shown, query))
       const items = shown.flatMap(route =>
         schedulesOf(route.fn.annotations).map(schedule => scheduleToWire(route, schedule)),
@@ -104,7 +108,7 @@ export function schedulesApi(deps: SchedulesApiDeps): RouteHandlers {
     },
     'POST /fnd/v1/fns/:fn_id/schedules/:name/run': async ({ request, params }) => {
       const { route, schedule } = await find(params)
-      const audit = guard.visitOf(request).audit({ summary: `schedule ${schedule.name}` })
+      const audit = guard.adminRequestOf(request).audit({ summary: `schedule ${schedule.name}` })
       return acceptor.respond(request, await starts.startNow(route.fn, schedule, audit))
     },
     'POST /fnd/v1/fns/:fn_id/schedules/:name/pause': ({ params, request }) =>

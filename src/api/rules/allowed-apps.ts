@@ -3,7 +3,7 @@
 import { appNetworkOf } from '../../model/app-network.ts'
 import { type Notice, notice } from '../../model/notices.ts'
 import type { Transition } from '../../store/state/transition.ts'
-import type { Visit } from '../access/visit.ts'
+import type { AdminRequest } from '../access/admin-request.ts'
 import type { Facts } from './rule.ts'
 
 const all = { after: '', limit: 2 ** 31 - 1 }
@@ -12,7 +12,7 @@ const all = { after: '', limit: 2 ** 31 - 1 }
 export function allowedApps(
   { before, after }: Transition,
   { state }: Facts,
-  author: Pick<Visit, 'sees'>,
+  author: Pick<AdminRequest, 'sees'>,
 ): Notice[] {
   if (after === undefined) {
     if (before === undefined) return []

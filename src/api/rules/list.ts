@@ -2,7 +2,7 @@
 
 import type { Notice } from '../../model/notices.ts'
 import type { NetworkSurvey } from '../../network/survey.ts'
-import type { Rules } from '../access/visit.ts'
+import type { Rules } from '../access/admin-request.ts'
 import { uniqueAliases } from './aliases.ts'
 import { allowedApps } from './allowed-apps.ts'
 import { endedCanary, endingSteps, oneVersion } from './canaries.ts'

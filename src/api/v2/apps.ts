@@ -12,14 +12,16 @@ export function appsApi(deps: AdminDeps): RouteHandlers {
     'GET /v2/apps': ({ request }) => {
       const query = listQuery(request)
       const page = pageFrom(query)
-      const name = deps.guard.visitOf(request).app ?? query.name
+      const name = deps.guard.adminRequestOf(request).app ?? query.name
       const apps = state.apps(name ? { name } : {}, page)
       return jsonResponse(listBody(apps, page, appToWire))
     },
     'POST /v2/apps': async ({ body, request }) => {
       const app = newApp(body, stampFrom(deps))
       return jsonResponse(
-        appToWire(appOf(await deps.guard.visitOf(request).propose({ type: 'app.create', app }))),
+        appToWire(
+          appOf(await deps.guard.adminRequestOf(request).propose({ type: 'app.create', app })),
+        ),
       )
     },
     'GET /v2/apps/:app_id': ({ params }) =>
@@ -31,13 +33,15 @@ export function appsApi(deps: AdminDeps): RouteHandlers {
       const patch = appPatch(body, old)
       const atMs = deps.clock.nowMs()
       const outcome = await deps.guard
-        .visitOf(request)
+        .adminRequestOf(request)
         .propose({ type: 'app.update', id, atMs, patch })
       return jsonResponse(appToWire(appOf(outcome)))
     },
     'DELETE /v2/apps/:app_id': async ({ params, request }) => {
       const { id } = requireApp(state, params.app_id)
-      return deletedResponse(await deps.guard.visitOf(request).propose({ type: 'app.delete', id }))
+      return deletedResponse(
+        await deps.guard.adminRequestOf(request).propose({ type: 'app.delete', id }),
+      )
     },
   }
 }

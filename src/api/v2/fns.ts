@@ -30,15 +30,19 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       return jsonResponse(listBody(fns, page, fn => fnToWire(fn, base)))
     },
     'POST /v2/fns': async ({ body, query, request }) => {
-      const visit = deps.guard.visitOf(request)
+      const adminRequest = deps.guard.adminRequestOf(request)
       // The id may be that of a deleted function, whose calls and logs the new one would get.
-      if (query.id && visit.app) throw visit.refuseOutside('the id of a function cannot be chosen')
+      if (query.id && adminRequest.app)
+        throw adminRequest.refuseOutside('the id of a function cannot be chosen')
       await fetchBundles(deps, [body])
       const stamp = { ...fnStampFrom(deps, body), ...(query.id && { id: query.id }) }
       const fn = newFn(body, stamp, defaultsFor(deps, body))
       const app = state.app(fn.appId)
       if (app === undefined) throw new FndError('app-not-found', { field: 'app_id' })
-      const outcome = await visit.propose({ type: 'fn.create', fn: { ...fn, shape: app.shape } })
+      const outcome = await adminRequest.propose({
+        type: 'fn.create',
+        fn: { ...fn, shape: app.shape },
+      })
       return jsonResponse(fnToWire(fnOf(outcome), publicBase(config, request)))
     },
     'GET /v2/fns/:fn_id': ({ params, request }) => {
@@ -54,13 +58,15 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       if (wanted.memoryMb > functionMemoryMbMax) await fetchBundles(deps, [wanted])
       const atMs = deps.clock.nowMs()
       const outcome = await deps.guard
-        .visitOf(request)
+        .adminRequestOf(request)
         .propose({ type: 'fn.update', id, atMs, patch })
       return jsonResponse(fnToWire(fnOf(outcome), undefined))
     },
     'DELETE /v2/fns/:fn_id': async ({ params, request }) => {
       const { id } = requireFn(state, params.fn_id)
-      return deletedResponse(await deps.guard.visitOf(request).propose({ type: 'fn.delete', id }))
+      return deletedResponse(
+        await deps.guard.adminRequestOf(request).propose({ type: 'fn.delete', id }),
+      )
     },
   }
 }

@@ -12,8 +12,8 @@ import {
   publicBase,
   stampFrom,
   triggerOf,
-  type WithVisit,
-  withVisit,
+  type WithAdminRequest,
+  withAdminRequest,
 } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, triggerToWire } from '../objects/json.ts'
@@ -43,22 +43,26 @@ function wholePage(state: Reads, filter: TriggerFilter, page: Page): readonly Tr
 
 type Deps = AdminDeps & { readonly readBarrier: ReadBarrier }
 
-async function create(deps: WithVisit<Deps>, input: TriggerInput): Promise<Trigger> {
+async function create(deps: WithAdminRequest<Deps>, input: TriggerInput): Promise<Trigger> {
   const trigger = newTrigger(input, stampFrom(deps))
   // Applying the change does not check host names and patterns again.
   await deps.readBarrier.linearize()
   checkAddress(deps, trigger)
-  return triggerOf(await deps.visit.propose({ type: 'trigger.create', trigger }))
+  return triggerOf(await deps.adminRequest.propose({ type: 'trigger.create', trigger }))
 }
 
-async function update(deps: WithVisit<Deps>, id: string, input: TriggerInput): Promise<Trigger> {
+async function update(
+  deps: WithAdminRequest<Deps>,
+  id: string,
+  input: TriggerInput,
+): Promise<Trigger> {
   if (input.source || input.annotations) await deps.readBarrier.linearize()
   const old = mustFind(deps.state, id)
   const patch = triggerPatch(input, old)
   const annotations = mergedTexts(old.annotations, patch.annotations)
   checkAddress(deps, { ...old, ...patch, annotations })
   const atMs = deps.clock.nowMs()
-  return triggerOf(await deps.visit.propose({ type: 'trigger.update', id, atMs, patch }))
+  return triggerOf(await deps.adminRequest.propose({ type: 'trigger.update', id, atMs, patch }))
 }
 
 function filterOf({ fn_id: fnId, name }: Readonly<Record<string, string>>) {
@@ -91,7 +95,7 @@ export function triggersApi(deps: Deps): RouteHandlers {
       return jsonResponse(listBody(triggers, page, trigger => toWireWithUrl(trigger, request)))
     },
     'POST /v2/triggers': async ({ body, request }) => {
-      const trigger = await create(withVisit(deps, request), body)
+      const trigger = await create(withAdminRequest(deps, request), body)
       return jsonResponse(toWireWithUrl(trigger, request))
     },
     'GET /v2/triggers/:trigger_id': ({ params, request }) =>
@@ -99,13 +103,13 @@ export function triggersApi(deps: Deps): RouteHandlers {
     'PUT /v2/triggers/:trigger_id': async ({ params, body, request }) => {
       const id = idFrom(params.trigger_id)
       checkSameId(body, id, 'trigger')
-      const trigger = await update(withVisit(deps, request), id, body)
+      const trigger = await update(withAdminRequest(deps, request), id, body)
       return jsonResponse(triggerToWire(trigger, undefined))
     },
     'DELETE /v2/triggers/:trigger_id': async ({ params, request }) => {
       const { id } = mustFind(state, idFrom(params.trigger_id))
       return deletedResponse(
-        await deps.guard.visitOf(request).propose({ type: 'trigger.delete', id }),
+        await deps.guard.adminRequestOf(request).propose({ type: 'trigger.delete', id }),
       )
     },
     'GET /v2/runner/apps/:app_id/triggerBySource/:type/*': ({ params }) => {

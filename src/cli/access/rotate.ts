@@ -12,7 +12,7 @@ import { printable } from '../output/terminal-text.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { tokensTable } from './tokens.ts'
 
-/** Null stands for what only the lost response said. */
+/** `pending_nodes` is null if the rotation succeeded but its response was lost. */
 type AdminRotation = Omit<WireAdminRotation, 'pending_nodes'> & {
   readonly pending_nodes: readonly number[] | null
 }

@@ -24,7 +24,7 @@ export function membersAsNodes(
   }
   const find = async (host: string) => (await members()).find(member => member.host === host)
   const auditOf = (request: Request, id: number) =>
-    guard.visitOf(request).audit({ object: `node ${id}` })
+    guard.adminRequestOf(request).audit({ object: `node ${id}` })
   return {
     async list() {
       const active = (await members()).filter(({ state }) => state === 'active')

@@ -33,7 +33,7 @@ export function v1AppsApi(deps: V1Deps): RouteHandlers {
 function list(deps: V1Deps, request: Request) {
   const dialect = dialectFor(deps, { request })
   const page = pageOf(request, dialect)
-  const { app: name } = deps.guard.visitOf(request)
+  const { app: name } = deps.guard.adminRequestOf(request)
   const apps = deps.state.apps(name === undefined ? {} : { name }, page)
   const names = apps.map(app => app.name)
   return jsonResponse({
@@ -47,7 +47,9 @@ async function create(deps: V1Deps, request: Request) {
   const body = appEnvelope.open(await readV1Body(deps, request))
   const dialect = dialectFor(deps, { request, body })
   const app = newV1App(body, dialect, stampFrom(deps))
-  const created = appOf(await deps.guard.visitOf(request).propose({ type: 'app.create', app }))
+  const created = appOf(
+    await deps.guard.adminRequestOf(request).propose({ type: 'app.create', app }),
+  )
   return jsonResponse({ message: 'App successfully created', app: appToV1(created, dialect) })
 }
 
@@ -67,7 +69,9 @@ async function update(deps: V1Deps, request: Request, name: string) {
   const patch = appPatch(appFieldsOf(body), old)
   const atMs = deps.clock.nowMs()
   const app = appOf(
-    await deps.guard.visitOf(request).propose({ type: 'app.update', id: old.id, atMs, patch }),
+    await deps.guard
+      .adminRequestOf(request)
+      .propose({ type: 'app.update', id: old.id, atMs, patch }),
   )
   return jsonResponse({ message: texts[dialect].appUpdated, app: appToV1(app, dialect) })
 }
@@ -79,7 +83,9 @@ async function remove(deps: V1Deps, request: Request, name: string) {
   if (dialectFor(deps, { request, stored: storedDialect(app) }) === 'iron') {
     refuseIf(state.fns({ appId: app.id }, firstOnly).length > 0, 'Cannot remove apps with routes')
   }
-  const outcome = await deps.guard.visitOf(request).propose({ type: 'app.delete', id: app.id })
+  const outcome = await deps.guard
+    .adminRequestOf(request)
+    .propose({ type: 'app.delete', id: app.id })
   if (!outcome.ok) throw new FndError(outcome.code)
   return jsonResponse({ message: 'App deleted' })
 }

@@ -60,7 +60,7 @@ async function showLog(deps: V1CallsDeps, request: Request, params: Params): Pro
   if (!hasRecord && lines.length === 0) {
     throw new FndError('call-not-found', { message: 'Call log not found' })
   }
-  const showsOutput = hasRecord && deps.guard.visitOf(request).has('deploy')
+  const showsOutput = hasRecord && deps.guard.adminRequestOf(request).has('deploy')
   const output = showsOutput ? await deps.outputOf(params.call) : ''
   const log = lines.map(line => `${line.text}\n`).join('') + output
   const accept = request.headers.get('accept') ?? '*/*'

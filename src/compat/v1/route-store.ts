@@ -1,6 +1,6 @@
 /** Routes as a view of the store: lookups, and the commands that create, update and delete one. */
 
-import { fnStampFrom, type WithVisit } from '../../api/admin.ts'
+import { fnStampFrom, type WithAdminRequest } from '../../api/admin.ts'
 import { defaultsFor } from '../../api/objects/environment.ts'
 import { checkHostClaim } from '../../api/objects/host-claim.ts'
 import {
@@ -52,7 +52,7 @@ export function routesOf(state: Reads, app: App): (Route & { readonly path: stri
 }
 
 export function planCreate(
-  deps: WithVisit<V1Deps>,
+  deps: WithAdminRequest<V1Deps>,
   app: App,
   input: RouteInput,
   dialect: Dialect,
@@ -76,7 +76,7 @@ export function planCreate(
 }
 
 export function planUpdate(
-  deps: WithVisit<V1Deps>,
+  deps: WithAdminRequest<V1Deps>,
   route: Route,
   input: RouteInput,
   dialect: Dialect,

@@ -1,5 +1,5 @@
 /** /v1/apps/:app/routes: each HTTP trigger with its function. */
-import { stampFrom, type WithVisit, withVisit } from '../../api/admin.ts'
+import { stampFrom, type WithAdminRequest, withAdminRequest } from '../../api/admin.ts'
 import type { RouteHandlers } from '../../api/handlers.ts'
 import { jsonResponse } from '../../api/objects/json.ts'
 import { FndError } from '../../base/errors.ts'
@@ -65,8 +65,8 @@ function filterRoutes(state: Reads, app: App, request: Request) {
 
 /** Only IronFunctions has this list. */
 function listAll({ state, guard }: V1Deps, request: Request) {
-  const visit = guard.visitOf(request)
-  const apps = state.apps({}, unpaged).filter(({ name }) => visit.sees(name))
+  const adminRequest = guard.adminRequestOf(request)
+  const apps = state.apps({}, unpaged).filter(({ name }) => adminRequest.sees(name))
   const found = apps.flatMap(app => filterRoutes(state, app, request))
   const routes = found.map(route => routeToV1(route, 'iron'))
   return jsonResponse({ message: texts.iron.routesListed, routes })
@@ -106,7 +106,7 @@ function show(deps: V1Deps, request: Request) {
 async function remove(deps: V1Deps, request: Request) {
   await deps.readBarrier.linearize()
   const outcome = await deps.guard
-    .visitOf(request)
+    .adminRequestOf(request)
     .propose(planDelete(deps.state, findRequestedRoute(deps, request)))
   if (!outcome.ok) throw new FndError('route-not-found')
   return jsonResponse({ message: 'Route deleted' })
@@ -122,12 +122,12 @@ async function write(deps: V1Deps, request: Request) {
   for (let tries = 1; ; tries++) {
     await deps.readBarrier.linearize()
     const { commands, dialect, message } = planWrite(
-      withVisit(deps, request),
+      withAdminRequest(deps, request),
       request,
       address,
       body,
     )
-    const outcome = await deps.guard.visitOf(request).propose({ type: 'batch', commands })
+    const outcome = await deps.guard.adminRequestOf(request).propose({ type: 'batch', commands })
     if (outcome.ok) {
       return jsonResponse({ message, route: routeToV1(mustRoute(deps.state, address), dialect) })
     }
@@ -136,7 +136,7 @@ async function write(deps: V1Deps, request: Request) {
 }
 
 function planWrite(
-  deps: WithVisit<V1Deps>,
+  deps: WithAdminRequest<V1Deps>,
   request: Request,
   { appName, path }: Address,
   body: ReturnType<typeof routeEnvelope.open>,

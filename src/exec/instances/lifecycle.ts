@@ -56,7 +56,7 @@ const fetchingFromMs = 250
 /** A check that has been without a response for this long is named in the log. */
 const reportedFromMs = 5000
 
-export class Lifecycle {
+export class InstanceLifecycle {
   readonly running = new Map<InstanceId, RunningInstance>()
   readonly #options: LifecycleOptions
   readonly #pool: Pool<ActiveCall>

@@ -8,11 +8,11 @@ import type { Pins } from '../calls/pins.ts'
 import type { FnSpec } from '../driver.ts'
 import type { NodeMemory } from '../memory/node-memory.ts'
 import type { Pool } from '../pool/pool.ts'
-import { canPause, type Lifecycle, unitOf } from './lifecycle.ts'
+import { canPause, type InstanceLifecycle, unitOf } from './lifecycle.ts'
 
 export interface PoolRepairDeps {
   readonly pool: Pool<ActiveCall>
-  readonly lifecycle: Pick<Lifecycle, 'running' | 'stop'>
+  readonly lifecycle: Pick<InstanceLifecycle, 'running' | 'stop'>
   readonly pins: Pick<Pins, 'isHeld' | 'forgetWaiting'>
   readonly specs: Map<string, FnSpec>
   readonly retired: ReadonlySet<string>

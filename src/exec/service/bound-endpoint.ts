@@ -3,20 +3,20 @@ import type { TcpAddress } from '../../http/client/client.ts'
 import { sessionPids } from '../process/proc.ts'
 import type { SandboxedProcess } from '../process/sandboxed-process.ts'
 import { isListening, listeningPorts } from '../process/sockets/listeners.ts'
-import { type Endpoint, type Habit, otherPortAfterMs } from './endpoint.ts'
+import { type Endpoint, otherPortAfterMs, type StartHistory } from './endpoint.ts'
 
 export class BoundEndpoint implements Endpoint {
   readonly #sandboxed: SandboxedProcess
   /** Its `$PORT`. */
   readonly #port: number
-  readonly #habit: Habit
+  readonly #history: StartHistory
   #unmoved: ReadonlySet<number> = new Set()
   #otherSinceMs: number | undefined
 
-  constructor(sandboxed: SandboxedProcess, port: number, habit: Habit) {
+  constructor(sandboxed: SandboxedProcess, port: number, history: StartHistory) {
     this.#sandboxed = sandboxed
     this.#port = port
-    this.#habit = habit
+    this.#history = history
   }
 
   find(): TcpAddress | undefined {
@@ -40,7 +40,7 @@ export class BoundEndpoint implements Endpoint {
   onMove(listener: (port: number) => void): void {
     this.#sandboxed.binds?.onBind((requested, actual) => {
       if (requested !== this.#port) return
-      this.#habit.port = 'PORT'
+      this.#history.port = 'PORT'
       listener(actual)
     })
   }
@@ -60,7 +60,7 @@ export class BoundEndpoint implements Endpoint {
   }
 
   #findPort(): number | undefined {
-    const [sandboxed, port, habit] = [this.#sandboxed, this.#port, this.#habit]
+    const [sandboxed, port, history] = [this.#sandboxed, this.#port, this.#history]
     const { pid } = sandboxed.child
     const bound = sandboxed.binds?.bound() ?? new Map<number, number>()
     if (sandboxed.binds?.hasMissed !== false && !bound.has(port)) {
@@ -68,16 +68,16 @@ export class BoundEndpoint implements Endpoint {
       const isOwn = isListening(pid, port) && listeningPorts(sessionPids(pid)).includes(port)
       if (isOwn) return port
     }
-    const requested = habit.port === 'PORT' ? [port] : [port, habit.port ?? 0, ...bound.keys()]
+    const requested = history.port === 'PORT' ? [port] : [port, history.port ?? 0, ...bound.keys()]
     const found = requested.find(
       one => bound.has(one) && sandboxed.binds?.isListening(pid, bound.get(one) ?? 0),
     )
     if (found === undefined) return undefined
-    if (found !== port && found !== habit.port) {
+    if (found !== port && found !== history.port) {
       this.#otherSinceMs ??= performance.now()
       if (performance.now() - this.#otherSinceMs < otherPortAfterMs) return undefined
     }
-    habit.port = found === port ? 'PORT' : found
+    history.port = found === port ? 'PORT' : found
     return bound.get(found)
   }
 }

@@ -2,8 +2,8 @@
 import type { StartFailure } from '../../base/errors.ts'
 import type { TcpAddress } from '../../http/client/client.ts'
 
-/** What earlier instances did. Each new one updates it. */
-export interface Habit {
+/** How earlier instances of a service started, which shortens the next start. Each updates it. */
+export interface StartHistory {
   /** What they listened on; `'PORT'` for `$PORT`. */
   port?: number | 'PORT'
   /** False for a program that listens briefly to test its port, before it serves on it. */

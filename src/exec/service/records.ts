@@ -5,7 +5,7 @@ import { processTypeOf } from '../../model/process-name.ts'
 import type { FnSpec, OutputSink, StartSpec } from '../driver.ts'
 import { DirectoryWatches } from '../files/directory-watches.ts'
 import { failureGraceMsOf } from '../instances/stops.ts'
-import type { Habit } from './endpoint.ts'
+import type { StartHistory } from './endpoint.ts'
 import type { CommandOptions } from './running.ts'
 import type { ServiceProcess, ServiceProcessOptions } from './service-process.ts'
 
@@ -16,7 +16,7 @@ type CommonOptions = Pick<
 
 /** What this node has learnt about one version of a function's code. */
 interface Memory {
-  readonly habit: Habit
+  readonly history: StartHistory
   dataFile?: string
 }
 
@@ -63,8 +63,8 @@ export class ServiceRecords implements Disposable {
     return started
   }
 
-  habitOf(spec: StartSpec): Habit {
-    return spec.purpose === 'trial' ? {} : this.#memoryOf(spec).habit
+  startHistoryOf(spec: StartSpec): StartHistory {
+    return spec.purpose === 'trial' ? {} : this.#memoryOf(spec).history
   }
 
   /** Searches a function's processes of these types, or of all, and prefers a database. */
@@ -132,7 +132,7 @@ export class ServiceRecords implements Disposable {
 
   #memoryOf(spec: FnSpec): Memory {
     const key = memoryKeyOf(spec)
-    const memory = this.#memories.get(key) ?? { habit: {} }
+    const memory = this.#memories.get(key) ?? { history: {} }
     this.#memories.set(key, memory)
     const [oldest = ''] = this.#memories.keys()
     if (this.#memories.size > memoriesMax) this.#memories.delete(oldest)

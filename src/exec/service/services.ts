@@ -151,11 +151,11 @@ export class Services {
     spec: StartSpec,
     { port, ...options }: Pick<WebOptions, 'id' | 'signal'> & { readonly port: number },
   ): Promise<Instance> {
-    const habit = this.#deps.records.habitOf(spec)
-    const endpoint = new BoundEndpoint(process.sandboxed, port, habit)
-    const all = { ...webOptionsOf(spec), ...options, port, endpoint, habit }
+    const history = this.#deps.records.startHistoryOf(spec)
+    const endpoint = new BoundEndpoint(process.sandboxed, port, history)
+    const all = { ...webOptionsOf(spec), ...options, port, endpoint, history }
     const instance = await startInstance(process, spec, all)
-    const served = [port, habit.port, ...(spec.service?.tcpPorts ?? [])]
+    const served = [port, history.port, ...(spec.service?.tcpPorts ?? [])]
     if (spec.isService) noteMovedPorts(process.sandboxed.binds, served, text => process.note(text))
     if (!process.workspace.isOverlay) this.#workspaces.prepareCopy(spec.image)
     return instance

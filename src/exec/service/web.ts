@@ -9,14 +9,14 @@ import { functionSettings } from '../../model/function-settings.ts'
 import type { FnSpec, Instance, StartSpec } from '../driver.ts'
 import { failureGraceMsOf } from '../instances/stops.ts'
 import { readIfRunning } from '../process/sandboxed-process.ts'
-import type { Endpoint, Habit } from './endpoint.ts'
+import type { Endpoint, StartHistory } from './endpoint.ts'
 import { describeOrigin, Probe, type ProbeResult } from './probe.ts'
 import type { ServiceProcess } from './service-process.ts'
 
 export interface WebOptions {
   readonly id: string
   readonly endpoint: Endpoint
-  readonly habit: Habit
+  readonly history: StartHistory
   /** Identifies its config and secrets. The first start with new ones gets a request. */
   readonly key: string
   readonly healthPath: string | undefined
@@ -50,7 +50,7 @@ export function startTimeoutMsOf({ service }: FnSpec): number {
 /** The options that follow from the spec. */
 export function webOptionsOf(
   spec: StartSpec,
-): Omit<WebOptions, 'id' | 'endpoint' | 'habit' | 'signal'> {
+): Omit<WebOptions, 'id' | 'endpoint' | 'history' | 'signal'> {
   return {
     healthPath: spec.service?.healthPath,
     site: spec.site,
@@ -142,17 +142,17 @@ export class Web {
 
   /** Returns the status of the response, if it sent a request. */
   async #waitUntilReady(): Promise<number | undefined> {
-    const { endpoint, healthPath, isChecked, key, habit, signal, startTimeoutMs } = this.#options
+    const { endpoint, healthPath, isChecked, key, history, signal, startTimeoutMs } = this.#options
     const { child } = this.#process.sandboxed
     const { pageMsMax } = this.#options
     const deadlineMs = performance.now() + (pageMsMax ?? startTimeoutMs)
-    const mustRespond = healthPath !== undefined || isChecked || habit.checkedKey !== key
+    const mustRespond = healthPath !== undefined || isChecked || history.checkedKey !== key
     let result: ProbeResult | undefined
     for (;;) {
       const target = await endpoint.find()
       if (target !== undefined) {
         this.#target = target
-        if (!mustRespond && habit.bindsOnce) return undefined
+        if (!mustRespond && history.bindsOnce) return undefined
         result = (await this.#checkStart(deadlineMs)) ?? result
         if (this.#isReady(result, deadlineMs)) return this.#accept(result)
       }
@@ -170,9 +170,10 @@ export class Web {
    * behind it listens. The wait has a limit, because without a health path no status fails a start.
    */
   #isReady(result: ProbeResult | undefined, deadlineMs: number): result is ProbeResult {
-    const { habit, key, isChecked, startTimeoutMs } = this.#options
+    const { history, key, isChecked, startTimeoutMs } = this.#options
     if (!this.#probe.passes(result)) return false
-    if (result?.status !== 502 || (habit.checkedKey === key && habit.status === 502)) return true
+    if (result?.status !== 502 || (history.checkedKey === key && history.status === 502))
+      return true
     const nowMs = performance.now()
     const waitMs = isChecked ? startTimeoutMs / 2 : badGatewayMsMax
     this.#badGatewayUntilMs ??= Math.min(nowMs + waitMs, deadlineMs - retryMs)
@@ -181,16 +182,16 @@ export class Web {
 
   /** Records for later instances how this one started, and returns its status. */
   #accept({ status, host }: ProbeResult): number {
-    const { endpoint, habit, key } = this.#options
+    const { endpoint, history, key } = this.#options
     // Django logs nothing when it refuses a host name.
-    if (status === 400 && habit.checkedKey !== key) {
+    if (status === 400 && history.checkedKey !== key) {
       const hint = `if the app has a list such as ALLOWED_HOSTS, add ${host.replace(/:\d+$/, '')}`
       this.#process.note(`GET / got status 400; ${hint}`)
     }
-    habit.bindsOnce =
+    history.bindsOnce =
       this.#badGatewayUntilMs === undefined && endpoint.isBoundOnce(this.#target.port)
-    habit.checkedKey = key
-    habit.status = status
+    history.checkedKey = key
+    history.status = status
     return status
   }
 
@@ -228,7 +229,7 @@ export class Web {
       if (failures === failuresMax) {
         const got = result ? `status ${result.status} (${describeOrigin(result)})` : 'no response'
         // Its replacement may listen and hang as well, so that has to respond before it is ready.
-        this.#options.habit.bindsOnce = false
+        this.#options.history.bindsOnce = false
         this.#failedCheck = `GET ${healthPath ?? '/'} got ${got}`
         this.#process.note(`replacing the instance: ${this.#failedCheck}`)
         return this.#process.stop(this.#options.failedGraceMs)

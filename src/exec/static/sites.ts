@@ -46,7 +46,7 @@ export interface SiteDeps extends ObjectDeps {
   readonly nowMs: () => number
 }
 
-interface Visit {
+interface SiteRequest {
   readonly site: SiteSpec
   readonly rules: SiteRules
   readonly request: TriggerRequest
@@ -71,9 +71,9 @@ export class Sites {
   /** Rejects with `FndError` if the files cannot be read. */
   async respond(site: SiteSpec, request: TriggerRequest): Promise<FnResponse> {
     const rules = await this.#files.rulesOf(site)
-    const visit = { site, rules, request, path: sitePathOf(request) }
-    const reply = await this.#replyTo(visit)
-    const headers = rules.bytes === 0 ? reply.headers : await this.#headersOf(visit, reply)
+    const siteRequest = { site, rules, request, path: sitePathOf(request) }
+    const reply = await this.#replyTo(siteRequest)
+    const headers = rules.bytes === 0 ? reply.headers : await this.#headersOf(siteRequest, reply)
     const { text, file, range } = reply
     if (file === undefined || request.method === 'HEAD') {
       const body = text === undefined ? noBytes : Buffer.from(text)
@@ -83,7 +83,10 @@ export class Sites {
     return { status: 200, headers, body: await this.#objects.open(file, range), length }
   }
 
-  #headersOf({ site, rules, path }: Visit, reply: Reply): readonly string[] | Promise<string[]> {
+  #headersOf(
+    { site, rules, path }: SiteRequest,
+    reply: Reply,
+  ): readonly string[] | Promise<string[]> {
     const matching = rules.headers.matching(path)
     if (matching.length === 0) return reply.headers
     const { hash, isPrivate } = site
@@ -95,55 +98,55 @@ export class Sites {
     )
   }
 
-  async #replyTo(visit: Visit): Promise<Reply> {
-    const { site, rules, request, path } = visit
+  async #replyTo(siteRequest: SiteRequest): Promise<Reply> {
+    const { site, rules, request, path } = siteRequest
     const { method, url, prefix } = request
     // A call by id has no URL, and gets the front page.
     if (method !== 'GET' && method !== 'HEAD' && url !== '') {
       return textReply(405, 'Method not allowed', { allow: 'GET, HEAD' })
     }
     if (path === '' && pathOf(url) === prefix) return slashReply(prefix, queryOf(url))
-    if (!site.isPrivate && rules.closed.has(path)) return this.#refuse(visit)
+    if (!site.isPrivate && rules.closed.has(path)) return this.#refuse(siteRequest)
     const file = await this.#files.at(site, path)
-    if (file === null && !isServable(path)) return this.#notFound(visit)
-    const own = file === null ? await this.#correctSlash(visit) : fileReply(file, request)
+    if (file === null && !isServable(path)) return this.#notFound(siteRequest)
+    const own = file === null ? await this.#correctSlash(siteRequest) : fileReply(file, request)
     const rule = findRedirect(rules.redirects, path, own !== undefined)
-    if (own === undefined) return this.#substitute(visit, rule)
-    return (rule && (await this.#follow(visit, rule))) ?? own
+    if (own === undefined) return this.#substitute(siteRequest, rule)
+    return (rule && (await this.#follow(siteRequest, rule))) ?? own
   }
 
   /** A forced redirect still applies, because it may lead to the site's login page. */
-  async #refuse(visit: Visit): Promise<Reply> {
-    const rule = findRedirect(visit.rules.redirects, visit.path, true)
-    const redirect = rule && isRedirect(rule) ? await this.#follow(visit, rule) : undefined
+  async #refuse(siteRequest: SiteRequest): Promise<Reply> {
+    const rule = findRedirect(siteRequest.rules.redirects, siteRequest.path, true)
+    const redirect = rule && isRedirect(rule) ? await this.#follow(siteRequest, rule) : undefined
     return redirect ?? textReply(403, 'Forbidden')
   }
 
   /** Redirects instead of serving the page, because its relative links depend on the slash. */
-  async #correctSlash({ site, request, path }: Visit): Promise<Reply | undefined> {
+  async #correctSlash({ site, request, path }: SiteRequest): Promise<Reply | undefined> {
     const whole = pathOf(request.url)
     const other = whole.endsWith('/') ? path.slice(0, -1) : `${path}/`
     return (await this.#files.at(site, other)) ? slashReply(whole, queryOf(request.url)) : undefined
   }
 
   /** The reply for a path that has no file in this version. */
-  async #substitute(visit: Visit, rule: RedirectRule | undefined): Promise<Reply> {
-    const { site, request, path } = visit
+  async #substitute(siteRequest: SiteRequest, rule: RedirectRule | undefined): Promise<Reply> {
+    const { site, request, path } = siteRequest
     // A catch-all rule must not hide the chunks that an open page needs.
     const isDeliberate = rule !== undefined && (rule.isForced || rule.source.pattern === undefined)
     const isMoved = rule !== undefined && isRedirect(rule) && rule.source.path !== '/*'
-    const earlier = isDeliberate || isMoved ? null : await this.#earlierAsset(visit)
+    const earlier = isDeliberate || isMoved ? null : await this.#earlierAsset(siteRequest)
     if (earlier !== null) return fileReply(earlier, request)
-    const ruled = rule && (await this.#follow(visit, rule))
+    const ruled = rule && (await this.#follow(siteRequest, rule))
     if (ruled !== undefined) return ruled
     const isAppRoute = site.isSpa && asksForPage(path, fieldOf(request, 'accept'))
     const page = isAppRoute ? await this.#files.at(site, '/') : null
-    return page === null ? this.#notFound(visit) : rewrittenReply(page, visit)
+    return page === null ? this.#notFound(siteRequest) : rewrittenReply(page, siteRequest)
   }
 
   /** Undefined if the rule rewrites to a file that does not exist. */
-  async #follow(visit: Visit, rule: RedirectRule): Promise<Reply | undefined> {
-    const { site, request } = visit
+  async #follow(siteRequest: SiteRequest, rule: RedirectRule): Promise<Reply | undefined> {
+    const { site, request } = siteRequest
     if (isRedirect(rule)) {
       return redirectReply(
         rule.status,
@@ -153,15 +156,15 @@ export class Sites {
     const path = targetPathOf(rule)
     const file = (await this.#files.at(site, path)) ?? (await this.#files.at(site, `${path}/`))
     if (rule.status !== 200) return notFoundReply(file, request, rule.status)
-    return file === null ? undefined : rewrittenReply(file, visit)
+    return file === null ? undefined : rewrittenReply(file, siteRequest)
   }
 
-  async #notFound({ site, request }: Visit): Promise<Reply> {
+  async #notFound({ site, request }: SiteRequest): Promise<Reply> {
     return notFoundReply(await this.#files.at(site, '/404.html'), request)
   }
 
   /** The file in another version, from which the visitor's page may be. */
-  async #earlierAsset({ site, path }: Visit): Promise<SiteFile | null> {
+  async #earlierAsset({ site, path }: SiteRequest): Promise<SiteFile | null> {
     const kind = assetKindOf(path)
     for (const hash of kind === undefined ? [] : this.#otherBundles(site, kind)) {
       try {
@@ -190,7 +193,7 @@ function sitePathOf({ url, prefix }: TriggerRequest): string {
 }
 
 /** Serves a file under another path, where the next version may have other content. */
-function rewrittenReply(file: SiteFile, { request, path }: Visit): Reply {
+function rewrittenReply(file: SiteFile, { request, path }: SiteRequest): Reply {
   const reply = fileReply(file, request)
   const isPage = file.plain.fields['content-type']?.startsWith('text/html')
   if (isPage) return assetKindOf(path) === undefined ? reply : { ...reply, isStandIn: true }

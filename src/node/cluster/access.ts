@@ -22,7 +22,7 @@ import { fnIdOf } from '../../queue/envelope.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import { databaseWarnings } from '../../volumes/outside/databases.ts'
 import { DiscardReview } from '../../volumes/outside/discard-review.ts'
-import { serveUnkept } from '../../volumes/outside/unkept.ts'
+import { serveOutsideFiles } from '../../volumes/outside/outside-files.ts'
 import type { ExecNode } from '../exec.ts'
 import type { ClusterNode } from './cluster.ts'
 
@@ -73,7 +73,7 @@ export function openAccess(deps: {
     corsOrigins: config.cors.origins,
   })
   const discards = new DiscardReview(cluster, exec)
-  serveUnkept({ cluster, exec })
+  serveOutsideFiles({ cluster, exec })
   cluster.problems.add(() => databaseWarnings(exec.driver))
   const isSandboxed = () => exec.driver.isolation().level === 'namespaces'
   const facts = { state, bundles: store.bundles, secrets: cluster.secrets, isSandboxed }
@@ -98,7 +98,7 @@ export function openAccess(deps: {
   })
   const links = new Links({ nodeId, clock, peers })
   handlers.register({ calls: links.handlers })
-  // `Lifecycle` reports a failure to catch up.
+  // `NodeLifecycle` reports a failure to catch up.
   catchUp.current.then(
     () => keys.caughtUp(),
     () => undefined,

@@ -7,7 +7,7 @@ import { LazyVolumes } from '../../volumes/lazy-volumes.ts'
 import { type BalancerNode, openBalancer } from '../balancer.ts'
 import type { Handlers } from '../dispatch.ts'
 import { type ExecNode, openExec } from '../exec.ts'
-import { Lifecycle } from '../lifecycle.ts'
+import { NodeLifecycle } from '../lifecycle.ts'
 import { openNetworks } from '../networks.ts'
 import type { OwnUrls } from '../own-url.ts'
 import type { SurvivorAdoption } from '../survivors.ts'
@@ -26,7 +26,7 @@ export interface Placement extends Drivers {
   readonly balancing: BalancerNode
   readonly networks: AppNetworks
   readonly catchUp: NodeCatchUp
-  readonly lifecycle: Lifecycle
+  readonly lifecycle: NodeLifecycle
 }
 
 export async function openDrivers(
@@ -89,7 +89,7 @@ export function openPlacement(
   ports.start({ config, cluster, exec, balancer: balancing.balancer, metrics })
   const catchUp = new NodeCatchUp(cluster, balancing)
   const { drainMs } = config.limits
-  const lifecycle = new Lifecycle({
+  const lifecycle = new NodeLifecycle({
     cluster,
     balancing,
     catchUp,

@@ -71,7 +71,7 @@ export class Epoch {
   readonly #deps: EpochDeps
   readonly #onEnd: (failed: BatchName) => void
   readonly #thread: ExecutorThread
-  /** It starts before the executor's, and so is never behind that. */
+  /** This clock starts before the executor thread's clock, so it never shows an earlier time. */
   readonly #clock: EpochClock
   readonly #channels = new Map<number, Channel>()
   readonly #fenced = new Set<number>()

@@ -1,8 +1,8 @@
 /**
  * A path that is added to a volume adopts what running instances have written there, on any node.
  *
- * Before the home first mounts the path, every node stops its `Donors`, and the other nodes send
- * what those leave as `RescuedFiles`. The largest set becomes the path. A set that misses this
+ * Before the home first mounts the path, every node stops its `OutsideWriters`, and the other nodes
+ * send what those leave as `RescuedFiles`. The largest set becomes the path. A set that misses this
  * moment is delivered in the background, and `fnd status` names it while that fails.
  */
 
@@ -27,12 +27,12 @@ import { pathsOutside, volumeSettings } from '../../model/volume-settings.ts'
 import { sourceOf } from '../directories.ts'
 import { moveUnlessTaken } from '../nesting.ts'
 import type { VolumeReconciler } from '../reconciler.ts'
-import { type Donation, Donors, type DonorsDeps } from './donors.ts'
+import { type Amount, mostWrittenFirst } from './outside-files.ts'
 import { RescuedFiles } from './rescued.ts'
 import type { RescuedSet } from './rescued-sets.ts'
-import { type Amount, mostWrittenFirst } from './unkept.ts'
+import { OutsideWriters, type OutsideWritersDeps, type WrittenFiles } from './writers.ts'
 
-export interface AdoptionDeps extends DonorsDeps {
+export interface AdoptionDeps extends OutsideWritersDeps {
   readonly cluster: ClusterParts
   readonly log: Logger
   readonly reconciler: VolumeReconciler
@@ -40,7 +40,7 @@ export interface AdoptionDeps extends DonorsDeps {
   readonly hasOwnUser: (spec: FnSpec) => boolean
 }
 
-/** Responds when the node has stopped its donors, and has tried to send their files. */
+/** Responds when the node has stopped its writers, and has tried to send their files. */
 const collectMethod = new PeerMethod('volume.collect-files', {
   request: inHead(is.object({ fnId: is.text, paths: is.array(is.text) })),
   response: nothing(),
@@ -53,7 +53,7 @@ const unit = { operation: 'keeping a volume' }
 
 export class Adoption implements Disposable {
   readonly #deps: AdoptionDeps
-  readonly #donors: Donors
+  readonly #writers: OutsideWriters
   readonly #rescued: RescuedFiles
   /** A volume may move to or from this node at any time, and no set must be taken twice. */
   readonly #turns = new Serial()
@@ -67,13 +67,13 @@ export class Adoption implements Disposable {
   constructor(deps: AdoptionDeps) {
     const { cluster, dirs } = deps
     this.#deps = deps
-    this.#donors = new Donors(deps, this.#deliverSoon)
+    this.#writers = new OutsideWriters(deps, this.#deliverSoon)
     this.#rescued = new RescuedFiles(cluster, dirs, this.#deliverSoon)
     cluster.problems.add(() => this.#warnings())
     cluster.handlers.register({
       calls: collectMethod.serve(async ({ fnId, paths }) => {
         await cluster.readBarrier.linearize()
-        await this.#donors.stop(fnId, paths)
+        await this.#writers.stop(fnId, paths)
         await this.#delivering.runFresh()
       }),
     })
@@ -81,15 +81,15 @@ export class Adoption implements Disposable {
   }
 
   update(): void {
-    this.#donors.update()
+    this.#writers.update()
   }
 
   /** Lets their calls finish first. Call it outside the gate's turn, for which they may wait. */
-  async stopDonors({ fnId, volume }: FnSpec): Promise<void> {
+  async stopWriters({ fnId, volume }: FnSpec): Promise<void> {
     const { name = '', paths = [] } = volume ?? {}
     const isFirstMount = this.#pathsBeingAdded(name).some(path => paths.includes(path))
     await Promise.all([
-      this.#donors.stop(fnId, paths),
+      this.#writers.stop(fnId, paths),
       isFirstMount && collectMethod.gather(this.#deps.cluster.peers, { fnId, paths }),
     ])
   }
@@ -101,9 +101,9 @@ export class Adoption implements Disposable {
     if (volume === undefined) return
     const fnId = routes.get(name)?.fn.id ?? ''
     const rescuedSets = () => this.#setsOf(volume).filter(set => set.path === path)
-    if (!this.#donors.hasExited(fnId) && rescuedSets().length === 0) return
-    const placeAll = async (donations: Donation[]): Promise<void> => {
-      const sets: (Donation | (RescuedSet & Amount))[] = [...donations]
+    if (!this.#writers.hasExited(fnId) && rescuedSets().length === 0) return
+    const placeAll = async (fileSets: WrittenFiles[]): Promise<void> => {
+      const sets: (WrittenFiles | (RescuedSet & Amount))[] = [...fileSets]
       for (const set of rescuedSets())
         sets.push({ ...set, ...(await findWritten([{ path: set.dir, label: '' }])) })
       // If the new version fails, the previous one must not start again without its files.
@@ -111,16 +111,16 @@ export class Adoption implements Disposable {
         exec.specs.lendVolumePath(fnId, path)
       for (const set of sets.sort(mostWrittenFirst)) await this.#take(volume, path, set)
     }
-    await this.#turns.run(() => this.#donors.offer(fnId, path, placeAll))
+    await this.#turns.run(() => this.#writers.offer(fnId, path, placeAll))
   }
 
   [Symbol.dispose](): void {
     this.#isClosed = true
     this.#cancelRetry?.()
-    this.#donors[Symbol.dispose]()
+    this.#writers[Symbol.dispose]()
   }
 
-  async #take(volume: Volume, path: string, set: Donation | RescuedSet): Promise<void> {
+  async #take(volume: Volume, path: string, set: WrittenFiles | RescuedSet): Promise<void> {
     if ('dir' in set) {
       await this.#openToContainer(volume, set.dir)
       await this.#place(volume, path, set.dir)
@@ -185,30 +185,30 @@ export class Adoption implements Disposable {
       }
     }
     this.#failures = failures
-    // A donor may exit before its volume has a home, or the volume may move away from it.
-    const hasDonors = routes.values().some(({ fn }) => this.#donors.hasExited(fn.id))
-    this.#retries = hasDonors || this.#rescued.list().length > 0 ? this.#retries + 1 : 0
+    // A writer may exit before its volume has a home, or the volume may move away from it.
+    const hasWriters = routes.values().some(({ fn }) => this.#writers.hasExited(fn.id))
+    this.#retries = hasWriters || this.#rescued.list().length > 0 ? this.#retries + 1 : 0
     if (this.#retries === 0 || this.#isClosed) return
     const delayMs = backoffMs(this.#retries, retryMs.first, retryMs.max)
     this.#cancelRetry = cluster.clock.after(delayMs, this.#deliverSoon)
   }
 
-  /** The files of exited donors would otherwise be lost with a restart of fnd. */
-  async #saveDonations(volume: Volume): Promise<void> {
+  /** The files of exited writers would otherwise be lost with a restart of fnd. */
+  async #saveWrittenFiles(volume: Volume): Promise<void> {
     const fnId = this.#deps.routes.get(volume.name)?.fn.id ?? ''
     for (const path of this.#pathsOf(volume.name)) {
-      const saveAll = async (donations: Donation[]): Promise<void> => {
-        for (const { copyTo, markTaken } of donations) {
+      const saveAll = async (fileSets: WrittenFiles[]): Promise<void> => {
+        for (const { copyTo, markTaken } of fileSets) {
           await this.#rescued.add(volume.id, path, copyTo)
           markTaken()
         }
       }
-      await this.#turns.run(() => this.#donors.offer(fnId, path, saveAll))
+      await this.#turns.run(() => this.#writers.offer(fnId, path, saveAll))
     }
   }
 
   async #sendToHome(volume: Volume): Promise<void> {
-    await this.#saveDonations(volume)
+    await this.#saveWrittenFiles(volume)
     await this.#turns.run(async () => {
       // A set that is too large for the home must not hold up the others.
       const errors: unknown[] = []
@@ -223,10 +223,10 @@ export class Adoption implements Disposable {
     const { name } = volume
     const home = this.#deps.reconciler.homes.get(name)
     // The new version may have failed before it could mount the path, as on a full disk.
-    if (this.#deps.routes.get(name)?.rollout?.failure) await this.#saveDonations(volume)
+    if (this.#deps.routes.get(name)?.rollout?.failure) await this.#saveWrittenFiles(volume)
     const paths = new Set(this.#setsOf(volume).map(({ path }) => path))
     if (paths.size === 0 || !home?.mayWrite || this.#pathsBeingAdded(name).length > 0) return
-    // After a failed rollout, a donor with the app's real data may still run, on any node.
+    // After a failed rollout, a writer with the app's real data may still run, on any node.
     const rollout = this.#deps.routes.get(name)?.rollout
     const mounted = volumeSettings(rollout?.previous.annotations).paths
     if (rollout !== undefined && pathsOutside([...paths], mounted).length > 0) {

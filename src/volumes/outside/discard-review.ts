@@ -10,7 +10,7 @@ import type { WireDiscard } from '../../wire/services.ts'
 import { adoptionNotices } from '../path-notices.ts'
 import { type DataFile, discardNotice, type SearchDataFiles, shareDataFiles } from './discards.ts'
 import type { Ending } from './endings.ts'
-import { findUnkept } from './unkept.ts'
+import { findOutsideFiles } from './outside-files.ts'
 
 /** All processes of these functions, or of all functions, on one node or on all. */
 export interface EndedProcesses {
@@ -72,19 +72,22 @@ export class DiscardReview {
     const name = `${route.app.name}/${route.fn.name}`
     const { paths } = volumeSettings(after?.annotations)
     const added = pathsOutside(paths, volumeSettings(served(route).fn.annotations).paths)
-    const unkept = await findUnkept({ cluster, exec }, { fnId: route.fn.id, paths: added })
+    const outsideFiles = await findOutsideFiles(
+      { cluster, exec },
+      { fnId: route.fn.id, paths: added },
+    )
     // A node of an older release names its files, but does not hand them over.
     const lost = files.filter(({ fnId, node, path }) => {
-      const adopted = unkept.filter(one => one.node === node).map(one => one.path)
+      const adopted = outsideFiles.filter(one => one.node === node).map(one => one.path)
       return fnId === route.fn.id && pathsOutside([path], adopted).length > 0
     })
     const database = lost.find(file => file.isDatabase)
     const named = (database === undefined ? lost : [database]).map(file => file.path)
     const warning = discardNotice(name, named, paths)
     const notices = lost.length === 0 ? [] : [notice('files-discarded', warning)]
-    if (unkept.length > 0) {
+    if (outsideFiles.length > 0) {
       const volume = cluster.store.state.volumes().find(one => one.name === name)
-      notices.push(...adoptionNotices(name, unkept, volume?.last?.sizes ?? {}))
+      notices.push(...adoptionNotices(name, outsideFiles, volume?.last?.sizes ?? {}))
     }
     const isContainer = exec.docker.driver.takes(served(route).fn.image)
     return {

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import type { Visit } from '../../../src/api/access/visit.ts'
+import type { AdminRequest } from '../../../src/api/access/admin-request.ts'
 import { noteApi } from '../../../src/api/deploy/note.ts'
 import { routerOf } from '../../../src/api/handlers.ts'
 import { IdSource } from '../../../src/base/ids.ts'
@@ -28,7 +28,7 @@ test('only the text is proposed', async () => {
         config: api.config,
         clock: systemClock,
         ids: new IdSource(systemClock, { machine: 1n, counter: 0 }),
-        guard: { visitOf: () => ({ propose }) as Visit },
+        guard: { adminRequestOf: () => ({ propose }) as AdminRequest },
         state: api.store.state,
       },
       255,

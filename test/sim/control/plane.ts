@@ -18,7 +18,7 @@ import { Problems } from '../../../src/health/problems.ts'
 import { NodeKeys } from '../../../src/keys/keys.ts'
 import { proposeSealed } from '../../../src/keys/reseal.ts'
 import { Rotation } from '../../../src/keys/rotation.ts'
-import { Coordinator } from '../../../src/processes/coordinator.ts'
+import { ProcessCoordinator } from '../../../src/processes/coordinator.ts'
 import { followFormations } from '../../../src/processes/formations.ts'
 import type { Formation } from '../../../src/processes/types.ts'
 import type { NodeId } from '../../../src/raft/core/types.ts'
@@ -160,7 +160,7 @@ export function openPlane(
   const formations = new Map<string, Formation>()
   const isDraining = () => rows.nodes().find(({ id }) => id === nodeId)?.state !== 'active'
   const exec = workers.execOf(nodeId, clock, host.files)
-  const coordinator = new Coordinator(
+  const coordinator = new ProcessCoordinator(
     partOf({ cluster, handlers, exec, log, isDraining }),
     formations,
   )

@@ -71,8 +71,8 @@ export class ContainerServices {
         isPortGiven: spec.service?.port !== undefined,
         exposed: image.ports,
       })
-      const habit = records.habitOf(spec)
-      const options = { ...webOptionsOf(spec), id, signal, port, endpoint, habit }
+      const history = records.startHistoryOf(spec)
+      const options = { ...webOptionsOf(spec), id, signal, port, endpoint, history }
       const instance = await this.#readiness.start({ process, spec, image }, options)
       if (spec.purpose === 'trial') await records.searchTrial(spec, process)
       for (const text of volumeWarningsOf(spec, image)) process.note(text)

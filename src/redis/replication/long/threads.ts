@@ -3,7 +3,7 @@ import { backgroundClock } from '../../../base/time/clock.ts'
 import { type RedisThread, startRedisThread, type ThreadOptions } from '../thread-client.ts'
 import type { LongInput, LongResult } from './run.ts'
 
-interface Runner {
+interface PooledThread {
   readonly thread: RedisThread
   /** The id of its request. */
   running: number | undefined
@@ -17,7 +17,7 @@ const stuckMs = 180_000
 export class LongThreads {
   readonly #options: ThreadOptions
   readonly #onResult: (result: LongResult) => void
-  readonly #runners = new Set<Runner>()
+  readonly #pool = new Set<PooledThread>()
 
   constructor(options: ThreadOptions, onResult: (result: LongResult) => void) {
     this.#options = options
@@ -25,47 +25,47 @@ export class LongThreads {
   }
 
   run(input: LongInput): void {
-    let runner = this.#runners.values().find(one => one.running === undefined)
+    let pooled = this.#pool.values().find(one => one.running === undefined)
     try {
-      runner ??= this.#start()
+      pooled ??= this.#start()
     } catch (cause) {
       return this.#onResult({ id: input.id, fault: `no thread could be started: ${cause}` })
     }
-    this.#assign(runner, input.id)
-    runner.thread.post(input)
+    this.#assign(pooled, input.id)
+    pooled.thread.post(input)
   }
 
   stop(): void {
-    for (const runner of this.#runners) this.#end(runner, 'its epoch ended')
+    for (const pooled of this.#pool) this.#end(pooled, 'its epoch ended')
   }
 
-  #start(): Runner {
+  #start(): PooledThread {
     const thread = startRedisThread<LongResult>(this.#options, undefined, {
       output: result => {
-        if (!this.#runners.has(runner)) return
-        this.#assign(runner, undefined)
+        if (!this.#pool.has(pooled)) return
+        this.#assign(pooled, undefined)
         this.#onResult(result)
       },
-      died: reason => this.#end(runner, reason),
+      died: reason => this.#end(pooled, reason),
     })
-    const runner: Runner = { thread, running: undefined, cancelTimer: () => undefined }
-    this.#runners.add(runner)
-    return runner
+    const pooled: PooledThread = { thread, running: undefined, cancelTimer: () => undefined }
+    this.#pool.add(pooled)
+    return pooled
   }
 
-  #assign(runner: Runner, id: number | undefined): void {
-    runner.running = id
-    runner.cancelTimer()
-    runner.cancelTimer = backgroundClock.after(id === undefined ? idleMs : stuckMs, () =>
-      this.#end(runner, `it was busy for ${stuckMs / 1000} s`),
+  #assign(pooled: PooledThread, id: number | undefined): void {
+    pooled.running = id
+    pooled.cancelTimer()
+    pooled.cancelTimer = backgroundClock.after(id === undefined ? idleMs : stuckMs, () =>
+      this.#end(pooled, `it was busy for ${stuckMs / 1000} s`),
     )
   }
 
-  #end(runner: Runner, reason: string): void {
-    if (!this.#runners.delete(runner)) return
-    runner.cancelTimer()
-    runner.thread.stop()
-    if (runner.running === undefined) return
-    this.#onResult({ id: runner.running, fault: `the thread stopped: ${reason}` })
+  #end(pooled: PooledThread, reason: string): void {
+    if (!this.#pool.delete(pooled)) return
+    pooled.cancelTimer()
+    pooled.thread.stop()
+    if (pooled.running === undefined) return
+    this.#onResult({ id: pooled.running, fault: `the thread stopped: ${reason}` })
   }
 }

@@ -14,8 +14,8 @@ type Search = is.Infer<typeof isSearch>
 const isSearch = is.object({ fnId: is.text, paths: is.array(is.text) })
 
 /** What one process has written at one path. */
-export type Unkept = is.Infer<typeof isUnkept>
-const isUnkept = is.object({
+export type OutsideFiles = is.Infer<typeof isOutsideFiles>
+const isOutsideFiles = is.object({
   node: is.count,
   path: is.text,
   bytes: is.count,
@@ -26,44 +26,55 @@ const isUnkept = is.object({
 
 export type FileOwner = ServiceProcess | Container
 
-export interface UnkeptDeps {
+export interface OutsideFilesDeps {
   readonly cluster: ClusterParts
   readonly exec: Pick<ExecParts, 'driver' | 'docker'>
 }
 
-export const unkeptMethod = new PeerMethod('service.unkept-files', {
+export const outsideFilesMethod = new PeerMethod('service.unkept-files', {
   request: inBody(isSearch),
-  response: inBody(is.array(isUnkept)),
+  response: inBody(is.array(isOutsideFiles)),
   timeoutMs: 10_000,
 })
 
-export function serveUnkept(deps: UnkeptDeps): void {
-  deps.cluster.handlers.register({ calls: unkeptMethod.serve(search => findHere(deps, search)) })
+export function serveOutsideFiles(deps: OutsideFilesDeps): void {
+  deps.cluster.handlers.register({
+    calls: outsideFilesMethod.serve(search => findHere(deps, search)),
+  })
 }
 
 /** Sorted by `mostWrittenFirst`. Nodes of older releases report nothing, and adopt nothing. */
-export async function findUnkept(deps: UnkeptDeps, search: Search): Promise<Unkept[]> {
+export async function findOutsideFiles(
+  deps: OutsideFilesDeps,
+  search: Search,
+): Promise<OutsideFiles[]> {
   if (search.paths.length === 0) return []
   const [own, others] = await Promise.all([
     findHere(deps, search),
-    unkeptMethod.gather(deps.cluster.peers, search),
+    outsideFilesMethod.gather(deps.cluster.peers, search),
   ])
   return [...own, ...joinLists(others)].sort(mostWrittenFirst)
 }
 
-export type Amount = Pick<Unkept, 'bytes' | 'changedMs'>
+export type Amount = Pick<OutsideFiles, 'bytes' | 'changedMs'>
 
 /** A database grows by whole pages, so the later change decides between two of one size. */
 export function mostWrittenFirst(a: Amount, b: Amount): number {
   return b.bytes - a.bytes || b.changedMs - a.changedMs
 }
 
-export function runningFileOwners({ driver, docker }: UnkeptDeps['exec']): [FileOwner, FnSpec][] {
+export function runningFileOwners({
+  driver,
+  docker,
+}: OutsideFilesDeps['exec']): [FileOwner, FnSpec][] {
   return [...driver.runningServices(), ...docker.driver.runningContainers()]
 }
 
-async function findHere({ cluster, exec }: UnkeptDeps, { fnId, paths }: Search): Promise<Unkept[]> {
-  const found: Unkept[] = []
+async function findHere(
+  { cluster, exec }: OutsideFilesDeps,
+  { fnId, paths }: Search,
+): Promise<OutsideFiles[]> {
+  const found: OutsideFiles[] = []
   for (const [running, spec] of runningFileOwners(exec)) {
     if (spec.fnId !== fnId) continue
     using files = running.holdFiles()

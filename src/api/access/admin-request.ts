@@ -1,6 +1,6 @@
 /**
- * A `Visit` is one authenticated admin request. It knows the caller's rights, and is the only way
- * in which a handler can change the state.
+ * An `AdminRequest` is one authenticated request to the admin API. It knows the caller's rights,
+ * and is the only way in which a handler can change the state.
  */
 
 import { FndError } from '../../base/errors.ts'
@@ -41,7 +41,7 @@ import {
 import { type Description, describeCommand, noDescription } from './summary.ts'
 import type { Rule } from './table.ts'
 
-export interface VisitDeps extends Owners, Stored {
+export interface AdminRequestDeps extends Owners, Stored {
   readonly state: State
   readonly auditor: Auditor
   readonly log: Logger
@@ -58,7 +58,7 @@ export interface Rules {
   /** Returns the notices for the change's author, and the steps that must be added to it. */
   review(
     all: readonly Transition[],
-    author: Pick<Visit, 'asksFirst' | 'sees'>,
+    author: Pick<AdminRequest, 'asksFirst' | 'sees'>,
   ): Promise<[Notice[], ObjectCommand[]]>
   /** One notice for each database that the change restarts. */
   restartsOf(all: readonly Transition[]): Notice[]
@@ -66,19 +66,25 @@ export interface Rules {
   reviewUnchanged(app: AppState): Promise<Notice[]>
 }
 
-export class Visit {
+export class AdminRequest {
   readonly identity: Identity
   readonly rule: Rule
   /** The body is added once it is parsed. */
   parts: RequestParts
   readonly rollouts: RequestRollouts
-  readonly #deps: VisitDeps
+  readonly #deps: AdminRequestDeps
   readonly #route: string
   readonly #notices: Notice[] = []
   readonly #startedMs = performance.now()
   #hasAnnouncedRestarts = false
 
-  constructor(deps: VisitDeps, identity: Identity, rule: Rule, route: string, parts: RequestParts) {
+  constructor(
+    deps: AdminRequestDeps,
+    identity: Identity,
+    rule: Rule,
+    route: string,
+    parts: RequestParts,
+  ) {
     this.#deps = deps
     this.identity = identity
     this.rule = rule
