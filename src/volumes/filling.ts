@@ -8,6 +8,7 @@
 
 import {
   chmodSync,
+  existsSync,
   lchownSync,
   lstatSync,
   lutimesSync,
@@ -20,12 +21,15 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { fsyncDirSync } from '../base/files/fsync.ts'
+import { removeTree } from '../exec/files/remove-tree.ts'
 import { stepsTo } from '../exec/service/volume-mounts.ts'
 
 /** Reproducible images give their own files the time 0 or 1 s. */
 const placeholderTime = new Date('1971-01-01T00:00:00Z')
 /** An app can give any number of files that time, and the search runs on the event loop. */
 const placeholdersMax = 1000
+/** Snapshots and backups may have this name, so it must never change. */
+const pendingName = '.fnd-filling'
 
 export function isUnfilled(dir: string, budget = { entries: placeholdersMax }): boolean {
   const listing = opendirSync(dir)
@@ -63,8 +67,31 @@ export function addMountPoint(dir: string, below: string, isFile: boolean): void
   for (const path of placeholders) lutimesSync(path, placeholderTime, placeholderTime)
 }
 
+/**
+ * One rename brings all files into the volume. After a crash, any service can therefore finish the
+ * fill, without the image and on whichever node the volume is by then.
+ */
+export function beginFill(draft: string, dir: string): void {
+  renameSync(draft, join(dir, pendingName))
+  fsyncDirSync(dir)
+}
+
+export function hasUnfinishedFill(dir: string): boolean {
+  const pending = join(dir, pendingName)
+  // Without root, fnd may not be allowed to look into the volume.
+  return existsSync(pending) && statsOf(pending)?.isDirectory() === true
+}
+
+/** It replaces no file, and so can be repeated. An app can make the work long: use a thread. */
+export function finishFill(dir: string): void {
+  if (!hasUnfinishedFill(dir)) return
+  fillFrom(join(dir, pendingName), dir)
+  removeTree(join(dir, pendingName))
+  fsyncDirSync(dir)
+}
+
 /** Placeholders stay, because deleting one would detach what is mounted on it. */
-export function fillFrom(draft: string, dir: string): void {
+function fillFrom(draft: string, dir: string): void {
   copyOwner(draft, dir)
   for (const name of readdirSync(draft)) {
     const [from, to] = [join(draft, name), join(dir, name)]

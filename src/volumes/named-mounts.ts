@@ -7,7 +7,13 @@ import type { FnSpec } from '../exec/driver.ts'
 import type { MountPoint, VolumeDir } from '../exec/files/volume.ts'
 import { isWithin } from '../model/volume-settings.ts'
 import type { Directories } from './directories.ts'
-import { addMountPoint, fillFrom, isUnfilled, lacksMountPoint } from './filling.ts'
+import {
+  addMountPoint,
+  beginFill,
+  hasUnfinishedFill,
+  isUnfilled,
+  lacksMountPoint,
+} from './filling.ts'
 import type { VolumeGate } from './gate.ts'
 import { copyFromImage } from './image-seed.ts'
 import { moveUnlessTaken } from './nesting.ts'
@@ -24,6 +30,10 @@ export async function fillIfEmpty(
   spec: FnSpec,
   { path, source, isReadOnly = false }: VolumeDir,
 ): Promise<void> {
+  if (hasUnfinishedFill(source)) {
+    await using _ = await gate.freezeWriters()
+    await dirs.run('finishFill', source)
+  }
   // A service that is running has had its turn, and its entry point may have chosen another owner.
   if (existsSync(source) && (gate.isUsedBy(spec.fnName) || !isUnfilled(source))) return
   await using scratch = dirs.scratch()
@@ -40,7 +50,9 @@ export async function fillIfEmpty(
   // A front server must not take an empty directory from the app that is going to write to it.
   if (!hasFiles && !(differs && (isUnclaimed || (isOfImage && !isReadOnly)))) return
   await using _ = await gate.freezeWriters()
-  if (isUnfilled(source)) fillFrom(draft, source)
+  if (!isUnfilled(source)) return
+  beginFill(draft, source)
+  await dirs.run('finishFill', source)
 }
 
 /** `points` are all mounts of the container, including `volumes`. */

@@ -2,6 +2,7 @@
 
 import { assert, FndError } from '../../base/errors.ts'
 import { removeTree } from '../../exec/files/remove-tree.ts'
+import { finishFill } from '../filling.ts'
 import { copyHeldDir } from './adopt.ts'
 import { Capture, type CaptureRequest, captureUnwritten } from './capture.ts'
 import { checkOut, sealCheckout } from './checkout.ts'
@@ -42,6 +43,7 @@ const tasks = {
   lastChangeMs,
   changeOwner,
   shiftOwners,
+  finishFill,
   findOwner,
   findLargest,
   hasMatches,
