@@ -26,8 +26,14 @@ export interface VolumeAccess {
   failureOf(route: FnRoute): FndError | undefined
   /** Why this node last stopped everything that mounts the volume. */
   whyClosed(route: FnRoute): string | undefined
-  /** On the home: runs a command of a new version, while nothing else has the volume. */
-  alone<T>(route: FnRoute, run: (mount: VolumeMount) => Promise<T>): Promise<T>
+  /** On the home: runs a command of a new version, while its service stops under all names. */
+  alone<T>(route: ReleaseRoute, run: (mount: VolumeMount) => Promise<T>): Promise<T>
+}
+
+/** A service as its deploy would leave it. */
+export interface ReleaseRoute extends FnRoute {
+  /** If the deploy renames it, it still runs under these. */
+  readonly formerNames?: readonly string[] | undefined
 }
 
 /** The parts that run code, which features build on. */

@@ -5,6 +5,10 @@ import { isPlannedFn } from '../store/state/kinds/secrets.ts'
 
 /** Runs a function's release command on another node. The body holds its events as JSON lines. */
 export const runReleaseMethod = new PeerDownload('release.run', {
-  request: is.object({ app: is.object(appShape), fn: isPlannedFn }),
+  request: is.object({
+    app: is.object(appShape),
+    fn: isPlannedFn,
+    formerNames: is.optional(is.array(is.text)),
+  }),
   response: is.unknown,
 })

@@ -8,6 +8,7 @@ import { pollUntil, withTimeout } from '../base/time/wait.ts'
 import type { Download } from '../cluster/link/peer-stream.ts'
 import { exitText } from '../exec/driver.ts'
 import type { VolumeMount } from '../exec/files/volume.ts'
+import type { ReleaseRoute } from '../exec/parts.ts'
 import type { OutputReceiver } from '../exec/process/child.ts'
 import type { ServiceProcess } from '../exec/service/service-process.ts'
 import { waitToReplace } from '../exec/start/memory-wait.ts'
@@ -58,14 +59,15 @@ export async function runReleases(
     using _turn = await takeTurn(deps, makePlan().app.name, writer)
     // The deploy before this one may have changed the config.
     await deps.cluster.readBarrier.linearize()
-    const { app, fns } = makePlan()
+    const { app, fns, renamed = [] } = makePlan()
     for (const fn of fns) {
       const command = await commandOf(deps, fn)
       if (writer.signal.aborted) return
       if (command === undefined) continue
       fnName = fn.name
       writer.write({ event: 'started', fn: fnName, command })
-      const failure = await runAnywhere(deps, { app, fn }, writer)
+      const formerNames = renamed.flatMap(([former, { id }]) => (id === fn.id ? former.name : []))
+      const failure = await runAnywhere(deps, { app, fn, formerNames }, writer)
       if (failure !== undefined) return writer.write({ event: 'failed', fn: fnName, ...failure })
     }
     writer.write({ event: 'done' })
@@ -111,7 +113,7 @@ async function takeTurn({ releasing, holders }: ReleaseDeps, app: string, writer
 /** Uses another node only if this one lacks the runtime or the volume. Returns why it failed. */
 async function runAnywhere(
   deps: ReleaseDeps,
-  route: FnRoute,
+  route: ReleaseRoute,
   writer: Writer,
 ): Promise<Failure | undefined> {
   const { store, peers } = deps.cluster
@@ -130,7 +132,7 @@ async function runAnywhere(
 }
 
 /** The peer handler behind `runAnywhere`. */
-export function serveRelease(deps: RunDeps, route: FnRoute): Download {
+export function serveRelease(deps: RunDeps, route: ReleaseRoute): Download {
   const body = writeJsonLines<ReleaseEvent>(async writer => {
     const failure = await runHere(deps, route, writer)
     writer.write(failure === undefined ? { event: 'done' } : { event: 'failed', ...failure })
@@ -140,7 +142,7 @@ export function serveRelease(deps: RunDeps, route: FnRoute): Download {
 
 async function runHere(
   deps: RunDeps,
-  route: FnRoute,
+  route: ReleaseRoute,
   writer: Writer,
 ): Promise<Failure | undefined> {
   using _held = hasVolume(route) ? await waitForScheduled(deps, route, writer) : undefined

@@ -17,6 +17,7 @@ import type { ReleaseEvent } from '../wire/deploys.ts'
 export interface ReleasePlan {
   readonly app: App
   readonly fns: readonly Fn[]
+  readonly renamed?: readonly [former: Fn, successor: Fn][]
 }
 
 /** Reports every failure as an event. */

@@ -221,12 +221,16 @@ export class Home {
   }
 
   /** Runs the release command of a version. Its deploy keeps only the snapshot from before that. */
-  release<T>(user: string, version: string | undefined, task: () => Promise<T>): Promise<T> {
+  release<T>(
+    names: readonly [user: string, ...former: string[]],
+    version: string | undefined,
+    task: () => Promise<T>,
+  ): Promise<T> {
     const run = () => {
-      this.#switching.releasedVersions.set(user, this.snapshotFailure ? undefined : version)
+      this.#switching.releasedVersions.set(names[0], this.snapshotFailure ? undefined : version)
       return task()
     }
-    return this.exclusively('release', run, [user])
+    return this.exclusively('release', run, names)
   }
 
   /** Takes a last snapshot, and records that a failover would now lose nothing. */

@@ -7,7 +7,7 @@ import type { ClusterParts } from '../cluster/parts.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { VolumeMount, VolumeSpec } from '../exec/files/volume.ts'
 import type { Trial } from '../exec/instances/trial.ts'
-import type { VolumeAccess } from '../exec/parts.ts'
+import type { ReleaseRoute, VolumeAccess } from '../exec/parts.ts'
 import type { VolumeHomes } from '../lb/balancer.ts'
 import { routine, type StoredSnapshot } from '../model/volume.ts'
 import { hasVolume, volumeNameOf } from '../model/volume-settings.ts'
@@ -122,7 +122,7 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
     return (await this.#load()).service.mount(spec, mayWait)
   }
 
-  async alone<T>(route: FnRoute, run: (mount: VolumeMount) => Promise<T>): Promise<T> {
+  async alone<T>(route: ReleaseRoute, run: (mount: VolumeMount) => Promise<T>): Promise<T> {
     return (await this.#load()).service.alone(route, run)
   }
 

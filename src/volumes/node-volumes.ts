@@ -24,6 +24,7 @@ import type { Config } from '../config/config.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { VolumeMount, VolumeSpec } from '../exec/files/volume.ts'
 import type { Trial } from '../exec/instances/trial.ts'
+import type { ReleaseRoute } from '../exec/parts.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { dirsByNameOf } from '../model/named-volumes/layout.ts'
 import { routine, type Volume } from '../model/volume.ts'
@@ -259,13 +260,15 @@ export class NodeVolumes implements AsyncDisposable {
     return mountOf(this.deps, spec, this.dirs.dirOf(home.first), home.gate, this.#adoption)
   }
 
-  async alone<T>(route: FnRoute, run: (mount: VolumeMount) => Promise<T>): Promise<T> {
+  async alone<T>(route: ReleaseRoute, run: (mount: VolumeMount) => Promise<T>): Promise<T> {
     const { specs } = this.deps.exec
     await specs.fetch(route)
     const home = await this.homeOf(volumeNameOf(route))
     const spec = specs.of(route)
     await this.view.addNames(home.first.name, dirsByNameOf(spec.volume?.mounts ?? []))
-    return home.release(spec.fnName, spec.volume?.version, async () => {
+    const names = [spec.fnName, ...(route.formerNames ?? [])] as const
+    return home.release(names, spec.volume?.version, async () => {
+      if (spec.volume) await this.users.waitForStopped(spec.volume, home.gate)
       await this.space.protectLogFromCommand(home)
       return run(
         await mountOf(this.deps, spec, this.dirs.dirOf(home.first), home.gate, this.#adoption),

@@ -71,9 +71,9 @@ export function releasesApi(
     if (draft.redis === 'enable') await enableRedis(own, draft)
     // The state may change while this deploy waits for its turn.
     const makePlan = (): ReleasePlan => {
-      const { app, fns, commands } = new Plan(own, draft.input)
+      const { app, fns, commands, renamed } = new Plan(own, draft.input)
       own.adminRequest.check({ type: 'batch', commands })
-      return { app, fns: fns.filter(({ name }) => names.includes(name)) }
+      return { app, fns: fns.filter(({ name }) => names.includes(name)), renamed }
     }
     holdConnection(request)
     for (const fn of makePlan().fns) await beforeRelease?.(own.adminRequest, fn)

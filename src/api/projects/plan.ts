@@ -88,6 +88,8 @@ export class Plan {
   readonly mainTriggerIds = new Map<string, string>()
   /** By the id of a trigger that the plan changes. */
   readonly formerSources = new Map<string, string>()
+  /** The services that hand their volumes over to one of another name. */
+  readonly renamed: readonly [former: Fn, successor: Fn][]
   readonly #deps: PlanDeps
   readonly #known: Known
   readonly #removals: ObjectCommand[] = []
@@ -119,10 +121,11 @@ export class Plan {
         throw input.is_single ? error : blameFn(input, name, error)
       }
     }
+    this.renamed = findRenamed(input, stored, this.fns)
     if (input.is_whole && input.prune) {
       const names = new Set(input.functions.map(({ name }) => name))
       for (const fn of stored) if (!names.has(fn.name)) this.#removeFn(fn)
-    } else for (const pair of findRenamed(input, stored, this.fns)) this.#stopRenamed(...pair)
+    } else for (const pair of this.renamed) this.#stopRenamed(...pair)
     if (!input.is_single) this.#checkAddresses()
   }
 

@@ -18,7 +18,7 @@ import { findApp, listFns } from '../objects.ts'
 import type { Session } from '../session.ts'
 import { buildFn, type ProjectOptions } from './code.ts'
 import { inFieldWords } from './field-words.ts'
-import { type LeftBehind, listLeftBehind, withRenameHint } from './left-behind.ts'
+import { type LeftBehind, listLeftBehind, renameWarnings, withRenameHint } from './left-behind.ts'
 import { loadProject, type Project, type ProjectFn } from './load.ts'
 import { appRequest, fnRequest } from './request.ts'
 import { checkStage, recordStage } from './stage-check.ts'
@@ -128,6 +128,8 @@ export async function targetOf(
   const backlogs = prune || isDry ? await listBacklogs(client) : []
   const names = new Set(fns.map(({ name }) => name))
   const dropped = project.isWhole ? storedFns.filter(({ name }) => !names.has(name)) : []
+  if (project.isWhole)
+    for (const text of renameWarnings(storedFns, project.fns)) terminal.note(text)
   const left = prune ? await listLeftBehind(client, app.name, dropped) : []
   const pendingSecrets =
     storedApp && left.length > 0 ? await listPendingSecrets(client, storedApp.id) : []

@@ -2,12 +2,15 @@
 
 import type { CliError } from '../../base/cli-error.ts'
 import { shellWord } from '../../base/shell-word.ts'
-import type { VolumeLayout } from '../../model/named-volumes/layout.ts'
+import { namedMounts } from '../../model/container-setting-types.ts'
+import type { PlacedMount, VolumeLayout } from '../../model/named-volumes/layout.ts'
 import { layoutSetting } from '../../model/volume-settings.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
+import { anonymousVolumeName } from '../compose/translate/volume-names.ts'
 import { isDatabase, listSecrets, volumePathsOf } from '../objects.ts'
 import { hasCode } from '../server-errors.ts'
+import type { ProjectFn } from './load.ts'
 
 export interface LeftBehind {
   /** `app/name` */
@@ -32,8 +35,7 @@ export async function listLeftBehind(
       throw error
     })
     // The other named volumes belong to the app, and so follow a rename.
-    const { mounts = [] }: Partial<VolumeLayout> = Object(annotations?.[layoutSetting])
-    const ofImage = mounts.filter(one => one.isOfImage).map(({ target }) => target)
+    const ofImage = ownMountsOf(fn).map(({ target }) => target)
     const volumes = [...volumePathsOf(annotations), ...ofImage]
     if (secrets.length + volumes.length > 0)
       all.push({
@@ -44,6 +46,34 @@ export async function listLeftBehind(
       })
   }
   return all
+}
+
+/** The volumes that are named after their service: its image's, and Compose's anonymous ones. */
+function ownMountsOf({ name, annotations }: WireFn): PlacedMount[] {
+  const { mounts = [] }: Partial<VolumeLayout> = Object(annotations?.[layoutSetting])
+  return mounts.filter(one => one.isOfImage || one.name === anonymousVolumeName(name, one.target))
+}
+
+/** `wanted` is the whole project. Any of its new services may be a stored one under a new name. */
+export function renameWarnings(stored: readonly WireFn[], wanted: readonly ProjectFn[]): string[] {
+  const added = wanted
+    .map(({ name }) => name)
+    .filter(name => !stored.some(one => one.name === name))
+  if (added.length === 0) return []
+  const mounted = wanted.flatMap(
+    ({ fields }) => namedMounts.read(String(fields.named_volumes ?? '')) ?? [],
+  )
+  return stored
+    .filter(({ name }) => !wanted.some(one => one.name === name))
+    .flatMap(fn =>
+      ownMountsOf(fn)
+        .filter(({ name }) => !mounted.some(one => one.name === name))
+        .map(
+          ({ name, target }) =>
+            `warning: if ${fn.name} is now ${added.join(' or ')}, it starts without its data in ` +
+            `${target}; to bring that along, mount the named volume ${name}:${target}`,
+        ),
+    )
 }
 
 /** `successor` is the `app/name` that may take its place, and has the secrets `present` already. */

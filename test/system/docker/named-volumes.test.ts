@@ -1,7 +1,8 @@
 /** Services that share named volumes, on one node. scripts/shared-volume-drill.ts uses three. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { chmodSync, chownSync, readFileSync } from 'node:fs'
+import { chmodSync, chownSync, readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
+import { beginFill } from '../../../src/volumes/filling.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import {
@@ -108,4 +109,40 @@ test('data follows its name through a rename, a removal, a merge and a backup', 
     expect(await one.sh('job', 'cat /posts/a /db/a')).toBe('post\ntop')
     expect(await one.sh('store', 'cat /var/db/rows/a')).toBe('row')
   }
+}, 300_000)
+
+test.each(['', '--prune'])(
+  'a release command runs alone after a rename %s',
+  async flags => {
+    using work = new Workspace(fnd)
+    const stack = new SharedStack(work, `renamed${flags}`, daemon.host)
+    const common = { ...plainFront, named_volumes: ['rows:/data'] }
+    await stack.deploy({
+      old: { ...common, args: ['sh', '-c', 'exec 9> /data/lock; flock 9; exec /start'] },
+    })
+    const isFree = 'flock -n /data/lock touch /data/alone'
+    expect(await stack.sh('old', `${isFree}; ls /data`)).toBe('lock')
+    await stack.deploy({ new: { ...common, commands: { release: isFree } } }, flags)
+    expect(await stack.sh('new', 'ls /data')).toBe('alone\nlock')
+  },
+  300_000,
+)
+
+test('any service finishes a fill that a crash has interrupted, also in a copy', async () => {
+  using work = new Workspace(fnd, { 'draft/a': 'a', 'draft/b/c': 'c' })
+  const stack = new SharedStack(work, 'half', daemon.host)
+  await stack.deploy({ front: { ...plainFront, named_volumes: ['code:/half:ro'] } })
+  const [found] = await daemon.docker.listContainers({ filters: { volume: ['/half'] } })
+  const dir = found?.Mounts.find(one => one.Destination === '/half')?.Source ?? 'not mounted'
+  await fnd.stop('SIGKILL')
+  beginFill(join(work.dir, 'draft'), dir)
+  renameSync(join(dir, '.fnd-filling/a'), join(dir, 'a'))
+  await fnd.start()
+  await stack.runOf('front')
+  await work.ok('backup saved')
+  await work.ok('restore saved --app half --as whole')
+  await work.ok('start whole')
+  await work.ok('restart half/front')
+  for (const one of [stack, new SharedStack(work, 'whole', daemon.host)])
+    expect(await one.sh('front', 'ls -A /half; cat /half/a /half/b/c')).toBe('a\nb\nac')
 }, 300_000)

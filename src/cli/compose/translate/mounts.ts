@@ -1,5 +1,4 @@
 /** Decides what each entry of `volumes` becomes, and says so. Pure. */
-import { createHash } from 'node:crypto'
 import { posix } from 'node:path'
 import { shellWord } from '../../../base/shell-word.ts'
 import { isBelow, isWithin, relativePath } from '../../../bundler/platform.ts'
@@ -11,6 +10,7 @@ import type { Value } from '../spec/value.ts'
 import { inspectFolder, isDataFile, isNamedLikeFile } from './live-data.ts'
 import { checkTarget } from './settings.ts'
 import { declaredName, definitionOf } from './variables.ts'
+import { anonymousVolumeName, hashOf, volumeName } from './volume-names.ts'
 
 /** What earlier deploys have made of the app's mounts. */
 export interface MountHistory {
@@ -84,7 +84,7 @@ function addTmpfs({ tmpfs }: ServiceMounts, item: Value, target: string): void {
 function addDeclaredVolume(stack: Stack, mount: Mount): void {
   const source = mount.item.textOf('source')
   if (source === undefined)
-    return addVolume(mount, volumeName(mount.service, mount.target.slice(1)))
+    return addVolume(mount, anonymousVolumeName(mount.service, mount.target))
   const definition = definitionOf(stack, 'volumes', mount.item)
   if (definition !== undefined) addVolume(mount, declaredName(definition) ?? source)
 }
@@ -98,17 +98,6 @@ function addVolume(mount: Mount, name: string, more = ''): void {
 
 function describe({ service, item, target }: Mount, text: string): void {
   item.origin.scope.reading.notes.add(`${service}: ${target} ${text}`)
-}
-
-function hashOf(text: string): string {
-  return createHash('sha256').update(text).digest('hex').slice(0, 6)
-}
-
-/** Stored data is found by this name, so it must never change. Two paths never share one. */
-function volumeName(prefix: string, path: string): string {
-  const name = `${prefix}.${path.replaceAll('/', '.')}`
-  if (/^[\w/-]+$/.test(path) && name.length <= 80) return name
-  return `${name.replace(/[^\w-]+/g, '.').slice(0, 70)}-${hashOf(`${prefix}/${path}`)}`
 }
 
 function sourceOf({ dir }: Stack, path: string, mounts: Mount[]): Source {
