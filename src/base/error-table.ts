@@ -195,7 +195,7 @@ const node = {
   'private-port-only': {
     status: 404,
     message: 'The service takes no HTTP requests',
-    help: 'The service has [private ports](../topics/databases.md#starting-and-stopping), and has no port for visitors, or did not speak HTTP there at its start.',
+    help: 'The service has [private ports](../topics/databases.md#starting-and-stopping), and has no port or no trigger for visitors, or does not speak HTTP there.',
   },
   'private-port-one-version': {
     status: 409,

@@ -116,7 +116,7 @@ export interface StartSpec extends FnSpec {
   readonly heapMb?: number
   /** Set for a service with private ports. */
   readonly hasTrigger?: boolean
-  /** Set if its `port` is a private port too: whether visitors may use that now. */
+  /** Set if its `port` is private too, by `tcp` or `any-port`: whether visitors may use it now. */
   readonly sharesPort?: () => boolean
   /** Called again and again while a check has no response, and with undefined when it has ended. */
   readonly onUnanswered?: ((check: UnansweredCheck | undefined) => void) | undefined
@@ -190,8 +190,10 @@ export interface TcpPorts {
   addressOf(port: number): Address | undefined
   /** Aborted when the instance begins to stop, or has exited. */
   readonly stopping: AbortSignal
-  /** It has no other port for HTTP. */
+  /** It has no port for HTTP, or that is a private port too and it has no trigger. */
   readonly refusesCalls: boolean
+  /** Set with `any-port`: whether its `port` has responded in HTTP, with or without a trigger. */
+  readonly speaksHttp?: boolean | undefined
 }
 
 /** A running instance that serves http-stream calls. */

@@ -20,6 +20,7 @@ export const noticeCodes = [
   'runtime-switched',
   'secret-overridden',
   'service-address',
+  'service-becomes-public',
   'service-name-clash',
   'service-name-unresolved',
   'service-stays-private',

@@ -43,12 +43,11 @@ export class LazyPorts implements AsyncDisposable {
     const usesPorts = this.hasPortsFor(spec) || referencesIn(spec.env).length > 0
     if (this.#isClosed || !usesPorts) return spec
     const env = resolveReferences(spec.appId, spec.env)
-    const { state } = (await this.#deps.promise).cluster.store
-    const owner = { appId: spec.appId, fnId: spec.fnId }
-    const hasTrigger = (): boolean => state.triggers(owner, { after: '', limit: 1 }).length > 0
+    const { state, routes } = (await this.#deps.promise).cluster.store
+    const hasTrigger = (): boolean => routes.hasTrigger(spec.fnId)
     const { port = 0, tcpPorts, opensAnyPort } = spec.service ?? {}
     const isMarked = state.fn(spec.fnId)?.annotations[sharedPortMarker] !== undefined
-    const isShared = isMarked && !opensAnyPort && tcpPorts?.includes(port)
+    const isShared = opensAnyPort || (isMarked && tcpPorts?.includes(port))
     await this.#load()
     return { ...spec, env, hasTrigger: hasTrigger(), ...(isShared && { sharesPort: hasTrigger }) }
   }

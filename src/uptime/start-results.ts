@@ -20,6 +20,7 @@ import { withoutRollout } from '../model/deploys/rollout.ts'
 import type { Fn } from '../model/objects.ts'
 import { hasPrivatePorts } from '../model/private-ports.ts'
 import { isStartFailure } from '../model/services/start-failure.ts'
+import { refusesVisitors } from '../model/services/visitors.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import { rolloutMsMax } from '../rollout/decide.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -65,6 +66,8 @@ const isReport = is.object({
   isPending: is.optional(is.boolean),
   /** Set during a rollout. One that replaces a failing version ends without a start. */
   previous: is.optional(is.union(is.literal('failing'), is.literal('other'))),
+  /** The old version speaks no HTTP, so the rollout does not demand it of the new one's port. */
+  mayStayPrivate: is.optional(is.boolean),
 })
 type Report = is.Infer<typeof isReport>
 
@@ -121,6 +124,7 @@ export class StartResults {
     const fnId = fn.id
     const isRepair = scope === 'repair'
     const index = readBarrier.appliedIndex
+    let awaitsRollout = scope === 'rollout'
     let hasAskedHome = false
     let pendingMs = performance.now()
     while (!signal.aborted && performance.now() - sinceMs < rolloutMsMax) {
@@ -130,7 +134,8 @@ export class StartResults {
       const route = store.routes.fnById(fnId)
       if (route === undefined) return undefined
       const isLeftToRollout = reports.every(({ previous }) => previous === 'other')
-      if (scope !== 'rollout' && (isLeftToRollout || route.rollout?.failure)) return undefined
+      awaitsRollout ||= reports.some(one => one.mayStayPrivate)
+      if (!awaitsRollout && (isLeftToRollout || route.rollout?.failure)) return undefined
       const ready = reports.find(one => one.ready)?.ready
       if (ready !== undefined) return ready
       const error = reports.find(one => one.error)?.error
@@ -166,9 +171,14 @@ export class StartResults {
     const route = store.routes.fnById(fnId)
     const { ready, failed } = this.#last.get(fnId) ?? {}
     if (route === undefined || (isRepair && (ready || !failed))) return {}
-    const old = runner.holdingOf(specs.of(route).key)
+    const oldKey = specs.of(route).key
+    const old = runner.holdingOf(oldKey)
+    const mayStayPrivate =
+      runner.tcpPortsOf(oldKey)?.speaksHttp === false && !refusesVisitors(route.fn)
     const isOldFailing = old.ready === 0 && old.hasFailed
-    const base: Report = route.rollout ? { previous: isOldFailing ? 'failing' : 'other' } : {}
+    const base: Report = route.rollout
+      ? { previous: isOldFailing ? 'failing' : 'other', mayStayPrivate }
+      : {}
     const spec = specs.of(withoutRollout(route))
     const holding = runner.holdingOf(spec.key)
     if (ready?.key === spec.key && (holding.ready > 0 || ready.atMs >= sinceMs))
@@ -199,7 +209,8 @@ export class StartResults {
 
   async #inspect({ fn }: FnRoute, { key }: FnSpec): Promise<Omit<StartResult, 'status'>> {
     const { runner, driver } = this.#exec
-    const isApp = !hasPrivatePorts(fn) || runner.tcpPortsOf(key)?.refusesCalls === false
+    const tcp = runner.tcpPortsOf(key)
+    const isApp = !hasPrivatePorts(fn) || (tcp?.speaksHttp ?? tcp?.refusesCalls === false)
     return { isApp, database: await driver.records.findDatabase(key) }
   }
 }

@@ -21,6 +21,7 @@ import { networkNotices, reviewNetwork } from './reachability.ts'
 import { type Facts, isWritten, type Rule } from './rule.ts'
 import { fitsProcess, hasStartCommand, runsCommands } from './starts.ts'
 import { hiddenRedis, overriddenSecrets, portReferences } from './variables.ts'
+import { rolledBackPort } from './visitors.ts'
 import { addedPaths, diskInMemory, keptVolume, removedPaths } from './volumes.ts'
 
 /** These hold before a trial start too, when it is not yet known whether an image is a service. */
@@ -46,6 +47,7 @@ const rules: readonly Rule[] = [
   hiddenRedis,
   overriddenSecrets,
   replacedPort,
+  rolledBackPort,
   memoryLimit,
 ]
 

@@ -11,7 +11,7 @@ import { fnFieldsFrom } from '../flags/function-options.ts'
 import { printable } from '../output/terminal-text.ts'
 import type { ProjectOptions } from '../project/code.ts'
 import { type Removals, targetOf, withRewording } from '../project/deploy.ts'
-import { withRenameHint } from '../project/left-behind.ts'
+import { renameWarnings, withRenameHint } from '../project/left-behind.ts'
 import type { Project } from '../project/load.ts'
 import { tooOldError } from '../provenance.ts'
 import type { Session } from '../session.ts'
@@ -26,7 +26,7 @@ import {
 import type { ComposeFlags } from './options.ts'
 import { anyOf } from './patterns.ts'
 import { projectOf, refusalOf } from './project.ts'
-import { describePlannedPublic, describePublic, fetchPublic } from './public.ts'
+import { describePlannedPublic, describePublic, fetchExposure } from './public.ts'
 import { readStack, type Stack } from './spec/stack.ts'
 import { inComposeWords, writeComposeKey } from './words.ts'
 
@@ -71,19 +71,45 @@ export async function deployCompose(
   const reword = (text: string): string => inComposeWords(text, host.argv)
   const { fns, ...result } = await withRewording(session, reword, () =>
     deployProject(session, project, deployed, options),
-  )
+  ).catch(async error => {
+    if (!options.isDry) await notePublicAfter(error, session, project)
+    throw error
+  })
   await warnOfCertificates(session, result.functions)
-  const open = options.isDry ? undefined : await fetchPublic(client, project.name, result.functions)
+  const exposure = options.isDry ? undefined : await fetchExposure(client, project.name)
   if (session.isJson) {
-    await terminal.line(JSON.stringify({ ...result, public: open }, null, options.watch ? 0 : 2))
+    await terminal.line(
+      JSON.stringify({ ...result, public: exposure?.open }, null, options.watch ? 0 : 2),
+    )
   } else {
-    const lines = open
-      ? describePublic(project, result.functions, open)
+    const lines = exposure
+      ? describePublic(project, result.functions, exposure)
       : describePlannedPublic(project)
     await terminal.line(lines.map(reword).map(printable).join('\n'))
   }
   const sources = [{ inputs: [...stack.reading.inputs], files: [] }, ...fns.map(one => one.sources)]
   return { ...result, sources }
+}
+
+/** The steps before the failure stay deployed, and may have published a service. */
+async function notePublicAfter(
+  failure: unknown,
+  { client, terminal }: Session,
+  project: Project,
+): Promise<void> {
+  if (!(failure instanceof CliError) || failure.reason === 'unreachable') return
+  try {
+    const lines = describePublic(project, [], await fetchExposure(client, project.name))
+    terminal.note(
+      [`the deploy failed, and leaves ${project.name} as follows:`, ...lines]
+        .map(printable)
+        .join('\n'),
+    )
+  } catch (error) {
+    if (!(error instanceof CliError)) throw error
+    if (error.reason !== 'not-found')
+      terminal.note(`warning: cannot list what is public: ${error.message}`)
+  }
 }
 
 /**
@@ -100,6 +126,7 @@ async function deployProject(
   const options = { ...flags, prune: true }
   const removals: Removals = { queues: [], left_behind: [] }
   const own = await targetOf(session, { ...project, isWhole }, options, removals)
+  if (!isWhole) for (const text of renameWarnings(stored, project.fns)) session.terminal.note(text)
   const orphans = stored
     .filter(({ name }) => !isWhole && !project.fns.some(one => one.name === name))
     .map(({ name }) => `${project.name}/${name}`)

@@ -13,17 +13,19 @@ export interface PublicService {
   readonly needs_token: boolean
 }
 
+/** The services that an app has on the server. */
+export interface Exposure {
+  readonly open: readonly PublicService[]
+  readonly closed: readonly string[]
+}
+
 /** Asks the server, since a port may not speak HTTP, and a service may have left the files. */
-export async function fetchPublic(
-  client: FndClient,
-  app: string,
-  deployed: readonly Deployed[],
-): Promise<PublicService[]> {
+export async function fetchExposure(client: FndClient, app: string): Promise<Exposure> {
   const { id } = await requireApp(client, app)
   const triggers = await listTriggers(client, id)
-  return (await listFns(client, id)).flatMap(fn => {
-    // It may have a trigger, but refuses every call.
-    if (deployed.some(one => one.fn_id === fn.id && one.has_web === false)) return []
+  const open: PublicService[] = []
+  const closed: string[] = []
+  for (const fn of await listFns(client, id)) {
     const urls = triggers
       .filter(one => one.fn_id === fn.id)
       .flatMap(one => [
@@ -31,16 +33,23 @@ export async function fetchPublic(
         endpointOf(one, httpEndpoint) ?? one.source,
       ])
     const needs_token = fn.annotations?.[privateSetting] === true
-    return urls.length === 0 ? [] : { service: fn.name, urls, needs_token }
-  })
+    if (urls.length === 0 || (await refusesCalls(client, fn.id))) closed.push(fn.name)
+    else open.push({ service: fn.name, urls, needs_token })
+  }
+  return { open, closed }
+}
+
+/** False while no instance runs, because the next one may serve. */
+async function refusesCalls(client: FndClient, id: string): Promise<boolean> {
+  const report = await client.request('GET /fnd/v1/fns/:fn_id', { fn_id: id })
+  return 'serves_http' in report && report.serves_http === false
 }
 
 export function describePublic(
   { fns }: Project,
   deployed: readonly Deployed[],
-  open: readonly PublicService[],
+  { open, closed }: Exposure,
 ): string[] {
-  const closed = fns.filter(({ name }) => !open.some(one => one.service === name))
   const rows = open.map(({ service, urls, needs_token }): Row => {
     const isOrphan = !fns.some(one => one.name === service)
     const remarks = [needs_token && '(needs a token)', isOrphan && '(not in the file)']
@@ -48,7 +57,11 @@ export function describePublic(
   })
   return [
     ...deployed.flatMap(one => [...processNotes(one), ...hostNotes(one), ...prefixNotes(one)]),
-    ...listOf(closed, 'public', rows),
+    ...listOf(
+      fns.filter(({ name }) => closed.includes(name)),
+      'public',
+      rows,
+    ),
   ]
 }
 

@@ -1,5 +1,6 @@
 /** A service with private ports as an instance. It may serve HTTP as well. */
 
+import { contain } from '../../base/faults.ts'
 import type { TcpAddress } from '../../http/client/client.ts'
 import { PlainClient } from '../../http/client/plain.ts'
 import type { Instance, StartSpec, TcpPorts } from '../driver.ts'
@@ -36,8 +37,9 @@ const postgresPort = 5432
 const httpWaitMs = { usual: 1000, withTrigger: 15_000 }
 const protocolPollMs = 500
 const protocolWaitMsMin = 3000
-/** Without a trigger, a port that stays silent for this long does not speak HTTP. */
+/** A start waits this long for a silent port, unless the instance before it spoke HTTP. */
 const silenceMsMax = 60_000
+const probePauseMsMax = 300_000
 /** A port that closes so many connections in a row without a response does not speak HTTP. */
 const closesMax = 6
 /** The page of a proxy may need a sibling that starts only after the proxy. */
@@ -66,6 +68,8 @@ class TcpService {
   readonly #postgresPorts = new Set<number>()
   #hasPostgres = false
   #hasResponded = false
+  /** Its `port` has responded neither in HTTP nor in another protocol. */
+  #isUndecided = false
 
   constructor(
     process: ServiceProcess,
@@ -84,12 +88,13 @@ class TcpService {
     const { service: { tcpPorts = [], opensAnyPort } = {}, sharesPort } = this.#spec
     await this.#waitUntilReady()
     // A trigger that is added later opens the port without a restart.
-    const opensLater = sharesPort?.() === false && (await this.#maySpeakHttp())
+    const opensLater = !opensAnyPort && sharesPort?.() === false && (await this.#maySpeakHttp())
     const isApp = await this.#servesHttp()
     const inner =
       isApp || healthPath !== undefined ? await this.#startWeb(isApp) : this.#withoutHttp()
     void inner.exited.then(() => this.#stopping.abort())
-    let isOpen = isApp
+    if (this.#isUndecided) this.#probeAfter(protocolWaitMsMin)
+    const speaksHttp = (): boolean => isApp || opensLater || this.#hasResponded
     const tcp: TcpPorts = {
       addressOf(port) {
         const found = opensAnyPort || tcpPorts.includes(port) ? endpoint.addressOf(port) : undefined
@@ -97,9 +102,10 @@ class TcpService {
       },
       stopping: this.#stopping.signal,
       get refusesCalls() {
-        // It stays open, because asking reads the database, which a call must not do.
-        isOpen ||= opensLater && sharesPort()
-        return !isOpen
+        return !speaksHttp() || sharesPort?.() === false
+      },
+      get speaksHttp() {
+        return opensAnyPort ? speaksHttp() : undefined
       },
     }
     return { ...inner, isApp, tcp, stop: graceMs => this.#stop(inner, graceMs) }
@@ -125,7 +131,7 @@ class TcpService {
       ...this.#options,
       endpoint: onlyAt(endpoint, port),
       // It would admit calls during the start.
-      onUnanswered: isApp ? onUnanswered : undefined,
+      onUnanswered: isApp && this.#spec.sharesPort?.() !== false ? onUnanswered : undefined,
       pageMsMax: needsPage ? undefined : firstPageMsMax,
     }).start()
   }
@@ -214,22 +220,41 @@ class TcpService {
     const reaction = address ? await this.#reactionOf(address) : 'other'
     this.#hasResponded = reaction === 'http'
     if (this.#hasResponded) return true
-    if (hasSpokenHttp || reaction === 'refused' || (reaction !== 'other' && hasTrigger))
+    if (hasSpokenHttp || reaction === 'refused')
       throw this.#process.error('no-response', `no HTTP response on port ${port} ${wait.within}`)
+    this.#isUndecided = reaction !== 'other'
     this.#process.note(`port ${port} does not speak HTTP, so the service stays private`)
     return false
   }
 
+  /** A site that was only slow, as after a reboot, must not stay private until its next start. */
+  #probeAfter(pauseMs: number): void {
+    const stopping = this.#stopping.signal
+    const probe = async (): Promise<void> => {
+      const address = this.#httpAddress()
+      if (stopping.aborted || address === undefined) return
+      const signal = AbortSignal.any([stopping, AbortSignal.timeout(silenceMsMax)])
+      const reaction = await findProtocol(address, this.#host(), signal)
+      this.#hasResponded = reaction === 'http'
+      if (this.#hasResponded) this.#process.note(`port ${this.#options.port} now speaks HTTP`)
+      else if (reaction !== 'other') this.#probeAfter(Math.min(2 * pauseMs, probePauseMsMax))
+    }
+    setTimeout(() => contain({ operation: 'probing a silent port' }, probe), pauseMs).unref()
+  }
+
+  #host(): string {
+    return this.#options.site?.().hosts[0] ?? 'localhost'
+  }
+
   async #reactionOf(address: TcpAddress): Promise<Reaction> {
-    const { wait } = this.#checks
-    const [host = 'localhost'] = this.#options.site?.().hosts ?? []
+    const { wait, hasSpokenHttp } = this.#checks
     // A site must not turn private because its proxy is still waiting for the app behind it.
     const limit = this.#spec.hasTrigger ? Infinity : closesMax
-    const waitMs = Math.min(wait.leftMs, this.#spec.hasTrigger ? Infinity : silenceMsMax)
+    const waitMs = Math.min(wait.leftMs, hasSpokenHttp ? Infinity : silenceMsMax)
     const timeout = AbortSignal.timeout(Math.max(protocolWaitMsMin, Math.ceil(waitMs)))
     const signal = AbortSignal.any([wait.signal, timeout])
     for (let closes = 0; ; ) {
-      const reaction = await findProtocol(address, host, signal)
+      const reaction = await findProtocol(address, this.#host(), signal)
       if (reaction === 'http' || reaction === 'other') return reaction
       closes = reaction === 'closed' ? closes + 1 : 0
       await Bun.sleep(protocolPollMs)

@@ -52,6 +52,8 @@ test('the files decide what runs and what is public, and no change loses data', 
   expect(await deploy('gone.yaml')).toMatch(/shop\/web: would be removed.*\(not in the file\)$/s)
   expect(await deploy('closed.yaml')).toEndWith('private: web, db\npublic: nothing')
   expect(await reader.run('fnd triggers list shop --json')).toBe('[]')
+  expect(await reader.run('fnd rollback shop/web --yes')).toContain('web stays private')
+  expect(await reader.run('! fnd call shop/web < /dev/null')).toContain('takes no HTTP requests')
   expect(await deploy('gone.yaml --prune')).toContain('- service shop/web')
   await deploy()
   expect(await note()).toBe(200)
@@ -78,6 +80,68 @@ test('services share a build, and a port that does not speak HTTP stays private'
   const output = await reader.run('fnd deploy compose.yaml --app pair')
   expect(output).toMatch(/private: echo\npublic:\n {2}web .*$/)
   expect(output.match(/stored this machine's/g)).toHaveLength(1)
+})
+
+test('a host publishes no port that is silent or speaks another protocol', async () => {
+  const reader = new Reader(server)
+  const service = (name: string, command: string) => ({
+    image: 'like-httpd:1',
+    ports: [7000],
+    command: ['sh', '-c', command],
+    environment: ['ROUND'],
+    stop_grace_period: '1s',
+    'x-fnd': { host: `${name}.example.com`, start_timeout: 10 },
+  })
+  const page = String.raw`read line; test -e /tmp/up && printf "HTTP/1.0 204 OK\r\n\r\n"; sleep 1`
+  const services = {
+    echo: service('echo', 'exec nc -ll -p 7000 -e echo hello'),
+    mute: service('mute', 'exec nc -ll -p 7000 -e sleep 99'),
+    late: { ...service('late', `exec nc -ll -p 7000 -e sh -c '${page}'`), volumes: ['/tmp'] },
+  }
+  reader.write({ 'compose.yaml': JSON.stringify({ name: 'hosts', services }) })
+  for (const round of [1, 2]) {
+    const output = await reader.run(`ROUND=${round} fnd deploy compose.yaml`)
+    expect(output).toEndWith('private: echo, mute, late\npublic: nothing')
+    expect(output.match(/because its port 7000 does not speak HTTP/g)).toHaveLength(3)
+  }
+  await reader.run('fnd exec hosts/late -- touch /tmp/up')
+  await reader.waitFor('fnd logs hosts/late', /now speaks HTTP/)
+  expect(await reader.statusOf('http://late.example.com/')).toBe(204)
+})
+
+test('a deploy that fails part-way lists what it has made public', async () => {
+  const reader = new Reader(server)
+  reader.write({
+    'compose.yaml': `services:
+  api: {image: 'like-httpd:1', ports: [80], command: httpd -f -p 80}
+  job: {image: 'like-httpd:1', command: 'false', depends_on: [api]}
+  web:
+    image: like-httpd:1
+    ports: [80]
+    depends_on: {job: {condition: service_completed_successfully}}`,
+  })
+  expect(await reader.run('! fnd deploy compose.yaml --app partial')).toMatch(
+    /\nprivate: job\npublic:\n {2}api {2}http.*\nerror: job failed/,
+  )
+})
+
+test('a renamed service is told how to keep the volumes that are named after it', async () => {
+  const reader = new Reader(server)
+  const deploy = (name: string, mounts: string[]) => {
+    const own = { build: '.', volumes: mounts, ports: [8080] }
+    const volumes = Object.fromEntries(
+      mounts.flatMap(one => one.match(/.*(?=:)/g) ?? []).map(one => [one, {}]),
+    )
+    reader.write({ 'compose.yaml': JSON.stringify({ services: { [name]: own }, volumes }) })
+    return reader.run('fnd deploy compose.yaml --app own')
+  }
+  reader.write({ Dockerfile: `${Dockerfile}\nVOLUME /rows` })
+  await deploy('old', ['/cache'])
+  await reader.run('fnd exec own/old -- touch /rows/a /cache/b')
+  const advised = (await deploy('new', ['/cache'])).match(/(?<=mount the named volume )\S+/g)
+  expect(advised).toHaveLength(2)
+  await deploy('new', advised ?? [])
+  expect(await reader.run('fnd exec own/new -- ls /cache/b /rows/a')).toBe('/cache/b\n/rows/a')
 })
 
 test('a file takes over the volume of a service that was translated by hand', async () => {

@@ -22,9 +22,9 @@ interface Start {
 /** The last instance of a service with `any-port` that was ready on this node. */
 interface Predecessor {
   readonly command: string
-  readonly isApp: boolean
+  isApp: boolean
   ports: readonly number[]
-  /** Updates `ports`. Undefined once it stops. */
+  /** Updates `isApp` and `ports`. Undefined once it stops. */
   refresh: (() => Promise<void>) | undefined
 }
 
@@ -74,7 +74,7 @@ export class ContainerReadiness {
       hasSpokenHttp: former ? former.isApp : undefined,
       settle: () => settle(start, wait, former, hasHealthCommand),
     })
-    if (service.opensAnyPort || spec.sharesPort) await this.#remember(start, instance)
+    if (spec.sharesPort) await this.#remember(start, instance)
     return health?.watch(instance, options.failedGraceMs) ?? instance
   }
 
@@ -85,6 +85,7 @@ export class ContainerReadiness {
       isApp: isApp === true,
       ports: [],
       async refresh() {
+        own.isApp ||= tcp?.speaksHttp === true
         const ports = await openPortsOf(start, own.ports)
         if (ports.length > 0) own.ports = ports
       },

@@ -31,6 +31,7 @@ export class RouteTable implements Routes {
   #fns = new Map<string, FnRoute>()
   #fnIdsByApp = new Map<string, Set<string>>()
   #triggers = new Map<string, Trigger>()
+  #triggerCountsByFn = new Map<string, number>()
   #addresses = new Addresses()
   readonly #listeners = new Set<RouteListener>()
 
@@ -53,6 +54,10 @@ export class RouteTable implements Routes {
 
   triggerById(id: string): Trigger | undefined {
     return this.#triggers.get(id)
+  }
+
+  hasTrigger(fnId: string): boolean {
+    return this.#triggerCountsByFn.has(fnId)
   }
 
   appByName(name: string): App | undefined {
@@ -214,6 +219,7 @@ export class RouteTable implements Routes {
     this.#fns = other.#fns
     this.#fnIdsByApp = other.#fnIdsByApp
     this.#triggers = other.#triggers
+    this.#triggerCountsByFn = other.#triggerCountsByFn
     this.#addresses = other.#addresses
   }
 
@@ -278,6 +284,7 @@ export class RouteTable implements Routes {
     if (old !== undefined) {
       this.#addresses.remove(old)
       this.#triggers.delete(id)
+      this.#countTrigger(old, -1)
     }
     if (row !== null) this.#putTrigger(row)
   }
@@ -308,7 +315,14 @@ export class RouteTable implements Routes {
 
   #putTrigger(trigger: Trigger): void {
     this.#triggers.set(trigger.id, trigger)
+    this.#countTrigger(trigger, 1)
     this.#addresses.put(trigger)
+  }
+
+  #countTrigger({ fnId }: Trigger, change: 1 | -1): void {
+    const count = (this.#triggerCountsByFn.get(fnId) ?? 0) + change
+    if (count > 0) this.#triggerCountsByFn.set(fnId, count)
+    else this.#triggerCountsByFn.delete(fnId)
   }
 }
 
