@@ -120,6 +120,7 @@ const fnMatchesSchema = () =>
           function: t.String({ description: '`app/name`' }),
           image: t.String(),
           memory: t.Number(),
+          limits_memory: recent(t.Boolean({ description: 'False if it may exceed `memory`.' })),
           timeout: t.Number(),
           updated_at: t.String(),
           version: recent(t.Number({ description: 'The current version.' })),

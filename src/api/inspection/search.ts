@@ -1,4 +1,5 @@
 /** Finds functions by name. It reads the route table, so 10,000 take a few milliseconds. */
+import { hasNoMemoryLimit } from '../../model/services/memory-limit.ts'
 import type { RouteTable } from '../../store/state/routing/routes.ts'
 import type { FnRoute, Reads } from '../../store/state/state.ts'
 import type { WireFnMatch } from '../../wire/functions.ts'
@@ -48,6 +49,7 @@ function matchToWire(
     function: nameOf(route),
     image,
     memory: memoryMb,
+    limits_memory: !hasNoMemoryLimit(route.app, route.fn),
     timeout: timeoutS,
     updated_at: timeText(updatedMs),
     version: current.number,

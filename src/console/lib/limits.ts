@@ -1,4 +1,5 @@
 /** The limits that the console edits, and their forms in the API. Pure. */
+import type { WireFnMatch } from '../../wire/functions.ts'
 import type { FnFields, WireApp, WireFn } from '../../wire/objects.ts'
 
 export interface Limit {
@@ -70,6 +71,11 @@ export function changeOf(fn: Stored, texts: Readonly<Record<string, string>>): L
     restarts: edits.some(({ limit }) => limit.restarts),
     problem: edits.map(({ limit, text }) => problemOf(limit, text)).find(Boolean),
   }
+}
+
+/** In MiB. Infinity if there is none. */
+export function memoryLimitOf(fn: Pick<WireFnMatch, 'memory' | 'limits_memory'>): number {
+  return fn.limits_memory === false ? Infinity : fn.memory
 }
 
 export const quotaAnnotation = 'fnd.io/memory-quota'

@@ -5,6 +5,7 @@ import type { WireApp } from '../../wire/objects.ts'
 import type { WireService } from '../../wire/services.ts'
 import { commands } from '../lib/commands.ts'
 import { count, countedFns, duration, none, percent } from '../lib/format.ts'
+import { memoryLimitOf } from '../lib/limits.ts'
 import { stateOf } from '../lib/problems.ts'
 import { api } from '../state/api.ts'
 import { useCluster } from '../state/cluster.ts'
@@ -60,7 +61,7 @@ function columnsOf(
     {
       title: 'Memory',
       kind: 'minor',
-      cell: fn => <Memory usedBytes={memoryUse.get(fn.fn_id)} limitMb={fn.memory} />,
+      cell: fn => <Memory usedBytes={memoryUse.get(fn.fn_id)} limitMb={memoryLimitOf(fn)} />,
     },
     {
       title: 'Code',

@@ -7,6 +7,7 @@ import { urlsOf } from '../../lib/addresses.ts'
 import { commands } from '../../lib/commands.ts'
 import { hasVolume, takesCalls } from '../../lib/fn-page.ts'
 import { counted, none } from '../../lib/format.ts'
+import { memoryLimitOf } from '../../lib/limits.ts'
 import { appHref, appOf, href } from '../../lib/route.ts'
 import { api } from '../../state/api.ts'
 import { useCluster, useFnNamed } from '../../state/cluster.ts'
@@ -114,7 +115,11 @@ function Tabs({ fn, runtime }: { fn: WireFnMatch; runtime: Runtime }) {
         </>
       )}
       {tab === 'settings' && (
-        <Loaded query={details}>{data => <Settings name={fn.function} fn={data} />}</Loaded>
+        <Loaded query={details}>
+          {data => (
+            <Settings limitsMemory={fn.limits_memory !== false} name={fn.function} fn={data} />
+          )}
+        </Loaded>
       )}
       {tab === 'test' && (
         <Loaded query={triggers}>{({ items }) => <Test fn={fn} trigger={items[0]} />}</Loaded>
@@ -140,7 +145,7 @@ function Activity({ fn, details, runtime: { triggers, showsCalls } }: ActivityPr
       <Processes types={details.process_types ?? []} />
       <div class={showsCalls ? 'columns split' : 'stack'}>
         {showsCalls && <Addresses details={details} triggers={triggers} />}
-        <Instances details={details} limitMb={fn.memory} showsCalls={showsCalls} />
+        <Instances details={details} limitMb={memoryLimitOf(fn)} showsCalls={showsCalls} />
       </div>
       <LogCard title="Recent output" lines={10} fnId={fn.fn_id} name={fn.function} />
     </div>

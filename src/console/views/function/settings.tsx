@@ -20,7 +20,7 @@ interface SettingsProps {
   fn: RunningFn
 }
 
-export function Settings({ name, fn }: SettingsProps) {
+export function Settings({ name, fn, limitsMemory }: SettingsProps & { limitsMemory: boolean }) {
   const edit = can('deploy') && (
     <Button label="Edit limits" onClick={() => openDialog(<EditLimits name={name} fn={fn} />)}>
       Edit
@@ -32,7 +32,9 @@ export function Settings({ name, fn }: SettingsProps) {
       <div class="stack">
         {!fn.is_static && (
           <Card title="Limits" actions={edit}>
-            <Facts of={limits.map(limit => [limit.label, effectiveText(fn, limit)])} />
+            <Facts
+              of={limits.map(limit => [limit.label, effectiveText(fn, limit, limitsMemory)])}
+            />
           </Card>
         )}
         <Card title="Settings">
@@ -43,7 +45,8 @@ export function Settings({ name, fn }: SettingsProps) {
   )
 }
 
-function effectiveText(fn: RunningFn, limit: Limit): string | undefined {
+function effectiveText(fn: RunningFn, limit: Limit, limitsMemory: boolean): string | undefined {
+  if (limit.flag === 'memory' && !limitsMemory) return 'No limit'
   // Their defaults depend on the code and on volumes.
   if (limit.flag === 'concurrency') return `${fn.concurrency} per instance`
   if (limit.flag === 'max-instances') return String(fn.max_instances ?? 'No limit')

@@ -7,6 +7,7 @@ import { usersOf } from '../../../volumes/sharing-texts.ts'
 import type { RunningFn, WireFnMatch } from '../../../wire/functions.ts'
 import { hasVolume } from '../../lib/fn-page.ts'
 import { capitalised, count, none } from '../../lib/format.ts'
+import { memoryLimitOf } from '../../lib/limits.ts'
 import { api } from '../../state/api.ts'
 import { useCluster } from '../../state/cluster.ts'
 import { hrefWith } from '../../state/location.ts'
@@ -25,7 +26,7 @@ export function StatefulFigures({ fn, details }: { fn: WireFnMatch; details: Run
   const figures: Record<string, ComponentChildren> = {
     ...(web && { State: <State of={web.state} /> }),
     ...(tcp && { Connections: connections === undefined ? none : count(connections) }),
-    Memory: <Memory usedBytes={usedBytes} limitMb={fn.memory} />,
+    Memory: <Memory usedBytes={usedBytes} limitMb={memoryLimitOf(fn)} />,
     ...(web && { Restarts: isUnknown ? none : count(restarts) }),
     ...(hasVolume(details) && { 'Last snapshot': <LastSnapshot name={fn.function} /> }),
     ...(hasVolume(details) && offsiteAt && { 'Off-site backup': <Time at={offsiteAt} /> }),
