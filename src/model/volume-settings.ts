@@ -109,6 +109,12 @@ export function pathsAnnotation(paths: readonly string[]): Annotations {
   return { [volumesSetting]: JSON.stringify(paths.join()) }
 }
 
+/** Advice for such a service avoids `--volume`, which shared volumes and Compose rule out. */
+export function usesNamedVolumes(annotations: Annotations | undefined): boolean {
+  const { namedMounts, keepsImageVolumes } = volumeSettings(annotations)
+  return keepsImageVolumes || namedMounts !== undefined
+}
+
 /** `--volume` replaces all paths, so advice to add one repeats the others. `word` is quoted. */
 export function volumeFlagsWith(mounted: readonly string[], word: string): string {
   const words = new Set([...mounted.map(shellWord), word])

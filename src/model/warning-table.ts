@@ -98,7 +98,8 @@ const volumes = {
   'database-not-kept': {
     meaning:
       'A running service has written a database outside its volumes. It changes the exit code only with `--strict`.',
-    remedy: '[Add its directory](../topics/volumes.md#adding-or-changing-a-path) with `--volume`.',
+    remedy:
+      '[Add its directory](../topics/volumes.md#adding-or-changing-a-path) with `--volume`, or under `volumes` in a Compose file.',
   },
   'volume-unavailable': {
     meaning: "A volume's node does not respond, or has lost the directory.",

@@ -202,9 +202,12 @@ export class OperatorCommands {
         .of(name)
         .find(route => path === undefined || mountedDirsOf([route]).includes(path))
       if (user === undefined) return
-      const flag = layoutSetting in user.fn.annotations ? '--named-volumes' : '--volume'
+      const fix =
+        layoutSetting in user.fn.annotations
+          ? 'deploy it without that mount'
+          : 'change its --volume'
       const who = `${user.app.name}/${user.fn.name}`
-      throw refusal(`${who} still mounts it. First run fnd fns rm, or change its ${flag}`)
+      throw refusal(`${who} still mounts it. First run fnd fns rm, or ${fix}`)
     }
     checkUnused()
     if (path !== undefined) {

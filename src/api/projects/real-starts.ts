@@ -14,7 +14,7 @@ import { dependenciesOf, serverGraphOf } from '../../model/services/order.ts'
 import { needsNodeMarker, onNodeAnnotations, runtimeSetting } from '../../model/services/runtime.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { refusesVisitors } from '../../model/services/visitors.ts'
-import { volumeSettings } from '../../model/volume-settings.ts'
+import { usesNamedVolumes, volumeSettings } from '../../model/volume-settings.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import type { StartQuery, StartResult } from '../../uptime/start-results.ts'
 import { databaseNotice } from '../../volumes/outside/databases.ts'
@@ -72,6 +72,7 @@ export async function checkRealStarts(
             `${app.name}/${name}`,
             result.database,
             volumeSettings(fn.annotations).paths,
+            usesNamedVolumes(fn.annotations),
           ),
         )
     } catch (error) {

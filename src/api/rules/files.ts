@@ -4,7 +4,7 @@ import { ignoreOperational } from '../../base/errors.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ExecParts } from '../../exec/parts.ts'
 import type { Notice } from '../../model/notices.ts'
-import { pathsOutside, volumeSettings } from '../../model/volume-settings.ts'
+import { pathsOutside, usesNamedVolumes, volumeSettings } from '../../model/volume-settings.ts'
 import type { FnChange } from '../../store/state/transition.ts'
 import { databaseNotice, trialDatabasesMethod } from '../../volumes/outside/databases.ts'
 import type { DiscardReview } from '../../volumes/outside/discard-review.ts'
@@ -35,14 +35,15 @@ export function openFileReview(
         name: `${after.app.name}/${after.fn.name}`,
         image,
         paths: volumeSettings(annotations).paths,
+        usesNames: usesNamedVolumes(annotations),
       }
     })
     if (deployed.length === 0) return []
     const { responses } = await gather(deployed)
-    return deployed.flatMap(({ name, paths }) => {
+    return deployed.flatMap(({ name, paths, usesNames }) => {
       const found = responses.flatMap(({ value }) => value[name] || [])
       const [path] = pathsOutside(found, paths)
-      return path === undefined ? [] : databaseNotice(name, path, paths)
+      return path === undefined ? [] : databaseNotice(name, path, paths, usesNames)
     })
   }
   return async (changes, asksFirst) => {

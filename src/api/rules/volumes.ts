@@ -5,7 +5,7 @@ import { annotationKeyOf, functionSettings, readSettings } from '../../model/fun
 import { imageServiceOf } from '../../model/images/service.ts'
 import { notice } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
-import { volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
+import { usesNamedVolumes, volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
 import type { FnState } from '../../store/state/transition.ts'
 import { fileNotices, removalNotice } from '../../volumes/path-notices.ts'
 import { sizeText } from '../../volumes/texts.ts'
@@ -40,11 +40,11 @@ export const keptVolume: Rule = forWrittenFns(({ before, after }, { state }) => 
   if (!volume || volume.names || volumeSettings(after.fn.annotations).layout) return []
   if (pathsOf(after).length > 0)
     return [notice('volume-reused', `note: ${name} gets the volume that was kept under this name`)]
-  const paths =
-    Object.keys(volume.last?.sizes ?? {})
-      .map(shellWord)
-      .join(' --volume ') || '<path>'
-  const message = `warning: ${name} does not mount its kept volume; deploy with --volume ${paths}`
+  const paths = Object.keys(volume.last?.sizes ?? {}).map(shellWord)
+  const fix = usesNamedVolumes(after.fn.annotations)
+    ? `mount a named volume at ${paths.join(' and ') || 'its path'}`
+    : `deploy with --volume ${paths.join(' --volume ') || '<path>'}`
+  const message = `warning: ${name} does not mount its kept volume; ${fix}`
   return [notice('volume-not-mounted', message)]
 })
 

@@ -14,21 +14,29 @@ export const trialDatabasesMethod = new PeerMethod('service.trial-databases', {
   response: inBody(is.record(is.text)),
 })
 
-export function databaseNotice(name: string, path: string, mounted: readonly string[]): Notice {
-  const message = `warning: ${describe(name, path)}; to keep it, ${volumeAdvice(path, mounted)}`
+export function databaseNotice(
+  name: string,
+  path: string,
+  mounted: readonly string[],
+  usesNames: boolean,
+): Notice {
+  const message = `warning: ${describe(name, path)}; to keep it, ${volumeAdvice(path, mounted, usesNames)}`
   return notice('database-outside-volume', message)
 }
 
 export function databaseWarnings(driver: ExecParts['driver']): Warning[] {
-  const paths = new Map<string, { path: string; mounted: readonly string[] }>()
-  for (const [{ database }, { appName, fnName, volume }] of driver.runningServices())
-    if (database !== undefined)
-      paths.set(`${appName}/${fnName}`, { path: database, mounted: volume?.paths ?? [] })
-  return Array.from(paths, ([name, { path, mounted }]) => ({
+  const paths = new Map<string, { path: string; advice: string }>()
+  for (const [{ database }, { appName, fnName, volume, service }] of driver.runningServices()) {
+    if (database === undefined) continue
+    const usesNames = Boolean(service?.imageVolumes || volume?.mounts?.length)
+    const advice = volumeAdvice(database, volume?.paths ?? [], usesNames)
+    paths.set(`${appName}/${fnName}`, { path: database, advice })
+  }
+  return Array.from(paths, ([name, { path, advice }]) => ({
     code: 'database-not-kept',
     message: describe(name, path),
     subject: name,
-    hint: `to keep it, ${volumeAdvice(path, mounted)}`,
+    hint: `to keep it, ${advice}`,
     // The database may be a throwaway index, and the cluster itself is well.
     expected: true,
   }))

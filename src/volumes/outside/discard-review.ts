@@ -5,7 +5,7 @@ import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ExecParts } from '../../exec/parts.ts'
 import { served } from '../../model/deploys/rollout.ts'
 import { type Notice, notice } from '../../model/notices.ts'
-import { pathsOutside, volumeSettings } from '../../model/volume-settings.ts'
+import { pathsOutside, usesNamedVolumes, volumeSettings } from '../../model/volume-settings.ts'
 import type { WireDiscard } from '../../wire/services.ts'
 import { adoptionNotices } from '../path-notices.ts'
 import { type DataFile, discardNotice, type SearchDataFiles, shareDataFiles } from './discards.ts'
@@ -83,7 +83,12 @@ export class DiscardReview {
     })
     const database = lost.find(file => file.isDatabase)
     const named = (database === undefined ? lost : [database]).map(file => file.path)
-    const warning = discardNotice(name, named, paths)
+    const warning = discardNotice(
+      name,
+      named,
+      paths,
+      usesNamedVolumes((after ?? route.fn).annotations),
+    )
     const notices = lost.length === 0 ? [] : [notice('files-discarded', warning)]
     if (outsideFiles.length > 0) {
       const volume = cluster.store.state.volumes().find(one => one.name === name)

@@ -96,6 +96,7 @@ export function discardNotice(
   name: string,
   paths: readonly string[],
   mounted: readonly string[] = [],
+  usesNames = false,
 ): string {
   const path = paths.find(Boolean)?.slice(0, 100)
   const what =
@@ -105,16 +106,22 @@ export function discardNotice(
   const covering = mounted.find(one => path?.startsWith(`${one}/`))
   const outlook =
     covering === undefined
-      ? `to keep such files in future, ${volumeAdvice(path, mounted)}`
+      ? `to keep such files in future, ${volumeAdvice(path, mounted, usesNames)}`
       : `--volume ${shellWord(covering)} keeps only what is written from now on`
   return `warning: this change discards ${what}; ${outlook}`
 }
 
 /** How to keep a file, whose path is as `findWritten` shows it. */
-export function volumeAdvice(path: string | undefined, mounted: readonly string[]): string {
+export function volumeAdvice(
+  path: string | undefined,
+  mounted: readonly string[],
+  usesNames = false,
+): string {
   const dir = path?.match(/^(?:\/.*|[^~/][^/]*)(?=\/)/s)?.[0]
-  if (!dir) return 'let the app write to a directory of --volume'
+  if (!dir)
+    return `let the app write to ${usesNames ? 'a named volume' : 'a directory of --volume'}`
   // Only a container's paths are absolute, and a volume gets the files of an image only once.
   const caveat = dir.startsWith('/') ? 'use a directory without code; if this is one, ' : ''
+  if (usesNames) return `${caveat}mount a named volume at ${shellWord(dir)}`
   return `${caveat}deploy with ${volumeFlagsWith(mounted, shellWord(dir))}`
 }

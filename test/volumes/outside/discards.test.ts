@@ -1,6 +1,7 @@
 import { expect, test } from 'bun:test'
 import { systemClock, type TimerClock } from '../../../src/base/time/clock.ts'
 import type { PeerEndpoint } from '../../../src/cluster/link/peer-method.ts'
+import { usesNamedVolumes } from '../../../src/model/volume-settings.ts'
 import {
   discardNotice,
   searchInTime,
@@ -41,4 +42,12 @@ test('a search that takes too long is reported in time, and hides no other resul
   }
   await writtenMethod.gather(peers, [{ fnId: 'slow' }])
   expect(callMs).toBeGreaterThan(searchMs)
+})
+
+test('a service with named volumes is not told to pass --volume', () => {
+  const adviceFor = (annotations: Record<string, string>) =>
+    discardNotice('shop/web', ['/data/a.db'], [], usesNamedVolumes(annotations))
+  expect(adviceFor({})).toEndWith('deploy with --volume /data')
+  expect(adviceFor({ 'fnd.io/keep-image-volumes': 'true' })).toEndWith('a named volume at /data')
+  expect(adviceFor({ 'fnd.io/named-volumes': '"a:/a"' })).toEndWith('a named volume at /data')
 })

@@ -139,7 +139,7 @@ async function list(session: Session): Promise<void> {
   await session.print(items, () =>
     rows[0]
       ? formatTable(heading, rows)
-      : 'no volumes yet; add one with: fnd deploy --volume <path>',
+      : 'no volumes yet; add one under volumes in a project or Compose file, or with: fnd deploy --volume <path>',
   )
 }
 

@@ -30,7 +30,7 @@ export async function requireVolume(
   const volume = all.find(one => one.function === path) ?? mounted
   if (volume === undefined) {
     throw new CliError('not-found', `${name} has no volume`, {
-      hint: 'list them with fnd volumes, or add one with: fnd fns update <app>/<service> --volume <path>',
+      hint: 'list them with fnd volumes, or add one under volumes in its project or Compose file, or with: fnd fns update <app>/<service> --volume <path>',
     })
   }
   if (other !== undefined)
