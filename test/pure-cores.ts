@@ -30,6 +30,10 @@ export const coreHelpers = [
   'src/base/parse/size.ts',
   'src/base/text.ts',
   'src/model/function-settings.ts',
+  'src/model/setting.ts',
+  ...['http', 'instance', 'queue', 'service', 'volume'].map(
+    name => `src/model/setting-sections/${name}.ts`,
+  ),
   'src/model/process-name.ts',
   'src/model/setting-types.ts',
   'src/model/container-setting-types.ts',

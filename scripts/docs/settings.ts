@@ -1,10 +1,5 @@
-import {
-  annotationKeyOf,
-  fieldNameOf,
-  functionSettings,
-  isApiField,
-  type Setting,
-} from '../../src/model/function-settings.ts'
+import { functionSettings, isApiField } from '../../src/model/function-settings.ts'
+import { annotationKeyOf, fieldNameOf, type Setting } from '../../src/model/setting.ts'
 import { describeDefault } from '../../src/model/setting-texts.ts'
 import { appRules, triggerRules } from '../../src/model/settings.ts'
 import { type Cells, code, codes, type Regions, sentences, table, tables } from './markdown.ts'

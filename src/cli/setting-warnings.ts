@@ -1,13 +1,9 @@
 /** Warns of the settings in a write that the server accepts, but that will do nothing. */
 import { CliError } from '../base/cli-error.ts'
 import { nearNames } from '../base/near.ts'
-import {
-  annotationKeyOf,
-  type FnFacts,
-  functionSettings,
-  ineffectiveSettings,
-} from '../model/function-settings.ts'
+import { functionSettings, ineffectiveSettings } from '../model/function-settings.ts'
 import type { BundleManifest } from '../model/manifests/manifest.ts'
+import { annotationKeyOf, type FnFacts } from '../model/setting.ts'
 import { isHttpUrl } from '../model/setting-types.ts'
 import type { FndClient } from './client.ts'
 import { findApp, listFns } from './objects.ts'

@@ -3,9 +3,10 @@
 import { createHash } from 'node:crypto'
 import { type Address, formatAddress } from '../base/parse/address.ts'
 import { appNetworkOf } from './app-network.ts'
-import { annotationKeyOf, functionSettings, readSettings } from './function-settings.ts'
+import { functionSettings } from './function-settings.ts'
 import { commandsSetting, isOneShot } from './images/service.ts'
 import type { App, Config, Fn } from './objects.ts'
+import { annotationKeyOf, readSettings } from './setting.ts'
 
 export const tcpSetting = annotationKeyOf(functionSettings.service.tcpPorts)
 export const anyPortSetting = annotationKeyOf(functionSettings.service.opensAnyPort)

@@ -1,7 +1,8 @@
 /** The process types of a web service that fnd keeps running, and how many of each. */
-import { functionSettings, readSettings } from './function-settings.ts'
+import { functionSettings } from './function-settings.ts'
 import type { ServiceManifest } from './manifests/service.ts'
 import type { Annotations } from './objects.ts'
+import { readSettings } from './setting.ts'
 import { isKeptRunning, type ProcessCounts } from './setting-types.ts'
 
 /** The counts that the function's setting names, which may include types that it lacks. */

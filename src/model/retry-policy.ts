@@ -1,14 +1,9 @@
 /** The retry policy of queued calls, read from a function's queue settings. Pure. */
 
 import { backoffMs } from '../base/time/backoff.ts'
-import {
-  annotationKeyOf,
-  defaultsOf,
-  functionSettings,
-  readSettings,
-  type SettingsWithDefaults,
-} from './function-settings.ts'
+import { functionSettings } from './function-settings.ts'
 import type { Annotations } from './objects.ts'
+import { annotationKeyOf, defaultsOf, readSettings, type SettingsWithDefaults } from './setting.ts'
 
 const { queue } = functionSettings
 

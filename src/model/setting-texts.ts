@@ -1,11 +1,7 @@
 /** Converts function settings from the texts of flags and YAML fields. Pure. */
-import {
-  annotationKeyOf,
-  fieldNameOf,
-  flagSettings,
-  isApiField,
-  type Setting,
-} from './function-settings.ts'
+
+import { flagSettings, isApiField } from './function-settings.ts'
+import { annotationKeyOf, fieldNameOf, type Setting } from './setting.ts'
 
 /** Places stored values where the API expects them: in fields of the function or in annotations. */
 export function toApiSettings(storedValueOf: (setting: Setting) => unknown) {

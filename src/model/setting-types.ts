@@ -327,3 +327,7 @@ export const tcpPorts: SettingType<string, readonly number[]> = {
   },
   read: stored => (areTcpPorts(stored) ? stored.split(',').map(Number) : undefined),
 }
+
+export const bundleHash = string('hash', '"sha256-" and 64 hex digits', text =>
+  /^sha256-[0-9a-f]{64}$/.test(text),
+)

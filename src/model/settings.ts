@@ -12,16 +12,7 @@ import {
   isolatedSetting,
   serviceNamesMarker,
 } from './app-network.ts'
-import {
-  allSettings,
-  annotationKeyOf,
-  formats as formatNames,
-  functionSettings,
-  isApiField,
-  readSettings,
-  type Setting,
-  type SettingValues,
-} from './function-settings.ts'
+import { allSettings, functionSettings, isApiField } from './function-settings.ts'
 import { memoryQuotaSetting, memoryQuotaType } from './memory-quota.ts'
 import type { Annotations } from './objects.ts'
 import {
@@ -36,6 +27,8 @@ import {
 } from './routing/hosts.ts'
 import { methodsSetting } from './routing/methods.ts'
 import { isScheduleKey, scheduleError } from './schedules/schedule.ts'
+import { annotationKeyOf, readSettings, type Setting, type SettingValues } from './setting.ts'
+import { formats as formatNames } from './setting-sections/instance.ts'
 import { boolean, type Check } from './setting-types.ts'
 
 export type { RouteHeaders } from './setting-types.ts'

@@ -2,9 +2,10 @@
 
 import { shellWord } from '../base/shell-word.ts'
 import type { Rollout } from './deploys/rollout.ts'
-import { annotationKeyOf, defaultsOf, functionSettings, readSettings } from './function-settings.ts'
+import { functionSettings } from './function-settings.ts'
 import type { PlacedMount } from './named-volumes/layout.ts'
 import type { Annotations, App, Fn } from './objects.ts'
+import { annotationKeyOf, defaultsOf, readSettings } from './setting.ts'
 
 export const volumesSetting = annotationKeyOf(functionSettings.volume.paths)
 export const namedVolumesSetting = annotationKeyOf(functionSettings.volume.namedMounts)

@@ -22,7 +22,7 @@ import type { ContainerNetwork } from '../exec/network.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import type { Balancer } from '../lb/balancer.ts'
 import type { Metrics } from '../metrics/metrics.ts'
-import { defaultsOf, functionSettings, readSettings } from '../model/function-settings.ts'
+import { functionSettings } from '../model/function-settings.ts'
 import type { Warning } from '../model/health.ts'
 import {
   admits,
@@ -32,6 +32,7 @@ import {
   tcpPortsOfRoute,
 } from '../model/private-ports.ts'
 import { isStopped } from '../model/services/stopped.ts'
+import { defaultsOf, readSettings } from '../model/setting.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { Activity } from './activity.ts'

@@ -21,12 +21,13 @@ import {
   type ProcessQuota,
   typeKeyOf,
 } from '../lb/process-assignment.ts'
-import { functionSettings, readSettings } from '../model/function-settings.ts'
+import { functionSettings } from '../model/function-settings.ts'
 import type { Warning } from '../model/health.ts'
 import { fitsImage } from '../model/images/stored-image.ts'
 import { callsNeedOf, quotaMbOf } from '../model/memory-quota.ts'
 import { givenCountsOf } from '../model/process-types.ts'
 import { isStopped } from '../model/services/stopped.ts'
+import { readSettings } from '../model/setting.ts'
 import { fnSettings } from '../model/settings.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { WorkerReport } from '../rollout/workers.ts'

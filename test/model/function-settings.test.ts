@@ -14,19 +14,17 @@ import { funcFile } from '../../src/cli/project/format.ts'
 import { fnRequest } from '../../src/cli/project/request.ts'
 import { effectWarnings } from '../../src/cli/setting-warnings.ts'
 import { specOf } from '../../src/exec/specs/spec.ts'
-import {
-  annotationKeyOf,
-  fieldNameOf,
-  flagSettings,
-  functionSettings,
-  isApiField,
-  readSettings,
-  type Setting,
-} from '../../src/model/function-settings.ts'
+import { flagSettings, functionSettings, isApiField } from '../../src/model/function-settings.ts'
 import type { FnInput } from '../../src/model/inputs.ts'
 import { assignVolumes } from '../../src/model/named-volumes/assign.ts'
 import type { Fn } from '../../src/model/objects.ts'
 import { policyOf } from '../../src/model/retry-policy.ts'
+import {
+  annotationKeyOf,
+  fieldNameOf,
+  readSettings,
+  type Setting,
+} from '../../src/model/setting.ts'
 import { fnSettings } from '../../src/model/settings.ts'
 import { imageVolumesSetting } from '../../src/model/volume-settings.ts'
 import { isKeptWarm } from '../../src/rollout/kept.ts'

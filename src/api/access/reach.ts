@@ -1,6 +1,8 @@
 /** Finds what a change would reach beyond the rights of a token that is not an admin's. */
-import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
+
+import { functionSettings } from '../../model/function-settings.ts'
 import { memoryQuotaSetting, quotaMbOf } from '../../model/memory-quota.ts'
+import { annotationKeyOf } from '../../model/setting.ts'
 import { isHttpUrl } from '../../model/setting-types.ts'
 import type { Command } from '../../store/state/commands.ts'
 import { newImagesOf } from '../../store/state/features.ts'

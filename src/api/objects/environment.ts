@@ -2,11 +2,11 @@
 
 import { FndError, ignoreOperational } from '../../base/errors.ts'
 import type { Bundles } from '../../cluster/files/bundle-port.ts'
-import { functionMemoryMbMax } from '../../model/function-settings.ts'
 import { commandsSetting, imageServiceOf } from '../../model/images/service.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import { type ServiceManifest, serviceDefaults } from '../../model/manifests/service.ts'
 import type { App, Config, Fn } from '../../model/objects.ts'
+import { functionMemoryMbMax } from '../../model/setting-sections/instance.ts'
 import { rolloutsSince } from '../../store/state/kinds/rollouts.ts'
 import type { Reads } from '../../store/state/state.ts'
 import { type FnDefaults, fnDefaults } from './validate.ts'

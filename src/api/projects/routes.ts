@@ -6,12 +6,10 @@
 
 import { FndError } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
-import {
-  functionMemoryMbMax,
-  functionSettings,
-  readSettings,
-} from '../../model/function-settings.ts'
+import { functionSettings } from '../../model/function-settings.ts'
 import { dependenciesOf } from '../../model/services/order.ts'
+import { readSettings } from '../../model/setting.ts'
+import { functionMemoryMbMax } from '../../model/setting-sections/instance.ts'
 import type { AnnounceNames } from '../../network/announce.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
 import type { ProjectChange, ProjectInput } from '../../wire/deploys.ts'

@@ -1,10 +1,11 @@
 /** Places the named volumes of a project, including those that a later request brings. */
 
-import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
+import { functionSettings } from '../../model/function-settings.ts'
 import { assignVolumes } from '../../model/named-volumes/assign.ts'
 import type { ChangedService } from '../../model/named-volumes/wanted.ts'
 import type { Fn } from '../../model/objects.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
+import { annotationKeyOf } from '../../model/setting.ts'
 import {
   keepImageVolumesSetting,
   mayUseVolumes,

@@ -1,9 +1,10 @@
 /** Warns of values that the container of a service will not get. */
 
-import { functionSettings, readSettings } from '../../model/function-settings.ts'
+import { functionSettings } from '../../model/function-settings.ts'
 import { imageServiceOf } from '../../model/images/service.ts'
 import { notice } from '../../model/notices.ts'
 import { asksForNoMemoryLimit, hasNoMemoryLimit } from '../../model/services/memory-limit.ts'
+import { readSettings } from '../../model/setting.ts'
 import type { Rule } from './rule.ts'
 
 /** Some images use the variable for something else, such as the port of their database. */

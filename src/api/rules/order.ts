@@ -1,9 +1,10 @@
 /** Checks `depends-on` and `run-once`. */
 
 import { FndError } from '../../base/errors.ts'
-import { functionSettings, readSettings } from '../../model/function-settings.ts'
+import { functionSettings } from '../../model/function-settings.ts'
 import type { Fn } from '../../model/objects.ts'
 import { dependenciesOf, findCycle, roleOf } from '../../model/services/order.ts'
+import { readSettings } from '../../model/setting.ts'
 import { restoringSetting } from '../../model/settings.ts'
 import { enforce, forWrittenFns, isRollback, type Rule } from './rule.ts'
 

@@ -1,10 +1,11 @@
 /** Says what a change does to the files that functions keep. */
 
 import { shellWord } from '../../base/shell-word.ts'
-import { annotationKeyOf, functionSettings, readSettings } from '../../model/function-settings.ts'
+import { functionSettings } from '../../model/function-settings.ts'
 import { imageServiceOf } from '../../model/images/service.ts'
 import { notice } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
+import { annotationKeyOf, readSettings } from '../../model/setting.ts'
 import { usesNamedVolumes, volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
 import type { FnState } from '../../store/state/transition.ts'
 import { fileNotices, removalNotice } from '../../volumes/path-notices.ts'

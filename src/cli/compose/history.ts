@@ -1,7 +1,8 @@
 /** What earlier deploys have left on the server, so that no mount changes its meaning silently. */
 
 import { namedMounts } from '../../model/container-setting-types.ts'
-import { annotationKeyOf, functionSettings } from '../../model/function-settings.ts'
+import { functionSettings } from '../../model/function-settings.ts'
+import { annotationKeyOf } from '../../model/setting.ts'
 import { deployedSecretsKey } from '../../model/settings.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'

@@ -1,5 +1,7 @@
 /** Puts advice into the words of a Compose file. Pure. */
-import { fieldNameOf, flagSettings } from '../../model/function-settings.ts'
+
+import { flagSettings } from '../../model/function-settings.ts'
+import { fieldNameOf } from '../../model/setting.ts'
 import { type FieldWriter, inFieldWords } from '../project/field-words.ts'
 
 /** The fields of app.yaml that a key of Compose sets, and that `x-fnd` therefore lacks. */

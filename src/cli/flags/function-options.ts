@@ -1,6 +1,7 @@
 /** The flags for function settings, shared by `fnd deploy`, `diff`, `run` and `fns update`. */
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { flagSettings, functionSettings, type Setting } from '../../model/function-settings.ts'
+import { flagSettings, functionSettings } from '../../model/function-settings.ts'
+import type { Setting } from '../../model/setting.ts'
 import {
   describeDefault,
   expectedSyntax,

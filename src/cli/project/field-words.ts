@@ -2,7 +2,9 @@
  * Puts advice into the words of a project file. The server, the bundler and the command line all
  * advise with flags, but a flag would apply to every service of a project, and only once. Pure.
  */
-import { fieldNameOf, flagSettings } from '../../model/function-settings.ts'
+
+import { flagSettings } from '../../model/function-settings.ts'
+import { fieldNameOf } from '../../model/setting.ts'
 
 /** The flags whose field has another name, or is no setting. */
 const ownFields: Readonly<Record<string, string>> = {

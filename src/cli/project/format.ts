@@ -1,15 +1,10 @@
 /** The fields of func.yaml and app.yaml. */
 
 import { appNames, parseAppNames } from '../../model/app-network.ts'
-import {
-  fieldNameOf,
-  flagSettings,
-  functionSettings,
-  type SettingRow,
-  type StoredValue,
-} from '../../model/function-settings.ts'
+import { flagSettings, functionSettings, type SettingRow } from '../../model/function-settings.ts'
 import { parseQuota, quotaSyntax } from '../../model/memory-quota.ts'
 import { overlapPolicies, schedulePlatforms } from '../../model/schedules/schedule.ts'
+import { fieldNameOf, type StoredValue } from '../../model/setting.ts'
 import { parseMilliCores } from '../../model/setting-types.ts'
 import {
   annotation,

@@ -1,13 +1,14 @@
 /** Converts a project's files to the fields of `POST /fnd/v1/projects`. Pure. */
 
 import { networkAnnotations } from '../../model/app-network.ts'
-import { annotationKeyOf, fieldNameOf, functionSettings } from '../../model/function-settings.ts'
+import { functionSettings } from '../../model/function-settings.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import { hostAnnotations, hostField } from '../../model/routing/hosts.ts'
 import { methodsSetting } from '../../model/routing/methods.ts'
 import { fnChangesOf, fnFieldsOf, nameOf, sourceOf } from '../../model/routing/v1-route.ts'
 import { schedulePrefix } from '../../model/schedules/schedule.ts'
+import { annotationKeyOf, fieldNameOf } from '../../model/setting.ts'
 import { toApiSettings } from '../../model/setting-texts.ts'
 import type { AppFile, FuncFile } from './format.ts'
 import type { Project, ProjectFn } from './load.ts'

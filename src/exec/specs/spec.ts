@@ -1,11 +1,12 @@
 /** Builds the spec from which a function's instances are started. Pure. */
 
 import { createHash } from 'node:crypto'
-import { defaultsOf, functionSettings, readSettings } from '../../model/function-settings.ts'
+import { functionSettings } from '../../model/function-settings.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { hasPrivatePorts, instanceCountOf, opensAnyPort } from '../../model/private-ports.ts'
 import { hasNoMemoryLimit } from '../../model/services/memory-limit.ts'
 import { holdsState } from '../../model/services/stateful.ts'
+import { defaultsOf, readSettings } from '../../model/setting.ts'
 import { type FnSettings, routeSettings } from '../../model/settings.ts'
 import { volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
 import { identityOfSealed } from '../../store/state/kinds/sealed.ts'

@@ -1,8 +1,9 @@
 /** A rollout: the time between a change of a function and its new instances taking the calls. */
 
-import { allSettings, annotationKeyOf, isApiField } from '../function-settings.ts'
+import { allSettings, isApiField } from '../function-settings.ts'
 import type { App, Config, Fn } from '../objects.ts'
 import { hasNoMemoryLimit } from '../services/memory-limit.ts'
+import { annotationKeyOf } from '../setting.ts'
 
 /** What the function ran with before the change. Its secrets are in rows of their own. */
 export interface Previous extends Pick<Fn, 'image' | 'memoryMb' | 'config' | 'annotations'> {

@@ -1,7 +1,9 @@
 /** An image that runs as a web service. Its settings stand for the manifest of a directory. */
-import { annotationKeyOf, functionSettings, readSettings } from '../function-settings.ts'
+
+import { functionSettings } from '../function-settings.ts'
 import type { ServiceManifest } from '../manifests/service.ts'
 import type { Fn } from '../objects.ts'
+import { annotationKeyOf, readSettings } from '../setting.ts'
 
 const { commands } = functionSettings.service
 

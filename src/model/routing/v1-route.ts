@@ -1,8 +1,8 @@
 /** Maps a route of API v1 to a function and an HTTP trigger. Pure. */
 
 import { FndError } from '../../base/errors.ts'
-import { milliCpusMax } from '../function-settings.ts'
 import type { AppInput, FnInput } from '../inputs.ts'
+import { milliCpusMax } from '../setting-sections/instance.ts'
 import { parseMilliCores } from '../setting-types.ts'
 import type { Dialect, RouteHeaders } from '../settings.ts'
 

@@ -1,8 +1,10 @@
 /** Whether the kernel holds a service to its `memory`. Pure. */
-import { annotationKeyOf, functionSettings } from '../function-settings.ts'
+
+import { functionSettings } from '../function-settings.ts'
 import { imageServiceOf } from '../images/service.ts'
 import { quotaMbOf } from '../memory-quota.ts'
 import type { App, Fn } from '../objects.ts'
+import { annotationKeyOf } from '../setting.ts'
 
 export const limitMemorySetting = annotationKeyOf(functionSettings.service.limitsMemory)
 

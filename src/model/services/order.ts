@@ -4,8 +4,9 @@
  * ports that it seems to use. Pure.
  */
 
-import { annotationKeyOf, functionSettings } from '../function-settings.ts'
+import { functionSettings } from '../function-settings.ts'
 import { referencesIn } from '../private-ports.ts'
+import { annotationKeyOf } from '../setting.ts'
 import { namesHost } from './names.ts'
 
 export interface OrderedFn {

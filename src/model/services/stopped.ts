@@ -1,6 +1,8 @@
 /** `fnd stop` keeps a function with its data, but runs nothing of it. */
-import { annotationKeyOf, functionSettings } from '../function-settings.ts'
+
+import { functionSettings } from '../function-settings.ts'
 import type { Fn } from '../objects.ts'
+import { annotationKeyOf } from '../setting.ts'
 
 export const stoppedSetting = annotationKeyOf(functionSettings.processes.stoppedMs)
 

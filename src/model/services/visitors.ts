@@ -1,8 +1,9 @@
 /** Whether a service with private ports may get visitors too. Pure. */
 
-import { annotationKeyOf, functionSettings, readSettings } from '../function-settings.ts'
+import { functionSettings } from '../function-settings.ts'
 import type { Annotations, Fn } from '../objects.ts'
 import { opensAnyPort, tcpPortsOf } from '../private-ports.ts'
+import { annotationKeyOf, readSettings } from '../setting.ts'
 import { isStopped } from './stopped.ts'
 
 type Settings = Pick<Fn, 'annotations'>

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { functionMemoryMbMax } from '../../../src/model/function-settings.ts'
+import { functionMemoryMbMax } from '../../../src/model/setting-sections/instance.ts'
 import { commandVersion } from '../../../src/store/state/codec.ts'
 import { type Harness, openApi } from '../harness.ts'
 

@@ -1,6 +1,8 @@
 /** The keys that each become one setting of a service. Pure. */
 import { isMountTarget } from '../../../model/container-setting-types.ts'
-import { functionSettings, type Setting, volumeMbMax } from '../../../model/function-settings.ts'
+import { functionSettings } from '../../../model/function-settings.ts'
+import type { Setting } from '../../../model/setting.ts'
+import { volumeMbMax } from '../../../model/setting-sections/volume.ts'
 import type { FuncFile } from '../../project/format.ts'
 import { mebibytesOf, secondsOf, wordsOf } from '../spec/scalars.ts'
 import type { Value } from '../spec/value.ts'

@@ -1,7 +1,9 @@
 /** The names that must resolve from the first request of a deploy on. Pure. */
-import { annotationKeyOf, functionSettings } from '../../../model/function-settings.ts'
+
+import { functionSettings } from '../../../model/function-settings.ts'
 import { anyPortSetting } from '../../../model/private-ports.ts'
 import { serviceNameOf } from '../../../model/services/names.ts'
+import { annotationKeyOf } from '../../../model/setting.ts'
 import type { UploadedFn } from '../types.ts'
 
 const aliasesSetting = annotationKeyOf(functionSettings.service.aliases)

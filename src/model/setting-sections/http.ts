@@ -1,0 +1,137 @@
+/** The settings for requests and responses. Pure. */
+
+import { type FnFacts, type Reason, readSettings, type Section } from '../setting.ts'
+import {
+  boolean,
+  callerKind,
+  countPerPeriod,
+  headerMap,
+  integer,
+  mebibytes,
+  string,
+} from '../setting-types.ts'
+import { isNotImage } from './service.ts'
+
+/** The gateway applies these to a request before it becomes a call. */
+export const access = {
+  isPrivate: {
+    name: 'private',
+    since: 6,
+    type: boolean,
+    default: false,
+    help: "require a token or the app's invoke key for every call",
+    note: 'See [Private functions](../topics/access.md#private-functions). `--prune` keeps it.',
+    restarts: false,
+  },
+  rateLimit: {
+    name: 'rate-limit',
+    since: 6,
+    type: countPerPeriod,
+    defaultText: 'no limit',
+    help: 'requests to accept, such as 100/s or 600/m; further ones get 429',
+    restarts: false,
+  },
+  rateLimitBy: {
+    name: 'rate-limit-by',
+    since: 6,
+    type: callerKind,
+    defaultText: 'all callers share it',
+    help: 'give each address, token or header:<name> its own --rate-limit',
+    restarts: false,
+    ignoredWhen: hasNoRateLimit,
+  },
+} as const satisfies Section
+
+export const responses = {
+  keepsPrefix: {
+    name: 'keep-prefix',
+    since: 8,
+    type: boolean,
+    default: false,
+    help: 'pass on the path of --host or --path, such as /api',
+    note: 'See [Prefixes](../topics/routing.md#prefixes).',
+    restarts: false,
+  },
+  isCompressed: {
+    name: 'compress',
+    since: 7,
+    type: boolean,
+    default: false,
+    help: 'compress text responses with brotli or gzip',
+    note: 'See [Compression](../topics/routing.md#compression).',
+    restarts: false,
+    ignoredWhen: isPrecompressed,
+  },
+  isSpa: {
+    name: 'spa',
+    since: 7,
+    type: boolean,
+    default: false,
+    help: "serve a static site's index.html for pages that have no file",
+    note: 'See [Static sites](../topics/static-sites.md#paths).',
+    restarts: false,
+    ignoredWhen: isNotStatic,
+  },
+} as const satisfies Section
+
+/** The fields of an API v1 route that a function of API v2 lacks. v1-route.ts maps them. */
+export const route = {
+  path: {
+    name: 'route',
+    since: 5,
+    type: string('path', 'a path of at most 4096 characters', text =>
+      /^\/\P{Cc}{0,4095}$/u.test(text),
+    ),
+    help: 'marks the function as the API v1 route with this path',
+    note: 'The `timeout` of a route may be up to 86400 s.',
+    restarts: true,
+    isAnnotationOnly: true,
+  },
+  headers: {
+    name: 'headers',
+    since: 5,
+    type: headerMap,
+    help: 'headers to add to responses under `/r/`',
+    restarts: false,
+    isAnnotationOnly: true,
+  },
+  jwtKey: {
+    name: 'jwt-key',
+    since: 5,
+    type: string('key', 'a string of at most 4096 characters', text => text.length <= 4096),
+    help: 'every call needs a JWT signed with this key',
+    restarts: false,
+    isAnnotationOnly: true,
+  },
+  tmpMb: {
+    name: 'tmpfs-size',
+    since: 5,
+    type: mebibytes(1, 2 ** 20),
+    help: "size of a container's `/tmp`",
+    restarts: true,
+    isAnnotationOnly: true,
+    ignoredWhen: isNotImage,
+  },
+  // It has no `ignoredWhen`, because every route of IronFunctions sets it, whatever its format.
+  hotInstancesMax: {
+    name: 'max-concurrency',
+    since: 5,
+    type: integer(1, 2 ** 31 - 1),
+    help: 'maximum number of instances on one node, as in IronFunctions',
+    note: 'It is ignored if the format is `default` or `max_instances` is set.',
+    restarts: false,
+    isAnnotationOnly: true,
+  },
+} as const satisfies Section
+
+function isNotStatic({ kind }: FnFacts): Reason {
+  return kind !== 'static' && 'it applies only to static sites'
+}
+
+function isPrecompressed({ kind }: FnFacts): Reason {
+  return kind === 'static' && 'a static site is always compressed'
+}
+
+function hasNoRateLimit({ annotations }: FnFacts): Reason {
+  return !readSettings(access, annotations).rateLimit && 'it needs rate-limit'
+}

@@ -1,0 +1,384 @@
+/** The settings of web services and their processes. Pure. */
+
+import {
+  argumentList,
+  hostAliases,
+  mountTargets,
+  secretFileMap,
+  serviceNames,
+} from '../container-setting-types.ts'
+import { imageVolumeMap } from '../named-volumes/layout.ts'
+import {
+  annotationKeyOf,
+  type FnFacts,
+  type Reason,
+  readSettings,
+  type Section,
+} from '../setting.ts'
+import {
+  boolean,
+  bundleHash,
+  commandMap,
+  integer,
+  mebibytes,
+  oneOf,
+  processCounts,
+  seconds,
+  string,
+  tcpPorts,
+} from '../setting-types.ts'
+
+/** These apply to web services only. */
+export const service = {
+  runtime: {
+    name: 'runtime',
+    since: 6,
+    type: oneOf('runtime', ['embedded', 'node']),
+    default: 'embedded',
+    help: "what runs a web service's JavaScript: fnd's own runtime, or the host's Node",
+    note: "In the YAML of a function or an image, the field names Fn's language instead.",
+    restarts: true,
+    ignoredWhen: hasOwnRuntime,
+  },
+  commands: {
+    name: 'commands',
+    since: 8,
+    type: commandMap,
+    defaultText: 'set by fnd deploy',
+    help: 'run the image as a web service with these process types',
+    note: "An empty command is the image's own. See [Containers](../topics/containers.md#commands).",
+    restarts: true,
+    isAnnotationOnly: true,
+  },
+  port: {
+    name: 'port',
+    since: 8,
+    type: { ...integer(1, 65_535), placeholder: 'port' },
+    defaultText: 'detected',
+    help: 'port on which an image serves HTTP',
+    note: 'See [Containers](../topics/containers.md#the-port).',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  entrypoint: {
+    // In YAML, `entrypoint` belongs to Fn's builds.
+    name: 'service-entrypoint',
+    flag: 'entrypoint',
+    since: 9,
+    type: string('command', 'words without quotes or operators, or "none"', text =>
+      /^[\w./][\w ./:=@%+,-]{0,255}$/.test(text),
+    ),
+    defaultText: "the image's, if it has a CMD",
+    help: 'program that gets each command of an image as its arguments, or none',
+    note: 'See [Containers](../topics/containers.md#commands).',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  hasInit: {
+    name: 'init',
+    since: 9,
+    type: boolean,
+    default: true,
+    help: "run an init as PID 1 of a web service's container",
+    note: 'See [Containers](../topics/containers.md#signals-and-pid-1).',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  healthPath: {
+    name: 'health-path',
+    since: 6,
+    type: string('path', 'a path such as /healthz', text => /^\/[!-~]{0,255}$/.test(text)),
+    help: 'path at which a web service must respond with 2xx, at its start and from then on',
+    restarts: true,
+    ignoredWhen: isNotService,
+  },
+  startTimeoutS: {
+    name: 'start-timeout',
+    since: 6,
+    type: seconds(1, 600),
+    default: 60,
+    help: 'time that a web service has for its first response, in seconds or with a unit',
+    restarts: false,
+    ignoredWhen: isNotService,
+  },
+  tcpPorts: {
+    name: 'tcp',
+    since: 8,
+    type: tcpPorts,
+    help: "give this port of a service a private address for the app's other services",
+    note: 'See [Private ports](../topics/databases.md). In YAML, it is a list.',
+    restarts: true,
+  },
+  diskMb: {
+    name: 'disk',
+    since: 6,
+    type: mebibytes(1, 2 ** 20),
+    default: 256,
+    help: 'size limit of what an instance of a web service writes, in MiB or with a unit',
+    restarts: true,
+    ignoredWhen: hasNoDirectory,
+  },
+  args: {
+    name: 'args',
+    since: 10,
+    type: argumentList,
+    help: "replace the image's CMD with exactly these arguments",
+    note: 'In YAML, it is the list `args`.',
+    restarts: true,
+    isAnnotationOnly: true,
+    ignoredWhen: isNotImageService,
+  },
+  entrypointArgs: {
+    name: 'entrypoint-args',
+    since: 10,
+    type: argumentList,
+    help: "replace the image's ENTRYPOINT with exactly these words, and drop its CMD",
+    note: 'In YAML, it is the list `entrypoint_args`.',
+    restarts: true,
+    isAnnotationOnly: true,
+    ignoredWhen: isNotImageService,
+  },
+  user: {
+    name: 'user',
+    since: 10,
+    type: string('user', 'a user or user:group, by name or number', text =>
+      /^[\w.$-]{1,64}(:[\w.$-]{1,64})?$/.test(text),
+    ),
+    defaultText: "the image's",
+    help: "user as which a service's containers run",
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  workingDir: {
+    name: 'working-dir',
+    since: 10,
+    type: string('path', 'an absolute path', text => /^\/\P{Cc}{0,255}$/u.test(text)),
+    defaultText: "the image's",
+    help: "directory in which a service's containers start",
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  stopSignal: {
+    name: 'stop-signal',
+    since: 10,
+    type: string('signal', 'the name of a signal, such as SIGQUIT', text =>
+      /^SIG(HUP|INT|QUIT|ABRT|KILL|USR[12]|TERM|WINCH|PWR)$/.test(text),
+    ),
+    defaultText: "the image's",
+    help: 'signal that stops the main process of an image',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  setsPort: {
+    name: 'port-variable',
+    since: 10,
+    type: boolean,
+    default: true,
+    help: "set PORT in a service's container",
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  limitsMemory: {
+    name: 'limit-memory',
+    since: 10,
+    type: boolean,
+    default: true,
+    help: "hold a service's containers to --memory",
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  tmpfs: {
+    name: 'tmpfs',
+    since: 10,
+    type: mountTargets,
+    help: "mount an empty directory in memory at this path of a service's containers",
+    note: 'In YAML, it is a list.',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  files: {
+    name: 'files',
+    since: 10,
+    type: bundleHash,
+    defaultText: 'set by fnd deploy',
+    help: "mount the files of this bundle in a service's containers",
+    note: 'In YAML, `files` lists them.',
+    restarts: true,
+    isAnnotationOnly: true,
+    ignoredWhen: isNotImageService,
+  },
+  imageVolumes: {
+    name: 'image-volumes',
+    since: 10,
+    type: imageVolumeMap,
+    defaultText: 'set by fnd deploy',
+    help: 'for --keep-image-volumes: each VOLUME of the image, with false if files are mounted there',
+    restarts: true,
+    isAnnotationOnly: true,
+  },
+  secretFiles: {
+    name: 'secret-files',
+    since: 10,
+    type: secretFileMap,
+    help: "give these secrets to a service's containers as files instead of variables",
+    note: 'In YAML, it is the map `secret_files`.',
+    restarts: true,
+    isAnnotationOnly: true,
+    ignoredWhen: isNotImageService,
+  },
+  opensAnyPort: {
+    name: 'any-port',
+    since: 10,
+    type: boolean,
+    default: false,
+    help: "let the app's other services reach every TCP port of this one by its name",
+    note: 'See [Any port](../topics/databases.md#any-port).',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  aliases: {
+    name: 'aliases',
+    since: 10,
+    type: hostAliases,
+    help: 'further name by which the app reaches this service',
+    note: 'In YAML, it is a list.',
+    restarts: false,
+    ignoredWhen: isNotImageService,
+  },
+  instanceCount: {
+    name: 'instances',
+    since: 10,
+    type: integer(1, 100),
+    default: 1,
+    help: 'with --any-port, how many instances run in the cluster',
+    note: 'They share one node.',
+    restarts: false,
+    ignoredWhen: lacksAnyPort,
+  },
+  healthCommand: {
+    name: 'health-command',
+    since: 10,
+    type: argumentList,
+    help: "command that must succeed in a service's container, at its start and from then on",
+    note: 'In YAML, `health_command` is a list, or a line for a shell. See [Health checks](../topics/services.md#a-health-command).',
+    restarts: true,
+    isAnnotationOnly: true,
+    ignoredWhen: isNotImageService,
+  },
+  healthIntervalS: {
+    name: 'health-interval',
+    since: 10,
+    type: seconds(1, 86_400),
+    default: 30,
+    help: 'time between two runs of the health command, in seconds or with a unit',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  healthTimeoutS: {
+    name: 'health-timeout',
+    since: 10,
+    type: seconds(1, 3600),
+    default: 30,
+    help: 'time limit of the health command, in seconds or with a unit',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  healthRetries: {
+    name: 'health-retries',
+    since: 10,
+    type: integer(1, 1000),
+    default: 3,
+    help: 'failures of the health command in a row after which an instance is replaced',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  dependsOn: {
+    name: 'depends-on',
+    since: 10,
+    type: serviceNames,
+    help: 'start after this service of the app, and stop before it',
+    note: 'See [Order](../topics/services.md#order). In YAML, it is a list.',
+    restarts: false,
+    ignoredWhen: isNotService,
+  },
+  isOneShot: {
+    name: 'run-once',
+    since: 10,
+    type: boolean,
+    default: false,
+    help: 'run the service to its end at each deploy, instead of keeping it running',
+    note: 'See [A service that runs once](../topics/services.md#a-service-that-runs-once).',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+} as const satisfies Section
+
+export const processes = {
+  counts: {
+    name: 'processes',
+    since: 6,
+    type: processCounts,
+    defaultText: '1 of each type',
+    help: "how many processes of a Procfile's other types run in the cluster",
+    note: '`fnd fns scale` changes single counts. In YAML, it can be a map.',
+    restarts: false,
+    ignoredWhen: lacksProcessType,
+  },
+  stoppedMs: {
+    name: 'stopped-at',
+    since: 8,
+    type: integer(0, 9_999_999_999_999),
+    defaultText: 'not stopped',
+    help: 'when the function was stopped, in milliseconds since 1970',
+    note: '`fnd stop` sets it. `--prune` keeps it, and `fnd export` omits it.',
+    restarts: false,
+    isAnnotationOnly: true,
+  },
+  releaseTimeoutS: {
+    name: 'release-timeout',
+    since: 6,
+    type: seconds(1, 86_400),
+    default: 600,
+    help: "time limit of a Procfile's release command, in seconds or with a unit",
+    restarts: false,
+    ignoredWhen: isNotService,
+  },
+} as const satisfies Section
+
+export function isNotImage({ kind }: FnFacts): Reason {
+  return kind !== 'image' && 'it applies only to images'
+}
+
+export function isImageService({ kind, annotations }: FnFacts): boolean {
+  return kind === 'image' && annotationKeyOf(service.commands) in annotations
+}
+
+function isNotService(facts: FnFacts): Reason {
+  return facts.kind !== 'service' && !isImageService(facts) && 'it applies only to web services'
+}
+
+export function isNotImageService(facts: FnFacts): Reason {
+  return isNotImage(facts) || isNotService(facts)
+}
+
+function hasOwnRuntime(facts: FnFacts): Reason {
+  return isNotService(facts) || (facts.kind === 'image' && 'an image brings its own runtime')
+}
+
+function lacksAnyPort(facts: FnFacts): Reason {
+  const { opensAnyPort } = readSettings(service, facts.annotations)
+  return isNotImageService(facts) || (!opensAnyPort && 'it needs any-port')
+}
+
+function hasNoDirectory(facts: FnFacts): Reason {
+  if (!isNotService(facts) || facts.kind === 'directory') return false
+  return 'it applies only to web services, and to programs that are deployed with their directory'
+}
+
+function lacksProcessType(facts: FnFacts): Reason {
+  const { counts = [] } = readSettings(processes, facts.annotations)
+  const { commands = {} } = readSettings(service, facts.annotations)
+  const types = facts.kind === 'image' ? Object.keys(commands) : facts.processTypes
+  const [type] = [...counts].find(([one, count]) => count > 0 && !types.includes(one)) ?? []
+  return isNotService(facts) || (type && `the Procfile has no type ${type}`)
+}

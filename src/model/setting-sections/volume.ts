@@ -1,0 +1,72 @@
+/** The settings of volumes. Pure. */
+
+import { namedMounts } from '../container-setting-types.ts'
+import { volumeLayout } from '../named-volumes/layout.ts'
+import { type FnFacts, type Reason, readSettings, type Section } from '../setting.ts'
+import { boolean, mebibytes, volumePaths } from '../setting-types.ts'
+import { isNotImageService } from './service.ts'
+
+export const volumeMbMax = 102_400
+
+export const volume = {
+  paths: {
+    name: 'volumes',
+    flag: 'volume',
+    since: 7,
+    type: volumePaths,
+    help: 'keep the files in this directory, which is relative to the project or absolute',
+    note: 'See [Volumes](../topics/volumes.md). In YAML, it is a list.',
+    restarts: true,
+  },
+  namedMounts: {
+    name: 'named-volumes',
+    since: 10,
+    type: namedMounts,
+    help: 'mount a volume of the app, which other services can mount too',
+    note: 'See [Volumes](../topics/volumes.md#named-and-shared-volumes). In YAML, it is a list.',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  keepsImageVolumes: {
+    name: 'keep-image-volumes',
+    since: 10,
+    type: boolean,
+    default: false,
+    help: 'keep each VOLUME of the image at which nothing else is mounted',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  layout: {
+    name: 'volume-layout',
+    since: 10,
+    type: volumeLayout,
+    defaultText: 'set by the server',
+    help: "where a service's named volumes are stored",
+    restarts: true,
+    isAnnotationOnly: true,
+  },
+  sizeMb: {
+    name: 'volume-size',
+    since: 7,
+    type: mebibytes(1, volumeMbMax),
+    default: 10_240,
+    help: 'size limit of all --volume directories together, in MiB or with a unit',
+    restarts: false,
+    ignoredWhen: hasNoVolume,
+  },
+  failsOver: {
+    name: 'volume-failover',
+    since: 7,
+    type: boolean,
+    default: false,
+    help: "if the volume's node is lost, go on from the last snapshot without asking",
+    note: 'See [Losing a node](../topics/recovery.md#losing-a-node).',
+    restarts: false,
+    ignoredWhen: hasNoVolume,
+  },
+} as const satisfies Section
+
+function hasNoVolume({ annotations }: FnFacts): Reason {
+  const { paths, namedMounts, keepsImageVolumes } = readSettings(volume, annotations)
+  return !(paths || namedMounts || keepsImageVolumes) && 'it needs a volume'
+}
