@@ -26,7 +26,7 @@ test('the files decide what runs and what is public, and no change loses data', 
   const reader = new Reader(server)
   const deploy = (more = '') => reader.run(`fnd deploy compose.yaml ${more}`)
   const note = (host = 'web.shop.localhost') => reader.statusOf(`http://${host}/uploads/note`)
-  const containers = () => reader.run('docker ps -q --filter status=running | sort')
+  const containers = () => reader.run('docker ps -q --filter label=fnd.io/fn-id | sort')
   reader.write({
     ...Object.fromEntries(examplesOf(page)),
     Dockerfile,
@@ -39,6 +39,7 @@ test('the files decide what runs and what is public, and no change loses data', 
   reader.write({ 'uploads/local': '', '.dockerignore': '*' })
   expect(await note()).toBe(200)
   const before = await containers()
+  expect(before.split('\n')).toHaveLength(2)
   expect(await deploy()).toContain('./uploads stays a volume')
   expect(await containers()).toBe(before)
   await reader.run('fnd diff compose.yaml --exit-code')

@@ -117,13 +117,14 @@ test.each(['', '--prune'])(
     using work = new Workspace(fnd)
     const stack = new SharedStack(work, `renamed${flags}`, daemon.host)
     const common = { ...plainFront, named_volumes: ['rows:/data'] }
+    const locking = 'trap "rm /data/lock; exit" TERM; touch /data/lock; /start & wait'
     await stack.deploy({
-      old: { ...common, args: ['sh', '-c', 'exec 9> /data/lock; flock 9; exec /start'] },
+      old: { ...common, args: ['sh', '-c', locking], stop_timeout: 30 },
     })
-    const isFree = 'flock -n /data/lock touch /data/alone'
+    const isFree = 'test ! -e /data/lock && touch /data/alone'
     expect(await stack.sh('old', `${isFree}; ls /data`)).toBe('lock')
     await stack.deploy({ new: { ...common, commands: { release: isFree } } }, flags)
-    expect(await stack.sh('new', 'ls /data')).toBe('alone\nlock')
+    expect(await stack.sh('new', 'ls /data/alone')).toBe('/data/alone')
   },
   300_000,
 )
