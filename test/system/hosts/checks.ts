@@ -57,7 +57,8 @@ async function runWithLogs(machine: RootShell, steps: readonly (() => unknown)[]
   try {
     await runSteps(steps)
   } catch (error) {
-    const logs = 'journalctl -t fnd -t systemd -n 150 -o short; fnd logs shop/db; fnd logs shop/web'
+    const logs = `journalctl -t fnd -t systemd -n 150 -o short; systemctl list-jobs
+      fnd logs shop/db; fnd logs shop/web`
     console.error((await machine.attempt(logs)).text)
     throw error
   }

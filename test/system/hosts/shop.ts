@@ -48,6 +48,9 @@ const sqlScript = `#!/bin/sh
 printf 'Content-Type: text/plain\\r\\n\\r\\n'
 psql -h db -U postgres -qAt -c "$(head -c "$CONTENT_LENGTH")" 2>&1
 `
+const heldStop = `[Service]
+ExecStop=/bin/sh -c 'until [ -e /run/may-stop ]; do sleep 0.1; done'
+`
 
 /** Writes the base image into `scratch`. Returns the files that /root needs, by their names. */
 export async function prepareFiles(scratch: string): Promise<Record<string, string>> {
@@ -131,9 +134,19 @@ export class Shop {
   readonly killFnd = (): Promise<void> =>
     this.#keepsDatabase(() => this.#machine.run('kill -9 $(systemctl show fnd -P MainPID)'))
 
+  /**
+   * A stop can meet the start of a container, such as a spare holder. systemd delays that start
+   * until fnd has exited if the container's scope is ordered directly against fnd's unit.
+   */
   readonly stopFnd = async (): Promise<void> => {
-    await this.#machine.run('systemctl stop fnd')
-    expect(await this.#machine.run(`${this.#tool} ps -aq 2> /dev/null`)).toBe('')
+    const machine = this.#machine
+    await machine.write('/run/systemd/system/fnd.service.d/held-stop.conf', heldStop)
+    await machine.run('systemctl daemon-reload; systemctl stop --no-block fnd')
+    expect(await machine.run('fnd exec shop/web -- echo started')).toContain('started')
+    expect(await machine.run('systemctl show fnd -P ActiveState')).toBe('deactivating')
+    await machine.run('touch /run/may-stop; systemctl stop fnd')
+    expect(await machine.run(`${this.#tool} ps -aq 2> /dev/null`)).toBe('')
+    expect(await machine.run('systemctl show fnd -P Result')).toBe('success')
   }
 
   /** Adds a row as soon as the database responds, and expects all earlier rows. */
