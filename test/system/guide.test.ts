@@ -5,6 +5,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
+import { parse } from 'yaml'
 import type { WireCall } from '../../src/wire/calls.ts'
 import { bareEnv } from '../cli/run-cli.ts'
 import { Workspace } from '../deploy/workspace.ts'
@@ -49,8 +50,11 @@ afterAll(async () => {
 })
 
 /** Runs the next block of a section, and returns its output. */
-async function run(heading: string, variables = {}): Promise<string> {
-  const block = blocks.take(heading).replace('https://fn.example.com', node.url)
+function run(heading: string, variables = {}): Promise<string> {
+  return runScript(blocks.take(heading).replace('https://fn.example.com', node.url), variables)
+}
+
+async function runScript(block: string, variables: object): Promise<string> {
   const PATH = `${work.dir}/bin:${process.env.PATH}`
   const env = bareEnv({ server: node, env: { PATH, HOME: work.dir, ...variables } })
   const child = Bun.spawn(['bash', '-euc', block], { cwd: work.dir, env, stderr: 'pipe' })
@@ -97,6 +101,13 @@ async function changeConfigAndVersions(): Promise<void> {
 
 async function queueCall(): Promise<void> {
   expect(await run('Background work')).toContain('{"order":7}')
+}
+
+async function findFailingJob(): Promise<void> {
+  const printed = await run('Find out why a job fails')
+  expect(printed).toMatch(/shop\/invoice +failed .* function failed: Error: invoice has no address/)
+  expect(printed).toContain('{"order":7}')
+  expect(printed).toContain('invoice.ts:2')
 }
 
 async function runJobAfterUpload(): Promise<void> {
@@ -157,11 +168,20 @@ async function deployProject(): Promise<void> {
   expect(await run('Stages')).toEndWith('{"currency":"XTS"}')
 }
 
+async function runDeployStep(token: string): Promise<void> {
+  const workflow = parse(await Bun.file(join(work.dir, '.github/workflows/deploy.yml')).text())
+  const step = workflow.jobs.deploy.steps.at(-1)
+  const variables = { FND_URL: node.url, FND_TOKEN: token }
+  expect(Object.keys(step.env)).toEqual(Object.keys(variables))
+  expect(await runScript(step.run, variables)).toContain('memory 200 -> 256')
+}
+
 async function manageTokens(): Promise<void> {
   const loggedIn = { FND_URL: '', FND_TOKEN: '' }
   const token = (await run('Create tokens')).trim()
   expect(await run('Log in', loggedIn)).toContain('role admin')
   await work.ok(`deploy --app shop --token ${token} --memory 200`)
+  await runDeployStep(token)
   expect(await run('Make a function private', loggedIn)).toContain('"currency":"EUR"')
   expect(await work.get('/t/shop/orders/7/pay', { method: 'POST' })).toBe('401')
   expect(await run('Replace a token', loggedIn)).toContain('shop/pay')
@@ -180,6 +200,7 @@ test(
       deployFunctions,
       changeConfigAndVersions,
       queueCall,
+      findFailingJob,
       runJobAfterUpload,
       scheduleReport,
       receiveWebhook,

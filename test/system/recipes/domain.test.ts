@@ -2,33 +2,12 @@
 import { expect, setDefaultTimeout, test } from 'bun:test'
 import { binary } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
+import { replaceLetsEncrypt } from '../service/lets-encrypt.ts'
 import { Machine } from '../service/machine.ts'
 import { Page } from './page.ts'
 import { recipeMs, waitMs } from './reader.ts'
 
 setDefaultTimeout(recipeMs)
-
-async function replaceLetsEncrypt(machine: Machine): Promise<void> {
-  const pebble = {
-    listenAddress: '127.0.0.1:14000',
-    managementListenAddress: '127.0.0.1:15000',
-    httpPort: 80,
-    certificate: '/etc/pebble.pem',
-    privateKey: '/root/pebble.key',
-  }
-  await machine.put('/usr/bin/pebble')
-  await machine.write('pebble.json', JSON.stringify({ pebble }))
-  await machine.run(`
-    echo 127.0.0.1 fn.example.com shop.example.com www.shop.example.com >> /etc/hosts
-    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout pebble.key \\
-      -out /etc/pebble.pem -subj /CN=pebble -addext subjectAltName=IP:127.0.0.1
-    systemd-run -E PEBBLE_VA_NOSLEEP=1 ./pebble -config /root/pebble.json
-    curl -fsS --retry 120 --retry-delay 1 --retry-connrefused --cacert /etc/pebble.pem \\
-      -o root.pem https://127.0.0.1:15000/roots/0
-    echo 'cacert = /root/root.pem' > .curlrc
-    echo FND_ACME_DIRECTORY=https://127.0.0.1:14000/dir >> /etc/fnd/fnd.env
-    echo FND_ACME_CA_FILE=/etc/pebble.pem >> /etc/fnd/fnd.env`)
-}
 
 test('a running service gets a domain and its certificates without a restart', async () => {
   const page = new Page('domain')
@@ -41,7 +20,7 @@ test('a running service gets a domain and its certificates without a restart', a
     "Bun.serve({ routes: { '/': new Response('instance ' + crypto.randomUUID()) } })",
   )
   await machine.run(`./fnd service install; ${deploy} --max-instances 1`)
-  await replaceLetsEncrypt(machine)
+  await replaceLetsEncrypt(machine, ['fn.example.com', 'shop.example.com', 'www.shop.example.com'])
   const visit = (url: string): Promise<string> => {
     const probe = () => machine.attempt(`curl -fsSL ${url}`)
     return until(() => probe().then(({ code, text }) => code === 0 && text), url, waitMs)

@@ -86,16 +86,6 @@ async function startServer(): Promise<void> {
   }
 }
 
-/** The README leads to a deployed app, a failing job and its cause. */
-async function findFailingJob(): Promise<void> {
-  const heading = 'Deploy, and find out why a job fails'
-  const printed = await run(blocks.take(heading) + blocks.take(heading))
-  expect(printed).toContain('Hello, world!\n')
-  expect(printed).toMatch(/shop\/invoice +failed .* function failed: Error: invoice has no address/)
-  expect(printed).toContain('{"order":7}')
-  expect(printed).toContain('invoice.ts:2')
-}
-
 /** The remaining commands work as written. */
 async function runRemainingCommands(): Promise<void> {
   const printed = await run(blocks.take('Deploy') + blocks.take('Look around'))
@@ -120,13 +110,15 @@ async function joinSecondNode(): Promise<void> {
   const isReady = async () => (await fetch(`http://127.0.0.1:${port}/readyz`).catch(() => null))?.ok
   await until(isReady, 'the second node is ready', 60_000)
   expect(await run(take())).toMatch(/Hello from the cluster.*^fnd_/ms)
+  // readme-server.test.ts runs this block.
+  blocks.take('An app with a database, on your server')
   expect(blocks.remaining).toEqual([])
 }
 
 test(
   'the quick start leads from a fresh clone to a cluster',
   async () => {
-    await runSteps([developApp, startServer, findFailingJob, runRemainingCommands, joinSecondNode])
+    await runSteps([developApp, startServer, runRemainingCommands, joinSecondNode])
   },
   storyMs,
 )
