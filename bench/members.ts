@@ -66,6 +66,7 @@ export class BenchCluster implements AsyncDisposable {
     count: number,
     env: Readonly<Record<string, string>> = {},
     roundTripMs = 0,
+    program?: string,
   ): Promise<BenchCluster> {
     const cluster = new BenchCluster()
     for (let i = 0; i < count; i += 1) {
@@ -75,7 +76,7 @@ export class BenchCluster implements AsyncDisposable {
         const proxy = cluster.#proxies.use(await startDelayProxy(peerPort, roundTripMs))
         own.FND_ADVERTISE = `127.0.0.1:${proxy.port}`
       }
-      const member = new BenchMember(await freePort(), peerPort, own)
+      const member = new BenchMember(await freePort(), peerPort, own, program)
       cluster.members.push(member)
       member.spawn(cluster.members[i - 1]?.peerPort)
       await member.waitUntilHealthy()

@@ -1,6 +1,7 @@
 /** Large Redis commands: how long they take, and how much they delay another app meanwhile. */
 import { writeFileSync } from 'node:fs'
-import { quantile } from '../figures.ts'
+import { binaryOf, releaseOf } from '../../test/system/upgrade/releases.ts'
+import { type Figure, quantile } from '../figures.ts'
 import { statusMb, table } from '../fnd.ts'
 import { BenchCluster, type BenchMember } from '../members.ts'
 
@@ -19,6 +20,7 @@ interface Case {
   readonly add: (index: number) => Command
   /** They are sent together, and the last reply is timed. */
   readonly commands: readonly Command[]
+  readonly isRemoval?: boolean
 }
 
 interface Timed {
@@ -33,6 +35,7 @@ const cases: readonly Case[] = [
     count: 200_000,
     add: index => ['ZADD', 'large', String(index), `member:${index}`],
     commands: [['ZREMRANGEBYSCORE', 'large', '0', '179999']],
+    isRemoval: true,
   },
   {
     name: 'SUNIONSTORE, 200,000 members',
@@ -45,8 +48,9 @@ const cases: readonly Case[] = [
     count: 200_001,
     add: index => ['XADD', 'large', '*', 'field', String(index)],
     commands: [['XTRIM', 'large', 'MAXLEN', '1']],
+    isRemoval: true,
   },
-  { name: 'LTRIM, 50 MB', ...list, commands: [['LTRIM', 'large', '0', '0']] },
+  { name: 'LTRIM, 50 MB', ...list, commands: [['LTRIM', 'large', '0', '0']], isRemoval: true },
   {
     name: 'LRANGE and DEL in MULTI, 50 MB',
     ...list,
@@ -54,19 +58,44 @@ const cases: readonly Case[] = [
   },
 ]
 
+const columns = [
+  'ms',
+  'reply',
+  'redis-server',
+  'its app waits',
+  'rows are gone',
+  'its longest SET until then',
+  "other app's GET: median",
+  'p99',
+  'longest',
+  "leader's growth, MB",
+]
+
 export async function printLargeCommands(options: LargeOptions): Promise<void> {
   const rows = []
-  for (const each of cases) rows.push(await measure(each, options))
-  const neighbour = ["other app's GET: median", 'p99', 'longest']
-  table([
-    ['ms', 'reply', 'redis-server', 'its app waits', ...neighbour, "leader's growth, MB"],
-    ...rows,
-  ])
+  for (const each of cases) rows.push([each.name, ...(await measure(each, options)).cells])
+  table([columns, ...rows])
+}
+
+/** Compares with 0.6.0, which deleted every row before the app could go on. */
+export async function compareRemovals(options: LargeOptions): Promise<Figure[]> {
+  const released = await binaryOf(releaseOf('b939a12'))
+  const rows = []
+  const figures: Figure[] = []
+  for (const each of cases.filter(one => one.isRemoval)) {
+    const old = await measure(each, options, released)
+    const own = await measure(each, options)
+    rows.push([each.name, ...own.cells], ['the same in 0.6.0', ...old.cells])
+    const value = (100 * own.waitMs) / old.waitMs
+    figures.push({ name: `${each.name}: its app waits`, value, unit: '% of 0.6.0', targetMax: 20 })
+  }
+  table([columns, ...rows])
+  return figures
 }
 
 /** Each case gets a new cluster, because memory that an earlier one freed would hide its growth. */
-async function measure(large: Case, { cli, baselineUrl }: LargeOptions) {
-  await using cluster = await BenchCluster.start(3)
+async function measure(large: Case, { cli, baselineUrl }: LargeOptions, program?: string) {
+  await using cluster = await BenchCluster.start(3, {}, 0, program)
   const leader = await cluster.leader()
   const follower = cluster.members.find(member => member !== leader) ?? leader
   for (const app of ['measured', 'neighbour']) {
@@ -92,13 +121,31 @@ async function measure(large: Case, { cli, baselineUrl }: LargeOptions) {
   clients.defer(() => clearInterval(timer))
   const actual = await timed(() => sendAll(own, large.commands))
   const next = await timed(() => own.set('next', 'value'))
+  const sweep = await writeDuringSweep(own)
   clearInterval(timer)
   const latencies = (await Promise.all(pending)).map(({ ms }) => ms)
   if (!Bun.deepEquals(actual.reply, expected.reply)) throw new Error(`${large.name}: wrong reply`)
   if ((await leader.status())?.term !== term) throw new Error(`${large.name} caused an election`)
   const delays = [0.5, 0.99, 1].map(part => quantile(latencies, part))
   const growthMb = statusMb(leader.pid, 'VmHWM') - beforeMb
-  return [large.name, actual.ms, expected.ms, actual.ms + next.ms, ...delays, growthMb]
+  const waitMs = actual.ms + next.ms
+  const times = [actual.ms, expected.ms, waitMs, waitMs + sweep.ms, sweep.longestWriteMs]
+  return { waitMs, cells: [...times, ...delays, growthMb] }
+}
+
+/** Writes until the app's size has not changed for a second. `ms` is when it last changed. */
+async function writeDuringSweep(client: Bun.RedisClient) {
+  const readSize = async () => /used_memory:(\d+)/.exec(await client.send('INFO', ['memory']))?.[1]
+  const startedMs = performance.now()
+  let [changedMs, longestWriteMs] = [startedMs, 0]
+  for (let size = await readSize(); performance.now() - changedMs < 1000; ) {
+    await Bun.sleep(20)
+    longestWriteMs = Math.max(longestWriteMs, (await timed(() => client.set('next', 'value'))).ms)
+    const before = size
+    size = await readSize()
+    if (size !== before) changedMs = performance.now()
+  }
+  return { ms: changedMs - startedMs, longestWriteMs }
 }
 
 async function fill(client: Bun.RedisClient, { count, add }: Case): Promise<void> {

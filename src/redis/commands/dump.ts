@@ -29,7 +29,7 @@ function load(db: Keyspace, head: Head): Value {
   if (type === 'stream') return loadStream(new Stream(db, head))
   if (type === 'string') return { type, items: [db.readString(head)] }
   if (type === 'list') return { type, items: [...new List(db, head).items(false)] }
-  const dictionary = new Dictionary(db, head)
+  const dictionary = type === 'zset' ? new SortedSet(db, head) : new Dictionary(db, head)
   if (type === 'set') return { type, items: dictionary.names() }
   const textOf = (value: Bytes) => (type === 'zset' ? String(readSortableDouble(value)) : value)
   const items = dictionary.entries().flatMap(([name, value]) => [name, textOf(value)])

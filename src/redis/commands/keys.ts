@@ -1,6 +1,9 @@
 import type { Bytes } from '../../store/redis/codec.ts'
 import { fail } from '../data/failure.ts'
 import type { Head, Keyspace } from '../data/keyspace.ts'
+import { interimMark } from '../data/ordered-rows.ts'
+import { SortedSet } from '../data/sorted-set.ts'
+import type { Row } from '../data/store.ts'
 import { ok, status } from '../reply.ts'
 import type { Args } from '../types.ts'
 import {
@@ -88,10 +91,24 @@ function rename(db: Keyspace, from: Bytes, to: Bytes, mayReplace: boolean): numb
   if (from === to || (!mayReplace && db.find(to))) return 0
   const target = cloneHead(db, source, to)
   target.id = source.id
+  target.hidden = source.hidden
   source.id = 0
   db.remove(source)
   db.save(target)
   return 1
+}
+
+/** The rows of a key's members, as they will be once the sweep has deleted the hidden ones. */
+function* memberRowsOf(db: Keyspace, head: Head): Generator<Row> {
+  const members = db.membersOf(head)
+  if (head.hidden.length === 0) return yield* db.store.range(members)
+  const ordered = db.orderedRowsOf(head)
+  const kind = ordered.prefix.slice(members.length)
+  for (const [position, value] of ordered.range()) yield [kind + position, value]
+  if (head.type === 'stream') yield* db.store.range(members, 'g', interimMark)
+  else if (head.type === 'zset') {
+    for (const [name, value] of new SortedSet(db, head).nameRows()) yield [`n${name}`, value]
+  }
 }
 
 const copy: Command = (db, words) => {
@@ -107,7 +124,7 @@ const copy: Command = (db, words) => {
   if (source === undefined || (!mayReplace && db.find(to))) return 0
   const target = cloneHead(db, source, to)
   if (source.id !== 0) {
-    const rows = [...db.store.range(db.membersOf(source))]
+    const rows = [...memberRowsOf(db, source)]
     const members = db.membersOf(target)
     for (const [row, value] of rows) db.store.put(members + row, value)
   }

@@ -2,6 +2,7 @@
 import type { Bytes } from '../../store/redis/codec.ts'
 import { unpack } from '../data/encoding.ts'
 import type { Head, Keyspace } from '../data/keyspace.ts'
+import { SortedSet } from '../data/sorted-set.ts'
 import { Stream } from '../data/stream.ts'
 import {
   type Command,
@@ -17,9 +18,9 @@ const mostSampledBytes = 8 * 2 ** 20
 
 function bytesOfMembers(db: Keyspace, head: Head, samples: number): number {
   /** Adds up the rows under a prefix. Given the number of members, it may go by the first ones. */
-  const measure = (prefix: Bytes, count?: number): number => {
+  const measure = (prefix: Bytes, count?: number, rows = db.store.range(prefix)): number => {
     let [bytes, seen] = [0, 0]
-    for (const [key, value] of db.store.range(prefix)) {
+    for (const [key, value] of rows) {
       bytes += prefix.length + key.length + value.length
       seen += head.type === 'list' ? unpack(value).length : 1
       const hasEnough = seen >= samples || bytes >= mostSampledBytes
@@ -29,12 +30,15 @@ function bytesOfMembers(db: Keyspace, head: Head, samples: number): number {
   }
   const members = db.membersOf(head)
   if (head.type === 'string') return measure(members)
+  if (head.type === 'hash' || head.type === 'set') return measure(members, head.count)
+  const ordered = db.orderedRowsOf(head)
+  let bytes = measure(ordered.prefix, head.count, ordered.range())
+  if (head.type === 'list') return bytes
   if (head.type === 'zset') {
-    return measure(`${members}n`, head.count) + measure(`${members}s`, head.count)
+    return bytes + measure(`${members}n`, head.count, new SortedSet(db, head).nameRows())
   }
-  if (head.type !== 'stream') return measure(members, head.count)
   const stream = new Stream(db, head)
-  let bytes = measure(stream.prefix('e'), head.count) + measure(stream.prefix('g'))
+  bytes += measure(stream.groupsPrefix)
   for (const group of stream.groups()) {
     bytes += measure(stream.groupPrefix(group, 'c'))
     bytes += measure(stream.groupPrefix(group, 'p'), group.pendingCount)

@@ -102,7 +102,7 @@ export class Scripts {
     })
     const { appBytes } = db.context.limits
     const bytesMax = Math.max(bytesBefore, appBytes * overdraftFactor)
-    if (bytesBefore >= appBytes && db.context.usedBytes() > bytesMax) throw new Abort(outOfMemory)
+    if (bytesBefore >= appBytes && db.exceeds(bytesMax)) throw new Abort(outOfMemory)
     return reply
   }
 

@@ -9,7 +9,8 @@ import {
 } from '../data/encoding.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
-import { everything, positionOf, SortedSet, type Span } from '../data/sorted-set.ts'
+import { everything, positionOf, SortedSet } from '../data/sorted-set.ts'
+import type { Span } from '../data/spans.ts'
 import { take } from '../data/store.ts'
 import { double, formatDouble, inPairs, nullArray, pairs, type Reply } from '../reply.ts'
 import type { Args } from '../types.ts'
@@ -177,11 +178,25 @@ function ranging(fixed?: Selection, isStored = false): Command {
   }
 }
 
+function removeFrom(target: SortedSet, remove: (target: SortedSet) => void): number {
+  const sizeBefore = target.size
+  remove(target)
+  if (target.size < sizeBefore) target.save()
+  return sizeBefore - target.size
+}
+
 function removing(kind: RangeKind): Command {
-  return (db, words) => {
-    const members = membersOf(select(db, words.slice(1), { kind }))
-    return deleteMembers(openSortedSet(db, words[1]), members)
+  return (db, [, key, min, max]) => {
+    const spanIn = parseSpan(kind, min, max)
+    return removeFrom(openSortedSet(db, key), target => target.removeBetween(spanIn(target)))
   }
+}
+
+const zremrangebyrank: Command = (db, [, key, from, to]) => {
+  const [start, stop] = [integer(from), integer(to)]
+  return removeFrom(openSortedSet(db, key), target =>
+    target.removeByRank(...sliceOf(start, stop, target.size)),
+  )
 }
 
 function counting(kind: RangeKind): Command {
@@ -213,8 +228,8 @@ function popFirst(db: Keyspace, keys: Args, count: number, isMax: boolean) {
   const key = keys.find(each => db.find(each, 'zset'))
   if (key === undefined) return undefined
   const source = openSortedSet(db, key)
-  const entries = take(source.between(everything, isMax), count)
-  deleteMembers(source, membersOf(entries))
+  const entries = source.pop(count, isMax)
+  if (entries.length > 0) source.save()
   return [key, entries.map(withScore)] as const
 }
 
@@ -301,7 +316,7 @@ export const sortedSetCommands: Family = {
   zrevrangebyscore: ranging({ kind: 'score', isReverse: true }),
   zrangebylex: ranging({ kind: 'lex' }),
   zrevrangebylex: ranging({ kind: 'lex', isReverse: true }),
-  zremrangebyrank: removing('rank'),
+  zremrangebyrank,
   zremrangebyscore: removing('score'),
   zremrangebylex: removing('lex'),
   zpopmin: popping(false),

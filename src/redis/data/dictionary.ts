@@ -12,6 +12,10 @@ function entryOf([key, value]: Row): Entry {
   return [reader.sized() || key.slice(4), reader.rest()]
 }
 
+export function rowValueOf(name: Bytes, value: Bytes): Bytes {
+  return sized(isLong(name) ? name : '') + value
+}
+
 /**
  * Names with values: a hash, a set, or the scores of a sorted set. A small one lies in its head, in
  * the order of insertion. A large one has a row for each name, and never moves back.
@@ -51,8 +55,18 @@ export class Dictionary {
       this.db.store.charge(0.25, value?.length)
       return value
     }
+    const value = this.readRow(name)
+    return value === undefined || this.isHidden(name, value) ? undefined : value
+  }
+
+  protected readRow(name: Bytes): Bytes | undefined {
     const value = this.db.store.get(this.prefix + hashed(name))
     return value === undefined ? undefined : entryOf(['', value])[1]
+  }
+
+  /** Whether the row of a name belongs to a removed member, and awaits the sweep. */
+  protected isHidden(_name: Bytes, _value: Bytes): boolean {
+    return false
   }
 
   /** Returns whether the name is new. */
@@ -77,7 +91,7 @@ export class Dictionary {
   }
 
   protected putRow(name: Bytes, value: Bytes, _old?: Bytes): void {
-    this.db.store.put(this.prefix + hashed(name), sized(isLong(name) ? name : '') + value)
+    this.db.store.put(this.prefix + hashed(name), rowValueOf(name, value))
   }
 
   protected deleteRow(name: Bytes, _old: Bytes): void {
@@ -116,7 +130,8 @@ export class Dictionary {
   scan(cursor: number, count: number): { cursor: number; entries: Entry[] } {
     if (this.inline) return { cursor: 0, entries: [...this.entries()] }
     const page = this.db.store.page(this.prefix, cursor, count)
-    return { cursor: page.cursor, entries: page.rows.map(entryOf) }
+    const entries = page.rows.map(entryOf).filter(entry => !this.isHidden(...entry))
+    return { cursor: page.cursor, entries }
   }
 
   /** `count` different entries by chance, or `-count` that may repeat. */
@@ -148,6 +163,7 @@ export class Dictionary {
   }
 
   private pick(chance: number): Entry {
-    return entryOf(this.db.store.pick(this.prefix, chance) as Row)
+    const isMember = (row: Row) => !this.isHidden(...entryOf(row))
+    return entryOf(this.db.store.pick(this.prefix, chance, isMember) as Row)
   }
 }

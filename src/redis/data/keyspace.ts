@@ -4,13 +4,17 @@ import type { Bytes } from '../../store/redis/codec.ts'
 import type { ExecutionContext } from '../types.ts'
 import { hashed, isLong, Reader, readUint, sized, uint32, uint56, varint } from './encoding.ts'
 import { fail } from './failure.ts'
+import { OrderedRows } from './ordered-rows.ts'
 import { pagedMark, readPages } from './pages.ts'
+import { decodeSpans, encodeSpans, noSpans, type Span } from './spans.ts'
 import { type Row, Store, take } from './store.ts'
 import { decodeTotals, encodeTotals, totalsRow } from './totals.ts'
 
 /** The position in this list is stored. */
 const keyTypes = ['string', 'hash', 'list', 'set', 'zset', 'stream'] as const
 export type KeyType = (typeof keyTypes)[number]
+/** Is added to the stored type of a head that has hidden ranges. */
+const hiddenFlag = 8
 
 export interface Head {
   readonly key: Bytes
@@ -25,6 +29,10 @@ export interface Head {
   data: Bytes
   /** The time of the key's row in the index of deadlines, which is never after `deadline`. */
   indexedAt: number
+  /** The ranges of removed members whose rows await the sweep. */
+  hidden: readonly Span[]
+  /** Whether the key has a row in the index of keys with hidden ranges. */
+  awaitsSweep: boolean
   isStored: boolean
   /** `data` unpacked or a long string, and the members' prefix, kept for the next command. */
   items: Bytes[] | undefined
@@ -112,17 +120,33 @@ export class Keyspace {
 
   private decode(row: Bytes, value: Bytes | undefined, key?: Bytes): Head {
     const reader = new Reader(value ?? '\0\0\0\0\0\0')
-    const type = keyTypes[reader.varint()] as KeyType
+    const code = reader.varint()
+    const awaitsSweep = code >= hiddenFlag
+    const type = keyTypes[code % hiddenFlag] as KeyType
     const deadline = reader.varint()
     const indexedAt = reader.varint()
     const id = reader.varint()
     const count = reader.varint()
     const longKey = reader.sized()
+    const hidden = awaitsSweep ? decodeSpans(reader.sized()) : noSpans
     const data = reader.rest()
     const isStored = value !== undefined
     key ??= longKey || row.slice(4)
-    const [items, members] = [undefined, undefined]
-    return { key, row, type, deadline, id, count, data, indexedAt, isStored, items, members }
+    return {
+      key,
+      row,
+      type,
+      deadline,
+      id,
+      count,
+      data,
+      indexedAt,
+      hidden,
+      awaitsSweep,
+      isStored,
+      items: undefined,
+      members: undefined,
+    }
   }
 
   private isDue(head: Head): boolean {
@@ -176,8 +200,11 @@ export class Keyspace {
     if (deadline === 0 ? indexedAt !== 0 : indexedAt === 0 || deadline < indexedAt) {
       this.index(head, deadline)
     }
-    const times = varint(keyTypes.indexOf(head.type)) + varint(deadline) + varint(head.indexedAt)
-    const rest = varint(head.id) + varint(head.count) + sized(isLong(key) ? key : '') + head.data
+    this.indexHidden(head)
+    const code = keyTypes.indexOf(head.type) + (head.awaitsSweep ? hiddenFlag : 0)
+    const data = head.awaitsSweep ? sized(encodeSpans(head.hidden)) + head.data : head.data
+    const times = varint(code) + varint(deadline) + varint(head.indexedAt)
+    const rest = varint(head.id) + varint(head.count) + sized(isLong(key) ? key : '') + data
     this.store.put(`${this.prefix}k${head.row}`, times + rest)
   }
 
@@ -196,6 +223,7 @@ export class Keyspace {
     head.deadline = 0
     if (!head.isStored) return
     this.index(head, 0)
+    this.indexHidden(head)
     this.setStored(head, false)
     this.store.delete(`${this.prefix}k${head.row}`)
     this.reportChange(head.key)
@@ -228,6 +256,14 @@ export class Keyspace {
     head.indexedAt = time
   }
 
+  private indexHidden(head: Head): void {
+    const hasHidden = head.hidden.length > 0
+    if (hasHidden === head.awaitsSweep) return
+    if (hasHidden) this.store.put(`${this.prefix}h${head.row}`, '')
+    else this.store.delete(`${this.prefix}h${head.row}`)
+    head.awaitsSweep = hasHidden
+  }
+
   newId(): number {
     this.areTotalsChanged = true
     return ++this.lastId
@@ -240,6 +276,10 @@ export class Keyspace {
     return head.members
   }
 
+  orderedRowsOf(head: Head): OrderedRows {
+    return new OrderedRows(this.store, head, this.membersOf(head))
+  }
+
   private dropMembers(head: Head): void {
     if (head.id !== 0) {
       const members = this.membersOf(head)
@@ -248,7 +288,7 @@ export class Keyspace {
           !this.store.isBusy && this.store.deleteRange(members, mostMembersDeletedAtOnce) > 0
         if (!isGone) this.discard(members)
       } else if (head.type === 'string') this.store.delete(members)
-      else if (head.type === 'stream') this.discard(members)
+      else if (head.type === 'stream' || head.hidden.length > 0) this.discard(members)
       else if (head.count > 0) {
         const isSmall = head.count <= mostMembersDeletedAtOnce && !this.store.isBusy
         if (!isSmall || this.store.deleteRange(members, 4 * head.count) <= 0) this.discard(members)
@@ -257,6 +297,7 @@ export class Keyspace {
     head.id = 0
     head.count = 0
     head.data = ''
+    head.hidden = noSpans
     head.items = undefined
     head.members = undefined
   }
@@ -352,7 +393,7 @@ export class Keyspace {
     this.areTotalsChanged = true
   }
 
-  /** Deletes up to `limit` discarded rows, and returns how much of the limit is left. */
+  /** Deletes up to `limit` discarded or hidden rows, and returns how much of the limit is left. */
   collectGarbage(limit: number): number {
     let left = limit
     for (const [prefix] of take(this.store.range('g'), limit)) {
@@ -362,7 +403,29 @@ export class Keyspace {
       this.store.delete(`g${prefix}`)
       left--
     }
+    while (left > 0) {
+      if (this.store.isBusy) return 0
+      const spent = this.sweepHidden(left)
+      if (spent === 0) break
+      left -= spent
+    }
     return left
+  }
+
+  /**
+   * Deletes some hidden rows, and returns how much of the budget that took, or 0 if there are none.
+   * It changes no member, so it reports no change, and lets no key expire.
+   */
+  private sweepHidden(budget: number): number {
+    const row = take(this.store.range(`${this.prefix}h`), 1)[0]?.[0]
+    if (row === undefined) return 0
+    const stored = this.decode(row, this.store.get(`${this.prefix}k${row}`))
+    if (!stored.awaitsSweep) throw new Error('a hidden range has no key')
+    // A request of a full app sweeps between its commands, and may hold this head.
+    const head = this.heads.get(stored.key) ?? stored
+    const spent = this.orderedRowsOf(head).sweep(budget)
+    this.write(head)
+    return spent
   }
 
   /** Deletes expired keys and discarded rows. Returns whether more may be left. */
@@ -384,12 +447,24 @@ export class Keyspace {
     return this.collectGarbage(limit) <= 0
   }
 
-  /** Whether the app has used up its bytes, even without some of the rows that await the sweep. */
+  /** Whether the app has used up its bytes, even without hidden rows and some discarded ones. */
   isFull(): boolean {
     const { context } = this
     if (context.usedBytes() < context.limits.appBytes) return false
     this.collectGarbage(rowsFreedOnDemand)
-    return context.usedBytes() >= context.limits.appBytes
+    // The limit is negative while the disk is full, and no deletion gets below that.
+    return context.limits.appBytes < 0 || this.exceeds(context.limits.appBytes - 1)
+  }
+
+  /**
+   * Whether the app is larger than `bytes` without its hidden rows. It deletes as many of them as
+   * that takes, because an app that has trimmed a key to make room must have that room at once.
+   */
+  exceeds(bytes: number): boolean {
+    while (this.context.usedBytes() > bytes) {
+      if (this.sweepHidden(rowsFreedOnDemand) === 0) return true
+    }
+    return false
   }
 
   checkValueSize(bytes: number): void {

@@ -1,6 +1,7 @@
 import type { Bytes } from '../../store/redis/codec.ts'
 import { pack, readUint, uint56, unpack } from './encoding.ts'
 import type { Head, Keyspace } from './keyspace.ts'
+import type { OrderedRows } from './ordered-rows.ts'
 
 export interface Chunk {
   readonly position: number
@@ -45,17 +46,17 @@ export class List {
     return this.head.count
   }
 
-  private rowOf(position: number): Bytes {
-    return this.db.membersOf(this.head) + uint56(position)
+  private get rows(): OrderedRows {
+    return this.db.orderedRowsOf(this.head)
   }
 
   private read(position: number): Chunk {
-    return { position, items: unpack(this.db.store.get(this.rowOf(position)) ?? '') }
+    return { position, items: unpack(this.rows.get(uint56(position)) ?? '') }
   }
 
   private write({ position, items }: Chunk): void {
-    if (items.length === 0) this.db.store.delete(this.rowOf(position))
-    else this.db.store.put(this.rowOf(position), pack(items))
+    if (items.length === 0) this.rows.delete(uint56(position))
+    else this.rows.put(uint56(position), pack(items))
     this.left = Math.min(this.left, position)
     this.right = Math.max(this.right, position)
   }
@@ -69,7 +70,7 @@ export class List {
     const start = uint56(this.left + (isFromRight ? 0 : 1))
     const end = uint56(this.right + (isFromRight ? 0 : 1))
     const { db } = this
-    for (const [key, value] of db.store.range(db.membersOf(this.head), start, end, isFromRight)) {
+    for (const [key, value] of this.rows.range(start, end, isFromRight)) {
       const items = unpack(value)
       db.store.charge(items.length / 8, items.length * itemOverhead)
       yield { position: readUint(key, 0, 7), items }
@@ -112,6 +113,11 @@ export class List {
   /** Like `pop`, but it does not keep the items in memory. Some must remain. */
   drop(count: number, isRight: boolean): void {
     if (count <= 0) return
+    if (count > this.db.context.work.removedMembers) {
+      const [{ position, items }, at] = this.locate(isRight ? -count : count - 1) as [Chunk, number]
+      const kept = isRight ? items.slice(0, at) : items.slice(at + 1)
+      return this.shorten([{ position, items: kept }], count, isRight)
+    }
     const changed: Chunk[] = []
     let left = count
     for (const chunk of this.chunks(isRight)) {
@@ -129,9 +135,14 @@ export class List {
     this.db.store.release(bytesOf(items) + items.length * itemOverhead)
   }
 
+  /** The last of `changed` becomes the outermost chunk. A large removal needs no other. */
   private shorten(changed: readonly Chunk[], count: number, isRight: boolean): void {
-    this.update(changed, -count)
     const reached = (changed.at(-1) as Chunk).position
+    if (count > this.db.context.work.removedMembers) {
+      const [start, end] = isRight ? [reached + 1, this.right + 1] : [this.left, reached]
+      if (start < end) this.rows.remove({ start: uint56(start), end: uint56(end) })
+      this.update(changed.slice(-1), -count)
+    } else this.update(changed, -count)
     if (isRight) this.right = reached
     else this.left = reached
   }
@@ -167,6 +178,7 @@ export class List {
     for (const chunk of this.chunks(isFromRight)) {
       const { length } = chunk.items
       if (left < length) return [chunk, isFromRight ? length - 1 - left : left]
+      this.release(chunk.items)
       left -= length
     }
     return undefined
@@ -180,7 +192,7 @@ export class List {
   scan(cursor: number, count: number): { cursor: number; items: Bytes[] } {
     const items: Bytes[] = []
     if (this.size === 0 || cursor > this.right) return { cursor: 0, items }
-    for (const [key, value] of this.db.store.range(this.db.membersOf(this.head), uint56(cursor))) {
+    for (const [key, value] of this.rows.range(uint56(cursor))) {
       if (items.length >= count) return { cursor: readUint(key, 0, 7), items }
       const more = unpack(value)
       this.db.store.charge(more.length / 8)

@@ -1,13 +1,9 @@
 import type { Bytes } from '../../store/redis/codec.ts'
-import { Dictionary, type Entry } from './dictionary.ts'
-import { isLong, shorten } from './encoding.ts'
-import { take } from './store.ts'
-
-/** A range of positions, `start <= position < end`. */
-export interface Span {
-  readonly start: Bytes
-  readonly end: Bytes
-}
+import { Dictionary, type Entry, rowValueOf } from './dictionary.ts'
+import { hashed, isLong, shorten } from './encoding.ts'
+import type { OrderedRows } from './ordered-rows.ts'
+import { covers, type Span } from './spans.ts'
+import { type Row, take } from './store.ts'
 
 /** No score begins with two such bytes. */
 export const everything: Span = { start: '', end: '\xff\xff' }
@@ -21,24 +17,45 @@ export function positionOf(member: Bytes, score: Bytes): Bytes {
 export class SortedSet extends Dictionary {
   protected override readonly mostInlineEntries = 16
 
-  private get order(): Bytes {
-    return `${this.db.membersOf(this.head)}s`
+  private get order(): OrderedRows {
+    return this.db.orderedRowsOf(this.head)
+  }
+
+  protected override isHidden(member: Bytes, score: Bytes): boolean {
+    if (this.head.hidden.length === 0) return false
+    const position = positionOf(member, score)
+    return covers(this.head.hidden, position) && this.order.get(position) === undefined
   }
 
   protected override putRow(member: Bytes, score: Bytes, old?: Bytes): void {
+    const { order } = this
+    if (old !== undefined) order.delete(positionOf(member, old))
+    else if (this.head.hidden.length > 0) {
+      // The sweep would delete the new row of the name together with the member's hidden row.
+      const hidden = this.readRow(member)
+      if (hidden !== undefined) this.db.store.delete(order.prefix + positionOf(member, hidden))
+    }
     super.putRow(member, score)
-    if (old !== undefined) this.db.store.delete(this.order + positionOf(member, old))
-    this.db.store.put(this.order + positionOf(member, score), isLong(member) ? member : '')
+    order.put(positionOf(member, score), isLong(member) ? member : '')
   }
 
   protected override deleteRow(member: Bytes, score: Bytes): void {
     super.deleteRow(member, score)
-    this.db.store.delete(this.order + positionOf(member, score))
+    this.order.delete(positionOf(member, score))
+  }
+
+  override entries(): Generator<Entry> {
+    return this.head.hidden.length > 0 ? this.between(everything) : super.entries()
+  }
+
+  /** The rows that the members have under their names. */
+  *nameRows(): Generator<Row> {
+    for (const [member, score] of this.entries()) yield [hashed(member), rowValueOf(member, score)]
   }
 
   *between({ start, end }: Span, isReverse = false): Generator<Entry> {
     if (!this.inline) {
-      for (const [position, long] of this.db.store.range(this.order, start, end, isReverse)) {
+      for (const [position, long] of this.order.range(start, end, isReverse)) {
         yield [long || position.slice(8), position.slice(0, 8)]
       }
       return
@@ -77,6 +94,43 @@ export class SortedSet extends Dictionary {
     const fromOtherEnd = this.size - offset - count
     if (offset <= fromOtherEnd) return take(this.between(everything, isReverse), count, offset)
     return take(this.between(everything, !isReverse), count, fromOtherEnd).reverse()
+  }
+
+  private get mostDeleted(): number {
+    return this.inline ? Infinity : this.db.context.work.removedMembers
+  }
+
+  /** This and the next two must be followed by `save` if they have removed a member. */
+  removeBetween(span: Span): void {
+    const entries = take(this.between(span), this.mostDeleted + 1)
+    if (entries.length > this.mostDeleted) this.removeMany(span, this.order.count(span))
+    else for (const [member] of entries) this.delete(member)
+  }
+
+  /** The range must lie within the set. */
+  removeByRank(offset: number, count: number): void {
+    if (count > this.mostDeleted) {
+      const { order, size } = this
+      // The span reaches to the remaining neighbours, so that it joins the hidden ranges beside it.
+      const start = offset === 0 ? everything.start : `${order.positionAt(offset - 1)}\0`
+      const end = offset + count === size ? everything.end : order.positionAt(offset + count)
+      this.removeMany({ start, end }, count)
+    } else for (const [member] of this.byRank(offset, count, false)) this.delete(member)
+  }
+
+  pop(count: number, isMax: boolean): Entry[] {
+    const entries = take(this.between(everything, isMax), count)
+    if (entries.length > this.mostDeleted) {
+      const last = positionOf(...(entries.at(-1) as Entry))
+      const bound = isMax ? { start: last } : { end: `${last}\0` }
+      this.removeMany({ ...everything, ...bound }, entries.length)
+    } else for (const [member] of entries) this.delete(member)
+    return entries
+  }
+
+  private removeMany(span: Span, count: number): void {
+    this.order.remove(span)
+    this.head.count -= count
   }
 
   override scan(cursor: number, count: number): { cursor: number; entries: Entry[] } {

@@ -142,9 +142,9 @@ export class Store {
   }
 
   /** Some row of those whose keys begin with a hash, for a `chance` between 0 and 1. */
-  pick(prefix: Bytes, chance: number): Row | undefined {
-    const [row] = this.range(prefix, uint32(Math.floor(chance * 2 ** 32)))
-    return row ?? (chance === 0 ? undefined : this.pick(prefix, 0))
+  pick(prefix: Bytes, chance: number, accepts = (_row: Row) => true): Row | undefined {
+    const start = uint32(Math.floor(chance * 2 ** 32))
+    return this.range(prefix, start).find(accepts) ?? this.range(prefix, '', start).find(accepts)
   }
 }
 

@@ -11,6 +11,7 @@ import {
   varint,
 } from './encoding.ts'
 import type { Head, Keyspace } from './keyspace.ts'
+import type { OrderedRows } from './ordered-rows.ts'
 import { take } from './store.ts'
 
 /** Milliseconds in the upper 64 bits, and a sequence number in the lower. */
@@ -24,6 +25,7 @@ export function formatId(id: StreamId): Bytes {
 }
 
 export const encodeId = (id: StreamId): Bytes => uint64(id >> 64n) + uint64(id)
+const afterId = (id: StreamId): Bytes => `${encodeId(id)}\0`
 export const decodeId = (bytes: Bytes): StreamId =>
   (readUint64(bytes, 0) << 64n) | readUint64(bytes, 8)
 
@@ -106,41 +108,40 @@ export class Stream {
     this.db.save(this.head)
   }
 
-  prefix(kind: 'e' | 'g'): Bytes {
-    return this.db.membersOf(this.head) + kind
+  private get rows(): OrderedRows {
+    return this.db.orderedRowsOf(this.head)
+  }
+
+  get groupsPrefix(): Bytes {
+    return `${this.db.membersOf(this.head)}g`
   }
 
   groupPrefix(group: Group, kind: 'c' | 'p' | ''): Bytes {
     return `${this.db.membersOf(this.head)}r${uint56(group.number)}${kind}`
   }
 
-  private between(prefix: Bytes, first: StreamId, last: StreamId, isReverse = false) {
-    if (first > last) return []
-    return this.db.store.range(prefix, encodeId(first), `${encodeId(last)}\0`, isReverse)
-  }
-
   add(id: StreamId, fields: readonly Bytes[]): void {
-    this.db.store.put(this.prefix('e') + encodeId(id), pack(fields))
+    this.rows.put(encodeId(id), pack(fields))
     this.lastId = id
     this.entriesAdded++
     this.head.count++
   }
 
   get(id: StreamId): Bytes[] | undefined {
-    const value = this.db.store.get(this.prefix('e') + encodeId(id))
+    const value = this.rows.get(encodeId(id))
     return value === undefined ? undefined : unpack(value)
   }
 
   /** The entry must exist. */
   delete(id: StreamId): void {
-    this.db.store.delete(this.prefix('e') + encodeId(id))
+    this.rows.delete(encodeId(id))
     this.head.count--
   }
 
   /** Both ends are included. */
   *entries(first = 0n, last = largestId, isReverse = false): Generator<StreamEntry> {
-    if (this.size === 0 || first > this.lastId) return
-    for (const [key, value] of this.between(this.prefix('e'), first, last, isReverse)) {
+    if (this.size === 0 || first > this.lastId || first > last) return
+    for (const [key, value] of this.rows.range(encodeId(first), afterId(last), isReverse)) {
       yield { id: decodeId(key), fields: unpack(value) }
     }
   }
@@ -148,18 +149,17 @@ export class Stream {
   /** Deletes up to `count` of the oldest entries below `id`, in multiples of `unit`. */
   trim(count: number, id: StreamId | undefined, unit: number): number {
     if (count < Math.min(unit, this.size) || this.size === 0) return 0
-    const prefix = this.prefix('e')
-    const rows = this.db.store.range(prefix, '', id === undefined ? undefined : encodeId(id))
-    const keys: Bytes[] = []
-    for (const [key, value] of rows) {
-      this.db.store.release(value.length)
-      keys.push(key)
-      if (keys.length >= count) break
-    }
-    if (keys.length < this.size) keys.length -= keys.length % unit
-    for (const key of keys) this.db.store.delete(prefix + key)
-    this.head.count -= keys.length
-    return keys.length
+    const { rows } = this
+    const most = this.db.context.work.removedMembers
+    const end = id === undefined ? undefined : encodeId(id)
+    const first = take(rows.positions('', end), Math.min(count, most + 1))
+    let removed = first.length
+    if (removed > most) removed = end === undefined ? count : rows.count({ start: '', end }, count)
+    if (removed < this.size) removed -= removed % unit
+    if (removed > most) rows.remove({ start: '', end: `${rows.positionAt(removed - 1)}\0` })
+    else for (const position of first.slice(0, removed)) rows.delete(position)
+    this.head.count -= removed
+    return removed
   }
 
   get firstId(): StreamId {
@@ -167,22 +167,22 @@ export class Stream {
   }
 
   group(name: Bytes): Group | undefined {
-    const value = this.exists ? this.db.store.get(this.prefix('g') + shorten(name)) : undefined
+    const value = this.exists ? this.db.store.get(this.groupsPrefix + shorten(name)) : undefined
     return value === undefined ? undefined : decodeGroup(value)
   }
 
   groups(): Group[] {
-    return Array.from(this.db.store.range(this.prefix('g')), ([, value]) => decodeGroup(value))
+    return Array.from(this.db.store.range(this.groupsPrefix), ([, value]) => decodeGroup(value))
   }
 
   saveGroup({ name, number, lastId, entriesRead, pendingCount }: Group): void {
     const counts = varint(entriesRead + 1) + varint(pendingCount)
     const value = sized(name) + varint(number) + encodeId(lastId) + counts
-    this.db.store.put(this.prefix('g') + shorten(name), value)
+    this.db.store.put(this.groupsPrefix + shorten(name), value)
   }
 
   deleteGroup(group: Group): void {
-    this.db.store.delete(this.prefix('g') + shorten(group.name))
+    this.db.store.delete(this.groupsPrefix + shorten(group.name))
     this.db.discard(this.groupPrefix(group, ''))
   }
 
@@ -211,7 +211,9 @@ export class Stream {
   }
 
   *allPending(group: Group, first = 0n, last = largestId): Generator<Pending> {
-    for (const [key, value] of this.between(this.groupPrefix(group, 'p'), first, last)) {
+    if (first > last) return
+    const prefix = this.groupPrefix(group, 'p')
+    for (const [key, value] of this.db.store.range(prefix, encodeId(first), afterId(last))) {
       yield decodePending(decodeId(key), value)
     }
   }

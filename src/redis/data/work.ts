@@ -6,6 +6,8 @@ export interface WorkLimits {
   readonly readBytes: number
   readonly writtenRows: number
   readonly writtenBytes: number
+  /** A range of more members is hidden, and its rows are left to the sweep. */
+  readonly removedMembers: number
   /** Scripts may take 100 ns for each step that they are allowed, and at least this long. */
   readonly scriptMs: number
   /** Beyond the limits the request throws `LongWork`, and is not refused. */
@@ -25,6 +27,7 @@ export const entryWork: WorkLimits = {
   readBytes: 64 * mib,
   writtenRows: Number.POSITIVE_INFINITY,
   writtenBytes: 5 * mib,
+  removedMembers: Number.POSITIVE_INFINITY,
   scriptMs: 5000,
   isTrial: false,
 }
@@ -34,6 +37,7 @@ export const trialWork: WorkLimits = {
   ...entryWork,
   steps: 30_000,
   writtenRows: 12_000,
+  removedMembers: 500,
   isTrial: true,
 }
 
@@ -46,6 +50,7 @@ export const longWork: WorkLimits = {
   readBytes: 256 * mib,
   writtenRows: 2_500_000,
   writtenBytes: 256 * mib,
+  removedMembers: trialWork.removedMembers,
   scriptMs: 60_000,
   isTrial: false,
 }

@@ -8,6 +8,7 @@ import type { Bytes } from '../../store/redis/codec.ts'
 import { field, toBuffer, uint } from '../../store/redis/codec.ts'
 import type { RedisDb } from '../../store/redis/db.ts'
 import { type BatchName, noBatch, type Parcel } from '../../store/redis/entry.ts'
+import { hiddenRangesVersion } from '../data/ordered-rows.ts'
 import { pagesVersion } from '../data/pages.ts'
 import type { WorkLimits } from '../data/work.ts'
 import type { ExecutionLimits, OnFault } from '../types.ts'
@@ -210,6 +211,7 @@ export class Epoch {
       messages,
       isPartial: this.#isDue,
       mayPageStrings: clusterVersion() >= pagesVersion,
+      mayHideRanges: clusterVersion() >= hiddenRangesVersion,
       isUpgraded: clusterVersion() >= pauseVersion,
       mayContinue: clusterVersion() >= continueVersion,
       apps: this.#hasNewApps ? apps() : undefined,

@@ -146,6 +146,7 @@ export class Executor {
     const { messages, apps, durableSequence, spareBytes, isUpgraded } = input
     this.#answers.mayPause = isUpgraded
     this.#work = isUpgraded ? this.#start.trialWork : entryWork
+    if (!input.mayHideRanges) this.#work = { ...this.#work, removedMembers: Infinity }
     this.#overlay.dropDurable(durableSequence)
     // Commands then refuse what may add data, as they do for a full app.
     this.#limits = spareBytes < 0 ? { ...this.#start.limits, appBytes: -1 } : this.#start.limits

@@ -25,6 +25,7 @@ export interface TurnInput {
   /** More messages follow at once. No command runs, since another app's may be among them. */
   readonly isPartial: boolean
   readonly mayPageStrings: boolean
+  readonly mayHideRanges: boolean
   /** Whether all nodes understand `pauseId`, `partId` and staged changes. */
   readonly isUpgraded: boolean
   /** Whether all nodes have `continueVersion`. */

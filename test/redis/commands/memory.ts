@@ -89,13 +89,18 @@ export class MemoryRows implements Rows {
 
 const sharedEngines = new ScriptEngines()
 
+/** Whether any key has hidden ranges, given rows whose keys may begin with an app's number. */
+export function hasHiddenRows(rows: ReadonlyMap<Bytes, unknown>): boolean {
+  return rows.keys().some(key => /^.?d\0{3}.h/s.test(key))
+}
+
 export class MemoryRedis implements ExecutionContext {
   readonly appId = 'app'
   readonly rows = new MemoryRows()
   readonly limits: ExecutionLimits
   readonly counters = { id: '', hits: 0, misses: 0, expired: 0, writes: 0 }
   mayPageStrings = true
-  readonly work = entryWork
+  work = entryWork
   nowMs = 1_700_000_000_000
   changed: Bytes[] = []
   published: Bytes[] = []

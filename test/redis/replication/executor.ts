@@ -31,6 +31,7 @@ type Line = string | readonly string[]
 
 export interface ExecutorOptions extends Partial<EpochStart> {
   readonly isUpgraded?: boolean
+  readonly mayHideRanges?: boolean
   /** Gets the effects of each entry. */
   readonly stored?: RedisMedium
   readonly checkpoint?: () => void
@@ -116,6 +117,7 @@ export function openExecutor(options: ExecutorOptions = {}) {
       longResults,
       durableSequence: -1,
       mayPageStrings: isUpgraded,
+      mayHideRanges: options.mayHideRanges ?? isUpgraded,
       mayContinue: isUpgraded,
       ...flags,
       ...given,

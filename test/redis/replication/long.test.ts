@@ -67,7 +67,7 @@ test('with the real limits, a transaction returns and removes more than an entry
 })
 
 test('with the real limits, one command trims more members than an entry holds', () => {
-  const { run } = openExecutor()
+  const { run } = openExecutor({ mayHideRanges: false })
   // A member is in the keys of two rows.
   const count = Math.ceil((1.2 * entryWork.writtenBytes) / 600)
   const pairs = Array.from({ length: count + 3 }, (_, at) => `${at} ${`${at}`.padEnd(300, 'v')}`)

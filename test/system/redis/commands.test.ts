@@ -1,7 +1,8 @@
 /** Random commands get the same replies from fnd's families and from `redis-server`. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { sweep } from '../../../src/redis/execute.ts'
 import type { Args, Protocol } from '../../../src/redis/types.ts'
-import { MemoryRedis, type Value } from '../../redis/commands/memory.ts'
+import { hasHiddenRows, MemoryRedis, type Value } from '../../redis/commands/memory.ts'
 import { Dice, Peer, rounds } from './peer.ts'
 
 const peer = new Peer()
@@ -134,12 +135,15 @@ function generate(dice: Dice, family: string): Args {
 
 const brief = (args: Args) => args.join(' ').replaceAll(long, '<long>').slice(0, 300)
 
-test.each(Object.keys(families))('%s', async name => {
+/** Returns after how many commands a key had hidden rows. */
+async function compare(name: string, removedMembers: number): Promise<number> {
+  let withHiddenRows = 0
   for (let round = 0; round < rounds; round++) {
     const dice = new Dice(`${name} ${round}`)
     const protocol: Protocol = round % 2 ? 3 : 2
     const redis = new MemoryRedis()
     redis.nowMs = Date.now()
+    redis.work = { ...redis.work, removedMembers }
     await peer.send([['flushall'], ['hello', String(protocol)]])
     const commands = dice.times(1500, () => generate(dice, families[name] ?? ''))
     // Within a transaction, blocking commands answer at once.
@@ -151,11 +155,25 @@ test.each(Object.keys(families))('%s', async name => {
       const command = `round ${round}, command ${index}: ${brief(args)}`
       const [got, expected] = [ours, theirs].map(reply => JSON.stringify(normalize(args, reply)))
       if (got !== expected) throw new Error(`${command}\nfnd:   ${got}\nRedis: ${expected}`)
+      if (!hasHiddenRows(redis.rows.values)) return
+      withHiddenRows++
+      if (dice.below(10) === 0) sweep(redis, 1 + dice.below(40))
     })
     redis.run('del', ...(redis.run('keys *') as string[]), 'none')
     redis.sweepAll()
     expect([...redis.rows.values.keys()]).toEqual(['n'])
   }
+  return withHiddenRows
+}
+
+test.each(Object.keys(families))('%s', async name => {
+  expect(await compare(name, Infinity)).toBe(0)
+})
+
+const withRanges = ['lists', 'sorted sets', 'ranges by name', 'streams']
+
+test.each(withRanges)('%s, while removed ranges await the sweep', async name => {
+  expect(await compare(name, 1)).toBeGreaterThan(100)
 })
 
 test('DUMP and RESTORE move keys in both directions', async () => {

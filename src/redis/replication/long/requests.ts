@@ -38,6 +38,7 @@ export interface LongRequest extends Omit<Waiter, 'block'> {
 interface Uncommitted extends LongRequest {
   /** The time of its trial, at which a transaction's watches were checked. */
   readonly nowMs: number
+  readonly removedMembers: number
   readonly space: Space
   readonly change: StagedChange
   /** How often discarded rows may still be deleted before it runs. */
@@ -128,7 +129,7 @@ export class LongRequests {
     })
   }
 
-  add(long: LongRequest, { appId, rows: space, nowMs }: RequestContext): void {
+  add(long: LongRequest, { appId, rows: space, nowMs, work }: RequestContext): void {
     if ('transaction' in long.request) this.#deps.interests.unwatch(long.stream, long.batch.session)
     const change = new StagedChange(this.#deps.overlay, space.prefix)
     const progress = { id: 0, output: undefined, loggedBytes: 0, answeredBytes: 0 }
@@ -136,7 +137,8 @@ export class LongRequests {
       sweeps.min,
       sweeps.perSlice * (this.#lastSliceCounts.get(appId) ?? 0),
     )
-    this.#uncommitted.set(appId, { ...long, nowMs, space, change, sweepsLeft, ...progress })
+    const trial = { nowMs, removedMembers: work.removedMembers }
+    this.#uncommitted.set(appId, { ...long, ...trial, space, change, sweepsLeft, ...progress })
   }
 
   /** Returns the requests that threads must run now. */
@@ -212,6 +214,7 @@ export class LongRequests {
       batchId: one.batch.id,
       isWatching: this.#isWatching(one),
       nowMs: one.nowMs,
+      removedMembers: one.removedMembers,
       limits,
       sliceBytes,
     }

@@ -4,6 +4,7 @@ import { field, Reader } from '../../../store/redis/codec.ts'
 import { encodeEffect } from '../../../store/redis/entry.ts'
 import { outOfMemory } from '../../commands/dispatch.ts'
 import { overdraftFactor } from '../../commands/scripts.ts'
+import { Keyspace } from '../../data/keyspace.ts'
 import { entryWork, longWork, restoreWork, type WorkLimits } from '../../data/work.ts'
 import { type Block, execute } from '../../execute.ts'
 import type { ScriptEngines } from '../../lua/engines.ts'
@@ -27,6 +28,8 @@ export interface LongInput {
   readonly batchId: number
   readonly isWatching: boolean
   readonly nowMs: number
+  /** The limit of its trial, which depends on the cluster's command version. */
+  readonly removedMembers: number
   readonly limits: ExecutionLimits
   readonly sliceBytes: number
 }
@@ -75,12 +78,12 @@ export function runLong(input: LongInput, ports: LongPorts, engines: ScriptEngin
 }
 
 function computeOutput(input: LongInput, ports: LongPorts, engines: ScriptEngines): LongOutput {
-  const { id, appId, space, nowMs, limits } = input
+  const { id, appId, space, nowMs, limits, removedMembers } = input
   using draft = new Draft(ports, input.effects)
   const rows = new Space(draft, space.key, space.number, space.bytes)
   Object.assign(rows.counters, space.counters)
   const request = readRequest(new Reader(input.request))
-  const work = { ...workLimitsOf(request), onWork: draft.countWork }
+  const work = { ...workLimitsOf(request), removedMembers, onWork: draft.countWork }
   const facts = { appId, rows, nowMs, limits, work, mayPageStrings: true }
   const context = new RequestContext(facts, draft, ports)
   const outcome = explainFullDisk(executeWithinQuota(input, request, context, engines), context)
@@ -116,7 +119,8 @@ function executeWithinQuota(
   const outcome = execute(context, request, input.protocol, engines)
   checkAnswerSize(outcome, context)
   const overdraft = input.limits.appBytes * overdraftFactor
-  if (context.usedBytes() > Math.max(overdraft, input.space.bytes + entryWork.writtenBytes)) {
+  const bytesMax = Math.max(overdraft, input.space.bytes + entryWork.writtenBytes)
+  if (context.usedBytes() > bytesMax && new Keyspace(context).exceeds(bytesMax)) {
     throw new Refusal(input.limits.appBytes < 0 ? errors.diskFull : `-${outOfMemory}\r\n`)
   }
   return outcome

@@ -1,0 +1,48 @@
+/** Hidden ranges in the executor: older members, long requests, watches and changes of leader. */
+import { expect, test } from 'bun:test'
+import { trialWork } from '../../../src/redis/data/work.ts'
+import { hasHiddenRows } from '../commands/memory.ts'
+import { type ExecutorOptions, limits, mib, openExecutor } from './executor.ts'
+
+const members = Array.from({ length: 1500 }, (_, at) => `${at} m${at}`).join(' ')
+const read = 'ZRANGE z 0 -1 WITHSCORES'
+
+function openTrimmed(options: ExecutorOptions) {
+  const node = openExecutor(options)
+  node.run('a', `ZADD z ${members}`)
+  expect(node.run('a', 'ZREMRANGEBYSCORE z 2 1497')).toEqual([':1496\r\n'])
+  node.run('a', 'ZADD z 900 m5 5 m900')
+  return node
+}
+
+test.each([
+  ['short', trialWork],
+  ['long', { ...trialWork, steps: 100 }],
+])('each new leader goes on with the sweep after a %s removal', (_, trialWork) => {
+  const besideOlder = openTrimmed({ trialWork, mayHideRanges: false })
+  expect(hasHiddenRows(besideOlder.stored.rows)).toBe(false)
+  const { stored } = openTrimmed({ trialWork })
+  let leaders = 0
+  for (; hasHiddenRows(stored.rows); leaders++) {
+    const { run, faults } = openExecutor({ stored })
+    expect([run('a', read), faults]).toEqual([besideOlder.run('a', read), []])
+  }
+  expect(leaders).toBeGreaterThan(5)
+  expect(stored.rows).toEqual(besideOlder.stored.rows)
+})
+
+test('the sweep of a watched key does not abort a transaction', () => {
+  const { send, finish, clock, stored, replies } = openTrimmed({})
+  const session = send('a', ['WATCH z'])
+  for (; hasHiddenRows(stored.rows); clock.ms += 250) finish()
+  const id = send('a', [['ZCARD z']], 1, session)
+  finish()
+  expect(replies.get(id)).toEqual(['*1\r\n:6\r\n'])
+})
+
+test('a long transaction can fill the room that its own removal has made', () => {
+  const { run } = openExecutor({ limits: { ...limits, appBytes: 8 * mib } })
+  const push = `RPUSH list${` ${'x'.repeat(10_000)}`.repeat(700)}`
+  run('a', push)
+  expect(run('a', ['LTRIM list 0 0', push])).toEqual(['*2\r\n+OK\r\n:701\r\n'])
+})
