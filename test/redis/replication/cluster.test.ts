@@ -31,6 +31,12 @@ test('the loss of the leader is a pause, and a killed node replays its keys', as
     return client.isClosed
   })
   await until(() => counts.length >= 40, 'the clients count')
+  // The sweep of this range takes 80 entries, so the next leader is likely to finish it.
+  const trimmer = await connect()
+  const members = Array.from({ length: 10_000 }, (_, at) => [String(at), `m${at}`])
+  await trimmer.call('ZADD', 'z', ...members.flat())
+  expect(await trimmer.pipeline('ZREMRANGEBYRANK z 1 -2', 'ZADD z 9000 m5')).toEqual([9998, 1])
+  expect(await trimmer.call('ZMSCORE', 'z', 'm5', 'm9000')).toEqual(['9000', null])
   await leader.stop('SIGKILL')
   const countAtKill = counts.length
   await until(() => counts.length >= countAtKill + 40, 'the clients count again')
@@ -43,5 +49,9 @@ test('the loss of the leader is a pause, and a killed node replays its keys', as
 
   await leader.start()
   await cluster.waitUntilConverged()
-  expect(await (await connect(leader)).call('GET', 'n')).toBe(String(counts.length))
+  const restarted = await connect(leader)
+  expect(await restarted.call('GET', 'n')).toBe(String(counts.length))
+  const isSwept = async () => /used_memory:\d{3}\r/.test(String(await restarted.call('INFO')))
+  await until(isSwept, 'the removed members are swept')
+  expect(await restarted.call('ZRANGE', 'z', '0', '-1')).toEqual(['m0', 'm5', 'm9999'])
 }, 240_000)

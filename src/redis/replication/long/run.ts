@@ -4,6 +4,7 @@ import { field, Reader } from '../../../store/redis/codec.ts'
 import { encodeEffect } from '../../../store/redis/entry.ts'
 import { outOfMemory } from '../../commands/dispatch.ts'
 import { overdraftFactor } from '../../commands/scripts.ts'
+import { Abort } from '../../data/failure.ts'
 import { Keyspace } from '../../data/keyspace.ts'
 import { entryWork, longWork, restoreWork, type WorkLimits } from '../../data/work.ts'
 import { type Block, execute } from '../../execute.ts'
@@ -67,7 +68,8 @@ export function runLong(input: LongInput, ports: LongPorts, engines: ScriptEngin
     ports.stored.refresh()
     return computeOutput(input, ports, engines)
   } catch (failure) {
-    const refusal = refusalFor(failure)
+    // Deleting hidden rows for the quota can meet the limits on work too.
+    const refusal = failure instanceof Abort ? `-${failure.message}\r\n` : refusalFor(failure)
     return refusal === undefined
       ? { id, fault: Object(failure).stack ?? String(failure) }
       : { id, refusal }
