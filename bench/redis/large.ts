@@ -111,6 +111,9 @@ async function measure(large: Case, { cli, baselineUrl }: LargeOptions, program?
   for (const client of [own, baseline]) await fill(client, large)
   const expected = await timed(() => sendAll(baseline, large.commands))
   await baseline.del('large', 'copy')
+  // The nodes are still writing the last members to their files, which would delay the command.
+  await cluster.waitUntilConverged()
+  await Bun.sleep(2000)
 
   const term = (await leader.status())?.term
   // This resets the peak to the current size.

@@ -90,9 +90,9 @@ export function expireIfDue(context: ExecutionContext, key: Bytes): void {
 }
 
 /** Deletes about `limit` expired keys and discarded rows. Returns whether more may be left. */
-export function sweep(context: ExecutionContext, limit: number): boolean {
+export function sweep(context: ExecutionContext, limit: number, includesHidden = true): boolean {
   // More at once could exceed what one request may write.
-  return withKeyspace(context, db => db.sweep(Math.min(limit, 2000)))
+  return withKeyspace(context, db => db.sweep(Math.min(limit, 2000), includesHidden))
 }
 
 /** Like `sweep`, but no key expires. */

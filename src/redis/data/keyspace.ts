@@ -394,7 +394,7 @@ export class Keyspace {
   }
 
   /** Deletes up to `limit` discarded or hidden rows, and returns how much of the limit is left. */
-  collectGarbage(limit: number): number {
+  collectGarbage(limit: number, includesHidden = true): number {
     let left = limit
     for (const [prefix] of take(this.store.range('g'), limit)) {
       if (this.store.isBusy) return 0
@@ -403,7 +403,7 @@ export class Keyspace {
       this.store.delete(`g${prefix}`)
       left--
     }
-    while (left > 0) {
+    while (includesHidden && left > 0) {
       if (this.store.isBusy) return 0
       const spent = this.sweepHidden(left)
       if (spent === 0) break
@@ -429,7 +429,7 @@ export class Keyspace {
   }
 
   /** Deletes expired keys and discarded rows. Returns whether more may be left. */
-  sweep(limit: number): boolean {
+  sweep(limit: number, includesHidden: boolean): boolean {
     const due: Row[] = take(this.store.range(`${this.prefix}x`, '', uint56(this.nowMs)), limit)
     let left = limit
     for (const [entry] of due) {
@@ -444,7 +444,7 @@ export class Keyspace {
       }
       if (left <= 0 || this.store.isBusy) return true
     }
-    return this.collectGarbage(limit) <= 0
+    return this.collectGarbage(limit, includesHidden) <= 0
   }
 
   /** Whether the app has used up its bytes, even without hidden rows and some discarded ones. */

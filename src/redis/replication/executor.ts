@@ -455,7 +455,8 @@ export class Executor {
   #sweepWith(remove: typeof sweep, appId: string): boolean | undefined {
     let hasMore: boolean | undefined
     this.#attempt(appId, 'Redis expiry', context => {
-      hasMore = remove(context, sweepRows)
+      // Hidden rows wait for the file, as the slices of a long request do.
+      hasMore = remove(context, sweepRows, !this.#long.isWriteBehind)
       return { reply: '' }
     })
     return hasMore

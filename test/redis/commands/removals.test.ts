@@ -1,4 +1,4 @@
-/** Removals that hide a range have the replies, and in the end the rows, of those that delete it. */
+/** Hiding a range gives the replies, and in the end the rows, that deleting it does. */
 import { expect, test } from 'bun:test'
 import { entryWork, trialWork } from '../../../src/redis/data/work.ts'
 import { sweep } from '../../../src/redis/execute.ts'

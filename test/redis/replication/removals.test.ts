@@ -46,3 +46,12 @@ test('a long transaction can fill the room that its own removal has made', () =>
   run('a', push)
   expect(run('a', ['LTRIM list 0 0', push])).toEqual(['*2\r\n+OK\r\n:701\r\n'])
 })
+
+test('hidden rows stay while the file is behind', () => {
+  const { turn, clock, stored } = openTrimmed({})
+  const { size } = stored.rows
+  for (; clock.ms < 1000; clock.ms += 250) turn({ isWriteBehind: true })
+  expect(stored.rows.size).toBe(size)
+  turn()
+  expect(stored.rows.size).toBeLessThan(size)
+})

@@ -89,6 +89,10 @@ export class LongRequests {
     this.#deps = deps
   }
 
+  get isWriteBehind(): boolean {
+    return this.#isWriteBehind
+  }
+
   get wakeInMs(): number {
     return this.#isWriteBehind && !this.#isIdle ? writeBehindCheckMs : Number.POSITIVE_INFINITY
   }
