@@ -140,7 +140,9 @@ export class Dictionary {
     const wanted = Math.abs(count)
     if (this.size === 0 || count >= this.size) return [...this.entries()]
     store.charge(wanted)
-    const all = this.inline || wanted * 8 > this.size ? [...this.entries()] : undefined
+    // A pick steps over hidden rows, which can be nearly all of them.
+    const rowsPerPick = this.head.hidden.length > 0 ? 1000 : 8
+    const all = this.inline || wanted * rowsPerPick > this.size ? [...this.entries()] : undefined
     const picked: Entry[] = []
     const seen = new Set<Bytes>()
     while (picked.length < wanted) {

@@ -85,6 +85,7 @@ export class Keyspace {
   readonly nowMs: number
   keyCount: number
   expiringCount: number
+  hasDroppedStream = false
   private generation: number
   private scriptGeneration: number
   private lastId: number
@@ -281,6 +282,7 @@ export class Keyspace {
   }
 
   private dropMembers(head: Head): void {
+    this.hasDroppedStream ||= head.type === 'stream'
     if (head.id !== 0) {
       const members = this.membersOf(head)
       if (isPaged(head)) {
@@ -420,7 +422,11 @@ export class Keyspace {
     const row = take(this.store.range(`${this.prefix}h`), 1)[0]?.[0]
     if (row === undefined) return 0
     const stored = this.decode(row, this.store.get(`${this.prefix}k${row}`))
-    if (!stored.awaitsSweep) throw new Error('a hidden range has no key')
+    if (!stored.awaitsSweep) {
+      // A salvage drops a damaged head, and leaves its rows in the indexes.
+      this.store.delete(`${this.prefix}h${row}`)
+      return 1
+    }
     // A request of a full app sweeps between its commands, and may hold this head.
     const head = this.heads.get(stored.key) ?? stored
     const spent = this.orderedRowsOf(head).sweep(budget)
@@ -436,8 +442,9 @@ export class Keyspace {
       const row = entry.slice(7)
       const head = this.decode(row, this.store.get(`${this.prefix}k${row}`))
       left -= 1 + (head.id === 0 ? 0 : Math.min(head.count, mostMembersDeletedAtOnce))
-      if (head.indexedAt !== readUint(entry, 0, 7)) throw new Error('a deadline has no key')
-      if (this.isDue(head)) this.expire(head)
+      const isOrphan = head.indexedAt !== readUint(entry, 0, 7)
+      if (isOrphan) this.store.delete(`${this.prefix}x${entry}`)
+      else if (this.isDue(head)) this.expire(head)
       else {
         this.index(head, head.deadline)
         this.write(head)

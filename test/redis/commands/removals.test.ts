@@ -185,3 +185,20 @@ test('a full app has the room that a removal has made, even within the same scri
   redis.sweepAll()
   expect(redis.rows.values.size).toBe(9)
 })
+
+test('a random member of the few that are left costs no walk over the hidden ones', () => {
+  const redis = openHiding()
+  runAll(redis, [...fills.zset(3000), 'zremrangebyrank k 2 -1'])
+  redis.work = { ...redis.work, steps: 20 }
+  for (let tries = 0; tries < 10; tries++) expect(redis.run('zrandmember k')).toMatch(/^m[01]$/)
+})
+
+test('a head that a salvage has dropped does not stop the sweep', () => {
+  const redis = openHiding()
+  runAll(redis, [...fills.zset(600), 'zremrangebyrank k 1 -1', 'pexpire k 1', 'set other v px 2'])
+  redis.rows.delete(redis.rows.values.keys().find(key => /^d.{4}k.{4}k$/s.test(key)) ?? '')
+  redis.nowMs += 5
+  redis.sweepAll()
+  expect(redis.counters.expired).toBe(1)
+  expect(hasHiddenRows(redis.rows.values)).toBe(false)
+})
