@@ -249,6 +249,10 @@ export class SimRedis implements RedisRecords {
           if (!isStopped) events.longResult(runLong(input, ports, new ScriptEngines()))
         })
       },
+      adopt: changes => {
+        world.count('redis: inline turns adopted')
+        executor.adopt(changes)
+      },
       post: input => {
         process.after(prng.exponential(0.2), () => {
           if (isStopped) return

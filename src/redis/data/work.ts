@@ -19,6 +19,14 @@ export interface WorkLimits {
 /** Discards a request's effects, so that it can run again with `longWork`. */
 export class LongWork extends Error {}
 
+/** Made once, since recording a stack would cost more than a small request. */
+const notSmall = new LongWork()
+
+/** Ends a request on the event loop that turns out not to be small. */
+export function leaveToExecutor(): never {
+  throw notSmall
+}
+
 const mib = 2 ** 20
 
 /** For changes that must fit one log entry: those of the sweep, and all beside older nodes. */

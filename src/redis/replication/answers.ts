@@ -35,6 +35,7 @@ export class Answers {
   }
 
   takeDirect(): Parcel[] {
+    if (this.#direct.size === 0) return []
     const parcels = [...this.#direct]
     this.#direct = new Map()
     return parcels

@@ -18,10 +18,10 @@ interface Unlogged {
 
 interface Chain {
   /** The last batch that has run, and how many of its requests if it was cut; otherwise 0. */
-  lastId: number
-  cutAt: number
-  unlogged: readonly Unlogged[]
-  bytes: number
+  readonly lastId: number
+  readonly cutAt: number
+  readonly unlogged: readonly Unlogged[]
+  readonly bytes: number
 }
 
 /** Beyond this, waiting for the answers costs a session less than logging them. */
@@ -76,12 +76,21 @@ export class Chains {
     let bytes = 0
     for (const each of unlogged) bytes += each.answer.length
     if (bytes > sessionBytesMax) return
-    const chain = this.#open(stream, batch.session)
-    this.#bytes += bytes - chain.bytes
-    chain.lastId = batch.id
-    chain.cutAt = rest?.earlier?.requests ?? 0
-    chain.unlogged = unlogged
-    chain.bytes = bytes
+    const cutAt = rest?.earlier?.requests ?? 0
+    this.#record(stream, batch.session, { lastId: batch.id, cutAt, unlogged, bytes })
+  }
+
+  /** Records a batch that has run to its end elsewhere, with its answer in the log. */
+  adopt(stream: number, session: number, id: number): void {
+    this.#record(stream, session, { lastId: id, cutAt: 0, unlogged: none, bytes: 0 })
+  }
+
+  #record(stream: number, session: number, chain: Chain): void {
+    const chains = this.#streams.get(stream) ?? new Map<number, Chain>()
+    if (chains.size === 0) this.#streams.set(stream, chains)
+    const before = chains.get(session)
+    this.#bytes += chain.bytes + (before === undefined ? chainBytes : -before.bytes)
+    chains.set(session, chain)
     if (this.#bytes <= bytesMax) return
     this.#streams.clear()
     this.#bytes = 0
@@ -91,14 +100,5 @@ export class Chains {
     if (link === undefined || link.previous === 0) return none
     const unlogged = this.#streams.get(stream)?.get(session)?.unlogged ?? none
     return unlogged.filter(({ id }) => id >= link.oldest)
-  }
-
-  #open(stream: number, session: number): Chain {
-    const known = this.#streams.get(stream)?.get(session)
-    if (known !== undefined) return known
-    const chain: Chain = { lastId: 0, cutAt: 0, unlogged: none, bytes: 0 }
-    this.#streams.set(stream, (this.#streams.get(stream) ?? new Map()).set(session, chain))
-    this.#bytes += chainBytes
-    return chain
   }
 }

@@ -13,6 +13,7 @@ import { pagesVersion } from '../data/pages.ts'
 import type { WorkLimits } from '../data/work.ts'
 import type { ExecutionLimits, OnFault } from '../types.ts'
 import { EpochClock } from './clock.ts'
+import { InlineTurns } from './inline-turns.ts'
 import type { LongInput, LongResult } from './long/run.ts'
 import {
   type Channel,
@@ -22,11 +23,13 @@ import {
   type StreamHello,
 } from './messages.ts'
 import type { Apps } from './rows/spaces.ts'
-import type { EpochStart, TurnInput, TurnOutput } from './turns.ts'
+import type { EpochStart, InlineChanges, StreamMessage, TurnInput, TurnOutput } from './turns.ts'
 
 export interface ExecutorThread {
   /** Runs one turn, whose output arrives in a later turn of the event loop. */
   post(input: TurnInput): void
+  /** Takes effect before the next turn. It is called only between turns. */
+  adopt(changes: InlineChanges): void
   /** Runs a long request beside the turns. */
   runLong(input: LongInput): void
   /** Returns the batch that was running. */
@@ -64,8 +67,12 @@ const inputBytesMax = 2 * 2 ** 20
  * less. Where commits take longer, turns overlap with them.
  */
 const overlapAfterMs = 2
+/** A turn with this much input is worth an entry, and runs while the one before is written. */
+const overlapBytes = 2048
 /** Entries that may await their commit, and likewise reads their confirmation. */
 const inFlightMax = 32
+/** The executor gets the effects of inline turns at this size, or before its next turn. */
+const adoptAtBytes = 32 * 1024
 
 export class Epoch {
   readonly number: number
@@ -79,17 +86,23 @@ export class Epoch {
   readonly #unconfirmed: TurnOutput[] = []
   /** Confirmed answers that wait for an entry. */
   readonly #held: TurnOutput[] = []
-  readonly #messages: Bytes[] = []
+  readonly #messages: StreamMessage[] = []
+  #messageBytes = 0
+  readonly #inline: InlineTurns
   #longResults: LongResult[] | undefined
   #hasNewApps = true
+  /** The executor has work of its own, so it needs a turn even without messages. */
   #isDue = true
+  /** See `TurnOutput.isIdle`. */
+  #isIdle = false
   #isBusy = false
   #confirmingCount = 0
   #isOver = false
   /** The entries that are proposed and not yet applied. */
   #committingCount = 0
   #committingBytes = 0
-  /** Set while the next turn waits for the last entry. */
+  /** The next turn waits until then for the last entry. */
+  #pausedUntilMs = 0
   #cancelPause: (() => void) | undefined
   /** Wakes the idle thread, or gives up on the busy one. */
   #cancelTimer: (() => void) | undefined
@@ -101,6 +114,7 @@ export class Epoch {
     this.number = epoch
     this.#deps = deps
     this.#onEnd = onEnd
+    this.#inline = new InlineTurns(deps)
     this.#clock = new EpochClock(nowMs, deps.scheduler.monotonicMs())
     this.#thread = deps.startThread(
       { epoch, nowMs, effects: db.unwrittenEffects(), limits, turnBytes, trialWork },
@@ -169,8 +183,9 @@ export class Epoch {
   }
 
   #enqueue(stream: number, operations: Bytes): void {
-    this.#messages.push(uint(stream) + field(operations))
-    this.#wake()
+    this.#messages.push({ stream, operations })
+    this.#messageBytes += operations.length
+    this.#pumpSafely()
   }
 
   /** After a bug the epoch ends. To clients that is a pause, like a change of leader. */
@@ -190,18 +205,68 @@ export class Epoch {
 
   readonly #pumpSafely = (): void => this.#contain(() => this.#pump())
 
+  get #hasWork(): boolean {
+    return this.#isDue || this.#messages.length > 0
+  }
+
   /** One turn runs at a time, so that what arrives meanwhile shares the next. */
   #pump(): void {
-    if (!this.#isDue || this.#isBusy || this.#cancelPause !== undefined || this.#isOver) return
+    if (!this.#hasWork || this.#isBusy || this.#isOver) return
+    if (this.#committingCount === 0) {
+      if (!this.#runInline()) this.#postTurn()
+      return
+    }
+    const { scheduler, turnBytes } = this.#deps
     // Every app's next answer waits for these entries, so one app must not pile them up.
-    const isFull = this.#committingBytes >= this.#deps.turnBytes
-    if (isFull || this.#committingCount >= inFlightMax) return
+    if (this.#committingBytes >= turnBytes || this.#committingCount >= inFlightMax) return
+    const pauseMs = this.#pausedUntilMs - scheduler.monotonicMs()
+    const mayOverlap = this.#committingCount === 1 && this.#messageBytes >= overlapBytes
+    if (pauseMs <= 0 || mayOverlap) this.#postTurn()
+    else this.#cancelPause ??= scheduler.after(Math.ceil(pauseMs), this.#handlePauseOver)
+  }
+
+  readonly #handlePauseOver = (): void => {
+    this.#endPause()
+    this.#pumpSafely()
+  }
+
+  #endPause(): void {
+    this.#cancelPause?.()
+    this.#cancelPause = undefined
+    this.#pausedUntilMs = 0
+  }
+
+  /** Returns false if the turn needs the executor. All entries must be applied. */
+  #runInline(): boolean {
+    const { db, spareBytes } = this.#deps
+    if (this.#isDue || !this.#isIdle || spareBytes() < 0) return false
+    if (!db.isAttached || db.position.epoch !== this.number) return false
+    const entry = this.#inline.run(this.#messages, this.nowMs)
+    if (entry === undefined) return false
+    this.#messages.length = 0
+    this.#messageBytes = 0
+    if (this.#inline.bytes >= adoptAtBytes) this.#handOverInlineChanges()
+    this.#propose(entry, [])
+    return true
+  }
+
+  #handOverInlineChanges(): void {
+    const changes = this.#inline.takeChanges()
+    if (changes !== undefined) this.#thread.adopt(changes)
+  }
+
+  #postTurn(): void {
+    this.#endPause()
+    this.#handOverInlineChanges()
     const { db, apps, spareBytes, clusterVersion } = this.#deps
     const durable = db.durablePosition
     let messages = ''
     let count = 0
-    while (count < this.#messages.length && messages.length < inputBytesMax) {
-      messages += this.#messages[count++]
+    for (const { stream, operations } of this.#messages) {
+      messages += uint(stream) + field(operations)
+      this.#messageBytes -= operations.length
+      count += 1
+      if (messages.length >= inputBytesMax) break
     }
     this.#messages.splice(0, count)
     this.#isBusy = true
@@ -232,10 +297,11 @@ export class Epoch {
   #handleOutput(output: TurnOutput): void {
     if (this.#isOver) return
     this.#isBusy = false
+    this.#isIdle = output.isIdle
     this.#clock.nowMs = Math.max(this.#clock.nowMs, output.nowMs)
     this.#isDue ||= output.wakeInMs === 0
     this.#setTimer(output.wakeInMs, this.#wake)
-    if (output.entry !== '') this.#propose(output)
+    if (output.entry !== '') this.#propose(output.entry, output.parcels)
     else if (output.parcels.length > 0) this.#unconfirmed.push(output)
     this.#confirm()
     if (output.longInputs !== undefined && !this.#isOver) {
@@ -245,27 +311,21 @@ export class Epoch {
   }
 
   /** An entry that takes effect also proves that the epoch was current when the turn ran. */
-  #propose({ entry, parcels }: TurnOutput): void {
+  #propose(entry: Bytes, parcels: readonly Parcel[]): void {
     const { member, scheduler } = this.#deps
     const bytes = entry.length
     this.#committingCount += 1
     this.#committingBytes += bytes
-    this.#cancelPause = scheduler.after(overlapAfterMs, () => {
-      this.#cancelPause = undefined
-      this.#pumpSafely()
-    })
+    this.#pausedUntilMs = scheduler.monotonicMs() + overlapAfterMs
     member.propose(toBuffer(entry), (_error, applied) =>
       this.#contain(() => {
         if (applied?.result !== true) return this.end()
         this.#committingBytes -= bytes
-        if (--this.#committingCount === 0) {
-          this.#cancelPause?.()
-          this.#cancelPause = undefined
-        }
+        if (--this.#committingCount === 0) this.#endPause()
         this.#release()
         this.#send(parcels)
         // Clients that were just answered can join the next turn if their sockets are read first.
-        scheduler.soon(() => scheduler.soon(this.#pumpSafely))
+        if (this.#hasWork) scheduler.soon(() => scheduler.soon(this.#pumpSafely))
       }),
     )
   }

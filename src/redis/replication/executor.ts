@@ -3,6 +3,7 @@
  * most one log entry, with the changed rows and the answers to the batches that changed them. It
  * does no I/O of its own; a node runs it in a thread (thread.ts).
  */
+import { assert } from '../../base/errors.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import { Reader } from '../../store/redis/codec.ts'
 import { encodeRedisEntry } from '../../store/redis/entry.ts'
@@ -38,7 +39,7 @@ import { Overlay } from './rows/overlay.ts'
 import type { StoredRows } from './rows/ranges.ts'
 import { type Apps, Spaces } from './rows/spaces.ts'
 import { Sweeper } from './sweeper.ts'
-import type { EpochStart, TurnInput, TurnOutput } from './turns.ts'
+import type { EpochStart, InlineChanges, TurnInput, TurnOutput } from './turns.ts'
 import { UnservedWaiters } from './unserved-waiters.ts'
 import { applyWatches } from './watches.ts'
 
@@ -140,6 +141,25 @@ export class Executor {
       this.#answer(stream, batch, newProgress([block.timeoutReply]))
     }
     return this.#finishTurn(input.spareBytes < 0, endedMs)
+  }
+
+  /** Brings the executor to where it would be had it run the inline turns itself. */
+  adopt({ sequence, nowMs, effects, apps, counts, batches }: InlineChanges): void {
+    this.#overlay.adopt(effects, sequence)
+    this.#clock.nowMs = Math.max(this.#clock.nowMs, nowMs)
+    for (const [appId, { bytes, writes, expired, changedKeys }] of apps) {
+      const space = this.#spaces.byApp.get(appId)
+      assert(space !== undefined, 'inline turns run only for apps that the executor knows')
+      space.bytes = bytes
+      space.savedBytes = bytes
+      space.counters.writes += writes
+      space.counters.expired += expired
+      const keys = new Reader(changedKeys)
+      while (keys.hasMore) this.#interests.changed(appId, keys.field())
+    }
+    for (const operation of counts) this.#receive(0, operation)
+    const ids = new Reader(batches)
+    while (ids.hasMore) this.#chains.adopt(ids.uint(), ids.uint(), ids.uint())
   }
 
   #accept(input: TurnInput): void {
@@ -264,7 +284,8 @@ export class Executor {
     const wakeInMs = Math.min(Math.max(0, wakeAtMs - nowMs), this.#long.wakeInMs)
     const longInputs = this.#long.takeInputs(this.#limits)
     const { sequence } = overlay
-    return { entry, sequence, nowMs: this.#clock.nowMs, parcels, wakeInMs, longInputs }
+    const isIdle = !hasWork && !this.#long.blocksAnyApp
+    return { entry, sequence, nowMs: this.#clock.nowMs, parcels, wakeInMs, isIdle, longInputs }
   }
 
   /**

@@ -101,6 +101,7 @@ function startThreads(
   const long = new LongThreads(options, events.longResult)
   return {
     post: input => thread.post(input, input.longResults?.flatMap(buffersOf)),
+    adopt: changes => thread.post(changes),
     runLong: input => long.run(input),
     stop: () => {
       long.stop()

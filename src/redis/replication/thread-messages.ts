@@ -1,7 +1,7 @@
 /** What the event loop and the threads of thread.ts exchange. */
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { LongInput, LongResult } from './long/run.ts'
-import type { EpochStart, TurnInput, TurnOutput } from './turns.ts'
+import type { EpochStart, InlineChanges, TurnInput, TurnOutput } from './turns.ts'
 
 export interface ThreadStart {
   /** The LMDB file. */
@@ -23,7 +23,7 @@ export interface ThreadStart {
 export const noCount = -1
 export const failedCount = -2
 
-export type ToThread = ThreadStart | TurnInput | LongInput | 'stop'
+export type ToThread = ThreadStart | TurnInput | InlineChanges | LongInput | 'stop'
 
 export type FromThread =
   | TurnOutput

@@ -58,6 +58,7 @@ function start({ path, trust, epoch, running, count, isStopping, hasStarted }: T
 self.onmessage = ({ data }: MessageEvent<ToThread>) => {
   if (data === 'stop') void Promise.resolve(file?.close()).then(() => process.exit())
   else if ('path' in data) start(data)
+  else if ('batches' in data) executor?.adopt(data)
   else if ('messages' in data) {
     if (executor !== undefined) post(executor.turn(data))
   } else if (ports !== undefined) {

@@ -4,6 +4,7 @@ import type { Parcel } from '../../store/redis/entry.ts'
 import type { WorkLimits } from '../data/work.ts'
 import type { ExecutionLimits } from '../types.ts'
 import type { LongInput, LongResult } from './long/run.ts'
+import type { Counts } from './messages.ts'
 import type { Apps } from './rows/spaces.ts'
 
 export interface EpochStart {
@@ -17,6 +18,34 @@ export interface EpochStart {
   readonly turnBytes: number
   /** A request that needs more is a long request. */
   readonly trialWork: WorkLimits
+}
+
+/** One message of a node's stream. */
+export interface StreamMessage {
+  readonly stream: number
+  readonly operations: Bytes
+}
+
+/** What the turns of inline-turns.ts have done since the executor last heard of them. */
+export interface InlineChanges {
+  /** The last of their entries, and its time. */
+  sequence: number
+  nowMs: number
+  effects: Bytes
+  readonly apps: Map<string, InlineApp>
+  readonly counts: Counts[]
+  /** The stream, session and id of each batch. */
+  batches: Bytes
+}
+
+interface InlineApp {
+  /** The size of its space. */
+  readonly bytes: number
+  /** These two are added to its counters. */
+  readonly writes: number
+  readonly expired: number
+  /** A field for each key. */
+  readonly changedKeys: Bytes
 }
 
 export interface TurnInput {
@@ -52,6 +81,8 @@ export interface TurnOutput {
   readonly parcels: readonly Parcel[]
   /** When the next turn is due even without messages. */
   readonly wakeInMs: number
+  /** No batch or long request is left, so the event loop may run the next turn itself. */
+  readonly isIdle: boolean
   /** Each must run in another thread, and get one result. */
   readonly longInputs: readonly LongInput[] | undefined
 }

@@ -19,6 +19,7 @@ function openEpoch() {
     return () => void timers.delete(timer)
   }
   const started = { turns: 0 }
+  let nowMs = 0
   let thread: ThreadEvents | undefined
   const deps: EpochDeps = {
     member: {
@@ -26,7 +27,7 @@ function openEpoch() {
       propose: (_, done) => void proposals.push(done),
     },
     db: { position, durablePosition: position, unwrittenEffects: () => '' } as RedisDb,
-    scheduler: { monotonicMs: () => 0, soon: run => run(), after },
+    scheduler: { monotonicMs: () => nowMs, soon: run => run(), after },
     wallMs: () => 0,
     limits,
     turnBytes: 1024,
@@ -37,7 +38,12 @@ function openEpoch() {
     onFault: reportError,
     startThread: (_, events) => {
       thread = events
-      return { post: () => void started.turns++, runLong: () => {}, stop: () => noBatch }
+      return {
+        post: () => void started.turns++,
+        adopt: () => {},
+        runLong: () => {},
+        stop: () => noBatch,
+      }
     },
   }
   const epoch = new Epoch(deps, () => {})
@@ -52,6 +58,7 @@ function openEpoch() {
       nowMs,
       parcels: [[1, answer]],
       wakeInMs: 1,
+      isIdle: true,
       longInputs: undefined,
     })
   const confirm = (isLeader: boolean) => reads.shift()?.(isLeader)
@@ -60,6 +67,7 @@ function openEpoch() {
     proposals.shift()?.(undefined, { index: ++position.index, result: true })
   }
   const waitBriefly = () => {
+    nowMs += 100
     for (const timer of [...timers]) if (timer.delayMs < 100 && timers.delete(timer)) timer.run()
   }
   return { epoch, sent, started, endTurn, confirm, commit, waitBriefly }

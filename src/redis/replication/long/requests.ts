@@ -101,6 +101,11 @@ export class LongRequests {
     return this.#uncommitted.size === 0 && this.#committed.size === 0
   }
 
+  /** Whether any app is held, or has its commands refused. */
+  get blocksAnyApp(): boolean {
+    return !this.#isIdle || this.#failures.size > 0
+  }
+
   readonly holds = (appId: string): boolean =>
     !this.#isIdle &&
     (this.#uncommitted.has(appId) || this.#committed.has(appId)) &&

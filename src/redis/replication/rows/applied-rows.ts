@@ -12,7 +12,7 @@ import { definitionOf, runCommand, withoutBlocking } from '../../commands/dispat
 import { hashed } from '../../data/encoding.ts'
 import { headsPrefixOf, Keyspace, liveStringIn } from '../../data/keyspace.ts'
 import { totalsRow } from '../../data/totals.ts'
-import { LongWork, smallWork } from '../../data/work.ts'
+import { LongWork, leaveToExecutor, smallWork } from '../../data/work.ts'
 import { encodeReply } from '../../reply.ts'
 import type {
   Args,
@@ -48,8 +48,6 @@ const wordsMax = 1024
 const wordBytesMax = 1024
 const listingsMax = 32
 const replyBytesMax = 512 * 1024
-/** Made once, since recording a stack would cost more than the read. */
-const notSmall = new LongWork()
 
 /** Returns undefined unless all requests are small reads. */
 export function readKindOf(requests: readonly Request[]): ReadKind | undefined {
@@ -66,10 +64,6 @@ export function readKindOf(requests: readonly Request[]): ReadKind | undefined {
   return listings > 0 ? 'listing' : 'lookup'
 }
 
-function leaveToLeader(): never {
-  throw notSmall
-}
-
 /** One generation of an app's keys. */
 export class AppliedRows implements Rows, ExecutionContext {
   readonly appId: string
@@ -81,16 +75,16 @@ export class AppliedRows implements Rows, ExecutionContext {
   readonly work = smallWork
   readonly mayPageStrings = false
   nowMs = 0
-  readonly put = leaveToLeader
-  readonly delete = leaveToLeader
-  readonly range = leaveToLeader
-  readonly usedBytes = leaveToLeader
-  readonly random = leaveToLeader
-  readonly keyChanged = leaveToLeader
-  readonly allKeysChanged = leaveToLeader
-  readonly logTime = leaveToLeader
-  readonly publish = leaveToLeader
-  readonly atomically = leaveToLeader
+  readonly put = leaveToExecutor
+  readonly delete = leaveToExecutor
+  readonly range = leaveToExecutor
+  readonly usedBytes = leaveToExecutor
+  readonly random = leaveToExecutor
+  readonly keyChanged = leaveToExecutor
+  readonly allKeysChanged = leaveToExecutor
+  readonly logTime = leaveToExecutor
+  readonly publish = leaveToExecutor
+  readonly atomically = leaveToExecutor
   readonly #db: RedisDb
   /** Every read needs the next four, which hold at this position. */
   #position: RedisPosition | undefined
@@ -122,7 +116,7 @@ export class AppliedRows implements Rows, ExecutionContext {
       let keys: Keyspace | undefined
       let bytes = 0
       for (const request of requests) {
-        const args = 'command' in request ? request.command : leaveToLeader()
+        const args = 'command' in request ? request.command : leaveToExecutor()
         let reply = this.#replyToPlainGet(args, protocol)
         if (reply === undefined) {
           keys ??= new Keyspace(this)
@@ -174,8 +168,9 @@ export class AppliedRows implements Rows, ExecutionContext {
   }
 }
 
-function replyTo(args: Args, keys: Keyspace, protocol: Protocol): Bytes {
+/** Runs one command that is no script. */
+export function replyTo(args: Args, keys: Keyspace, protocol: Protocol): Bytes {
   const definition = definitionOf(args[0] ?? '')
-  if (definition?.run === undefined || !fitsArity(definition.arity, args.length)) leaveToLeader()
+  if (definition?.run === undefined || !fitsArity(definition.arity, args.length)) leaveToExecutor()
   return encodeReply(withoutBlocking(runCommand(keys, definition.run, definition, args)), protocol)
 }

@@ -31,8 +31,8 @@ export class Overlay implements Rows {
   /** The last entry on disk, and the cells that have not been compared with it yet. */
   #durableSequence = -1
   #unvisited: Iterator<[Bytes, Cell]> | undefined
-  /** The rows of the last entry. */
-  #lastRowCount = 0
+  /** The rows that have changed since the last `dropDurable`. */
+  #addedRows = 0
   /** The changes since the last entry, each with the cell that it replaced. */
   #journal: (readonly [Bytes, Cell | undefined])[] = []
   readonly #ranges: MergedRanges
@@ -52,8 +52,16 @@ export class Overlay implements Rows {
       },
       get: key => this.get(key),
     })
-    forEachEffect(effects, (key, value) => this.#change(key, value))
-    this.takeEffects()
+    this.adopt(effects, 0)
+  }
+
+  /** Between two entries: takes over the effects of entries up to `sequence` that others made. */
+  adopt(effects: Bytes, sequence: number): void {
+    this.#sequence = sequence + 1
+    forEachEffect(effects, (key, value) => {
+      this.#replace(detached(key), { value: value && detached(value), sequence })
+      this.#addedRows += 1
+    })
   }
 
   /** The number of the last entry. */
@@ -119,7 +127,7 @@ export class Overlay implements Rows {
       cell.value &&= detached(cell.value)
       effects += encodeEffect(key, cell.value)
     }
-    this.#lastRowCount = this.#journal.length
+    this.#addedRows += this.#journal.length
     this.#journal = []
     this.#effectBytes = 0
     return effects
@@ -132,10 +140,12 @@ export class Overlay implements Rows {
       this.#unvisited = this.#cells.entries()
       this.#stored.refresh()
     }
+    const visits = visitsPerTurn + this.#addedRows
+    this.#addedRows = 0
     if (this.#unvisited === undefined) return
     this.#recent.clear()
     this.#ranges.reset()
-    for (let left = visitsPerTurn + this.#lastRowCount; left > 0; left--) {
+    for (let left = visits; left > 0; left--) {
       const next = this.#unvisited.next()
       if (next.done) {
         this.#unvisited = undefined

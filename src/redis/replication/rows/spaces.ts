@@ -32,6 +32,13 @@ export function keyIn(spaceRow: Bytes, key: Bytes): Bytes {
   return uint(reader.uint()) + key
 }
 
+/** The space that a row describes. */
+export function savedSpace(rows: Rows, key: Bytes, spaceRow: Bytes): Space {
+  const reader = new Reader(spaceRow)
+  const bytes = reader.uint()
+  return new Space(rows, key, reader.uint(), bytes)
+}
+
 export class Space implements Rows {
   readonly key: Bytes
   readonly number: number
@@ -81,6 +88,13 @@ export class Space implements Rows {
     }
   }
 
+  /** Records the size in the space's row. */
+  save(): void {
+    if (this.savedBytes === undefined) this.#rows.put(hasSpacesKey, '')
+    this.#rows.put(this.key, uint(this.bytes) + uint(this.number))
+    this.savedBytes = this.bytes
+  }
+
   /** Deletes up to `limit` rows. Returns whether none is left. */
   clear(limit: number): boolean {
     const keys: Bytes[] = []
@@ -107,9 +121,7 @@ export class Spaces {
     this.#epoch = epoch
     this.#rows = rows
     for (const [key, row] of rows.range(spaceKeys.start, spaceKeys.end)) {
-      const reader = new Reader(row)
-      const bytes = reader.uint()
-      const space = new Space(rows, key, reader.uint(), bytes)
+      const space = savedSpace(rows, key, row)
       this.#all.set(key, space)
       this.#lastNumber = Math.max(this.#lastNumber, space.number)
     }
@@ -147,11 +159,8 @@ export class Spaces {
 
   /** Records the new sizes, in the entry that changes the rows. */
   save(): void {
-    for (const space of this.#resized) {
-      if (space.savedBytes === undefined) this.#rows.put(hasSpacesKey, '')
-      this.#rows.put(space.key, uint(space.bytes) + uint(space.number))
-      space.savedBytes = space.bytes
-    }
+    if (this.#resized.size === 0) return
+    for (const space of this.#resized) space.save()
     this.#resized.clear()
   }
 
