@@ -15,23 +15,27 @@ function makeTables(): Int32Array {
   return all
 }
 
-/** The casts are safe: every index is in range by construction. */
 export function crc32c(bytes: Uint8Array, start = 0, end = bytes.length): number {
+  return crc32cIn(new DataView(bytes.buffer, bytes.byteOffset, bytes.length), start, end)
+}
+
+/** For callers that have a view already. The casts are safe: every index is in range. */
+export function crc32cIn(view: DataView, start: number, end: number): number {
   let sum = -1
   let at = start
   for (; at + 8 <= end; at += 8) {
+    const low = sum ^ view.getInt32(at, true)
+    const high = view.getInt32(at + 4, true)
     sum =
-      (tables[bytes[at + 7] as number] as number) ^
-      (tables[256 + (bytes[at + 6] as number)] as number) ^
-      (tables[512 + (bytes[at + 5] as number)] as number) ^
-      (tables[768 + (bytes[at + 4] as number)] as number) ^
-      (tables[1024 + (((sum >>> 24) ^ (bytes[at + 3] as number)) & 255)] as number) ^
-      (tables[1280 + (((sum >>> 16) ^ (bytes[at + 2] as number)) & 255)] as number) ^
-      (tables[1536 + (((sum >>> 8) ^ (bytes[at + 1] as number)) & 255)] as number) ^
-      (tables[1792 + ((sum ^ (bytes[at] as number)) & 255)] as number)
+      (tables[high >>> 24] as number) ^
+      (tables[256 | ((high >>> 16) & 255)] as number) ^
+      (tables[512 | ((high >>> 8) & 255)] as number) ^
+      (tables[768 | (high & 255)] as number) ^
+      (tables[1024 | (low >>> 24)] as number) ^
+      (tables[1280 | ((low >>> 16) & 255)] as number) ^
+      (tables[1536 | ((low >>> 8) & 255)] as number) ^
+      (tables[1792 | (low & 255)] as number)
   }
-  for (; at < end; at++) {
-    sum = (sum >>> 8) ^ (tables[(sum ^ (bytes[at] as number)) & 255] as number)
-  }
+  for (; at < end; at++) sum = (sum >>> 8) ^ (tables[(sum ^ view.getUint8(at)) & 255] as number)
   return ~sum >>> 0
 }

@@ -83,7 +83,13 @@ export function notifyAll<Args extends readonly unknown[]>(
   unit: Unit,
   ...args: Args
 ): void {
-  for (const listener of listeners) contained(unit, listener)(...args)
+  for (const listener of listeners) {
+    try {
+      listener(...args)
+    } catch (cause) {
+      reportFault(cause, unit)
+    }
+  }
 }
 
 export function onFatalFault(listener: (cause: unknown) => void): Disposable {

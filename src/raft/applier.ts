@@ -27,8 +27,8 @@ export interface ApplierOptions {
 const lockRetryMs = 2
 /** How long entries wait for disk space that is about to be released. */
 const roomWaitMs = 5000
-/** A member is busy if it applies this many entries within `settleMs`. */
-const busyEntries = 16
+/** While further entries keep arriving, settling waits for up to this many times `settleMs`. */
+const settleWaitsMax = 25
 
 /**
  * Hands committed entries to the state machine, in order. On a full disk it retries until they are
@@ -160,13 +160,13 @@ export class Applier {
     } else this.#cancelSettle ??= this.#settleWhenQuiet()
   }
 
-  /** A commit costs as much as dozens of entries, so a busy member waits for `settleMax`. */
-  #settleWhenQuiet(): () => void {
+  /** A commit costs as much as dozens of entries, so a busy member makes few. */
+  #settleWhenQuiet(waits = 1): () => void {
     const { scheduler, limits } = this.#options
     const countBefore = this.#unsettledCount
     return scheduler.after(limits.settleMs, () => {
-      if (this.#unsettledCount - countBefore < busyEntries) this.#settleNow()
-      else this.#cancelSettle = this.#settleWhenQuiet()
+      if (this.#unsettledCount === countBefore || waits === settleWaitsMax) this.#settleNow()
+      else this.#cancelSettle = this.#settleWhenQuiet(waits + 1)
     })
   }
 

@@ -67,6 +67,8 @@ export class Member {
   /** The disk is full. Cleared when a write or an apply succeeds. */
   #isDiskFull = false
   #isTurnDue = false
+  /** A turn runs or follows at once, so a Ready that ends need not schedule one. */
+  #isInTurn = false
   #onIdle: (() => void) | undefined
   readonly #listeners = new Set<() => void>()
 
@@ -297,14 +299,18 @@ export class Member {
 
   #turn(): void {
     if (!this.#isRunning()) return
-    const { scheduler } = this.#options
+    const { scheduler, log } = this.#options
     const untilMs = scheduler.monotonicMs() + turnMsMax
     const inbox = this.#inbox
     if (inbox.length > 0) this.#inbox = []
     for (const message of inbox) this.#step(message)
-    for (let count = 0; count < readysPerTurn && this.#isRunning(); count++) {
-      if (count > 0 && scheduler.monotonicMs() > untilMs) break
-      if (!this.#isBusy) this.#appendProposals()
+    this.#isInTurn = true
+    for (let count = 0; this.#isRunning(); count++) {
+      if (count === readysPerTurn || (count > 0 && scheduler.monotonicMs() > untilMs)) {
+        this.#turnSoon()
+        break
+      }
+      if (!this.#isBusy) this.#proposals.appendNext(this.#core, log, this.#limits)
       if (this.#reads.hasUnsent) this.#reads.markRequested(this.#core.readIndex())
       this.#route(this.#core.takeMessages())
       this.#reads.handleReadStates(this.#core.takeReads(), this.#notifiedIndex)
@@ -313,8 +319,9 @@ export class Member {
       if (ready === undefined) break
       this.#handle(ready)
     }
+    this.#isInTurn = false
     if (this.#isBusy || !this.#isRunning()) return
-    if (this.#core.hasReady()) this.#turnSoon()
+    if (this.#core.hasReady() || this.#proposals.waitingCount > 0) this.#turnSoon()
     else this.#onIdle?.()
   }
 
@@ -328,29 +335,6 @@ export class Member {
       return
     this.#core.step(message)
     if (isFromLeader && message.from === this.#core.lead) this.#leadership.recordContact()
-  }
-
-  #appendProposals(): void {
-    if (this.#proposals.waitingCount === 0) return
-    if (this.#core.role !== 'leader') return this.#proposals.refuseWaiting('no-leader')
-    // Checked before appending, since an appended proposal cannot be withdrawn.
-    const { log } = this.#options
-    if (!log.hasRoom()) {
-      this.#proposals.refuseWaiting(
-        'disk-full',
-        ({ change, bytes }) => !change && log.hasRoom(bytes),
-      )
-      if (this.#proposals.waitingCount === 0) return
-    }
-    const taken = this.#proposals.take(this.#limits.batchMax, this.#limits.batchBytesMax)
-    const change = taken[0]?.change
-    const proposed =
-      change === undefined
-        ? this.#core.propose(taken.map(({ bytes }) => bytes))
-        : this.#core.proposeConf('conf-v2', change)
-    if (!proposed.ok) return this.#proposals.refuseTaken(taken, proposed.reason)
-    assert(proposed.index > 0, 'a leader appends proposals and does not forward them')
-    this.#proposals.markAppended(taken, proposed.index, proposed.term)
   }
 
   // Handling of a Ready.
@@ -388,6 +372,7 @@ export class Member {
   /** Continues with a Ready once its write is durable. */
   #handleDurable(ready: Ready, late: readonly Entry[]): void {
     this.#stableIndex = 0
+    this.#isInTurn = true
     this.#route(ready.responses)
     this.#apply(late)
     // Proposals that arrived during the write go to the disk before any other work.
@@ -404,7 +389,7 @@ export class Member {
     this.#core.advance()
     this.#isBusy = false
     this.#notifyApplied()
-    this.#turnSoon()
+    if (!this.#isInTurn) this.#turnSoon()
   }
 
   /** Notifies waiters of the applied index, also for entries whose apply was delayed. */

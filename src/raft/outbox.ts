@@ -14,6 +14,12 @@ interface HeldMessage {
  */
 const largeCommit = 8
 
+/**
+ * After so many held messages in a row were replaced by an append, the next is held longer. A timer
+ * that is always about to fire makes each wait of the event loop dearer, and wakes it for nothing.
+ */
+const steadyWrites = { replacedMin: 64, holdFactor: 5 }
+
 const none: readonly Message[] = []
 
 interface OutboxDeps extends Pick<MemberOptions, 'scheduler' | 'observer'> {
@@ -36,6 +42,7 @@ export class Outbox {
   readonly #send = contained({ operation: 'sending to peers' }, (due: readonly Message[]) =>
     this.#deps.network.send(due),
   )
+  #replacedInARow = 0
   #cancel: (() => void) | undefined
   /** When heartbeats were last sent, 0 for never. */
   #lastHeartbeatMs = 0
@@ -60,6 +67,7 @@ export class Outbox {
       if (held !== undefined) {
         this.#held.delete(to)
         if (!supersedes(message, held.message)) due.push(held.message)
+        else if (message.entries.length > 0) this.#replacedInARow += 1
       }
       if (type === 'MsgHeartbeat') hasHeartbeat = true
       if (type === 'MsgSnap') snapshots = [...snapshots, message]
@@ -86,6 +94,7 @@ export class Outbox {
     for (const [to, { message, untilMs }] of this.#held) {
       if (untilMs > nowMs) continue
       this.#held.delete(to)
+      this.#replacedInARow = 0
       due.push(message)
     }
     if (due.length > 0) this.#send(due)
@@ -111,9 +120,11 @@ export class Outbox {
 
   /** Holds a message. If it replaces `before`, it inherits that one's deadline. */
   #hold(message: Message, before: HeldMessage | undefined): void {
-    const untilMs = before?.untilMs ?? this.#deps.scheduler.monotonicMs() + this.#holdMs
+    const isSteady = this.#replacedInARow >= steadyWrites.replacedMin
+    const holdMs = this.#holdMs * (isSteady ? steadyWrites.holdFactor : 1)
+    const untilMs = before?.untilMs ?? this.#deps.scheduler.monotonicMs() + holdMs
     this.#held.set(message.to, { message, untilMs })
-    this.#cancel ??= this.#releaseAfter(this.#holdMs)
+    this.#cancel ??= this.#releaseAfter(holdMs)
   }
 
   /** One timer serves all held messages, so some may not be due when it fires. */

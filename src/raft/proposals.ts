@@ -2,10 +2,12 @@
  * Tracks the proposals submitted on this node. A proposal waits for a turn, is appended with an
  * index and term, and finishes when that index is applied, with its own entry or another leader's.
  */
-import { FndError } from '../base/errors.ts'
+import { assert, FndError } from '../base/errors.ts'
+import type { RaftCore } from './core/core.ts'
 import type { ConfChange } from './core/types.ts'
 import type { MemberLimits } from './member-options.ts'
 import type { DriverObserver, ProposalOutcome } from './observer.ts'
+import type { LogStore } from './ports.ts'
 
 /** `index` is the entry's log index, and `result` comes from the state machine. */
 export type ProposalDone = (
@@ -80,8 +82,28 @@ export class Proposals {
     this.#reject(done, reason)
   }
 
+  /** Hands the next batch to the core, or refuses it. */
+  appendNext(core: RaftCore, log: Pick<LogStore, 'hasRoom'>, limits: MemberLimits): void {
+    if (this.waitingCount === 0) return
+    if (core.role !== 'leader') return this.refuseWaiting('no-leader')
+    // Checked before appending, since an appended proposal cannot be withdrawn.
+    if (!log.hasRoom()) {
+      this.refuseWaiting('disk-full', ({ change, bytes }) => !change && log.hasRoom(bytes))
+      if (this.waitingCount === 0) return
+    }
+    const taken = this.#take(limits.batchMax, limits.batchBytesMax)
+    const change = taken[0]?.change
+    const proposed =
+      change === undefined
+        ? core.propose(taken.map(({ bytes }) => bytes))
+        : core.proposeConf('conf-v2', change)
+    if (!proposed.ok) return this.#refuseTaken(taken, proposed.reason)
+    assert(proposed.index > 0, 'a leader appends proposals and does not forward them')
+    this.#markAppended(taken, proposed.index, proposed.term)
+  }
+
   /** Takes the next batch: one configuration change, or as many entries as fit, at least one. */
-  take(countMax: number, bytesMax: number): WaitingProposal[] {
+  #take(countMax: number, bytesMax: number): WaitingProposal[] {
     let count = 0
     let bytes = 0
     for (const proposal of this.#waiting) {
@@ -99,7 +121,7 @@ export class Proposals {
   }
 
   /** Records that `taken` were appended at the indexes from `index` on. */
-  markAppended(taken: readonly WaitingProposal[], index: number, term: number): void {
+  #markAppended(taken: readonly WaitingProposal[], index: number, term: number): void {
     // Proposals at these indexes from an earlier term were overwritten locally. Another member may
     // still hold them, and can be elected until an entry of this term is committed.
     this.#rejectFrom(index, 'outcome-unknown')
@@ -107,7 +129,7 @@ export class Proposals {
     for (const { done } of taken) this.#appended.push({ index: next++, term, done })
   }
 
-  refuseTaken(taken: readonly WaitingProposal[], reason: Refusal): void {
+  #refuseTaken(taken: readonly WaitingProposal[], reason: Refusal): void {
     for (const { done } of taken) this.#reject(done, reason)
   }
 
@@ -120,7 +142,7 @@ export class Proposals {
     )
     this.#waiting = kept
     this.#waitingBytes = kept.reduce((sum, { bytes }) => sum + bytes.length, 0)
-    this.refuseTaken(refused, reason)
+    this.#refuseTaken(refused, reason)
   }
 
   /** Completes the proposals up to `index`, whose entry was applied with `result`. */

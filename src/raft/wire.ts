@@ -6,6 +6,7 @@
  * computes natively: CRC-32C took three quarters of the time of encoding.
  */
 import { assert } from '../base/errors.ts'
+import { Slab } from '../base/slab.ts'
 import type { ConfState, Entry, EntryKind, Message, MessageType, Snapshot } from './core/types.ts'
 
 const wireVersion = 1
@@ -114,19 +115,25 @@ export function decodeMessages(batch: Uint8Array): DecodeResult {
   return { ok: true, messages }
 }
 
+const slab = new Slab()
+
 class Writer {
   readonly #bytes: Uint8Array
   readonly #view: DataView
+  /** Where `#bytes` begin in the view, to which the other positions refer. */
+  readonly #offset: number
   readonly #start: number
   readonly #end: number
   #at: number
 
   constructor(size: number, headroom: number) {
-    this.#end = headroom + size
-    this.#bytes = new Uint8Array(this.#end)
-    this.#view = new DataView(this.#bytes.buffer)
-    this.#start = headroom
-    this.#at = headroom
+    const { bytes, view, at } = slab.take(headroom + size)
+    this.#bytes = bytes
+    this.#view = view
+    this.#offset = at
+    this.#start = at + headroom
+    this.#end = this.#start + size
+    this.#at = this.#start
   }
 
   u8(value: number): void {
@@ -171,7 +178,7 @@ class Writer {
     this.number(entry.index)
     this.number(entry.term)
     this.u32(entry.bytes.length)
-    this.#bytes.set(entry.bytes, this.#at)
+    this.#bytes.set(entry.bytes, this.#at - this.#offset)
     this.#at += entry.bytes.length
   }
 
@@ -192,7 +199,7 @@ class Writer {
 
   finish(): Uint8Array {
     assert(this.#at === this.#end, 'a batch has the computed size')
-    const sum = Bun.hash.crc32(this.#bytes.subarray(this.#start + 5, this.#end))
+    const sum = Bun.hash.crc32(this.#bytes.subarray(this.#start - this.#offset + 5))
     this.#view.setUint32(this.#start + 1, sum, true)
     return this.#bytes
   }

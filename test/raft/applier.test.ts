@@ -28,10 +28,14 @@ function settledCounts(batches: readonly number[]): number[] {
   return settled
 }
 
-test('a few entries are settled at the first timer', () => {
-  expect(settledCounts([3, 5])).toEqual([3, 8])
+test('a lone entry is settled at the first timer', () => {
+  expect(settledCounts([1, 1])).toEqual([1, 2])
 })
 
 test('a busy member settles at the limit, and as soon as it is quiet', () => {
-  expect(settledCounts([50, 50, 40, 2])).toEqual([100, 142])
+  expect(settledCounts([50, 50, 40, 2, 0])).toEqual([100, 142])
+})
+
+test('entries that keep arriving are settled twice a second', () => {
+  expect(settledCounts(Array(1000 / memberLimits.settleMs).fill(2))).toEqual([50, 100])
 })

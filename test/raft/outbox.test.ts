@@ -173,3 +173,18 @@ test('the commit of a large batch is announced at once', () => {
   harness.outbox.send([commit(2, 40), commit(2, 41)])
   expect(harness.taken()).toEqual(['MsgApp to 2: 0 entries, commit 40'])
 })
+
+test('during steady writes a commit notice waits longer, until one had to be sent', () => {
+  const harness = new Harness()
+  const { outbox } = harness
+  for (let index = 1; index <= 100; index++) outbox.send([commit(2, index), append(2, index)])
+  harness.taken()
+  outbox.send([commit(2, 101)])
+  harness.fire(9)
+  expect(harness.taken()).toEqual([])
+  harness.fire(1)
+  expect(harness.taken()).toEqual(['MsgApp to 2: 0 entries, commit 101'])
+  outbox.send([commit(2, 102)])
+  harness.fire(2)
+  expect(harness.taken()).toEqual(['MsgApp to 2: 0 entries, commit 102'])
+})

@@ -12,7 +12,7 @@
  * over the whole write could not distinguish the two.
  */
 
-import { crc32c } from '../../base/crc32c.ts'
+import { crc32cIn } from '../../base/crc32c.ts'
 import { StartError } from '../../base/errors.ts'
 import { journalFiles, recoveryHint } from './records.ts'
 
@@ -61,15 +61,17 @@ export function encodeSectors({ number, bytes }: JournalWrite, buffer: SectorBuf
   const count = sectorCount(bytes.length)
   const sectors = buffer.bytes.subarray(0, count * sectorBytes)
   const { view } = buffer
-  for (let part = 0; part < count; part++) {
+  // The parts move to their sectors from the last to the first, which needs no view for each.
+  sectors.set(bytes, headerBytes)
+  sectors.fill(0, headerBytes + bytes.length, headerBytes + count * partBytes)
+  for (let part = count - 1; part >= 0; part--) {
     const at = part * sectorBytes
-    const payload = count === 1 ? bytes : bytes.subarray(part * partBytes, (part + 1) * partBytes)
+    const from = headerBytes + part * partBytes
+    if (part > 0) sectors.copyWithin(at + headerBytes, from, from + partBytes)
     view.setUint32(at + 4, part, true)
     view.setFloat64(at + 8, number, true)
     view.setUint32(at + 16, bytes.length, true)
-    sectors.set(payload, at + headerBytes)
-    sectors.fill(0, at + headerBytes + payload.length, at + sectorBytes)
-    view.setUint32(at, crc32c(sectors, at + checksumFrom, at + sectorBytes), true)
+    view.setUint32(at, crc32cIn(view, at + checksumFrom, at + sectorBytes), true)
   }
   return sectors
 }
@@ -140,7 +142,7 @@ function sectorAt(file: Uint8Array, at: number): Sector | 'damaged' | undefined 
   const bytes = file.subarray(at * sectorBytes, (at + 1) * sectorBytes)
   if (bytes.every(byte => byte === 0)) return undefined
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-  if (view.getUint32(0, true) !== crc32c(bytes, checksumFrom)) return 'damaged'
+  if (view.getUint32(0, true) !== crc32cIn(view, checksumFrom, bytes.length)) return 'damaged'
   return {
     part: view.getUint32(4, true),
     number: view.getFloat64(8, true),

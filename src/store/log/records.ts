@@ -12,9 +12,10 @@
  * each entry f64 term, u32 end offset of its payload, u8 kind, 3 zero bytes; then all payloads.
  */
 
-import { crc32c } from '../../base/crc32c.ts'
+import { crc32cIn } from '../../base/crc32c.ts'
 import { StartError } from '../../base/errors.ts'
 import { saveVolumesFirst } from '../../base/rejoin.ts'
+import { Slab } from '../../base/slab.ts'
 import type { Entry, EntryKind, HardState } from '../../raft/core/types.ts'
 import type { Identity } from '../../raft/ports.ts'
 
@@ -70,7 +71,8 @@ function encodeRecord({ index, term, bytes }: ValueRecord, version = recordVersi
   view.setFloat64(8, index, true)
   view.setFloat64(16, term, true)
   record.set(bytes, headerBytes)
-  return addChecksum(record, view)
+  addChecksum(view, 0, record.length)
+  return record
 }
 
 /** Throws `StartError` if the record is corrupt; `name` identifies it in the message. */
@@ -87,20 +89,21 @@ export function decodeRecord(
   }
 }
 
+const slab = new Slab()
+
 /** At least one entry, consecutive. */
 export function encodeSegment(entries: readonly Entry[], hardState: HardState): Uint8Array {
   const bytesFrom = segmentHeaderBytes + entries.length * entryHeaderBytes
   let end = bytesFrom
   for (const { bytes } of entries) end += bytes.length
-  const record = new Uint8Array(end)
-  const view = new DataView(record.buffer)
-  view.setUint8(0, segmentVersion)
-  view.setFloat64(8, entries[0]?.index ?? 0, true)
-  view.setUint32(16, entries.length, true)
-  view.setFloat64(24, hardState.term, true)
-  view.setFloat64(32, hardState.vote, true)
-  view.setFloat64(40, hardState.commit, true)
-  let at = segmentHeaderBytes
+  const { bytes: record, view, at: start } = slab.take(end)
+  view.setUint8(start, segmentVersion)
+  view.setFloat64(start + 8, entries[0]?.index ?? 0, true)
+  view.setUint32(start + 16, entries.length, true)
+  view.setFloat64(start + 24, hardState.term, true)
+  view.setFloat64(start + 32, hardState.vote, true)
+  view.setFloat64(start + 40, hardState.commit, true)
+  let at = start + segmentHeaderBytes
   end = bytesFrom
   for (const { term, kind, bytes } of entries) {
     record.set(bytes, end)
@@ -110,7 +113,8 @@ export function encodeSegment(entries: readonly Entry[], hardState: HardState): 
     view.setUint8(at + 12, kinds.indexOf(kind))
     at += entryHeaderBytes
   }
-  return addChecksum(record, view)
+  addChecksum(view, start, start + end)
+  return record
 }
 
 export interface Segment {
@@ -236,9 +240,8 @@ export function textOf(bytes: Uint8Array): string {
   return new TextDecoder().decode(bytes)
 }
 
-function addChecksum(record: Uint8Array, view: DataView): Uint8Array {
-  view.setUint32(4, crc32c(record, checksumFrom), true)
-  return record
+function addChecksum(view: DataView, start: number, end: number): void {
+  view.setUint32(start + 4, crc32cIn(view, start + checksumFrom, end), true)
 }
 
 function verifyRecord(
@@ -248,7 +251,8 @@ function verifyRecord(
   name: string,
 ): DataView {
   const view = new DataView(record.buffer, record.byteOffset, record.byteLength)
-  if (record.length < headerBytes || view.getUint32(4, true) !== crc32c(record, checksumFrom)) {
+  const { length } = record
+  if (length < headerBytes || view.getUint32(4, true) !== crc32cIn(view, checksumFrom, length)) {
     throw new StartError(
       `The log's record of ${name} failed its checksum: ${logFile} is damaged. ${recoveryHint}`,
     )
