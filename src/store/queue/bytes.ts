@@ -44,7 +44,7 @@ export class ByteWriter {
   text(text: string): this {
     // One UTF-16 unit takes at most three bytes of UTF-8.
     this.#reserve(4 + 3 * text.length)
-    const length = text === '' ? 0 : this.#bytes.write(text, this.#at + 4, 'utf8')
+    const length = text === '' ? 0 : utf8Write.call(this.#bytes, text, this.#at + 4)
     this.#put32(length)
     this.#at += length
     return this
@@ -94,9 +94,10 @@ export class ByteWriter {
   }
 }
 
-/** An internal method of `Buffer` that works on any `Uint8Array`. */
-const { utf8Slice } = Buffer.prototype as unknown as {
+/** Internal methods of `Buffer` that work on any `Uint8Array`. */
+const { utf8Slice, utf8Write } = Buffer.prototype as unknown as {
   utf8Slice(this: Uint8Array, start: number, end: number): string
+  utf8Write(this: Uint8Array, text: string, start: number): number
 }
 
 /** Throws `RangeError` when the bytes end before a field does. */

@@ -5,6 +5,7 @@ import type { RootDatabase } from 'lmdb'
 import type { FndError } from '../../base/errors.ts'
 import { addKeyToChecksum } from '../disk/checksums.ts'
 import { beginFreeList, openEnvironment } from '../disk/lmdb-file.ts'
+import { keyEncoder } from '../disk/lmdb-keys.ts'
 import { LmdbRecords } from '../disk/lmdb-records.ts'
 import { FileTrust, type RowChecks, VerifiedReads } from '../disk/verified-reads.ts'
 import { freeBytesOf } from '../log/free-space.ts'
@@ -21,7 +22,8 @@ export class LmdbQueue extends LmdbRecords<string> implements QueueRecords {
 
   /** Opens or creates the file in an existing directory. Throws `StartError`. */
   static open(path: string, checks: RowChecks = { trust: new FileTrust() }): LmdbQueue {
-    return new LmdbQueue(openEnvironment<string>(path, freeBytesOf(dirname(path))), path, checks)
+    const root = openEnvironment<string>(path, freeBytesOf(dirname(path)), { keyEncoder })
+    return new LmdbQueue(root, path, checks)
   }
 
   private constructor(root: RootDatabase<Uint8Array, string>, path: string, checks: RowChecks) {
@@ -57,7 +59,8 @@ export class LmdbQueue extends LmdbRecords<string> implements QueueRecords {
   keys(from: string, start: string, max: number): readonly string[] {
     let keys: string[]
     try {
-      keys = this.keysIn({ start: from, limit: max }).map(String)
+      // Without `end`, lmdb would pass a default to the key encoder that is not a string.
+      keys = this.keysIn({ start: from, end: undefined as never, limit: max })
     } catch (cause) {
       throw this.#reads.explain(cause)
     }

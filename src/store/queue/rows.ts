@@ -109,9 +109,9 @@ export const noTotals: Totals = {
   failed: 0,
   done: 0,
   bytes: 0,
-  doneBytes: 0,
   idempotencyKeys: 0,
   sweepMs: Number.MAX_SAFE_INTEGER,
+  doneBytes: 0,
 }
 
 const states: readonly CallState[] = ['waiting', 'held', 'done', 'failed', 'cancelled']
@@ -128,9 +128,11 @@ export const calls: Table<CallRow> = {
   },
   decode(bytes) {
     const reader = new ByteReader(bytes)
+    const state = states[reader.u8()] ?? 'waiting'
+    // The fields are in the order of a new row, so that compiled code meets one shape.
     return {
-      state: states[reader.u8()] ?? 'waiting',
       fnId: reader.text(),
+      state,
       seq: reader.u48(),
       keptMs: reader.u48(),
       dueMs: reader.u48(),
@@ -163,14 +165,18 @@ function writeAttempts(writer: ByteWriter, attempts: readonly Attempt[]): void {
 
 function readAttempts(reader: ByteReader): Attempt[] {
   const count = reader.u8()
-  return Array.from({ length: count % exceptionsFlag }, () => ({
-    startedMs: reader.u48(),
-    endedMs: reader.u48(),
-    nodeId: reader.u48(),
-    status: reader.u32(),
-    error: reader.text(),
-    exception: (count >= exceptionsFlag && reader.text()) || undefined,
-  }))
+  const attempts: Attempt[] = []
+  for (let left = count % exceptionsFlag; left > 0; left--) {
+    attempts.push({
+      startedMs: reader.u48(),
+      endedMs: reader.u48(),
+      nodeId: reader.u48(),
+      status: reader.u32(),
+      error: reader.text(),
+      exception: (count >= exceptionsFlag && reader.text()) || undefined,
+    })
+  }
+  return attempts
 }
 
 function contentTable(prefix: string): Table<Content> {

@@ -6,6 +6,7 @@
 
 import { assert } from '../../base/errors.ts'
 import { SortedKeys } from '../../base/sorted-keys.ts'
+import { ifIntact } from '../damage/damage.ts'
 import { crcOfValue } from '../disk/checksums.ts'
 import { ByteWriter } from './bytes.ts'
 import { encodeWithChecksum, withoutChecksum } from './checksum.ts'
@@ -22,6 +23,7 @@ interface Cell {
 const storedKeysMin = 16
 const writer = new ByteWriter()
 const absentMax = 1000
+const recentMax = 512
 /** Approximate memory of a row besides its contents. */
 const cellBytes = 300
 
@@ -54,6 +56,13 @@ class CachedTable {
   frozen: Layer | undefined
   /** Keys that are known not to exist. */
   readonly absent = new Set<string>()
+  /** Rows that were read from the disk since its last write. A call's row is read four times. */
+  readonly recent = new Map<string, unknown>()
+  /**
+   * The disk has no key from this one on, which spares the search for each new id. The first miss
+   * after a write finds out; it is null if that key had others behind it.
+   */
+  storedEnd: string | null | undefined
   /**
    * No row with the prefix `start` comes before `key`. Queues are consumed from the front, so each
    * scan would otherwise step again over all removed rows that are still on the disk.
@@ -92,11 +101,41 @@ export class WriteBackCache implements QueueRows {
     const cached = this.#cached(table)
     const cell = cached.cellOf(key)
     if (cell !== undefined) return cell.row as Row | undefined
-    const bytes = this.#records.get(table.prefix + key)
-    if (bytes !== undefined) return table.decode(withoutChecksum(bytes))
+    const row = this.#stored(table, cached, key)
+    if (row !== undefined) return row
     if (cached.absent.size > absentMax) cached.absent.clear()
     cached.absent.add(key)
     return undefined
+  }
+
+  #stored<Row>(table: Table<Row>, cached: CachedTable, key: string): Row | undefined {
+    const records = this.#records
+    const { recent, storedEnd } = cached
+    // In a file that may be damaged, each read must be checked.
+    const isTrusted = records.isSuspect !== true
+    if (isTrusted) {
+      if (typeof storedEnd === 'string' && key >= storedEnd) return undefined
+      const known = recent.get(key)
+      if (known !== undefined) return known as Row
+    }
+    const { prefix } = table
+    const bytes = records.get(prefix + key)
+    if (bytes === undefined) {
+      if (isTrusted && storedEnd === undefined)
+        cached.storedEnd = this.#isBehindStored(prefix, key) ? key : null
+      return undefined
+    }
+    const row = table.decode(withoutChecksum(bytes))
+    if (recent.size >= recentMax) recent.clear()
+    if (!table.isInsertOnly) recent.set(key, row)
+    return row
+  }
+
+  #isBehindStored(prefix: string, key: string): boolean {
+    const [next] = this.#records.keys(prefix + key, '', 1)
+    if (next === undefined) return true
+    // A damaged key of this table could look like the first of another.
+    return !next.startsWith(prefix) && ifIntact(() => this.#records.get(next)) !== undefined
   }
 
   put<Row>(table: Table<Row>, key: string, row: Row): void {
@@ -219,7 +258,11 @@ export class WriteBackCache implements QueueRows {
   /** Drops the frozen layer, which is now durable. */
   dropFrozen(): void {
     this.#isFrozen = false
-    for (const cached of this.#tables.values()) cached.frozen = undefined
+    for (const cached of this.#tables.values()) {
+      cached.frozen = undefined
+      cached.storedEnd = undefined
+      cached.recent.clear()
+    }
   }
 }
 

@@ -5,6 +5,7 @@ import type { RootDatabase, Transaction } from 'lmdb'
 import type { FndError } from '../../base/errors.ts'
 import { checksumBytes, hashOfKey } from '../disk/checksums.ts'
 import { beginFreeList, openEnvironment } from '../disk/lmdb-file.ts'
+import { keyEncoder } from '../disk/lmdb-keys.ts'
 import { LmdbRecords } from '../disk/lmdb-records.ts'
 import { FileTrust, type RowChecks, VerifiedReads } from '../disk/verified-reads.ts'
 import { freeBytesOf } from '../log/free-space.ts'
@@ -14,20 +15,6 @@ import type { RedisRecords, RowChanges } from './records.ts'
 
 /** In the worst case each row dirties its own page. */
 const pageBytes = 4096
-
-/** An internal method of `Buffer` that works on any `Uint8Array`. */
-const { latin1Write } = Buffer.prototype as unknown as {
-  latin1Write(this: Uint8Array, text: string, start: number, length: number): number
-}
-
-/** Stores keys as their bytes. lmdb retries with a new buffer after a `RangeError`. */
-export const keyEncoder = {
-  writeKey(key: Bytes, target: Uint8Array, start: number): number {
-    if (start + key.length > target.length) throw new RangeError('the key does not fit')
-    return start + latin1Write.call(target, key, start, key.length)
-  },
-  readKey: fromBuffer,
-}
 
 /** lmdb's types lack the options. */
 interface FastReads {

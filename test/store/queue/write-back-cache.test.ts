@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { due } from '../../../src/store/queue/rows.ts'
+import { due, files } from '../../../src/store/queue/rows.ts'
 import { WriteBackCache } from '../../../src/store/queue/write-back-cache.ts'
 import { seeded } from '../../seed.ts'
 import { MemoryRecords } from './memory-records.ts'
@@ -42,6 +42,26 @@ test('scans agree with a plain set, across writes and undone changes', () => {
       },
     }
     for (const [name, start, number] of steps) actions[name](start, number)
+  })
+  fc.assert(property, seeded(100))
+})
+
+test('reads agree with a plain map, across writes', () => {
+  const steps = fc.tuple(fc.constantFrom('put', 'remove', 'get', 'get', 'write'), fc.nat(4))
+  const property = fc.property(fc.array(steps, { minLength: 100 }), steps => {
+    const records = new MemoryRecords()
+    const cache = new WriteBackCache(records)
+    const counts = new Map<string, number>()
+    for (const [count, [action, number]] of steps.entries()) {
+      const key = `k${number}`
+      if (action === 'put') {
+        counts.set(key, count)
+        cache.put(files, key, { count, bytes: 0 })
+      } else if (action === 'remove' && counts.delete(key)) cache.remove(files, key)
+      else if (action === 'get') expect(cache.get(files, key)?.count).toBe(counts.get(key))
+      else if (records.finish !== undefined) records.finish()
+      else records.write(cache.freeze(), () => cache.dropFrozen())
+    }
   })
   fc.assert(property, seeded(100))
 })
