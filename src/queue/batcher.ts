@@ -9,10 +9,10 @@ const itemsMax = 256
 const bytesMax = 512 * 1024
 const batchesMax = 8
 /**
- * A further batch needs this share of the items in flight. A few items then never wait, and under
- * load, when a small batch would waste CPU time, an item waits for a fraction of a round trip.
+ * A further batch needs as many items as are in flight, less this number. A few items then never
+ * wait. Under load they wait for part of a round trip, since every node pays for each batch.
  */
-const overlapShare = 0.25
+const overlapAllowance = 3
 
 export interface BatcherDeps<Item> {
   readonly clock: Pick<TimerClock, 'soon'>
@@ -50,7 +50,7 @@ export class Batcher<Item> {
 
   #maySend(): boolean {
     if (this.#inFlight.size >= batchesMax) return false
-    return this.#items.length >= Math.min(itemsMax, this.#itemsInFlight * overlapShare)
+    return this.#items.length >= Math.min(itemsMax, this.#itemsInFlight - overlapAllowance)
   }
 
   readonly #flush = (): void => {

@@ -36,10 +36,10 @@ test('an item does not wait for a small batch in flight', () => {
 test('beside a large batch, items wait until they are several or it has ended', () => {
   const { sent, add, finish } = setUp()
   add(...Array(8).fill('0'))
-  for (const item of ['1', '2', '3']) add(item)
-  expect(sent.slice(1)).toEqual(['1 2'])
+  for (const item of '1234567') add(item)
+  expect(sent.slice(1)).toEqual(['1 2 3 4 5'])
   finish(0)
-  expect(sent.slice(1)).toEqual(['1 2', '3'])
+  expect(sent.slice(1)).toEqual(['1 2 3 4 5', '6 7'])
 })
 
 test('a key is in one batch at a time, also if a later batch ends first', () => {

@@ -10,8 +10,18 @@ const idleLatenessMs = 0.15
 const decay = 0.6
 /** With fewer calls a second, this many are assumed, so that even one caller gets a response. */
 const perSecondMin = 20
+/**
+ * Fewer calls a second count for less than their number. A hundred would otherwise allow 1 ms of
+ * lateness, which any use of shared cores exceeds, and would then all but stop the queue.
+ */
+const perSecondFull = 1000
 /** Ticks without a call, after which there is no pressure. */
 const idleTicksMin = 20
+
+export function pressureFrom(perSecond: number, lateMs: number): number {
+  const counted = perSecond * Math.min(1, perSecond / perSecondFull)
+  return (Math.max(counted, perSecondMin) / 1000) * Math.max(0, lateMs - idleLatenessMs)
+}
 
 export interface PressureDeps {
   /** The number of synchronous calls that have arrived so far. */
@@ -37,8 +47,7 @@ export class Pressure implements Disposable {
   get value(): number | undefined {
     const { calls, ms, samples, lateMs } = this.#sums
     if (this.#idleTicks >= idleTicksMin) return undefined
-    const perMs = Math.max(calls / ms, perSecondMin / 1000)
-    return perMs * Math.max(0, lateMs / Math.max(samples, 1) - idleLatenessMs)
+    return pressureFrom((1000 * calls) / ms, lateMs / Math.max(samples, 1))
   }
 
   tick(): void {

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { nextLimit, turnAt, unlimited } from '../../../src/queue/pacing/pace.ts'
-import { Pressure } from '../../../src/queue/pacing/pressure.ts'
+import { Pressure, pressureFrom } from '../../../src/queue/pacing/pressure.ts'
 import { until } from '../../until.ts'
 
 /** The limit after ten seconds, if the pressure depends on it as given. */
@@ -23,6 +23,12 @@ test('the limit settles where the pressure is acceptable, from above and from be
   for (const from of [200, unlimited]) {
     expect(settle(limit => (0.1 * limit) / 3000, from)).toBeCloseTo(3000)
   }
+})
+
+test('a short delay slows the queue only beside many callers, and a long one beside any', () => {
+  const isSlowed = (perSecond: number, lateMs: number) =>
+    turnAt(settle(() => pressureFrom(perSecond, lateMs))).pauseMs > 0
+  expect([isSlowed(100, 2), isSlowed(1000, 0.5), isSlowed(1, 10)]).toEqual([false, true, true])
 })
 
 test('under any pressure the queue still advances', () => {
