@@ -13,6 +13,7 @@ const { values } = parseArgs({
   options: {
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '3' },
+    clients: { type: 'string', default: '1,64,256' },
     parts: { type: 'string', default: 'cluster,distant,single,share,callers,backlog' },
   },
 })
@@ -68,10 +69,10 @@ async function cluster(): Promise<Figure[]> {
   const atFirst = await compareNew(fnd, rabbit)
   const { rate: value } = await compare(fnd, rabbit, 'run', 64)
   const figures: Figure[] = [
-    { name: 'accepted, run and recorded', value, unit, targetMin: 0.8 },
-    { name: 'the same on a new cluster', value: atFirst, unit, targetMin: 0.3 },
+    { name: 'accepted, run and recorded', value, unit, targetMin: 0.9 },
+    { name: 'the same on a new cluster', value: atFirst, unit, targetMin: 0.6 },
   ]
-  for (const clients of [1, 64, 256]) {
+  for (const clients of values.clients.split(',').filter(Boolean).map(Number)) {
     const { rate, p99 } = await compare(fnd, rabbit, 'kept', clients)
     figures.push({
       name: `accepted, ${clients} clients`,

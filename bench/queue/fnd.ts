@@ -7,6 +7,12 @@ import { payload, type Side } from './side.ts'
 
 export type FndSide = Awaited<ReturnType<typeof startFnd>>
 
+interface Backlog {
+  readonly fn_id: string
+  readonly unfinished: number
+  readonly failed: number
+}
+
 type Send = (request: string) => Promise<unknown>
 
 /** `fetch` keeps too few connections for 256 clients. This uses `node:net`, as amqplib does. */
@@ -47,10 +53,12 @@ export async function startFnd(members: number, roundTripMs = 0) {
     const text = await response.text()
     if (response.status !== 202) throw new Error(`${response.status} ${text}`)
   }
+  // Not from /metrics, whose text a busy node reuses for up to two seconds.
   const waiting = async () => {
-    const text = await leader.metrics()
-    if (!/^fnd_async_failed 0$/m.test(text)) throw new Error('queued calls failed')
-    return Number(new RegExp(`fn_waiting{fn_id="${fnIds.run}"} (\\d+)`).exec(text)?.[1] ?? 0)
+    const response = await leader.api('GET', '/fnd/v1/queues')
+    const { items } = (await response.json()) as { items: readonly Backlog[] }
+    if (items.some(({ failed }) => failed > 0)) throw new Error('queued calls failed')
+    return items.find(({ fn_id }) => fn_id === fnIds.run)?.unfinished ?? 0
   }
   const connections = new Map<number, Send>()
   const side: Side = {
