@@ -14,7 +14,7 @@ test('the web server, the worker and the nightly command share a database that l
   const source = join(import.meta.dir, '../../../examples/guestbook')
   cpSync(source, join(reader.home, 'project'), { recursive: true })
 
-  expect(await reader.run(blocks.take('Deploy it'))).not.toContain('warning:')
+  expect(await reader.run(blocks.take('Deploy it'))).not.toMatch(/warning:|that was kept/)
   await reader.waitFor(blocks.take('Watch the worker'), /entry 2 is rejected.*Lovely site<\/p>$/s)
   await reader.run(blocks.take('Run the nightly command now'))
   await reader.waitFor(blocks.take('Run the nightly command now'), /rejected entries deleted: 1/)
