@@ -20,7 +20,8 @@ const signatures = {
  * an emulator, and the process can then go on as it is.
  */
 export function execSelfWith(name: string, value: string): void {
-  if (!existsSync('/proc/self/cmdline')) return
+  // A preloaded module or a debugger has begun its work already.
+  if (process.execArgv.length > 0 || !existsSync('/proc/self/cmdline')) return
   const line = readFileSync('/proc/self/cmdline')
   // The line has further words if the program was started as an argument of the dynamic loader.
   if (line.toString('utf8', 0, line.indexOf(0)) !== process.argv0) return
