@@ -39,13 +39,12 @@ export const keptVolume: Rule = forWrittenFns(({ before, after }, { state }) => 
   const volume = before === undefined && state.volumes().find(one => one.name === name)
   // Named volumes belong to the app, and have notices of their own.
   if (!volume || volume.names || volumeSettings(after.fn.annotations).layout) return []
-  const sizes = volume.last?.sizes ?? {}
   if (pathsOf(after).length > 0) {
     // The release command of a first deploy creates the volume before its function exists.
-    if (!Object.values(sizes).some(bytes => bytes > 0)) return []
+    if (!state.hasDeletedFn(after.app.name, after.fn.name)) return []
     return [notice('volume-reused', `note: ${name} gets the volume that was kept under this name`)]
   }
-  const paths = Object.keys(sizes).map(shellWord)
+  const paths = Object.keys(volume.last?.sizes ?? {}).map(shellWord)
   const fix = usesNamedVolumes(after.fn.annotations)
     ? `mount a named volume at ${paths.join(' and ') || 'its path'}`
     : `deploy with --volume ${paths.join(' --volume ') || '<path>'}`

@@ -31,6 +31,10 @@ const queries = (rows: Rows) => ({
     const row = rows.get('SELECT * FROM deleted_fns WHERE id = ?', id)
     return row && columns.read(row)
   },
+  hasDeletedFn(appName: string, name: string): boolean {
+    const sql = 'SELECT * FROM deleted_fns WHERE app_name = ? AND name = ? LIMIT 1'
+    return rows.get(sql, appName, name) !== undefined
+  },
 })
 
 const damage: DamagePolicies<typeof tables> = {
