@@ -148,8 +148,7 @@ describe('imports', () => {
   })
 
   test('the only package that every command loads is the parser of its arguments', () => {
-    const parts = ['main', 'cli/local/linux', 'cli/program', 'cli/terminal']
-    const loaded = new Set(parts.map(name => `src/${name}.ts`))
+    const loaded = new Set(['src/main.ts'])
     const transpiler = new Bun.Transpiler({ loader: 'ts' })
     for (const file of loaded) {
       if (!file.endsWith('.ts')) continue

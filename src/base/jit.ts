@@ -51,19 +51,3 @@ export function resumeJit(): void {
   deferral?.cancel()
   deferral = undefined
 }
-
-/**
- * The engine's last tier takes a server several seconds of CPU time under its first load, and then
- * saves less than a tenth. With this threshold instead of 64,000, it gets only code that has run
- * long enough to repay that. The engine reads the variable once, before any JavaScript runs.
- */
-export const lastTierThreshold = {
-  name: 'BUN_JSC_thresholdForFTLOptimizeAfterWarmUp',
-  value: '2000000',
-} as const
-
-/** True for a server that lacks it. The parser is not loaded yet; a mistake costs only time. */
-export function needsLastTierThreshold([first = 'serve']: readonly string[], env: object): boolean {
-  if (lastTierThreshold.name in env) return false
-  return first === 'serve' || (first.startsWith('--') && !/^--(help|version)$/.test(first))
-}

@@ -14,7 +14,6 @@ export const AT_FDCWD = -100
 export const AT_SYMLINK_NOFOLLOW = 0x100
 export const AT_EMPTY_PATH = 0x1000
 export const AT_RECURSIVE = 0x8000
-export const F_GETFD = 1
 export const F_SETFD = 2
 export const F_GETFL = 3
 export const F_SETFL = 4
@@ -237,6 +236,3 @@ export const IFA_CACHEINFO = 6
 export const IFA_FLAGS = 8
 export const IFA_F_NODAD = 0x2
 export const IFA_F_NOPREFIXROUTE = 0x200
-
-// getauxval(3)
-export const AT_EXECFN = 31

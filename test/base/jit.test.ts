@@ -1,11 +1,5 @@
 import { afterEach, expect, jest, test } from 'bun:test'
-import {
-  deferJit,
-  lastTierThreshold,
-  needsLastTierThreshold,
-  resumeJit,
-  withJit,
-} from '../../src/base/jit.ts'
+import { deferJit, resumeJit, withJit } from '../../src/base/jit.ts'
 
 afterEach(() => void jest.useRealTimers())
 
@@ -40,11 +34,4 @@ test('a loop gets the normal thresholds, and a deferral goes on only if there is
   resumeJit()
   expect(withJit(() => 'done')).toBe('done')
   expect(scales).toEqual([50, 1, 50, 1])
-})
-
-test('only a server pays for setting the threshold of the last tier', () => {
-  const servers = [[], ['serve'], ['--join', 'host:8081']]
-  const others = [['deploy', '--app', 'serve'], ['--version'], ['--help'], ['-h']]
-  expect([...servers, ...others].filter(argv => needsLastTierThreshold(argv, {}))).toEqual(servers)
-  expect(needsLastTierThreshold([], { [lastTierThreshold.name]: '64000' })).toBe(false)
 })

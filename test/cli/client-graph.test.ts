@@ -28,8 +28,5 @@ async function linuxPartsOf(entry: string): Promise<string[]> {
 
 test('the client imports nothing that needs Linux, even on demand', async () => {
   expect(await linuxPartsOf('src/client.ts')).toEqual([])
-  expect(await linuxPartsOf('src/main.ts')).toEqual([
-    'src/linux/exec-self.ts',
-    'src/cli/local/linux.ts',
-  ])
+  expect(await linuxPartsOf('src/main.ts')).toEqual(['src/cli/local/linux.ts'])
 })

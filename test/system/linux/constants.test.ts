@@ -27,7 +27,7 @@ test('the constants have the values of the headers', () => {
     ...['inotify', 'ioctl', 'mount', 'prctl', 'resource', 'stat', 'wait'].map(one => `sys/${one}`),
     ...['audit', 'capability', 'close_range', 'filter', 'if_ether'].map(one => `linux/${one}`),
     ...['fanotify', 'magic', 'memfd', 'rtnetlink', 'sched', 'seccomp'].map(one => `linux/${one}`),
-    ...['asm/unistd', 'sys/auxv'],
+    'asm/unistd',
   ]
   // The headers of Debian 12 are older than the first, and only x64 has the second.
   const absent = ['MFD_EXEC', ...(process.arch === 'x64' ? [] : ['__X32_SYSCALL_BIT'])]
