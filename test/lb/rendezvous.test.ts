@@ -19,7 +19,10 @@ function fnIds(count: number, salt: number): string[] {
   return Array.from({ length: count }, (_, index) => `01KD000000NG8G${tail(index)}`)
 }
 
-/** Chi squared of counts against their expected shares, as standard deviations from its mean. */
+/**
+ * Chi squared of counts against their expected shares, as a normal score. With few counts its tail
+ * is far from normal, so this takes the cube root (Wilson and Hilferty).
+ */
 function deviation(counts: readonly number[], shares: readonly number[]): number {
   const all = counts.reduce((sum, one) => sum + one, 0)
   const chi2 = counts.reduce((sum, one, index) => {
@@ -27,7 +30,8 @@ function deviation(counts: readonly number[], shares: readonly number[]): number
     return sum + (one - expected) ** 2 / expected
   }, 0)
   const degreesOfFreedom = counts.length - 1
-  return (chi2 - degreesOfFreedom) / Math.sqrt(2 * degreesOfFreedom)
+  const variance = 2 / (9 * degreesOfFreedom)
+  return (Math.cbrt(chi2 / degreesOfFreedom) - 1 + variance) / Math.sqrt(variance)
 }
 
 const nodeIds = fc.uniqueArray(fc.integer({ min: 1, max: 100_000 }), {
@@ -49,7 +53,7 @@ test('first and second homes are spread by weight over 2 to 16 nodes', () => {
           firsts,
           [...weights.values()].map(one => one / sum),
         ),
-      ).toBeLessThan(8)
+      ).toBeLessThan(4.8)
       // The functions of a lost node are spread evenly over the others.
       const [lost = 0] = ids
       const rest = ids.filter(id => id !== lost)
@@ -61,7 +65,7 @@ test('first and second homes are spread by weight over 2 to 16 nodes', () => {
           counts,
           rest.map(() => 1 / rest.length),
         ),
-      ).toBeLessThan(8)
+      ).toBeLessThan(4.8)
     }),
     seeded(30),
   )
