@@ -113,6 +113,8 @@ export class RaftLink {
     }
     this.#queue.push(message)
     this.#queuedBytes += bytes
+    // The followers have the longer way, so entries leave before the leader's own write begins.
+    if (message.entries.length > 0) return this.#flush()
     if (this.#isFlushDue) return
     this.#isFlushDue = true
     queueMicrotask(this.#flush)
