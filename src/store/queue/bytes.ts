@@ -1,7 +1,7 @@
 /**
  * Binary encoding of records: unnamed fields in a fixed order, integers little-endian, strings and
- * bytes after their length. Integers are handled byte by byte, which is faster than the methods of
- * `Buffer`.
+ * bytes after their length. Integers are read byte by byte, because a `DataView` for each record
+ * would cost more.
  */
 import { assert } from '../../base/errors.ts'
 
@@ -14,6 +14,7 @@ export class ByteWriter {
   #bytes = Buffer.allocUnsafeSlow(slabBytes)
   /** A view of this is far cheaper to make than a `subarray` of the `Buffer`. */
   #slab = this.#bytes.buffer
+  #view = new DataView(this.#slab)
   /** Start of the record being written. */
   #start = 0
   #at = 0
@@ -34,10 +35,9 @@ export class ByteWriter {
   u48(value: number): this {
     assert(value >= 0 && value <= uint48Max, 'a number fits its field')
     this.#reserve(6)
-    this.#put32(value % uint32Values)
-    const high = Math.floor(value / uint32Values)
-    this.#bytes[this.#at++] = high
-    this.#bytes[this.#at++] = high >>> 8
+    this.#view.setUint32(this.#at, value, true)
+    this.#view.setUint16(this.#at + 4, value / uint32Values, true)
+    this.#at += 6
     return this
   }
 
@@ -71,11 +71,8 @@ export class ByteWriter {
   }
 
   #put32(value: number): void {
-    const bytes = this.#bytes
-    bytes[this.#at++] = value
-    bytes[this.#at++] = value >>> 8
-    bytes[this.#at++] = value >>> 16
-    bytes[this.#at++] = value >>> 24
+    this.#view.setUint32(this.#at, value, true)
+    this.#at += 4
   }
 
   #reserve(count: number): void {
@@ -89,6 +86,7 @@ export class ByteWriter {
     fresh.set(partial)
     this.#bytes = fresh
     this.#slab = fresh.buffer
+    this.#view = new DataView(this.#slab)
     this.#start = 0
     this.#at = partial.length
   }
