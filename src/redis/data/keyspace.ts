@@ -400,10 +400,8 @@ export class Keyspace {
     let left = limit
     for (const [prefix] of take(this.store.range('g'), limit)) {
       if (this.store.isBusy) return 0
-      left = this.store.deleteRange(prefix, left)
+      left = this.deleteDiscarded(prefix, left)
       if (left <= 0) break
-      this.store.delete(`g${prefix}`)
-      left--
     }
     while (includesHidden && left > 0) {
       if (this.store.isBusy) return 0
@@ -414,8 +412,16 @@ export class Keyspace {
     return left
   }
 
+  /** Returns the rest of the budget. */
+  private deleteDiscarded(prefix: Bytes, budget: number): number {
+    const left = this.store.deleteRange(prefix, budget)
+    if (left <= 0) return left
+    this.store.delete(`g${prefix}`)
+    return left - 1
+  }
+
   /**
-   * Deletes some hidden rows, and returns how much of the budget that took, or 0 if there are none.
+   * Deletes some hidden rows, and returns how much of the budget that took, or 0 if it could not.
    * It changes no member, so it reports no change, and lets no key expire.
    */
   private sweepHidden(budget: number): number {
@@ -429,8 +435,9 @@ export class Keyspace {
     }
     // A request of a full app sweeps between its commands, and may hold this head.
     const head = this.heads.get(stored.key) ?? stored
-    const spent = this.orderedRowsOf(head).sweep(budget)
-    this.write(head)
+    // Moving a row logs its value, and the reserve of a full disk is for deletions.
+    const spent = this.orderedRowsOf(head).sweep(budget, this.context.limits.appBytes >= 0)
+    if (spent > 0) this.write(head)
     return spent
   }
 
@@ -454,7 +461,7 @@ export class Keyspace {
     return this.collectGarbage(limit, includesHidden) <= 0
   }
 
-  /** Whether the app has used up its bytes, even without hidden rows and some discarded ones. */
+  /** Whether the app has used up its bytes, even without its hidden and discarded rows. */
   isFull(): boolean {
     const { context } = this
     if (context.usedBytes() < context.limits.appBytes) return false
@@ -464,12 +471,15 @@ export class Keyspace {
   }
 
   /**
-   * Whether the app is larger than `bytes` without its hidden rows. It deletes as many of them as
-   * that takes, because an app that has trimmed a key to make room must have that room at once.
+   * Whether the app is larger than `bytes` without its hidden and discarded rows. It deletes as
+   * many as that takes and the request may, because an app that has made room must have it at once.
    */
   exceeds(bytes: number): boolean {
     while (this.context.usedBytes() > bytes) {
-      if (this.sweepHidden(rowsFreedOnDemand) === 0) return true
+      if (this.store.isNearLimit) return true
+      const [discarded] = take(this.store.range('g'), 1)
+      if (discarded !== undefined) this.deleteDiscarded(discarded[0], rowsFreedOnDemand)
+      else if (this.sweepHidden(rowsFreedOnDemand) === 0) return true
     }
     return false
   }

@@ -143,12 +143,14 @@ export class OrderedRows {
   /**
    * Shortens the first hidden range: deletes rows at its start, and moves the interim rows into
    * their place. Returns how much of a budget of rows it has spent. The head must then be written.
+   * Without `mayMove`, it does nothing and returns 0 once it meets an interim row.
    */
-  sweep(budget: number): number {
+  sweep(budget: number, mayMove: boolean): number {
     const { head, store } = this
     const { start, end } = head.hidden[0] as Span
     const hidden = this.readSome(this.prefix, { start, end }, budget)
     const interim = this.readSome(this.interim, { start, end: hidden.end }, budget)
+    if (!mayMove && interim.rows.length > 0) return 0
     for (const row of hidden.rows) {
       if (row[0] >= interim.end) break
       for (const key of this.keysOfMember(this.prefix, row)) store.delete(key)

@@ -124,6 +124,13 @@ export class Store {
     return this.writtenBytes > mebibyte || this.readBytes > 16 * mebibyte
   }
 
+  /** Whether much more work would get the request refused. A trial would only run again. */
+  get isNearLimit(): boolean {
+    const { limits } = this
+    const counts = ['steps', 'readBytes', 'writtenRows', 'writtenBytes'] as const
+    return !limits.isTrial && counts.some(count => this[count] > 0.8 * limits[count])
+  }
+
   /** A page of rows whose keys begin with a hash. Rows of one hash stay on one page. */
   page(prefix: Bytes, cursor: number, count: number): { cursor: number; rows: Row[] } {
     const rows: Row[] = []

@@ -101,6 +101,8 @@ export class Executor {
   /** When the running work must yield, on the monotonic clock. */
   #deadlineMs = 0
   #isTimeLogged = false
+  /** The last turn had no room for requests, so the next belongs to them. */
+  #hasSweepFilledTurn = false
 
   constructor({ effects, ...start }: EpochStart, ports: ExecutorPorts) {
     this.#start = start
@@ -133,7 +135,9 @@ export class Executor {
     this.#mayContinue = input.mayContinue
     const startedMs = ports.monotonicMs()
     this.#deadlineMs = startedMs + turnMsMax
-    if (startedMs >= this.#sweeper.dueMs) this.#sweeper.run(startedMs, this.#mustYield)
+    const isSweeping = startedMs >= this.#sweeper.dueMs && !this.#hasSweepFilledTurn
+    if (isSweeping) this.#sweeper.run(startedMs, this.#mustYield)
+    this.#hasSweepFilledTurn = isSweeping && this.#isFull
     if (!input.isPartial) this.#serveApps()
     ports.onRun(0, 0)
     const endedMs = ports.monotonicMs()

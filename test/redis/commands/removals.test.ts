@@ -186,6 +186,22 @@ test('a full app has the room that a removal has made, even within the same scri
   expect(redis.rows.values.size).toBe(9)
 })
 
+test.each(['zremrangebyscore k -inf +inf', 'del k', 'flushdb'])('%s makes room at once', line => {
+  const redis = openHiding(500, { appBytes: 10_000 })
+  runAll(redis, fills.zset(9000))
+  expect(redis.run('set other v')).toStartWith('-OOM')
+  redis.run(line)
+  expect(redis.run('set other v')).toBe('+OK')
+})
+
+test('a request that cannot delete enough rows gets -OOM, and keeps its deletions', () => {
+  const redis = openHiding(500, { appBytes: 10_000 })
+  runAll(redis, [...fills.zset(9000), 'zremrangebyrank k 1 -1'])
+  redis.work = { ...redis.work, writtenRows: 15_000 }
+  expect(redis.run('set other v')).toStartWith('-OOM')
+  expect(redis.run('set other v')).toBe('+OK')
+})
+
 test('a random member of the few that are left costs no walk over the hidden ones', () => {
   const redis = openHiding()
   runAll(redis, [...fills.zset(3000), 'zremrangebyrank k 2 -1'])

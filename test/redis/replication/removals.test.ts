@@ -55,3 +55,38 @@ test('hidden rows stay while the file is behind', () => {
   turn()
   expect(stored.rows.size).toBeLessThan(size)
 })
+
+/** The list has 7 MB of interim rows, which the sweep must move. */
+function openRefilled(appId: string) {
+  const node = openExecutor()
+  const push = `RPUSH list${` ${'x'.repeat(10_000)}`.repeat(700)}`
+  node.run(appId, push)
+  node.run(appId, ['LTRIM list 0 0', push.replaceAll('x', 'y')])
+  expect(hasHiddenRows(node.stored.rows)).toBe(true)
+  return node
+}
+
+test.each([
+  ['a', 'b'],
+  ['b', 'a'],
+])('while the sweep fills turns for app %s, app %s waits for at most one', (swept, other) => {
+  const { send, turn, clock, replies, stored } = openRefilled(swept)
+  while (hasHiddenRows(stored.rows)) {
+    const id = send(other, ['SET k v'])
+    for (let turns = 0; turns < 2; turns++) {
+      clock.ms += 250
+      turn()
+    }
+    expect(replies.get(id)).toEqual(['+OK\r\n'])
+  }
+})
+
+test('the sweep writes no values into the reserve of a full disk', () => {
+  const { turn, clock, stored, run } = openRefilled('a')
+  const before = new Map(stored.rows)
+  for (; clock.ms < 2000; clock.ms += 250) turn({ spareBytes: -1 })
+  const written = [...stored.rows].filter(([key, value]) => value !== before.get(key))
+  expect(written.filter(([, value]) => value.length >= 10_000).length).toBe(0)
+  for (; hasHiddenRows(stored.rows); clock.ms += 250) turn()
+  expect(run('a', 'LLEN list')).toEqual([':701\r\n'])
+})
