@@ -151,7 +151,7 @@ export const appRules: DescribedRules = {
     since: appNetworkSince,
     check: boolean.check,
     values: 'set by fnd, and never shown',
-    help: 'The app was created after 0.5.0, so the names of its services take precedence over other host names.',
+    help: 'The names of the services in this app take precedence over other host names. Every new app has it.',
   },
 }
 
