@@ -89,6 +89,21 @@ test('only a port that speaks HTTP gets visitors', async () => {
   expect(await work.get('/', { headers: { host: 'both.example' } })).toStartWith('page')
 })
 
+test('a port that got its visitors later must speak HTTP in the next version', async () => {
+  await using _ = stoppedAfterwards('later')
+  const both = { any_port: false, port: 80, tcp: [80], start_timeout: 10, stop_timeout: 1 }
+  const host = 'later.example'
+  expect(await deploy('later', { both })).toStartWith('0 ')
+  expect(await deploy('later', { both: { ...both, host } })).toStartWith('0 ')
+  const broken = { ...both, host, start: 'nc -ll -p 80 -e echo hello' }
+  expect(await deploy('later', { both: broken })).toStartWith('1 ')
+  await until(
+    async () => (await work.get('/', { headers: { host } })).startsWith('page'),
+    'the former version serves',
+    waitMs,
+  )
+})
+
 test('a start that ends, or a new version that does not listen, fails the deploy', async () => {
   await using _ = stoppedAfterwards('ends')
   expect(await deploy('ends', { api: { start: 'true' } })).toMatch(/^1 .*run_once/s)

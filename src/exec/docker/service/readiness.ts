@@ -85,7 +85,8 @@ export class ContainerReadiness {
       isApp: isApp === true,
       ports: [],
       async refresh() {
-        own.isApp ||= tcp?.speaksHttp === true
+        // A port that is in `tcp` too can have got its visitors after the start.
+        own.isApp ||= tcp?.speaksHttp ?? tcp?.refusesCalls === false
         const ports = await openPortsOf(start, own.ports)
         if (ports.length > 0) own.ports = ports
       },
