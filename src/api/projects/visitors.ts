@@ -27,5 +27,7 @@ function whyPrivate(fn: Fn, { isAddressed, isApp }: Exposure): string | false {
   }
   if (hasPortTwice(fn) && !isAddressed)
     return `because port ${port} is in tcp too; to serve visitors as well, give it a host or a path`
-  return port !== undefined && isApp === false && `because its port ${port} does not speak HTTP`
+  if (port === undefined || isApp !== false) return false
+  const outlook = isAddressed ? '; it may become public once it does' : ''
+  return `because its port ${port} does not speak HTTP${outlook}`
 }

@@ -2,19 +2,21 @@
 
 import { notice } from '../../model/notices.ts'
 import { hasPrivatePorts, opensAnyPort } from '../../model/private-ports.ts'
-import { httpPortOf, refusesVisitors } from '../../model/services/visitors.ts'
+import { hasPortTwice, httpPortOf, refusesVisitors } from '../../model/services/visitors.ts'
 import { forWrittenFns, isRollback, type Rule } from './rule.ts'
 
 export const rolledBackPort: Rule = forWrittenFns((change, { state }) => {
   const [old, { fn }] = [change.before?.fn, change.after]
   if (old === undefined || !isRollback(change) || !opensAnyPort(old)) return []
-  if (refusesVisitors(old) === refusesVisitors(fn)) return []
   const [trigger] = state.triggers({ appId: fn.appId, fnId: fn.id }, { after: '', limit: 1 })
+  const needsTrigger = opensAnyPort(fn) || hasPortTwice(fn)
+  const opensInvoke = trigger === undefined && !needsTrigger
+  if (refusesVisitors(old) === refusesVisitors(fn) && !opensInvoke) return []
   if (refusesVisitors(fn)) {
     const message = `warning: ${fn.name} becomes private, because this version has no port for visitors`
     return trigger ? [notice('service-stays-private', message)] : []
   }
-  if (trigger === undefined && opensAnyPort(fn)) {
+  if (trigger === undefined && needsTrigger) {
     const message = `${fn.name} stays private, because it has no trigger; to publish port ${httpPortOf(fn)}, deploy it`
     return [notice('service-stays-private', message)]
   }
