@@ -92,8 +92,7 @@ export class ContainerLauncher {
     this.#dataDirMarks = marksOf(options.dataDir)
     this.#files = new ContainerFiles(options.dataDir, options.onNotice)
     const { engine, config, nodeId, newId, onNotice } = options
-    const onGivenUp = (reason: string) => onNotice(`cannot create spare networks: ${reason}`)
-    this.networks = new Networks({ engine, config, nodeId, newId, onGivenUp })
+    this.networks = new Networks({ engine, config, nodeId, newId, onNotice })
     this.survivors = new Survivors({
       ...options,
       networks: this.networks,

@@ -39,8 +39,7 @@ export interface NetworksOptions {
   readonly config: DockerConfig
   readonly nodeId: string
   readonly newId: () => string
-  /** Called once when creating spare networks keeps failing. */
-  readonly onGivenUp: (reason: string) => void
+  readonly onNotice: (detail: string) => void
 }
 
 /** Delay before a spare is replaced, so that the start that took it gets the CPU first. */
@@ -218,7 +217,8 @@ export class Networks {
       } catch (cause) {
         if (!isOperational(cause)) throw cause
         this.#failures += 1
-        if (this.#failures === failuresMax) this.#options.onGivenUp((cause as Error).message)
+        if (this.#failures === failuresMax)
+          this.#options.onNotice(`cannot create spare networks: ${cause.message}`)
         return this.#refillIn(refillMs)
       }
     }
@@ -275,8 +275,10 @@ export class Networks {
         removeTimeoutMs,
       )
     } catch (cause) {
-      // Already removed, or the daemon is unreachable; the driver's sweep finds leftovers.
       if (!isOperational(cause)) throw cause
+      // It is gone, or being removed. The driver's next sweep finds any other leftover.
+      if (cause instanceof DockerError && [404, 409].includes(cause.statusCode)) return
+      this.#options.onNotice(`cannot remove network holder ${id.slice(0, 12)}: ${cause.message}`)
     } finally {
       this.known.delete(label)
     }
