@@ -137,7 +137,7 @@ export class Executor {
     this.#deadlineMs = startedMs + turnMsMax
     const isSweeping = startedMs >= this.#sweeper.dueMs && !this.#hasSweepFilledTurn
     if (isSweeping) this.#sweeper.run(startedMs, this.#mustYield)
-    this.#hasSweepFilledTurn = isSweeping && this.#isFull
+    if (isSweeping || !input.isPartial) this.#hasSweepFilledTurn = isSweeping && this.#isFull
     if (!input.isPartial) this.#serveApps()
     ports.onRun(0, 0)
     const endedMs = ports.monotonicMs()
