@@ -1,7 +1,7 @@
 /**
  * Sends Raft's messages to one peer, on a connection of their own, so that they never wait behind
- * bulk data. All messages of a turn go in one write. Messages that cannot be sent soon are dropped,
- * since Raft retransmits.
+ * bulk data. Entries leave at once, and the other messages of a turn share one write. Messages that
+ * cannot be sent soon are dropped, since Raft retransmits.
  */
 
 import { every } from '../../base/faults.ts'
