@@ -192,7 +192,10 @@ export interface TcpPorts {
   readonly stopping: AbortSignal
   /** It has no port for HTTP, or that is a private port too and it has no trigger. */
   readonly refusesCalls: boolean
-  /** Set with `any-port`: whether its `port` has responded in HTTP, with or without a trigger. */
+  /**
+   * Set if its `port` is private too: whether it has responded in HTTP. A port that is in `tcp`
+   * counts only once the service has a trigger.
+   */
   readonly speaksHttp?: boolean | undefined
 }
 

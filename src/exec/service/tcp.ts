@@ -88,13 +88,13 @@ class TcpService {
     const { service: { tcpPorts = [], opensAnyPort } = {}, sharesPort } = this.#spec
     await this.#waitUntilReady()
     // A trigger that is added later opens the port without a restart.
-    const opensLater = !opensAnyPort && sharesPort?.() === false && (await this.#maySpeakHttp())
+    const opensLater = this.#awaitsTrigger() && (await this.#maySpeakHttp())
     const isApp = await this.#servesHttp()
     const inner =
       isApp || healthPath !== undefined ? await this.#startWeb(isApp) : this.#withoutHttp()
     void inner.exited.then(() => this.#stopping.abort())
     if (this.#isUndecided) this.#probeAfter(protocolWaitMsMin)
-    const speaksHttp = (): boolean => isApp || opensLater || this.#hasResponded
+    const speaksHttp = (): boolean => isApp || (this.#hasResponded && !this.#awaitsTrigger())
     const tcp: TcpPorts = {
       addressOf(port) {
         const found = opensAnyPort || tcpPorts.includes(port) ? endpoint.addressOf(port) : undefined
@@ -102,10 +102,10 @@ class TcpService {
       },
       stopping: this.#stopping.signal,
       get refusesCalls() {
-        return !speaksHttp() || sharesPort?.() === false
+        return !(speaksHttp() || opensLater) || sharesPort?.() === false
       },
       get speaksHttp() {
-        return opensAnyPort ? speaksHttp() : undefined
+        return opensAnyPort || sharesPort ? speaksHttp() : undefined
       },
     }
     return { ...inner, isApp, tcp, stop: graceMs => this.#stop(inner, graceMs) }
@@ -204,10 +204,18 @@ class TcpService {
     return this.#postgresPorts.has(port) ? undefined : endpoint.addressOf(port)
   }
 
+  /** Its `port` is in `tcp` too, and is private until the service gets a trigger. */
+  #awaitsTrigger(): boolean {
+    return !this.#spec.service?.opensAnyPort && this.#spec.sharesPort?.() === false
+  }
+
   async #maySpeakHttp(): Promise<boolean> {
     const address = this.#httpAddress()
     const signal = AbortSignal.timeout(protocolWaitMsMin)
-    return address !== undefined && (await findProtocol(address, 'localhost', signal)) !== 'other'
+    const reaction = address ? await findProtocol(address, 'localhost', signal) : 'other'
+    this.#hasResponded = reaction === 'http'
+    this.#isUndecided = !this.#hasResponded && reaction !== 'other'
+    return reaction !== 'other'
   }
 
   async #speaksHttp(): Promise<boolean> {
@@ -233,6 +241,7 @@ class TcpService {
     const probe = async (): Promise<void> => {
       const address = this.#httpAddress()
       if (stopping.aborted || address === undefined) return
+      if (this.#awaitsTrigger()) return this.#probeAfter(pauseMs)
       const signal = AbortSignal.any([stopping, AbortSignal.timeout(silenceMsMax)])
       const reaction = await findProtocol(address, this.#host(), signal)
       this.#hasResponded = reaction === 'http'

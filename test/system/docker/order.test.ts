@@ -74,6 +74,7 @@ test('only a port that speaks HTTP gets visitors', async () => {
   }
   const output = await deploy('kinds', services)
   expect(output).toMatch(/^0 .*store stays private, because its port 7000 does not speak HTTP/s)
+  expect(output).toContain('does not speak HTTP; it may become public once it does')
   expect(output).toContain('both stays private')
   expect(output).toMatch(/store +v1 +no URL/)
   expect(await work.get('/t/kinds/site/')).toStartWith('page')
@@ -102,6 +103,18 @@ test('a port that got its visitors later must speak HTTP in the next version', a
     'the former version serves',
     waitMs,
   )
+})
+
+test('a silent port that got a host later need not speak HTTP in the next version', async () => {
+  await using _ = stoppedAfterwards('silent')
+  const start = 'nc -ll -p 7000 -e sleep 99'
+  const timeouts = { start_timeout: 6, stop_timeout: 1 }
+  const store = { any_port: false, port: 7000, tcp: [7000], start, ...timeouts }
+  const addressed = { ...store, host: 'silent.example' }
+  expect(await deploy('silent', { store })).toStartWith('0 ')
+  expect(await deploy('silent', { store: addressed })).toStartWith('0 ')
+  const next = { ...addressed, config: { VERSION: '2' } }
+  expect(await deploy('silent', { store: next })).toMatch(/^0 .*store stays private/s)
 })
 
 test('a start that ends, or a new version that does not listen, fails the deploy', async () => {

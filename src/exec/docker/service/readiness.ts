@@ -86,7 +86,7 @@ export class ContainerReadiness {
       ports: [],
       async refresh() {
         // A port that is in `tcp` too can have got its visitors after the start.
-        own.isApp ||= tcp?.speaksHttp ?? tcp?.refusesCalls === false
+        own.isApp ||= tcp?.speaksHttp === true
         const ports = await openPortsOf(start, own.ports)
         if (ports.length > 0) own.ports = ports
       },
