@@ -131,12 +131,15 @@ function supersededNote({ app, fn }: RolloutStatus): string {
   return `${app}/${fn}: a later change has superseded this rollout; waiting for that one`
 }
 
+/** Undefined if the change made no new version, as with config or settings. */
+function rollbackCommand({ app, fn, serving_version: version }: RolloutStatus): string | undefined {
+  return version === undefined ? undefined : `fnd rollback ${shellWord(`${app}/${fn}`)} v${version}`
+}
+
 function interruptionOf(items: readonly RolloutStatus[]): string {
-  const rollbacks = items.flatMap(({ app, fn, serving_version: version }) =>
-    version === undefined
-      ? []
-      : `to cancel it: fnd rollback ${shellWord(`${app}/${fn}`)} v${version}`,
-  )
+  const rollbacks = items
+    .flatMap(one => rollbackCommand(one) ?? [])
+    .map(command => `to cancel it: ${command}`)
   const general =
     'to undo a change of config or settings, set the former value; for a deploy, use fnd rollback'
   return [
@@ -217,6 +220,8 @@ function throwIfFailed(failed: EndedRollouts['failed']): void {
     ? `; if it lacks a secret: fnd secrets set ${shellWord(path)} NAME`
     : ''
   const exitHint = first.failure?.reason === 'exit code 0' ? `; ${runOnceHint}` : ''
-  const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${shellWord(path)}${healthHint}${secretHint}${exitHint}`
+  const rollback = rollbackCommand(first)
+  const rollbackHint = rollback === undefined ? '' : `; to undo the deploy: ${rollback}`
+  const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${shellWord(path)}${rollbackHint}${healthHint}${secretHint}${exitHint}`
   throw new CliError('failed', lines.join('\n'), { hint, failedFn: path })
 }

@@ -54,12 +54,28 @@ test('the old version serves through every kind of change, and then the new one'
   }
 })
 
+test('after two broken deploys, the hint returns to the version that serves', async () => {
+  using service = await deployed('undone', '--volume data')
+  const { work, get } = service
+  let message = ''
+  for (const word of ['two', 'three']) {
+    work.write({ 'web/a.js': `throw new Error('${word}')` })
+    message = await work.fails('deploy web --app undone')
+  }
+  const command = 'rollback undone/web v1'
+  expect(message).toContain(`; to undo the deploy: fnd ${command};`)
+  await work.ok(command)
+  expect(await get()).toBe('one - -')
+  expect(await work.ok('status')).not.toContain('rollout-failed')
+})
+
 test('a broken change leaves the old version serving, also after a restart', async () => {
   using service = await deployed('broken')
   const { work, get } = service
   await work.ok('secrets set broken S=old')
   const message = await work.fails('config set broken A=bad')
   expect(message).toMatch(/^1 .*broken\/web does not start with this change.*A is bad/s)
+  expect(message).not.toContain('fnd rollback')
   await work.fails('secrets set broken S=new')
   await work.ok('rotate secrets-key')
   await fnd.stop()

@@ -38,24 +38,24 @@ async function listRollouts(
   fnId?: string,
 ): Promise<RolloutList> {
   const isWanted = (one: { readonly fn_id: string }) => fnId === undefined || one.fn_id === fnId
-  const items = (await deps.rollouts.list(appId)).filter(isWanted)
-  if (items.some(({ state }) => state === 'running')) {
-    return { items: await Promise.all(items.map(one => withWaysOut(deps, one))) }
-  }
+  const listed = (await deps.rollouts.list(appId)).filter(isWanted)
+  const items = await Promise.all(listed.map(one => withWaysOut(deps, one)))
+  if (items.some(({ state }) => state === 'running')) return { items }
   const errors = (await deps.rollouts.rootErrors(appId)).filter(isWanted)
   return { items, ...(errors.length > 0 && { root_errors: errors }) }
 }
 
-/** Adds what a user needs to know to cancel a running rollout, or to unblock it. */
+/** Adds what a user needs to know to undo a rollout, or to unblock a running one. */
 async function withWaysOut(
   { state, releases }: RolloutsDeps,
   status: RolloutStatus,
 ): Promise<RolloutStatus> {
   const fn = state.fn(status.fn_id)
-  if (fn === undefined || status.state !== 'running') return status
+  if (fn === undefined || status.state === 'warming') return status
   const serving = state.rollout(fn.id)?.previous.version
   const isOther = serving !== undefined && serving !== state.currentVersion(fn).number
-  const running = status.has_volume ? joinLists(await releases.list(status.app)) : []
+  const mayWait = status.has_volume && status.state === 'running'
+  const running = mayWait ? joinLists(await releases.list(status.app)) : []
   return {
     ...status,
     ...(isOther && { serving_version: serving }),
