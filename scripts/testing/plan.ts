@@ -25,7 +25,7 @@ export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
 }
 
 /** The rest is split into this many parts, and the commit chooses one of them. */
-export const partCount = 6
+export const partCount = 8
 
 /** Seconds on two idle cores. Going over a budget prints a warning, and never fails a run. */
 export const budgets = {
