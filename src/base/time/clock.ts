@@ -20,7 +20,7 @@ export const systemClock: TimerClock = {
   nowMs: () => Date.now(),
   monotonicMs: () => performance.now(),
   soon: run => void setImmediate(run),
-  after: (delayMs, run) => cancelOf(setTimeout(run, delayMs)),
+  after: (delayMs, run) => cancelOf(startTimer(delayMs, run)),
   repeat: (intervalMs, run) =>
     intervalMs >= alignedMsMin
       ? repeatAligned(intervalMs, run)
@@ -30,7 +30,7 @@ export const systemClock: TimerClock = {
 /** Its timers do not keep the process alive. */
 export const backgroundClock: TimerClock = {
   ...systemClock,
-  after: (delayMs, run) => cancelOf(setTimeout(run, delayMs).unref()),
+  after: (delayMs, run) => cancelOf(startTimer(delayMs, run).unref()),
   repeat: (intervalMs, run) => cancelOf(setInterval(run, intervalMs).unref()),
 }
 
@@ -53,6 +53,11 @@ function repeatAligned(intervalMs: number, run: () => void): () => void {
   }
   let timer = setTimeout(fire, intervalMs)
   return () => clearTimeout(timer)
+}
+
+/** A deadline can pass during a stall, and Bun prints a warning for a negative delay. */
+function startTimer(delayMs: number, run: () => void): Timer {
+  return setTimeout(run, Math.max(0, delayMs))
 }
 
 function cancelOf(timer: ReturnType<typeof setTimeout>): () => void {

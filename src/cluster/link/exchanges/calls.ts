@@ -71,7 +71,7 @@ export class CallLink {
     const sent = link.isOpen ? this.#methodCalls?.call(call) : undefined
     if (sent === undefined) throw unreachable(this.#peerName, 'the connection was lost')
     const sentMs = performance.now()
-    const timer = setTimeout(() => {
+    const cancelTimeout = systemClock.after(deadlineMs - sentMs, () => {
       const detail = `${this.#peerName}: response timed out`
       call.onPeerFinished(new FndError('peer-outcome-unknown', { detail }))
       sent.cancel()
@@ -80,11 +80,11 @@ export class CallLink {
       setTimeout(() => {
         if (link.lastReceivedMs < sentMs) link.destroy('it stopped responding')
       }, readGraceMs)
-    }, deadlineMs - sentMs)
+    })
     try {
       return await call.response
     } finally {
-      clearTimeout(timer)
+      cancelTimeout()
     }
   }
 
