@@ -1,8 +1,9 @@
 /** A sample of the simulation. test/system/long/sim.test.ts runs many more seeds. */
 import { expect, test } from 'bun:test'
+import { settingVersions } from '../../src/model/settings.ts'
 import { ownCommandVersion } from '../../src/store/state/codec.ts'
 import { allCommands } from '../store/sample.ts'
-import { versionOfText } from './control/oracle.ts'
+import { newestSetting, versionOfText } from './control/oracle.ts'
 import { runSeed } from './run-seed.ts'
 import { controlSeeds, fileSeeds, queueSeeds, redisSeeds } from './sim.ts'
 import { World } from './world.ts'
@@ -31,6 +32,8 @@ test('a clock that stops advancing is reported, and does not hang the run', () =
 
 test('the simulated clients use the newest command version, so the upgrade gate is tested', () => {
   expect(Math.max(...Object.values(versionOfText))).toBe(ownCommandVersion)
+  // The codec refuses a new kind of command by itself, so only a setting depends on the gate.
+  expect(newestSetting.since).toBe(Math.max(...Object.values(settingVersions.fn)))
 })
 
 test('the control plane keeps its invariants with every kind of command, and replays', () => {
