@@ -164,7 +164,11 @@ async function crashEachNode(): Promise<void> {
     await whileWriting(machineAt(at + 1), async () => {
       await machine.run('systemctl kill --kill-who=main --signal=KILL fnd')
       const isBack = async () => (await machine.attempt('fnd status --strict')).code === 0
-      await until(isBack, `n${at} is back, and all apps are up`, waitMs)
+      await until(isBack, `n${at} is back, and all apps are up`, waitMs).catch(async error => {
+        // The machine is deleted after a failure.
+        console.error((await machine.attempt('fnd status; journalctl -u fnd -n 80 -o cat')).text)
+        throw error
+      })
     })
   }
   expect(await listDatabases()).toEqual(before)
