@@ -193,8 +193,8 @@ export interface TcpPorts {
   /** It has no port for HTTP, or that is a private port too and it has no trigger. */
   readonly refusesCalls: boolean
   /**
-   * Set if its `port` is private too: whether it has responded in HTTP. A port that is in `tcp`
-   * counts only once the service has a trigger.
+   * Whether its `port` has responded in HTTP. It is set with `any-port`, and for a port that is in
+   * `tcp` too while the service has a trigger.
    */
   readonly speaksHttp?: boolean | undefined
 }

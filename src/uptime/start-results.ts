@@ -210,7 +210,7 @@ export class StartResults {
   async #inspect({ fn }: FnRoute, { key }: FnSpec): Promise<Omit<StartResult, 'status'>> {
     const { runner, driver } = this.#exec
     const tcp = runner.tcpPortsOf(key)
-    const isApp = !hasPrivatePorts(fn) || (tcp?.speaksHttp ?? tcp?.refusesCalls === false)
+    const isApp = !hasPrivatePorts(fn) || tcp?.speaksHttp === true || tcp?.refusesCalls === false
     return { isApp, database: await driver.records.findDatabase(key) }
   }
 }

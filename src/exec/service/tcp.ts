@@ -88,13 +88,13 @@ class TcpService {
     const { service: { tcpPorts = [], opensAnyPort } = {}, sharesPort } = this.#spec
     await this.#waitUntilReady()
     // A trigger that is added later opens the port without a restart.
-    const opensLater = this.#awaitsTrigger() && (await this.#maySpeakHttp())
+    const opensLater = !opensAnyPort && sharesPort?.() === false && (await this.#maySpeakHttp())
     const isApp = await this.#servesHttp()
     const inner =
       isApp || healthPath !== undefined ? await this.#startWeb(isApp) : this.#withoutHttp()
     void inner.exited.then(() => this.#stopping.abort())
     if (this.#isUndecided) this.#probeAfter(protocolWaitMsMin)
-    const speaksHttp = (): boolean => isApp || (this.#hasResponded && !this.#awaitsTrigger())
+    const speaksHttp = (): boolean => isApp || this.#hasResponded
     const tcp: TcpPorts = {
       addressOf(port) {
         const found = opensAnyPort || tcpPorts.includes(port) ? endpoint.addressOf(port) : undefined
@@ -105,7 +105,7 @@ class TcpService {
         return !(speaksHttp() || opensLater) || sharesPort?.() === false
       },
       get speaksHttp() {
-        return opensAnyPort || sharesPort ? speaksHttp() : undefined
+        return opensAnyPort || sharesPort?.() ? speaksHttp() : undefined
       },
     }
     return { ...inner, isApp, tcp, stop: graceMs => this.#stop(inner, graceMs) }
@@ -204,11 +204,6 @@ class TcpService {
     return this.#postgresPorts.has(port) ? undefined : endpoint.addressOf(port)
   }
 
-  /** Its `port` is in `tcp` too, and is private until the service gets a trigger. */
-  #awaitsTrigger(): boolean {
-    return !this.#spec.service?.opensAnyPort && this.#spec.sharesPort?.() === false
-  }
-
   async #maySpeakHttp(): Promise<boolean> {
     const address = this.#httpAddress()
     const signal = AbortSignal.timeout(protocolWaitMsMin)
@@ -241,7 +236,6 @@ class TcpService {
     const probe = async (): Promise<void> => {
       const address = this.#httpAddress()
       if (stopping.aborted || address === undefined) return
-      if (this.#awaitsTrigger()) return this.#probeAfter(pauseMs)
       const signal = AbortSignal.any([stopping, AbortSignal.timeout(silenceMsMax)])
       const reaction = await findProtocol(address, this.#host(), signal)
       this.#hasResponded = reaction === 'http'

@@ -105,6 +105,17 @@ test('a port that got its visitors later must speak HTTP in the next version', a
   )
 })
 
+test('a site that was slow at its start, and got a host later, is protected too', async () => {
+  await using _ = stoppedAfterwards('slow')
+  const start = 'timeout 6 nc -ll -p 80 -e sleep 5; sleep 6; exec /server'
+  const both = { any_port: false, port: 80, tcp: [80], start, start_timeout: 10, stop_timeout: 1 }
+  expect(await deploy('slow', { both })).toStartWith('0 ')
+  const hasResponded = async () => (await work.ok('logs slow')).includes('port 80 now speaks HTTP')
+  await until(hasResponded, 'a later probe gets a response', waitMs)
+  const broken = { ...both, host: 'slow.example', start: 'nc -ll -p 80 -e echo hello' }
+  expect(await deploy('slow', { both: broken })).toMatch(/^1 .*keeps running as before/s)
+})
+
 test('a silent port that got a host later need not speak HTTP in the next version', async () => {
   await using _ = stoppedAfterwards('silent')
   const start = 'nc -ll -p 7000 -e sleep 99'
