@@ -60,6 +60,6 @@ function startTimer(delayMs: number, run: () => void): Timer {
   return setTimeout(run, Math.max(0, delayMs))
 }
 
-function cancelOf(timer: ReturnType<typeof setTimeout>): () => void {
+function cancelOf(timer: Timer): () => void {
   return () => clearTimeout(timer)
 }
