@@ -220,8 +220,10 @@ function throwIfFailed(failed: EndedRollouts['failed']): void {
     ? `; if it lacks a secret: fnd secrets set ${shellWord(path)} NAME`
     : ''
   const exitHint = first.failure?.reason === 'exit code 0' ? `; ${runOnceHint}` : ''
-  const rollback = rollbackCommand(first)
-  const rollbackHint = rollback === undefined ? '' : `; to undo the deploy: ${rollback}`
+  const rollbackHint = failed
+    .flatMap(one => rollbackCommand(one) ?? [])
+    .map(command => `; to return to the version that runs: ${command}`)
+    .join('')
   const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${shellWord(path)}${rollbackHint}${healthHint}${secretHint}${exitHint}`
   throw new CliError('failed', lines.join('\n'), { hint, failedFn: path })
 }

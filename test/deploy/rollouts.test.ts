@@ -63,7 +63,7 @@ test('after two broken deploys, the hint returns to the version that serves', as
     message = await work.fails('deploy web --app undone')
   }
   const command = 'rollback undone/web v1'
-  expect(message).toContain(`; to undo the deploy: fnd ${command};`)
+  expect(message).toContain(`; to return to the version that runs: fnd ${command};`)
   await work.ok(command)
   expect(await get()).toBe('one - -')
   expect(await work.ok('status')).not.toContain('rollout-failed')
