@@ -97,7 +97,7 @@ describe('completion scripts', () => {
       return out.trimEnd().split('\n')
     }
     expect(await complete('fnd dep')).toEqual([
-      'deploy\tdeploy a function, a web service, a static site, an image or a project',
+      'deploy\tdeploy a function, a web service, a static site, an image, a project or Compose files',
     ])
     expect((await complete('fnd call shop/'))[0]).toStartWith('shop/pay')
     expect(await complete('fnd deploy sou')).toEqual(['source.ts'])
