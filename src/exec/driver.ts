@@ -197,6 +197,8 @@ export interface TcpPorts {
    * `tcp` too while the service has a trigger.
    */
   readonly speaksHttp?: boolean | undefined
+  /** Updates `speaksHttp` if the port has been silent so far. That can take some seconds. */
+  readonly probeSilentPort?: () => Promise<void>
 }
 
 /** A running instance that serves http-stream calls. */

@@ -93,7 +93,7 @@ class TcpService {
     const inner =
       isApp || healthPath !== undefined ? await this.#startWeb(isApp) : this.#withoutHttp()
     void inner.exited.then(() => this.#stopping.abort())
-    if (this.#isUndecided) this.#probeAfter(protocolWaitMsMin)
+    this.#probeAfter(protocolWaitMsMin)
     const speaksHttp = (): boolean => isApp || this.#hasResponded
     const tcp: TcpPorts = {
       addressOf(port) {
@@ -107,6 +107,7 @@ class TcpService {
       get speaksHttp() {
         return opensAnyPort || sharesPort?.() ? speaksHttp() : undefined
       },
+      probeSilentPort: () => this.#probe(protocolWaitMsMin),
     }
     return { ...inner, isApp, tcp, stop: graceMs => this.#stop(inner, graceMs) }
   }
@@ -208,8 +209,7 @@ class TcpService {
     const address = this.#httpAddress()
     const signal = AbortSignal.timeout(protocolWaitMsMin)
     const reaction = address ? await findProtocol(address, 'localhost', signal) : 'other'
-    this.#hasResponded = reaction === 'http'
-    this.#isUndecided = !this.#hasResponded && reaction !== 'other'
+    this.#record(reaction)
     return reaction !== 'other'
   }
 
@@ -221,28 +221,39 @@ class TcpService {
     if (healthPath !== undefined || (isStandby && (hasSpokenHttp ?? hasTrigger))) return true
     const address = this.#httpAddress()
     const reaction = address ? await this.#reactionOf(address) : 'other'
-    this.#hasResponded = reaction === 'http'
+    this.#record(reaction)
     if (this.#hasResponded) return true
     if (hasSpokenHttp || reaction === 'refused')
       throw this.#process.error('no-response', `no HTTP response on port ${port} ${wait.within}`)
-    this.#isUndecided = reaction !== 'other'
     this.#process.note(`port ${port} does not speak HTTP, so the service stays private`)
     return false
   }
 
   /** A site that was only slow, as after a reboot, must not stay private until its next start. */
   #probeAfter(pauseMs: number): void {
-    const stopping = this.#stopping.signal
+    if (!this.#isUndecided || this.#stopping.signal.aborted) return
     const probe = async (): Promise<void> => {
-      const address = this.#httpAddress()
-      if (stopping.aborted || address === undefined) return
-      const signal = AbortSignal.any([stopping, AbortSignal.timeout(silenceMsMax)])
-      const reaction = await findProtocol(address, this.#host(), signal)
-      this.#hasResponded = reaction === 'http'
-      if (this.#hasResponded) this.#process.note(`port ${this.#options.port} now speaks HTTP`)
-      else if (reaction !== 'other') this.#probeAfter(Math.min(2 * pauseMs, probePauseMsMax))
+      await this.#probe(silenceMsMax)
+      this.#probeAfter(Math.min(2 * pauseMs, probePauseMsMax))
     }
     setTimeout(() => contain({ operation: 'probing a silent port' }, probe), pauseMs).unref()
+  }
+
+  async #probe(waitMs: number): Promise<void> {
+    const stopping = this.#stopping.signal
+    if (!this.#isUndecided || stopping.aborted) return
+    const address = this.#httpAddress()
+    const signal = AbortSignal.any([stopping, AbortSignal.timeout(waitMs)])
+    const reaction = address ? await findProtocol(address, this.#host(), signal) : 'other'
+    // Another probe may have got a response meanwhile.
+    if (!this.#isUndecided) return
+    this.#record(reaction)
+    if (this.#hasResponded) this.#process.note(`port ${this.#options.port} now speaks HTTP`)
+  }
+
+  #record(reaction: Reaction): void {
+    this.#hasResponded = reaction === 'http'
+    this.#isUndecided = reaction !== 'http' && reaction !== 'other'
   }
 
   #host(): string {

@@ -54,6 +54,9 @@ export class ContainerReadiness {
     const usesStartPeriod = check && !service.healthCommand && !service.startTimeoutS
     const periodMs = usesStartPeriod ? (image.healthCheck?.startPeriodS ?? 0) * 1000 : 0
     const timeoutMs = options.startTimeoutMs + Math.min(periodMs, startPeriodMsMax)
+    const former = this.#predecessors.get(spec.fnId)
+    // A probe of the predecessor must not use up the time of this start.
+    await former?.refresh?.()
     const wait = new StartWait(process, timeoutMs, options.signal)
     const target = { engine: this.#engine, container: process.sandboxed.container }
     const health =
@@ -64,8 +67,6 @@ export class ContainerReadiness {
           runHealthCommand({ ...target, command: check.command, timeoutMs: ms, signal }),
         wait,
       )
-    const former = this.#predecessors.get(spec.fnId)
-    await former?.refresh?.()
     const hasHealthCommand = check?.isOptional === false
     const instance = await startInstance(process, spec, options, {
       wait,
@@ -80,27 +81,32 @@ export class ContainerReadiness {
 
   async #remember(start: Start, { tcp, isApp }: Instance): Promise<void> {
     const { fnId } = start.spec
+    const update = async (): Promise<void> => {
+      // A port that is in `tcp` too can have got its visitors after the start.
+      own.isApp ||= tcp?.speaksHttp === true
+      const ports = await openPortsOf(start, own.ports)
+      if (ports.length > 0) own.ports = ports
+    }
     const own: Predecessor = {
       command: commandOf(start),
       isApp: isApp === true,
       ports: [],
       async refresh() {
-        // A port that is in `tcp` too can have got its visitors after the start.
-        own.isApp ||= tcp?.speaksHttp === true
-        const ports = await openPortsOf(start, own.ports)
-        if (ports.length > 0) own.ports = ports
+        // A slow site may have begun to respond since the last periodic probe.
+        if (tcp?.speaksHttp === false) await tcp.probeSilentPort?.()
+        await update()
       },
     }
     // With a volume, it is gone before its successor starts.
     tcp?.stopping.addEventListener('abort', () => {
-      void own.refresh?.()
+      void update()
       own.refresh = undefined
     })
     this.#predecessors.delete(fnId)
     this.#predecessors.set(fnId, own)
     const [oldest = ''] = this.#predecessors.keys()
     if (this.#predecessors.size > predecessorsMax) this.#predecessors.delete(oldest)
-    await own.refresh?.()
+    await update()
   }
 }
 
