@@ -32,6 +32,8 @@ const pollMsMax = 250
 const quietMs = 500
 /** How long the server may be unreachable or without a leader. */
 const outageMsMax = 30_000
+/** How long after a failed start the leader may take to decide what becomes of its rollout. */
+const decisionMsMax = 5000
 
 /**
  * Throws `CliError` if a rollout fails. The command has already warned that the functions in
@@ -127,6 +129,58 @@ export function watchRollouts({ client, terminal }: Session, fnIds: readonly str
   }
 }
 
+/**
+ * The function's running or failed rollout, for a remark beside another result. Undefined also if
+ * the server cannot say, because that must not hide the result.
+ */
+export async function findRollout(
+  client: FndClient,
+  fn_id: string,
+): Promise<RolloutStatus | undefined> {
+  try {
+    const { items } = await client.request('GET /fnd/v1/fns/:fn_id/rollouts', { fn_id })
+    return items.find(({ state }) => state !== 'warming')
+  } catch (error) {
+    if (error instanceof CliError) return undefined
+    throw error
+  }
+}
+
+/** For a start that may have failed in a rollout which this client has not followed. */
+export async function withRolloutFailure(
+  client: FndClient,
+  fnId: string,
+  error: CliError,
+): Promise<CliError> {
+  const untilMs = performance.now() + decisionMsMax
+  let rollout = await findRollout(client, fnId)
+  while (rollout?.state === 'running' && performance.now() < untilMs) {
+    await sleep(pollMsMax)
+    rollout = await findRollout(client, fnId)
+  }
+  if (rollout?.state !== 'failed') return error
+  const kept = `${rollout.app}/${rollout.fn} keeps running as before`
+  return error.with({
+    message: [error.message, kept, ...volumeNotes([rollout])].join('\n'),
+    hint: [error.hint, ...rollbackHints([rollout])].filter(Boolean).join('; ') || undefined,
+  })
+}
+
+function rollbackHints(failed: readonly RolloutStatus[]): string[] {
+  return failed
+    .flatMap(one => rollbackCommand(one) ?? [])
+    .map(command => `to return to the version that runs: ${command}`)
+}
+
+function volumeNotes(failed: readonly RolloutStatus[]): string[] {
+  return failed
+    .filter(one => one.has_volume)
+    .map(
+      ({ app, fn }) =>
+        `if the failed start of ${app}/${fn} began a migration, its writes stay in the volume; see docs/topics/volumes.md#deploys`,
+    )
+}
+
 function supersededNote({ app, fn }: RolloutStatus): string {
   return `${app}/${fn}: a later change has superseded this rollout; waiting for that one`
 }
@@ -210,6 +264,7 @@ function throwIfFailed(failed: EndedRollouts['failed']): void {
       ? `${app}/${fn} does not start with ${change}, and keeps running as before: ${reportOf(failure)}`
       : []
   })
+  lines.push(...volumeNotes(failed))
   const path = `${first.app}/${first.fn}`
   const isUnhealthy = /^GET \S+ responds with 404/.test(first.failure?.reason ?? '')
   const healthHint = isUnhealthy
@@ -220,9 +275,8 @@ function throwIfFailed(failed: EndedRollouts['failed']): void {
     ? `; if it lacks a secret: fnd secrets set ${shellWord(path)} NAME`
     : ''
   const exitHint = first.failure?.reason === 'exit code 0' ? `; ${runOnceHint}` : ''
-  const rollbackHint = failed
-    .flatMap(one => rollbackCommand(one) ?? [])
-    .map(command => `; to return to the version that runs: ${command}`)
+  const rollbackHint = rollbackHints(failed)
+    .map(text => `; ${text}`)
     .join('')
   const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${shellWord(path)}${rollbackHint}${healthHint}${secretHint}${exitHint}`
   throw new CliError('failed', lines.join('\n'), { hint, failedFn: path })

@@ -132,18 +132,20 @@ function statusOf(
     return nodes.length === 0 ? undefined : { ...base, state: 'warming', has_pause: false, nodes }
   }
   const own = reports.filter(({ fnId, id }) => fnId === fn.id && id === rollout.id)
+  const volume = hasVolume(route) && { has_volume: true }
   if (rollout.failure !== undefined) {
     const { node, reason } = rollout.failure
     const report = own.find(one => one.node === node)
     const output = (report?.workers?.find(one => one.reason === reason) ?? report)?.output ?? ''
-    return { ...base, state: 'failed', has_pause: false, nodes: [], failure: { reason, output } }
+    const failure = { reason, output }
+    return { ...base, ...volume, state: 'failed', has_pause: false, nodes: [], failure }
   }
   const isReplaced = (node: number) => rollout.steps[node] === 'replace'
   const others = own.filter(({ node, old }) => !isReplaced(node) && old === 'serving')
   return {
     ...base,
     state: 'running',
-    ...(hasVolume(route) && { has_volume: true }),
+    ...volume,
     waits_for: obstacleOf(rollout, own),
     call_id: own.find(one => one.commandCall)?.commandCall,
     has_pause: own.some(({ node }) => isReplaced(node)) && others.length === 0,

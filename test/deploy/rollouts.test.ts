@@ -64,9 +64,48 @@ test('after two broken deploys, the hint returns to the version that serves', as
   }
   const command = 'rollback undone/web v1'
   expect(message).toContain(`; to return to the version that runs: fnd ${command};`)
+  const note = 'v1 still serves, because the rollout of the current version has failed'
+  expect((await work.run('versions undone/web')).stderr).toContain(note)
+  expect((await work.run('traffic undone/web')).stderr).toContain(note)
   await work.ok(command)
   expect(await get()).toBe('one - -')
   expect(await work.ok('status')).not.toContain('rollout-failed')
+  expect((await work.run('versions undone/web')).stderr).toBe('')
+})
+
+test('the hint has a rollback for each service that failed', async () => {
+  using gate = new Gate()
+  const project = 'name: pair\nservices: { one: { code: web }, two: { code: web } }'
+  using work = new Workspace(fnd, { ...gate.files('old'), 'app.yaml': project })
+  await work.ok('deploy')
+  work.write({ 'web/a.js': `throw new Error('broken')` })
+  const message = await work.fails('deploy --no-check')
+  expect(message).not.toContain('volume')
+  const commands = [...(message.match(/(?<=that runs: fnd )[^;\n]+/g) ?? [])]
+  expect(commands.toSorted()).toEqual(['rollback pair/one v1', 'rollback pair/two v1'])
+  for (const command of commands) await work.ok(command)
+  expect(await work.ok('status')).not.toContain('rollout-failed')
+})
+
+test("the first rollout snapshot undoes a failed version's writes", async () => {
+  const withRows = (code: string) => ({
+    'web/Procfile': 'web: node a.js',
+    'web/a.js': `const fs = require('fs'), file = 'data/rows'\n${code}`,
+  })
+  using work = new Workspace(
+    fnd,
+    withRows(`if (!fs.existsSync(file)) fs.writeFileSync(file, 'whole')
+      const serve = (q, r) => r.end(fs.readFileSync(file))
+      require('http').createServer(serve).listen(process.env.PORT)`),
+  )
+  await work.ok('deploy web --app migrated --volume data')
+  work.write(withRows(`fs.writeFileSync(file, 'half migrated'); process.exit(3)`))
+  expect(await work.fails('deploy web --app migrated')).toContain('its writes stay in the volume')
+  expect(await work.get('/t/migrated/web/')).toBe('half migrated')
+  const listed = await work.ok('volumes snapshots migrated/web')
+  const first = Math.min(...(listed.match(/^\d+(?=.*rollout)/gm) ?? []).map(Number))
+  await work.ok(`volumes restore migrated/web ${first} --yes`)
+  expect(await work.get('/t/migrated/web/')).toBe('whole')
 })
 
 test('a broken change leaves the old version serving, also after a restart', async () => {

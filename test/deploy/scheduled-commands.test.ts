@@ -125,6 +125,19 @@ test('a deploy leaves the run alone', async () => {
 })
 
 test.each([
+  ['stateless', ''],
+  ['stateful', 'volumes: [data]'],
+])('after a failed rollout, a %s service runs the old version of the job', async (app, fields) => {
+  using work = shop(app, fields, { 'job.js': `console.log('old job')` })
+  await work.ok('deploy')
+  work.write({ 'server.js': 'process.exit(3)', 'job.js': `console.log('new job')` })
+  expect(await work.fails('deploy --no-check')).toContain('keeps running as before')
+  const id = await work.enqueue()
+  expect((await work.ended(id)).state).toBe('done')
+  expect(await work.ok(`logs ${id}`)).toContain('old job')
+})
+
+test.each([
   ['rollout', {}],
   ['release', { Procfile: 'release: true\n' }],
 ])('a %s that needs the volume waits for the run, while the site serves', async (app, files) => {

@@ -112,8 +112,41 @@ test('a site that was slow at its start, and got a host later, is protected too'
   expect(await deploy('slow', { both })).toStartWith('0 ')
   const hasResponded = async () => (await work.ok('logs slow')).includes('port 80 now speaks HTTP')
   await until(hasResponded, 'a later probe gets a response', waitMs)
-  const broken = { ...both, host: 'slow.example', start: 'nc -ll -p 80 -e echo hello' }
+  const addressed = { ...both, host: 'slow.example' }
+  const output = await deploy('slow', { both: addressed })
+  expect(output).toMatch(/^0 .*slow\.example/s)
+  expect(output).not.toContain('stays private')
+  const broken = { ...addressed, start: 'nc -ll -p 80 -e echo hello' }
   expect(await deploy('slow', { both: broken })).toMatch(/^1 .*keeps running as before/s)
+})
+
+test('a site that began to respond after the last probe is protected too', async () => {
+  await using _ = stoppedAfterwards('between')
+  // The first periodic probe gets no response, and waits a minute for one.
+  const start = 'timeout 10 nc -ll -p 80 -e sleep 99; exec /server'
+  const both = { any_port: false, port: 80, tcp: [80], start, start_timeout: 10, stop_timeout: 1 }
+  expect(await deploy('between', { both })).toStartWith('0 ')
+  await until(async () => (await events('between')).includes('both ready'), 'it is ready', waitMs)
+  const host = 'between.example'
+  const broken = { ...both, host, start: 'nc -ll -p 80 -e echo hello' }
+  expect(await deploy('between', { both: broken })).toMatch(/^1 .*keeps running as before/s)
+  expect(await work.get('/', { headers: { host } })).toStartWith('page')
+})
+
+test('the failed deploy of a private service names the rollback', async () => {
+  await using _ = stoppedAfterwards('private')
+  const store = { port: 7000, start: 'nc -ll -p 7000 -e echo hello', stop_timeout: 1 }
+  const broken = { ...store, start: 'false' }
+  const first = await deploy('private', { store: broken })
+  expect(first).toStartWith('1 ')
+  expect(first).not.toContain('keeps running')
+  expect(await deploy('private', { store })).toStartWith('0 ')
+  const command = 'rollback private/store v2'
+  const output = await deploy('private', { store: broken })
+  expect(output).toMatch(/^1 .*private\/store keeps running as before/s)
+  expect(output).toContain(`to return to the version that runs: fnd ${command}`)
+  await work.ok(command)
+  expect((await work.run('status')).stdout).not.toContain('private/store')
 })
 
 test('a silent port that got a host later need not speak HTTP in the next version', async () => {

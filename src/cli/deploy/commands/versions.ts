@@ -13,6 +13,7 @@ import { fnArgumentHelp, noWaitOption } from '../../flags/options.ts'
 import { requireFn } from '../../objects.ts'
 import type { ShownAnnotations } from '../../output/schedule-text.ts'
 import { formatTable } from '../../output/table.ts'
+import { findRollout } from '../../rollouts.ts'
 import { checkServices, type Expectation } from '../../service-states.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { checkStillCurrent } from '../commit/superseded.ts'
@@ -34,8 +35,9 @@ export function addVersions(program: CliCommand): void {
     .example('fnd versions shop/pay', 'newest first')
     .run(async (session, path: string | undefined) => {
       if (path === undefined) return listAll(session)
-      const { versions } = await historyOf(session, path)
+      const { versions, fnId } = await historyOf(session, path)
       await session.print(versions, () => formatTable(heading, versions.map(rowOf)))
+      await noteServingVersion(session, fnId)
     })
   program
     .command('rollback')
@@ -68,6 +70,7 @@ export function addVersions(program: CliCommand): void {
       const history = await historyOf(session, path)
       if (Object.keys(shares).length > 0) await setShares(session, history, shares, 'stored')
       else await printShares(session, history)
+      await noteServingVersion(session, history.fnId)
     })
 }
 
@@ -168,6 +171,13 @@ async function noteUndoneSchedules(
       `the schedule ${key.slice(schedulePrefix.length)} ${result}, because its deploy never served`,
     )
   }
+}
+
+/** The shares are those that are stored, and do not apply after a failed rollout. */
+async function noteServingVersion({ client, terminal }: Session, fnId: string): Promise<void> {
+  const { serving_version: version, state } = (await findRollout(client, fnId)) ?? {}
+  if (state === 'failed' && version !== undefined)
+    terminal.note(`v${version} still serves, because the rollout of the current version has failed`)
 }
 
 function printShares(session: Session, { path, versions }: History): Promise<void> {

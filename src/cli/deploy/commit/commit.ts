@@ -1,7 +1,7 @@
 /** Sends a project. The server tries its code, stores it, and checks the real starts. */
 
 import { sendChange, unansweredText } from '../../changes.ts'
-import { watchRollouts } from '../../rollouts.ts'
+import { watchRollouts, withRolloutFailure } from '../../rollouts.ts'
 import type { Session } from '../../session.ts'
 import { takesSingleProjects } from '../old-servers/features.ts'
 import { startsInRollout, startsOnlyForReal } from '../plan/stateful.ts'
@@ -29,6 +29,9 @@ export async function commit(session: Session, request: DeployRequest): Promise<
     { body },
     describe,
   )
-  if (!response.ok) throw explainFailure(request, await readFailure(client, response))
-  return readResult(session, request, await client.read(response), change)
+  if (response.ok) return readResult(session, request, await client.read(response), change)
+  const failed = await readFailure(client, response)
+  const error = explainFailure(request, failed)
+  const fnId = fns.find(({ name }) => name === failed.fn)?.storedId
+  throw failed.isStored && fnId ? await withRolloutFailure(client, fnId, error) : error
 }
