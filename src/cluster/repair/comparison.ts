@@ -31,7 +31,7 @@ const hashMethod = new PeerMethod('state.hash', {
   timeoutMs: 120_000,
 })
 const intervalMsMin = 60_000
-/** A scrub is followed by a pause of this many times its duration. */
+/** A scrub is followed by a pause of this many times the usual duration. */
 const pauseFactor = 100
 /** Scrubs that are asked for are followed by a pause of this long, or of their duration. */
 const soonMsMin = 1000
@@ -48,6 +48,7 @@ export class Comparison {
   readonly #hashes = new Map<number, Promise<string | undefined>>()
   #endedMs = performance.now()
   #durationMs = 0
+  #previousDurationMs = 0
   #isScrubWanted: boolean
   #isCheckWanted = false
   #isProposing = false
@@ -84,7 +85,9 @@ export class Comparison {
     const { scrubber, memberCount, isLeader } = this.#deps
     if (scrubber.runningCount > 0) return
     const idleMs = performance.now() - this.#endedMs
-    const intervalMs = Math.max(intervalMsMin, pauseFactor * this.#durationMs)
+    // One scrub may be slow only because the machine was busy or paused, as is common at a start.
+    const usualMs = Math.min(this.#durationMs, this.#previousDurationMs)
+    const intervalMs = Math.max(intervalMsMin, pauseFactor * usualMs)
     const isShared = memberCount() > 1
     // A follower waits longer, for the leader's entry.
     const isDue = idleMs > (isShared ? 2 : 1) * intervalMs
@@ -134,6 +137,7 @@ export class Comparison {
       return undefined
     } finally {
       this.#endedMs = performance.now()
+      this.#previousDurationMs = this.#durationMs
       this.#durationMs = this.#endedMs - startedMs
       this.#deps.onChange()
     }

@@ -57,7 +57,11 @@ export async function expectRowsKeptFrom(release: Release): Promise<void> {
   const { applied_index: index } = await first.api('GET', '/fnd/v1/status')
   for (const node of nodes) {
     const agrees = async () => (await node.metric('fnd_state_agreed_index')) >= index
-    await until(agrees, 'the next comparison agrees', 180_000)
+    await until(agrees, 'the next comparison agrees', 180_000).catch(async error => {
+      // The status tells members that differ from a comparison that has not taken place.
+      console.error((await cli(node, 'status')).stdout, ...nodes.map(one => one.logText()))
+      throw error
+    })
     expect(node.logText()).not.toMatch(/damaged|repaired/)
     expect(await redis(node, 'DBSIZE')).toBe(12)
     expect(await (await fetch(`${node.url}/t/e2e/f`)).text()).toBe('3')
