@@ -46,6 +46,7 @@ export const recentReleases: readonly Release[] = [
   { commit: 'd462eb3', commandVersion: 7 },
   { commit: '2d20a8e', commandVersion: 8 },
   { commit: 'b939a12', commandVersion: 9 },
+  { commit: 'a25ffae', commandVersion: 10 },
 ]
 
 /** From the oldest to the latest. */
