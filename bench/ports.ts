@@ -9,7 +9,7 @@
 import { parseArgs } from 'node:util'
 import { sessionPids } from '../src/exec/process/proc.ts'
 import { listeningPorts } from '../src/exec/process/sockets/listeners.ts'
-import { findPostmasters } from '../src/exec/service/postgres.ts'
+import { findPostmasters } from '../src/exec/readiness/postgres.ts'
 import { Workspace } from '../test/deploy/workspace.ts'
 import { binary, Fnd } from '../test/e2e/fnd.ts'
 import { freePort } from '../test/launcher.ts'

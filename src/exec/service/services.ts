@@ -27,6 +27,8 @@ import type { ProcessSpec } from '../process/process-spec.ts'
 import type { Sandbox } from '../process/sandbox.ts'
 import type { SandboxedProcess } from '../process/sandboxed-process.ts'
 import { freePort } from '../process/sockets/binds.ts'
+import { startInstance } from '../readiness/tcp.ts'
+import { type WebOptions, webOptionsOf } from '../readiness/web.ts'
 import { BoundEndpoint } from './bound-endpoint.ts'
 import {
   nodeMounts,
@@ -42,9 +44,7 @@ import { noteMovedPorts } from './moved-ports.ts'
 import type { ServiceRecords } from './records.ts'
 import { type CommandOptions, servicePidsFactor } from './running.ts'
 import { ServiceProcess } from './service-process.ts'
-import { startInstance } from './tcp.ts'
 import { ownCacheName, sandboxCacheDir, TranspilerCaches } from './transpiler-caches.ts'
-import { type WebOptions, webOptionsOf } from './web.ts'
 import {
   type Workspace,
   type WorkspaceKind,

@@ -8,10 +8,11 @@ import { fileUseOfService, openFilesMaxFor } from '../../instances/open-files.ts
 import { failureGraceMsOf } from '../../instances/stops.ts'
 import { policyOf } from '../../policy.ts'
 import type { OutputReceiver } from '../../process/child.ts'
+import { ContainerReadiness } from '../../readiness/container.ts'
+import { webOptionsOf } from '../../readiness/web.ts'
 import type { ServiceRecords } from '../../service/records.ts'
 import type { CommandOptions } from '../../service/running.ts'
 import { ServiceProcess } from '../../service/service-process.ts'
-import { webOptionsOf } from '../../service/web.ts'
 import type { ContainerLimits, ServicePlan } from '../container-spec.ts'
 import type { Engine } from '../engine.ts'
 import type { ImageInfo } from '../images/images.ts'
@@ -29,7 +30,6 @@ import {
   portOf,
   releasedWordsOf,
 } from './plan.ts'
-import { ContainerReadiness } from './readiness.ts'
 
 export interface ContainerServicesDeps {
   readonly config: DockerConfig

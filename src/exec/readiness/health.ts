@@ -1,7 +1,7 @@
 /** Runs a service's health command: often during its start, and at its interval afterwards. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { contain } from '../../../base/faults.ts'
-import type { Instance } from '../../driver.ts'
+import { contain } from '../../base/faults.ts'
+import type { Instance } from '../driver.ts'
 import type { StartWait } from './start-wait.ts'
 
 export interface HealthCheck {

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
-import { findProtocol } from '../../../src/exec/service/ready/protocol.ts'
-import { hasSettled, runsOwnProgram } from '../../../src/exec/service/ready/settled.ts'
+import { findProtocol } from '../../../src/exec/readiness/protocol.ts'
+import { hasSettled, runsOwnProgram } from '../../../src/exec/readiness/settled.ts'
 import { refusesVisitors, withSharedPortMarker } from '../../../src/model/services/visitors.ts'
 
 const after = (ms: number) => ({

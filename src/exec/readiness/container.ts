@@ -1,17 +1,18 @@
 /** Starts the instance in a container, with the signs of readiness that only a container gives. */
-import type { Instance, StartSpec } from '../../driver.ts'
-import { listeners } from '../../process/sockets/listeners.ts'
-import { Health } from '../../service/ready/health.ts'
-import { accepts } from '../../service/ready/protocol.ts'
-import { hasSettled, type Observation, runsOwnProgram } from '../../service/ready/settled.ts'
-import { StartWait } from '../../service/ready/start-wait.ts'
-import type { ServiceProcess } from '../../service/service-process.ts'
-import { type InstanceOptions, startInstance } from '../../service/tcp.ts'
-import type { Engine } from '../engine.ts'
-import type { ImageInfo } from '../images/images.ts'
-import type { ContainerCommand } from './command.ts'
+
+import type { Engine } from '../docker/engine.ts'
+import type { ImageInfo } from '../docker/images/images.ts'
+import type { ContainerCommand } from '../docker/service/command.ts'
+import { findBehindShell } from '../docker/service/shell.ts'
+import type { Instance, StartSpec } from '../driver.ts'
+import { listeners } from '../process/sockets/listeners.ts'
+import type { ServiceProcess } from '../service/service-process.ts'
+import { Health } from './health.ts'
 import { healthCheckOf, runHealthCommand } from './health-command.ts'
-import { findBehindShell } from './shell.ts'
+import { accepts } from './protocol.ts'
+import { hasSettled, type Observation, runsOwnProgram } from './settled.ts'
+import { StartWait } from './start-wait.ts'
+import { type InstanceOptions, startInstance } from './tcp.ts'
 
 interface Start {
   readonly process: ServiceProcess<ContainerCommand>

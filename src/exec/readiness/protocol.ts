@@ -1,8 +1,8 @@
 /** Finds out whether a port accepts connections, and whether it speaks HTTP. */
 import { connect } from 'node:net'
-import { systemClock } from '../../../base/time/clock.ts'
-import { withTimeout } from '../../../base/time/wait.ts'
-import type { TcpAddress } from '../../../http/client/client.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { withTimeout } from '../../base/time/wait.ts'
+import type { TcpAddress } from '../../http/client/client.ts'
 
 /** `closed` and `silent` prove nothing, because a web server that is starting does both too. */
 export type Reaction = 'http' | 'other' | 'closed' | 'silent' | 'refused'

@@ -1,6 +1,6 @@
 /** The waits of one start, which share a deadline and end when the process exits. */
-import { FndError } from '../../../base/errors.ts'
-import type { ServiceProcess } from '../service-process.ts'
+import { FndError } from '../../base/errors.ts'
+import type { ServiceProcess } from '../service/service-process.ts'
 
 export class StartWait {
   readonly process: ServiceProcess

@@ -2,8 +2,8 @@
  * Decides when a service that declares no port has started. It may be a server or a worker, and
  * nothing says which. docs/topics/services.md has the rule as a table. Pure.
  */
-import type { ImageProgram } from '../../../model/images/entry-point.ts'
-import type { ServiceSettings } from '../../../model/settings.ts'
+import type { ImageProgram } from '../../model/images/entry-point.ts'
+import type { ServiceSettings } from '../../model/settings.ts'
 
 export interface Expectation {
   /** The ports on which the instance before it has listened. */

@@ -9,9 +9,9 @@ import { functionSettings } from '../../model/function-settings.ts'
 import type { FnSpec, Instance, StartSpec } from '../driver.ts'
 import { failureGraceMsOf } from '../instances/stops.ts'
 import { readIfRunning } from '../process/sandboxed-process.ts'
-import type { Endpoint, StartHistory } from './endpoint.ts'
+import type { Endpoint, StartHistory } from '../service/endpoint.ts'
+import type { ServiceProcess } from '../service/service-process.ts'
 import { describeOrigin, Probe, type ProbeResult } from './probe.ts'
-import type { ServiceProcess } from './service-process.ts'
 
 export interface WebOptions {
   readonly id: string
