@@ -37,6 +37,7 @@ export const coreHelpers = [
   'src/model/process-name.ts',
   'src/model/setting-types.ts',
   'src/model/container-setting-types.ts',
+  'src/model/services/ulimits.ts',
   'src/model/services/names.ts',
   'src/model/images/mounted-files.ts',
   'src/cluster/members/build.ts',

@@ -1,8 +1,10 @@
 /** Settings for the Docker daemon and its containers. Docker's own variables keep their meaning. */
+
 import { join } from 'node:path'
 import { mebibyte } from '../base/parse/size.ts'
 import { parseAuths } from '../model/images/registry-auth.ts'
 import { type Reader, timerMsMax } from './reader.ts'
+import { readServiceLimits, type ServiceLimitsConfig } from './service-limits.ts'
 import { defaultOf } from './variables.ts'
 
 export interface DockerConfig {
@@ -29,6 +31,7 @@ export interface DockerConfig {
   readonly lockedMemoryBytesMax: number
   readonly pendingSignalsMax: number
   readonly messageQueueBytesMax: number
+  readonly services: ServiceLimitsConfig
   /** FN_MAX_TMPFS_INODES; 0 = no limit. */
   readonly tmpInodesMax: number
   /** FN_MAX_FS_SIZE_MB; 0 = no limit. Needs a storage driver with quotas. */
@@ -94,6 +97,7 @@ export function readDocker(read: Reader, home: string): DockerConfig {
     lockedMemoryBytesMax: read.size('FND_MAX_LOCKED_MEMORY', positive),
     pendingSignalsMax: read.count('FND_MAX_PENDING_SIGNALS', positive),
     messageQueueBytesMax: read.size('FND_MAX_MESSAGE_QUEUE', positive),
+    services: readServiceLimits(read),
     tmpInodesMax: read.count('FND_MAX_TMPFS_INODES'),
     fsMbMax: read.size('FND_MAX_FS_SIZE_MB', { max: 2 ** 31 }, mebibyte),
     isRootForbidden: read.flag('FND_FORBID_CONTAINER_ROOT'),

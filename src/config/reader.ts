@@ -72,6 +72,11 @@ export class Reader {
     this.#env = env
   }
 
+  /** For a second look at variables whose errors are reported elsewhere. */
+  quiet(): Reader {
+    return new Reader(this.#env)
+  }
+
   text(name: VariableName, fallback = defaultOf(name)): string {
     return this.#lookup(name) ?? fallback
   }

@@ -458,7 +458,7 @@ const functions = {
   FND_MAX_PIDS: {
     aliases: ['FN_MAX_PIDS'],
     default: '50',
-    help: 'processes and threads of one instance; the JavaScript runtime itself uses 6 on 2 cores. A web service gets ten times as many',
+    help: 'processes and threads of one instance; the JavaScript runtime itself uses 6 on 2 cores. A web service gets ten times as many, or [more in a container](../topics/containers.md#processes-and-ulimits)',
     exceeded: 'the function gets `EAGAIN`',
   },
   FND_MAX_OPEN_FILES: {
@@ -568,7 +568,15 @@ const docker = {
   FND_MAX_LOCKED_MEMORY: {
     aliases: ['FN_MAX_LOCKED_MEMORY'],
     default: '65536',
-    help: 'bytes that a container may lock',
+    help: 'bytes that a container may lock. Unless you set it, a service may lock 8 MiB, or what its `ulimits` ask for',
+  },
+  FND_MAX_SERVICE_PIDS: {
+    default: '16384',
+    help: "the highest `pids_limit` of a service's container. If you set only `FND_MAX_PIDS`, it is ten times that",
+  },
+  FND_MAX_SERVICE_OPEN_FILES: {
+    default: '1048576',
+    help: "the most open files that a service's container can get, also with `ulimits`",
   },
   FND_MAX_PENDING_SIGNALS: {
     aliases: ['FN_MAX_PENDING_SIGNALS'],

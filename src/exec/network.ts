@@ -19,6 +19,7 @@ export interface NetworkedProcess extends Disposable {
 export interface ContainerNetwork {
   /** Its IPv4 address. */
   readonly address: string | undefined
+  readonly hostName?: string | undefined
   /** Where fnd can write its /etc/hosts. */
   readonly hostsFile: string | undefined
   /** The sockets that `run` creates synchronously belong to this network. */

@@ -81,6 +81,7 @@ export const longSettings = [
   ...[service.aliases, service.dependsOn].map(annotationKeyOf),
   ...[service.secretFiles, service.tmpfs, volume.namedMounts].map(annotationKeyOf),
   ...[service.imageVolumes, volume.layout].map(annotationKeyOf),
+  ...[service.ulimits, service.unsetVariables].map(annotationKeyOf),
   hostSetting,
   allowFromSetting,
   deployedSecretsKey,

@@ -195,8 +195,11 @@ export class LocalApp implements Disposable {
     this.#attempt(() => {
       container.written = undefined
       ports.update(this.#view.names)
+      const addresses = this.#addresses(container)
+      // The daemon's line for the container's own host name stays, because servers bind to it.
+      addresses.delete(network.hostName?.toLowerCase() ?? '')
       try {
-        if (network.hostsFile) updateContainerHosts(network.hostsFile, this.#addresses(container))
+        if (network.hostsFile) updateContainerHosts(network.hostsFile, addresses)
         container.written = this.#view.names
       } catch (cause) {
         // The container has exited, and is about to be removed.

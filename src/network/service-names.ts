@@ -6,8 +6,10 @@ import type { ClusterParts } from '../cluster/parts.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { Specs } from '../exec/specs/specs.ts'
 import { appNetworkOf } from '../model/app-network.ts'
+import { hostAliases } from '../model/container-setting-types.ts'
 import { aliasesOf, opensAnyPortOnRoute, tcpPortsOfRoute } from '../model/private-ports.ts'
 import { httpPort, serviceNameOf } from '../model/services/names.ts'
+import { instanceHostNameOf } from '../model/services/stateful.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { nameAddressOf } from './name-address.ts'
 import type { ServiceName } from './named-ports.ts'
@@ -28,6 +30,11 @@ function portsOf(route: FnRoute): Ports {
   return { ports: ports.some(({ port }) => port === httpPort) ? ports : [...ports, balancedPort] }
 }
 
+/** Servers tell their clients this name. The list is empty for one such as `localhost`. */
+function hostNamesOf(fn: FnRoute['fn']): readonly string[] {
+  return hostAliases.read(instanceHostNameOf(fn) ?? '') ?? []
+}
+
 export class ServiceNames {
   readonly #cluster: ClusterParts
   readonly #specs: Specs
@@ -45,7 +52,7 @@ export class ServiceNames {
     this.#taken = taken
   }
 
-  /** By name and alias. Of two whose names differ only in case, the older one has it. */
+  /** By name, alias and host name. Of two whose names differ only in case, the older one has it. */
   servicesOf(appId: string): Map<string, FnRoute> {
     const isWeb = (route: FnRoute) =>
       this.#specs.isService(route) && this.#specs.takesRequests(route)
@@ -60,6 +67,10 @@ export class ServiceNames {
     }
     for (const route of routes) {
       for (const alias of aliasesOf(route.fn)) if (!services.has(alias)) services.set(alias, route)
+    }
+    // The newer service comes first, because a renamed one may have its predecessor's host name.
+    for (const route of routes.toReversed()) {
+      for (const name of hostNamesOf(route.fn)) if (!services.has(name)) services.set(name, route)
     }
     return services
   }

@@ -15,8 +15,9 @@ import { renameWarnings, withRenameHint } from '../project/left-behind.ts'
 import type { Project } from '../project/load.ts'
 import { tooOldError } from '../provenance.ts'
 import type { Session } from '../session.ts'
+import { withDeployedContainers } from './deployed-containers.ts'
 import { localDisk } from './disk.ts'
-import { unreadOverrideOf } from './find.ts'
+import { unreadOverridesOf } from './find.ts'
 import {
   type Deployment,
   fetchDeployment,
@@ -55,15 +56,15 @@ export async function deployCompose(
   // Here an env file only fills in the Compose files, and is not config of every service.
   const { envFile: _, ...options } = flags
   checkFlags(options)
+  for (const path of unreadOverridesOf(paths))
+    terminal.note(printable(`${path} is not read; to merge it, name it as well`))
   const stack = stackOf(session, paths, flags)
   if (!(await hasCommandVersion(client, functionSettings.service.opensAnyPort.since)))
     throw tooOldError(client.url, 'for Compose files')
   const deployed = await fetchDeployment(client, stack.name)
-  const project = projectOf(stack, deployed)
+  const project = withDeployedContainers(stack, projectOf(stack, deployed), deployed)
   warnOfRenamedVolumes(stack, project, deployed)
   refuseLostSecrets(stack, project, deployed)
-  const override = unreadOverrideOf(paths)
-  if (override) stack.reading.notes.add(`${override} is not read; to merge it, name it as well`)
   const refusal = refusalOf(stack)
   for (const note of stack.reading.notes)
     if (refusal === undefined || note.startsWith('warning:')) terminal.note(printable(note))

@@ -1,6 +1,6 @@
 /** Recognizes Compose files by their names. */
 import { existsSync, readdirSync, statSync } from 'node:fs'
-import { basename, join } from 'node:path'
+import { basename, dirname, join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 
 /** Any YAML file that a command names is one, unless it is a project file. */
@@ -32,8 +32,15 @@ export function composeFilesIn(dir: string): string[] {
     .map(name => join(dir, name))
 }
 
-/** `docker compose up` would merge this file, and it may be what keeps a port private. */
-export function unreadOverrideOf([path = '', ...others]: readonly string[]): string | undefined {
-  if (others.length > 0 || !/^(?:docker-)?compose\.ya?ml$/.test(basename(path))) return undefined
-  return ['yaml', 'yml'].map(end => path.replace(/ya?ml$/, `override.${end}`)).find(existsSync)
+const overrideNames = ['compose', 'docker-compose'].flatMap(stem => [
+  `${stem}.override.yaml`,
+  `${stem}.override.yml`,
+])
+
+/** `docker compose up` would merge such a file, and it may be what keeps a port private. */
+export function unreadOverridesOf(paths: readonly string[]): string[] {
+  const beside = paths.flatMap(path => overrideNames.map(name => join(dirname(path), name)))
+  const unread = new Map(beside.map(path => [resolve(path), path]))
+  for (const path of paths) unread.delete(resolve(path))
+  return [...unread.values()].filter(existsSync)
 }

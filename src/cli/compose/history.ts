@@ -17,7 +17,7 @@ export interface Deployment extends MountHistory {
 }
 
 const mountsIn = (stored: unknown) => namedMounts.read(String(stored ?? '')) ?? []
-const mountsOf = (fn: WireFn) =>
+export const mountsOf = (fn: WireFn) =>
   mountsIn(fn.annotations?.[annotationKeyOf(functionSettings.volume.namedMounts)])
 
 export async function fetchDeployment(client: FndClient, name: string): Promise<Deployment> {

@@ -80,7 +80,10 @@ const service = {
   ),
   'command entrypoint user working_dir stop_signal': applied('as in Compose'),
   stop_grace_period: applied('sets `stop_timeout`'),
-  init: applied('as in Compose, but it is on by default'),
+  init: applied(
+    'as in Compose, except for [a service of fnd 0.7.0](../topics/compose.md#a-service-that-fnd-070-deployed)',
+  ),
+  'tty stdin_open': applied('they keep a shell running. To type into one, use `fnd exec`'),
   'environment env_file env_file.path env_file.required env_file.format': applied(
     'they become [config and secrets](../topics/compose.md#variables-and-secrets)',
   ),
@@ -100,7 +103,7 @@ const service = {
   'x-fnd': applied('holds [settings of the service](../topics/compose.md#settings-of-fnd)'),
   'labels label_file annotations': noLabels,
   logging: ignored('the output goes to `fnd logs`'),
-  'attach develop stdin_open tty': ignored('they are for work at a terminal'),
+  'attach develop': ignored('they are for work at a terminal'),
   pull_refresh_after: ignored('only a deploy looks for a newer image'),
   platform: warned("the image must fit the server's architecture"),
   'pre_start post_start pre_stop': refused(
@@ -117,8 +120,11 @@ const network = {
     "visitors arrive at fnd's own ports, by host name",
   ),
   expose: ignored('the other services reach every TCP port'),
-  'container_name hostname links networks networks.* networks.*.aliases': applied(
-    'they give the service further names in the whole app. The container keeps the host name that fnd gives it',
+  hostname: applied(
+    'sets [the host name](../topics/compose.md#host-names), which the whole app resolves',
+  ),
+  'container_name links networks networks.* networks.*.aliases': applied(
+    'they give the service further names in the whole app',
   ),
   'networks.*.ipv4_address networks.*.ipv6_address networks.*.link_local_ips': refused(
     'fnd chooses the addresses; remove the key, and connect by the name of the service',
@@ -196,9 +202,10 @@ const resources = {
   ),
   'cpu_count cpu_percent cpu_shares cpu_quota cpu_period cpu_rt_period cpu_rt_runtime cpuset':
     warned('limit the CPU with `cpus`'),
-  'pids_limit deploy.resources.limits.pids ulimits sysctls blkio_config storage_opt': warned(
-    "the node's own limits apply",
+  'pids_limit deploy.resources.limits.pids ulimits': applied(
+    "they apply up to [the node's maximum](../topics/containers.md#processes-and-ulimits)",
   ),
+  'sysctls blkio_config storage_opt': warned("the node's own limits apply"),
   'deploy.labels': noLabels,
   'deploy.update_config deploy.rollback_config deploy.endpoint_mode deploy.placement': ignored(
     'they are for Swarm, and fnd has its own rollouts and placement',

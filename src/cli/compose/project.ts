@@ -11,6 +11,7 @@ import type { Project, ProjectFn } from '../project/load.ts'
 import { checkKeys } from './check-keys.ts'
 import type { Stack } from './spec/stack.ts'
 import type { Value } from './spec/value.ts'
+import { containerFields } from './translate/container.ts'
 import { appExtension, serviceExtension } from './translate/extension.ts'
 import { type ImageSource, imagesOf } from './translate/images.ts'
 import { type MountHistory, mountsOf, type ServiceMounts } from './translate/mounts.ts'
@@ -95,6 +96,7 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
     ...decided.fields,
     ...image.fields,
     ...processFields(service),
+    ...containerFields(stack, service),
     ...healthFields(service),
     ...resources,
     limit_memory: own.memory !== undefined || resources.limit_memory,

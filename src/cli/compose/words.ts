@@ -6,7 +6,7 @@ import { type FieldWriter, inFieldWords } from '../project/field-words.ts'
 
 /** The fields of app.yaml that a key of Compose sets, and that `x-fnd` therefore lacks. */
 const fieldsByKey = {
-  environment: 'config expects',
+  environment: 'config expects unset_variables',
   image: 'image',
   build: 'build code dockerfile target build_args build_secrets',
   command: 'start cmd args',
@@ -22,7 +22,9 @@ const preferredKeys: Readonly<Record<string, string>> = {
   stop_timeout: 'stop_grace_period',
   instances: 'deploy.replicas',
   ...Object.fromEntries(
-    'cpus init user working_dir stop_signal tmpfs'.split(' ').map(one => [one, one]),
+    'cpus init user working_dir stop_signal tmpfs pids_limit ulimits tty stdin_open'
+      .split(' ')
+      .map(one => [one, one]),
   ),
 }
 

@@ -14,9 +14,10 @@ import type { AppFile, FuncFile } from './format.ts'
 import type { Project, ProjectFn } from './load.ts'
 import { expandVariables, type Variables } from './variables.ts'
 
-const { args, entrypointArgs, healthCommand, secretFiles } = functionSettings.service
+const { args, entrypointArgs, healthCommand, secretFiles, unsetVariables } =
+  functionSettings.service
 /** These have a field, but no flag. */
-export const structuredSettings = [args, entrypointArgs, healthCommand, secretFiles]
+export const structuredSettings = [args, entrypointArgs, healthCommand, secretFiles, unsetVariables]
 
 export function appRequest({ name, file = '', fields, isWhole }: Project, variables: Variables) {
   const { syslog_url, shape, redis, memory_quota: quota, isolated, allow_from } = fields

@@ -6,14 +6,15 @@
 import { resolve } from 'node:path'
 import type { ContainerCreateOptions, HostConfig } from 'dockerode'
 import type { DockerConfig } from '../../config/docker.ts'
+import { servicePidsFactor } from '../../config/service-limits.ts'
 import { hostNameOf } from '../../model/services/stateful.ts'
 import type { FnSpec, StartSpec } from '../driver.ts'
 import { cpuPeriodUs, cpuQuotaUs } from '../host/cpu-quota.ts'
 import { openFilesMaxFor } from '../instances/open-files.ts'
 import { policyOf } from '../policy.ts'
-import { servicePidsFactor } from '../service/running.ts'
 import { type FileRoots, fileBindsOf } from './container-files.ts'
 import type { EngineFacts } from './engine.ts'
+import type { ServiceLimits } from './service/limits.ts'
 
 export const nodeLabel = 'fnd.io/node'
 export const instanceLabel = 'fnd.io/instance'
@@ -71,6 +72,13 @@ export interface ServicePlan {
   readonly stopSignal: string
   readonly openFilesMax: number
   readonly needsInit: boolean
+  /** Replaces the limits of `createOptions`, without a part in the decision on an adoption. */
+  readonly limits?: ServiceLimits
+  /** Variables of the image that the container does not get. */
+  readonly unsetVariables?: readonly string[] | undefined
+  /** The terminal and the input that its settings ask for. Nobody types into them. */
+  readonly hasTerminal?: boolean | undefined
+  readonly keepsStdinOpen?: boolean | undefined
   /** Set for a one-off command. */
   readonly input: 'pipe' | 'terminal' | undefined
 }
@@ -128,8 +136,12 @@ export function isOldRoute({ route, format }: FnSpec): boolean {
   return route?.path !== undefined && format !== 'http-stream'
 }
 
-/** Undefined for a container that holds no state, and so may have any name. */
+/** Undefined for a container that may have any name. */
 export function fixedHostNameOf({ spec, env }: Pick<ContainerPlan, 'spec' | 'env'>) {
+  const { hostName, isOneShot } = spec.service ?? {}
+  // Workers and `fnd exec` keep names of their own, so that this one leads them to the server.
+  const isMain = env.FND_PROCESS === undefined || (isOneShot && spec.purpose === 'release')
+  if (spec.isService && isMain && hostName !== undefined) return hostName
   const { hasFixedHostName } = policyOf(spec, spec.purpose)
   return hasFixedHostName ? hostNameOf(spec.fnName, env.FND_PROCESS) : undefined
 }
@@ -149,17 +161,17 @@ export function createOptions(plan: ContainerPlan): ContainerCreateOptions {
     name: containerName(containerId),
     ...(hostName !== undefined && { Hostname: hostName }),
     Image: plan.image,
-    Env: Object.entries(plan.env).map(([name, value]) => `${name}=${value}`),
+    ...environmentOf(plan),
     ...(isConfined(spec, config) ? { User: `${uidOf(spec)}:${containerUid}` } : {}),
     ...(service?.user !== undefined && { User: service.user }),
     ...service?.command,
     ...(service && spec.service?.workingDir && { WorkingDir: spec.service.workingDir }),
-    OpenStdin: isStdio,
+    OpenStdin: isStdio || service?.keepsStdinOpen === true,
     StdinOnce: isStdio,
     AttachStdin: isStdio,
     AttachStdout: true,
     AttachStderr: true,
-    Tty: service?.input === 'terminal',
+    Tty: service?.input === 'terminal' || service?.hasTerminal === true,
     Labels: {
       ...labelsOf(plan.nodeId, containerId, config.labelTag),
       'fnd.io/app-id': spec.appId,
@@ -167,6 +179,17 @@ export function createOptions(plan: ContainerPlan): ContainerCreateOptions {
     },
     HostConfig: { ...hostConfig(plan), ...(service && serviceHostConfig(plan, service)) },
   }
+}
+
+function environmentOf({ env, service, daemon }: ContainerPlan): {
+  Env: string[]
+  UnsetEnv?: string[]
+} {
+  const Env = Object.entries(env).map(([name, value]) => `${name}=${value}`)
+  const unset = service?.unsetVariables?.filter(name => !Object.hasOwn(env, name)) ?? []
+  if (unset.length === 0) return { Env }
+  // Docker removes a variable without a value, but podman would copy it from its own environment.
+  return daemon.isPodman ? { Env, UnsetEnv: unset } : { Env: [...Env, ...unset] }
 }
 
 function serviceHostConfig(
@@ -183,6 +206,7 @@ function serviceHostConfig(
     // A program with this file capability, such as Caddy, cannot be executed without it.
     CapAdd: ['NET_BIND_SERVICE', ...(config.isRootForbidden ? [] : serviceCapabilities)],
     SecurityOpt: ['no-new-privileges'],
+    // `withServiceLimits` replaces this value, by which running containers are still recognized.
     PidsLimit: limits.pidsMax * servicePidsFactor,
   }
 }

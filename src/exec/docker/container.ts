@@ -4,6 +4,7 @@
  * the container is inspected to learn whether it or the daemon exited. A container that outlives
  * its daemon keeps serving calls through its socket, and is attached to again.
  */
+// biome-ignore-all lint/style/noExcessiveLinesPerFile: its start, stop and removal share one state
 
 import type { Socket } from 'node:net'
 import type { Container as Handle } from 'dockerode'
@@ -15,9 +16,10 @@ import type { HeldFiles } from '../service/held-files.ts'
 import type { ServicePlan } from './container-spec.ts'
 import { DockerError, type Engine } from './engine.ts'
 import { isOperational, isUnavailable, reachesDaemon } from './failures.ts'
-import { Frames } from './frames.ts'
+import { Frames, terminalOutput } from './frames.ts'
 import { Freezer, type FreezerTarget } from './freezer.ts'
 import { holdContainerFiles } from './held-files.ts'
+import { findEffectiveSignal } from './service/process-one.ts'
 import { hasExitedOnHost, type ShellTarget, signalFromHost, stopBehindShell } from './signals.ts'
 import type { ContainerStdio } from './stdio/container-stdio.ts'
 import { isInContainer } from './usage.ts'
@@ -30,7 +32,7 @@ export interface ContainerOptions {
   readonly output: OutputSink
   /** Receives stdout instead of `output`, for the stdio formats; there is a stdin then. */
   readonly stdout: ContainerStdio | undefined
-  readonly service?: Pick<ServicePlan, 'stopSignal' | 'input'> | undefined
+  readonly service?: Pick<ServicePlan, 'stopSignal' | 'input' | 'hasTerminal'> | undefined
   /** Set if an earlier process of fnd has created it. */
   readonly createdMs?: number
   /**
@@ -257,7 +259,11 @@ export class Container {
     // Podman, and Docker for some images, would leave it frozen for all of its grace period.
     if (this.#freezer.isPaused) await this.resume()
     const leftMs = graceMs - (await this.#stopBehindShell(signal, graceMs))
-    if (!this.#hasEnded) await this.#request(handle => handle.kill({ signal }), killTimeoutMs)
+    const { pid } = this
+    const sent = {
+      signal: this.#options.service && pid ? findEffectiveSignal(pid, signal) : signal,
+    }
+    if (!this.#hasEnded) await this.#request(handle => handle.kill(sent), killTimeoutMs)
     return leftMs
   }
 
@@ -392,7 +398,7 @@ export class Container {
     const stream = await this.#openStream({ stdin: false, stdout: true, stderr: true })
     if (this.#removing !== undefined) return void stream.destroy()
     this.#stream = stream
-    const frames = new Frames()
+    const frames = this.#options.service?.hasTerminal ? terminalOutput : new Frames()
     const waits: Promise<void>[] = []
     const deliver = (name: 'stdout' | 'stderr', piece: Uint8Array) => {
       const wait = this.#deliver(name, piece)

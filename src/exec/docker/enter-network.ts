@@ -49,7 +49,7 @@ export function listenInNetworkOf(pid: number, listen: () => Disposable): Dispos
  * used until `resources` is disposed of. Throws a system error.
  */
 export function openNetworkOf(
-  { Id, State, HostsPath, NetworkSettings }: ContainerInspectInfo,
+  { Id, State, Config, HostsPath, NetworkSettings }: ContainerInspectInfo,
   resources: DisposableStack,
 ): ContainerNetwork | string {
   const { Pid: pid } = State
@@ -60,6 +60,7 @@ export function openNetworkOf(
   const parent = /^PPid:\s*(\d+)/m.exec(readOrEmpty(`/proc/${pid}/status`))?.[1]
   return {
     address: Object.values(NetworkSettings.Networks ?? {}).find(one => one.IPAddress)?.IPAddress,
+    hostName: Config.Hostname,
     hostsFile: HostsPath ? `/proc/${parent}/root${HostsPath}` : undefined,
     enter: run => runInNetwork(fd, run),
   }

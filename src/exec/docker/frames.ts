@@ -33,3 +33,15 @@ export class Frames {
     }
   }
 }
+
+const [carriageReturn, lineFeed] = [13, 10]
+
+/** Reads a terminal's output for the log. It has no frames, and its lines end with CR LF. */
+export const terminalOutput: Pick<Frames, 'push'> = {
+  push(bytes, receive) {
+    const kept = bytes.filter(
+      (byte, at) => byte !== carriageReturn || (bytes[at + 1] ?? lineFeed) !== lineFeed,
+    )
+    if (kept.length > 0) receive('stdout', kept)
+  },
+}

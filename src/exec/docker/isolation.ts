@@ -1,9 +1,9 @@
 import type { DockerConfig } from '../../config/docker.ts'
 import type { FnSpec, Isolation, IsolationMeasure } from '../driver.ts'
 import { openFilesMaxFor } from '../instances/open-files.ts'
-import { servicePidsFactor } from '../service/running.ts'
 import { type ContainerLimits, isOldRoute } from './container-spec.ts'
 import type { EngineFacts } from './engine.ts'
+import { pidsLimitOf } from './service/limits.ts'
 
 export interface ContainerFacts {
   readonly config: DockerConfig
@@ -55,7 +55,7 @@ export function containerIsolation(facts: ContainerFacts): Isolation {
   const isService = spec?.isService === true
   const isConfined =
     config.isRootForbidden || !(config.isPrivileged || isIron || isRoute || isService)
-  const pidsMax = limits.pidsMax * (isService ? servicePidsFactor : 1)
+  const pidsMax = isService ? pidsLimitOf(spec.service ?? {}, config) : limits.pidsMax
   const isReadOnly = !config.isRootWritable && !isIron && !isService
   const setting = isRoute ? 'fnd.io/route' : 'FND_DISABLE_UNPRIVILEGED_CONTAINERS'
   const why = isIron ? 'fnd.io/dialect is iron' : `${setting} is set`

@@ -27,6 +27,7 @@ import { type Network, Networks } from './networks.ts'
 import { probeDaemon } from './own-containers.ts'
 import { userProcessesMaxOn } from './process-limit.ts'
 import { otherMountsOf } from './service/image-volumes.ts'
+import { withServiceLimits } from './service/limits.ts'
 import type { ContainerStdio } from './stdio/container-stdio.ts'
 import { dataDirLabel, marksOf } from './survivors/data-dir-label.ts'
 import { type ServiceLabel, serviceLabelOf, withServiceLabel } from './survivors/label.ts'
@@ -222,6 +223,8 @@ export class ContainerLauncher {
       // It is not among the options that decide on an adoption, because 0.6.0 did not set it.
       options.Labels = { ...options.Labels, [dataDirLabel]: this.#dataDirMarks }
       options.HostConfig = overrideDefaults(await engine.facts(), options.HostConfig)
+      if (service?.limits)
+        options.HostConfig = withServiceLimits(options.HostConfig, service.limits)
       const { idOffsets } = await engine.facts()
       await this.#files.create(containerId, spec, idOffsets, service?.filesOwner)
       const { id } = await engine.request(docker => docker.createContainer(options))

@@ -43,6 +43,18 @@ export function containerPids(pid: number): number[] {
   return list.split('\n').filter(Boolean).map(Number)
 }
 
+/**
+ * The result reads how often the process limit has refused a fork or a thread. It works for a
+ * moment after the container's exit too, and then returns undefined.
+ */
+export function refusedForksCounter(pid: number | undefined): () => number | undefined {
+  const dir = cgroupOf(pid, 'pids') ?? cgroupOf(pid, '')
+  return () => {
+    const count = dir && /^max (\d+)$/m.exec(readIfPresent(`${dir}/pids.events`) ?? '')?.[1]
+    return count ? Number(count) : undefined
+  }
+}
+
 /** CPU time in ms of all processes that ran in it. */
 export function containerCpuMs(pid: number | undefined): number | undefined {
   const nanoseconds = read(pid, 'cpuacct', 'cpuacct.usage', /^(\d+)$/m)
@@ -63,16 +75,26 @@ function read(
 }
 
 function readText(pid: number | undefined, controller: string, file: string): string | undefined {
+  const dir = cgroupOf(pid, controller)
+  return dir && readIfPresent(`${dir}/${file}`)
+}
+
+function cgroupOf(pid: number | undefined, controller: string): string | undefined {
   if (pid === undefined || pid === 0) return undefined
+  const groups = readIfPresent(`/proc/${pid}/cgroup`)?.split('\n') ?? []
+  const own = groups
+    .map(line => /^\d+:([^:]*):(.*)$/.exec(line))
+    .find(match => match?.[1]?.split(',').includes(controller))
+  const path = own?.[2]
+  // Version 1 shows an exiting process in the root group, which has the figures of the machine.
+  if (path === undefined || !anyContainerId.test(path)) return undefined
+  return `${root}/${controller}${path}`
+}
+
+/** Undefined after any system error, because a process or a cgroup can go at any moment. */
+export function readIfPresent(path: string): string | undefined {
   try {
-    const groups = readFileSync(`/proc/${pid}/cgroup`, 'utf8').split('\n')
-    const own = groups
-      .map(line => /^\d+:([^:]*):(.*)$/.exec(line))
-      .find(match => match?.[1]?.split(',').includes(controller))
-    const path = own?.[2]
-    // Version 1 shows an exiting process in the root group, which has the figures of the machine.
-    if (path === undefined || !anyContainerId.test(path)) return undefined
-    return readFileSync(`${root}/${controller}${path}/${file}`, 'utf8')
+    return readFileSync(path, 'utf8')
   } catch (cause) {
     if (!isSystemError(cause)) throw cause
     return undefined

@@ -13,7 +13,8 @@ export function processesHardMax(): number {
   return hardLimit('Max processes')
 }
 
-function hardLimit(name: string): number {
+/** `name` is the label of a line in /proc/self/limits. */
+export function hardLimit(name: string): number {
   const line = readOrEmpty('/proc/self/limits')
     .split('\n')
     .find(one => one.startsWith(name))

@@ -49,6 +49,3 @@ export interface CommandFiles {
   /** Present if delaying `remove` is not enough to keep them. */
   hold?(): HeldFiles | undefined
 }
-
-/** A service is several processes, each with the threads of its runtime. */
-export const servicePidsFactor = 10

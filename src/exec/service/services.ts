@@ -9,6 +9,7 @@
 
 import { dirname, join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
+import { servicePidsFactor } from '../../config/service-limits.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import { functionSettings } from '../../model/function-settings.ts'
 import type { ServiceManifest } from '../../model/manifests/service.ts'
@@ -42,7 +43,7 @@ import type { Copier } from './copies.ts'
 import { sandboxNodeDir } from './mounts.ts'
 import { noteMovedPorts } from './moved-ports.ts'
 import type { ServiceRecords } from './records.ts'
-import { type CommandOptions, servicePidsFactor } from './running.ts'
+import type { CommandOptions } from './running.ts'
 import { ServiceProcess } from './service-process.ts'
 import { ownCacheName, sandboxCacheDir, TranspilerCaches } from './transpiler-caches.ts'
 import {

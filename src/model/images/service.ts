@@ -30,6 +30,8 @@ export function imageServiceOf(fn: Pick<Fn, 'image' | 'annotations'>): ServiceMa
 
 /** For the output of a failed start in which an init, such as s6-overlay, asks for its place. */
 export function pidOneHintFor(output: string): string | undefined {
-  const isAsked = /\b(?:only|must|not|requires?|needs?)\b.{0,40}\bpid ?1\b/i.test(output)
+  const isAsked = /\b(?:only|must|not|requires?|needs?)\b.{0,40}\b(?:pid ?|process )1\b/i.test(
+    output,
+  )
   return isAsked ? 'if the image must be PID 1, pass --no-init' : undefined
 }

@@ -3,8 +3,11 @@
  * docs/decisions/0037-stateful-services.md lists what fnd does differently for them. Pure.
  */
 
+import { functionSettings } from '../function-settings.ts'
+import { commandsSetting } from '../images/service.ts'
 import type { Fn } from '../objects.ts'
 import { hasPrivatePorts } from '../private-ports.ts'
+import { readSettings } from '../setting.ts'
 import {
   membersOf,
   mountsVolume,
@@ -32,6 +35,14 @@ export function hostNameOf(fnName: string, process?: string): string {
     .replace(/[^a-z\d]+/g, '-')
     .slice(0, hostNameLengthMax)
     .replace(/-$/, '')
+}
+
+/** The host name of the instances of an image's service. Undefined if each has another. */
+export function instanceHostNameOf(fn: Pick<Fn, 'name' | 'annotations'>): string | undefined {
+  if (!(commandsSetting in fn.annotations)) return undefined
+  const { hostName } = functionSettings.service
+  const given = readSettings({ hostName }, fn.annotations).hostName
+  return given ?? (holdsState(fn) ? hostNameOf(fn.name) : undefined)
 }
 
 /**

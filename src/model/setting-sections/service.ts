@@ -8,6 +8,7 @@ import {
   serviceNames,
 } from '../container-setting-types.ts'
 import { imageVolumeMap } from '../named-volumes/layout.ts'
+import { ulimitList } from '../services/ulimits.ts'
 import {
   annotationKeyOf,
   type FnFacts,
@@ -27,6 +28,9 @@ import {
   string,
   tcpPorts,
 } from '../setting-types.ts'
+
+/** The highest `pid_max` of Linux. */
+export const pidsLimitMax = 2 ** 22
 
 /** These apply to web services only. */
 export const service = {
@@ -166,6 +170,64 @@ export const service = {
     ),
     defaultText: "the image's",
     help: 'signal that stops the main process of an image',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  hostName: {
+    name: 'container-hostname',
+    since: 11,
+    type: string('name', 'up to 64 letters, digits, _, . and -', text =>
+      /^\w[\w.-]{0,63}$/.test(text),
+    ),
+    defaultText: 'fnd-NAME if it holds state',
+    help: "host name that a service's container has, and that its app resolves",
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  pidsLimit: {
+    name: 'pids-limit',
+    since: 11,
+    type: integer(1, pidsLimitMax),
+    defaultText: '4096',
+    note: 'See [Containers](../topics/containers.md#processes-and-ulimits).',
+    help: "processes and threads of a service's container, up to the node's maximum",
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  ulimits: {
+    name: 'ulimits',
+    since: 11,
+    type: ulimitList,
+    note: 'See [Containers](../topics/containers.md#processes-and-ulimits). In YAML, it is a list.',
+    help: "resource limit of a service's container, up to the node's maximum",
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  hasTerminal: {
+    name: 'tty',
+    since: 11,
+    type: boolean,
+    default: false,
+    help: "give a service's container a terminal",
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  keepsStdinOpen: {
+    name: 'stdin-open',
+    since: 11,
+    type: boolean,
+    default: false,
+    help: "keep the standard input of a service's container open",
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  unsetVariables: {
+    name: 'unset-variables',
+    since: 11,
+    type: argumentList,
+    note: 'In YAML, it is the list `unset_variables`.',
+    isAnnotationOnly: true,
+    help: 'remove these variables of the image, unless config or a secret sets them',
     restarts: true,
     ignoredWhen: isNotImageService,
   },

@@ -1,6 +1,6 @@
 /** What the commands do with Compose files before anything needs Docker. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { currentPinOf } from '../../../src/cli/deploy/plan/current-pin.ts'
@@ -63,6 +63,19 @@ test.each([
     stdout: '',
     stderr: expect.stringMatching(reason),
   })
+})
+
+test.each([
+  ['o/compose.yaml o/fnd.yaml', 0, 1],
+  ['o/fnd.yaml o/compose.yaml', 0, 1],
+  ['o/compose.yaml bad.yml', 2, 1],
+  ['o/compose.yaml ./o/docker-compose.override.yml o/fnd.yaml', 0, 0],
+])('diff %s exits with %d, and mentions the override file %d times', async (paths, code, count) => {
+  mkdirSync(join(cwd, 'o'), { recursive: true })
+  for (const name of ['compose.yaml', 'fnd.yaml', 'docker-compose.override.yml'])
+    writeFileSync(join(cwd, 'o', name), 'services: {web: {image: site}}')
+  const { exitCode, stderr } = await run(`diff ${paths}`)
+  expect([exitCode, stderr.match(/override.yml is not read/g)?.length ?? 0]).toEqual([code, count])
 })
 
 test('a service of the file can get a secret before its first deploy', async () => {

@@ -60,7 +60,7 @@ export class Reader {
   readonly #work: Workspace
   readonly #env: Record<string, string>
 
-  constructor({ fnd, caFile, dockerHost }: Server) {
+  constructor({ fnd, caFile, dockerHost }: Pick<Server, 'fnd' | 'caFile' | 'dockerHost'>) {
     this.#work = new Workspace(fnd, {
       '.curlrc': `connect-to = "::127.0.0.1:${fnd.port}"\ncacert = "${caFile}"\n`,
     })

@@ -1,4 +1,4 @@
-/** Containers that the last release has started under its own unit. */
+/** Containers that a release has started under its own unit. */
 import { expect, test } from 'bun:test'
 import { buffer } from 'node:stream/consumers'
 import { binary } from '../../e2e/fnd.ts'
@@ -9,10 +9,10 @@ import { Machine } from '../service/machine.ts'
 import { storyMs } from '../story.ts'
 import { binaryOf, releaseOf } from './releases.ts'
 
-test(
-  'an upgrade from 0.6.0 restarts no database, and an uninstall after a crash stops it',
-  async () => {
-    const released = await binaryOf(releaseOf('b939a12'))
+test.each(['b939a12', 'a25ffae'])(
+  'an upgrade from %s restarts no database, and an uninstall after a crash stops it',
+  async commit => {
+    const released = await binaryOf(releaseOf(commit))
     await using machine = await Machine.boot('node1', { hasDockerDisk: true })
     await machine.put(released, 'released')
     await machine.put(binary, 'fnd')

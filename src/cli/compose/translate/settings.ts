@@ -77,7 +77,6 @@ export function processFields(service: Value): Fields {
     working_dir: text('working_dir', rows.workingDir),
     stop_signal: text('stop_signal', rows.stopSignal, signal && `SIG${signals[signal] ?? signal}`),
     stop_timeout: graceS === undefined ? undefined : Math.min(graceS || 1, waitMaxS),
-    init: service.get('init')?.flag(),
   }
 }
 

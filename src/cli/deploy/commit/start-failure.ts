@@ -6,6 +6,7 @@ import { shellWord } from '../../../base/shell-word.ts'
 import type { Misfit } from '../../../bundler/bundle.ts'
 import { missingVolumeIn } from '../../../logs/exceptions/refused-write.ts'
 import { containerRuntime, pidOneHintFor } from '../../../model/images/service.ts'
+import { reachedLimitHintFor } from '../../../model/services/reached-limits.ts'
 import { volumeFlagsWith } from '../../../model/volume-settings.ts'
 import { plainText } from '../../output/terminal-text.ts'
 import { namesPrivatePort } from '../old-servers/messages.ts'
@@ -185,6 +186,8 @@ function hintFor(
   failed: FailedStart,
 ): string {
   const { omitted, secretAdvice, volumes } = failed
+  const limitHint = cause === 'exit' ? reachedLimitHintFor(output) : undefined
+  if (limitHint !== undefined) return limitHint
   if (private_port !== undefined || namesPrivatePort(reason)) return tcpHint
   if (cause === 'no-response' && exposed.length === 1)
     return `if it is a database or speaks no HTTP, pass --tcp ${exposed[0]}; ${slowHint}`

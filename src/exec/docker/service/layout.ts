@@ -8,10 +8,13 @@ import type { WritableDir } from '../../service/written.ts'
 import type { Container } from '../container.ts'
 import { isCopyOfFiles } from '../container-files.ts'
 import { DockerError, type Engine } from '../engine.ts'
+import type { AppliedLimits } from './limit-watch.ts'
 
 export interface Layout {
   readonly hostname: string | undefined
   readonly dirs: readonly WritableDir[]
+  /** An adopted container may have other limits than a new one would get. */
+  readonly limits: AppliedLimits
 }
 
 /** Entry points generate configuration and state there at every start. */
@@ -31,7 +34,8 @@ export async function findLayout(
     const addresses = Object.values(NetworkSettings.Networks ?? {}).map(one => one.IPAddress)
     // Without a pid, the daemon's paths are not those of this machine.
     const dirs = container.pid === undefined ? [] : writableDirsOf(info, container.pid)
-    return container.exit === undefined ? { hostname: addresses.find(Boolean), dirs } : undefined
+    if (container.exit !== undefined) return undefined
+    return { hostname: addresses.find(Boolean), dirs, limits: info.HostConfig }
   } catch (cause) {
     if (cause instanceof DockerError && cause.statusCode === 404) return undefined
     throw cause

@@ -2,8 +2,9 @@
 
 import { FndError } from '../../../base/errors.ts'
 import type { DockerConfig } from '../../../config/docker.ts'
+import { ulimitLabels } from '../../../model/services/ulimits.ts'
 import type { FnSpec, Instance, OutputSink, StartSpec } from '../../driver.ts'
-import { openFilesHardMax } from '../../host/host.ts'
+import { hardLimit, openFilesHardMax } from '../../host/host.ts'
 import { fileUseOfService, openFilesMaxFor } from '../../instances/open-files.ts'
 import { failureGraceMsOf } from '../../instances/stops.ts'
 import { policyOf } from '../../policy.ts'
@@ -13,15 +14,18 @@ import { webOptionsOf } from '../../readiness/web.ts'
 import type { ServiceRecords } from '../../service/records.ts'
 import type { CommandOptions } from '../../service/running.ts'
 import { ServiceProcess } from '../../service/service-process.ts'
+import type { Container } from '../container.ts'
 import type { ContainerLimits, ServicePlan } from '../container-spec.ts'
-import type { Engine } from '../engine.ts'
+import { DockerError, type Engine } from '../engine.ts'
 import type { ImageInfo } from '../images/images.ts'
-import type { ContainerLauncher } from '../launcher.ts'
+import type { ContainerLauncher, LaunchRequest } from '../launcher.ts'
 import { ContainerCommand } from './command.ts'
 import { ContainerEndpoint } from './endpoint.ts'
 import { ImageFiles } from './image-files.ts'
 import { volumeWarningsOf, whyFilesAreLost } from './image-volumes.ts'
 import { findLayout } from './layout.ts'
+import { LimitWatch } from './limit-watch.ts'
+import { type ServiceLimits, serviceLimitsOf, withServiceLimits } from './limits.ts'
 import {
   commandOf,
   exactCommandOf,
@@ -104,7 +108,7 @@ export class ContainerServices {
     type: string,
     options: CommandOptions,
   ): Promise<ServiceProcess<ContainerCommand>> {
-    const { launcher, engine, records } = this.#deps
+    const { engine, records } = this.#deps
     const { id, oneOff } = options
     const isOneShot = type === 'release' && spec.service?.isOneShot
     const service = await this.#planOf(spec, image, isOneShot ? 'web' : type, options)
@@ -112,11 +116,16 @@ export class ContainerServices {
     const { FN_LISTENER, FN_FORMAT, ...env } = { ...spec.env, ...options.env }
     // Output can arrive before its receiver exists. The container's stream pauses meanwhile.
     const receiver = Promise.withResolvers<OutputReceiver>()
+    let watch: LimitWatch | undefined
     const output: OutputSink = {
-      output: async (_, stream, chunk) => (await receiver.promise)(stream, chunk),
+      output: async (_, stream, chunk) => {
+        const written = (await receiver.promise)(stream, chunk)
+        watch?.onOutput(chunk)
+        await written
+      },
     }
     const request = { spec, instanceId: id, containerId: id, image: image.id, env, service, output }
-    const container = await launcher.launch(request)
+    const { container, limits } = await this.#launch(request)
     container.markServing()
     try {
       const layout = await findLayout(engine, container)
@@ -136,12 +145,40 @@ export class ContainerServices {
       )
       if (container.isAdopted)
         started.note('fnd has restarted, and this container has kept running')
+      if (spec.purpose !== 'exec') {
+        if (!container.isAdopted) for (const text of limits.notes) started.note(text)
+        const applied = layout?.limits ?? withServiceLimits({}, limits)
+        watch = new LimitWatch(container, applied, text => started.note(text))
+      }
       this.#imageIds.set(started, image.id)
       void started.exited.then(() => this.#imageIds.delete(started))
       return started
     } catch (cause) {
       await container.stop(failureGraceMsOf(spec, spec.purpose))
       throw cause
+    }
+  }
+
+  /** Only an attempt shows whether the daemon may raise a limit above fnd's own. */
+  async #launch(
+    request: LaunchRequest & { readonly service: ServicePlan },
+    isCappedByHost = false,
+  ): Promise<{ container: Container; limits: ServiceLimits }> {
+    const { launcher, config } = this.#deps
+    const { spec, service } = request
+    const limits = serviceLimitsOf(spec.service ?? {}, {
+      config,
+      openFiles: service.openFilesMax,
+      hostMaxOf: name => hardLimit(ulimitLabels[name]),
+      isCappedByHost,
+    })
+    try {
+      const container = await launcher.launch({ ...request, service: { ...service, limits } })
+      return { container, limits }
+    } catch (cause) {
+      if (!(cause instanceof DockerError)) throw cause
+      if (!isCappedByHost && /rlimit/i.test(cause.message)) return this.#launch(request, true)
+      throw programErrorOf(cause) ?? cause
     }
   }
 
@@ -177,6 +214,11 @@ export class ContainerServices {
       openFilesMax: Math.min(openFiles, openFilesHardMax()),
       user: await this.#userOf(spec, image),
       stopSignal,
+      unsetVariables: spec.service?.unsetVariables?.filter(name =>
+        image.env.some(one => one.startsWith(`${name}=`)),
+      ),
+      hasTerminal: !oneOff && spec.service?.hasTerminal,
+      keepsStdinOpen: !oneOff && spec.service?.keepsStdinOpen,
       input: oneOff?.stdio && (oneOff.terminal === undefined ? 'pipe' : 'terminal'),
     }
   }
@@ -201,6 +243,15 @@ export class ContainerServices {
     if ((await this.#deps.engine.facts()).isRootless)
       throw refusal('fnd cannot reach the ports of a rootless Docker daemon')
   }
+}
+
+/** Without an init, it is the daemon that finds a program missing or not executable. */
+function programErrorOf({ message }: DockerError): FndError | undefined {
+  const output = /\bexec: ".*|executable file .*not found.*/.exec(message)?.[0]
+  if (output === undefined) return undefined
+  const reason = 'its program cannot be executed'
+  const failure = { cause: 'command-not-found', reason, output } as const
+  return new FndError('init-failed', { detail: `${reason}: ${output}`, failure })
 }
 
 function refusal(reason: string): FndError {

@@ -37,6 +37,10 @@ export function findBehindShell(initPid: number, signal: string): ContainerProce
   return main !== undefined && dropsSignal(main, signal) ? receiversOf(main) : []
 }
 
+export function isShell(pid: number): boolean {
+  return shells.test(readProcess(pid)?.program ?? '')
+}
+
 export function isRunning({ pid }: ContainerProcess): boolean {
   return readProcess(pid) !== undefined
 }

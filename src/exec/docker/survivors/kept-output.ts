@@ -13,11 +13,15 @@ export interface KeptLine {
 const linesMax = 10_000
 
 /** The last lines, oldest first. Empty if the daemon does not give them. */
-export async function readKeptOutput(engine: Engine, id: string): Promise<KeptLine[]> {
+export async function readKeptOutput(
+  engine: Engine,
+  id: string,
+  hasTerminal = false,
+): Promise<KeptLine[]> {
   const options = { stdout: true, stderr: true, timestamps: true, tail: linesMax } as const
   try {
     const bytes = await engine.request(docker => docker.getContainer(id).logs(options))
-    return parseKeptOutput(bytes)
+    return hasTerminal ? parseTerminalOutput(bytes) : parseKeptOutput(bytes)
   } catch (cause) {
     if (!isOperational(cause)) throw cause
     return []
@@ -43,9 +47,16 @@ export function linesBeforeLive(
 function parseKeptOutput(bytes: Uint8Array): KeptLine[] {
   const decoder = new TextDecoder()
   const lines: KeptLine[] = []
-  new Frames().push(bytes, (stream, frame) => {
-    const [, time = '', text = ''] = /^(\S+) (.*?)\n?$/s.exec(decoder.decode(frame)) ?? []
-    lines.push({ timeMs: Date.parse(time), stream, text })
-  })
+  new Frames().push(bytes, (stream, frame) => lines.push(parseLine(stream, decoder.decode(frame))))
   return lines
+}
+
+function parseTerminalOutput(bytes: Buffer): KeptLine[] {
+  const lines = bytes.toString().split(/\r?\n/)
+  return lines.filter(line => line !== '').map(line => parseLine('stdout', line))
+}
+
+function parseLine(stream: KeptLine['stream'], line: string): KeptLine {
+  const [, time = '', text = ''] = /^(\S+) (.*?)\n?$/s.exec(line) ?? []
+  return { timeMs: Date.parse(time), stream, text }
 }

@@ -80,7 +80,11 @@ export class Survivor {
       instanceId,
       output,
       stdout: undefined,
-      service: { stopSignal: stopSettingsOf(info).stopSignal, input: undefined },
+      service: {
+        stopSignal: stopSettingsOf(info).stopSignal,
+        input: undefined,
+        hasTerminal: info.Config.Tty,
+      },
       createdMs: Date.parse(info.Created),
       // Its label does not say whether it holds state.
       alwaysStopsGracefully: true,
@@ -102,7 +106,7 @@ export class Survivor {
       const attachingMs = Date.now()
       await this.container.attachToRunning(info.State.Paused)
       if (label === undefined) return
-      const kept = await readKeptOutput(engine, info.Id)
+      const kept = await readKeptOutput(engine, info.Id, info.Config.Tty)
       // A recent line may also be on its way in the live output, and would then be stored twice.
       const waitMs = kept.some(({ timeMs }) => timeMs >= attachingMs) ? liveDelayMsMax : 0
       const firstPiece = await withTimeout(systemClock, this.#firstPiece.promise, waitMs)
