@@ -14,6 +14,7 @@ export const coreFiles = [
   /^src\/cluster\/files\/(census|warnings)\.ts$/,
   /^src\/cluster\/members\/(autopilot|advice|upgrade)\.ts$/,
   /^src\/cluster\/virtual-ip\/(lease|packets)\.ts$/,
+  /^src\/exec\/readiness\/(decide|settled|stage)\.ts$/,
   /^src\/rollout\/(decide|workers)\.ts$/,
   /^src\/webhook\/decide\.ts$/,
   /^src\/volumes\/(decide|retention)\.ts$/,

@@ -36,6 +36,7 @@ const isTrial = is.objectOf<Trial>({
   status: is.optional(is.number),
   runtime: is.optional(is.text),
   node: is.optional(is.text),
+  portChoice: is.optional(is.object({ port: is.count, others: is.array(is.count) })),
   skipped: is.optional(is.text),
   isPostponed: is.optional(is.boolean),
 })

@@ -8,6 +8,7 @@ import type { VolumeMount, VolumeSpec } from './files/volume.ts'
 import type { InstanceNetwork } from './network.ts'
 import type { Purpose } from './policy.ts'
 import type { ThreadReading } from './pool/blocking.ts'
+import type { StartProgress } from './readiness/progress.ts'
 import type { SiteSpec } from './static/spec.ts'
 
 /** Describes the instances of a function. Two specs with the same `key` may share instances. */
@@ -118,6 +119,8 @@ export interface StartSpec extends FnSpec {
   readonly hasTrigger?: boolean
   /** Set if its `port` is private too, by `tcp` or `any-port`: whether visitors may use it now. */
   readonly sharesPort?: () => boolean
+  /** Set for the instances and trials of a service, and for a service that runs once. */
+  readonly progress?: StartProgress | undefined
   /** Called again and again while a check has no response, and with undefined when it has ended. */
   readonly onUnanswered?: ((check: UnansweredCheck | undefined) => void) | undefined
 }
@@ -201,6 +204,11 @@ export interface TcpPorts {
   readonly probeSilentPort?: () => Promise<void>
 }
 
+export interface PortChoice {
+  readonly port: number
+  readonly others: readonly number[]
+}
+
 /** A running instance that serves http-stream calls. */
 export interface Instance {
   readonly id: string
@@ -212,6 +220,8 @@ export interface Instance {
   readonly tcp?: TcpPorts | undefined
   /** The code has routes of its own. */
   readonly isApp?: boolean
+  /** Set if fnd had several ports to choose from. */
+  readonly portChoice?: PortChoice | undefined
   /** The status with which a web service responded while it started, if it got a request. */
   readonly status?: number
   /**

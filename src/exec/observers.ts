@@ -4,7 +4,7 @@ import type { ErrorCode, FndError } from '../base/errors.ts'
 import { contained } from '../base/faults.ts'
 import type { ActiveCall } from './calls/active-call.ts'
 import type { CallOutcome } from './calls/call.ts'
-import type { FnSpec } from './driver.ts'
+import type { FnSpec, PortChoice } from './driver.ts'
 
 /** Observes each call. It runs on the invoke path, so it has to be cheap. */
 export interface CallObserver {
@@ -92,6 +92,7 @@ export type InstanceEvent = {
       readonly pid: number
       readonly startMs: number
       readonly status?: number | undefined
+      readonly portChoice?: PortChoice | undefined
     }
   | { readonly kind: 'waiting'; readonly request: string }
   | { readonly kind: 'start-failed'; readonly error: FndError }

@@ -14,6 +14,7 @@ export const noticeCodes = [
   'image-mode-unknown',
   'isolation-unavailable',
   'may-not-work',
+  'port-chosen',
   'port-reference-invalid',
   'redis-url-replaced',
   'runtime-kept',

@@ -78,7 +78,7 @@ export const deployedSecretsKey = 'fnd-deploy/secrets'
 export const longSettings = [
   ...[route.path, route.jwtKey, route.headers, service.commands].map(annotationKeyOf),
   ...[service.args, service.entrypointArgs, service.healthCommand].map(annotationKeyOf),
-  ...[service.aliases, service.dependsOn].map(annotationKeyOf),
+  ...[service.aliases, service.dependsOn, service.ignoresHealthOf].map(annotationKeyOf),
   ...[service.secretFiles, service.tmpfs, volume.namedMounts].map(annotationKeyOf),
   ...[service.imageVolumes, volume.layout].map(annotationKeyOf),
   ...[service.ulimits, service.unsetVariables].map(annotationKeyOf),

@@ -124,7 +124,11 @@ export class AppNetworks implements Disposable {
     try {
       const { whyNoNames } =
         resources.use(
-          this.#appOf(spec)?.addContainer(network, isAnyPortInstance(spec) ? spec.fnId : undefined),
+          this.#appOf(spec)?.addContainer(
+            network,
+            isAnyPortInstance(spec) ? spec.fnId : undefined,
+            spec.fnId,
+          ),
         ) ?? {}
       if (whyNoNames) resources.use(this.firewall.addContainerGap('names', whyNoNames))
     } catch (cause) {
@@ -146,7 +150,7 @@ export class AppNetworks implements Disposable {
       clock: cluster.clock,
       foreignTtl: this.firewall.foreignTtl,
       hostsFile: join(config.dataDir, 'run', `hosts-${Bun.hash(appId).toString(16)}`),
-      listen: port => this.#listen(appId, port),
+      listen: (port, clientId) => this.#listen(appId, port, clientId),
       isOpen: target => this.#deps.ports.isOpen(target),
       onEmpty: () => this.#updateSoon([appId]),
       onFailure: () => this.#retryLater(),
@@ -163,12 +167,12 @@ export class AppNetworks implements Disposable {
     return { appName, admittedBy, names: this.names.namesOf(appId), hosts: this.#hosts }
   }
 
-  #listen(appId: string, { name, host, port, protocol }: NamedPort): PortListener {
-    const { ports, listenHttp } = this.#deps
+  #listen(appId: string, { name, host, port, protocol }: NamedPort, clientId = ''): PortListener {
+    const { cluster, ports, listenHttp } = this.#deps
     const findService = this.names.finderOf(appId, name)
     return protocol === 'http'
       ? listenHttp(host, findService)
-      : ports.listenFor(host, findService, port)
+      : ports.listenFor(host, findService, port, () => cluster.store.routes.fnById(clientId))
   }
 
   /** Running processes follow the host's file, as they would if it were mounted itself. */

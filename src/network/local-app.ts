@@ -7,12 +7,14 @@ import type { Element } from '../linux/nftables/messages.ts'
 import type { Table } from '../linux/nftables/table.ts'
 import { sourceAddressFor } from './host-routes.ts'
 import { updateContainerHosts, withNames, writeHostsFile } from './hosts-file.ts'
-import { NamedPorts, type NamedPortsDeps, type ServiceName } from './named-ports.ts'
+import { type NamedPort, NamedPorts, type NamedPortsDeps, type ServiceName } from './named-ports.ts'
 import { type OpenedTable, openTable } from './open-table.ts'
 import { openResolver } from './resolver.ts'
 import { type ContainerSet, containerTable, type HostSet, labelOf } from './rulesets.ts'
 
-export interface LocalAppDeps extends Pick<NamedPortsDeps, 'clock' | 'listen' | 'isOpen'> {
+export interface LocalAppDeps extends Pick<NamedPortsDeps, 'clock' | 'isOpen'> {
+  /** `clientId` is the function whose container gets the listener. */
+  readonly listen: (port: NamedPort, clientId?: string) => ReturnType<NamedPortsDeps['listen']>
   readonly appId: string
   readonly table: Table<HostSet>
   readonly foreignTtl: number
@@ -104,6 +106,7 @@ export class LocalApp implements Disposable {
   addContainer(
     network: ContainerNetwork,
     instanceOf?: string,
+    fnId?: string,
   ): Disposable & Pick<OpenedTable<string>, 'whyNoNames'> {
     const { foreignTtl } = this.#deps
     const { address } = network
@@ -111,7 +114,7 @@ export class LocalApp implements Disposable {
     const { table, whyNoNames } = network.enter(() =>
       openTable(redirect => containerTable(host, foreignTtl, redirect)),
     )
-    const ports = this.#namedPortsIn(table, run => network.enter(run))
+    const ports = this.#namedPortsIn(table, run => network.enter(run), fnId)
     const container: LocalContainer = { network, table, ports, instanceOf }
     using resources = new DisposableStack()
     this.#containers.add(container)
@@ -142,8 +145,18 @@ export class LocalApp implements Disposable {
     rmSync(this.#deps.hostsFile, { force: true })
   }
 
-  #namedPortsIn(table: NamedPortsDeps['table'], enter: NamedPortsDeps['enter']): NamedPorts {
-    return new NamedPorts({ ...this.#deps, table, enter, attempt: step => this.#attempt(step) })
+  #namedPortsIn(
+    table: NamedPortsDeps['table'],
+    enter: NamedPortsDeps['enter'],
+    fnId?: string,
+  ): NamedPorts {
+    return new NamedPorts({
+      ...this.#deps,
+      table,
+      enter,
+      listen: port => this.#deps.listen(port, fnId),
+      attempt: step => this.#attempt(step),
+    })
   }
 
   #remove<T extends object>(members: Set<T>, member: T): void {

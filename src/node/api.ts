@@ -210,7 +210,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       versionsApi(admin),
       rolloutsApi(admin),
       networkApi(admin, deps.access.survey),
-      servicesApi(admin, cluster.nodeId, fnIds => deps.services.list(fnIds)),
+      servicesApi(admin, cluster.nodeId, fnIds => deps.services.list(fnIds), exec.listStarts),
       secretsApi(admin),
       redisApi(admin),
       redisCommandsApi(admin),

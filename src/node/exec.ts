@@ -51,6 +51,7 @@ import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import type { AppNetworks } from '../network/app-networks.ts'
 import type { LazyPorts } from '../ports/lazy-ports.ts'
 import { ServiceOrder } from '../rollout/order.ts'
+import { type ListStarts, shareStarts } from '../rollout/waiting-starts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
@@ -78,6 +79,7 @@ export interface ExecNodeDeps {
 }
 
 export interface ExecNode extends ExecParts, AsyncDisposable {
+  readonly listStarts: ListStarts
   readonly volumes: LazyVolumes
   readonly output: CallOutput
   /** The ids and names that a function's output is stored under; undefined if it is deleted. */
@@ -284,10 +286,12 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   })
   store.versions.onChange((id, after) => invocations.routeChanged(id, after))
 
+  const listStarts: ListStarts = shareStarts(cluster, () => exec)
   const order: ServiceOrder = opening.use(
     new ServiceOrder({
       cluster,
       exec: () => exec,
+      listStarts,
       balancer: deps.balancer,
       isStopping: () => deps.lifecycle().isStopping,
       variablesOf: spec => envWithSecrets(spec, secrets),
@@ -296,6 +300,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   const resources = opening.move()
   const exec: ExecNode = {
     order,
+    listStarts,
     starter,
     newId,
     staysRunning,

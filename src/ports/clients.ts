@@ -3,6 +3,7 @@ import type { Clock } from '../base/time/clock.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { Warning } from '../model/health.ts'
 import type { PrivatePort } from './listeners.ts'
+import type { Target } from './peer-streams.ts'
 import type { Relay } from './relay.ts'
 import type { SocketSide } from './socket-side.ts'
 
@@ -11,7 +12,7 @@ export interface ClientLimits {
   readonly perNode: number
 }
 
-export type Destination = Pick<PrivatePort, 'appName' | 'fnId' | 'port'>
+export type Destination = Pick<PrivatePort, 'appName' | 'fnId' | 'port'> & Pick<Target, 'isSetup'>
 
 interface AppClients {
   /** With the id of the function that each has connected to. */
@@ -36,7 +37,7 @@ export class Clients implements Disposable {
     this.#limits = limits
   }
 
-  async accept(client: SocketSide, { appName, fnId, port }: Destination): Promise<void> {
+  async accept(client: SocketSide, { appName, fnId, port, isSetup }: Destination): Promise<void> {
     const app = this.#appOf(appName)
     if (app.open.size >= this.#limits.perApp || this.#count >= this.#limits.perNode) {
       app.refused.limit += 1
@@ -51,7 +52,7 @@ export class Clients implements Disposable {
     }
     let isJoined = false
     try {
-      isJoined = await this.#relay.join(client, { fnId, port })
+      isJoined = await this.#relay.join(client, { fnId, port, isSetup })
     } finally {
       if (!isJoined) {
         app.refused.unavailable += 1

@@ -4,6 +4,7 @@ import { contain } from '../base/faults.ts'
 import type { FnSpec, StartSpec, TcpPorts } from '../exec/driver.ts'
 import type { ContainerNetwork } from '../exec/network.ts'
 import { admits, hasPrivatePorts, referencesIn, resolveReferences } from '../model/private-ports.ts'
+import { maySetUp } from '../model/services/order.ts'
 import { sharedPortMarker } from '../model/services/visitors.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { Target } from './peer-streams.ts'
@@ -80,13 +81,16 @@ export class LazyPorts implements AsyncDisposable {
     host: string,
     findService: () => FnRoute | undefined,
     port: number,
+    findClient: () => FnRoute | undefined,
   ): ReturnType<typeof SocketSide.listen> {
     return SocketSide.listen({ host, port: 0 }, this.#turns, client =>
       contain({ operation: 'relaying a private port' }, async () => {
         const ports = this.#loaded ?? (await this.#load())
         const route = findService()
-        if (route === undefined || client.isClosed) client.reset()
-        else ports.accept(client, { appName: route.app.name, fnId: route.fn.id, port })
+        if (route === undefined || client.isClosed) return client.reset()
+        const from = findClient()
+        const isSetup = from !== undefined && maySetUp(from.fn, route.fn.name)
+        ports.accept(client, { appName: route.app.name, fnId: route.fn.id, port, isSetup })
       }),
     )
   }

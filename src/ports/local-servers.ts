@@ -2,7 +2,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { joinOrRun } from '../base/serial.ts'
 import type { Clock } from '../base/time/clock.ts'
-import type { FnSpec, TcpPorts } from '../exec/driver.ts'
+import type { FnSpec, StartSpec, TcpPorts } from '../exec/driver.ts'
 import type { ContainerNetwork } from '../exec/network.ts'
 import { reachablePorts } from '../exec/process/sockets/listeners.ts'
 import { startTimeoutMsOf } from '../exec/readiness/web.ts'
@@ -19,6 +19,7 @@ export interface LocalServersDeps {
 
 interface Container {
   readonly key: string
+  readonly progress: StartSpec['progress']
   readonly network: ContainerNetwork
   readonly addedMs: number
   /** For connections that come before it is ready. */
@@ -40,13 +41,13 @@ export class LocalServers {
     this.#deps = deps
   }
 
-  addContainer({ key }: FnSpec, network: ContainerNetwork): Disposable {
+  addContainer({ key, progress }: StartSpec, network: ContainerNetwork): Disposable {
     const { address: host } = network
     const gone = new AbortController()
     const addressOf = (port: number) => (host === undefined ? undefined : { host, port })
     const tcp = { addressOf, stopping: gone.signal, refusesCalls: true }
     const addedMs = this.#deps.clock.monotonicMs()
-    const container: Container = { key, network, addedMs, tcp, seen: new Set() }
+    const container: Container = { key, progress, network, addedMs, tcp, seen: new Set() }
     this.#containers.add(container)
     return {
       [Symbol.dispose]: () => {
@@ -69,12 +70,29 @@ export class LocalServers {
   }
 
   /** The instances take turns. */
-  pick({ fnId, isEarly }: Target): TcpPorts | undefined {
-    const starting = isEarly ? this.#startingOf(fnId).map(({ tcp }) => tcp) : []
+  pick(target: Target): TcpPorts | undefined {
     const turnOf = (one: TcpPorts) => this.#lastTurns.get(one) ?? 0
-    const [next] = [...this.readyOf(fnId), ...starting].sort((a, b) => turnOf(a) - turnOf(b))
+    const [next] = this.#candidatesFor(target).sort((a, b) => turnOf(a) - turnOf(b))
     if (next !== undefined) this.#lastTurns.set(next, ++this.#turn)
     return next
+  }
+
+  #candidatesFor({ fnId, port, isEarly, isSetup }: Target): TcpPorts[] {
+    const ready = this.readyOf(fnId)
+    // The other clients of a port in `tcp` are promised a server that is ready.
+    const takesUnready =
+      isSetup || (ready.length === 0 && !this.#deps.specOf(fnId)?.service?.tcpPorts?.includes(port))
+    const unready = takesUnready ? this.#unreadyOf({ fnId, port }) : []
+    if (unready.length > 0) return unready
+    return [...ready, ...(isEarly ? this.#startingOf(fnId).map(({ tcp }) => tcp) : [])]
+  }
+
+  /** The instances of any version that listen, and have not become ready in the usual time. */
+  #unreadyOf({ fnId, port }: Target): TcpPorts[] {
+    return [...this.#containers].flatMap(({ progress, tcp }) => {
+      if (progress?.spec.fnId !== fnId || progress.hasEnded) return []
+      return progress.stage !== 'starting' && progress.ports?.reachable.includes(port) ? tcp : []
+    })
   }
 
   /** It reads the kernel's tables, because servers log a trial connection, or even ban its host. */
@@ -82,6 +100,7 @@ export class LocalServers {
     const spec = this.#deps.specOf(fnId)
     if (spec === undefined) return 'pending'
     const ready = this.readyOf(fnId)
+    if (ready.length === 0 && this.#unreadyOf({ fnId, port }).length > 0) return 'ready'
     let isPending = ready.length === 0
     for (const instance of ready) {
       const { host } = instance.addressOf(port) ?? {}

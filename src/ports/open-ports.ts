@@ -6,7 +6,8 @@ import { sleep } from '../base/time/wait.ts'
 import type { Target } from './peer-streams.ts'
 
 /**
- * `ready`: an instance that is ready listens there. `early`: only one that is still starting does.
+ * `ready`: an instance listens there that is ready, or for which clients have waited long enough.
+ * `early`: only one that is still starting does.
  * `pending`: none does, but the service is starting, or has just started.
  */
 export const portStates = ['ready', 'early', 'pending', 'closed'] as const

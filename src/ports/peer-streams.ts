@@ -22,6 +22,8 @@ export const isTarget = is.object({
   port: is.positive,
   /** An instance that is still starting may take it. */
   isEarly: is.optional(is.boolean),
+  /** A new instance may need this client to become healthy, and so comes before a ready one. */
+  isSetup: is.optional(is.boolean),
 })
 
 /** Undefined if no instance accepts the connection now. */

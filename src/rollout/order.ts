@@ -3,9 +3,9 @@
  * is bounded, because a database that is broken must not keep its clients down.
  */
 import { FndError, ignoreOperational } from '../base/errors.ts'
-import { pollUntil } from '../base/time/wait.ts'
+import { pollUntil, sleep } from '../base/time/wait.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
-import type { FnSpec } from '../exec/driver.ts'
+import type { FnSpec, StartSpec } from '../exec/driver.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { type Purpose, policyOf } from '../exec/policy.ts'
 import { startTimeoutMsOf } from '../exec/readiness/web.ts'
@@ -15,20 +15,25 @@ import { handOffTimeoutMs } from '../lb/drain.ts'
 import {
   allServersOf,
   dependenciesOf,
+  milestoneOf,
   type OrderedFn,
   roleOf,
   type ServerGraph,
   serverGraphOf,
 } from '../model/services/order.ts'
+import { hasReached, type Milestone } from '../model/services/waiting-start.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import type { WireStart } from '../wire/services.ts'
 import { isKeptWarm } from './kept.ts'
+import type { ListStarts } from './waiting-starts.ts'
 
 export interface OrderDeps {
   readonly cluster: ClusterParts
   /** These two are built after this part. */
   readonly exec: () => ExecParts
   readonly balancer: () => Pick<Balancer, 'explain'>
+  readonly listStarts: ListStarts
   readonly isStopping: () => boolean
   /** The config and the secrets of a spec. Throws `FndError`. */
   readonly variablesOf: (spec: FnSpec) => FnSpec['env']
@@ -39,10 +44,19 @@ interface LocalProcess {
   readonly purpose: Purpose
 }
 
+/** How far one awaited server must have come. */
+interface Demand {
+  /** Those of the client itself, and of the jobs and sleeping services between the two. */
+  readonly milestones: readonly Milestone[]
+  /** The names of the server's own servers. */
+  readonly upstream: readonly string[]
+}
+
 interface Servers {
   /** They include the servers of those that do not keep running. */
   readonly awaited: readonly FnRoute[]
   readonly declared: ReadonlySet<FnRoute>
+  readonly demands: ReadonlyMap<FnRoute, Demand>
   /** With the servers of all servers. */
   readonly all: readonly FnRoute[]
 }
@@ -51,6 +65,7 @@ type Graph = ServerGraph<OrderedFn & { readonly route: FnRoute }>
 type Phase = 'start' | 'stop'
 
 const pollMs = 50
+const stagePollMs = 1000
 /** A first start may include the pull of an image. This leaves a rollout time for its own start. */
 const startingMsMax = 600_000
 
@@ -75,23 +90,46 @@ export class ServiceOrder implements StartOrder, Disposable {
     })
   }
 
-  serverAwaitedBy(spec: FnSpec, process = 'web'): string | undefined {
+  serverAwaitedBy(
+    spec: FnSpec,
+    process = 'web',
+    starts: readonly WireStart[] = [],
+  ): string | undefined {
     const exec = this.#deps.exec()
     // A container that outlived fnd is running already.
     if (!spec.isService || exec.docker.driver.survivors.hasProcess(spec, process)) return undefined
-    const { awaited, declared, all } = this.#serversOf(spec, 'start')
+    const { awaited, declared, demands, all } = this.#serversOf(spec, 'start')
     const startMsOf = (route: FnRoute) => startTimeoutMsOf(exec.invocations.specOf(route))
     // They may have to start one after the other.
     const waitMsMax = all.reduce((sum, route) => sum + startMsOf(route), 0)
-    return awaited.filter(route => this.#isExpected(route, waitMsMax, declared.has(route)))[0]?.fn
-      .name
+    const stageOf = (name: string) => starts.find(({ fn }) => fn === name)?.stage ?? 'starting'
+    const isFarEnough = (route: FnRoute): boolean => {
+      const { milestones, upstream } = demands.get(route) as Demand
+      return milestones.every(one => hasReached(one, stageOf(route.fn.name), upstream.map(stageOf)))
+    }
+    const expected = awaited.filter(route =>
+      this.#isExpected(route, waitMsMax, declared.has(route)),
+    )
+    return expected.find(route => !isFarEnough(route))?.fn.name
   }
 
-  async waitForServers(spec: FnSpec, signal: AbortSignal, process?: string): Promise<void> {
-    const isCancelled = () => signal.aborted || this.#isClosed
-    const mayGoOn = () => isCancelled() || this.serverAwaitedBy(spec, process) === undefined
-    await pollUntil(this.#deps.cluster.clock, mayGoOn, { pollMs, timeoutMs: Infinity })
-    if (isCancelled()) throw new FndError('init-failed', { detail: 'the start was cancelled' })
+  async waitForServers(spec: StartSpec, signal: AbortSignal): Promise<void> {
+    const {
+      cluster: { clock },
+      listStarts,
+    } = this.#deps
+    let starts: readonly WireStart[] = []
+    let listedMs = clock.monotonicMs()
+    while (!signal.aborted && !this.#isClosed) {
+      const server = this.serverAwaitedBy(spec, spec.process, starts)
+      if (server === undefined) return
+      spec.progress?.waitFor({ what: `${server}, which starts before it` })
+      await sleep(clock, pollMs)
+      if (clock.monotonicMs() - listedMs < stagePollMs) continue
+      starts = (await listStarts(spec.appName).catch(ignoreOperational)) ?? []
+      listedMs = clock.monotonicMs()
+    }
+    throw new FndError('init-failed', { detail: 'the start was cancelled' })
   }
 
   async waitForClients(spec: FnSpec): Promise<void> {
@@ -184,10 +222,18 @@ export class ServiceOrder implements StartOrder, Disposable {
     )
     const graph = this.#graphOf(involved.length > 1 ? involved : [], phase)
     const own = graph.keys().find(({ route }) => route.fn.id === fnId)
-    if (own === undefined) return { awaited: [], declared: new Set(), all: [] }
+    if (own === undefined) return { awaited: [], declared: new Set(), demands: new Map(), all: [] }
     const awaited = [...allServersOf(graph, own, ({ route }) => !isKeptWarm(route.fn))]
     const names = new Set([own, ...awaited].flatMap(dependenciesOf))
+    const clients = [own, ...awaited.filter(({ route }) => !isKeptWarm(route.fn))]
+    const demandOf = (server: typeof own): Demand => ({
+      milestones: clients
+        .filter(one => graph.get(one)?.includes(server))
+        .map(one => milestoneOf(one, server.name)),
+      upstream: Array.from(allServersOf(graph, server), ({ name }) => name),
+    })
     return {
+      demands: new Map(awaited.map(server => [server.route, demandOf(server)])),
       awaited: awaited.map(({ route }) => route),
       declared: new Set(awaited.flatMap(({ name, route }) => (names.has(name) ? route : []))),
       all: Array.from(allServersOf(graph, own), ({ route }) => route),

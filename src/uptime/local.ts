@@ -10,6 +10,7 @@ import { RecentTrials } from '../model/deploys/recent-trials.ts'
 import { quotaMbOf } from '../model/memory-quota.ts'
 import type { App, Fn } from '../model/objects.ts'
 import { isStopped } from '../model/services/stopped.ts'
+import { quietStartMs } from '../model/services/waiting-start.ts'
 import { isKeptWarm } from '../rollout/kept.ts'
 import type { RouteChange } from '../store/state/routing/routes.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -116,6 +117,9 @@ export class LocalServices {
         instances: history.report(exec.invocations.specOf(one).key, nowMs),
       })),
       unanswered: exec.runner.unansweredRequestOf(spec.key),
+      startWait: exec.starter
+        .underWay()
+        .find(one => one.spec.fnId === fnId && one.ageMs >= quietStartMs)?.reason,
       obstacle: this.#obstacleOf(route, spec),
       volume: this.#volumeOf(route, spec),
     }

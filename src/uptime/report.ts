@@ -41,6 +41,8 @@ const isServiceReport = is.object({
   canaries: is.optional(is.array(is.object({ version: is.text, instances: isInstanceReport }))),
   /** The request to which an instance that starts and listens has yet to respond. */
   unanswered: is.optional(is.text),
+  /** What a slow start of any version waits for. */
+  startWait: is.optional(is.text),
   /** Why the node could not start an instance. */
   obstacle: is.optional(is.text),
   /** Set by the home of a volume that admits no call. */

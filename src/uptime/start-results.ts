@@ -57,6 +57,7 @@ const isReport = is.object({
       isApp: is.boolean,
       status: is.optional(is.number),
       database: is.optional(is.text),
+      portChoice: is.optional(is.object({ port: is.count, others: is.array(is.count) })),
     }),
   ),
   error: is.optional(
@@ -84,7 +85,7 @@ interface Ended {
 }
 
 interface LastStarts {
-  ready?: Ended & { readonly status: number | undefined }
+  ready?: Ended & Pick<Trial, 'status' | 'portChoice'>
   failed?: Ended & { readonly error: FndError }
 }
 
@@ -112,7 +113,8 @@ export class StartResults {
     if (isTried || this.#cluster.store.routes.fnById(fnId) === undefined) return
     const last = this.#last.get(fnId) ?? {}
     const ended = { key, atMs: performance.now() }
-    if (event.kind === 'ready') last.ready = { ...ended, status: event.status }
+    if (event.kind === 'ready')
+      last.ready = { ...ended, status: event.status, portChoice: event.portChoice }
     if (event.kind === 'start-failed' && isFinal(event.error))
       last.failed = { ...ended, error: event.error }
     this.#last.set(fnId, last)
@@ -182,7 +184,14 @@ export class StartResults {
     const spec = specs.of(withoutRollout(route))
     const holding = runner.holdingOf(spec.key)
     if (ready?.key === spec.key && (holding.ready > 0 || ready.atMs >= sinceMs))
-      return { ...base, ready: { ...(await this.#inspect(route, spec)), status: ready.status } }
+      return {
+        ...base,
+        ready: {
+          ...(await this.#inspect(route, spec)),
+          status: ready.status,
+          portChoice: ready.portChoice,
+        },
+      }
     if (failed?.key === spec.key && failed.atMs >= sinceMs) {
       const { code, detail = '', failure } = failed.error
       return { ...base, error: { code, detail, failure } }

@@ -80,9 +80,15 @@ const remediesByMessage = nodeRemedies.map(([code, hint]) => ({
 }))
 
 export function stateOf(goal: Goal, facts: Facts): Verdict {
-  const verdict = verdictOf(goal, facts)
+  const verdict = withStartWait(verdictOf(goal, facts), goal, facts)
   const remedy = remediesByMessage.find(({ message }) => verdict.reason.includes(message))
   return remedy && isTrouble(verdict) ? { ...verdict, hint: remedy.hint } : verdict
+}
+
+function withStartWait(verdict: Verdict, { type }: Goal, { nodes }: Facts): Verdict {
+  const wait = nodes.find(one => one.startWait && !one.unanswered)?.startWait
+  if (type !== 'web' || wait === undefined) return verdict
+  return { ...verdict, reason: `${verdict.reason}; a start is ${wait}` }
 }
 
 function verdictOf(goal: Goal, facts: Facts): Verdict {

@@ -1,6 +1,7 @@
 /** Whether services and their workers run, and stopping and starting them. */
 import { t } from 'elysia'
 import { serviceStates } from '../model/services/state.ts'
+import { startStages } from '../model/services/waiting-start.ts'
 import { fnParams, oneOf, optional, recent } from './fields.ts'
 import { group, type Json, json, noBody } from './route.ts'
 
@@ -25,6 +26,22 @@ export const serviceSchema = () =>
   )
 export type WireService = Json<typeof serviceSchema>
 
+const startSchema = () =>
+  t.Object(
+    {
+      app_id: t.String(),
+      fn: t.String({ description: 'The name of the service.' }),
+      age_ms: t.Number(),
+      stage: oneOf(startStages),
+      reason: t.String({ description: 'What the start waits for.' }),
+      awaited_port: t.Optional(t.Number()),
+      open_ports: t.Array(t.Number()),
+      output: t.String({ description: 'What its health command printed last.' }),
+    },
+    { title: 'Start', description: 'An instance of a service that is not ready yet.' },
+  )
+export type WireStart = Json<typeof startSchema>
+
 const discardSchema = () =>
   t.Object(
     {
@@ -46,6 +63,15 @@ export const serviceRoutes = group({ tag: 'Functions', isReplicated: true, isCou
       { additionalProperties: true },
     ),
     response: json(() => t.Object({ items: t.Array(serviceSchema()) }), 'The worst comes first'),
+  },
+  'GET /fnd/v1/starts': {
+    summary: "List the starts of an app's services that are under way",
+    description: 'The list includes trial starts, whose app may not exist yet.',
+    query: t.Object(
+      { app: t.String({ description: 'The name of the app.' }) },
+      { additionalProperties: true },
+    ),
+    response: json(() => t.Object({ items: t.Array(startSchema()) }), 'What each one waits for'),
   },
   'GET /fnd/v1/discards': {
     summary: 'List the databases that services would lose if they stopped',

@@ -168,6 +168,7 @@ const samples: Readonly<Record<string, Samples>> = {
   'health-timeout': counts(1, 3600),
   'health-retries': counts(1, 1000),
   'depends-on': words('db,cache', 'migrate'),
+  'ignore-health-of': words('db,cache', 'mail'),
   'run-once': { valid: [['true', true]], invalid: texts('maybe') },
   volumes: {
     valid: [...texts('data,/var/lib/app'), ['./files/', 'files']],
@@ -263,6 +264,7 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   'named-volumes': [],
   'keep-image-volumes': [],
   'depends-on': ['service'],
+  'ignore-health-of': ['service'],
   'health-path': ['service'],
   'start-timeout': ['service'],
   disk: ['directory', 'service'],

@@ -2,6 +2,7 @@
 import { FndError } from '../../base/errors.ts'
 import { stoppedMsOf, stoppedSetting } from '../../model/services/stopped.ts'
 import { restoringSetting } from '../../model/settings.ts'
+import type { ListStarts } from '../../rollout/waiting-starts.ts'
 import type { WireService } from '../../wire/services.ts'
 import { type AdminDeps, deletedResponse, requireFn } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -13,6 +14,7 @@ export function servicesApi(
   { state, guard, clock }: AdminDeps,
   nodeId: number,
   list: ListServices,
+  listStarts: ListStarts,
 ): RouteHandlers {
   const store = async (request: Request, id: string, value: number | '') => {
     const patch = { annotations: { [stoppedSetting]: JSON.stringify(value) } }
@@ -23,6 +25,11 @@ export function servicesApi(
     'GET /fnd/v1/services': async ({ query, request }) => {
       const { appId } = guard.adminRequestOf(request)
       const all = await list(query.fn_ids?.split(','))
+      return jsonResponse({ items: all.filter(one => appId === undefined || one.app_id === appId) })
+    },
+    'GET /fnd/v1/starts': async ({ query, request }) => {
+      const { appId } = guard.adminRequestOf(request)
+      const all = await listStarts(query.app)
       return jsonResponse({ items: all.filter(one => appId === undefined || one.app_id === appId) })
     },
     'GET /fnd/v1/discards': async ({ query, request }) => {

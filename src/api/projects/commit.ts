@@ -18,7 +18,7 @@ import { type NewIds, Plan } from './plan.ts'
 import { checkRealStarts, type RealStartDeps } from './real-starts.ts'
 import type { SecretsDeps } from './secrets.ts'
 import type { TriedProject } from './trial-starts.ts'
-import { visitorNotice } from './visitors.ts'
+import { portNotice, visitorNotice } from './visitors.ts'
 
 export type CommitDeps = VersionDeps & RedisDeps & RealStartDeps & SecretsDeps
 
@@ -74,6 +74,8 @@ export async function commitProject(
     const isAddressed = Boolean(triggerId ?? source ?? host?.length)
     const staysPrivate = visitorNotice(fn, { isAddressed, isApp: results.get(name)?.isApp })
     if (staysPrivate) deps.adminRequest.addNotice(staysPrivate)
+    const portChoice = trial?.portChoice ?? results.get(name)?.portChoice
+    if (portChoice) deps.adminRequest.addNotice(portNotice(fn, portChoice))
     return deployToWire(deps, {
       fn,
       version,

@@ -1,4 +1,6 @@
-/** Warns of a service whose settings keep out the visitors that it seems to be meant for. */
+/** Tells a deploy which port a service's visitors reach, or why its settings keep them out. */
+
+import type { PortChoice } from '../../exec/driver.ts'
 import { type Notice, notice } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
 import { hasPortTwice, httpPortOf, refusesVisitors } from '../../model/services/visitors.ts'
@@ -13,6 +15,11 @@ export interface Exposure {
 export function visitorNotice(fn: Fn, exposure: Exposure): Notice | undefined {
   const reason = whyPrivate(fn, exposure)
   return reason ? notice('service-stays-private', `${fn.name} stays private, ${reason}`) : undefined
+}
+
+export function portNotice({ name }: Fn, { port, others }: PortChoice): Notice {
+  const text = `${name} gets its requests on port ${port}, and not on ${others.join(' or ')}`
+  return notice('port-chosen', `${text}; choose another with --port`)
 }
 
 function whyPrivate(fn: Fn, { isAddressed, isApp }: Exposure): string | false {

@@ -29,6 +29,8 @@ import { anyOf } from './patterns.ts'
 import { projectOf, refusalOf } from './project.ts'
 import { describePlannedPublic, describePublic, fetchExposure } from './public.ts'
 import { readStack, type Stack } from './spec/stack.ts'
+import { noteShorterWaits } from './translate/conditions.ts'
+import { otherPortAdvice } from './translate/ports.ts'
 import { inComposeWords, writeComposeKey } from './words.ts'
 
 export function stackOf(
@@ -65,13 +67,14 @@ export async function deployCompose(
   const project = withDeployedContainers(stack, projectOf(stack, deployed), deployed)
   warnOfRenamedVolumes(stack, project, deployed)
   refuseLostSecrets(stack, project, deployed)
+  noteShorterWaits(stack, project, deployed.fns)
   const refusal = refusalOf(stack)
   for (const note of stack.reading.notes)
     if (refusal === undefined || note.startsWith('warning:')) terminal.note(printable(note))
   if (refusal !== undefined) throw refusal
   const reword = (text: string): string => inComposeWords(text, host.argv)
   const { fns, ...result } = await withRewording(session, reword, () =>
-    deployProject(session, project, deployed, options),
+    deployProject(session, { stack, project }, deployed, options),
   ).catch(async error => {
     if (!options.isDry) await notePublicAfter(error, session, project)
     throw error
@@ -119,7 +122,7 @@ async function notePublicAfter(
  */
 async function deployProject(
   session: Session,
-  project: Project,
+  { stack, project }: { readonly stack: Stack; readonly project: Project },
   { fns: stored }: Deployment,
   flags: ProjectOptions,
 ) {
@@ -137,6 +140,7 @@ async function deployProject(
   const target: Target = {
     ...own,
     listsAllFunctions: true,
+    advisePort: (name, awaited, open) => otherPortAdvice(stack.services.get(name), awaited, open),
     explain: error => withRenameHint(error, orphans),
     report: async () => undefined,
   }

@@ -11,6 +11,7 @@ import type { Project, ProjectFn } from '../project/load.ts'
 import { checkKeys } from './check-keys.ts'
 import type { Stack } from './spec/stack.ts'
 import type { Value } from './spec/value.ts'
+import { plainDependenciesOf } from './translate/conditions.ts'
 import { containerFields } from './translate/container.ts'
 import { appExtension, serviceExtension } from './translate/extension.ts'
 import { type ImageSource, imagesOf } from './translate/images.ts'
@@ -53,7 +54,11 @@ export function projectOf(given: Stack, history: MountHistory): Project {
     fnOf(stack, one, service, {
       image: images.get(one) as ImageSource,
       mounts: mounts.get(one) as ServiceMounts,
-      fields: { depends_on: dependencies.get(one)?.join(), aliases: aliases.get(one)?.join() },
+      fields: {
+        depends_on: dependencies.get(one)?.join(),
+        ignore_health_of: plainDependenciesOf(service, dependencies.get(one)).join(),
+        aliases: aliases.get(one)?.join(),
+      },
     }),
   )
   warnOfUploadedSecrets(stack, fns)

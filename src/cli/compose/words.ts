@@ -14,6 +14,7 @@ const fieldsByKey = {
   volumes: 'volumes named_volumes files',
   secrets: 'secret_files',
   depends_on: 'depends_on',
+  ignore_health_of: 'depends_on',
 }
 
 /** These can be set in both ways. */

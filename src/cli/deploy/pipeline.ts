@@ -6,13 +6,23 @@ import { listFns } from '../objects.ts'
 import { followRollouts } from '../rollouts.ts'
 import { checkServices } from '../service-states.ts'
 import type { Session } from '../session.ts'
+import { showStartsDuring } from '../waiting-starts.ts'
 import { commit } from './commit/commit.ts'
-import { afterReleaseCommands, runOneShots } from './commit/release-command.ts'
+import { afterReleaseCommands } from './commit/release-command.ts'
 import { checkStillDeployed } from './commit/superseded.ts'
+import { Unblocker } from './commit/unblock.ts'
 import { planRequests } from './plan/requests.ts'
 import { warnOfHiddenValues } from './plan/secrets.ts'
 import { warnOfResult } from './report/warnings.ts'
-import type { Committed, DeployOptions, DeployResult, Stored, Target, UploadedFn } from './types.ts'
+import type {
+  Committed,
+  DeployOptions,
+  DeployRequest,
+  DeployResult,
+  Stored,
+  Target,
+  UploadedFn,
+} from './types.ts'
 import { buildAndUpload } from './upload/code.ts'
 
 /** No app is changed before the code of all is on the server. */
@@ -26,7 +36,13 @@ export async function deploy(
     for (const fn of target.fns) fns.push(await buildAndUpload(session, target, fn, options))
   const results: DeployResult[] = []
   for (const [target, fns] of uploaded) {
-    const result = await store(session, target, fns, options).catch(error => {
+    const storing = store(session, target, fns, options)
+    const result = await showStartsDuring(
+      session,
+      target.app.name,
+      storing,
+      target.advisePort,
+    ).catch(error => {
       throw error instanceof CliError ? (target.explain?.(error) ?? error) : error
     })
     await warnOfResult(session, target, result, targets, options)
@@ -46,13 +62,14 @@ async function store(
   if (!options.watch) await warnOfHiddenValues(session, target, fns)
   const requests = await planRequests(session, target, fns, options)
   const parts: Stored[] = []
-  for (const request of requests) {
+  const whole = requests.at(-1) as DeployRequest
+  const storeStep = async (request: DeployRequest): Promise<void> => {
     if (request.isAhead) {
       // It may not work before the other steps, so the last one checks it.
       parts.push(noteEarlyPart(session, await commit(session, request)))
-      continue
+      return
     }
-    const isLast = request === requests.at(-1)
+    const isLast = request === whole
     if (isLast && !options.isDry && fns.some(mayWaitForDatabase))
       await warnOfDownDatabases(
         session,
@@ -72,8 +89,11 @@ async function store(
       options.expectation ?? 'stored',
     )
     parts.push(isLast ? part : noteEarlyPart(session, part, request.runs))
-    await runOneShots(session, request)
   }
+  const unblocker = new Unblocker(session, whole, (part, jobs) =>
+    parts.push(noteEarlyPart(session, part, jobs)),
+  )
+  for (const request of requests) await unblocker.finishStep(request, storeStep(request))
   return { ...join(parts), fns }
 }
 

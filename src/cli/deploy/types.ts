@@ -11,6 +11,7 @@ import type { FnOptions } from '../flags/options.ts'
 import type { Existing } from '../objects.ts'
 import type { ShownAnnotations } from '../output/schedule-text.ts'
 import type { Expectation } from '../service-states.ts'
+import type { PortAdvice } from '../waiting-starts.ts'
 import type { ImagePlan } from './build/image-mode.ts'
 import type { BuildFlags } from './flags/code-options.ts'
 import type { CurrentPin } from './plan/current-pin.ts'
@@ -103,6 +104,7 @@ export interface Target {
   readonly isNamedByFiles?: boolean
   /** Without `is_whole`: a stored function that `fns` lacks has left the project, but stays. */
   readonly listsAllFunctions?: boolean
+  readonly advisePort?: PortAdvice
   /** May add a hint to the server's refusal. */
   readonly explain?: (error: CliError) => CliError
   readonly report?: (result: DeployResult) => Promise<void>
@@ -168,6 +170,8 @@ export interface DeployRequest {
   readonly runs?: readonly string[]
   /** The deploy goes on without waiting for its services. */
   readonly isAhead?: boolean
+  /** On the last request: the unchanged functions that earlier steps leave out. */
+  readonly unchanged?: readonly string[]
 }
 
 export interface Stored {

@@ -155,6 +155,7 @@ const func = {
   tmpfs: orIgnored(joined(settings.tmpfs)),
   aliases: orIgnored(joined(settings.aliases)),
   depends_on: orIgnored(joined(settings.depends_on)),
+  ignore_health_of: joined(settings.ignore_health_of),
   instances: orIgnored(settings.instances),
   async_methods: joined(settings.async_methods),
   args: orIgnored(list(verbatim)),

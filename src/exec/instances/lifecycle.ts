@@ -25,7 +25,7 @@ import { asServiceError, nodeMemoryError } from './service-error.ts'
 import { failureGraceMsOf, Stops } from './stops.ts'
 
 export interface LifecycleOptions extends ExchangeLimits {
-  readonly order?: () => Omit<StartOrder, 'waitForServers'>
+  readonly order?: () => Pick<StartOrder, 'serverAwaitedBy' | 'waitForClients'>
   /** Whether its containers go on running, because fnd stops only for an upgrade. */
   readonly staysRunning?: (spec: FnSpec) => boolean
   /** Waits for the requests that an instance has got through its private ports. */
@@ -119,8 +119,14 @@ export class InstanceLifecycle {
     }
     running.instance = started
     running.readyMs = nowMs
-    const { pid, status } = started
-    this.#emit(running, { kind: 'ready', pid, status, startMs: nowMs - running.startedMs })
+    const { pid, status, portChoice } = started
+    this.#emit(running, {
+      kind: 'ready',
+      pid,
+      status,
+      portChoice,
+      startMs: nowMs - running.startedMs,
+    })
     void this.#watch(running, started, memory)
     if (isAborted) void this.stop(id, 'draining')
     else this.#owner.changePool(() => this.#pool.ready(id, nowMs, canPause(started)), spec)
@@ -135,21 +141,28 @@ export class InstanceLifecycle {
     const fetching = (isFetching: boolean) =>
       this.#owner.changePool(() => this.#pool.fetching(id, isFetching, this.#now()), spec)
     let isLong = false
+    let isUnready = false
     const timer = setTimeout(() => {
       isLong = true
       fetching(true)
     }, fetchingFromMs)
     try {
-      return await this.#options.starter.startInstance({
+      const instance = await this.#options.starter.startInstance({
         ...requestOf(running),
         reservation,
         onUnanswered: check => this.#onUnanswered(running, check),
+        onStarted() {
+          isUnready = true
+          fetching(true)
+        },
         // Not after a failure: the pool would start another instance before it learns of that.
         onPrepared() {
           clearTimeout(timer)
           if (isLong) fetching(false)
         },
       })
+      if (isUnready) fetching(false)
+      return instance
     } finally {
       clearTimeout(timer)
     }

@@ -2,7 +2,7 @@
 
 import { FndError } from '../../base/errors.ts'
 import type { App, Fn } from '../../model/objects.ts'
-import type { FnSpec } from '../driver.ts'
+import type { FnSpec, PortChoice } from '../driver.ts'
 import type { NodeMemory } from '../memory/node-memory.ts'
 import { policyOf } from '../policy.ts'
 import type { Starter, StartRequest } from '../start/starter.ts'
@@ -23,6 +23,7 @@ export interface Trial {
   readonly status?: number | undefined
   readonly runtime?: string
   readonly node?: string
+  readonly portChoice?: PortChoice | undefined
   /** Why a web service was not tried. */
   readonly skipped?: string
   /** It holds state, so its deploy checks the real start instead. */
@@ -89,5 +90,9 @@ async function startOnce(
   }
   reservation?.markReady()
   await instance.stop(0)
-  return { isApp: instance.isApp === true, status: instance.status }
+  return {
+    isApp: instance.isApp === true,
+    status: instance.status,
+    portChoice: instance.portChoice,
+  }
 }

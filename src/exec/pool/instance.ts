@@ -15,7 +15,7 @@ export class InstanceState<F> {
   readonly startedMs: number
   /** `doomed` takes no further call and is stopped when its last one finishes. */
   phase: InstancePhase = 'starting'
-  /** The start waits for an image or a bundle. */
+  /** The start waits for an image, a bundle or another service. */
   isFetching = false
   /** It takes calls, although its start has not ended and may still fail. */
   isEarly = false

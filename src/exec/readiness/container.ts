@@ -1,24 +1,14 @@
 /** Starts the instance in a container, with the signs of readiness that only a container gives. */
 
 import type { Engine } from '../docker/engine.ts'
-import type { ImageInfo } from '../docker/images/images.ts'
-import type { ContainerCommand } from '../docker/service/command.ts'
-import { findBehindShell } from '../docker/service/shell.ts'
-import type { Instance, StartSpec } from '../driver.ts'
-import { listeners } from '../process/sockets/listeners.ts'
-import type { ServiceProcess } from '../service/service-process.ts'
+import type { Instance } from '../driver.ts'
 import { Health } from './health.ts'
 import { healthCheckOf, runHealthCommand } from './health-command.ts'
-import { accepts } from './protocol.ts'
-import { hasSettled, type Observation, runsOwnProgram } from './settled.ts'
+import { startInstance } from './instance.ts'
+import { observerOf, openPortsOf, type Start, StartWatch } from './observe.ts'
+import { hasSettled, runsOwnProgram } from './settled.ts'
 import { StartWait } from './start-wait.ts'
-import { type InstanceOptions, startInstance } from './tcp.ts'
-
-interface Start {
-  readonly process: ServiceProcess<ContainerCommand>
-  readonly spec: StartSpec
-  readonly image: ImageInfo
-}
+import type { WebOptions } from './web.ts'
 
 /** The last instance of a service with `any-port` that was ready on this node. */
 interface Predecessor {
@@ -30,10 +20,6 @@ interface Predecessor {
 }
 
 const pollMs = 200
-const busyShare = 0.05
-/** From here on, the kernel may have chosen the port, which then differs at each start. */
-const ephemeralFrom = 32_768
-const probedPortsMax = 16
 const predecessorsMax = 10_000
 /** A rollout gives up soon after this time. */
 const startPeriodMsMax = 600_000
@@ -48,7 +34,7 @@ export class ContainerReadiness {
   }
 
   /** Rejects with `FndError`; the caller must then stop the process. */
-  async start(start: Start, options: InstanceOptions): Promise<Instance> {
+  async start(start: Start, options: WebOptions): Promise<Instance> {
     const { process, spec, image } = start
     const { service = {} } = spec
     const check = healthCheckOf(service, image)
@@ -60,14 +46,16 @@ export class ContainerReadiness {
     await former?.refresh?.()
     const wait = new StartWait(process, timeoutMs, options.signal)
     const target = { engine: this.#engine, container: process.sandboxed.container }
+    using watch = new StartWatch(start, timeoutMs)
     const health =
       check &&
-      new Health(
-        check,
-        (ms, signal) =>
-          runHealthCommand({ ...target, command: check.command, timeoutMs: ms, signal }),
+      new Health(check, {
+        run: (command, ms, signal) =>
+          runHealthCommand({ ...target, command, timeoutMs: ms, signal }),
         wait,
-      )
+        progress: spec.progress,
+        mayStillInstall: () => watch.mayStillInstall(),
+      })
     const hasHealthCommand = check?.isOptional === false
     const instance = await startInstance(process, spec, options, {
       wait,
@@ -149,46 +137,6 @@ async function settle(
   }
   process.note(`it does not listen on port ${missing}, and counts as started because it stays up`)
   return ports
-}
-
-function observerOf({ process }: Start): (ports: readonly number[]) => Observation {
-  const { sandboxed, pid } = process
-  const startMs = performance.now()
-  let [changedMs, busyMs, scriptMs] = [startMs, startMs, startMs]
-  let last = { atMs: startMs, cpuMs: sandboxed.cpuMs() ?? 0, ports: '' }
-  return ports => {
-    const now = { atMs: performance.now(), cpuMs: sandboxed.cpuMs() ?? 0, ports: ports.join() }
-    const isBusy = now.cpuMs - last.cpuMs > (now.atMs - last.atMs) * busyShare
-    if (now.ports !== last.ports) changedMs = now.atMs
-    // A frozen container only seems to be idle.
-    if (isBusy || !sandboxed.container.isActive) busyMs = now.atMs
-    if (pid !== 0 && findBehindShell(pid, 'SIGTERM').length > 0) scriptMs = now.atMs
-    last = now
-    return {
-      ports,
-      ageMs: now.atMs - startMs,
-      stableMs: now.atMs - changedMs,
-      idleMs: now.atMs - busyMs,
-      sinceScriptMs: now.atMs - scriptMs,
-    }
-  }
-}
-
-/** It does not connect to a `known` port again, because MySQL would soon block this host. */
-async function openPortsOf({ process, image }: Start, known: readonly number[]): Promise<number[]> {
-  const { hostname, child } = process.sandboxed
-  if (hostname === undefined || child.hasExited) return []
-  if (process.pid === 0) {
-    const ports = image.ports.slice(0, probedPortsMax)
-    const open = await Promise.all(
-      ports.map(port => known.includes(port) || accepts({ hostname, port })),
-    )
-    return ports.filter((_, at) => open[at])
-  }
-  const ports = listeners(process.pid)
-    .flatMap(({ port, isLoopback }) => (isLoopback ? [] : port))
-    .filter(port => port < ephemeralFrom || image.ports.includes(port))
-  return [...new Set(ports)].sort((a, b) => a - b)
 }
 
 function commandOf({ spec: { service = {} }, image }: Start): string {

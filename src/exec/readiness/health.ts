@@ -2,6 +2,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { contain } from '../../base/faults.ts'
 import type { Instance } from '../driver.ts'
+import { findMissingProgram } from './missing-program.ts'
+import type { StartProgress } from './progress.ts'
 import type { StartWait } from './start-wait.ts'
 
 export interface HealthCheck {
@@ -22,7 +24,13 @@ export interface HealthResult {
   readonly output: string
 }
 
-export type RunHealthCommand = (timeoutMs: number, signal: AbortSignal) => Promise<HealthResult>
+export interface HealthDeps {
+  run(command: readonly string[], timeoutMs: number, signal: AbortSignal): Promise<HealthResult>
+  readonly wait: StartWait
+  readonly progress: StartProgress | undefined
+  /** Whether the container may yet create a program that it lacks. */
+  mayStillInstall(): boolean
+}
 
 const startPauseMs = { min: 250, max: 2000 }
 /** A run just before the deadline still gets this long. */
@@ -31,14 +39,15 @@ const optionalWaitMsMax = 30_000
 
 export class Health {
   readonly #check: HealthCheck
-  readonly #run: RunHealthCommand
+  readonly #deps: HealthDeps
   readonly #wait: StartWait
   #isDropped = false
+  #isExecutable = false
 
-  constructor(check: HealthCheck, run: RunHealthCommand, wait: StartWait) {
+  constructor(check: HealthCheck, deps: HealthDeps) {
     this.#check = check
-    this.#run = run
-    this.#wait = wait
+    this.#deps = deps
+    this.#wait = deps.wait
   }
 
   /** Rejects with `FndError`. */
@@ -46,10 +55,14 @@ export class Health {
     if (this.#isDropped) return
     const { name, isOptional } = this.#check
     const { process, within } = this.#wait
-    const { kind, reason, output } = await this.#repeat()
+    const { kind, reason, output, missing } = await this.#repeat()
     if (kind === 'passed') return
     this.#noteOutput(output)
-    if (!isOptional) throw process.error('unhealthy', `${name} did not pass ${within}: ${reason}`)
+    const problem =
+      missing === undefined
+        ? `did not pass ${within}: ${reason}`
+        : `cannot be executed: ${missing} is missing from the container, or is not executable`
+    if (!isOptional) throw process.error('unhealthy', `${name} ${problem}`)
     this.#isDropped = true
     process.note(
       `ignoring ${name}, which does not pass with this command (${reason}); ` +
@@ -57,22 +70,38 @@ export class Health {
     )
   }
 
-  async #repeat(): Promise<HealthResult> {
-    const { timeoutMs, isOptional } = this.#check
+  async #repeat(): Promise<HealthResult & { readonly missing?: string }> {
+    const { name, command, timeoutMs, isOptional } = this.#check
+    const { run, progress } = this.#deps
     const wait = this.#wait
     const startMs = performance.now()
     const limitMs = isOptional ? Math.min(optionalWaitMsMax, wait.leftMs / 2) : Infinity
     let failed: HealthResult | undefined
+    progress?.waitFor({ what: `the first result of ${name}` })
     for (;;) {
       const runMs = performance.now()
-      const result = await this.#run(Math.min(timeoutMs, wait.leftMs + lastRunMs), wait.signal)
+      // This is asked before the run, because a script may install the program and end during it.
+      const isInstalled = !this.#deps.mayStillInstall()
+      const result = await run(command, Math.min(timeoutMs, wait.leftMs + lastRunMs), wait.signal)
       if (result.kind === 'passed') return result
+      progress?.waitFor({ what: `${name} to pass (${result.reason})`, output: result.output })
+      const missing = isInstalled ? await this.#findMissingProgram(result) : undefined
+      if (missing !== undefined) return { ...result, missing }
       await Bun.sleep(Math.min(startPauseMs.max, startPauseMs.min + (runMs - startMs) / 10))
       await wait.checkAlive()
       if (result.kind === 'failed') failed = result
       else wait.extend(performance.now() - runMs)
       if (wait.leftMs === 0 || performance.now() - startMs >= limitMs) return failed ?? result
     }
+  }
+
+  async #findMissingProgram(result: HealthResult): Promise<string | undefined> {
+    if (this.#isExecutable) return undefined
+    return findMissingProgram(this.#check.command, result.output, async command => {
+      const lookUp = await this.#deps.run(command, lastRunMs, this.#wait.signal)
+      this.#isExecutable = lookUp.kind === 'passed' && lookUp.output === ''
+      return lookUp.output
+    })
   }
 
   /** The result stops by itself when it has become unhealthy, and gets `graceMs` for that. */
@@ -105,7 +134,7 @@ export class Health {
     const { intervalMs, timeoutMs, retries } = this.#check
     let failures = 0
     while (await sleep(intervalMs, true, { signal, ref: false }).catch(() => false)) {
-      const result = await this.#run(timeoutMs, signal)
+      const result = await this.#deps.run(this.#check.command, timeoutMs, signal)
       if (result.kind === 'unknown' || signal.aborted) continue
       failures = result.kind === 'failed' ? failures + 1 : 0
       if (failures >= retries) return result

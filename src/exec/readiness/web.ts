@@ -12,9 +12,12 @@ import { readIfRunning } from '../process/sandboxed-process.ts'
 import type { Endpoint, StartHistory } from '../service/endpoint.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
 import { describeOrigin, Probe, type ProbeResult } from './probe.ts'
+import type { Condition } from './progress.ts'
 
 export interface WebOptions {
   readonly id: string
+  /** The value of `$PORT`. */
+  readonly port: number
   readonly endpoint: Endpoint
   readonly history: StartHistory
   /** Identifies its config and secrets. The first start with new ones gets a request. */
@@ -31,6 +34,7 @@ export interface WebOptions {
   readonly failedGraceMs: number
   readonly fndUrl: string | undefined
   readonly onUnanswered?: StartSpec['onUnanswered']
+  readonly progress?: StartSpec['progress']
   readonly signal: AbortSignal
 }
 
@@ -50,7 +54,7 @@ export function startTimeoutMsOf({ service }: FnSpec): number {
 /** The options that follow from the spec. */
 export function webOptionsOf(
   spec: StartSpec,
-): Omit<WebOptions, 'id' | 'endpoint' | 'history' | 'signal'> {
+): Omit<WebOptions, 'id' | 'port' | 'endpoint' | 'history' | 'signal'> {
   return {
     healthPath: spec.service?.healthPath,
     site: spec.site,
@@ -61,6 +65,7 @@ export function webOptionsOf(
     failedGraceMs: failureGraceMsOf(spec, spec.purpose, retryMs),
     fndUrl: spec.env.FND_URL,
     onUnanswered: spec.onUnanswered,
+    progress: spec.progress,
   }
 }
 
@@ -105,6 +110,7 @@ export class Web {
         this.#failedCheck === undefined ? exit : { ...exit, failedCheck: this.#failedCheck },
       ),
       isApp: true,
+      portChoice: endpoint.choiceOf?.(this.#target.port),
       ...(status !== undefined && { status }),
       connect: this.#connect,
       stop: graceMs => {
@@ -150,6 +156,7 @@ export class Web {
     let result: ProbeResult | undefined
     for (;;) {
       const target = await endpoint.find()
+      this.#options.progress?.waitFor(this.#awaited(target !== undefined, result))
       if (target !== undefined) {
         this.#target = target
         if (!mustRespond && history.bindsOnce) return undefined
@@ -163,6 +170,15 @@ export class Web {
     }
     if (pageMsMax === undefined || this.#target.port === 0) throw this.#timeoutError(result)
     return undefined
+  }
+
+  #awaited(isListening: boolean, result: ProbeResult | undefined): Condition {
+    const { port, healthPath = '/' } = this.#options
+    if (result !== undefined)
+      return { what: `GET ${healthPath} to succeed (status ${result.status})` }
+    if (isListening) return { what: `a response to GET ${healthPath}` }
+    const isContainer = this.#process.sandboxed.hostname !== undefined
+    return { what: isContainer ? `port ${port} to open` : 'it to listen on $PORT', port }
   }
 
   /**

@@ -1,6 +1,7 @@
 /** How the ports of a service are found, which differs between a process and a container. */
 import type { StartFailure } from '../../base/errors.ts'
 import type { TcpAddress } from '../../http/client/client.ts'
+import type { PortChoice } from '../driver.ts'
 
 /** How earlier instances of a service started, which shortens the next start. Each updates it. */
 export interface StartHistory {
@@ -21,6 +22,8 @@ export interface Endpoint {
   addressOf(port: number): TcpAddress | undefined
   /** Resolves when `find` is worth calling again. */
   waitForChange(): Promise<void>
+  /** Undefined unless fnd has picked this port from several. */
+  choiceOf?(port: number): PortChoice | undefined
   isBoundOnce(port: number): boolean
   /** Reports the new port of a server that listens on `$PORT` again. */
   onMove?(listener: (port: number) => void): void

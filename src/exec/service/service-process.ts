@@ -129,6 +129,11 @@ export class ServiceProcess<
     void this.#receive('stderr', Buffer.from(`fnd: ${text}\n`))
   }
 
+  /** Like `note`, but the line is not repeated in the error of a failed start. */
+  log(text: string): void {
+    void this.#options.onOutput('stderr', Buffer.from(`fnd: ${text}\n`))
+  }
+
   /** The error for a start that ended with its exit. */
   async exitError(): Promise<FndError> {
     const { code, signal, outOfMemory, nodeMemory } = await this.exited

@@ -28,7 +28,7 @@ import type { ProcessSpec } from '../process/process-spec.ts'
 import type { Sandbox } from '../process/sandbox.ts'
 import type { SandboxedProcess } from '../process/sandboxed-process.ts'
 import { freePort } from '../process/sockets/binds.ts'
-import { startInstance } from '../readiness/tcp.ts'
+import { startInstance } from '../readiness/instance.ts'
 import { type WebOptions, webOptionsOf } from '../readiness/web.ts'
 import { BoundEndpoint } from './bound-endpoint.ts'
 import {

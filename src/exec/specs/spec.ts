@@ -107,7 +107,7 @@ function serviceSettingsOf(fn: Fn): NonNullable<FnSpec['service']> {
 function keyOf(spec: Omit<FnSpec, 'key' | 'volume'> & { volume?: object }): string {
   const { timeoutMs, idleTimeoutMs, instancesMin, instancesMax, pauseAfterMs, ...rest } = spec
   const { stopTimeoutS, env, service: settings = {}, ...inside } = rest
-  const { startTimeoutS, aliases, instanceCount, dependsOn, ...service } = settings
+  const { startTimeoutS, aliases, instanceCount, dependsOn, ignoresHealthOf, ...service } = settings
   return hashOf([{ ...inside, ...secretsOf(inside) }, service, sorted(env)])
 }
 

@@ -8,6 +8,7 @@ import type { Driver, FnSpec, Instance, StartSpec } from '../driver.ts'
 import type { VolumeMount } from '../files/volume.ts'
 import type { Reservation } from '../memory/node-memory.ts'
 import { type Policy, type Purpose, policyOf } from '../policy.ts'
+import { StartProgress } from '../readiness/progress.ts'
 import type { CommandOptions } from '../service/running.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
 
@@ -39,6 +40,8 @@ export interface StartRequest {
   readonly hosts?: readonly string[] | undefined
   /** Called when the steps that may wait for minutes are over. */
   readonly onPrepared?: () => void
+  /** Called if a service runs without becoming ready, and so may be waiting for another start. */
+  readonly onStarted?: () => void
   readonly onUnanswered?: StartSpec['onUnanswered']
 }
 
@@ -67,6 +70,7 @@ type Launch<T> = (driver: ServiceDriver, spec: StartSpec) => Promise<T>
 export class Starter {
   readonly #drivers: readonly ServiceDriver[]
   readonly #steps: readonly Step[]
+  readonly #underWay = new Set<StartProgress>()
 
   constructor(drivers: readonly ServiceDriver[], steps: readonly Step[]) {
     this.#drivers = drivers
@@ -101,6 +105,23 @@ export class Starter {
     return this.#driverOf(spec)?.describeFetch?.(spec)
   }
 
+  /** The starts of services that have not ended, oldest first. */
+  underWay(): StartProgress[] {
+    return [...this.#underWay]
+  }
+
+  #track(request: StartRequest, starting: DisposableStack): StartProgress | undefined {
+    const { spec, process, purpose, onStarted } = request
+    const isJob = purpose === 'release' && spec.service?.isOneShot
+    if (!spec.isService || !(process === 'web' || isJob)) return undefined
+    const progress = new StartProgress(spec, onStarted)
+    this.#underWay.add(progress)
+    return starting.adopt(progress, () => {
+      progress.hasEnded = true
+      this.#underWay.delete(progress)
+    })
+  }
+
   #driverOf({ image }: FnSpec): ServiceDriver | undefined {
     return this.#drivers.find(one => one.takes(image))
   }
@@ -119,9 +140,12 @@ export class Starter {
     using resources = new DisposableStack()
     const policy = policyOf(request.spec, purpose)
     const start = { request, driver, resources, policy, hasStarted: false }
-    let spec: StartSpec = { ...request.spec, purpose, process, onUnanswered }
+    using starting = new DisposableStack()
+    const progress = this.#track(request, starting)
+    let spec: StartSpec = { ...request.spec, purpose, process, progress, onUnanswered }
     for (const step of steps) if (step.isWait) spec = await step.run(spec, start)
     request.onPrepared?.()
+    progress?.waitFor({ what: 'its process to be created' })
     for (const step of steps) if (!step.isWait) spec = await step.run(spec, start)
     const started = await launch(driver, spec)
     start.hasStarted = true

@@ -16,7 +16,7 @@ export interface StartOrder {
   /** The name of a server that has to start first; undefined if there is none. */
   serverAwaitedBy(spec: FnSpec, process?: string): string | undefined
   /** Resolves when there is none. Rejects with `FndError` if `signal` is aborted first. */
-  waitForServers(spec: FnSpec, signal: AbortSignal, process?: string): Promise<void>
+  waitForServers(spec: StartSpec, signal: AbortSignal): Promise<void>
   /** On a node that stops or drains: resolves when the clients that leave it have stopped. */
   waitForClients(spec: FnSpec): Promise<void>
 }
@@ -79,8 +79,7 @@ function waitForServers({ order }: StepDeps): Step {
     isWait: true,
     async run(spec, { policy, request }) {
       const isOneShot = spec.purpose === 'release' && spec.service?.isOneShot
-      if (policy.waitsForServers || isOneShot)
-        await order().waitForServers(spec, request.signal, spec.process)
+      if (policy.waitsForServers || isOneShot) await order().waitForServers(spec, request.signal)
       return spec
     },
   }
@@ -94,6 +93,7 @@ function reserveMemory({ memory }: StepDeps): Step {
       const { reservation, memoryWait, signal } = request
       if (reservation !== undefined) return reservation.measure(spec)
       if (memoryWait === undefined) return spec
+      spec.progress?.waitFor({ what: 'memory' })
       const type = processTypeOf(spec.process)
       const own = await reserveWhenFree({ ...memoryWait, memory: memory(), spec, type, signal })
       resources.use(own)

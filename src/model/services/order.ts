@@ -8,6 +8,7 @@ import { functionSettings } from '../function-settings.ts'
 import { referencesIn } from '../private-ports.ts'
 import { annotationKeyOf } from '../setting.ts'
 import { namesHost } from './names.ts'
+import type { Milestone } from './waiting-start.ts'
 
 export interface OrderedFn {
   readonly name: string
@@ -44,6 +45,19 @@ export function roleOf(fn: OrderedFn): Role {
 /** The names in its `depends-on`. */
 export function dependenciesOf(fn: OrderedFn): string[] {
   return textOf(fn, service.dependsOn).split(',').filter(Boolean)
+}
+
+/** An order that fnd has only derived gives way when the server's start stalls. */
+export function milestoneOf(client: OrderedFn, server: string): Milestone {
+  if (!dependenciesOf(client).includes(server)) return 'stalled'
+  return textOf(client, service.ignoresHealthOf).split(',').includes(server) ? 'started' : 'ready'
+}
+
+/** Whether the server's health may depend on this client, which serves no visitors itself. */
+export function maySetUp(client: OrderedFn, server: string): boolean {
+  const milestone = milestoneOf(client, server)
+  if (roleOf(client) === 'run-once') return milestone !== 'ready'
+  return milestone === 'started' && textOf(client, service.port) === ''
 }
 
 function isServer(fn: OrderedFn): boolean {

@@ -363,6 +363,15 @@ export const service = {
     restarts: false,
     ignoredWhen: isNotService,
   },
+  ignoresHealthOf: {
+    name: 'ignore-health-of',
+    since: 11,
+    type: serviceNames,
+    help: 'wait only briefly for the health of this service in depends-on',
+    note: 'See [Order](../topics/services.md#order). In YAML, it is a list.',
+    restarts: false,
+    ignoredWhen: isNotService,
+  },
   isOneShot: {
     name: 'run-once',
     since: 10,

@@ -1,6 +1,12 @@
 import { expect, test } from 'bun:test'
-import { type StepFn, stepsOf } from '../../../src/cli/deploy/plan/steps.ts'
+import {
+  independentOf,
+  type StepFn,
+  stepsOf,
+  unblockedOf,
+} from '../../../src/cli/deploy/plan/steps.ts'
 import { findCycle, serverGraphOf, stopGroupsOf } from '../../../src/model/services/order.ts'
+import type { StartStage } from '../../../src/model/services/waiting-start.ts'
 
 function service(name: string, settings: object = {}, more: Partial<StepFn> = {}): StepFn {
   const all = Object.entries({ commands: { web: '' }, 'any-port': true, ...settings })
@@ -55,4 +61,37 @@ test('a migration ends a step, and a proxy comes with the service behind it', ()
   ])
   expect(early.map(namesOf)).toEqual(['migrate,db', 'seed'])
   expect(namesOf(ahead)).toBe('cache')
+})
+
+const waiting = [
+  service('db', { volumes: '/data' }),
+  service('setup', { 'run-once': true, 'depends-on': 'db', 'ignore-health-of': 'db' }),
+  service('users', { 'depends-on': 'setup' }),
+  service('prepare', { 'run-once': true }),
+  service('migrate', { 'run-once': true, 'depends-on': 'db' }),
+  service('docs', { port: 80 }),
+]
+
+test.each<[StartStage, string, string]>([
+  ['starting', '', ''],
+  ['started', '', 'setup'],
+  ['started', 'setup', 'users'],
+  ['stalled', '', 'setup,prepare,docs'],
+])('beside a database that is %s, with %p done, %p goes on', (stage, done, expected) => {
+  const stages = new Map([['db', stage]])
+  const progress = { stored: new Set(['db']), done: new Set([done]), stages }
+  expect(namesOf(unblockedOf(waiting, progress))).toBe(expected)
+})
+
+test('a slow job gets the new services that depend on no job', () => {
+  const fns = [...waiting, service('old', {}, { isNew: false })]
+  const progress = { stored: new Set(['db', 'setup']), done: new Set<string>() }
+  expect(namesOf(independentOf(fns, progress))).toBe('docs')
+})
+
+test('a derived order gives way if its server waits for a stalled one', () => {
+  const setup = service('setup', { 'run-once': true }, { config: { SITE: 'http://web:80' } })
+  const fns = [service('db'), service('web', { 'depends-on': 'db' }), setup]
+  const stages = new Map<string, StartStage>([['db', 'stalled']])
+  expect(unblockedOf(fns, { stored: new Set(['db']), done: new Set(), stages })).toEqual([setup])
 })

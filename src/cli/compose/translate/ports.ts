@@ -78,11 +78,13 @@ export function publicFields(name: string, service: Value, own: Fields): Fields 
   const usable = web.filter(one => !one.isLocal || web.every(it => it.isLocal)).map(one => one.port)
   const chosen = own.port || (usable.find(one => usualWebPorts.includes(one)) ?? usable[0])
   const port = hasHost || open.length > 0 ? chosen : undefined
+  const candidates = new Set(all.flatMap(one => (one.whyPrivate ? [] : one.port)))
+  const remedy = candidates.size > 1 ? 'x-fnd.host and x-fnd.port make' : 'x-fnd.host makes'
   for (const one of all.filter(({ label }) => label !== String(port))) {
     const otherwise =
       port !== undefined
         ? `a service has one public port, here ${port}; x-fnd.port chooses another`
-        : 'it is bound to one address of the host; x-fnd.host makes it public'
+        : `it is bound to one address of the host; ${remedy} it public`
     notes.add(`${name}: port ${one.label} stays private, because ${one.whyPrivate ?? otherwise}`)
   }
   if (port !== undefined) return { port }
@@ -91,6 +93,22 @@ export function publicFields(name: string, service: Value, own: Fields): Fields 
     service.get('x-fnd')?.warn(`gives the service no address, because it is private; ${fix}`)
   }
   return privateFields
+}
+
+/** For a start that waits for the port `awaited`, while the service listens on others. */
+export function otherPortAdvice(
+  service: Value | undefined,
+  awaited: number,
+  open: readonly number[],
+): string | undefined {
+  const items = service?.itemsOf('ports') ?? []
+  const item = items.find(one => one.textOf('target') === String(awaited))
+  if (item === undefined) return undefined
+  const published = item.textOf('published')
+  if (open.includes(Number(published)))
+    return `if the numbers in ports are swapped, write "${awaited}:${published}"; the container's port comes last`
+  const port = open.find(one => usualWebPorts.includes(one)) ?? open[0]
+  return `if it serves its pages on port ${port}, set x-fnd.port: ${port}`
 }
 
 /** Undefined unless the service looks like a proxy that ends TLS, or gets certificates for one. */

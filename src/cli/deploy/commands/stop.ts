@@ -10,6 +10,7 @@ import { listFns, requireApp, requireFn } from '../../objects.ts'
 import { startInOrder, stopInOrder } from '../../ordered-switch.ts'
 import { checkServices } from '../../service-states.ts'
 import type { CliCommand, Session } from '../../session.ts'
+import { showStartsDuring } from '../../waiting-starts.ts'
 
 const targetHelp = 'a whole app, or one service or function as app/name'
 
@@ -38,7 +39,8 @@ async function change(session: Session, target: string, verb: 'stop' | 'start'):
   const { app, fns } = await findTargets(session.client, target)
   if (verb === 'start') {
     await warnOfStoppedDependencies(session, app, fns)
-    await checkServices(session, await startInOrder(session, fns), 'running')
+    const starting = startInOrder(session, fns).then(ids => checkServices(session, ids, 'running'))
+    await showStartsDuring(session, app.name, starting)
   } else {
     await session.discards.confirmAhead(
       session.client,

@@ -119,6 +119,9 @@ export const runOnceHint =
 const healthCommandHint =
   'if it starts slowly, raise --start-timeout; to turn the check off, set health_command: []'
 
+const missingCheckHint =
+  'use a program that the image has; to turn the check off, set health_command: []'
+
 const firewallHint =
   "let the node's firewall pass connections from the host to Docker's bridge; the server must listen on 0.0.0.0"
 
@@ -191,6 +194,7 @@ function hintFor(
   if (private_port !== undefined || namesPrivatePort(reason)) return tcpHint
   if (cause === 'no-response' && exposed.length === 1)
     return `if it is a database or speaks no HTTP, pass --tcp ${exposed[0]}; ${slowHint}`
+  if (cause === 'unhealthy' && reason.includes('cannot be executed')) return missingCheckHint
   if (runtime === containerRuntime && missingProgram.test(output)) return missingProgramHint
   if (runtime === containerRuntime) {
     if (reason.startsWith('fnd cannot reach the container')) return firewallHint

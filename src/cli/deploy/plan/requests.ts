@@ -27,7 +27,7 @@ export async function planRequests(
 ): Promise<DeployRequest[]> {
   const body = { ...bodyOf(session, target, fns, options), ...restOf(target, fns) }
   if (body.dry_run) return [{ body, fns }]
-  const all = fns.map((fn, at) => stepFnOf(fn, body, at))
+  const all = stepFnsOf({ body, fns })
   const { early, ahead } = stepsOf(fns.length === 1 ? [] : all)
   const late = all.filter(fn => !early.some(step => step.includes(fn)))
   const last = { body, fns, runs: runsOf(late) }
@@ -40,18 +40,29 @@ export async function planRequests(
   // Redis is enabled before a release command, and would restart the database in the middle of it.
   const enablesRedis = body.redis === true && !(await hasRedis(session.client, body.name))
   const changed = changes.filter(({ action }) => action !== 'keep').map(({ name }) => name)
-  const part = { ...body, is_whole: false, redis: body.redis || undefined }
-  const requestsOf = (step: readonly StepFn[], isAhead = false): DeployRequest[] => {
-    const isIn = ({ name }: { name: string }): boolean => step.some(fn => fn.name === name)
-    const own = { ...part, functions: body.functions.filter(isIn), check: body.check && !isAhead }
-    return step.length === 0
-      ? []
-      : [{ body: own, fns: fns.filter(isIn), runs: runsOf(step), isAhead }]
-  }
+  const requestsOf = (step: readonly StepFn[], isAhead = false): DeployRequest[] =>
+    step.length === 0 ? [] : [partOf(last, step, isAhead)]
   const hasWork = (fn: StepFn): boolean =>
     enablesRedis || roleOf(fn) === 'run-once' || changed.includes(`${body.name}/${fn.name}`)
   const steps = early.flatMap(step => requestsOf(step.filter(hasWork)))
-  return [...requestsOf(steps.length > 0 ? ahead : [], true), ...steps, last]
+  const unchanged = early.flat().flatMap(fn => (hasWork(fn) ? [] : fn.name))
+  return [...requestsOf(steps.length > 0 ? ahead : [], true), ...steps, { ...last, unchanged }]
+}
+
+/** Narrows the request for a whole project to some of its functions. */
+export function partOf(
+  { body, fns }: DeployRequest,
+  step: readonly StepFn[],
+  isAhead: boolean,
+): DeployRequest {
+  const isIn = ({ name }: { name: string }): boolean => step.some(fn => fn.name === name)
+  const part = { ...body, is_whole: false, redis: body.redis || undefined }
+  const own = { ...part, functions: body.functions.filter(isIn), check: body.check && !isAhead }
+  return { body: own, fns: fns.filter(isIn), runs: runsOf(step), isAhead }
+}
+
+export function stepFnsOf({ body, fns }: DeployRequest): StepFn[] {
+  return fns.map((fn, at) => stepFnOf(fn, body, at))
 }
 
 function stepFnOf(fn: UploadedFn, { functions, prune }: ProjectBody, at: number): StepFn {

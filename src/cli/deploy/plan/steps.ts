@@ -4,13 +4,16 @@
  * a proxy may refuse to start until the names of its siblings exist. Pure.
  */
 import {
+  allServersOf,
   clientsFirst,
   dependenciesOf,
   isBackEnd,
+  milestoneOf,
   type OrderedFn,
   roleOf,
   serverGraphOf,
 } from '../../../model/services/order.ts'
+import { hasReached, type StartStage } from '../../../model/services/waiting-start.ts'
 
 export interface StepFn extends OrderedFn {
   readonly isNew: boolean
@@ -33,8 +36,7 @@ export function stepsOf<F extends StepFn>(fns: readonly F[]): Steps<F> {
     for (const server of graph.get(fn) ?? [])
       depths.set(server, Math.max(depthOf(server), depthOf(fn) + Number(needsOwnStep(server, fn))))
   const length = Math.max(0, ...fns.map(depthOf))
-  const mayGoAhead = (fn: F): boolean =>
-    fn.isNew && !fn.hasRelease && roleOf(fn) === 'any-port' && isBackEnd(fn)
+  const mayGoAhead = (fn: F): boolean => fn.isNew && needsNoTrial(fn) && isBackEnd(fn)
   return {
     early: Array.from({ length }, (_, at) => fns.filter(fn => depthOf(fn) === length - at)),
     ahead: fns.filter(fn => mayGoAhead(fn) && depthOf(fn) < length && !graph.get(fn)?.length),
@@ -49,4 +51,50 @@ function needsOwnStep(server: StepFn, client: StepFn): boolean {
   if (client.hasRelease || roleOf(client) !== 'any-port') return true
   // If the server's new version fails, the client's old one goes on serving.
   return !client.isNew && dependenciesOf(client).includes(server.name)
+}
+
+/** What a deploy has achieved while one of its steps waits. All keys are names of functions. */
+export interface DeployProgress {
+  readonly stored: ReadonlySet<string>
+  /** The stored services that are ready, and the jobs that have run. */
+  readonly done: ReadonlySet<string>
+  readonly stages: ReadonlyMap<string, StartStage>
+}
+
+/**
+ * The services and jobs that go on although a step has not ended, because a start in that step may
+ * be waiting for them. A declared dependency still holds them back.
+ */
+export function unblockedOf<F extends StepFn>(fns: readonly F[], progress: DeployProgress): F[] {
+  const { stored, done, stages } = progress
+  const graph = serverGraphOf(fns, 'start')
+  const stageOf = ({ name }: F): StartStage => (stored.has(name) && stages.get(name)) || 'starting'
+  const isStalled = fns.some(fn => stageOf(fn) === 'stalled')
+  const isOpen = (fn: F): boolean =>
+    roleOf(fn) === 'run-once' ? !done.has(fn.name) : needsNoTrial(fn) && !stored.has(fn.name)
+  const upstreamOf = (fn: F): StartStage[] => Array.from(allServersOf(graph, fn), stageOf)
+  const mayBeAwaited = (fn: F): boolean => isStalled || upstreamOf(fn).includes('started')
+  const mayStart = (fn: F): boolean =>
+    (graph.get(fn) ?? []).every(
+      one =>
+        done.has(one.name) || hasReached(milestoneOf(fn, one.name), stageOf(one), upstreamOf(one)),
+    )
+  return fns.filter(fn => isOpen(fn) && mayBeAwaited(fn) && mayStart(fn))
+}
+
+/** The new services of later steps that a slow job may be waiting for, since they need no job. */
+export function independentOf<F extends StepFn>(
+  fns: readonly F[],
+  { stored, done }: Omit<DeployProgress, 'stages'>,
+): F[] {
+  const graph = serverGraphOf(fns, 'start')
+  const isInPlace = (fn: F): boolean => (roleOf(fn) === 'run-once' ? done : stored).has(fn.name)
+  return fns.filter(
+    fn => fn.isNew && needsNoTrial(fn) && !isInPlace(fn) && graph.get(fn)?.every(isInPlace),
+  )
+}
+
+/** Storing such a service out of turn skips neither a trial start nor a release command. */
+function needsNoTrial(fn: StepFn): boolean {
+  return roleOf(fn) === 'any-port' && !fn.hasRelease
 }

@@ -1,6 +1,7 @@
 /** The ports of a container, which fnd reaches at the container's own address. */
 import { connect } from 'node:net'
 import type { TcpAddress } from '../../../http/client/client.ts'
+import type { PortChoice } from '../../driver.ts'
 import { listeners, listeningPorts } from '../../process/sockets/listeners.ts'
 import { type Endpoint, otherPortAfterMs } from '../../service/endpoint.ts'
 import { containerPids } from '../usage.ts'
@@ -50,6 +51,15 @@ export class ContainerEndpoint implements Endpoint {
   addressOf(port: number): TcpAddress | undefined {
     const { hostname } = this.#ports
     return hostname === undefined ? undefined : { hostname, port }
+  }
+
+  choiceOf(port: number): PortChoice | undefined {
+    const { pid, isPortGiven, exposed } = this.#ports
+    if (isPortGiven) return undefined
+    const all =
+      exposed.length > 0 ? exposed : listeners(pid).flatMap(one => (one.isLoopback ? [] : one.port))
+    const distinct = [...new Set(all)].slice(0, otherPortsMax)
+    return distinct.length > 1 ? { port, others: distinct.filter(one => one !== port) } : undefined
   }
 
   waitForChange(): Promise<void> {

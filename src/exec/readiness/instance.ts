@@ -1,5 +1,6 @@
-/** A service with private ports as an instance. It may serve HTTP as well. */
+/** Turns a running service into an instance, by carrying out the steps of `decide.ts`. */
 
+import { assert } from '../../base/errors.ts'
 import { contain } from '../../base/faults.ts'
 import type { TcpAddress } from '../../http/client/client.ts'
 import { PlainClient } from '../../http/client/plain.ts'
@@ -8,16 +9,19 @@ import { readIfRunning } from '../process/sandboxed-process.ts'
 import { listeningPorts } from '../process/sockets/listeners.ts'
 import type { Endpoint } from '../service/endpoint.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
+import {
+  type Admission,
+  decideReadiness,
+  type Findings,
+  hasPrivatePorts,
+  type ReadinessFacts,
+  type Step,
+} from './decide.ts'
 import type { Health } from './health.ts'
 import { findPostmasters, isPostgresReady, shutDownPostgres } from './postgres.ts'
 import { accepts, findProtocol, type Reaction } from './protocol.ts'
 import { StartWait } from './start-wait.ts'
 import { Web, type WebOptions } from './web.ts'
-
-export interface InstanceOptions extends WebOptions {
-  /** Its `$PORT`. */
-  readonly port: number
-}
 
 /** What a container adds to the checks of a start. */
 export interface StartChecks {
@@ -42,41 +46,35 @@ const silenceMsMax = 60_000
 const probePauseMsMax = 300_000
 /** A port that closes so many connections in a row without a response does not speak HTTP. */
 const closesMax = 6
-/** The page of a proxy may need a sibling that starts only after the proxy. */
+/** How long a start waits for a page that is optional. */
 const firstPageMsMax = 10_000
 
 /** Waits until the process serves. Rejects with `FndError`; the caller must then stop it. */
 export async function startInstance(
   process: ServiceProcess,
   spec: StartSpec,
-  options: InstanceOptions,
+  options: WebOptions,
   checks: StartChecks = { wait: new StartWait(process, options.startTimeoutMs, options.signal) },
 ): Promise<Instance> {
-  const { tcpPorts, opensAnyPort } = spec.service ?? {}
-  if (spec.isService && (tcpPorts || opensAnyPort))
-    return new TcpService(process, spec, options, checks).start()
-  await checks.health?.waitUntilPassed()
-  return new Web(process, options).start()
+  using _ = spec.progress?.logWhileWaiting(text => process.log(text))
+  return await new ServiceStart(process, spec, options, checks).start()
 }
 
-class TcpService {
+class ServiceStart {
   readonly #process: ServiceProcess
   readonly #spec: StartSpec
-  readonly #options: InstanceOptions
+  readonly #options: WebOptions
   readonly #checks: StartChecks
   readonly #stopping = new AbortController()
   readonly #postgresPorts = new Set<number>()
   #hasPostgres = false
-  #hasResponded = false
-  /** Its `port` has responded neither in HTTP nor in another protocol. */
-  #isUndecided = false
+  #found: Findings = { passedWaits: 0 }
+  /** Undefined until the steps of the start have ended. */
+  #wasSharedAtStart: boolean | undefined
+  /** By the result of `sharesPort`. Each call asks for the admission, so it is cached. */
+  readonly #admissions = new Map<boolean | undefined, Admission>()
 
-  constructor(
-    process: ServiceProcess,
-    spec: StartSpec,
-    options: InstanceOptions,
-    checks: StartChecks,
-  ) {
+  constructor(process: ServiceProcess, spec: StartSpec, options: WebOptions, checks: StartChecks) {
     this.#process = process
     this.#spec = spec
     this.#options = options
@@ -84,17 +82,77 @@ class TcpService {
   }
 
   async start(): Promise<Instance> {
-    const { endpoint, healthPath } = this.#options
-    const { service: { tcpPorts = [], opensAnyPort } = {}, sharesPort } = this.#spec
-    await this.#waitUntilReady()
-    // A trigger that is added later opens the port without a restart.
-    const opensLater = !opensAnyPort && sharesPort?.() === false && (await this.#maySpeakHttp())
-    const isApp = await this.#servesHttp()
-    const inner =
-      isApp || healthPath !== undefined ? await this.#startWeb(isApp) : this.#withoutHttp()
+    for (;;) {
+      const facts = this.#facts()
+      const next = decideReadiness(facts)
+      if (next.do === 'serve') return this.#serve(facts, next)
+      this.#record(await this.#carryOut(next))
+    }
+  }
+
+  #facts(): ReadinessFacts {
+    const { isService, service = {}, hasTrigger, isStandby, sharesPort } = this.#spec
+    const { tcpPorts = [], opensAnyPort = false } = isService ? service : {}
+    const now = sharesPort?.()
+    return {
+      tcpPorts,
+      opensAnyPort,
+      namedPort: service.port,
+      port: this.#options.port,
+      hasHealthPath: this.#options.healthPath !== undefined,
+      hadTrigger: hasTrigger === true,
+      sharing: now === undefined ? undefined : { atStart: this.#wasSharedAtStart ?? now, now },
+      isStandby: isStandby === true,
+      predecessorSpokeHttp: this.#checks.hasSpokenHttp,
+      found: this.#found,
+    }
+  }
+
+  #record(found: Partial<Findings>): void {
+    this.#found = { ...this.#found, ...found }
+    this.#admissions.clear()
+  }
+
+  async #carryOut(step: Step): Promise<Partial<Findings>> {
+    const { health, settle, wait } = this.#checks
+    switch (step.do) {
+      case 'probe-briefly':
+        return { briefProbe: await this.#probeOnce('localhost', protocolWaitMsMin) }
+      case 'probe':
+        return { probe: await this.#waitForReaction() }
+      case 'look-for-http-port':
+        return { listensOnPort: await this.#lookForHttpPort() }
+      case 'fail-without-http': {
+        const reason = `no HTTP response on port ${this.#options.port} ${wait.within}`
+        throw this.#process.error('no-response', reason)
+      }
+      case 'wait-for-private-port':
+        await this.#waitForPrivatePort(step.port)
+        break
+      case 'wait-for-http-port':
+        await this.#waitForHttpPort(step.port)
+        break
+      case 'wait-for-health':
+        await health?.waitUntilPassed()
+        break
+      case 'wait-until-settled':
+        this.#spec.progress?.waitFor({ what: 'it to listen or to settle' })
+        for (const port of (await settle?.()) ?? []) await this.#waitForPostgres(port)
+    }
+    return { passedWaits: this.#found.passedWaits + 1 }
+  }
+
+  async #serve(facts: ReadinessFacts, first: Admission): Promise<Instance> {
+    if (!hasPrivatePorts(facts)) return new Web(this.#process, this.#options).start()
+    const { tcpPorts, opensAnyPort, sharing } = facts
+    const { endpoint } = this.#options
+    this.#wasSharedAtStart = sharing?.atStart
+    if (!first.servesHttp && facts.found.probe !== undefined)
+      this.#process.note(`port ${facts.port} does not speak HTTP, so the service stays private`)
+    const inner = first.page === 'none' ? this.#withoutHttp() : await this.#startWeb(first)
     void inner.exited.then(() => this.#stopping.abort())
     this.#probeAfter(protocolWaitMsMin)
-    const speaksHttp = (): boolean => isApp || this.#hasResponded
+    const admission = (): Admission => this.#admission()
     const tcp: TcpPorts = {
       addressOf(port) {
         const found = opensAnyPort || tcpPorts.includes(port) ? endpoint.addressOf(port) : undefined
@@ -102,38 +160,32 @@ class TcpService {
       },
       stopping: this.#stopping.signal,
       get refusesCalls() {
-        return !(speaksHttp() || opensLater) || sharesPort?.() === false
+        return !admission().admitsVisitors
       },
       get speaksHttp() {
-        return opensAnyPort || sharesPort?.() ? speaksHttp() : undefined
+        return admission().speaksHttp
       },
-      probeSilentPort: () => this.#probe(protocolWaitMsMin),
+      probeSilentPort: () => this.#probeAgain(protocolWaitMsMin),
     }
-    return { ...inner, isApp, tcp, stop: graceMs => this.#stop(inner, graceMs) }
+    return { ...inner, isApp: first.servesHttp, tcp, stop: graceMs => this.#stop(inner, graceMs) }
   }
 
-  async #waitUntilReady(): Promise<void> {
-    const { tcpPorts = [], opensAnyPort, port: httpPort } = this.#spec.service ?? {}
-    const { health, settle } = this.#checks
-    for (const port of tcpPorts) await this.#waitForPrivatePort(port)
-    if (opensAnyPort && httpPort !== undefined) await this.#waitForHttpPort(httpPort)
-    else if (tcpPorts.length === 0) {
-      // It runs again below, because an entry point may since have replaced a temporary server.
-      await health?.waitUntilPassed()
-      for (const port of (await settle?.()) ?? []) await this.#waitForPostgres(port)
-    }
-    await health?.waitUntilPassed()
+  #admission(): Admission {
+    const isShared = this.#spec.sharesPort?.()
+    const admission = this.#admissions.get(isShared) ?? decideReadiness(this.#facts())
+    assert(admission.do === 'serve', 'an instance that was ready stays ready')
+    this.#admissions.set(isShared, admission)
+    return admission
   }
 
-  #startWeb(isApp: boolean): Promise<Instance> {
-    const { endpoint, port, healthPath, isChecked, onUnanswered } = this.#options
-    const needsPage = !this.#hasResponded || isChecked || healthPath !== undefined
+  #startWeb({ servesHttp, admitsVisitors, page }: Admission): Promise<Instance> {
+    const { endpoint, port, onUnanswered } = this.#options
     return new Web(this.#process, {
       ...this.#options,
       endpoint: onlyAt(endpoint, port),
-      // It would admit calls during the start.
-      onUnanswered: isApp && this.#spec.sharesPort?.() !== false ? onUnanswered : undefined,
-      pageMsMax: needsPage ? undefined : firstPageMsMax,
+      // An unanswered check lets calls in during the start, which a private service must not get.
+      onUnanswered: servesHttp && admitsVisitors ? onUnanswered : undefined,
+      pageMsMax: page === 'optional' ? firstPageMsMax : undefined,
     }).start()
   }
 
@@ -148,6 +200,7 @@ class TcpService {
   }
 
   #listensOn(port: number, limitMs?: number): Promise<boolean> {
+    this.#spec.progress?.waitFor({ what: `port ${port} to open`, port })
     const isOpen = (): Promise<boolean> => accepts(this.#options.endpoint.addressOf(port))
     return this.#checks.wait.poll(isOpen, pollMs, limitMs)
   }
@@ -175,19 +228,15 @@ class TcpService {
     if (!isVisible && port !== postgresPort) return
     this.#hasPostgres ||= isVisible
     this.#postgresPorts.add(port)
+    this.#spec.progress?.waitFor({ what: `PostgreSQL to accept clients on port ${port}`, port })
     if (await wait.poll(() => isPostgresReady(address), postgresPollMs)) return
     const reason = `PostgreSQL was not ready on its private port ${port} ${wait.within}`
     throw this.#process.error('no-response', reason, { private_port: port })
   }
 
-  async #servesHttp(): Promise<boolean> {
-    const { port, healthPath } = this.#options
-    const { service = {}, hasTrigger, sharesPort } = this.#spec
-    if (service.opensAnyPort) return service.port !== undefined && this.#speaksHttp()
-    // Visitors must not reach a private port only because it speaks HTTP.
-    if (service.tcpPorts?.includes(port))
-      return service.port === port && sharesPort?.() === true && this.#speaksHttp()
-    if ((healthPath ?? service.port) !== undefined) return true
+  async #lookForHttpPort(): Promise<boolean> {
+    const { port } = this.#options
+    const { hasTrigger } = this.#spec
     const usualMs = this.#hasPostgres ? 0 : httpWaitMs.usual
     const listens = await this.#listensOn(port, hasTrigger ? httpWaitMs.withTrigger : usualMs)
     if (!listens && hasTrigger) {
@@ -205,62 +254,39 @@ class TcpService {
     return this.#postgresPorts.has(port) ? undefined : endpoint.addressOf(port)
   }
 
-  async #maySpeakHttp(): Promise<boolean> {
+  async #probeOnce(host: string, waitMs: number): Promise<Reaction> {
     const address = this.#httpAddress()
-    const signal = AbortSignal.timeout(protocolWaitMsMin)
-    const reaction = address ? await findProtocol(address, 'localhost', signal) : 'other'
-    this.#record(reaction)
-    return reaction !== 'other'
-  }
-
-  async #speaksHttp(): Promise<boolean> {
-    const { port, healthPath } = this.#options
-    const { hasTrigger, isStandby } = this.#spec
-    const { hasSpokenHttp, wait } = this.#checks
-    // A new version that does not respond must fail, instead of taking the site down.
-    if (healthPath !== undefined || (isStandby && (hasSpokenHttp ?? hasTrigger))) return true
-    const address = this.#httpAddress()
-    const reaction = address ? await this.#reactionOf(address) : 'other'
-    this.#record(reaction)
-    if (this.#hasResponded) return true
-    if (hasSpokenHttp || reaction === 'refused')
-      throw this.#process.error('no-response', `no HTTP response on port ${port} ${wait.within}`)
-    this.#process.note(`port ${port} does not speak HTTP, so the service stays private`)
-    return false
+    const signal = AbortSignal.any([this.#stopping.signal, AbortSignal.timeout(waitMs)])
+    return address ? findProtocol(address, host, signal) : 'other'
   }
 
   /** A site that was only slow, as after a reboot, must not stay private until its next start. */
   #probeAfter(pauseMs: number): void {
-    if (!this.#isUndecided || this.#stopping.signal.aborted) return
+    if (!this.#admission().needsProbe || this.#stopping.signal.aborted) return
     const probe = async (): Promise<void> => {
-      await this.#probe(silenceMsMax)
+      await this.#probeAgain(silenceMsMax)
       this.#probeAfter(Math.min(2 * pauseMs, probePauseMsMax))
     }
     setTimeout(() => contain({ operation: 'probing a silent port' }, probe), pauseMs).unref()
   }
 
-  async #probe(waitMs: number): Promise<void> {
-    const stopping = this.#stopping.signal
-    if (!this.#isUndecided || stopping.aborted) return
-    const address = this.#httpAddress()
-    const signal = AbortSignal.any([stopping, AbortSignal.timeout(waitMs)])
-    const reaction = address ? await findProtocol(address, this.#host(), signal) : 'other'
+  async #probeAgain(waitMs: number): Promise<void> {
+    if (!this.#admission().needsProbe || this.#stopping.signal.aborted) return
+    const laterProbe = await this.#probeOnce(this.#host(), waitMs)
     // Another probe may have got a response meanwhile.
-    if (!this.#isUndecided) return
-    this.#record(reaction)
-    if (this.#hasResponded) this.#process.note(`port ${this.#options.port} now speaks HTTP`)
-  }
-
-  #record(reaction: Reaction): void {
-    this.#hasResponded = reaction === 'http'
-    this.#isUndecided = reaction !== 'http' && reaction !== 'other'
+    if (!this.#admission().needsProbe) return
+    this.#record({ laterProbe })
+    if (laterProbe === 'http') this.#process.note(`port ${this.#options.port} now speaks HTTP`)
   }
 
   #host(): string {
     return this.#options.site?.().hosts[0] ?? 'localhost'
   }
 
-  async #reactionOf(address: TcpAddress): Promise<Reaction> {
+  async #waitForReaction(): Promise<Reaction> {
+    const address = this.#httpAddress()
+    if (address === undefined) return 'other'
+    this.#spec.progress?.waitFor({ what: `an HTTP response on port ${this.#options.port}` })
     const { wait, hasSpokenHttp } = this.#checks
     // A site must not turn private because its proxy is still waiting for the app behind it.
     const limit = this.#spec.hasTrigger ? Infinity : closesMax

@@ -1,0 +1,156 @@
+/** What a start waits for, what it says meanwhile, and that no wait blocks the awaited service. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { join } from 'node:path'
+import { Workspace } from '../../deploy/workspace.ts'
+import { Fnd } from '../../e2e/fnd.ts'
+import { until } from '../../until.ts'
+import { Daemon } from '../docker/daemon.ts'
+import { makeServiceImage } from '../docker/service-images.ts'
+
+const waitMs = 120_000
+setDefaultTimeout(4 * waitMs)
+
+let daemon: Daemon
+let fnd: Fnd
+const resources = new AsyncDisposableStack()
+
+beforeAll(async () => {
+  daemon = await Daemon.start({ bridge: true })
+  await makeServiceImage(daemon.docker, 'httpd', 'box:1', ['CMD ["/serve"]', 'EXPOSE 80 9000'], {
+    '/serve': '#!/bin/sh\necho "page $ROUND" > /www/index.html\nexec httpd -f -p 80 -h /www',
+  })
+  fnd = resources.use(await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
+  resources.use(daemon)
+})
+
+afterAll(() => resources.disposeAsync())
+
+function open(name: string) {
+  const work = new Workspace(fnd)
+  return {
+    work,
+    page: () => work.get(`/t/${name}/web/`),
+    /** Returns the exit code and the messages. Each round changes all services. */
+    async deploy(services: Record<string, object>, round = 1): Promise<string> {
+      const common = {
+        image: 'box:1',
+        pull_policy: 'never',
+        stop_grace_period: '1s',
+        mem_limit: '64m',
+        environment: { ROUND: round },
+      }
+      const all = Object.entries(services).map(([key, own]) => [key, { ...common, ...own }])
+      const file = { name, services: Object.fromEntries(all), volumes: { rows: {} } }
+      await Bun.write(join(work.dir, 'compose.yaml'), JSON.stringify(file))
+      const { code, stdout, stderr } = await work.run('deploy compose.yaml')
+      return `${code} ${stderr}${stdout}`
+    },
+    async [Symbol.asyncDispose]() {
+      await work.run(`stop ${name} --yes`)
+      work[Symbol.dispose]()
+    },
+  }
+}
+
+const shell = (line: string) => ({ command: ['sh', '-c', line] })
+const volumes = ['rows:/rows']
+const healthy = { db: { condition: 'service_healthy' } }
+const completed = { condition: 'service_completed_successfully' }
+/** Each of its containers is healthy only after a client has connected. */
+const db = {
+  command: 'nc -ll -p 7000 -e touch /tmp/set-up',
+  healthcheck: { test: 'cat /tmp/set-up' },
+  'x-fnd': { start_timeout: 45 },
+}
+
+test.concurrent.each([
+  ['with', volumes],
+  ['without', []],
+])('a job sets up each version of a database %s a volume', async (name, mounts) => {
+  await using stack = open(name)
+  const services = {
+    db: { ...db, volumes: mounts },
+    migrate: { command: 'true', depends_on: healthy },
+    setup: { command: 'nc db 7000', restart: 'no', depends_on: ['db'] },
+    web: { ports: [80], depends_on: { migrate: completed } },
+  }
+  for (const round of [1, 2]) {
+    const output = await stack.deploy(services, round)
+    expect(output).toMatch(/^0 .*db: waiting for its health command.*ports: 7000.*\/tmp\/set-up/s)
+    expect(output.match(/(?<=^running )\w+/gm)).toEqual(['setup', 'migrate'])
+    expect(await stack.page()).toBe(`page ${round}\n`)
+  }
+})
+
+test.concurrent('a derived order gives way to a job for which the database waits', async () => {
+  await using stack = open('derived')
+  const waiting = shell('until test -e /rows/$$ROUND; do sleep 1; done; exec /serve')
+  const services = {
+    prepare: { ...shell('touch /rows/$$ROUND'), restart: 'no', volumes },
+    db: { ...db, ...waiting, volumes, healthcheck: { test: 'wget -qO- 127.0.0.1' } },
+  }
+  for (const round of [1, 2]) expect(await stack.deploy(services, round)).toStartWith('0 ')
+})
+
+test.concurrent('a job gets a service that it needs from a later step', async () => {
+  await using stack = open('later')
+  const output = await stack.deploy({
+    docs: { ports: [80] },
+    fetch: shell('until wget -qO- docs:80 2>/dev/null; do sleep 1; done'),
+    web: { ports: [80], depends_on: { fetch: completed } },
+  })
+  expect(output).toStartWith('0 ')
+})
+
+test('a service sets up its database in deploys, at fnd start and after a reboot', async () => {
+  await using stack = open('plain')
+  const services = {
+    db,
+    setup: { ...shell('nc db 7000; exec sleep 9999'), depends_on: ['db'] },
+    web: { ports: [80], depends_on: healthy },
+  }
+  for (const round of [1, 2]) expect(await stack.deploy(services, round)).toStartWith('0 ')
+  await stack.work.ok('stop plain --yes')
+  await stack.work.ok('start plain')
+  await fnd.stop()
+  await fnd.start()
+  await until(async () => (await stack.page()) === 'page 2\n', 'the site is back', waitMs)
+  expect(await stack.work.ok('logs plain/db')).not.toContain('did not pass')
+})
+
+test.concurrent('a check that cannot be executed fails, and the old version returns', async () => {
+  await using stack = open('checks')
+  const web = { ports: [80], volumes }
+  expect(await stack.deploy({ web })).toStartWith('0 ')
+  for (const check of [['CMD', 'curl'], 'curl localhost >/dev/null 2>&1 || exit 1']) {
+    const output = await stack.deploy({ web: { ...web, healthcheck: { test: check } } }, 2)
+    expect(output).toMatch(/^1 .*cannot be executed: curl is missing/s)
+    expect(await stack.page()).toBe('page 1\n')
+  }
+  const installs = shell('(sleep 8; ln -s /bin/true /tmp/true) & exec /serve')
+  const late = { ...web, ...installs, healthcheck: { test: ['CMD', '/tmp/true'] } }
+  expect(await stack.deploy({ web: late })).toStartWith('0 ')
+})
+
+test.concurrent.each([
+  ['swapped', '80:8080', 'write "8080:80"'],
+  ['moved', '5050:8080', 'set x-fnd.port: 80'],
+])('a start names the open port if that is %s', async (name, ports, advice) => {
+  await using stack = open(name)
+  const deploying = stack.deploy({ web: { ports: [ports], 'x-fnd': { start_timeout: 25 } } })
+  const reason = 'waiting for port 8080 to open; open ports: 80'
+  const isShown = async () =>
+    JSON.stringify(await fnd.api('GET', '/fnd/v1/services')).includes(reason)
+  await until(isShown, 'the state has the reason', waitMs)
+  expect(await deploying).toContain(`${name}/web: ${reason}\n`)
+  expect(await deploying).toContain(advice)
+  expect(await stack.work.ok(`logs ${name}`)).toContain(reason)
+})
+
+test.concurrent('a deploy says which of the exposed ports it took', async () => {
+  await using stack = open('image')
+  const { stderr } = await stack.work.run(
+    'deploy --image box:1 --pull never --app image --name web',
+  )
+  expect(stderr).toContain('on port 80, and not on 9000; choose another with --port')
+})
