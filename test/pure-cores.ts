@@ -41,6 +41,7 @@ export const coreHelpers = [
   'src/model/services/ulimits.ts',
   'src/model/services/names.ts',
   'src/model/images/mounted-files.ts',
+  'src/model/images/file-modes.ts',
   'src/cluster/members/build.ts',
   'src/cluster/members/skew.ts',
   'src/store/queue/bytes.ts',

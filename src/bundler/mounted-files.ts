@@ -26,6 +26,10 @@ import { isExecutableAt } from './script.ts'
 export interface MountSource extends FileMount {
   /** An absolute path, or the content of a file. */
   readonly source: string | Uint8Array
+  /** The files go into a volume, where the server creates the mount points that are missing. */
+  readonly isSynced?: boolean
+  /** Relative paths that are left out, like those that another mount covers. */
+  readonly ignored?: readonly string[] | undefined
 }
 
 export type MountedFiles = BundleContent<FilesManifest>
@@ -51,7 +55,7 @@ export function packMountedFiles(
   const targets = [...sources.map(({ target }) => target), ...otherTargets]
   checkTargets(sources, targets)
   const listing: Listing = { files: [], links: [], dirs: [], inputs: [], notes: [] }
-  for (const [index, { source, target, isReadOnly }] of sources.entries()) {
+  for (const [index, { source, target, isReadOnly, isSynced, ignored = [] }] of sources.entries()) {
     const path = bundlePathOf({ target }, index)
     if (typeof source !== 'string') {
       listing.files.push({ path, content: source, isExecutable: false })
@@ -60,8 +64,8 @@ export function packMountedFiles(
     try {
       const hidden = targets.filter(one => one.startsWith(`${target}/`))
       const below = hidden.map(one => posix.relative(target, one))
-      addSource(listing, realpathSync(source), path, below)
-      if (isReadOnly) checkMountPoints(source, below)
+      addSource(listing, realpathSync(source), path, [...below, ...ignored])
+      if (isReadOnly && !isSynced) checkMountPoints(source, below)
     } catch (cause) {
       if (cause instanceof CliError) throw cause
       const reason = existsSync(source) ? (cause as Error).message : 'it does not exist'

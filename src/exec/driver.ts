@@ -101,7 +101,8 @@ export interface StartSpec extends FnSpec {
   readonly mount?: VolumeMount
   /** The files of its project that a container mounts. `copyTo` creates a directory with them. */
   readonly files?: {
-    readonly mounts: readonly (FileMount & { readonly isFile: boolean })[]
+    /** `path` is relative to the copy. */
+    readonly mounts: readonly (FileMount & { readonly path: string; readonly isFile: boolean })[]
     copyTo(dir: string): Promise<void>
   }
   readonly secretFiles?: readonly { readonly target: string; readonly value: string }[]

@@ -110,6 +110,28 @@ export function pathsAnnotation(paths: readonly string[]): Annotations {
   return { [volumesSetting]: JSON.stringify(paths.join()) }
 }
 
+/** Adds to a previous version what the `next` one mounts at these paths. */
+export function withLentMounts(
+  previous: Annotations,
+  next: Annotations,
+  lent: readonly string[],
+): Annotations {
+  const [old, now] = [volumeSettings(previous), volumeSettings(next)]
+  const named = now.mounts.filter(one => lent.includes(one.target))
+  const paths = lent.filter(path => !named.some(one => one.target === path))
+  const added = named.filter(one => !old.mounts.some(({ target }) => target === one.target))
+  const volume = now.layout?.volume
+  const canAdd = added.length > 0 && (old.layout?.volume ?? volume) === volume
+  const joined = paths.reduce((all, path) => joinPaths(all, [path]), old.paths)
+  return {
+    ...previous,
+    ...(paths.length > 0 && pathsAnnotation(joined)),
+    ...(canAdd && {
+      [layoutSetting]: JSON.stringify({ volume, mounts: [...old.mounts, ...added] }),
+    }),
+  }
+}
+
 /** Advice for such a service avoids `--volume`, which shared volumes and Compose rule out. */
 export function usesNamedVolumes(annotations: Annotations | undefined): boolean {
   const { namedMounts, keepsImageVolumes } = volumeSettings(annotations)

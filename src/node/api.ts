@@ -206,7 +206,11 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       fnsApi(admin),
       triggersApi(admin),
       singleDeploysApi(admin),
-      projectsApi({ ...admin, announceNames: deps.access.announceNames }),
+      projectsApi({
+        ...admin,
+        announceNames: deps.access.announceNames,
+        claimUploads: deps.access.claimUploads,
+      }),
       versionsApi(admin),
       rolloutsApi(admin),
       networkApi(admin, deps.access.survey),

@@ -2,6 +2,7 @@
 
 import { posix } from 'node:path'
 import { FndError } from '../base/errors.ts'
+import type { SyncReport } from '../model/named-volumes/sync-report.ts'
 import type { Volume } from '../model/volume.ts'
 import { isWithin, mountedDirsOf, mountsOf } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -34,7 +35,7 @@ export function storedPathOf(
     .filter(({ fn }) => fn.name === user)
     .flatMap(mountsOf)
     .sort((a, b) => b.target.length - a.target.length)
-    .map(({ target, dir }) => [target, dir] as const)
+    .map(({ target, dir, subpath = '' }) => [target, posix.join(dir, subpath)] as const)
   const stored = [...mountedDirsOf(members), ...Object.keys(volume.last?.sizes ?? {})]
   const all = [...seen, ...named, ...stored.map(dir => [dir, dir] as const)]
   const clean = posix.normalize(path)
@@ -49,6 +50,7 @@ export function wirePathsOf(
   volume: Volume,
   members: readonly FnRoute[],
   sizes: ReadonlyMap<string, number>,
+  syncs: ReadonlyMap<string, SyncReport> = new Map(),
 ): WireVolume['paths'] {
   const named = [...namedDirsOf(volume, members)]
   const mounted = mountedDirsOf(members)
@@ -61,14 +63,16 @@ export function wirePathsOf(
       mountsOf(route)
         .filter(one => one.dir === dir)
         .filter((one, at, all) => all.findIndex(({ target }) => target === one.target) === at)
-        .map(({ target, isReadOnly }) => ({
+        .map(({ target, isReadOnly, subpath }) => ({
           function: `${route.app.name}/${route.fn.name}`,
           target,
           read_only: isReadOnly,
+          ...(subpath && { subpath }),
         })),
     )
+    const sync = syncs.get(dir)
     // A relative path of `--volume` can look like a name.
-    return { ...common, path: dirs.has(name) ? dir : name, mounts }
+    return { ...common, path: dirs.has(name) ? dir : name, mounts, ...(sync && { sync }) }
   })
 }
 

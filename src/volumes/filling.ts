@@ -109,7 +109,7 @@ function copyOwner(model: string, path: string): void {
   chmodSync(path, mode)
 }
 
-function isPlaceholder({ mtimeMs }: Stats): boolean {
+export function isPlaceholder({ mtimeMs }: Stats): boolean {
   return mtimeMs === placeholderTime.getTime()
 }
 

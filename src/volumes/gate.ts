@@ -2,9 +2,11 @@
  * Everything that mounts a volume starts through its gate, which can stop or freeze all of it.
  * It admits one version of each user, which is the name of a function.
  */
+
 import { FndError } from '../base/errors.ts'
 import { Serial } from '../base/serial.ts'
-import type { VolumeMount, VolumeWriter } from '../exec/files/volume.ts'
+import type { VolumeMount, VolumeSpec, VolumeWriter } from '../exec/files/volume.ts'
+import type { PlacedMount } from '../model/named-volumes/layout.ts'
 
 export const closeReasons = {
   version: 'a deploy, restart or other change needs its volume',
@@ -27,6 +29,8 @@ export interface GateObserver {
   onKill(reason: string): void
 }
 
+type MountedDir = Pick<PlacedMount, 'dir' | 'subpath' | 'isReadOnly'>
+
 interface Admission {
   /** Undefined while the gate is closed to the user. */
   version?: string | undefined
@@ -39,6 +43,8 @@ interface Admission {
 export class VolumeGate {
   readonly #observer: GateObserver | undefined
   readonly #admissions = new Map<string, Admission>()
+  readonly #mounts = new WeakMap<VolumeWriter, readonly MountedDir[]>()
+  readonly #frozen = new Set<VolumeWriter>()
   /** Nothing starts during a freeze. */
   readonly #turns = new Serial()
   /** Whether anything may have written since this was last cleared. */
@@ -55,6 +61,11 @@ export class VolumeGate {
 
   get hasWriters(): boolean {
     return this.#admissions.values().some(({ writers }) => writers.size > 0)
+  }
+
+  /** What the running writers have mounted. */
+  get mounts(): MountedDir[] {
+    return this.#writers().flatMap(writer => this.#mounts.get(writer) ?? [])
   }
 
   isUsedBy(user: string): boolean {
@@ -78,21 +89,23 @@ export class VolumeGate {
   }
 
   /** Returns the right to start writers, which lasts until the gate is next closed to the user. */
-  pass(user: string, graceMs: number): VolumeMount['start'] {
+  pass(user: string, graceMs: number, volume?: VolumeSpec): VolumeMount['start'] {
     const admission = this.#admissionOf(user)
     const { closings } = admission
     return start =>
       this.#turns.run(async () => {
         if (closings !== admission.closings) throw new FndError('volume-busy')
         const writer = await start()
-        this.add(user, writer, graceMs)
+        this.add(user, writer, graceMs, volume)
         if (closings !== admission.closings) await stop(admission, writer, 0)
         return writer
       })
   }
 
   /** Registers a writer that is running already. */
-  add(user: string, writer: VolumeWriter, graceMs: number): void {
+  add(user: string, writer: VolumeWriter, graceMs: number, volume?: VolumeSpec): void {
+    const ofPaths = volume?.paths.map(dir => ({ dir, isReadOnly: false })) ?? []
+    this.#mounts.set(writer, [...ofPaths, ...(volume?.mounts ?? [])])
     const { writers } = this.#admissionOf(user)
     this.wasUsed = true
     writers.set(writer, graceMs)
@@ -127,12 +140,24 @@ export class VolumeGate {
     })
   }
 
-  /** For a start, which has the turn already. Disposing of the result lets them go on. */
-  async freezeWriters(): Promise<AsyncDisposable> {
+  /**
+   * Freezes all writers, or those with a mount that `matches`, until the result is disposed of. The
+   * caller holds the gate's lock, as a start does. Calls can be nested.
+   */
+  async freezeWriters(matches?: (mount: MountedDir) => boolean): Promise<AsyncDisposable> {
     await using thaws = new AsyncDisposableStack()
-    for (const { writers } of this.#admissions.values())
-      for (const writer of [...writers.keys()]) thaws.use(await writer.freeze())
+    for (const writer of this.#writers()) {
+      if (this.#frozen.has(writer) || (matches && !this.#mounts.get(writer)?.some(matches)))
+        continue
+      thaws.use(await writer.freeze())
+      this.#frozen.add(writer)
+      thaws.defer(() => void this.#frozen.delete(writer))
+    }
     return thaws.move()
+  }
+
+  #writers(): VolumeWriter[] {
+    return [...this.#admissions.values()].flatMap(({ writers }) => [...writers.keys()])
   }
 
   #admissionOf(user: string): Admission {

@@ -19,6 +19,7 @@ import { namedDirsOf } from './addressing.ts'
 import { sourceOf } from './directories.ts'
 import { isIdMarker } from './id-ranges.ts'
 import type { NodeVolumes } from './node-volumes.ts'
+import { stateFileOf } from './sync/state.ts'
 import { sizeText, totalBytes } from './texts.ts'
 
 type Copy = is.Infer<typeof isCopy>
@@ -134,6 +135,7 @@ export class Merging {
         // An interrupted merge may have left a copy.
         if (existsSync(target)) dirs.discard(target)
         if (existsSync(source)) renameSync(source, target)
+        if (existsSync(stateFileOf(source))) renameSync(stateFileOf(source), stateFileOf(target))
       }
       await dirs.run('syncFileSystem', dir)
     }

@@ -5,35 +5,43 @@ import { rename } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { fsyncDir, makeDir } from '../base/files/fsync.ts'
 import { operationalError } from '../cluster/files/kind.ts'
-import type { Config } from '../config/config.ts'
 import { containerUid, isConfined } from '../exec/docker/container-spec.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { MountPoint, VolumeDir, VolumeMount } from '../exec/files/volume.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
-import { type Directories, sourceOf } from './directories.ts'
+import { sourceOf } from './directories.ts'
 import type { VolumeGate } from './gate.ts'
 import { shiftToRange } from './id-ranges.ts'
 import { copyFromImage, findImageUser } from './image-seed.ts'
+import type { MountDeps } from './mount-deps.ts'
 import { addMountPoints, fillIfEmpty } from './named-mounts.ts'
 import { hasDirectory, innerPathsOf, narrowTo, widenTo } from './nesting.ts'
 import type { Adoption } from './outside/adoption.ts'
 import { isShipped, mountPathOf } from './paths.ts'
-import type { UsersDeps } from './users.ts'
+import {
+  type ActiveMount,
+  findActiveMounts,
+  freezeWritersAbove,
+  type MountContext,
+  prepareSubpath,
+  syncProjectFiles,
+} from './sync/mounts.ts'
 
-export interface MountDeps extends Pick<UsersDeps, 'cluster' | 'exec'> {
-  readonly dirs: Directories
-  readonly config: Config
+/** The sources of what a function has written before it had a volume. */
+export interface EarlierFiles {
+  readonly adoption: Adoption
+  readonly uploads: { merge(spec: FnSpec, dir: string, gate: VolumeGate): Promise<void> }
 }
 
-/** `dir` is the directory of an epoch, or a copy without `adoption`. Rejects with `FndError`. */
+/** `dir` is the directory of an epoch, or a copy without `earlier`. Rejects with `FndError`. */
 export async function mountOf(
   deps: MountDeps,
   spec: FnSpec,
   dir: string,
   gate: VolumeGate,
-  adoption?: Adoption,
+  earlier?: EarlierFiles,
 ): Promise<VolumeMount> {
-  const pass = gate.pass(spec.fnName, stopTimeoutMsOf(spec))
+  const pass = gate.pass(spec.fnName, stopTimeoutMsOf(spec), spec.volume)
   const hash = /^bundle:(.*)/.exec(spec.image)?.[1]
   const bundle = hash === undefined ? undefined : await deps.cluster.replicator.ensure(hash)
   const dirs = (spec.volume?.paths ?? []).map(path => ({
@@ -42,10 +50,10 @@ export async function mountOf(
     source: sourceOf(dir, path),
     hasSeed: bundle === undefined ? spec.isService === true : isShipped(bundle, path),
   }))
-  const named = (spec.volume?.mounts ?? []).map(({ dir: stored, target, isReadOnly }) => ({
-    path: target,
-    source: sourceOf(dir, stored),
-    isReadOnly,
+  const named = (await findActiveMounts(deps, spec)).map(mount => ({
+    ...mount,
+    path: mount.target,
+    source: join(sourceOf(dir, mount.dir), mount.subpath ?? ''),
   }))
   const uid = uidOf(deps, spec)
   const isRoot = process.geteuid?.() === 0
@@ -53,7 +61,7 @@ export async function mountOf(
     // The sources of a directory's content, in the order of their precedence: the volume itself,
     // the processes that ran without it, and the project.
     if (!gate.isUsedBy(spec.fnName)) narrowTo(dir, one.volumePath)
-    await adoption?.adopt(spec.volume?.name ?? '', one.volumePath)
+    await earlier?.adoption.adopt(spec.volume?.name ?? '', one.volumePath)
     if (!existsSync(one.source)) {
       if (one.hasSeed) await seed(deps, spec, one, innerPathsOf(dir, one.volumePath))
       await makeDir(one.source, 0o755)
@@ -77,11 +85,8 @@ export async function mountOf(
       owner += idOffsets.uid
     }
     for (const one of dirs) await prepare(one, owner)
-    for (const one of named) {
-      await fillIfEmpty({ dirs: deps.dirs, docker: deps.exec.docker, gate }, spec, one)
-      if (!one.isReadOnly) await takeFromProcess(deps, spec, one.source)
-    }
-    await addMountPoints(gate, named, [...dirs, ...named, ...others])
+    if (named.length > 0) await earlier?.uploads.merge(spec, dir, gate)
+    await prepareNamed(deps, { spec, dir, gate, points: [...dirs, ...named, ...others] }, named)
   }
   return {
     dirs: [...dirs, ...named],
@@ -90,12 +95,35 @@ export async function mountOf(
       pass(async () => {
         // The preparation may change files, even if the start then fails.
         gate.wasUsed = true
+        await using _ = await freezeWritersAbove(gate, named)
         await prepareAll(others).catch(cause =>
           Promise.reject(operationalError(cause, 'volume-failed')),
         )
-        return start()
+        return await start()
       }),
   }
+}
+
+async function prepareNamed(
+  deps: MountDeps,
+  context: MountContext,
+  named: readonly (ActiveMount & VolumeDir)[],
+): Promise<void> {
+  const { spec, dir, gate, points } = context
+  for (const one of named) await syncProjectFiles(deps, context, one)
+  for (const one of named.filter(({ files }) => files === undefined)) {
+    // A reader must not put its image's files into the folder of another service.
+    if (prepareSubpath(dir, one) || (one.subpath !== undefined && one.isReadOnly)) continue
+    await fillIfEmpty({ dirs: deps.dirs, docker: deps.exec.docker, gate }, spec, one)
+    if (!one.isReadOnly) await takeFromProcess(deps, spec, one.source)
+  }
+  // Subpaths are checked last, because the project and the image can bring links too.
+  const files = named.filter(one => prepareSubpath(dir, one)).map(({ path }) => path)
+  await addMountPoints(
+    gate,
+    named.filter(({ path }) => !files.includes(path)),
+    points.map(point => (files.includes(point.path) ? { ...point, isFile: true } : point)),
+  )
 }
 
 /** The service may have run as a process before, with a uid that no image knows. */

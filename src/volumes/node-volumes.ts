@@ -9,6 +9,7 @@
  *   VolumeReconciler   Acts on the rows, with a `Home` for each volume of this node.
  *   OperatorCommands   Carries out `fnd volumes`, mostly by changing a row and awaiting the result.
  *   Adoption           Gives a new path the files that running instances have written there.
+ *   UploadTakeover     Does the same for a named volume that replaces mounted files.
  *   Directories        Takes and unpacks snapshots, in threads.
  *   SpaceGuard         Stops apps that fill the disk, if `Reclaimer` cannot free enough.
  */
@@ -35,7 +36,8 @@ import { Directories } from './directories.ts'
 import { VolumeGate } from './gate.ts'
 import type { Home } from './home.ts'
 import type { VolumeMembers } from './members.ts'
-import { hasOwnUser, type MountDeps, mountOf } from './mounts.ts'
+import type { MountDeps } from './mount-deps.ts'
+import { hasOwnUser, mountOf } from './mounts.ts'
 import { Adoption } from './outside/adoption.ts'
 import { findOutsideFiles } from './outside/outside-files.ts'
 import { VolumeReconciler } from './reconciler.ts'
@@ -43,6 +45,7 @@ import { Reclaimer, type ReclaimerDeps } from './room/reclaimer.ts'
 import { ReclaimingDisk } from './room/reclaiming-disk.ts'
 import { SpaceGuard } from './room/space.ts'
 import { totalBytes } from './texts.ts'
+import { UploadTakeover } from './uploads/takeover.ts'
 import { FunctionUsers, type UsersDeps } from './users.ts'
 import type { VolumeView } from './view.ts'
 
@@ -76,6 +79,7 @@ export class NodeVolumes implements AsyncDisposable {
   /** Directories of earlier epochs that may hold writes which no snapshot has. */
   setAside: readonly { readonly name: string; readonly dir: string }[] = []
   readonly #adoption: Adoption
+  readonly #uploads: UploadTakeover
   readonly #creating = new Map<string, Promise<void>>()
   /** The first election follows the opening of the store, however long that took. */
   readonly #openedMs = performance.now()
@@ -112,6 +116,11 @@ export class NodeVolumes implements AsyncDisposable {
         hasOwnUser: spec => hasOwnUser(this.deps, spec),
       }),
     )
+    this.#uploads = new UploadTakeover({
+      ...this.deps,
+      routes: members.routes,
+      reconciler: this.reconciler,
+    })
     this.space = resources.use(
       new SpaceGuard(this.reconciler.homes, this.dirs, this.users, this.reclaimer, log),
     )
@@ -144,6 +153,7 @@ export class NodeVolumes implements AsyncDisposable {
   #keepUp(): void {
     const { store, nodeId } = this.deps.cluster
     this.#adoption.update()
+    this.#uploads.update()
     if (store.member.lead !== nodeId) return
     for (const [name, [route]] of this.users.members.byVolume) {
       if (route && !this.view.get(name)) this.create(route).catch(ignoreOperational)
@@ -254,10 +264,16 @@ export class NodeVolumes implements AsyncDisposable {
     await this.view.addNames(volume.name, dirsByNameOf(volume.mounts ?? []))
     await this.users.waitForStopped(volume, home.gate)
     if (isOpen()) await this.#adoption.stopWriters(spec)
+    if (isOpen()) await this.#uploads.collect(spec)
     await (mayWait ? this.space.protectLogFromCommand(home) : this.space.protectLog())
     if (home.volume === undefined) throw new FndError('volume-busy')
     if (!isOpen()) throw this.refusalOf(volume)
-    return mountOf(this.deps, spec, this.dirs.dirOf(home.first), home.gate, this.#adoption)
+    return this.#mountAt(home, spec)
+  }
+
+  #mountAt({ first, gate }: Home, spec: FnSpec): Promise<VolumeMount> {
+    const earlier = { adoption: this.#adoption, uploads: this.#uploads }
+    return mountOf(this.deps, spec, this.dirs.dirOf(first), gate, earlier)
   }
 
   async alone<T>(route: ReleaseRoute, run: (mount: VolumeMount) => Promise<T>): Promise<T> {
@@ -270,9 +286,7 @@ export class NodeVolumes implements AsyncDisposable {
     return home.release(names, spec.volume?.version, async () => {
       if (spec.volume) await this.users.waitForStopped(spec.volume, home.gate)
       await this.space.protectLogFromCommand(home)
-      return run(
-        await mountOf(this.deps, spec, this.dirs.dirOf(home.first), home.gate, this.#adoption),
-      )
+      return run(await this.#mountAt(home, spec))
     })
   }
 

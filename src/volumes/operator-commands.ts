@@ -1,6 +1,6 @@
 /** What operators do with volumes, through any node. All methods reject with `FndError`. */
 
-import { lstatSync, readdirSync, renameSync } from 'node:fs'
+import { existsSync, lstatSync, readdirSync, renameSync, rmSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { FndError } from '../base/errors.ts'
 import { makeDir } from '../base/files/fsync.ts'
@@ -43,6 +43,7 @@ import { Merging } from './merging.ts'
 import { hasDirectory, narrowTo, widenTo } from './nesting.ts'
 import type { NodeVolumes } from './node-volumes.ts'
 import { VolumeReports } from './reports.ts'
+import { isStateFile, stateFileOf } from './sync/state.ts'
 
 const longMs = 6 * 3_600_000
 const pollMs = 50
@@ -214,7 +215,7 @@ export class OperatorCommands {
       if (node !== nodeId) return removeMethod.call(peers, node, { name, path })
       const home = await this.#service.homeOf(name)
       const source = sourceOf(dirs.dirOf(home.first), path)
-      const all = readdirSync(join(dirs.dirOf(home.first), 'files')).filter(one => !isIdMarker(one))
+      const all = readdirSync(join(dirs.dirOf(home.first), 'files')).filter(one => !isRecord(one))
       if (!all.includes(encodeURIComponent(path)))
         return this.#removeFiles(home, path, innermostFirst(all.map(decodeURIComponent)))
       if (all.length > 1 || users.members.byVolume.has(name)) {
@@ -223,6 +224,7 @@ export class OperatorCommands {
           // A narrowed path leaves this directory at its first mount, which may be yet to come.
           for (const mounted of mountedDirsOf(users.members.of(name)))
             narrowTo(dirs.dirOf(home.first), mounted)
+          rmSync(stateFileOf(source), { force: true })
           dirs.discard(source)
           await this.#service.space.measureNow(home)
         })
@@ -304,7 +306,9 @@ export class OperatorCommands {
       await makeDir(base, 0o755)
       if (isMounted) widenTo(dirs.dirOf(home.first), volumePath)
       if (!keepsOwners) await giveToApp(this.#service, name, scratch.dir, base)
-      await dirs.run('mergeInto', scratch.dir, base, below, keepsOwners)
+      // A project's files include keys and configuration, whose modes servers check.
+      const keepsReplacedOwners = !keepsOwners && existsSync(stateFileOf(base))
+      await dirs.run('mergeInto', scratch.dir, base, below, { keepsOwners, keepsReplacedOwners })
       await dirs.run('syncFileSystem', base)
     })
   }
@@ -329,7 +333,7 @@ export class OperatorCommands {
     const tops = readdirSync(scratch.dir)
     // A link in this place would be followed by the mount.
     const isValid = (top: string) =>
-      isIdMarker(top)
+      isRecord(top)
         ? lstatSync(join(scratch.dir, top)).isFile()
         : isEncodedPath(top) && hasDirectory(scratch.dir, top)
     const stray = tops.find(top => !isValid(top))
@@ -441,6 +445,11 @@ export class OperatorCommands {
       if (detail !== undefined) throw new FndError('volume-unavailable', { detail })
     }
   }
+}
+
+/** fnd keeps these files beside the directories of a volume's paths. */
+function isRecord(name: string): boolean {
+  return isIdMarker(name) || isStateFile(name)
 }
 
 function refusal(detail: string): FndError {

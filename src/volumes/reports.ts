@@ -8,11 +8,15 @@ import { gatherTimeoutMs, joinLists, PeerMethod } from '../cluster/link/peer-met
 import type { Series } from '../metrics/series.ts'
 import type { MetricName } from '../metrics/table.ts'
 import type { Warning } from '../model/health.ts'
+import { isSyncReport, type SyncReport } from '../model/named-volumes/sync-report.ts'
 import type { Volume } from '../model/volume.ts'
+import { mountedDirsOf, mountsOf } from '../model/volume-settings.ts'
 import type { WireVolume } from '../wire/volumes.ts'
 import { wirePathsOf } from './addressing.ts'
+import { sourceOf } from './directories.ts'
 import type { Home } from './home.ts'
 import type { NodeVolumes } from './node-volumes.ts'
+import { readSyncReport } from './sync/state.ts'
 import { ageText, lastSnapshotText, sizeText, totalBytes, wireSnapshotOf } from './texts.ts'
 
 type HomeReport = is.Infer<typeof isHomeReport>
@@ -22,6 +26,8 @@ const isHomeReport = is.object({
   sizes: is.optional(is.record(is.count)),
   problem: is.optional(is.text),
   whyFull: is.optional(is.text),
+  /** By directory. */
+  syncs: is.optional(is.record(isSyncReport)),
 })
 
 const reportMethod = new PeerMethod('volume.report', {
@@ -74,7 +80,12 @@ export class VolumeReports {
         problem: problem ?? report?.whyFull ?? view.whyStuck(volume),
         bytes: totalBytes(sizes),
         bytes_max: members.length === 0 ? null : users.settingsOf(name).limitBytes,
-        paths: wirePathsOf(volume, members, new Map(Object.entries(sizes))),
+        paths: wirePathsOf(
+          volume,
+          members,
+          new Map(Object.entries(sizes)),
+          new Map(Object.entries(report?.syncs ?? {})),
+        ),
         last_snapshot: last === undefined ? null : wireSnapshotOf(last),
       }
     })
@@ -108,8 +119,22 @@ export class VolumeReports {
     const { reconciler, space } = this.#service
     return Array.from(reconciler.homes, ([name, home]) => {
       const { sizes, whyFull } = space.usageOf(home)
-      return { name, epoch: home.first.epoch, sizes, whyFull, problem: home.problem }
+      const syncs = this.#syncsOf(home.first)
+      return { name, epoch: home.first.epoch, sizes, whyFull, syncs, problem: home.problem }
     })
+  }
+
+  #syncsOf(volume: Volume): Record<string, SyncReport> {
+    const { users, dirs } = this.#service
+    const members = users.members.of(volume.name)
+    const synced = members.flatMap(mountsOf).flatMap(one => (one.isSynced ? one.dir : []))
+    const entries = mountedDirsOf(members).flatMap(dir => {
+      const report = readSyncReport(sourceOf(dirs.dirOf(volume), dir))
+      if (report === undefined) return []
+      const conflicts = synced.includes(dir) ? report.conflicts : { count: 0, paths: [] }
+      return [[dir, { ...report, conflicts }] as const]
+    })
+    return Object.fromEntries(entries)
   }
 
   #ownWarnings(): Warning[] {

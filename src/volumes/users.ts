@@ -91,7 +91,7 @@ export class FunctionUsers implements VolumeUsers {
       for (const one of await docker.driver.survivors.keepOnVolume(name, versions)) {
         const spec = specs.find(({ lastingKey }) => lastingKey === one.label?.version)
         assert(spec !== undefined, 'only containers of these versions are kept')
-        gate.add(spec.fnName, one.container, stopTimeoutMsOf(spec))
+        gate.add(spec.fnName, one.container, stopTimeoutMsOf(spec), spec.volume)
       }
     } catch (cause) {
       // A service that needs no daemon must start without one, but not beside a known writer.

@@ -1,6 +1,7 @@
 /** Volumes. They are addressed by names, because they outlive their function and its app. */
 
 import { t } from 'elysia'
+import { syncEventKinds } from '../model/named-volumes/sync-report.ts'
 import { snapshotReasons } from '../model/volume.ts'
 import { idParameter, integer, listOf, oneOf, optional, wireObject } from './fields.ts'
 import { bytes, group, type Json, json, noBody } from './route.ts'
@@ -19,6 +20,33 @@ const snapshotSchema = () =>
   )
 export type WireVolumeSnapshot = Json<typeof snapshotSchema>
 
+const fileList = () => ({
+  count: t.Number(),
+  paths: t.Array(t.String(), { description: 'The first few, relative to the named volume.' }),
+})
+
+const syncSchema = () =>
+  t.Object(
+    {
+      conflicts: t.Object(fileList(), {
+        description: "Files that the project and a service have changed. The service's stay.",
+      }),
+      events: t.Array(
+        t.Object({
+          id: t.String(),
+          kind: oneOf(syncEventKinds),
+          saved_as: optional('For `set-aside`: the path of the volume that has the files.'),
+          ...fileList(),
+        }),
+        {
+          description:
+            'The latest removals of files by the project, and files that were set aside.',
+        },
+      ),
+    },
+    { title: 'VolumeSync', description: "What became of the project's files in a named volume." },
+  )
+
 const volumeSchema = () =>
   t.Object(
     {
@@ -36,9 +64,15 @@ const volumeSchema = () =>
           path: t.String({ description: 'A path of `--volume`, or the name of a named volume.' }),
           bytes: t.Number(),
           mounted: t.Boolean(),
+          sync: t.Optional(syncSchema()),
           mounts: t.Optional(
             t.Array(
-              t.Object({ function: t.String(), target: t.String(), read_only: t.Boolean() }),
+              t.Object({
+                function: t.String(),
+                target: t.String(),
+                read_only: t.Boolean(),
+                subpath: optional('The part of the named volume that is mounted.'),
+              }),
               { description: 'Present if the volume has named volumes.' },
             ),
           ),

@@ -265,6 +265,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     reports,
     tryStart: options.tryStart ?? (() => Promise.resolve({ isApp: false })),
     announceNames: () => Promise.resolve(),
+    claimUploads: () => Promise.resolve(),
     waitForStart: () => Promise.resolve(undefined),
     recordFailedTrial: () => undefined,
     recentTrials: new RecentTrials<RecentTrial>(),

@@ -12,6 +12,7 @@ import { readSettings } from '../../model/setting.ts'
 import { functionMemoryMbMax } from '../../model/setting-sections/instance.ts'
 import type { AnnounceNames } from '../../network/announce.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
+import type { ClaimUploads } from '../../volumes/uploads/claims.ts'
 import type { ProjectChange, ProjectInput } from '../../wire/deploys.ts'
 import type { JsonResponse } from '../../wire/route.ts'
 import { appOf, type WithAdminRequest, withAdminRequest } from '../admin.ts'
@@ -26,13 +27,14 @@ import { checkNoCycle } from '../rules/order.ts'
 import { type CommitDeps, commitProject } from './commit.ts'
 import { invalid, Plan } from './plan.ts'
 import { runTrialStarts } from './trial-starts.ts'
+import { plannedMountsOf } from './volumes.ts'
 
 export type ProjectsApiDeps = CommitDeps & ModeDeps
 
 type Deps = WithAdminRequest<ProjectsApiDeps>
 
 export function projectsApi(
-  shared: ProjectsApiDeps & { announceNames: AnnounceNames },
+  shared: ProjectsApiDeps & { announceNames: AnnounceNames; claimUploads: ClaimUploads },
 ): RouteHandlers {
   return {
     'POST /fnd/v1/projects': async ({ body, request }) => {
@@ -53,6 +55,7 @@ export function projectsApi(
       if (deps.adminRequest.asksFirst)
         await deps.adminRequest.review({ type: 'batch', commands: draft.commands })
       announceRestarts(deps, draft)
+      await shared.claimUploads(plannedMountsOf(deps.state, draft.app.id, body))
       if (draft.redis === 'enable') await enableRedis(deps, draft)
       if (body.service_names) await shared.announceNames(draft.app.id, body.service_names)
       const tried = await runTrialStarts(deps, draft, request.signal)

@@ -1,5 +1,6 @@
 /** Places the named volumes of a project, including those that a later request brings. */
 
+import { namedMounts } from '../../model/container-setting-types.ts'
 import { functionSettings } from '../../model/function-settings.ts'
 import { assignVolumes } from '../../model/named-volumes/assign.ts'
 import type { ChangedService } from '../../model/named-volumes/wanted.ts'
@@ -16,6 +17,7 @@ import {
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import { mergeAnnotations } from '../../store/state/patch.ts'
 import type { Reads } from '../../store/state/state.ts'
+import type { PlannedMounts } from '../../volumes/uploads/claims.ts'
 import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
 import { withRemovals } from './compare.ts'
 
@@ -89,6 +91,20 @@ export function retirementOf({ id }: Fn, atMs: number): ObjectCommand {
     [annotationKeyOf(functionSettings.service.aliases)]: '""',
   }
   return { type: 'fn.update', id, atMs, patch: { annotations } }
+}
+
+/** Where the stored functions will have named volumes after the last step of the deploy. */
+export function plannedMountsOf(
+  state: Pick<Reads, 'fns'>,
+  appId: string,
+  input: ProjectInput,
+): PlannedMounts[] {
+  return allFunctionsOf(input).flatMap(({ name, annotations }) => {
+    const mounts = namedMounts.read(String(annotations?.[namedVolumesSetting] ?? ''))
+    if (mounts === undefined) return []
+    const stored = state.fns({ appId, name }, { after: '', limit: 1 })
+    return stored.map(({ id }) => ({ fnId: id, targets: mounts.map(one => one.target) }))
+  })
 }
 
 function allFunctionsOf({

@@ -10,7 +10,7 @@ export interface FileHash {
 
 /** A small file that has the `expectedBytes` takes one read. */
 export function hashFile(
-  path: string,
+  path: string | Buffer,
   expectedBytes?: number,
   onRead?: (bytes: number) => void,
 ): FileHash {

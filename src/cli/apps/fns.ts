@@ -3,6 +3,7 @@ import { rolloutText } from '../../model/deploys/rollout-text.ts'
 import { nounOf } from '../../model/fn-noun.ts'
 import { dataWarning } from '../../model/manifests/service.ts'
 import { limitMemorySetting } from '../../model/services/memory-limit.ts'
+import { keepImageVolumesSetting, namedVolumesSetting } from '../../model/volume-settings.ts'
 import type { RunningFn } from '../../wire/functions.ts'
 import type { WireApp, WireFn } from '../../wire/objects.ts'
 import type { WireService } from '../../wire/services.ts'
@@ -251,7 +252,7 @@ function describeFn(
     ...historyFields(history),
     ...processFields(fn.process_types),
     ...(fn.rollout ? [['rollout', rolloutText(fn.rollout)] as const] : []),
-    ...(fn.data_file ? [['warning', dataWarning(fn.data_file)] as const] : []),
+    ...(fn.data_file ? [['warning', dataWarningOf(fn, fn.data_file)] as const] : []),
     ...(fn.is_static ? [] : isolation),
     ['invoke', endpointOf(fn, invokeEndpoint) ?? ''],
     ...accessFields(`${app.name}/${fn.name}`, fn),
@@ -264,4 +265,11 @@ function describeFn(
 
 function memoryText({ memory, annotations }: WireFn): string {
   return annotations?.[limitMemorySetting] === false ? 'no own limit' : `${memory} MiB`
+}
+
+function dataWarningOf({ annotations = {} }: Pick<WireFn, 'annotations'>, path: string): string {
+  const usesNamedVolumes = [namedVolumesSetting, keepImageVolumesSetting].some(
+    key => annotations[key],
+  )
+  return dataWarning(path, { usesNamedVolumes })
 }

@@ -3,7 +3,7 @@
 import { CliError } from '../../base/cli-error.ts'
 import { functionSettings } from '../../model/function-settings.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
-import { hasCommandVersion } from '../deploy/old-servers/features.ts'
+import { commonCommandVersion } from '../deploy/old-servers/features.ts'
 import { deploy } from '../deploy/pipeline.ts'
 import { warnOfCertificates } from '../deploy/report/certificates.ts'
 import type { DeployOptions, Target } from '../deploy/types.ts'
@@ -21,9 +21,11 @@ import { unreadOverridesOf } from './find.ts'
 import {
   type Deployment,
   fetchDeployment,
+  noteNewPrivateFiles,
   refuseLostSecrets,
   warnOfRenamedVolumes,
 } from './history.ts'
+import { withoutNewerSettings } from './older-server.ts'
 import type { ComposeFlags } from './options.ts'
 import { anyOf } from './patterns.ts'
 import { projectOf, refusalOf } from './project.ts'
@@ -61,10 +63,13 @@ export async function deployCompose(
   for (const path of unreadOverridesOf(paths))
     terminal.note(printable(`${path} is not read; to merge it, name it as well`))
   const stack = stackOf(session, paths, flags)
-  if (!(await hasCommandVersion(client, functionSettings.service.opensAnyPort.since)))
+  const version = await commonCommandVersion(client)
+  if (version < functionSettings.service.opensAnyPort.since)
     throw tooOldError(client.url, 'for Compose files')
-  const deployed = await fetchDeployment(client, stack.name)
-  const project = withDeployedContainers(stack, projectOf(stack, deployed), deployed)
+  const deployed = await fetchDeployment(client, stack.name, version)
+  const translated = withDeployedContainers(stack, projectOf(stack, deployed), deployed)
+  const project = withoutNewerSettings(stack, translated, version)
+  noteNewPrivateFiles(stack, project, deployed)
   warnOfRenamedVolumes(stack, project, deployed)
   refuseLostSecrets(stack, project, deployed)
   noteShorterWaits(stack, project, deployed.fns)

@@ -1,10 +1,22 @@
 /** All that the reader learns about files. It gets this as an argument, and does no I/O itself. */
-import { readdirSync, readFileSync, statSync } from 'node:fs'
+import { lstatSync, readdirSync, readFileSync, statSync } from 'node:fs'
+
+export interface Access {
+  readonly mode: number
+  readonly uid: number
+  readonly gid: number
+  readonly isFolder: boolean
+  /** Whether the file belongs to the user who runs the command. */
+  readonly isOwn: boolean
+}
 
 export interface Disk {
   /** The working directory, to which messages relate their paths. */
   readonly cwd: string
   kindOf(path: string): 'file' | 'folder' | 'missing' | 'other'
+  isLink(path: string): boolean
+  /** Undefined if the path cannot be read, and on Windows, which has no modes. */
+  accessOf(path: string): Access | undefined
   /** Throws an `Error` whose message is the reason. */
   read(path: string): Uint8Array
   /** Undefined if the folder cannot be read. A link does not count as a folder. */
@@ -22,6 +34,23 @@ export function localDisk(): Disk {
         return stat.isFile() ? 'file' : stat.isDirectory() ? 'folder' : 'other'
       } catch (error) {
         return (error as NodeJS.ErrnoException).code === 'ENOENT' ? 'missing' : 'other'
+      }
+    },
+    isLink(path) {
+      try {
+        return lstatSync(path).isSymbolicLink()
+      } catch {
+        return false
+      }
+    },
+    accessOf(path) {
+      if (process.platform === 'win32') return undefined
+      try {
+        const stat = statSync(path)
+        const { mode, uid, gid } = stat
+        return { mode, uid, gid, isFolder: stat.isDirectory(), isOwn: uid === process.getuid?.() }
+      } catch {
+        return undefined
       }
     },
     read(path) {

@@ -2,32 +2,54 @@
 
 import { namedMounts } from '../../model/container-setting-types.ts'
 import { functionSettings } from '../../model/function-settings.ts'
+import type { VolumeLayout } from '../../model/named-volumes/layout.ts'
 import { annotationKeyOf } from '../../model/setting.ts'
 import { deployedSecretsKey } from '../../model/settings.ts'
+import { layoutSetting } from '../../model/volume-settings.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
 import { findApp, listFns } from '../objects.ts'
 import type { Project } from '../project/load.ts'
+import { isPrivate } from './mounts/modes.ts'
+import type { MountHistory } from './mounts/sources.ts'
 import { uploadsKey } from './project.ts'
 import type { Stack } from './spec/stack.ts'
-import type { MountHistory } from './translate/mounts.ts'
 
 export interface Deployment extends MountHistory {
   readonly fns: readonly WireFn[]
+  /** The newest command version that all nodes understand. */
+  readonly commandVersion: number
 }
 
 const mountsIn = (stored: unknown) => namedMounts.read(String(stored ?? '')) ?? []
 export const mountsOf = (fn: WireFn) =>
   mountsIn(fn.annotations?.[annotationKeyOf(functionSettings.volume.namedMounts)])
 
-export async function fetchDeployment(client: FndClient, name: string): Promise<Deployment> {
+export async function fetchDeployment(
+  client: FndClient,
+  name: string,
+  commandVersion: number,
+): Promise<Deployment> {
   const app = name === '' ? undefined : await findApp(client, name)
   const fns = app === undefined ? [] : await listFns(client, app.id)
   const { items } = await client.request('GET /fnd/v1/volumes')
-  const kept = items.filter(one => one.function.startsWith(`${name}/`)).flatMap(one => one.paths)
+  const storedIn = new Map<string, string>()
+  const layouts = new Map<string, VolumeLayout>()
+  for (const volume of items.filter(one => one.function.startsWith(`${name}/`)))
+    for (const { path } of volume.paths) storedIn.set(path, volume.function.slice(name.length + 1))
+  for (const fn of fns) {
+    const layout = fn.annotations?.[layoutSetting] as VolumeLayout | undefined
+    if (layout === undefined) continue
+    layouts.set(fn.name, layout)
+    for (const mount of layout.mounts) storedIn.set(mount.name, layout.volume)
+  }
   return {
     fns,
-    volumes: new Set([...fns.flatMap(mountsOf).map(one => one.name), ...kept.map(one => one.path)]),
+    commandVersion,
+    storedIn,
+    layouts,
+    canSync: commandVersion >= functionSettings.volume.mountOptions.since,
+    volumes: new Set([...fns.flatMap(mountsOf).map(one => one.name), ...storedIn.keys()]),
     uploads: new Set(fns.flatMap(fn => String(fn.annotations?.[uploadsKey] ?? '').split(','))),
   }
 }
@@ -44,6 +66,25 @@ export function warnOfRenamedVolumes(stack: Stack, project: Project, { fns }: De
           `now has the volume ${volume} at ${target}; its data so far stays in ${former}`,
         )
     }
+  }
+}
+
+/** Adds to the stack's notes, once for each file. 0.7.0 made every mounted file readable to all. */
+export function noteNewPrivateFiles(
+  { reading }: Stack,
+  project: Project,
+  { fns }: Deployment,
+): void {
+  const key = annotationKeyOf(functionSettings.service.fileModes)
+  for (const { name, fields } of project.fns) {
+    const known = Object(fns.find(one => one.name === name)?.annotations?.[key])
+    const paths = Object.entries(fields.file_modes ?? {})
+      .filter(([path, mode]) => isPrivate(mode) && !(path in known))
+      .map(([path]) => path)
+    if (paths.length === 0) continue
+    reading.notes.add(
+      `${name}: only the owner can read ${paths.slice(0, 5).join(', ')}, as here; x-fnd.file_modes sets another owner or mode`,
+    )
   }
 }
 

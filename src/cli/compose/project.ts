@@ -9,13 +9,15 @@ import { printable } from '../output/terminal-text.ts'
 import type { FuncFile } from '../project/format.ts'
 import type { Project, ProjectFn } from '../project/load.ts'
 import { checkKeys } from './check-keys.ts'
+import { fileModesOf } from './mounts/modes.ts'
+import { mountsOf, type ServiceMounts } from './mounts/mounts.ts'
+import type { MountHistory } from './mounts/sources.ts'
 import type { Stack } from './spec/stack.ts'
 import type { Value } from './spec/value.ts'
 import { plainDependenciesOf } from './translate/conditions.ts'
 import { containerFields } from './translate/container.ts'
 import { appExtension, serviceExtension } from './translate/extension.ts'
 import { type ImageSource, imagesOf } from './translate/images.ts'
-import { type MountHistory, mountsOf, type ServiceMounts } from './translate/mounts.ts'
 import { privateFields, proxyAdvice, publicFields } from './translate/ports.ts'
 import { aliasesOf, dependenciesOf, isJob } from './translate/relations.ts'
 import {
@@ -96,6 +98,10 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
   if (advice !== undefined) stack.reading.notes.add(advice)
   const volumes = mounts.volumes.map(mountText).sort().join()
   const files = [...mounts.files, ...grants.files]
+  const localPaths = files.flatMap(({ source, target }) =>
+    source === undefined ? [] : { source, target, ...mounts.volumeOptions[target] },
+  )
+  const modes = fileModesOf(stack, name, [...localPaths, ...grants.secretSources])
   const fields: Fields = {
     ...defaultFields,
     ...decided.fields,
@@ -108,11 +114,13 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
     ...(isOneShot && { run_once: true, release_timeout: jobTimeoutS }),
     config,
     named_volumes: checked(functionSettings.volume.namedMounts, service.get('volumes'), volumes),
+    volume_options: sortedOrNone(mounts.volumeOptions),
     tmpfs: [...new Set(mounts.tmpfs)].sort().join(),
     files: files.length > 0 ? files : undefined,
     secret_files: Object.keys(grants.secretFiles).length > 0 ? grants.secretFiles : undefined,
     expects: { config: grants.external.map(one => ({ name: one, required: true })) },
     ...own,
+    file_modes: sortedOrNone({ ...modes, ...own.file_modes }) as Fields['file_modes'],
     // A job may have inherited `ports` from the service whose image it uses.
     ...(isOneShot ? privateFields : publicFields(name, service, own)),
     annotations: { ...own.annotations, [uploadsKey]: mounts.uploads.sort().join() },
@@ -126,6 +134,12 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
     fields: Object.fromEntries(set) as FuncFile,
     secrets: { ...secrets, ...grants.secrets },
   }
+}
+
+/** Another order in the file must not count as a change. */
+function sortedOrNone<T>(map: Readonly<Record<string, T>>): Record<string, T> | undefined {
+  const entries = Object.entries(map).sort(([a], [b]) => (a < b ? -1 : 1))
+  return entries.length === 0 ? undefined : Object.fromEntries(entries)
 }
 
 function warnOfUploadedSecrets({ reading }: Stack, fns: readonly ProjectFn[]): void {

@@ -1,6 +1,7 @@
 /** The steps of every deploy. `single.ts` and `../project/deploy.ts` describe what is deployed. */
 
 import { CliError } from '../../base/cli-error.ts'
+import { namedVolumesSetting } from '../../model/volume-settings.ts'
 import { warnOfDownDatabases } from '../down-databases.ts'
 import { listFns } from '../objects.ts'
 import { followRollouts } from '../rollouts.ts'
@@ -13,6 +14,7 @@ import { checkStillDeployed } from './commit/superseded.ts'
 import { Unblocker } from './commit/unblock.ts'
 import { planRequests } from './plan/requests.ts'
 import { warnOfHiddenValues } from './plan/secrets.ts'
+import { watchSyncedFiles } from './report/synced-files.ts'
 import { warnOfResult } from './report/warnings.ts'
 import type {
   Committed,
@@ -61,6 +63,8 @@ async function store(
   // `fnd dev` makes secrets of the env files in order to override the project's values.
   if (!options.watch) await warnOfHiddenValues(session, target, fns)
   const requests = await planRequests(session, target, fns, options)
+  const hasVolumes = !options.isDry && fns.some(fn => fn.annotations[namedVolumesSetting])
+  await using _ = hasVolumes ? await watchSyncedFiles(session, target.app.name) : undefined
   const parts: Stored[] = []
   const whole = requests.at(-1) as DeployRequest
   const storeStep = async (request: DeployRequest): Promise<void> => {

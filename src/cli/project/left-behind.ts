@@ -7,7 +7,7 @@ import type { PlacedMount, VolumeLayout } from '../../model/named-volumes/layout
 import { layoutSetting } from '../../model/volume-settings.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
-import { anonymousVolumeName } from '../compose/translate/volume-names.ts'
+import { anonymousVolumeName } from '../compose/mounts/volume-names.ts'
 import { isDatabase, listSecrets, volumePathsOf } from '../objects.ts'
 import { hasCode } from '../server-errors.ts'
 import type { ProjectFn } from './load.ts'

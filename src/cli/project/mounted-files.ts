@@ -14,12 +14,21 @@ import type { ProjectFn } from './load.ts'
 export function mountedFilesOf({ dir, fields }: ProjectFn): MountedFiles | undefined {
   const { files = [], volumes = '', tmpfs = '', named_volumes = '', secret_files = {} } = fields
   if (files.length === 0) return undefined
+  const synced = files.flatMap(({ target }) =>
+    fields.volume_options?.[target]?.sync ? target : [],
+  )
   const otherTargets = [
     ...`${volumes},${tmpfs}`.split(','),
-    ...(namedMounts.read(named_volumes) ?? []).map(({ target }) => target),
+    ...(namedMounts.read(named_volumes) ?? [])
+      .map(({ target }) => target)
+      .filter(target => !synced.includes(target)),
     ...Object.keys(secret_files),
   ]
-  const sources = files.map(one => sourceOf(dir, one))
+  const sources = files.map(one => ({
+    ...sourceOf(dir, one),
+    isSynced: synced.includes(one.target),
+    ignored: fields.volume_options?.[one.target]?.ignore,
+  }))
   return packMountedFiles(sources, otherTargets)
 }
 

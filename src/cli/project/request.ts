@@ -17,7 +17,15 @@ import { expandVariables, type Variables } from './variables.ts'
 const { args, entrypointArgs, healthCommand, secretFiles, unsetVariables } =
   functionSettings.service
 /** These have a field, but no flag. */
-export const structuredSettings = [args, entrypointArgs, healthCommand, secretFiles, unsetVariables]
+export const structuredSettings = [
+  functionSettings.service.fileModes,
+  functionSettings.volume.mountOptions,
+  args,
+  entrypointArgs,
+  healthCommand,
+  secretFiles,
+  unsetVariables,
+]
 
 export function appRequest({ name, file = '', fields, isWhole }: Project, variables: Variables) {
   const { syslog_url, shape, redis, memory_quota: quota, isolated, allow_from } = fields

@@ -3,12 +3,14 @@
  * so that it may change the files, and keeps them for as long as it outlives fnd.
  */
 
+import { existsSync } from 'node:fs'
 import {
   chmod,
   lchown,
   lstat,
   mkdir,
   readdir,
+  rename,
   rm,
   rmdir,
   statfs,
@@ -16,16 +18,18 @@ import {
 } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { FndError } from '../../base/errors.ts'
+import { fsyncDir, makeDir } from '../../base/files/fsync.ts'
 import { Serial } from '../../base/serial.ts'
 import { TMPFS_MAGIC } from '../../linux/constants.ts'
 import { isSystemError } from '../../linux/errors.ts'
-import { bundlePathOf } from '../../model/images/mounted-files.ts'
-import type { StartSpec } from '../driver.ts'
-
-interface Ids {
-  readonly uid: number
-  readonly gid: number
-}
+import {
+  type FilePermissions,
+  hostIdsOf,
+  type Ids,
+  permissionAt,
+} from '../../model/images/file-modes.ts'
+import type { FnSpec, StartSpec } from '../driver.ts'
+import { addClaim, claimFileOf, writtenUploadsDirOf } from './upload-claims.ts'
 
 /** Both have a directory for each container. */
 export interface FileRoots {
@@ -39,6 +43,7 @@ export interface FileBind {
   readonly isReadOnly: boolean
 }
 
+const ofRoot: FilePermissions = { user: { uid: 0, gid: 0 }, permissions: [] }
 const filesDirName = 'container-files'
 /** A tmpfs of fnd's own would not do, because the daemon does not see the mounts of fnd's unit. */
 const memoryDir = '/dev/shm'
@@ -54,9 +59,9 @@ export function isCopyOfFiles(source: string): boolean {
 }
 
 export function fileBindsOf(roots: FileRoots, containerId: string, spec: StartSpec): FileBind[] {
-  const files = (spec.files?.mounts ?? []).map((mount, index) => ({
+  const files = (spec.files?.mounts ?? []).map(mount => ({
     ...mount,
-    source: join(roots.files, containerId, bundlePathOf(mount, index)),
+    source: join(roots.files, containerId, mount.path),
   }))
   const secrets = (spec.secretFiles ?? []).map(({ target }, index) => ({
     source: join(roots.secrets, containerId, String(index)),
@@ -68,24 +73,29 @@ export function fileBindsOf(roots: FileRoots, containerId: string, spec: StartSp
 
 export class ContainerFiles {
   readonly roots: FileRoots
+  readonly #writtenUploads: string
   readonly #removals = new Serial()
   readonly #onNotice: (detail: string) => void
 
   constructor(dataDir: string, onNotice: (detail: string) => void) {
     this.roots = fileRootsOf(dataDir)
+    this.#writtenUploads = writtenUploadsDirOf(dataDir)
     this.#onNotice = onNotice
   }
 
   /**
-   * `root` has the ids of the container's root on this machine, and `user` those of its user in the
-   * container. Rejects with `FndError` or a system error.
+   * `root` has the ids of the container's root on this machine. Rejects with `FndError` or a system
+   * error.
    */
-  async create(containerId: string, spec: StartSpec, root: Ids, user?: Ids): Promise<void> {
+  async create(containerId: string, spec: StartSpec, root: Ids, given = ofRoot): Promise<void> {
     if (spec.files !== undefined) {
       await makeRoot(this.roots.files, root)
       const dir = join(this.roots.files, containerId)
       await spec.files.copyTo(dir)
-      await handOver(dir, { uid: root.uid + (user?.uid ?? 0), gid: root.gid + (user?.gid ?? 0) })
+      const canWrite = spec.files.mounts.some(one => !one.isReadOnly)
+      const access = { ...given, root, user: canWrite ? given.user : ofRoot.user }
+      for (const { path, target } of spec.files.mounts)
+        await handOver(join(dir, path), target, access)
     }
     if (spec.secretFiles !== undefined) {
       if ((await statfs(memoryDir)).type !== TMPFS_MAGIC)
@@ -94,13 +104,40 @@ export class ContainerFiles {
       const dir = join(this.roots.secrets, containerId)
       await mkdir(dir)
       await chmod(dir, 0o711)
-      for (const [index, { value }] of spec.secretFiles.entries()) {
+      for (const [index, { value, target }] of spec.secretFiles.entries()) {
         const path = join(dir, String(index))
         await writeFile(path, value, { flag: 'wx' })
-        // Entry points read them before and after they change their user.
-        await chmod(path, 0o444)
+        // By default, entry points can read a secret before and after they change their user.
+        const { mode = 0o444, owner } = permissionAt(given.permissions, target, 0o444)
+        await chmod(path, mode)
+        if (owner !== undefined) await setOwner(path, hostIdsOf(owner, root))
       }
     }
+  }
+
+  /** Keeps the container's copies at these targets for a volume. Returns whether it has any. */
+  claim(
+    containerId: string,
+    { fnId, service, volume }: FnSpec,
+    targets: readonly string[],
+  ): boolean {
+    const hash = service?.files
+    if (hash === undefined) return false
+    const others = [
+      ...(volume?.mounts ?? []).map(one => one.target),
+      ...Object.keys(service?.secretFiles ?? {}),
+      ...(service?.tmpfs ?? []),
+    ]
+    return addClaim(join(this.roots.files, containerId), { fnId, hash, targets: others }, targets)
+  }
+
+  isClaimed(containerId: string): boolean {
+    return existsSync(claimFileOf(join(this.roots.files, containerId)))
+  }
+
+  /** Resolves when the removals that have been requested are over. */
+  async settled(): Promise<void> {
+    await this.#removals.settled()
   }
 
   /** The ids of the containers that have directories. */
@@ -122,11 +159,21 @@ export class ContainerFiles {
 
   async #remove(containerId: string): Promise<void> {
     for (const root of await this.#ownRoots()) {
-      await rm(join(root, containerId), { recursive: true, force: true }).catch(cause => {
+      const removal =
+        root === this.roots.files && this.isClaimed(containerId)
+          ? this.#keepForVolume(containerId)
+          : rm(join(root, containerId), { recursive: true, force: true })
+      await removal.catch(cause => {
         if (!isSystemError(cause)) throw cause
         this.#onNotice(`cannot remove the mounted files of a container: ${cause.message}`)
       })
     }
+  }
+
+  async #keepForVolume(containerId: string): Promise<void> {
+    await makeDir(this.#writtenUploads, 0o700)
+    await rename(join(this.roots.files, containerId), join(this.#writtenUploads, containerId))
+    await fsyncDir(this.#writtenUploads)
   }
 
   async #ownRoots(): Promise<string[]> {
@@ -153,12 +200,22 @@ async function makeRoot(path: string, root: Ids): Promise<void> {
 }
 
 /** Stored files are read-only, and have no owner. */
-async function handOver(path: string, owner: Ids): Promise<void> {
+async function handOver(
+  path: string,
+  seenAt: string,
+  access: FilePermissions & { readonly root: Ids },
+): Promise<void> {
   const found = await lstat(path)
-  if (found.isFile()) await chmod(path, found.mode & 0o100 ? 0o755 : 0o644)
-  if (process.geteuid?.() === 0) await lchown(path, owner.uid, owner.gid)
-  if (!found.isDirectory()) return
-  await Promise.all((await readdir(path)).map(name => handOver(join(path, name), owner)))
+  const defaultMode = found.mode & 0o100 ? 0o755 : 0o644
+  const stated = permissionAt(access.permissions, seenAt, defaultMode)
+  const names = found.isDirectory() ? await readdir(path) : []
+  await Promise.all(names.map(name => handOver(join(path, name), join(seenAt, name), access)))
+  if (!found.isSymbolicLink()) await chmod(path, stated.mode ?? defaultMode)
+  await setOwner(path, hostIdsOf(stated.owner ?? access.user, access.root))
+}
+
+async function setOwner(path: string, { uid, gid }: Ids): Promise<void> {
+  if (process.geteuid?.() === 0) await lchown(path, uid, gid)
 }
 
 function refusal(detail: string): FndError {

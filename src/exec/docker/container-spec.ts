@@ -7,6 +7,7 @@ import { resolve } from 'node:path'
 import type { ContainerCreateOptions, HostConfig } from 'dockerode'
 import type { DockerConfig } from '../../config/docker.ts'
 import { servicePidsFactor } from '../../config/service-limits.ts'
+import type { FilePermissions } from '../../model/images/file-modes.ts'
 import { hostNameOf } from '../../model/services/stateful.ts'
 import type { FnSpec, StartSpec } from '../driver.ts'
 import { cpuPeriodUs, cpuQuotaUs } from '../host/cpu-quota.ts'
@@ -65,8 +66,8 @@ export interface ServicePlan {
   readonly command: Pick<ContainerCreateOptions, 'Entrypoint' | 'Cmd'>
   /** Replaces the image's user. */
   readonly user: string | undefined
-  /** The ids of its user, if it may change mounted files. */
-  readonly filesOwner?: { readonly uid: number; readonly gid: number } | undefined
+  /** Undefined if root owns all mounted files, with the default modes. */
+  readonly filePermissions?: FilePermissions | undefined
   /** As 0.6.0 would have started it. Its containers are still adopted. */
   readonly asReleased?: Pick<ServicePlan, 'command' | 'needsInit'>
   readonly stopSignal: string

@@ -127,6 +127,10 @@ export class DockerDriver implements Driver {
     void this.#sweeping.run(() => this.#launcher.removeStrays())
   }
 
+  get uploads(): Pick<ContainerLauncher, 'claimUploads' | 'stopClaimed'> {
+    return this.#launcher
+  }
+
   runningContainers(): [Container, FnSpec][] {
     return this.#launcher.running()
   }

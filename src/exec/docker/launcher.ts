@@ -4,7 +4,8 @@ import type { ContainerInfo } from 'dockerode'
 import { FndError } from '../../base/errors.ts'
 import { Lanes } from '../../base/serial.ts'
 import type { DockerConfig } from '../../config/docker.ts'
-import type { OutputSink, StartSpec } from '../driver.ts'
+import { stopTimeoutMsOf } from '../../model/settings.ts'
+import type { FnSpec, OutputSink, StartSpec } from '../driver.ts'
 import { failureGraceMsOf } from '../instances/stops.ts'
 import { policyOf } from '../policy.ts'
 import { Container } from './container.ts'
@@ -75,6 +76,8 @@ export class ContainerLauncher {
   readonly #options: LauncherOptions
   readonly #dataDirMarks: string
   readonly #files: ContainerFiles
+  /** An adopted container has its files under the id of its first instance. */
+  readonly #firstIds = new WeakMap<Container, string>()
   /** By `containerId`, from before the container is created until it is removed. */
   readonly #containers = new Map<string, Container | undefined>()
   readonly #specs = new WeakMap<Container, StartSpec>()
@@ -121,6 +124,42 @@ export class ContainerLauncher {
         found.push([container, spec])
     }
     return found
+  }
+
+  /**
+   * Keeps what a function's containers have written to their mounted files at `targets`. `serving`
+   * describes the containers that have outlived fnd, and are not adopted yet. Returns the specs of
+   * the other claimed containers.
+   */
+  async claimUploads(serving: FnSpec, targets: readonly string[]): Promise<FnSpec[]> {
+    await this.survivors.find().catch(cause => isOperational(cause) || Promise.reject(cause))
+    for (const { label, instanceId } of this.survivors.list())
+      if (label?.version === serving.lastingKey) this.#files.claim(instanceId, serving, targets)
+    return this.#containersOf(serving.fnId)
+      .filter(({ filesId, spec }) => this.#files.claim(filesId, spec, targets))
+      .map(({ spec }) => spec)
+  }
+
+  /** Resolves when the claimed files of a function's containers are ready for their volume. */
+  async stopClaimed(fnId: string): Promise<void> {
+    const own = this.#containersOf(fnId).filter(one => this.#files.isClaimed(one.filesId))
+    await Promise.all(own.map(({ container, spec }) => container.stop(stopTimeoutMsOf(spec))))
+    const survivors = this.survivors
+      .list()
+      .filter(one => one.label?.fnId === fnId && this.#files.isClaimed(one.instanceId))
+    await Promise.all(survivors.map(one => one.stop()))
+    // The sweep releases the files of containers that this process has never tracked.
+    await this.removeStrays()
+    await this.#files.settled()
+  }
+
+  #containersOf(fnId: string): { container: Container; spec: StartSpec; filesId: string }[] {
+    return [...this.#containers].flatMap(([id, container]) => {
+      const spec = container && this.#specs.get(container)
+      if (container === undefined || spec?.fnId !== fnId) return []
+      if (spec.purpose !== 'instance' && spec.purpose !== 'worker') return []
+      return { container, spec, filesId: this.#firstIds.get(container) ?? id }
+    })
   }
 
   async #launch(request: LaunchRequest): Promise<Container> {
@@ -183,6 +222,7 @@ export class ContainerLauncher {
     const weight = this.#weightOf(plan)
     this.#containers.set(containerId, container)
     this.#adoptable.add(container)
+    this.#firstIds.set(container, survivor.instanceId)
     void container.removed.then(() => this.#removeFiles(spec, survivor.instanceId, container))
     try {
       await this.networks.connectRunning(network, spec, container.id)
@@ -226,7 +266,7 @@ export class ContainerLauncher {
       if (service?.limits)
         options.HostConfig = withServiceLimits(options.HostConfig, service.limits)
       const { idOffsets } = await engine.facts()
-      await this.#files.create(containerId, spec, idOffsets, service?.filesOwner)
+      await this.#files.create(containerId, spec, idOffsets, service?.filePermissions)
       const { id } = await engine.request(docker => docker.createContainer(options))
       const { alwaysStopsGracefully } = policyOf(spec, spec.purpose)
       const own = { instanceId, id, output, stdout, service, alwaysStopsGracefully }

@@ -1,7 +1,9 @@
 /** Tracks the running commands of services in both drivers, and what this node learns from them. */
 
 import { functionSettings } from '../../model/function-settings.ts'
+import { dataWarning } from '../../model/manifests/service.ts'
 import { processTypeOf } from '../../model/process-name.ts'
+import { isWithin } from '../../model/volume-settings.ts'
 import type { FnSpec, OutputSink, StartSpec } from '../driver.ts'
 import { DirectoryWatches } from '../files/directory-watches.ts'
 import { failureGraceMsOf } from '../instances/stops.ts'
@@ -43,9 +45,12 @@ export class ServiceRecords implements Disposable {
   ): Process {
     const memory = spec.purpose === 'trial' || oneOff ? undefined : this.#memoryOf(spec)
     const onData = (path: string) => {
-      if (memory === undefined || memory.dataFile !== undefined) return false
+      if (memory === undefined || memory.dataFile !== undefined) return undefined
       memory.dataFile = path
-      return true
+      return dataWarning(path, {
+        usesNamedVolumes: (spec.service?.imageVolumes ?? spec.volume?.mounts) !== undefined,
+        upload: spec.files?.mounts.findLast(({ target }) => isWithin(path, target))?.target,
+      })
     }
     this.#watches ??= new DirectoryWatches()
     const started = create({
@@ -145,5 +150,6 @@ export class ServiceRecords implements Disposable {
 }
 
 function memoryKeyOf({ fnId, image, digest, volume }: FnSpec): string {
-  return [fnId, image, digest, ...(volume?.paths ?? [])].join(' ')
+  const targets = volume?.mounts?.map(({ target }) => target) ?? []
+  return [fnId, image, digest, ...(volume?.paths ?? []), ...targets].join(' ')
 }

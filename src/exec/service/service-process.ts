@@ -1,7 +1,6 @@
 /** One running command of a service, of any process type: its output and what it writes. */
 
 import { FndError, type StartFailure } from '../../base/errors.ts'
-import { dataWarning } from '../../model/manifests/service.ts'
 import type { Exit } from '../driver.ts'
 import type { DirectoryWatches } from '../files/directory-watches.ts'
 import { TreeWatch, watchedDirsMax } from '../files/tree-watch.ts'
@@ -24,8 +23,8 @@ export interface ServiceProcessOptions {
   /** Whether to look at its files once more before `exited` settles. */
   readonly hasLastScan: boolean
   readonly onOutput: OutputReceiver
-  /** Undefined if there is no need to look for data. Returns whether this is the first find. */
-  readonly onData: ((path: string) => boolean) | undefined
+  /** Undefined if there is no need to look for data. Returns a warning for the first find. */
+  readonly onData: ((path: string) => string | undefined) | undefined
 }
 
 const scanMsMin = 1000
@@ -201,7 +200,8 @@ export class ServiceProcess<
     })
     this.#mayOutgrowUnseen = bytes + holeBytes > diskMb * 2 ** 20
     this.database = database
-    if (dataFile !== undefined && onData?.(dataFile)) this.note(dataWarning(dataFile))
+    const warning = dataFile === undefined ? undefined : onData?.(dataFile)
+    if (warning !== undefined) this.note(warning)
     if (!isDiskPolled) return
     const share = bytes / (diskMb * 2 ** 20)
     this.#polledUse = { share, limitMb: diskMb, largest, stopsAtLimit: true }

@@ -2,6 +2,7 @@
 
 import { createHash } from 'node:crypto'
 import { functionSettings } from '../../model/function-settings.ts'
+import type { PlacedMount } from '../../model/named-volumes/layout.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { hasPrivatePorts, instanceCountOf, opensAnyPort } from '../../model/private-ports.ts'
 import { hasNoMemoryLimit } from '../../model/services/memory-limit.ts'
@@ -78,7 +79,9 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     ...(holdsState(fn) && { holdsState: true }),
   } as const
   const name = volumeNameOf({ app, fn })
-  const named = mounts.map(one => [name, one.dir, one.target, one.isReadOnly].join())
+  const named = mounts.map(
+    one => [name, one.dir, one.target, one.isReadOnly].join() + optionsKeyOf(one),
+  )
   const lasting = defaults.isService && {
     lastingKey: lastingKeyOf(spec, [...paths, ...named], given.restarts),
   }
@@ -95,6 +98,11 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     pauseAfterMs: Infinity,
     volume: { ...volume, user: fn.name, version: key },
   }
+}
+
+/** Empty for a mount without options, whose key must stay what 0.7.0 has computed. */
+function optionsKeyOf({ subpath = '', isSynced, ignored = [] }: PlacedMount): string {
+  return isSynced ? [subpath, 'sync', ...ignored].join(':') : subpath
 }
 
 /** `any-port` is left out where it does not apply, so that the drivers need not ask again. */
@@ -128,6 +136,7 @@ const laterSettings = [
   'limitsMemory',
   'tmpfs',
   'files',
+  'fileModes',
   'secretFiles',
   'opensAnyPort',
 ] as const

@@ -6,7 +6,7 @@ import { anyArchitecture } from '../../model/images/stored-image.ts'
 import { serviceDefaults } from '../../model/manifests/service.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { fnSettings } from '../../model/settings.ts'
-import { joinPaths, pathsAnnotation, volumeSettings } from '../../model/volume-settings.ts'
+import { withLentMounts } from '../../model/volume-settings.ts'
 import type { Store } from '../../store/replica.ts'
 import type { PlannedFn, Secret } from '../../store/state/kinds/secrets.ts'
 import type { FnRoute } from '../../store/state/state.ts'
@@ -73,7 +73,7 @@ export class Specs {
   }
 
   #build(route: FnRoute): FnSpec {
-    const { app, fn, id } = this.#withLentPaths(served(route))
+    const { app, fn, id } = this.#withLentPaths(route)
     const hash = bundleHashOf(route)
     const manifest = this.#manifestOf(route)
     if (manifest?.kind === 'static') {
@@ -106,7 +106,7 @@ export class Specs {
     const { routes } = this.#cluster.store
     if (routes.fnById(fnId)?.rollout === undefined) return
     const lent = this.#lentPaths.get(fnId)
-    this.#lentPaths.set(fnId, joinPaths(lent ?? [], [path]))
+    this.#lentPaths.set(fnId, [...new Set([...(lent ?? []), path])])
     if (lent !== undefined) return
     const unsubscribe = routes.onChange(change => {
       if (change.fnId !== fnId || change.after?.rollout !== undefined) return
@@ -121,12 +121,11 @@ export class Specs {
   }
 
   #withLentPaths(route: FnRoute): FnRoute {
-    const { fn, rollout } = route
-    const lent = rollout && this.#lentPaths.get(fn.id)
-    if (lent === undefined) return route
-    const paths = joinPaths(volumeSettings(fn.annotations).paths, lent)
-    const annotations = { ...fn.annotations, ...pathsAnnotation(paths) }
-    return { ...route, fn: { ...fn, annotations } }
+    const previous = served(route)
+    const lent = route.rollout && this.#lentPaths.get(route.fn.id)
+    if (lent === undefined) return previous
+    const annotations = withLentMounts(previous.fn.annotations, route.fn.annotations, lent)
+    return { ...previous, fn: { ...previous.fn, annotations } }
   }
 
   /** What instances depend on besides the rows of their app and function. */

@@ -12,7 +12,7 @@ import type { Step } from './starter.ts'
 export interface FileSource {
   /** Fetches the bundle from another node if necessary, and verifies it. */
   ensure(hash: string): Promise<Bundle>
-  readonly trees: { copy(hash: string, target: string): Promise<void> }
+  readonly trees: { copy(hash: string, target: string, skipped: readonly string[]): Promise<void> }
 }
 
 function containerSettingsOf({ isService, image, service }: FnSpec): FnSpec['service'] {
@@ -27,12 +27,17 @@ export function fetchFiles(bundles: FileSource): Step {
       if (hash === undefined) return spec
       const { manifest, dir, base = dir } = await bundles.ensure(hash)
       if (manifest.kind !== 'files') throw refusal(`the bundle ${hash} has no files to mount`)
-      const copyTo = (dir: string) => bundles.trees.copy(hash, dir)
-      const mounts = manifest.mounts.map((mount, index) => {
-        const statIn = (layer: string) =>
-          lstatSync(join(layer, bundlePathOf(mount, index)), { throwIfNoEntry: false })
-        return { ...mount, isFile: (statIn(dir) ?? statIn(base))?.isFile() === true }
+      const all = manifest.mounts.map((mount, index) => {
+        const path = bundlePathOf(mount, index)
+        const statIn = (layer: string) => lstatSync(join(layer, path), { throwIfNoEntry: false })
+        return { ...mount, path, isFile: (statIn(dir) ?? statIn(base))?.isFile() === true }
       })
+      // A volume at the same target receives the files itself, or has replaced them.
+      const volumes = spec.volume?.mounts?.map(({ target }) => target) ?? []
+      const mounts = all.filter(({ target }) => !volumes.includes(target))
+      const skipped = all.filter(one => !mounts.includes(one)).map(({ path }) => path)
+      const copyTo = (dir: string) => bundles.trees.copy(hash, dir, skipped)
+      if (mounts.length === 0) return spec
       return { ...spec, files: { mounts, copyTo } }
     },
   }

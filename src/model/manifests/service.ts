@@ -21,11 +21,27 @@ export const serviceDefaults = {
   concurrency: 100,
 } as const
 
-export function dataWarning(path: string): string {
+/** What becomes of a written file when its directory gets a volume depends on these. */
+export interface WrittenPlace {
+  readonly usesNamedVolumes?: boolean
+  /** The mount point of the project's files, if the file is among them. */
+  readonly upload?: string | undefined
+}
+
+export function dataWarning(path: string, place: WrittenPlace = {}): string {
   return (
     `the service wrote ${path}, which will not be kept: each instance has its own files, ` +
-    'and they are discarded when it stops. Keep its directory with --volume, or use a database. ' +
-    'A new volume takes over the files of an instance that is still running.'
+    `and they are discarded when it stops. ${keepingAdvice(place)}`
+  )
+}
+
+function keepingAdvice({ usesNamedVolumes, upload }: WrittenPlace): string {
+  const takeover = 'A new volume takes over the files of an instance that is still running.'
+  if (upload !== undefined) return `Make ${upload} a named volume instead of an upload. ${takeover}`
+  if (!usesNamedVolumes) return `Keep its directory with --volume, or use a database. ${takeover}`
+  return (
+    'Mount a named volume at its directory. That takes over only what was written to mounted ' +
+    'files, so first save any others with docker cp on its node.'
   )
 }
 

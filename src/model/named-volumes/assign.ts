@@ -119,9 +119,11 @@ function takeOverPaths(app: string, wanted: WantedVolumes, places: Map<string, P
 function findEarlierFiles(
   app: StoredApp,
   service: string,
-  { target }: WantedMount,
+  { target, subpath, isSynced }: WantedMount,
   places: ReadonlyMap<string, Place>,
 ): Place | undefined {
+  // The project's files hide what an image has at their mount point.
+  if (isSynced || subpath !== undefined) return undefined
   const { mounts, paths } = volumeSettings(storedService(app, service)?.annotations)
   const former = mounts.find(one => one.target === target)
   if (former !== undefined) return former.isOfImage ? places.get(former.name) : undefined

@@ -13,6 +13,23 @@ const isDirectory = is.where(
 export type DirsByName = is.Infer<typeof isDirsByName>
 export const isDirsByName = is.record(isDirectory)
 
+const isSubpath = is.where(
+  is.text,
+  path => /^\P{Cc}{1,1024}$/u.test(path) && !/(?:^|\/)\.{0,2}(?:\/|$)|:/.test(path),
+)
+
+type VolumeOptions = is.Infer<typeof isVolumeOptions>
+const isVolumeOptions = is.object({
+  subpath: is.optional(isSubpath),
+  sync: is.optional(is.boolean),
+  ignore: is.optional(is.array(isSubpath)),
+})
+
+export const volumeOptionsMap = structure<Readonly<Record<string, VolumeOptions>>>(
+  'a map of mount points to sync, subpath and ignore, with relative paths that have no colon',
+  is.record(isVolumeOptions),
+)
+
 export type PlacedMount = is.Infer<typeof isPlacedMount>
 const isPlacedMount = is.object({
   name: is.text,
@@ -22,6 +39,17 @@ const isPlacedMount = is.object({
   isReadOnly: is.boolean,
   /** It keeps a `VOLUME` of the image, under a name that fnd has chosen. */
   isOfImage: is.optional(is.boolean),
+  /** The file or directory of the volume that is mounted, instead of the whole volume. */
+  subpath: is.optional(isSubpath),
+  /** The service's `files` at the same target are applied to the volume. */
+  isSynced: is.optional(is.boolean),
+  /** The paths below the mount point that do not get those files. */
+  ignored: is.optional(is.array(isSubpath)),
+  /**
+   * The mount came together with its `files`, so a version without them does not have it. A
+   * rollback leaves volumes alone, but must remove a configuration file that a deploy has added.
+   */
+  needsFiles: is.optional(is.boolean),
 })
 
 export type VolumeLayout = is.Infer<typeof isLayout>

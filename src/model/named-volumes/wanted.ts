@@ -37,7 +37,10 @@ export function wantedVolumesOf(app: string, fn: ChangedService, old?: Service):
   const who = `${app}/${fn.name}`
   const mounts = mountsOf(who, fn).map((mount): WantedMount => {
     const { name, target } = mount
-    if (before.mounts.some(one => one.target === target)) return mount
+    const former = before.mounts.find(one => one.target === target)
+    const isNew = former === undefined && !before.paths.some(path => mayBeAt(path, target))
+    if (mount.isSynced && (isNew || former?.needsFiles)) return { ...mount, needsFiles: true }
+    if (former !== undefined) return mount
     const unclear = own.find(path => path !== target && mayBeAt(path, target))
     if (unclear !== undefined && !fn.setsPaths) {
       throw refusal(
@@ -79,7 +82,7 @@ export function refusal(detail: string): FndError {
 function mountsOf(who: string, { name, image, annotations }: ChangedService): WantedMount[] {
   const settings = readSettings(functionSettings.service, annotations)
   if (image.startsWith('bundle:') || settings.commands === undefined) return []
-  const { namedMounts = [], keepsImageVolumes, paths } = volumeSettings(annotations)
+  const { namedMounts = [], mountOptions, keepsImageVolumes, paths } = volumeSettings(annotations)
   const targets = [...namedMounts.map(({ target }) => target), ...(settings.tmpfs ?? [])]
   const repeated = targets.find((target, at) => targets.indexOf(target) < at)
   if (repeated !== undefined) throw refusal(`${who} has two mounts at ${repeated}; remove one`)
@@ -92,7 +95,16 @@ function mountsOf(who: string, { name, image, annotations }: ChangedService): Wa
       isReadOnly: false,
       isOfImage: true,
     }))
-  return [...namedMounts, ...ofImage]
+  const named = namedMounts.map((mount): WantedMount => {
+    const { subpath, sync, ignore } = mountOptions?.[mount.target] ?? {}
+    return {
+      ...mount,
+      ...(subpath && { subpath }),
+      ...(sync && { isSynced: true }),
+      ...(ignore && { ignored: ignore }),
+    }
+  })
+  return [...named, ...ofImage]
 }
 
 /** The data is stored under this name, so its form must never change. */

@@ -7,6 +7,7 @@ import {
   secretFileMap,
   serviceNames,
 } from '../container-setting-types.ts'
+import { fileModeMap } from '../images/file-modes.ts'
 import { imageVolumeMap } from '../named-volumes/layout.ts'
 import { ulimitList } from '../services/ulimits.ts'
 import {
@@ -265,6 +266,16 @@ export const service = {
     defaultText: 'set by fnd deploy',
     help: "mount the files of this bundle in a service's containers",
     note: 'In YAML, `files` lists them.',
+    restarts: true,
+    isAnnotationOnly: true,
+    ignoredWhen: isNotImageService,
+  },
+  fileModes: {
+    name: 'file-modes',
+    since: 11,
+    type: fileModeMap,
+    help: 'modes and owners of mounted files and secret files',
+    note: 'In YAML, it is the map `file_modes`. See [Containers](../topics/containers.md#modes-and-owners).',
     restarts: true,
     isAnnotationOnly: true,
     ignoredWhen: isNotImageService,

@@ -1,7 +1,7 @@
 /** The settings of volumes. Pure. */
 
 import { namedMounts } from '../container-setting-types.ts'
-import { volumeLayout } from '../named-volumes/layout.ts'
+import { volumeLayout, volumeOptionsMap } from '../named-volumes/layout.ts'
 import { type FnFacts, type Reason, readSettings, type Section } from '../setting.ts'
 import { boolean, mebibytes, volumePaths } from '../setting-types.ts'
 import { isNotImageService } from './service.ts'
@@ -25,6 +25,16 @@ export const volume = {
     help: 'mount a volume of the app, which other services can mount too',
     note: 'See [Volumes](../topics/volumes.md#named-and-shared-volumes). In YAML, it is a list.',
     restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  mountOptions: {
+    name: 'volume-options',
+    since: 11,
+    type: volumeOptionsMap,
+    help: "mount a part of a named volume, or apply the project's files to it",
+    note: 'In YAML, it is the map `volume_options`. See [Volumes](../topics/volumes.md#a-volume-with-the-projects-files).',
+    restarts: true,
+    isAnnotationOnly: true,
     ignoredWhen: isNotImageService,
   },
   keepsImageVolumes: {

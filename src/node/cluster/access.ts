@@ -23,6 +23,7 @@ import type { RolloutService } from '../../rollout/service.ts'
 import { databaseWarnings } from '../../volumes/outside/databases.ts'
 import { DiscardReview } from '../../volumes/outside/discard-review.ts'
 import { serveOutsideFiles } from '../../volumes/outside/outside-files.ts'
+import { type ClaimUploads, shareUploadClaims } from '../../volumes/uploads/claims.ts'
 import type { ExecNode } from '../exec.ts'
 import type { ClusterNode } from './cluster.ts'
 
@@ -33,6 +34,7 @@ export interface AccessNode extends Disposable {
   readonly links: Links
   readonly rotation: Rotation
   readonly announceNames: AnnounceNames
+  readonly claimUploads: ClaimUploads
   readonly survey: NetworkSurvey
 }
 
@@ -116,6 +118,7 @@ export function openAccess(deps: {
     links,
     rotation,
     announceNames,
+    claimUploads: shareUploadClaims(cluster, exec),
     survey,
     [Symbol.dispose]: close,
   }

@@ -18,17 +18,23 @@ import { findLogSuffixes, isDatabase, sqliteLogSuffixes } from '../../base/files
 /** SQLite would apply these files of the old database to the new one. */
 const journalSuffixes = [...sqliteLogSuffixes, '-shm']
 
+export interface MergeOptions {
+  /** Directories that exist get the owner and mode of the copied ones. */
+  readonly keepsOwners?: boolean
+  /** A file gets the owner and mode of the one that it replaces, as with `cp`. */
+  readonly keepsReplacedOwners?: boolean
+}
+
 /**
  * `source` holds one file or directory, which goes to `names` below `base`. A directory's content
  * is added to what is there. A file goes into an existing directory, or else gets that name.
  * A SQLite database may come with its logs, which follow it. Returns their new paths.
- * With `keepsOwners`, directories that exist get the owner and mode of the copied ones.
  */
 export function mergeInto(
   source: string,
   base: string,
   names: readonly string[],
-  keepsOwners = false,
+  options: MergeOptions = {},
 ): string[] {
   const [name, ...others] = readdirSync(source).sort()
   const logs = name === undefined ? [] : findLogSuffixes(join(source, name))
@@ -39,7 +45,7 @@ export function mergeInto(
   for (const next of names) {
     if (kindOf(to) === undefined) {
       mkdirSync(to)
-      copyOwner(keepsOwners ? base : source, to)
+      copyOwner(options.keepsOwners ? base : source, to)
     }
     if (kindOf(to) !== 'directory') throw refusal(`${basename(to)} is not a directory`)
     to = join(to, next)
@@ -48,7 +54,7 @@ export function mergeInto(
   for (const suffix of ['', ...logs])
     checkMove(Buffer.from(from + suffix), Buffer.from(target + suffix))
   for (const suffix of ['', ...logs])
-    move(Buffer.from(from + suffix), Buffer.from(target + suffix), keepsOwners)
+    move(Buffer.from(from + suffix), Buffer.from(target + suffix), options)
   return logs.map(suffix => target + suffix)
 }
 
@@ -71,14 +77,16 @@ function copyOwner(model: string | Buffer, path: string | Buffer): void {
   chmodSync(path, mode)
 }
 
-function move(from: Buffer, to: Buffer, keepsOwners: boolean): void {
+function move(from: Buffer, to: Buffer, options: MergeOptions): void {
   if (kindOf(to) === 'directory') {
-    if (keepsOwners) copyOwner(from, to)
+    if (options.keepsOwners) copyOwner(from, to)
     // In this order, a database comes before its own journals.
     for (const name of readdirSync(from, 'latin1').sort())
-      move(append(from, `/${name}`), append(to, `/${name}`), keepsOwners)
+      move(append(from, `/${name}`), append(to, `/${name}`), options)
     return
   }
+  const isFile = (path: Buffer) => lstatSync(path, { throwIfNoEntry: false })?.isFile()
+  if (options.keepsReplacedOwners && isFile(from) && isFile(to)) copyOwner(to, from)
   const obsolete = isDatabase(from) ? journalSuffixes.map(suffix => append(to, suffix)) : []
   for (const path of [...obsolete, to]) if (kindOf(path) === 'other') unlinkSync(path)
   renameSync(from, to)

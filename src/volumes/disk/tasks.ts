@@ -3,6 +3,8 @@
 import { assert, FndError } from '../../base/errors.ts'
 import { removeTree } from '../../exec/files/remove-tree.ts'
 import { finishFill } from '../filling.ts'
+import { applyProjectFiles, findSyncWork, recheckConflicts } from '../sync/apply.ts'
+import { mergeUpload } from '../uploads/merge.ts'
 import { copyHeldDir } from './adopt.ts'
 import { Capture, type CaptureRequest, captureUnwritten } from './capture.ts'
 import { checkOut, sealCheckout } from './checkout.ts'
@@ -44,6 +46,10 @@ const tasks = {
   changeOwner,
   shiftOwners,
   finishFill,
+  findSyncWork,
+  recheckConflicts,
+  applyProjectFiles,
+  mergeUpload,
   findOwner,
   findLargest,
   hasMatches,

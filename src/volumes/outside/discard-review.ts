@@ -8,6 +8,7 @@ import { type Notice, notice } from '../../model/notices.ts'
 import { pathsOutside, usesNamedVolumes, volumeSettings } from '../../model/volume-settings.ts'
 import type { WireDiscard } from '../../wire/services.ts'
 import { adoptionNotices } from '../path-notices.ts'
+import { takenUploadsOf } from '../uploads/claims.ts'
 import { type DataFile, discardNotice, type SearchDataFiles, shareDataFiles } from './discards.ts'
 import type { Ending } from './endings.ts'
 import { findOutsideFiles } from './outside-files.ts'
@@ -70,7 +71,12 @@ export class DiscardReview {
   async #judge({ route, after }: Ending, files: readonly DataFile[]): Promise<Finding> {
     const [cluster, exec] = [this.#cluster, this.#exec]
     const name = `${route.app.name}/${route.fn.name}`
-    const { paths } = volumeSettings(after?.annotations)
+    const { paths, mounts } = volumeSettings(after?.annotations)
+    const uploads = takenUploadsOf(
+      cluster,
+      route,
+      mounts.map(one => one.target),
+    )
     const added = pathsOutside(paths, volumeSettings(served(route).fn.annotations).paths)
     const outsideFiles = await findOutsideFiles(
       { cluster, exec },
@@ -79,7 +85,7 @@ export class DiscardReview {
     // A node of an older release names its files, but does not hand them over.
     const lost = files.filter(({ fnId, node, path }) => {
       const adopted = outsideFiles.filter(one => one.node === node).map(one => one.path)
-      return fnId === route.fn.id && pathsOutside([path], adopted).length > 0
+      return fnId === route.fn.id && pathsOutside([path], [...adopted, ...uploads]).length > 0
     })
     const database = lost.find(file => file.isDatabase)
     const named = (database === undefined ? lost : [database]).map(file => file.path)
@@ -90,6 +96,10 @@ export class DiscardReview {
       usesNamedVolumes((after ?? route.fn).annotations),
     )
     const notices = lost.length === 0 ? [] : [notice('files-discarded', warning)]
+    if (uploads.length > 0) {
+      const message = `note: what ${name} writes to ${uploads.join(' and ')} is no longer discarded; a volume takes over the files of its running containers`
+      notices.push(notice('files-adopted', message))
+    }
     if (outsideFiles.length > 0) {
       const volume = cluster.store.state.volumes().find(one => one.name === name)
       notices.push(...adoptionNotices(name, outsideFiles, volume?.last?.sizes ?? {}))

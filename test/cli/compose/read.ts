@@ -1,14 +1,17 @@
 /** Runs the reader on files in memory, which are in /shop. */
-import { resolve } from 'node:path'
-import type { Disk } from '../../../src/cli/compose/disk.ts'
+import { relative, resolve } from 'node:path'
+import type { Access, Disk } from '../../../src/cli/compose/disk.ts'
+import type { MountHistory } from '../../../src/cli/compose/mounts/sources.ts'
 import { projectOf } from '../../../src/cli/compose/project.ts'
 import { readStack, type StackInput } from '../../../src/cli/compose/spec/stack.ts'
-import type { MountHistory } from '../../../src/cli/compose/translate/mounts.ts'
 import type { ProjectFn } from '../../../src/cli/project/load.ts'
 
 export type Files = Readonly<Record<string, string | Uint8Array>>
 
-function diskOf(files: Files): Disk {
+/** By path. Other files belong to the user, and have the usual modes. */
+type Stats = Readonly<Record<string, Partial<Access & { isLink: boolean }>>>
+
+function diskOf(files: Files, stats: Stats = {}): Disk {
   const cwd = '/shop'
   const all = new Map(Object.entries(files).map(([name, text]) => [resolve(cwd, name), text]))
   const list: Disk['list'] = path => {
@@ -20,6 +23,17 @@ function diskOf(files: Files): Disk {
     cwd,
     list,
     kindOf: path => (all.has(path) ? 'file' : list(path)?.length ? 'folder' : 'missing'),
+    isLink: path => stats[relative(cwd, path)]?.isLink === true,
+    accessOf(path) {
+      const isFolder = !all.has(path)
+      const access = {
+        mode: isFolder ? 0o755 : 0o644,
+        uid: 501,
+        gid: 20,
+        ...stats[relative(cwd, path)],
+      }
+      return { ...access, isFolder, isOwn: access.uid === 501 }
+    },
     read(path) {
       const content = all.get(path)
       if (content === undefined) throw new Error('there is no such file')
@@ -28,9 +42,24 @@ function diskOf(files: Files): Disk {
   }
 }
 
-export function read(files: Files, options: Partial<StackInput & MountHistory> = {}) {
-  const stack = readStack({ paths: ['compose.yaml'], disk: diskOf(files), env: {}, ...options })
-  const project = projectOf(stack, { volumes: new Set(), uploads: new Set(), ...options })
+export function read(
+  files: Files,
+  options: Partial<{ stats: Stats } & StackInput & MountHistory> = {},
+) {
+  const stack = readStack({
+    paths: ['compose.yaml'],
+    disk: diskOf(files, options.stats),
+    env: {},
+    ...options,
+  })
+  const project = projectOf(stack, {
+    volumes: new Set(),
+    uploads: new Set(),
+    storedIn: new Map(),
+    layouts: new Map(),
+    canSync: true,
+    ...options,
+  })
   const fn = (name = 'web') => project.fns.find(one => one.name === name) as ProjectFn
   const { refusals, notes } = stack.reading
   return { stack, project, fn, refusals: [...refusals], notes: [...notes].join('\n') }

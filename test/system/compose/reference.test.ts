@@ -75,7 +75,9 @@ function ofReader() {
   expect(refusals).toEqual([])
   const all = project.fns.map(fn => {
     const { fields } = fn
-    const volumes = fields.named_volumes?.split(',') ?? []
+    // A synced mount is listed under both fields.
+    const isSynced = (text: string) => fields.volume_options?.[text.split(':')[1] ?? '']?.sync
+    const volumes = fields.named_volumes?.split(',').filter(one => !isSynced(one)) ?? []
     const facts = {
       image: fields.image,
       variables: { ...fnRequest(fn, {}, environment).config, ...fn.secrets },

@@ -57,6 +57,8 @@ export interface Grants {
   /** The names of secrets, by path. */
   readonly secretFiles: Record<string, string>
   readonly secrets: Record<string, string>
+  /** The local files from which secrets come. */
+  readonly secretSources: { source: string; target: string }[]
   /** The secrets that the user must set. */
   readonly external: string[]
 }
@@ -74,7 +76,13 @@ export function declaredName(definition: Value): string | undefined {
 }
 
 export function grantsOf(stack: Stack, service: Value): Grants {
-  const grants: Grants = { files: [], secretFiles: {}, secrets: {}, external: [] }
+  const grants: Grants = {
+    files: [],
+    secretFiles: {},
+    secrets: {},
+    external: [],
+    secretSources: [],
+  }
   for (const section of ['secrets', 'configs']) {
     for (const item of service.itemsOf(section)) {
       const definition = definitionOf(stack, section, item)
@@ -93,10 +101,16 @@ export function grantsOf(stack: Stack, service: Value): Grants {
         const name = `${fileSecretPrefix}${section}.${source}`
         grants.secretFiles[target] = name
         grants.secrets[name] = secretTextOf(definition) ?? ''
+        grants.secretSources.push(...localFileOf(definition, target))
       }
     }
   }
   return grants
+}
+
+function localFileOf(definition: Value, target: string): Grants['secretSources'] {
+  const source = definition.get('file')?.path()
+  return source === undefined ? [] : [{ source, target }]
 }
 
 /** Undefined if the config must be stored as a secret. */

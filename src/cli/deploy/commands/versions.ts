@@ -5,6 +5,7 @@ import { shortImage } from '../../../base/format.ts'
 import { shellWord } from '../../../base/shell-word.ts'
 import { describeVersionChanges } from '../../../model/deploys/version-changes.ts'
 import { isScheduleKey, schedulePrefix } from '../../../model/schedules/schedule.ts'
+import { namedVolumesSetting } from '../../../model/volume-settings.ts'
 import type { WireVersion } from '../../../wire/versions.ts'
 import { printForAllOwners } from '../../apps/owners.ts'
 import { changeAndFollow } from '../../changes.ts'
@@ -17,6 +18,7 @@ import { findRollout } from '../../rollouts.ts'
 import { checkServices, type Expectation } from '../../service-states.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { checkStillCurrent } from '../commit/superseded.ts'
+import { watchSyncedFiles } from '../report/synced-files.ts'
 
 type Shares = Readonly<Record<number, number>>
 
@@ -138,6 +140,9 @@ async function setShares(
   }
   const target = history.versions.find(one => shares[one.version] === 100)
   if (target !== undefined) noteChanges(session, history, target)
+  const [appName = ''] = history.path.split('/')
+  const hasVolumes = namedVolumesSetting in history.annotations
+  await using _ = hasVolumes ? await watchSyncedFiles(session, appName) : undefined
   const input = { fn_id: history.fnId, body: { shares } }
   const { result, changed } = await changeAndFollow(
     session,

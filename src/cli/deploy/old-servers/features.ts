@@ -95,6 +95,11 @@ export function adoptsSchedules(
 }
 
 export async function hasCommandVersion(client: FndClient, version: number): Promise<boolean> {
+  return (await commonCommandVersion(client)) >= version
+}
+
+/** The newest command version that all nodes understand. */
+export async function commonCommandVersion(client: FndClient): Promise<number> {
   const { items } = await client.request('GET /fnd/v1/nodes')
-  return items.every(node => node.command_version >= version)
+  return Math.min(...items.map(node => node.command_version))
 }

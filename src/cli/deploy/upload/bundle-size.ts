@@ -23,7 +23,11 @@ function totalOf(files: readonly BundleFile[]): number {
   return files.reduce((sum, file) => sum + sizeOf(file), 0)
 }
 
-export function checkBytes(files: readonly BundleFile[], bytesMax: number): void {
+export function checkBytes(
+  files: readonly BundleFile[],
+  bytesMax: number,
+  remedy = 'remove unneeded files',
+): void {
   const bytes = totalOf(files)
   if (bytes <= bytesMax) return
   const largest = files.reduce((most, file) => (sizeOf(file) > sizeOf(most) ? file : most))
@@ -32,6 +36,6 @@ export function checkBytes(files: readonly BundleFile[], bytesMax: number): void
     'failed',
     `the files total ${mb(bytes)}, but the server accepts at most ${mb(bytesMax)}; ` +
       `the largest is ${largest.path} with ${mb(sizeOf(largest))}`,
-    { hint: "remove unneeded files, or raise the server's FND_MAX_BUNDLE_SIZE" },
+    { hint: `${remedy}, or raise the server's FND_MAX_BUNDLE_SIZE` },
   )
 }

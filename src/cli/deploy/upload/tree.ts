@@ -74,7 +74,9 @@ async function checkLimits(
   if (!response.ok) throw await client.failure(response)
   const limits = await response.json()
   const { files, links = [], dirs = [] } = content
-  checkBytes(files, limits.bytes_max)
+  const ofMounts =
+    'make a large folder a volume (x-fnd.mounts in a Compose file) and fill it with fnd volumes cp'
+  checkBytes(files, limits.bytes_max, content.manifest.kind === 'files' ? ofMounts : undefined)
   const count = Math.max(files.length + links.length + 1, dirs.length)
   if (count <= limits.files_max) return
   throw new CliError(

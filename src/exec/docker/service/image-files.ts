@@ -3,7 +3,7 @@ import { on } from 'node:events'
 import { posix } from 'node:path'
 import type { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
-import tar from 'tar-stream'
+import tar, { type Headers } from 'tar-stream'
 import { FndError } from '../../../base/errors.ts'
 import { DockerError, type Engine } from '../engine.ts'
 import { type UserIds, userIdsOf } from './plan.ts'
@@ -48,18 +48,33 @@ export class ImageFiles {
     throw new FndError('init-failed', { detail })
   }
 
+  /** Undefined if the image lacks the path. */
+  ownerOf(path: string): Promise<UserIds | undefined> {
+    return this.#readEntry(path, async ({ uid = 0, gid = 0 }) => ({ uid, gid }))
+  }
+
   async #readTable(path: string): Promise<string> {
+    const content = await this.#readEntry(path, async ({ type, size = 0 }, entry) =>
+      type === 'file' && size <= tableBytesMax ? text(entry) : '',
+    )
+    return content ?? ''
+  }
+
+  async #readEntry<T>(
+    path: string,
+    read: (header: Headers, content: Readable) => Promise<T>,
+  ): Promise<T | undefined> {
     const archive = await this.archiveOf(path)
-    if (archive === undefined) return ''
+    if (archive === undefined) return undefined
     const extract = tar.extract()
     // An error may follow the entry that has ended the loop.
     extract.on('error', () => undefined)
     archive.on('error', cause => extract.destroy(cause)).pipe(extract)
     const options = { close: ['finish'], signal: AbortSignal.timeout(tableTimeoutMs) }
     try {
-      for await (const [{ type, size }, entry] of on(extract, 'entry', options))
-        return type === 'file' && size <= tableBytesMax ? await text(entry) : ''
-      return ''
+      for await (const [header, entry] of on(extract, 'entry', options))
+        return await read(header, entry)
+      return undefined
     } catch (cause) {
       throw new FndError('docker-unavailable', { detail: `cannot read the image's ${path}`, cause })
     } finally {

@@ -21,6 +21,7 @@ import type { ImageInfo } from '../images/images.ts'
 import type { ContainerLauncher, LaunchRequest } from '../launcher.ts'
 import { ContainerCommand } from './command.ts'
 import { ContainerEndpoint } from './endpoint.ts'
+import { readFilePermissions, runsAsOwnUser } from './file-permissions.ts'
 import { ImageFiles } from './image-files.ts'
 import { volumeWarningsOf, whyFilesAreLost } from './image-volumes.ts'
 import { findLayout } from './layout.ts'
@@ -209,7 +210,10 @@ export class ContainerServices {
       process: policyOf(spec, spec.purpose).outlivesFnd ? spec.process : undefined,
       ...programOf(),
       asReleased: programOf(releasedWordsOf),
-      filesOwner: ownsFiles ? await this.readImage(image, all => all.idsOf(image.user)) : undefined,
+      filePermissions:
+        ownsFiles || spec.service?.fileModes
+          ? await this.readImage(image, files => readFilePermissions(spec, image, files))
+          : undefined,
       // On some hosts, the daemon cannot exceed the limit that fnd has either.
       openFilesMax: Math.min(openFiles, openFilesHardMax()),
       user: await this.#userOf(spec, image),
@@ -223,10 +227,9 @@ export class ContainerServices {
     }
   }
 
-  async #userOf({ mount, service }: StartSpec, image: ImageInfo): Promise<string | undefined> {
-    // Without root, fnd can take snapshots only of its own files.
-    if (mount !== undefined && process.geteuid?.() !== 0)
-      return `${mount.uid}:${process.getegid?.()}`
+  async #userOf(spec: StartSpec, image: ImageInfo): Promise<string | undefined> {
+    const { mount, service } = spec
+    if (mount !== undefined && runsAsOwnUser(spec)) return `${mount.uid}:${process.getegid?.()}`
     if (!this.#deps.config.isRootForbidden) return service?.user
     // Any name can stand for uid 0, so the container gets the number that was checked.
     const { uid, gid } = await this.readImage(image, files => files.idsOf(image.user))

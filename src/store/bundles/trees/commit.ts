@@ -228,9 +228,18 @@ function publish(layout: Layout, hash: string, layer: Layer, index: readonly str
 }
 
 /** Makes a copy of a stored tree that shares nothing with the store. */
-export function copyOut(layout: Layout, hash: string, target: string): void {
-  const entries = [...readPages(layout, pagesOf(layout, hash)).values()].flat()
-  createEntries(layout, entries, target, copy)
+export function copyOut(
+  layout: Layout,
+  hash: string,
+  target: string,
+  skipped: readonly string[] = [],
+): void {
+  const isCopied = ({ path }: TreeEntry) => !skipped.some(one => `${path}/`.startsWith(`${one}/`))
+  createEntries(layout, entriesOf(layout, hash).filter(isCopied), target, copy)
+}
+
+export function entriesOf(layout: Layout, hash: string): TreeEntry[] {
+  return [...readPages(layout, pagesOf(layout, hash)).values()].flat()
 }
 
 export function createEntries(

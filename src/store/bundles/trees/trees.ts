@@ -120,9 +120,9 @@ export class Trees implements AsyncDisposable {
   }
 
   /** Creates `target` as a copy. Has its own thread, so that a start waits for nothing else. */
-  async copy(hash: string, target: string): Promise<void> {
+  async copy(hash: string, target: string, skipped?: readonly string[]): Promise<void> {
     using thread = new DiskThread()
-    await this.#run(thread, 'copyOut', hash, target)
+    await this.#run(thread, 'copyOut', hash, target, skipped)
   }
 
   /** Removes the trees and uploads that nothing needs, and their objects. Returns the trees. */

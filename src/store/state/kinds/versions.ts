@@ -100,6 +100,8 @@ const versionedAnnotations: ReadonlySet<string> = new Set([
   'fnd.io/tmpfs',
   'fnd.io/user',
   'fnd.io/working-dir',
+  // No command before version 11 has this one.
+  'fnd.io/file-modes',
 ])
 
 const since = 4

@@ -15,3 +15,8 @@ export function volumeName(prefix: string, path: string): string {
 export function anonymousVolumeName(service: string, target: string): string {
   return volumeName(service, target.slice(1))
 }
+
+/** For the services in the stored volume `storedIn`, which cannot share `volume` with others. */
+export function separateVolumeName(volume: string, storedIn: string): string {
+  return `${volume.slice(0, 68)}.own-${hashOf(`${volume}/${storedIn}`)}`
+}

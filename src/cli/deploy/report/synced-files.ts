@@ -1,0 +1,84 @@
+/** Reports what a deploy or a rollback has done to the project's files in volumes. */
+
+import { posix } from 'node:path'
+import { CliError } from '../../../base/cli-error.ts'
+import { shellWord } from '../../../base/shell-word.ts'
+import { functionSettings } from '../../../model/function-settings.ts'
+import type { FileList, SyncEvent } from '../../../model/named-volumes/sync-report.ts'
+import { isWithin } from '../../../model/volume-settings.ts'
+import type { WireVolume } from '../../../wire/volumes.ts'
+import { printable } from '../../output/terminal-text.ts'
+import type { Session } from '../../session.ts'
+
+type NamedVolume = WireVolume['paths'][number]
+
+/** Reports when the result is disposed of, because a failed change may have applied files too. */
+export async function watchSyncedFiles(
+  session: Session,
+  appName: string,
+): Promise<AsyncDisposable | undefined> {
+  if (session.client.clusterVersion < functionSettings.volume.mountOptions.since) return undefined
+  const before = await listVolumes(session, appName)
+  return {
+    async [Symbol.asyncDispose]() {
+      for (const line of describeSyncedFiles(before, await listVolumes(session, appName)))
+        session.terminal.note(printable(line))
+    },
+  }
+}
+
+async function listVolumes({ client, terminal }: Session, appName: string): Promise<WireVolume[]> {
+  try {
+    const { items } = await client.request('GET /fnd/v1/volumes')
+    return items.filter(one => one.function.startsWith(`${appName}/`))
+  } catch (error) {
+    if (!(error instanceof CliError)) throw error
+    terminal.note(`warning: cannot check the project's files in volumes: ${error.message}`)
+    return []
+  }
+}
+
+export function describeSyncedFiles(
+  before: readonly WireVolume[],
+  after: readonly WireVolume[],
+): string[] {
+  const known = before.flatMap(({ paths }) => paths.flatMap(one => one.sync?.events ?? []))
+  return after.flatMap(volume =>
+    volume.paths.flatMap(named => {
+      const events = named.sync?.events.filter(({ id }) => !known.some(one => one.id === id)) ?? []
+      return [
+        ...events.map(one => describeEvent(volume, named, one)),
+        ...describeConflicts(volume, named),
+      ]
+    }),
+  )
+}
+
+function describeEvent(volume: WireVolume, named: NamedVolume, event: SyncEvent): string {
+  const files = `${listText(event)} in ${named.path}`
+  if (event.kind === 'removed')
+    return `removed ${files}, which this version of the project does not have`
+  if (event.kind === 'kept')
+    return `warning: kept ${files}, which the project has removed but a service has changed`
+  const saved = shellWord(`${volume.function}:${event.saved_as}`)
+  return `warning: several containers had written ${files}, and the first version stays; to get the other: fnd volumes cp ${saved} <dir>`
+}
+
+function describeConflicts(volume: WireVolume, named: NamedVolume): string[] {
+  const conflicts = named.sync?.conflicts
+  const path = conflicts?.paths[0]
+  if (conflicts === undefined || path === undefined) return []
+  const mount = named.mounts?.find(({ subpath }) => !subpath || isWithin(path, subpath))
+  const address = mount
+    ? `${mount.function}:${posix.join(mount.target, path.slice(mount.subpath?.length ?? 0))}`
+    : `${volume.function}:${named.path}/${path}`
+  return [
+    `warning: both the project and a service have changed ${listText(conflicts)} in ` +
+      `${named.path}, and the service's version stays; ` +
+      `to use the project's: fnd volumes cp <file> ${shellWord(address)}`,
+  ]
+}
+
+function listText({ paths, count }: FileList): string {
+  return paths.join(', ') + (count > paths.length ? ` and ${count - paths.length} more` : '')
+}

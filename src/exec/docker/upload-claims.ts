@@ -1,0 +1,63 @@
+/**
+ * A claim marks a container's copies of mounted files as wanted by a volume. A claimed directory is
+ * not deleted with its container, but moved to `written-uploads`, where the volume finds it. The
+ * claim is a file, so it outlasts a crash of fnd.
+ */
+
+import { existsSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { readTextIfExists, replaceFile } from '../../base/files/fsync.ts'
+import * as is from '../../base/shape.ts'
+import { bundlePathOf } from '../../model/images/mounted-files.ts'
+import { parseManifest } from '../../model/manifests/manifest.ts'
+
+export type UploadClaim = is.Infer<typeof isUploadClaim>
+const isUploadClaim = is.object({
+  fnId: is.text,
+  /** The bundle from which the files were copied. */
+  hash: is.text,
+  /** The path in the bundle of each claimed mount, by its path in the container. */
+  mounts: is.record(is.text),
+  /** All mount points of the container. A copy has only placeholders where they cover it. */
+  targets: is.array(is.text),
+})
+
+export function writtenUploadsDirOf(dataDir: string): string {
+  return resolve(dataDir, 'written-uploads')
+}
+
+export function claimFileOf(dir: string): string {
+  return join(dir, 'claim.json')
+}
+
+export function readClaim(dir: string): UploadClaim | undefined {
+  const value: unknown = JSON.parse(readTextIfExists(claimFileOf(dir)) ?? 'null')
+  return isUploadClaim(value) ? value : undefined
+}
+
+/** Returns whether the container with this directory has a writable copy at one of the targets. */
+export function addClaim(
+  dir: string,
+  source: Omit<UploadClaim, 'mounts'>,
+  targets: readonly string[],
+): boolean {
+  const text = readTextIfExists(join(dir, 'fnd.json'))
+  const manifest = text === undefined ? undefined : parseManifest(text)
+  if (manifest?.kind !== 'files') return false
+  const wanted = manifest.mounts.flatMap((mount, index) => {
+    const path = bundlePathOf(mount, index)
+    const isWanted = !mount.isReadOnly && targets.includes(mount.target)
+    return isWanted && existsSync(join(dir, path)) ? [[mount.target, path] as const] : []
+  })
+  const known = readClaim(dir)?.mounts ?? {}
+  if (wanted.some(([target]) => !(target in known))) {
+    const all = [...source.targets, ...manifest.mounts.map(one => one.target)]
+    const claim: UploadClaim = {
+      ...source,
+      targets: all,
+      mounts: { ...known, ...Object.fromEntries(wanted) },
+    }
+    replaceFile(claimFileOf(dir), JSON.stringify(claim))
+  }
+  return wanted.length > 0
+}

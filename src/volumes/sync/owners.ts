@@ -1,0 +1,90 @@
+/** Gives the project's files in a volume the owners and modes that a service needs. */
+
+import { chmodSync } from 'node:fs'
+import {
+  type FilePermissions,
+  hostIdsOf,
+  type Ids,
+  permissionAt,
+} from '../../model/images/file-modes.ts'
+import { defaultModeOf, directory, joinPath, pathBelow } from './decide.ts'
+import type { MountPlace } from './project-files.ts'
+import type { AppliedMount, SyncState } from './state.ts'
+import { type FileTree, setOwner, textOfName } from './tree.ts'
+
+export interface MountUsers extends FilePermissions {
+  readonly target: string
+  readonly isReadOnly: boolean
+  /** The ids that the container's root has on this machine. */
+  readonly root: Ids
+}
+
+interface OwnersJob extends MountUsers {
+  readonly place: MountPlace
+  readonly tree: FileTree
+  readonly state: SyncState
+  readonly wanted: ReadonlyMap<string, string>
+  readonly created: ReadonlySet<string>
+}
+
+export function applyOwners(job: OwnersJob): Omit<AppliedMount, 'version'> {
+  const uid = job.isReadOnly ? 0 : job.user.uid
+  if (uid !== 0) {
+    giveToWriter(job)
+    shareWithWriter(job)
+  }
+  return { uid, ...applyPermissions(job) }
+}
+
+/** A service that runs as root, or that only reads, may have been the first to mount the files. */
+function giveToWriter({ place, tree, state, user, root }: OwnersJob): void {
+  const formerUid = state.mounts.get(place.key)?.uid ?? 0
+  if (formerUid === user.uid) return
+  const isInUse = [...state.mounts].some(([key, one]) => key !== place.key && one.uid === formerUid)
+  const takenUids = [0, root.uid, ...(isInUse ? [] : [root.uid + formerUid])]
+  for (const [path, { uid, gid }] of tree.walk(place.subpath)) {
+    // Root's file with another group has been given to that group on purpose.
+    const isOfGroup = uid === root.uid && gid !== root.gid
+    if (takenUids.includes(uid) && !isOfGroup) setOwner(tree.fileOf(path), hostIdsOf(user, root))
+  }
+}
+
+/** Two services may write as different users. Only fnd can enter the directory above the volume. */
+function shareWithWriter({ tree, state, wanted, user, root }: OwnersJob): void {
+  const others = Array.from(state.mounts.values(), one => one.uid)
+    .filter(uid => uid !== 0 && uid !== user.uid)
+    .map(uid => root.uid + uid)
+  if (others.length === 0) return
+  for (const path of wanted.keys()) {
+    const stats = tree.statsOf(path)
+    if (stats === undefined || stats.isSymbolicLink() || !others.includes(stats.uid)) continue
+    if (stats.mode & 0o004) chmodSync(tree.fileOf(path), stats.mode | 0o022)
+  }
+}
+
+function applyPermissions(job: OwnersJob): Pick<AppliedMount, 'permissions' | 'pathsWithMode'> {
+  const { place, tree, wanted, created, target } = job
+  const before = job.state.mounts.get(place.key)
+  const permissions = JSON.stringify(job.permissions)
+  const hadMode = new Set(before?.pathsWithMode)
+  const pathsWithMode: string[] = []
+  if (job.permissions.length + hadMode.size === 0) return { permissions, pathsWithMode }
+  for (const [path, content] of wanted) {
+    const stats = tree.statsOf(path)
+    if (stats === undefined || stats.isSymbolicLink()) continue
+    if (stats.isDirectory() !== (content === directory)) continue
+    const seenAt = joinPath(target, textOfName(pathBelow(path, place.subpath)))
+    const stated = permissionAt(job.permissions, seenAt, defaultModeOf(content))
+    if (stated.mode !== undefined) pathsWithMode.push(path)
+    if (!created.has(path) && permissions === before?.permissions) continue
+    // The files of a new mount may have been taken over from a container, and belong to root.
+    const isUnowned =
+      created.has(path) || (stats.uid === job.root.uid && stats.gid === job.root.gid)
+    if (stated.owner !== undefined && (isUnowned || !stated.isDefaultOwner))
+      setOwner(tree.fileOf(path), hostIdsOf(stated.owner, job.root))
+    else if (stated.owner !== undefined) continue
+    if (stated.mode !== undefined || hadMode.has(path))
+      chmodSync(tree.fileOf(path), stated.mode ?? defaultModeOf(content))
+  }
+  return { permissions, pathsWithMode }
+}

@@ -1,0 +1,162 @@
+/**
+ * Records which of the project's files a named volume has received. The record is a file beside the
+ * volume's directory, so no app sees it, and snapshots and backups have it together with the files.
+ *
+ * The file has two lines of JSON: a short header, which the event loop may read, and all paths.
+ * Later releases read this format.
+ */
+
+import { closeSync, existsSync, openSync, readSync, renameSync, writeFileSync } from 'node:fs'
+import { basename, dirname, join } from 'node:path'
+import { FndError } from '../../base/errors.ts'
+import { fsyncDirSync, fsyncFile, readTextIfExists } from '../../base/files/fsync.ts'
+import * as is from '../../base/shape.ts'
+import {
+  type FileList,
+  isSyncReport,
+  type SyncEvent,
+  type SyncReport,
+} from '../../model/named-volumes/sync-report.ts'
+import type { Content } from './decide.ts'
+import { textOfName } from './tree.ts'
+
+/** The name of a path's directory is encoded, and so has no `#`. */
+const statePrefix = '#sync-'
+const headerBytesMax = 128 * 1024
+const pathsShownMax = 10
+const eventsMax = 6
+
+/** A restored backup can bring any record, so its paths must not lead out of the volume. */
+const isPath = is.where(is.text, path => !/(?:^|\/)\.\.(?:\/|$)|[^ -\xff]/.test(visible(path)))
+const isContents = is.array(is.tuple(isPath, is.nullable(is.text)))
+
+export type AppliedMount = is.Infer<typeof isAppliedMount>
+const isAppliedMount = is.object({
+  /** Changes with the service's files, and with everything else that decides their result. */
+  version: is.text,
+  /** The user that writes through the mount, as the container sees it. */
+  uid: is.count,
+  /** Changes with the modes and owners that the service states. */
+  permissions: is.text,
+  pathsWithMode: is.array(isPath),
+})
+
+const isBody = is.object({
+  mounts: is.array(is.tuple(is.text, isAppliedMount)),
+  base: is.array(is.tuple(isPath, is.text, is.array(is.text))),
+  conflicts: isContents,
+  unfinished: is.object({ subpath: is.text, changes: isContents }),
+})
+
+export interface BaseEntry {
+  readonly content: string
+  /** The mounts that have brought the path. Only they remove it, since each has its own ignores. */
+  readonly subpaths: readonly string[]
+}
+
+export function stateFileOf(source: string): string {
+  return join(dirname(source), statePrefix + basename(source))
+}
+
+export function isStateFile(name: string): boolean {
+  return name.startsWith(statePrefix)
+}
+
+/** Undefined if there is nothing to report. The next start reports a record that is damaged. */
+export function readSyncReport(source: string): SyncReport | undefined {
+  if (!existsSync(stateFileOf(source))) return undefined
+  using resources = new DisposableStack()
+  const fd = resources.adopt(openSync(stateFileOf(source), 'r'), closeSync)
+  const buffer = Buffer.allocUnsafe(headerBytesMax)
+  const [header] = buffer.toString('utf8', 0, readSync(fd, buffer)).split('\n')
+  const report = parse(header, isSyncReport)
+  return report && report.conflicts.count + report.events.length > 0 ? report : undefined
+}
+
+export class SyncState {
+  /** By service and mount point. A restart of an older version must not undo a sibling's files. */
+  readonly mounts = new Map<string, AppliedMount>()
+  readonly base = new Map<string, BaseEntry>()
+  /** What the project has at each path where a service's version has stayed. */
+  readonly conflicts = new Map<string, Content>()
+  /** Saved before the files change, so that after a crash they do not pass for a service's. */
+  unfinished = { subpath: '', changes: new Map<string, Content>() }
+  readonly #file: string
+  #events: readonly SyncEvent[] = []
+
+  /** `source` is the directory of the named volume. Throws `FndError` if the record is damaged. */
+  constructor(source: string) {
+    this.#file = stateFileOf(source)
+    const lines = existsSync(source) ? readTextIfExists(this.#file)?.split('\n') : undefined
+    if (lines === undefined) return
+    const [report, body] = [parse(lines[0], isSyncReport), parse(lines[1], isBody)]
+    if (report === undefined || body === undefined) {
+      const detail = `${this.#file} is damaged; delete it, which loses none of the volume's files`
+      throw new FndError('volume-failed', { detail })
+    }
+    this.#events = report.events
+    for (const [key, mount] of body.mounts) this.mounts.set(key, mount)
+    for (const [path, content, subpaths] of body.base) this.base.set(path, { content, subpaths })
+    for (const [path, content] of body.conflicts) this.conflicts.set(path, content ?? undefined)
+    this.unfinished.subpath = body.unfinished.subpath
+    for (const [path, content] of body.unfinished.changes)
+      this.unfinished.changes.set(path, content ?? undefined)
+  }
+
+  setBase(path: string, content: Content, subpath?: string): void {
+    const subpaths = new Set(this.base.get(path)?.subpaths)
+    if (subpath !== undefined) subpaths.add(subpath)
+    if (content === undefined) this.base.delete(path)
+    else this.base.set(path, { content, subpaths: [...subpaths] })
+    this.conflicts.delete(path)
+  }
+
+  /** Makes the next start with this mount compare all its files again. */
+  invalidate(key: string): void {
+    const mount = this.mounts.get(key)
+    if (mount !== undefined) this.mounts.set(key, { ...mount, version: '' })
+  }
+
+  addEvent(event: Pick<SyncEvent, 'kind' | 'saved_as'>, paths: readonly string[]): void {
+    if (paths.length === 0) return
+    const added = { ...event, id: crypto.randomUUID(), ...listOf(paths) }
+    this.#events = [...this.#events, added].slice(-eventsMax)
+  }
+
+  /** The draft is written in `scratch`, so that no snapshot has it. */
+  save(scratch: string): void {
+    const report: SyncReport = {
+      conflicts: listOf([...this.conflicts.keys()]),
+      events: this.#events,
+    }
+    const body = {
+      mounts: [...this.mounts],
+      base: Array.from(this.base, ([path, { content, subpaths }]) => [path, content, subpaths]),
+      conflicts: [...this.conflicts],
+      unfinished: { ...this.unfinished, changes: [...this.unfinished.changes] },
+    }
+    const draft = join(scratch, 'state')
+    writeFileSync(draft, `${JSON.stringify(report)}\n${JSON.stringify(body)}`, { mode: 0o600 })
+    fsyncFile(draft)
+    renameSync(draft, this.#file)
+    fsyncDirSync(dirname(this.#file))
+  }
+}
+
+function listOf(paths: readonly string[]): FileList {
+  const shown = paths.toSorted().slice(0, pathsShownMax)
+  return { count: paths.length, paths: shown.map(path => visible(textOfName(path)).slice(0, 500)) }
+}
+
+function visible(text: string): string {
+  return text.replace(/\p{Cc}/gu, '?')
+}
+
+function parse<T>(line: string | undefined, isValid: is.Check<T>): T | undefined {
+  try {
+    const value: unknown = JSON.parse(line ?? '')
+    return isValid(value) ? value : undefined
+  } catch {
+    return undefined
+  }
+}

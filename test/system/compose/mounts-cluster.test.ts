@@ -1,0 +1,40 @@
+import { expect, test } from 'bun:test'
+import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import { Daemon } from '../docker/daemon.ts'
+import { MountingStack, makeShellImage, shellService } from './mounting-stack.ts'
+
+test('a volume takes over an upload from another node, and stays synced after a move', async () => {
+  await using resources = new AsyncDisposableStack()
+  const daemons: Daemon[] = []
+  while (daemons.length < 2) daemons.push(resources.use(await Daemon.start({ bridge: true })))
+  const [first] = daemons as [Daemon]
+  await makeShellImage(first.docker)
+  const cluster = resources.use(
+    await LocalCluster.prepare(3, at => ({
+      DOCKER_HOST: daemons[at]?.host ?? 'none',
+      FND_NETWORK_POOL_SIZE: '0',
+    })),
+  )
+  for (const node of cluster.nodes) {
+    await node.start()
+    resources.defer(async () => void (await node.stop()))
+  }
+  await cluster.waitUntilHealthy()
+  using stack = new MountingStack(cluster.node(0), 'shop', { 'media/a': '1' })
+  const web = shellService(['./media:/media'], { user: 'node' })
+  const services = { web, front: shellService(['./media:/media:ro', '/cache']) }
+  const asUpload = { dockerHost: first.host, top: { 'x-fnd': { mounts: { './media': 'upload' } } } }
+  await stack.deploy(services, asUpload)
+  const { id } = await stack.json('fns show shop/web')
+  const filters = { label: [`fnd.io/fn-id=${id}`] }
+  const [own, other] = (await first.docker.listContainers({ filters })).length > 0 ? [1, 2] : [2, 1]
+  await stack.ok(`volumes move shop/front ${other}`)
+  expect(await stack.sh('web', 'umask 077; printf B > /media/b')).toBe('')
+
+  await stack.deploy(services, { dockerHost: first.host })
+  expect(await stack.sh('front', 'cat /media/*; stat -c :%u:%a /media/b')).toBe('1B:1001:600')
+  await stack.ok(`volumes move shop/front ${own}`)
+  stack.write({ 'media/a': '2', 'media/b': '2' })
+  expect(await stack.deploy(services, { dockerHost: first.host })).toContain('have changed b in')
+  expect(await stack.sh('web', 'cat /media/*')).toBe('2B')
+}, 400_000)
