@@ -48,6 +48,7 @@ export const coreHelpers = [
   'src/store/queue/entry.ts',
   'src/store/queue/rows.ts',
   'src/model/app-network.ts',
+  'src/model/services/finished.ts',
   'src/model/routing/methods.ts',
   'src/model/objects.ts',
   'src/model/routing/patterns.ts',

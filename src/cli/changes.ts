@@ -67,12 +67,14 @@ export async function changeAndWait<Key extends RouteKey>(
 /** Stops or starts the functions in this order. Returns the ids to pass to `checkServices`. */
 export async function switchFns(
   session: Session,
-  verb: 'stop' | 'start',
+  verb: 'stop' | 'start' | 'resume',
   fnIds: readonly string[],
 ): Promise<string[]> {
-  const route = `POST /fnd/v1/fns/:fn_id/${verb}` as const
+  const route = `POST /fnd/v1/fns/:fn_id/${verb === 'stop' ? 'stop' : 'start'}` as const
+  // `resume` undoes a stop that was part of another command, which must not repeat a seed.
+  const more = verb === 'resume' && { query: { keep_finished: 'true' } }
   const changed: string[] = []
   for (const id of fnIds)
-    changed.push(...(await changeAndFollow(session, route, { fn_id: id })).changed)
+    changed.push(...(await changeAndFollow(session, route, { fn_id: id, ...more })).changed)
   return changed
 }

@@ -10,8 +10,12 @@ type Target = OrderedFn & { readonly id: string }
  * The nodes hold back each start, but not for a server that is still stopped. Returns the ids to
  * pass to `checkServices`.
  */
-export function startInOrder(session: Session, fns: readonly Target[]): Promise<string[]> {
-  return switchFns(session, 'start', idsByGroup(fns).reverse().flat())
+export function startInOrder(
+  session: Session,
+  fns: readonly Target[],
+  verb: 'start' | 'resume' = 'start',
+): Promise<string[]> {
+  return switchFns(session, verb, idsByGroup(fns).reverse().flat())
 }
 
 /** A group that does not stop fails the command, but the later ones are stopped all the same. */

@@ -228,6 +228,7 @@ export function progressOf({
   state,
   has_pause,
   has_volume,
+  stops_first,
   waits_for,
   call_id = '',
   nodes,
@@ -242,6 +243,7 @@ export function progressOf({
   }
   if (waits_for === 'command') return `${app}/${fn}: ${commandWaitText(call_id)}`
   if (has_volume) return `${app}/${fn}: handing the volume to the new version; requests wait`
+  if (stops_first) return `${app}/${fn}: stopping the old version, and then starting the new one`
   if (has_pause) {
     return `${app}/${fn}: memory or the quota does not allow both versions at once, so there is a pause until the new one has started`
   }

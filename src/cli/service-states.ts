@@ -44,15 +44,18 @@ export async function listServices(
 
 /** Waits until the services have settled. Throws `CliError` if the expectation is not met. */
 export async function checkServices(
-  { client, terminal, flags }: Session,
+  session: Session,
   fnIds: readonly string[],
   expectation: Expectation,
 ): Promise<void> {
+  const { client, terminal, flags } = session
   const { wait, check, stopFirst } = flags
   if (fnIds.length === 0 || wait === false || check === false || stopFirst) return
   using _ = terminal.interrupts.explain(() => 'the change is stored; fnd status shows its result')
   const services = await waitUntilSettled(client, terminal, fnIds)
   const { warnings, failures } = judge(services, expectation)
+  for (const one of services)
+    if (one.state === 'finished') session.noteOnce(printable(serviceText(one)))
   for (const warning of warnings) terminal.note(`warning: ${printable(warning)}`)
   if (failures.length === 0) return
   const lines = failures.map(one => printable(serviceText(one)))

@@ -92,7 +92,12 @@ export class Session {
   }
 
   #warnOnce(subject: string, text: string): void {
-    if (!this.#warned.has(subject)) this.terminal.note(`warning: ${text}`)
+    this.noteOnce(`warning: ${text}`, subject)
+  }
+
+  /** Prints a line that several steps of one command may come across. */
+  noteOnce(line: string, subject = line): void {
+    if (!this.#warned.has(subject)) this.terminal.note(line)
     this.#warned.add(subject)
   }
 

@@ -53,6 +53,8 @@ export interface FnSpec {
   readonly isService?: boolean
   /** Its calls are refused until `fnd start`. */
   readonly isStopped?: boolean
+  /** Set together with `isStopped` if the service has ended by itself. */
+  readonly isFinished?: boolean
   /** Set for a static site, whose calls need no instance. */
   readonly staticSite?: SiteSpec
   /** Calls may exceed `concurrency`; see `pool/overbooking.ts`. */
@@ -122,6 +124,11 @@ export interface StartSpec extends FnSpec {
   readonly sharesPort?: () => boolean
   /** Set for the instances and trials of a service, and for a service that runs once. */
   readonly progress?: StartProgress | undefined
+  /**
+   * Called if the process exits with 0 unasked, and has never listened on a port. The call comes
+   * before the start rejects or `exited` settles.
+   */
+  readonly onCompleted?: (() => void) | undefined
   /** Called again and again while a check has no response, and with undefined when it has ended. */
   readonly onUnanswered?: ((check: UnansweredCheck | undefined) => void) | undefined
 }
@@ -232,6 +239,8 @@ export interface Instance {
   recheck?(callTimeoutMs: number): void
   /** Whether it passes its health check within this time. Never rejects. */
   responds?(withinMs: number): Promise<boolean>
+  /** For a service in a container: the beginning and the end of what it has printed. */
+  output?(): string
   /** Settles when every process of the instance is gone. Never rejects. */
   readonly exited: Promise<Exit>
   /**

@@ -105,7 +105,14 @@ export type InstanceEvent = {
   | { readonly kind: 'overdue'; readonly callId: string; readonly isCancelled: boolean }
   | { readonly kind: 'interrupted'; readonly callId: string; readonly reason: string }
   | { readonly kind: 'out-of-files'; readonly limit: number }
-  | { readonly kind: 'gone'; readonly reason: string; readonly isFailure: boolean }
+  /** Takes the place of `start-failed` or `gone`. `isLast`: all its replicas have finished too. */
+  | { readonly kind: 'finished'; readonly isLast: boolean }
+  | {
+      readonly kind: 'gone'
+      readonly reason: string
+      readonly isFailure: boolean
+      readonly output?: string | undefined
+    }
 )
 
 /** An event without the fields that identify its instance. */

@@ -87,6 +87,10 @@ export class InstanceWatch implements InstanceObserver {
           `the instance has reached its limit of ${event.limit} open files and accepts no ` +
             'connections; close unused files and sockets, or raise FND_MAX_OPEN_FILES',
         )
+      case 'finished':
+        this.#stopping.delete(instanceId)
+        this.#log.info(about, 'instance finished')
+        return this.#output.note(instanceId, 'the instance has finished: exit code 0')
       case 'gone':
         this.#log.debug({ ...about, reason: event.reason }, 'instance exited')
         return this.#noteExit(instanceId, spec, event.reason)

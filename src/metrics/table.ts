@@ -401,6 +401,11 @@ const node = {
     labels: ['app', 'fn', 'type'],
     note: 'Otherwise it is 0. Every node reports the [states](../topics/services.md#states) of the whole cluster.',
   },
+  fnd_service_finished: {
+    type: 'gauge',
+    help: '1 while a service is finished, and otherwise 0',
+    labels: ['app', 'fn', 'type'],
+  },
   fnd_warnings: {
     type: 'gauge',
     help: 'Warnings of fnd status that this node raises, by code',

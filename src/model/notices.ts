@@ -11,6 +11,7 @@ export const noticeCodes = [
   'files-adopted',
   'files-discarded',
   'files-set-aside',
+  'first-start-failed',
   'image-mode-unknown',
   'isolation-unavailable',
   'may-not-work',

@@ -79,6 +79,7 @@ import { memoryUseOf } from '../status/memory-use.ts'
 import { reportQuotaUse } from '../status/quotas.ts'
 import type { Scale } from '../status/scale.ts'
 import { versionRouteId } from '../store/state/routing/version-routes.ts'
+import type { FailureQuery } from '../uptime/first-failures.ts'
 import type { ServiceStates } from '../uptime/services.ts'
 import type { StartQuery } from '../uptime/start-results.ts'
 import type { WebhookService } from '../webhook/open.ts'
@@ -172,6 +173,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     tryStart: cluster.gate.guardTrial(queries.tryStart),
     waitForStart: (query: StartQuery) =>
       queries.withRuntimes(query.fn, deps.services.starts.waitFor(query)),
+    takeFirstFailures: (query: FailureQuery) => deps.services.firstFailures.take(query),
     recordFailedTrial: (app: App, fn: Fn, error: FndError) =>
       deps.services.local.recordFailedTrial(app, fn, error),
     recentTrials: new RecentTrials<RecentTrial>(),

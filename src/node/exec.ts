@@ -42,15 +42,17 @@ import { storeMissedOutput } from '../logs/missed-output.ts'
 import { startLogsOf } from '../logs/start-logs.ts'
 import { SyslogSender } from '../logs/syslog/sender.ts'
 import type { Metrics } from '../metrics/metrics.ts'
-import { withoutRollout } from '../model/deploys/rollout.ts'
+import { hasReplacedOn, stopsFirst, withoutRollout } from '../model/deploys/rollout.ts'
 import { bundlesInSettings } from '../model/images/stored-image.ts'
 import { quotaMbOf } from '../model/memory-quota.ts'
+import { isFinished } from '../model/services/finished.ts'
 import { movesWhenNodeIsAway } from '../model/services/stateful.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import type { AppNetworks } from '../network/app-networks.ts'
 import type { LazyPorts } from '../ports/lazy-ports.ts'
 import { ServiceOrder } from '../rollout/order.ts'
+import { Predecessors } from '../rollout/predecessors.ts'
 import { type ListStarts, shareStarts } from '../rollout/waiting-starts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
@@ -209,6 +211,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   const hostMemory = openHostMemory()
   const capMb = Math.floor((config.exec.memoryBytesMax || Number.POSITIVE_INFINITY) / 2 ** 20)
   const keptTrials = new KeptTrials()
+  const predecessors = new Predecessors(cluster, () => exec)
   const runner: Runner = new Runner({
     keptTrials,
     hostMemory,
@@ -216,6 +219,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     ids,
     starter,
     order: () => order,
+    waitForPredecessors: (spec, signal) => predecessors.waitFor(spec, signal),
     finishRequests: (...stop) => deps.ports.finishRequests(...stop),
     staysRunning: spec => staysRunning(spec, 'instance'),
     pool: {
@@ -243,9 +247,9 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   })
   const { memory } = runner
   cluster.problems.add(() => memory.warnings())
-  // A node that has no room for both versions of a rollout changes over before the others.
+  // A node that cannot run both versions of a rollout changes over before the switch.
   const here = (route: FnRoute) =>
-    route.rollout?.steps[store.identity.nodeId] === 'replace' ? withoutRollout(route) : route
+    hasReplacedOn(route, store.identity.nodeId) ? withoutRollout(route) : route
   const invocations = new Invocations({
     runner,
     specOf(route) {
@@ -254,6 +258,8 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       if (isStopped(route.fn)) {
         return { ...spec, key: `${spec.key}-stopped`, instancesMin: 0, isStopped: true }
       }
+      if (isFinished(route.fn))
+        return { ...spec, key: `${spec.key}-finished`, isStopped: true, isFinished: true }
       return volumes.admits(spec) ? spec : { ...spec, key: `${spec.key}-closed`, instancesMin: 0 }
     },
     code: {
@@ -282,6 +288,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     if (after === undefined && before !== undefined) {
       metrics.forgetFn(fnId)
       counter.forget(fnId)
+      docker.driver.listening.forget(fnId)
     }
   })
   store.versions.onChange((id, after) => invocations.routeChanged(id, after))
@@ -324,6 +331,8 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       const spec = specs.of({ app, fn })
       const postponed = postponeTrial(spec)
       if (postponed !== undefined) return postponed
+      if (spec.isService && stopsFirst(fn) && store.routes.fnById(fn.id) !== undefined)
+        return { isApp: true, skipped: 'with stop-first, it must not run beside its old version' }
       // A running instance of the same image and settings shows all that a trial would.
       const isPinnedFunction = !spec.isService && !!spec.digest && !driver.takes(spec.image)
       if (isPinnedFunction && runner.holdingOf(spec.key).ready > 0) return { isApp: false }

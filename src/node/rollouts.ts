@@ -167,6 +167,7 @@ function standbysOf({
       return specs.needsInstances(route) ? { ...spec, isStandby: true } : undefined
     },
     volumes: exec.volumes,
+    isPortless: route => exec.docker.driver.listening.isPortless(specs.of(route)),
     workersOf,
     commandCallOf,
     canariesOf: fnId => store.versions.canariesOf(fnId),

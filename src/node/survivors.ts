@@ -14,6 +14,7 @@ import { runsInstances } from '../lb/keeper.ts'
 import { workersRouteOf } from '../model/deploys/rollout.ts'
 import { hasPrivatePorts } from '../model/private-ports.ts'
 import { workerNamesOf } from '../model/process-types.ts'
+import { isFinished } from '../model/services/finished.ts'
 import { movesWhenNodeIsAway } from '../model/services/stateful.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import type { Processes } from '../processes/open.ts'
@@ -119,6 +120,7 @@ export class SurvivorAdoption implements Disposable {
     const { cluster, exec, balancer, processes } = this.#deps
     if (route === undefined || isStopped(route.fn)) return 'its service was stopped or removed'
     const isWorker = label.process !== 'web'
+    if (!isWorker && isFinished(route.fn)) return 'its service has finished'
     const spec = isWorker ? exec.specs.of(workersRouteOf(route)) : exec.invocations.specOf(route)
     if (spec.lastingKey !== label.version) return 'its service has changed'
     if (isWorker && !workerNamesOf(processes.countsOf(label.fnId)).includes(label.process))

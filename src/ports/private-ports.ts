@@ -31,6 +31,7 @@ import {
   privateAddressOf,
   tcpPortsOfRoute,
 } from '../model/private-ports.ts'
+import { isFinished } from '../model/services/finished.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { defaultsOf, readSettings } from '../model/setting.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
@@ -238,6 +239,7 @@ export class PrivatePorts implements Disposable {
   #waitMsOf(target: Target): number {
     const route = this.#routes.get(target.fnId)
     if (route === undefined || isStopped(route.fn) || this.#resources.disposed) return 0
+    if (isFinished(route.fn)) return 0
     if (!opensAnyPortOnRoute(route) && !this.#isDeclared(target)) return 0
     const { annotations } = route.fn
     const { startTimeoutS } = {

@@ -1,12 +1,13 @@
 /** Finds the functions whose instances a command replaces. */
 import { instanceIdentityOf } from '../model/deploys/rollout.ts'
+import { isFinished } from '../model/services/finished.ts'
 import { stoppedSetting } from '../model/services/stopped.ts'
 import type { Command } from '../store/state/commands.ts'
 import type { FnChange } from '../store/state/transition.ts'
 
 /** It is also true if the command may have repaired a rollout, to try that again. */
 export function replacesInstances({ before, after, steps }: FnChange): boolean {
-  if (before === undefined || after === undefined) return false
+  if (before === undefined || after === undefined || isFinished(before.fn)) return false
   if (steps.some(alwaysReplaces) || (before.rollout && steps.some(mayRepair))) return true
   return instanceIdentityOf(before) !== instanceIdentityOf({ app: after.app, fn: after.wanted })
 }
@@ -25,7 +26,9 @@ function mayRepair(step: Command): boolean {
 const countSettings = [stoppedSetting, 'fnd.io/processes', 'fnd.io/always-on']
 
 /** Whether the function's state is the command's result, even if it replaces no instance. */
-export function awaitsState({ steps }: FnChange): boolean {
+export function awaitsState({ before, steps }: FnChange): boolean {
+  // A finished service gets no rollout, so only its state shows whether it has run again.
+  if (isFinished(before?.fn)) return true
   return steps.some(step => {
     if (step.type !== 'app.update' && step.type !== 'fn.update')
       return ['fn.create', 'fn.deploy', 'fn.restart'].includes(step.type)

@@ -19,6 +19,8 @@ export interface NodeReport {
   readonly state: NodeState
   /** `failing`: the last start of the old version failed too, and no instance of it runs. */
   readonly old: 'serving' | 'idle' | 'failing'
+  /** The node's old instances must exit before the new version starts. */
+  readonly stopsFirst?: boolean | undefined
   /** Why the node has failed or is unable. */
   readonly reason?: string
   /** Retired instances or other rollouts hold memory there that will be freed. */
@@ -59,7 +61,7 @@ export interface NodeFacts {
 export function nodeStateOf(facts: NodeFacts): NodeState {
   const { wanted, memoryMb, fresh, old, step, awaitsOthers } = facts
   const fits = memoryMb <= fresh.roomMb
-  if (fresh.ready > 0 && fresh.ready >= wanted) return 'ready'
+  if (fresh.ready > 0 && fresh.ready + (fresh.finished ?? 0) >= wanted) return 'ready'
   if (fresh.starting > 0 || (fits && wanted > 0)) return 'starting'
   if (fresh.ready > 0) return 'ready'
   if (fits) return 'none'
@@ -146,6 +148,8 @@ function decideForInstances(
   const inState = (state: NodeState) => reports.filter(one => one.state === state)
   const [failed] = inState('failed')
   if (failed !== undefined) return fail(failed.reason ?? '', failed.node)
+  const exclusive = inState('blocked').find(one => one.stopsFirst)
+  if (exclusive !== undefined) return stepOn(exclusive, 'replace')
   const [starting] = inState('starting')
   if (starting !== undefined) {
     const what = starting.commandCall

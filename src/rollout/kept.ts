@@ -8,6 +8,7 @@ import type { NodeCandidate } from '../lb/candidate.ts'
 import { keeperOf, runsInstances, soleKeeperOf, takesCalls } from '../lb/keeper.ts'
 import { isOneShot } from '../model/images/service.ts'
 import { hasPrivatePorts, instanceCountOf } from '../model/private-ports.ts'
+import { isFinished } from '../model/services/finished.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { fnSettings } from '../model/settings.ts'
 import { hasVolume } from '../model/volume-settings.ts'
@@ -38,7 +39,7 @@ interface Kept {
 
 export function isKeptWarm({ annotations }: FnRoute['fn']): boolean {
   if (isStopped({ annotations }) || isOneShot({ annotations })) return false
-  if (hasPrivatePorts({ annotations })) return true
+  if (hasPrivatePorts({ annotations })) return !isFinished({ annotations })
   // Few functions have these, and reading the settings of many is slow.
   if (!('fnd.io/always-on' in annotations || 'fnd.io/min-instances' in annotations)) return false
   const { isAlwaysOn = false, instancesMin = 0 } = fnSettings(annotations)

@@ -34,6 +34,7 @@ const isStandbyReport = is.objectOf<StandbyReport>({
   workers: is.optional(is.array(isWorkerReport)),
   hasOnlyWorkers: is.optional(is.boolean),
   commandCall: is.optional(is.text),
+  stopsFirst: is.optional(is.boolean),
   expectsRoom: is.optional(is.boolean),
   hasExited: is.optional(is.boolean),
   output: is.optional(is.text),

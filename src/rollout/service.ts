@@ -5,7 +5,7 @@ import type { IdSource } from '../base/ids.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { servicePolicyOf } from '../exec/specs/service-policy.ts'
-import type { Rollout } from '../model/deploys/rollout.ts'
+import { type Rollout, stopsFirst } from '../model/deploys/rollout.ts'
 import type { Fn } from '../model/objects.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { Command } from '../store/state/commands.ts'
@@ -148,6 +148,7 @@ function statusOf(
     ...volume,
     waits_for: obstacleOf(rollout, own),
     call_id: own.find(one => one.commandCall)?.commandCall,
+    ...((stopsFirst(fn) || own.some(one => one.stopsFirst)) && { stops_first: true }),
     has_pause: own.some(({ node }) => isReplaced(node)) && others.length === 0,
     nodes: own.map(({ node, state }) => ({
       id: node,

@@ -3,8 +3,14 @@ import { FndError } from '../base/errors.ts'
 import { contain, unitOfRoute } from '../base/faults.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { VolumeAccess } from '../exec/parts.ts'
+import type { Holding } from '../exec/pool/holding.ts'
 import type { Runner } from '../exec/runner.ts'
-import { type Rollout, withoutRollout } from '../model/deploys/rollout.ts'
+import {
+  hasReplacedOn,
+  type Rollout,
+  stopsFirst,
+  withoutRollout,
+} from '../model/deploys/rollout.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { instancesWanted, type NodeReport, nodeStateOf } from './decide.ts'
@@ -23,6 +29,8 @@ export interface StandbyDeps {
   readonly canariesOf: (fnId: string) => readonly FnRoute[]
   /** Undefined if this node can run the spec. */
   readonly whyUnfit: (spec: FnSpec) => string | undefined
+  /** Whether the old version listens on no port here, so that an overlap would help no client. */
+  readonly isPortless?: (route: FnRoute) => boolean
   readonly isDraining: () => boolean
   /** Undefined if the new version has no workers to try. */
   readonly workersOf: (route: FnRoute) => readonly WorkerReport[] | undefined
@@ -182,6 +190,7 @@ export class Standbys {
         old,
         reason: refusal.message,
       }
+    if (this.#mustStopFirst(route, spec, before)) return { state: 'blocked', old, stopsFirst: true }
     standby.wanted ||= Math.min(instancesWanted(before, spec.instancesMin, step), spec.instancesMax)
     if (standby.wanted > 0 && spec.service?.opensAnyPort) standby.wanted = spec.instancesMax
     const { wanted } = standby
@@ -201,6 +210,13 @@ export class Standbys {
       old,
       reason: `no node has ${missingMb > 0 ? needMb : spec.memoryMb} MiB for an instance`,
     }
+  }
+
+  #mustStopFirst(route: FnRoute, spec: FnSpec, { ready, starting }: Holding): boolean {
+    const { nodeId, isPortless } = this.#deps
+    if (!spec.isService || hasReplacedOn(route, nodeId)) return false
+    if (ready + starting + spec.instancesMin === 0) return false
+    return stopsFirst(route.fn) || isPortless?.(route) === true
   }
 
   #start(spec: FnSpec, count: number, { route }: Standby) {

@@ -43,6 +43,7 @@ export class InstanceHistory {
       this.#instances.set(id, { key: spec.key, phase: 'starting', sinceMs: nowMs })
       return
     }
+    if (kind === 'finished') return void this.#instances.delete(id)
     const instance = this.#instances.get(id)
     if (kind === 'gone' || kind === 'start-failed') this.#instances.delete(id)
     // How an instance ends after fnd has asked it to says nothing about the service.

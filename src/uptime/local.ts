@@ -9,11 +9,13 @@ import type { ExecParts } from '../exec/parts.ts'
 import { RecentTrials } from '../model/deploys/recent-trials.ts'
 import { quotaMbOf } from '../model/memory-quota.ts'
 import type { App, Fn } from '../model/objects.ts'
+import { isFinished } from '../model/services/finished.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { quietStartMs } from '../model/services/waiting-start.ts'
 import { isKeptWarm } from '../rollout/kept.ts'
 import type { RouteChange } from '../store/state/routing/routes.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import { storeFinish } from './finishes.ts'
 import { FirstStarts } from './first-starts.ts'
 import { InstanceHistory } from './instance-history.ts'
 import { type ServiceReport, safeModeObstacle } from './report.ts'
@@ -51,6 +53,8 @@ export class LocalServices {
     const history = this.#histories.get(fnId) ?? new InstanceHistory()
     this.#histories.set(fnId, history)
     history.record(event, clock.monotonicMs())
+    if (event.kind === 'finished' && event.isLast)
+      contain({ operation: 'recording a finish' }, () => storeFinish(this.#deps, event.spec))
     if (event.kind !== 'ready') return
     this.#unstartedKeys.delete(fnId)
     this.#firstStarts.check(fnId)
@@ -152,7 +156,7 @@ export class LocalServices {
       return void this.#histories.delete(fnId)
     }
     this.#applyFailedTrial(after)
-    if (isStopped(after.fn)) return history?.forgetFailures()
+    if (isStopped(after.fn) || isFinished(after.fn)) return history?.forgetFailures()
     if (history !== undefined) this.#firstStarts.check(fnId)
     const isDue = isStopped(before?.fn)
       ? nextNodeOf(after) === cluster.nodeId

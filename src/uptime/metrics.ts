@@ -16,7 +16,12 @@ export class ServiceMetrics {
   /** One series for all kinds of trouble, so that an alert outlasts a change between them. */
   readonly series = {
     name: 'fnd_service_down',
-    samples: async () => (await this.states()).map(sampleOf),
+    samples: async () => (await this.states()).map(one => sampleOf(one, isTrouble(one))),
+  } as const
+
+  readonly finishedSeries = {
+    name: 'fnd_service_finished',
+    samples: async () => (await this.states()).map(one => sampleOf(one, one.state === 'finished')),
   } as const
 
   constructor(services: Pick<ServiceStates, 'list'>) {
@@ -32,7 +37,10 @@ export class ServiceMetrics {
   }
 }
 
-function sampleOf(one: WireService): { labels: Record<string, string>; value: number } {
+function sampleOf(
+  one: WireService,
+  isSet: boolean,
+): { labels: Record<string, string>; value: number } {
   const [app = '', fn = ''] = one.function.split('/')
-  return { labels: { app, fn, type: one.type }, value: isTrouble(one) ? 1 : 0 }
+  return { labels: { app, fn, type: one.type }, value: Number(isSet) }
 }

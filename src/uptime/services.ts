@@ -5,6 +5,7 @@
  */
 import type { GatherResult } from '../cluster/link/peer-method.ts'
 import type { InstanceEvent } from '../exec/observers.ts'
+import { finishedMsOf } from '../model/services/finished.ts'
 import { worstFirst } from '../model/services/state.ts'
 import { stoppedMsOf } from '../model/services/stopped.ts'
 import type { Processes } from '../processes/open.ts'
@@ -12,6 +13,7 @@ import { hasServiceState, isKeptWarm } from '../rollout/kept.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
 import type { WireService } from '../wire/services.ts'
+import { FirstFailures } from './first-failures.ts'
 import { type LocalDeps, LocalServices } from './local.ts'
 import { type NodeReport, reportMethod } from './report.ts'
 import { StartResults } from './start-results.ts'
@@ -27,6 +29,7 @@ type Reports = GatherResult<NodeReport>
 export class ServiceStates {
   readonly local: LocalServices
   readonly starts: StartResults
+  readonly firstFailures: FirstFailures
   readonly #deps: ServiceStatesDeps
   readonly #gather: (request: { index: number; fnIds: readonly string[] }) => Promise<Reports>
   /** The last result for each function. It dates a state whose start no node has recorded. */
@@ -37,6 +40,7 @@ export class ServiceStates {
     this.#deps = deps
     this.local = new LocalServices(deps)
     this.starts = new StartResults(cluster, deps.exec)
+    this.firstFailures = new FirstFailures(cluster)
     this.#gather = reportMethod.share(cluster, async ({ index, fnIds }) => {
       // A node that lags would describe the version from before a change.
       await cluster.readBarrier.atLeast(index)
@@ -50,6 +54,7 @@ export class ServiceStates {
   record(event: InstanceEvent): void {
     this.local.record(event)
     this.starts.record(event)
+    this.firstFailures.record(event)
   }
 
   /** The worst comes first. */
@@ -83,11 +88,12 @@ export class ServiceStates {
     const { cluster, exec, processes } = this.#deps
     const { app, fn } = route
     const path = `${app.name}/${fn.name}`
-    const stoppedMs = stoppedMsOf(fn)
-    const stoppedAgeMs = stoppedMs === undefined ? undefined : cluster.clock.nowMs() - stoppedMs
+    const [stoppedAgeMs, finishedAgeMs] = [stoppedMsOf(fn), finishedMsOf(fn)].map(atMs =>
+      atMs === undefined ? undefined : cluster.clock.nowMs() - atMs,
+    )
     const counts = [...processes.countsOf(fn.id)]
     if (exec.specs.takesRequests(route)) counts.unshift(['web', isKeptWarm(fn) ? 1 : 0])
-    return counts.map(([type, count]) => ({ path, type, count, stoppedAgeMs }))
+    return counts.map(([type, count]) => ({ path, type, count, stoppedAgeMs, finishedAgeMs }))
   }
 
   #factsOf(route: FnRoute, type: string, { responses, missing }: Reports): Facts {

@@ -19,6 +19,7 @@ import { policyOf } from '../exec/policy.ts'
 import { withoutRollout } from '../model/deploys/rollout.ts'
 import type { Fn } from '../model/objects.ts'
 import { hasPrivatePorts } from '../model/private-ports.ts'
+import { isFinished } from '../model/services/finished.ts'
 import { isStartFailure } from '../model/services/start-failure.ts'
 import { refusesVisitors } from '../model/services/visitors.ts'
 import { hasVolume } from '../model/volume-settings.ts'
@@ -134,7 +135,7 @@ export class StartResults {
       const { responses, missing } = await this.#gather({ fnId, index, ageMs, isRepair })
       const reports = responses.map(({ value }) => value)
       const route = store.routes.fnById(fnId)
-      if (route === undefined) return undefined
+      if (route === undefined || isFinished(route.fn)) return undefined
       const isLeftToRollout = reports.every(({ previous }) => previous === 'other')
       awaitsRollout ||= reports.some(one => one.mayStayPrivate)
       if (!awaitsRollout && (isLeftToRollout || route.rollout?.failure)) return undefined

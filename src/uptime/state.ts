@@ -23,6 +23,8 @@ export interface Goal {
   readonly count: number
   /** Set after `fnd stop`. */
   readonly stoppedAgeMs?: number | undefined
+  /** Set once the service's main process has finished. */
+  readonly finishedAgeMs?: number | undefined
 }
 
 export interface Facts {
@@ -94,6 +96,7 @@ function withStartWait(verdict: Verdict, { type }: Goal, { nodes }: Facts): Verd
 function verdictOf(goal: Goal, facts: Facts): Verdict {
   const isWeb = goal.type === 'web'
   if (goal.stoppedAgeMs !== undefined || (!isWeb && goal.count === 0)) return stopped(goal, facts)
+  if (isWeb && goal.finishedAgeMs !== undefined) return finished(goal)
   if (facts.volume !== undefined) return withoutVolume(facts.volume)
   if (!isWeb) return workerState(goal, facts)
   const current = webState(goal, facts)
@@ -113,6 +116,11 @@ function stopped({ path, type, stoppedAgeMs: ageMs }: Goal, facts: Facts): Verdi
   if (facts.isIncomplete) return unknown
   const hint = `start it with: fnd start ${shellWord(path)}`
   return { state: 'stopped', reason: 'fnd stop has turned it off', hint, ageMs }
+}
+
+function finished({ path, finishedAgeMs: ageMs }: Goal): Verdict {
+  const hint = `run it again with: fnd start ${shellWord(path)}`
+  return { state: 'finished', reason: 'it exited with code 0', hint, ageMs }
 }
 
 function withoutVolume({ isBusy, reason, ageMs }: VolumeOutage): Verdict {

@@ -108,6 +108,9 @@ const fn = wireObject(
     detect: t.Optional(
       t.Boolean({ description: '`check` finds out whether the image is a web service.' }),
     ),
+    keep_finished: t.Optional(
+      t.Boolean({ description: 'Do not run the service again if it is finished and unchanged.' }),
+    ),
     try_node: t.Optional(
       t.Boolean({
         description:

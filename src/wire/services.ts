@@ -90,8 +90,12 @@ export const serviceRoutes = group({ tag: 'Functions', isReplicated: true, isCou
     errors: [404, 409],
   },
   'POST /fnd/v1/fns/:fn_id/start': {
-    summary: 'Start a function that was stopped',
+    summary: 'Start a function that was stopped or has finished',
     params: fnParams,
+    query: t.Object(
+      { keep_finished: optional('`true` does not run a finished service again.') },
+      { additionalProperties: true },
+    ),
     response: noBody('Its processes are being started'),
     errors: [404, 409],
   },

@@ -71,6 +71,9 @@ const rolloutSchema = () =>
             '`workers` to start, a `release` or a scheduled `command` to end, or the `home` of its volume to respond.',
         }),
       ),
+      stops_first: t.Optional(
+        t.Boolean({ description: 'The old version exits before the new one starts.' }),
+      ),
       has_pause: t.Boolean({
         description: 'Calls wait, because both versions do not fit at once.',
       }),

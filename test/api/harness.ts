@@ -266,6 +266,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     tryStart: options.tryStart ?? (() => Promise.resolve({ isApp: false })),
     announceNames: () => Promise.resolve(),
     claimUploads: () => Promise.resolve(),
+    takeFirstFailures: () => Promise.resolve([]),
     waitForStart: () => Promise.resolve(undefined),
     recordFailedTrial: () => undefined,
     recentTrials: new RecentTrials<RecentTrial>(),

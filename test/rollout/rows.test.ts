@@ -1,6 +1,7 @@
 import { expect, test } from 'bun:test'
 import { systemClock } from '../../src/base/time/clock.ts'
 import { resealAll } from '../../src/keys/reseal.ts'
+import { isFinished } from '../../src/model/services/finished.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
 import { commandVersion } from '../../src/store/state/codec.ts'
 import type { Command } from '../../src/store/state/commands.ts'
@@ -91,4 +92,37 @@ test('deleting the function removes its rows', () => {
   expect(counts()).toEqual([1, 1, 1])
   state.run({ type: 'fn.delete', id: 'f' })
   expect(counts()).toEqual([0, 0, 0])
+})
+
+const finish = { type: 'service.finish', fnId: 'f', atMs: 7, revision: 1, restarts: 0 } as const
+
+test('a finish ends its own rollout, and is refused for an earlier run', () => {
+  using state = withFn()
+  const { queries, run, deploy } = state
+  deploy('v2')
+  const own = { ...finish, revision: queries.fn('f')?.updatedMs ?? 0, rolloutId: 'v2' }
+  for (const stale of [{ rolloutId: 'v1' }, { restarts: 1 }, { revision: 0 }])
+    expect(run({ ...own, ...stale })).toMatchObject(superseded)
+  expect(isFinished(queries.fn('f'))).toBe(false)
+  run(own)
+  expect([isFinished(queries.fn('f')), queries.rollout('f')]).toEqual([true, undefined])
+})
+
+const update = { type: 'fn.update', id: 'f', atMs: 9 } as const
+
+test.each<[string, Command, boolean]>([
+  ['config', { ...update, patch: { config: { A: '1' } } }, false],
+  ['a secret', setSecret('v1.secret'), false],
+  ['an image', { ...update, patch: { image: 'other' } }, true],
+  ['a policy', { ...update, patch: { annotations: { 'fnd.io/restart': '"always"' } } }, true],
+  ['an unchanged deploy', { ...update, type: 'fn.deploy', patch: {} }, true],
+  ['a restart', { type: 'fn.restart', id: 'f', atMs: 9, stopsFirst: false }, true],
+])('whether a finished service runs again after %s', (_, command, runsAgain) => {
+  using state = withFn()
+  const { queries, run, rollOut } = state
+  run({ ...finish, revision: queries.fn('f')?.updatedMs ?? 0 })
+  expect(rollOut('r', command)?.ok).toBe(true)
+  expect(isFinished(queries.fn('f'))).toBe(!runsAgain)
+  expect(queries.restarts('f') > 0).toBe(runsAgain)
+  expect(queries.rollout('f')).toBeUndefined()
 })

@@ -194,6 +194,7 @@ const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kin
   'rollout.step': { type: 'rollout.step', fnId: 'f', id: 'r', node: 1, step: 'start' },
   'rollout.fail': { type: 'rollout.fail', fnId: 'f', id: 'r', failure: { node: 1, reason: 'x' } },
   'rollout.finish': { type: 'rollout.finish', fnId: 'f', id: 'r' },
+  'service.finish': { type: 'service.finish', fnId: 'f', atMs: 5, revision: 1, restarts: 0 },
   'version.started': { type: 'version.started', fnId: 'f', version: 2 },
   'backup.saved': { type: 'backup.saved', atMs: 1 },
   'queue.resume': { type: 'queue.resume' },

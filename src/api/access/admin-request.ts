@@ -213,7 +213,7 @@ export class AdminRequest {
   /** Checks the change, and proposes it with its audit record. The steps in `later` follow it. */
   async propose(asked: Command, later: readonly ObjectCommand[] = []): Promise<Outcome> {
     const { state, rules } = this.#deps
-    const ageMs = this.#deployAgeMs()
+    const ageMs = this.deployAgeMs()
     const given = rules.complete(asked, this.#permitted(asked))
     const transitions = this.#permitted(given)
     const [notices, added] = await rules.review(transitions, this)
@@ -243,7 +243,7 @@ export class AdminRequest {
   }
 
   /** It includes the client's build and upload, and the trial starts within this request. */
-  #deployAgeMs(): number {
+  deployAgeMs(): number {
     const beforeMs = Number(this.parts.request.headers.get(deployAgeHeader)) || 0
     return Math.floor(beforeMs + performance.now() - this.#startedMs)
   }

@@ -1,5 +1,6 @@
 /** The states of services, and stopping and starting a function. */
 import { FndError } from '../../base/errors.ts'
+import { finishedMarker, isFinished } from '../../model/services/finished.ts'
 import { stoppedMsOf, stoppedSetting } from '../../model/services/stopped.ts'
 import { restoringSetting } from '../../model/settings.ts'
 import type { ListStarts } from '../../rollout/waiting-starts.ts'
@@ -16,8 +17,8 @@ export function servicesApi(
   list: ListServices,
   listStarts: ListStarts,
 ): RouteHandlers {
-  const store = async (request: Request, id: string, value: number | '') => {
-    const patch = { annotations: { [stoppedSetting]: JSON.stringify(value) } }
+  const store = async (request: Request, id: string, annotations: Record<string, string>) => {
+    const patch = { annotations }
     const command = { type: 'fn.update', id, atMs: clock.nowMs(), patch } as const
     return deletedResponse(await guard.adminRequestOf(request).propose(command))
   }
@@ -39,13 +40,17 @@ export function servicesApi(
     },
     'POST /fnd/v1/fns/:fn_id/stop': ({ params, request }) => {
       const fn = requireFn(state, params.fn_id)
-      return store(request, fn.id, stoppedMsOf(fn) ?? clock.nowMs())
+      return store(request, fn.id, { [stoppedSetting]: String(stoppedMsOf(fn) ?? clock.nowMs()) })
     },
-    'POST /fnd/v1/fns/:fn_id/start': ({ params, request }) => {
+    'POST /fnd/v1/fns/:fn_id/start': ({ params, query, request }) => {
       const fn = requireFn(state, params.fn_id)
       const isRestoring = state.app(fn.appId)?.annotations[restoringSetting] === 'true'
       if (isRestoring) throw new FndError('app-restoring')
-      return store(request, fn.id, '')
+      const runsAgain = isFinished(fn) && query.keep_finished !== 'true'
+      return store(request, fn.id, {
+        [stoppedSetting]: '""',
+        ...(runsAgain && { [finishedMarker]: '""' }),
+      })
     },
   }
 }

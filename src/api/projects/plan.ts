@@ -6,6 +6,7 @@ import type { App, Fn, Trigger } from '../../model/objects.ts'
 import { hasPrivatePorts } from '../../model/private-ports.ts'
 import { hostsOf } from '../../model/routing/hosts.ts'
 import { methodsOverlap } from '../../model/routing/methods.ts'
+import { isFinished } from '../../model/services/finished.ts'
 import {
   digestSetting,
   hiddenValue,
@@ -229,9 +230,13 @@ export class Plan {
     const fn = patchedFn(old, patch)
     const details = differences(old, fn)
     if (this.#deps.state.rollout(old.id)?.failure) details.push('its failed rollout is tried again')
-    if (details.length === 0 && !isSingle) return old
+    const isChanged = details.length > 0 || isSingle
+    // Any `fn.deploy` runs a finished service again. That alone is no change for `fnd diff`.
+    const runsAgain = isFinished(old) && !wanted.keep_finished
+    if (!isChanged && !runsAgain) return old
     const atMs = this.#deps.clock.nowMs()
     this.#writes.push({ type: 'fn.deploy', id: old.id, atMs, patch, percent })
+    if (!isChanged) return old
     this.#recordChange('update', [fn.name], details)
     return fn
   }

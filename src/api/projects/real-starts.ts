@@ -14,8 +14,9 @@ import { dependenciesOf, serverGraphOf } from '../../model/services/order.ts'
 import { needsNodeMarker, onNodeAnnotations, runtimeSetting } from '../../model/services/runtime.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { refusesVisitors } from '../../model/services/visitors.ts'
-import { usesNamedVolumes, volumeSettings } from '../../model/volume-settings.ts'
+import { mountsVolume, usesNamedVolumes, volumeSettings } from '../../model/volume-settings.ts'
 import type { RolloutService } from '../../rollout/service.ts'
+import type { FailureQuery, FirstFailure } from '../../uptime/first-failures.ts'
 import type { StartQuery, StartResult } from '../../uptime/start-results.ts'
 import { databaseNotice } from '../../volumes/outside/databases.ts'
 import type { ProjectFn } from '../../wire/deploys.ts'
@@ -24,6 +25,7 @@ import { type AsFunction, type ImageMode, neitherWarning } from '../deploy/image
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import type { EnvironmentDeps } from '../objects/environment.ts'
 import { fnPatch } from '../objects/validate.ts'
+import { firstFailureNotice } from './first-failure.ts'
 import { blameFn, type Plan } from './plan.ts'
 import { type StackMember, settleStack } from './settle.ts'
 import { type TriedProject, triedService } from './trial-starts.ts'
@@ -32,6 +34,7 @@ import { type Attempt, attemptOf, type StartMethod, tryService } from './try-ser
 export interface RealStartDeps extends EnvironmentDeps {
   /** Undefined if no start is to be awaited. Rejects with `FndError` if the start fails. */
   readonly waitForStart: (query: StartQuery) => Promise<StartResult | undefined>
+  readonly takeFirstFailures: (query: FailureQuery) => Promise<FirstFailure[]>
   readonly rollouts: Pick<RolloutService, 'waitFor' | 'list'>
 }
 
@@ -97,7 +100,30 @@ export async function checkRealStarts(
     }
     return [member]
   })
-  return { results, error: await settleStack(members) }
+  const error = await settleStack(members)
+  const checked = plan.fns.filter(fn => members.some(({ name }) => name === fn.name))
+  if (checked.length > 0) await warnOfFirstFailures(deps, app.name, checked, error)
+  return { results, error }
+}
+
+async function warnOfFirstFailures(
+  deps: Deps,
+  appName: string,
+  fns: readonly Fn[],
+  error: FndError | undefined,
+): Promise<void> {
+  const { adminRequest, state } = deps
+  // A rollout ends at its first failure, and reports that itself.
+  const fnIds = fns.map(({ id }) => id).filter(id => state.rollout(id) === undefined)
+  const failures = await deps.takeFirstFailures({ fnIds, ageMs: adminRequest.deployAgeMs() })
+  for (const { id, name, annotations } of fns) {
+    const first = failures.find(one => one.fnId === id)
+    const shown = error?.fn === name ? error.failure : undefined
+    if (!first || (first.reason === shown?.reason && first.output === shown.output)) continue
+    adminRequest.addNotice(
+      firstFailureNotice(`${appName}/${name}`, first, mountsVolume(annotations)),
+    )
+  }
 }
 
 function startsOnlyForReal(deps: Deps, fn: Fn): boolean {

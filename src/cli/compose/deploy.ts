@@ -14,10 +14,12 @@ import { type Removals, targetOf, withRewording } from '../project/deploy.ts'
 import { renameWarnings, withRenameHint } from '../project/left-behind.ts'
 import type { Project } from '../project/load.ts'
 import { tooOldError } from '../provenance.ts'
+import { listServices } from '../service-states.ts'
 import type { Session } from '../session.ts'
 import { withDeployedContainers } from './deployed-containers.ts'
 import { localDisk } from './disk.ts'
 import { unreadOverridesOf } from './find.ts'
+import { withFormerRestarts } from './former-restarts.ts'
 import {
   type Deployment,
   fetchDeployment,
@@ -68,7 +70,8 @@ export async function deployCompose(
     throw tooOldError(client.url, 'for Compose files')
   const deployed = await fetchDeployment(client, stack.name, version)
   const translated = withDeployedContainers(stack, projectOf(stack, deployed), deployed)
-  const project = withoutNewerSettings(stack, translated, version)
+  const supported = withoutNewerSettings(stack, translated, version)
+  const project = await keepFormerRestarts(session, stack, supported, deployed)
   noteNewPrivateFiles(stack, project, deployed)
   warnOfRenamedVolumes(stack, project, deployed)
   refuseLostSecrets(stack, project, deployed)
@@ -98,6 +101,18 @@ export async function deployCompose(
   }
   const sources = [{ inputs: [...stack.reading.inputs], files: [] }, ...fns.map(one => one.sources)]
   return { ...result, sources }
+}
+
+async function keepFormerRestarts(
+  { client }: Session,
+  stack: Stack,
+  project: Project,
+  { fns }: Deployment,
+): Promise<Project> {
+  // The project for an older server has no restart policies.
+  if (fns.length === 0 || !project.fns.some(fn => fn.fields.restart)) return project
+  const ids = fns.map(({ id }) => id)
+  return withFormerRestarts(stack, project, fns, await listServices(client, ids))
 }
 
 /** The steps before the failure stay deployed, and may have published a service. */
@@ -146,6 +161,7 @@ async function deployProject(
     ...own,
     listsAllFunctions: true,
     advisePort: (name, awaited, open) => otherPortAdvice(stack.services.get(name), awaited, open),
+    presumedJobs: project.presumedJobs,
     explain: error => withRenameHint(error, orphans),
     report: async () => undefined,
   }

@@ -93,7 +93,7 @@ const service = {
   ),
   'depends_on.*.restart': ignored('a service restarts only when it has changed itself'),
   restart: applied(
-    'a service stays on, unless it is [a job](../topics/compose.md#order-and-restarts)',
+    'decides whether exit code 0 [finishes a service](../topics/compose.md#order-and-restarts)',
   ),
   'healthcheck healthcheck.test healthcheck.disable': applied('sets `health_command`'),
   'healthcheck.interval healthcheck.timeout healthcheck.retries healthcheck.start_period': applied(
@@ -207,8 +207,11 @@ const resources = {
   ),
   'sysctls blkio_config storage_opt': warned("the node's own limits apply"),
   'deploy.labels': noLabels,
-  'deploy.update_config deploy.rollback_config deploy.endpoint_mode deploy.placement': ignored(
-    'they are for Swarm, and fnd has its own rollouts and placement',
+  'deploy.update_config deploy.rollback_config': applied(
+    'only `order`: with `stop-first` in either, two versions never run at once',
+  ),
+  'deploy.endpoint_mode deploy.placement': ignored(
+    'they are for Swarm, and fnd has its own placement',
   ),
   'deploy.restart_policy deploy.restart_policy.condition': applied('as `restart`'),
   'deploy.restart_policy.delay deploy.restart_policy.max_attempts deploy.restart_policy.window':

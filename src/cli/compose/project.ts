@@ -18,8 +18,9 @@ import { plainDependenciesOf } from './translate/conditions.ts'
 import { containerFields } from './translate/container.ts'
 import { appExtension, serviceExtension } from './translate/extension.ts'
 import { type ImageSource, imagesOf } from './translate/images.ts'
+import { lifeFields } from './translate/life.ts'
 import { privateFields, proxyAdvice, publicFields } from './translate/ports.ts'
-import { aliasesOf, dependenciesOf, isJob } from './translate/relations.ts'
+import { aliasesOf, dependenciesOf, isJob, isPresumed } from './translate/relations.ts'
 import {
   checked,
   checkHostAccess,
@@ -74,6 +75,9 @@ export function projectOf(given: Stack, history: MountHistory): Project {
     listsFunctions: true,
     fns,
     isWhole: true,
+    presumedJobs: fns
+      .filter(fn => fn.fields.run_once && isPresumed(stack, fn.name))
+      .map(fn => fn.name),
   }
 }
 
@@ -111,7 +115,7 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
     ...healthFields(service),
     ...resources,
     limit_memory: own.memory !== undefined || resources.limit_memory,
-    ...(isOneShot && { run_once: true, release_timeout: jobTimeoutS }),
+    ...(isOneShot ? { run_once: true, release_timeout: jobTimeoutS } : lifeFields(service)),
     config,
     named_volumes: checked(functionSettings.volume.namedMounts, service.get('volumes'), volumes),
     volume_options: sortedOrNone(mounts.volumeOptions),

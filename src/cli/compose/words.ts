@@ -22,6 +22,8 @@ const preferredKeys: Readonly<Record<string, string>> = {
   memory: 'mem_limit',
   stop_timeout: 'stop_grace_period',
   instances: 'deploy.replicas',
+  restart: 'restart',
+  update_order: 'deploy.update_config.order',
   ...Object.fromEntries(
     'cpus init user working_dir stop_signal tmpfs pids_limit ulimits tty stdin_open'
       .split(' ')

@@ -98,6 +98,8 @@ export type ProjectBody = BodyOf<'POST /fnd/v1/projects'>
 
 /** A project: an app with the functions to deploy. A file, a directory or an image has one. */
 export interface Target {
+  /** The services that run once although their file does not say so outright. */
+  readonly presumedJobs?: readonly string[] | undefined
   readonly app: Omit<ProjectBody, 'functions'>
   readonly fns: readonly FnSource[]
   /** Project files name the app and its functions, so these can have secrets already. */
@@ -162,7 +164,9 @@ export interface UploadedFn extends Pick<FnSource, 'name' | 'fields'> {
 }
 
 /** One atomic change. */
-export interface DeployRequest {
+export interface DeployRequest extends Pick<Target, 'presumedJobs'> {
+  /** The names of the functions that the deploy has sent so far. All its requests share the set. */
+  readonly sent?: Set<string> | undefined
   readonly body: ProjectBody
   /** In the order of `body.functions`. */
   readonly fns: readonly UploadedFn[]

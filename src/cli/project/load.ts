@@ -31,6 +31,8 @@ export interface ProjectFn {
 }
 
 export interface Project {
+  /** The services of a Compose file that were taken for jobs. */
+  readonly presumedJobs?: readonly string[]
   readonly name: string
   readonly file: string | undefined
   readonly stage: string | undefined

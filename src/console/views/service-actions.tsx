@@ -25,7 +25,8 @@ const changes = {
   start: {
     verb: 'Start',
     begun: 'Starting',
-    effect: 'It takes requests again, and its workers and queued calls run.',
+    effect:
+      'It takes requests again, and its workers and queued calls run. A finished service runs again.',
   },
 } as const
 
@@ -79,7 +80,8 @@ export function ServiceActions(service: Service) {
   const own = useCluster().services.filter(one => one.fn_id === service.fnId)
   const isStopped = own.length > 0 && own.every(({ state }) => /^stopp(ed|ing)$/.test(state))
   if (!can('deploy') || !(isStopped || own.some(one => one.is_service))) return null
-  const offered: Change[] = isStopped ? ['start'] : ['restart', 'stop']
+  const isFinished = own.some(({ state }) => state === 'finished')
+  const offered: Change[] = isStopped ? ['start'] : [isFinished ? 'start' : 'restart', 'stop']
   return (
     <>
       {offered.map(change => (

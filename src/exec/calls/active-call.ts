@@ -98,6 +98,8 @@ export interface RunningInstance {
   /** The instance takes no more calls, and is stopped after its last one. */
   isUnfit: boolean
   isStopping: boolean
+  /** See `StartSpec.onCompleted`. */
+  hasCompleted?: boolean
   /** From the request to pause until it runs again. */
   isPaused: boolean
   /** Calls whose connections it closed without a complete response. */

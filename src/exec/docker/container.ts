@@ -78,6 +78,8 @@ export class Container {
   stopReason: string | undefined
   /** It still runs, because fnd had to exit before its stop signal could be sent. */
   isAbandoned = false
+  /** fnd began to stop it while it ran, so its exit code says nothing about its work. */
+  wasAskedToStop = false
   readonly #options: ContainerOptions
   readonly #settle: (exit: Exit) => void
   #stream: Socket | undefined
@@ -212,6 +214,7 @@ export class Container {
   /** Its stop signal, then SIGKILL after `graceMs`; resolves when it is removed. */
   async stop(graceMs: number): Promise<void> {
     if (graceMs > 0 && !this.#hasEnded && !this.isLeftRunning) {
+      this.wasAskedToStop = true
       const leftMs = await this.#deliverStopSignal(graceMs)
       if (leftMs === undefined) this.#abandon()
       else await withTimeout(systemClock, this.exited, Math.max(0, leftMs))

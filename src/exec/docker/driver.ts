@@ -26,6 +26,7 @@ import type { EngineState } from './engine.ts'
 import type { ImageInfo } from './images/images.ts'
 import { containerIsolation } from './isolation.ts'
 import { ContainerLauncher, type LauncherOptions } from './launcher.ts'
+import { ListeningServices } from './service/listening.ts'
 import type { ContainerServices } from './service/services.ts'
 import {
   canUseTmpfs,
@@ -64,6 +65,7 @@ const lateSweepMs = 5000
 
 export class DockerDriver implements Driver {
   readonly name = 'docker'
+  readonly listening: ListeningServices
   readonly #options: DockerDriverOptions
   readonly #launcher: ContainerLauncher
   readonly #base: string
@@ -87,6 +89,7 @@ export class DockerDriver implements Driver {
     const parent = resolve(config.iofsDir === '' ? dataDir : config.iofsDir)
     this.#base = join(parent, `iofs-${hash.slice(0, 12)}`)
     this.#launcher = new ContainerLauncher(options)
+    this.listening = new ListeningServices(dataDir, options.onNotice)
   }
 
   /** Called by `openDocker`, because the engine is created before the driver. */
@@ -202,7 +205,11 @@ export class DockerDriver implements Driver {
   /** Loads the code for web services on its first use. Rejects with `FndError`. */
   async withServices<T>(use: (services: ContainerServices) => Promise<T>): Promise<T> {
     const { ContainerServices } = await import('./service/services.ts')
-    this.#services ??= new ContainerServices({ ...this.#options, launcher: this.#launcher })
+    this.#services ??= new ContainerServices({
+      ...this.#options,
+      launcher: this.#launcher,
+      listening: this.listening,
+    })
     try {
       return await use(this.#services)
     } catch (cause) {

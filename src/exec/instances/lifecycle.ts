@@ -30,6 +30,8 @@ export interface LifecycleOptions extends ExchangeLimits {
   readonly staysRunning?: (spec: FnSpec) => boolean
   /** Waits for the requests that an instance has got through its private ports. */
   readonly finishRequests?: (spec: FnSpec, tcp: TcpPorts, overdue: AbortSignal) => Promise<void>
+  /** Waits for the exit of other versions that must not overlap. Rejects with `FndError`. */
+  readonly waitForPredecessors?: (spec: FnSpec, signal: AbortSignal) => Promise<void>
   readonly keptTrials?: Pick<KeptTrials, 'take'>
   readonly clock: Clock
   readonly ids: IdSource
@@ -111,6 +113,7 @@ export class InstanceLifecycle {
       this.running.delete(id)
       running.client?.close()
       memory?.[Symbol.dispose]()
+      if (this.#tryFinish(running)) return
       this.#emit(running, { kind: 'start-failed', error: started })
       return this.#owner.changePool(() => {
         if (isAborted) this.#pool.gone(id, nowMs)
@@ -147,10 +150,14 @@ export class InstanceLifecycle {
       fetching(true)
     }, fetchingFromMs)
     try {
+      if (spec.isService) await this.#options.waitForPredecessors?.(spec, running.starting.signal)
       const instance = await this.#options.starter.startInstance({
         ...requestOf(running),
         reservation,
         onUnanswered: check => this.#onUnanswered(running, check),
+        onCompleted() {
+          running.hasCompleted = true
+        },
         onStarted() {
           isUnready = true
           fetching(true)
@@ -251,8 +258,21 @@ export class InstanceLifecycle {
     this.running.delete(id)
     this.#pauses.forget(id)
     memory?.[Symbol.dispose]()
-    this.#emit(running, { kind: 'gone', ...end })
+    if (this.#tryFinish(running)) return
+    this.#emit(running, { kind: 'gone', ...end, output: instance.output?.() })
     this.#owner.changePool(() => this.#pool.gone(id, this.#now()), spec)
+  }
+
+  /** Returns whether an instance that has exited is finished, and so has not failed or crashed. */
+  #tryFinish(running: RunningInstance): boolean {
+    if (!running.hasCompleted) return false
+    let result: string = 'restarts'
+    this.#owner.changePool(() => {
+      result = this.#pool.completed(running.id, this.#now())
+    }, running.spec)
+    if (result === 'restarts') return false
+    this.#emit(running, { kind: 'finished', isLast: result === 'last' })
+    return true
   }
 
   /** Like `stop`, but a server outlasts its clients, and a container may outlast fnd. */

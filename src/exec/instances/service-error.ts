@@ -22,7 +22,8 @@ export function nodeMemoryError(reason: string): FndError {
 }
 
 /** The rest of its app may still run. */
-export function stoppedError({ isService, staticSite }: FnSpec): FndError {
+export function stoppedError({ isService, staticSite, isFinished }: FnSpec): FndError {
+  if (isFinished) return new FndError('fn-stopped', { message: 'The service has finished' })
   const noun = nounOf({ isService, isStatic: Boolean(staticSite) })
   return new FndError('fn-stopped', { message: `The ${noun} was stopped by its operator` })
 }

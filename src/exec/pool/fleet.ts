@@ -7,7 +7,7 @@
 
 import { assert, type ErrorCode } from '../../base/errors.ts'
 import { policyOf } from '../policy.ts'
-import { RestartTracker } from '../start/restarts.ts'
+import { type RestartPolicy, RestartTracker } from '../start/restarts.ts'
 import { guessOf } from './estimates.ts'
 import { InstanceList, type InstanceState } from './instance.ts'
 import {
@@ -35,7 +35,7 @@ export interface Demand {
   readonly isService?: boolean
   /** See `policy.ts`. */
   readonly holdsState?: boolean
-  readonly service?: { readonly opensAnyPort?: boolean }
+  readonly service?: { readonly opensAnyPort?: boolean; readonly restart?: RestartPolicy }
   readonly isIsolated?: boolean
   /** `fnd stop` has turned it off. */
   readonly isStopped?: boolean
@@ -173,6 +173,15 @@ export class Fleet<C extends object> {
   /** Whether it runs either none or all of its `instancesMax`, which then take calls in turn. */
   get hasFixedSize(): boolean {
     return this.demand.service?.opensAnyPort === true
+  }
+
+  /** The instances that have done their work. Each still takes up one of `instancesMax`. */
+  get finished(): number {
+    return this.restarts.finishedUnder(this.demand.service?.restart)
+  }
+
+  get isFull(): boolean {
+    return this.instances.size + this.finished >= this.demand.instancesMax
   }
 
   /** Whether its last instance is protected from eviction. */

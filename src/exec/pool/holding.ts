@@ -7,6 +7,8 @@ export interface Holding {
   readonly ready: number
   readonly busy: number
   readonly starting: number
+  /** Instances that have done their work, and are not replaced. */
+  readonly finished?: number
   /** Its last start failed. */
   readonly hasFailed: boolean
   /** The limits of its instances that cannot be evicted. */
@@ -50,6 +52,7 @@ export function holdingOf<C extends object>(inventory: Inventory<C>, key: string
     ready: fleet.ready + fleet.paused + fleet.resuming - early,
     busy,
     starting: starting + early,
+    ...(fleet.finished > 0 && { finished: fleet.finished }),
     hasFailed: fleet.failure !== undefined,
     keptMb: (fleet.instances.size - evictable) * demand.memoryMb,
     keptChargeMb: chargeMb - evictableMb,

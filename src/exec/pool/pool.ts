@@ -460,6 +460,24 @@ export class Pool<C extends object> {
     this.#scaler.afterChange(fleet, nowMs)
   }
 
+  /**
+   * The process has done its work. `restarts` means that its policy does not let it finish, and
+   * that `failed` or `gone` must follow. `last` means that all instances have now finished.
+   */
+  completed(id: InstanceId, nowMs: number): 'restarts' | 'finished' | 'last' {
+    const instance = this.#inventory.find(id)
+    if (instance === undefined) return 'restarts'
+    const { fleet } = instance
+    if (!fleet.restarts.recordCompletion(fleet.demand.service?.restart)) return 'restarts'
+    fleet.failure = undefined
+    this.#fairness.forget(instance)
+    this.#inventory.remove(instance)
+    const isLast = fleet.instances.size === 0 && fleet.isFull
+    if (isLast) this.#waiting.failAll(fleet, 'init-failed', 'the service has finished')
+    this.#scaler.afterChange(fleet, nowMs)
+    return isLast ? 'last' : 'finished'
+  }
+
   tick(nowMs: number): void {
     this.#waiting.expire(nowMs)
     this.#inventory.room.tick(nowMs)

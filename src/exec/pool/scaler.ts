@@ -135,7 +135,7 @@ export class Scaler<C extends object> {
       this.#inventory.resume(fleet)
       return true
     }
-    if (fleet.instances.size >= fleet.demand.instancesMax) return false
+    if (fleet.isFull) return false
     if (fleet.isRetired && fleet.usable > 0) return false
     if (fleet.restarts.isBackingOff(nowMs) || fleet.fetching > 0) return false
     if (!this.#inventory.quotas.mayGrow(fleet)) {
@@ -203,14 +203,9 @@ export class Scaler<C extends object> {
   }
 
   keepMin(fleet: Fleet<C>, nowMs: number): void {
-    const { demand } = fleet
     const min = this.#inventory.instancesKept(fleet)
     const dueMs = fleet.restarts.dueMs
-    while (
-      fleet.usable + fleet.paused < min &&
-      fleet.instances.size < demand.instancesMax &&
-      nowMs >= dueMs
-    ) {
+    while (fleet.usable + fleet.paused < min && !fleet.isFull && nowMs >= dueMs) {
       if (fleet.fetching > 0 || !this.#mayStart(fleet, nowMs)) break
       if (!this.#makeRoomToKeep(fleet, nowMs)) break
       this.#inventory.start(fleet, nowMs)

@@ -115,7 +115,8 @@ function serviceSettingsOf(fn: Fn): NonNullable<FnSpec['service']> {
 function keyOf(spec: Omit<FnSpec, 'key' | 'volume'> & { volume?: object }): string {
   const { timeoutMs, idleTimeoutMs, instancesMin, instancesMax, pauseAfterMs, ...rest } = spec
   const { stopTimeoutS, env, service: settings = {}, ...inside } = rest
-  const { startTimeoutS, aliases, instanceCount, dependsOn, ignoresHealthOf, ...service } = settings
+  const { restart, updateOrder, ...others } = settings
+  const { startTimeoutS, aliases, instanceCount, dependsOn, ignoresHealthOf, ...service } = others
   return hashOf([{ ...inside, ...secretsOf(inside) }, service, sorted(env)])
 }
 

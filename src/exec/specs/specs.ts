@@ -4,6 +4,7 @@ import { served } from '../../model/deploys/rollout.ts'
 import { imageServiceOf } from '../../model/images/service.ts'
 import { anyArchitecture } from '../../model/images/stored-image.ts'
 import { serviceDefaults } from '../../model/manifests/service.ts'
+import { isFinished } from '../../model/services/finished.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { fnSettings } from '../../model/settings.ts'
 import { withLentMounts } from '../../model/volume-settings.ts'
@@ -65,7 +66,8 @@ export class Specs {
   }
 
   needsInstances(route: FnRoute): boolean {
-    return this.takesRequests(route) && !this.isStatic(route) && !isStopped(route.fn)
+    if (isStopped(route.fn) || isFinished(route.fn)) return false
+    return this.takesRequests(route) && !this.isStatic(route)
   }
 
   of(route: FnRoute): FnSpec {

@@ -1,4 +1,4 @@
-/** Decides when a process that has ended by itself may start again. Pure. */
+/** Decides whether and when a process that has ended by itself may start again. Pure. */
 import { backoffMs } from '../../base/time/backoff.ts'
 import { stableMs } from './crashes.ts'
 
@@ -17,11 +17,14 @@ const delays = {
   worker: { firstMs: 500, maxMs: 60_000, resetAfterMs: stableMs, isPromptAfterReset: false },
 } as const satisfies Record<string, RestartDelays>
 
+export type RestartPolicy = 'always' | 'on-failure'
+
 /** Follows one version of a function's instances, or of a worker. */
 export class RestartTracker {
   readonly #delays: RestartDelays
   #failedStarts = 0
   #exits = 0
+  #finished = 0
   #retryAtMs = 0
   #restartAtMs = 0
 
@@ -41,6 +44,18 @@ export class RestartTracker {
   /** Whether not even a call may start it, because a start has just failed. */
   isBackingOff(nowMs: number): boolean {
     return nowMs < this.#retryAtMs
+  }
+
+  /** Returns whether a process that has done its work is finished, and so is not replaced. */
+  recordCompletion(policy: RestartPolicy | undefined): boolean {
+    if (policy !== 'on-failure') return false
+    this.#finished += 1
+    return true
+  }
+
+  /** How many processes stay off. A change of the policy to `always` brings them back. */
+  finishedUnder(policy: RestartPolicy | undefined): number {
+    return policy === 'on-failure' ? this.#finished : 0
   }
 
   /** Starts that fail together count as one failure. */

@@ -42,6 +42,7 @@ export interface StartRequest {
   readonly onPrepared?: () => void
   /** Called if a service runs without becoming ready, and so may be waiting for another start. */
   readonly onStarted?: () => void
+  readonly onCompleted?: StartSpec['onCompleted']
   readonly onUnanswered?: StartSpec['onUnanswered']
 }
 
@@ -79,7 +80,9 @@ export class Starter {
 
   /** Resolves when the instance accepts calls. */
   startInstance(request: StartRequest): Promise<Instance> {
-    return this.#start(request, (driver, spec) => driver.start(spec, request.id, request.signal))
+    return this.#start(request, (driver, spec) =>
+      driver.start({ ...spec, onCompleted: request.onCompleted }, request.id, request.signal),
+    )
   }
 
   /** Lets the container of a trial go on as an instance. */

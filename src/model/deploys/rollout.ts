@@ -1,6 +1,6 @@
 /** A rollout: the time between a change of a function and its new instances taking the calls. */
 
-import { allSettings, isApiField } from '../function-settings.ts'
+import { allSettings, functionSettings, isApiField } from '../function-settings.ts'
 import type { App, Config, Fn } from '../objects.ts'
 import { hasNoMemoryLimit } from '../services/memory-limit.ts'
 import { annotationKeyOf } from '../setting.ts'
@@ -72,6 +72,21 @@ export function served<R extends Stored>(route: R): R {
 /** The function as it is stored, which is what its rollout starts. */
 export function withoutRollout({ app, fn }: Stored): Stored {
   return { app, fn }
+}
+
+const updateOrderKey = annotationKeyOf(functionSettings.service.updateOrder)
+
+export function stopsFirst({ annotations }: Pick<Fn, 'annotations'>): boolean {
+  return annotations[updateOrderKey] === '"stop-first"'
+}
+
+/**
+ * Whether the node has given up the old version during the rollout. With `stop-first`, all nodes do
+ * that at the first step, so that no call can start the old version elsewhere.
+ */
+export function hasReplacedOn({ fn, rollout }: Stored, node: number): boolean {
+  if (rollout === undefined) return false
+  return stopsFirst(fn) ? Object.keys(rollout.steps).length > 0 : rollout.steps[node] === 'replace'
 }
 
 /** The function as its workers run. They change to the new version before the calls do. */

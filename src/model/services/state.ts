@@ -10,6 +10,7 @@ export const serviceStates = [
   'stopping',
   'up',
   'sleeping',
+  'finished',
   'stopped',
 ] as const
 export type ServiceState = (typeof serviceStates)[number]

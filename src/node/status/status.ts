@@ -68,6 +68,7 @@ export function openStatus(deps: NodeStatusDeps): NodeStatus {
   })
   const serviceMetrics = new ServiceMetrics(deps.services)
   metrics.add(serviceMetrics.series)
+  metrics.add(serviceMetrics.finishedSeries)
   metrics.add({
     name: 'fnd_warnings',
     samples: async () => {

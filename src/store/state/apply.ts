@@ -8,12 +8,13 @@ import { type Command, type ObjectCommand, stepsIn } from './commands.ts'
 import { conflict, done } from './kind.ts'
 import type { Audit, AuditWriter } from './kinds/audit.ts'
 import { newestVersion, setAuthor } from './kinds/authors.ts'
+import { withNextRun } from './kinds/finished-services.ts'
 import { prepareFnRecords } from './kinds/fn-records.ts'
 import { prepareRollouts, prepareScheduleUpdate } from './kinds/rollouts.ts'
 import { usesReplacedKey } from './kinds/sealed-commands.ts'
 import { isTokenValid } from './kinds/tokens.ts'
 import { deployFn, isDeploy, mayReachRollout, updateRollout } from './kinds/versions.ts'
-import { ruleOf } from './kinds.ts'
+import { type RowCommand, ruleOf } from './kinds.ts'
 import type { Tx } from './rows.ts'
 
 export function apply(tx: Tx, command: Command, writer: AuditWriter): Applied {
@@ -58,7 +59,20 @@ function deployedFnIds(command: Command): string[] {
 }
 
 function applyChange(tx: Tx, command: Command): Applied {
-  if (command.type === 'batch') return applyBatch(tx, command.commands)
+  switch (command.type) {
+    case 'batch':
+      return applyBatch(tx, command.commands)
+    case 'fn.update':
+    case 'fn.deploy':
+    case 'fn.traffic':
+    case 'fn.restart':
+      return withNextRun(tx, command.type, command.id, () => applyRule(tx, command))
+    default:
+      return applyRule(tx, command)
+  }
+}
+
+function applyRule(tx: Tx, command: RowCommand): Applied {
   if (command.type === 'fn.update') {
     if (isDeploy(tx, command)) return deployFn(tx, { ...command, percent: 100 })
     if (mayReachRollout(tx, command.id)) return updateRollout(tx, command)

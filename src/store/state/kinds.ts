@@ -9,6 +9,7 @@ import { authors } from './kinds/authors.ts'
 import { certificates } from './kinds/certificates.ts'
 import { comparison } from './kinds/comparison.ts'
 import { deletedFns } from './kinds/deleted-fns.ts'
+import { finishedServices } from './kinds/finished-services.ts'
 import { fns } from './kinds/fns.ts'
 import { joinTokens } from './kinds/join-tokens.ts'
 import { lastBackup } from './kinds/last-backup.ts'
@@ -56,6 +57,7 @@ const kinds = [
   comparison,
   lastBackup,
   rollouts,
+  finishedServices,
   volumes,
   webhook,
   offsite,

@@ -34,7 +34,8 @@ const methodsSince: Readonly<Record<number, string>> = {
       volume.collect-files volume.replace volume.rescued-files`,
   9: 'node.network offsite.was-down service.start-result service.written',
   10: 'app.names port.found port.state volume.merge',
-  11: 'app.starts volume.claim-uploads volume.collect-uploads volume.written-upload',
+  11: `app.starts rollouts.stop-replaced service.first-failures
+      volume.claim-uploads volume.collect-uploads volume.written-upload`,
 }
 
 /** Methods for files are defined once, with the name of the kind as their prefix. */

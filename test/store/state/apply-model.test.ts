@@ -188,6 +188,7 @@ class Model {
       case 'secrets-key.complete':
         throw new Error(`${given.type} is tested in keys.test.ts`)
       case 'fn.restart':
+      case 'service.finish':
       case 'rollout.workers':
       case 'rollout.step':
       case 'rollout.fail':

@@ -41,7 +41,7 @@ export async function mergeVolumes(
     const body = { into: into.names.fn }
     await client.request('POST /fnd/v1/volumes/:app/:fn/merge', { ...from.names, body })
   } finally {
-    await switchFns(session, 'start', ids.toReversed())
+    await switchFns(session, 'resume', ids.toReversed())
   }
   await checkServices(session, ids, 'running')
   await session.print({ merged: name, into: joined }, () => `merged ${name} into ${joined}`)

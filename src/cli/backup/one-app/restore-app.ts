@@ -100,7 +100,7 @@ export async function restoreApp(
   const { fns, keys } = await replaceApp(session, backup, saved, retry)
   const restored = Array.from(fns, ([id, { fn }]) => ({ ...fn, id }))
   const toStart = isCopy ? [] : restored.filter(fn => !isStopped(fn))
-  const started = await startInOrder(session, toStart)
+  const started = await startInOrder(session, toStart, 'resume')
 
   const volumes = mountedVolumes(saved).length
   const stopped = toStart.length === 0 && fns.size > 0

@@ -3,6 +3,7 @@ import { functionSettings } from '../../../model/function-settings.ts'
 import { serviceNameOf } from '../../../model/services/names.ts'
 import type { Stack } from '../spec/stack.ts'
 import type { Value } from '../spec/value.ts'
+import { restartPolicyOf } from './life.ts'
 import { checked } from './settings.ts'
 
 const completed = 'service_completed_successfully'
@@ -81,21 +82,25 @@ export function aliasesOf({ services }: Stack): Map<string, string[]> {
   return Map.groupBy(further.sort(), alias => owners.get(alias) ?? '')
 }
 
+function isAwaitedToEnd(services: Stack['services'], name: string): boolean {
+  return services.values().some(one => one.textOf('depends_on', name, 'condition') === completed)
+}
+
+/** For a job: whether the file leaves open that it is meant to end. */
+export function isPresumed({ services }: Stack, name: string): boolean {
+  return !services.get(name)?.get('x-fnd', 'run_once') && !isAwaitedToEnd(services, name)
+}
+
 /** Whether the service is meant to end. A file says that only indirectly. */
 export function isJob({ services, reading }: Stack, name: string, service: Value): boolean {
-  const given = service.get('deploy', 'restart_policy', 'condition') ?? service.get('restart')
+  const given = restartPolicyOf(service)
   const policy = given?.text() ?? ''
   if (!/^(?:|no|none|false|any|always|unless-stopped|on-failure(?::\d+)?)$/.test(policy))
     given?.refuse('must be "no", always, unless-stopped or on-failure')
-  const awaits = (one: Value): boolean => one.textOf('depends_on', name, 'condition') === completed
-  if (services.values().some(awaits)) return true
+  if (isAwaitedToEnd(services, name)) return true
   const listens = ['ports', 'expose'].some(key => service.itemsOf(key).length > 0)
   const hasCommand = (service.get('command') ?? service.get('entrypoint')) !== undefined
   if (listens || service.get('healthcheck', 'test') !== undefined || !hasCommand) return false
-  if (policy.startsWith('on-failure')) {
-    const fix = 'if it is meant to end, set x-fnd.run_once: true'
-    reading.notes.add(`${name}: restarts even after a successful exit; ${fix}`)
-  }
   if (!['no', 'none', 'false'].includes(policy)) return false
   const fix = 'if it is meant to stay on, set x-fnd.run_once: false'
   reading.notes.add(`${name}: runs once, because it has restart: "no" and no port; ${fix}`)

@@ -1,6 +1,7 @@
 /** `fnd stop` and `fnd start`. */
 
 import { CliError } from '../../../base/cli-error.ts'
+import { finishedMarker } from '../../../model/services/finished.ts'
 import { dependenciesOf } from '../../../model/services/order.ts'
 import { stoppedSetting } from '../../../model/services/stopped.ts'
 import type { WireApp, WireFn } from '../../../wire/objects.ts'
@@ -28,7 +29,7 @@ export function addStop(program: CliCommand): void {
 export function addStart(program: CliCommand): void {
   program
     .command('start')
-    .description('start an app, service or function that was stopped')
+    .description('start an app, service or function that was stopped or has finished')
     .argument('<app[/fn]>', targetHelp)
     .showHelpAfterError('to start the server, run: fnd serve')
     .example('fnd start shop', 'returns when its services and workers run')
@@ -54,9 +55,10 @@ async function change(session: Session, target: string, verb: 'stop' | 'start'):
     fn_id: fn.id,
     was_stopped: fn.annotations?.[stoppedSetting] !== undefined,
   }))
-  const lines = results.map(({ fn, was_stopped }) => {
+  const lines = results.map(({ fn, was_stopped }, at) => {
     const path = `${app.name}/${fn}`
-    if (verb === 'start') return was_stopped ? `started ${path}` : `${path} was not stopped`
+    const wasOff = was_stopped || fns[at]?.annotations?.[finishedMarker] !== undefined
+    if (verb === 'start') return wasOff ? `started ${path}` : `${path} was not stopped`
     return was_stopped ? `${path} was already stopped` : `stopped ${path}`
   })
   await session.print(results, () => lines.join('\n'))

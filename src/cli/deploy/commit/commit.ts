@@ -13,7 +13,13 @@ export async function commit(session: Session, request: DeployRequest): Promise<
   const { client } = session
   if (!(await takesSingleProjects(client)))
     return (await import('../old-servers/commit.ts')).commitOnOldServer(session, request)
-  const { body, fns } = request
+  const { fns, sent } = request
+  // A service that has finished since an earlier step must not run twice in one deploy.
+  const functions = request.body.functions.map(fn =>
+    sent?.has(fn.name) ? { ...fn, keep_finished: true } : fn,
+  )
+  const body = { ...request.body, functions }
+  for (const { name } of fns) sent?.add(name)
   const isChecked = body.check === true && !body.dry_run
   // The server waits for these rollouts, because their failure may call for a start on Node.
   const awaited = fns.filter((fn, at) => body.functions[at]?.try_node && startsInRollout(fn))

@@ -11,6 +11,8 @@ import { takesSingleProjects } from '../old-servers/features.ts'
 import { releaseCauseIn } from '../old-servers/messages.ts'
 import type { DeployRequest, UploadedFn } from '../types.ts'
 
+const presumedJobNoteMs = 30_000
+
 export function hasReleaseCommand({ content, annotations }: UploadedFn): boolean {
   if (Object(annotations[commandsSetting]).release !== undefined) return true
   return content?.manifest.kind === 'service' && content.manifest.processes.release !== undefined
@@ -57,7 +59,7 @@ export async function afterReleaseCommands<T>(
 /** Runs the services with `run-once` of a request that is stored. Throws `CliError`. */
 export async function runOneShots(session: Session, request: DeployRequest): Promise<void> {
   const { client, terminal } = session
-  const { runs = [] } = request
+  const { runs = [], presumedJobs = [] } = request
   if (runs.length === 0) return
   const app = request.body.name
   const turn = new AbortController()
@@ -67,9 +69,15 @@ export async function runOneShots(session: Session, request: DeployRequest): Pro
   const body = { name: app, functions: [], run_once: [...runs] }
   const response = await client.open('POST /fnd/v1/projects/release', { body, signal: turn.signal })
   if (!response.ok || response.body === null) throw await client.failure(response)
-  const end = await showEvents(session, app, response.lines(), ({ fn }) =>
-    terminal.note(printable(`running ${fn}`)),
-  )
+  let timer: ReturnType<typeof setTimeout> | undefined
+  using _timer = { [Symbol.dispose]: () => clearTimeout(timer) }
+  const end = await showEvents(session, app, response.lines(), ({ fn }) => {
+    terminal.note(printable(`running ${fn}`))
+    // Jobs run one after the other, so the previous one has ended.
+    clearTimeout(timer)
+    if (presumedJobs.includes(fn))
+      timer = setTimeout(() => terminal.note(presumedJobNote(app, fn)), presumedJobNoteMs)
+  })
   if (end?.event === 'done') return
   if (end === undefined)
     throw new CliError('failed', 'the connection was lost', { hint: unfinished })
@@ -78,6 +86,14 @@ export async function runOneShots(session: Session, request: DeployRequest): Pro
     hint: 'the services that depend on it were not deployed; the next deploy runs it again',
     failedFn: `${app}/${name}`,
   })
+}
+
+function presumedJobNote(app: string, fn: string): string {
+  return (
+    `${fn}: the deploy has waited ${presumedJobNoteMs / 1000} s for it to end, because it was ` +
+    'taken for a job. If it is meant to stay on, set x-fnd.run_once: false, and deploy again ' +
+    `after: fnd abort ${app}`
+  )
 }
 
 type EventOf<Name> = Extract<ReleaseEvent, { event: Name }>

@@ -1,6 +1,7 @@
 /** Turns an app and its uploaded code into the bodies for `POST /fnd/v1/projects`. */
 
 import { isWholeApp } from '../../../model/manifests/manifest.ts'
+import { finishedMarker } from '../../../model/services/finished.ts'
 import { roleOf } from '../../../model/services/order.ts'
 import { runtimeSetting } from '../../../model/services/runtime.ts'
 import { namedVolumesSetting } from '../../../model/volume-settings.ts'
@@ -30,7 +31,8 @@ export async function planRequests(
   const all = stepFnsOf({ body, fns })
   const { early, ahead } = stepsOf(fns.length === 1 ? [] : all)
   const late = all.filter(fn => !early.some(step => step.includes(fn)))
-  const last = { body, fns, runs: runsOf(late) }
+  const { presumedJobs } = target
+  const last = { body, fns, runs: runsOf(late), sent: new Set<string>(), presumedJobs }
   if (early.length === 0) return [last]
   // This also refuses a mistake anywhere in the project before a database is touched.
   const { changes } = await commit(session, {
@@ -42,8 +44,11 @@ export async function planRequests(
   const changed = changes.filter(({ action }) => action !== 'keep').map(({ name }) => name)
   const requestsOf = (step: readonly StepFn[], isAhead = false): DeployRequest[] =>
     step.length === 0 ? [] : [partOf(last, step, isAhead)]
+  const runsAgain = (fn: StepFn): boolean =>
+    roleOf(fn) === 'run-once' ||
+    fns.some(one => one.name === fn.name && one.stored?.[finishedMarker])
   const hasWork = (fn: StepFn): boolean =>
-    enablesRedis || roleOf(fn) === 'run-once' || changed.includes(`${body.name}/${fn.name}`)
+    enablesRedis || runsAgain(fn) || changed.includes(`${body.name}/${fn.name}`)
   const steps = early.flatMap(step => requestsOf(step.filter(hasWork)))
   const unchanged = early.flat().flatMap(fn => (hasWork(fn) ? [] : fn.name))
   return [...requestsOf(steps.length > 0 ? ahead : [], true), ...steps, { ...last, unchanged }]
@@ -51,14 +56,14 @@ export async function planRequests(
 
 /** Narrows the request for a whole project to some of its functions. */
 export function partOf(
-  { body, fns }: DeployRequest,
+  { body, fns, sent, presumedJobs }: DeployRequest,
   step: readonly StepFn[],
   isAhead: boolean,
 ): DeployRequest {
   const isIn = ({ name }: { name: string }): boolean => step.some(fn => fn.name === name)
   const part = { ...body, is_whole: false, redis: body.redis || undefined }
   const own = { ...part, functions: body.functions.filter(isIn), check: body.check && !isAhead }
-  return { body: own, fns: fns.filter(isIn), runs: runsOf(step), isAhead }
+  return { body: own, fns: fns.filter(isIn), runs: runsOf(step), isAhead, sent, presumedJobs }
 }
 
 export function stepFnsOf({ body, fns }: DeployRequest): StepFn[] {

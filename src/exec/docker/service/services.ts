@@ -20,6 +20,7 @@ import { DockerError, type Engine } from '../engine.ts'
 import type { ImageInfo } from '../images/images.ts'
 import type { ContainerLauncher, LaunchRequest } from '../launcher.ts'
 import { ContainerCommand } from './command.ts'
+import { type CompletionDeps, replayCompletion, watchForCompletion } from './completions.ts'
 import { ContainerEndpoint } from './endpoint.ts'
 import { readFilePermissions, runsAsOwnUser } from './file-permissions.ts'
 import { ImageFiles } from './image-files.ts'
@@ -36,7 +37,7 @@ import {
   releasedWordsOf,
 } from './plan.ts'
 
-export interface ContainerServicesDeps {
+export interface ContainerServicesDeps extends CompletionDeps {
   readonly config: DockerConfig
   readonly limits: ContainerLimits
   readonly engine: Engine
@@ -65,10 +66,13 @@ export class ContainerServices {
     const image = await images.ensure(spec)
     const port = portOf(spec, image)
     let process: ServiceProcess<ContainerCommand> | undefined
+    let judged: Promise<void> | undefined
     try {
       await this.#checkReachable(spec)
+      await replayCompletion(this.#deps, spec, image)
       const env = spec.service?.setsPort === false ? {} : { PORT: String(port) }
       process = await this.#start(spec, image, 'web', { id, env })
+      judged = watchForCompletion(this.#deps, spec, image, process.sandboxed)
       const endpoint = new ContainerEndpoint({
         hostname: process.sandboxed.hostname,
         pid: process.pid,
@@ -81,9 +85,11 @@ export class ContainerServices {
       const instance = await this.#readiness.start({ process, spec, image }, options)
       if (spec.purpose === 'trial') await records.searchTrial(spec, process)
       for (const text of volumeWarningsOf(spec, image)) process.note(text)
-      return instance
+      const exited = judged.then(() => instance.exited)
+      return { ...instance, exited, output: process.output.bind(process) }
     } catch (cause) {
       await process?.stop(failureGraceMsOf(spec, spec.purpose))
+      await judged
       if (!(cause instanceof FndError) || cause.failure === undefined) throw cause
       const failure = { ...cause.failure, exposed: image.ports }
       throw new FndError(cause.code, { detail: cause.detail, failure })

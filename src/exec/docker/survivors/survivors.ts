@@ -6,12 +6,13 @@
  * above the launcher treats it like a new container. `node/survivors.ts` causes those starts, and
  * stops the containers that are no longer wanted.
  */
-import type { ContainerInfo } from 'dockerode'
+import type { ContainerInfo, ContainerInspectInfo } from 'dockerode'
 import { Lanes } from '../../../base/serial.ts'
 import type { FnSpec } from '../../driver.ts'
 import { fnLabel, instanceLabel, nodeLabel } from '../container-spec.ts'
 import { isOperational } from '../failures.ts'
 import type { Networks } from '../networks.ts'
+import { hasExitedUnasked } from '../own-exit.ts'
 import { readKeptOutput } from './kept-output.ts'
 import { readServiceLabel, type ServiceLabel } from './label.ts'
 import { stopOrphans } from './orphans.ts'
@@ -34,6 +35,8 @@ export class Survivors {
   readonly #all = new Map<string, Survivor>()
   /** Docker's ids of the containers that have been looked at. */
   readonly #seen = new Set<string>()
+  /** The instances that have exited with 0 before fnd could adopt them. */
+  readonly #successes: { readonly version: string; readonly isUnasked: Promise<boolean> }[] = []
   readonly #found = Promise.withResolvers<void>()
   #finding: Promise<void> | undefined
 
@@ -102,6 +105,13 @@ export class Survivors {
     return undefined
   }
 
+  /** Whether an instance of the spec has completed without fnd. Each one is reported once. */
+  async takeCompleted({ lastingKey }: FnSpec): Promise<boolean> {
+    await this.find()
+    const at = this.#successes.findIndex(({ version }) => version === lastingKey)
+    return at >= 0 && (await this.#successes.splice(at, 1)[0]?.isUnasked) === true
+  }
+
   /** Returns those of these versions that mount the volume, and stops its other writers. */
   async keepOnVolume(name: string, versions: readonly string[]): Promise<Survivor[]> {
     await this.find()
@@ -133,8 +143,25 @@ export class Survivors {
     for (const result of results) if (result.status === 'rejected') throw result.reason
   }
 
+  async #addExited(
+    { Id, State }: ContainerInspectInfo,
+    label: ServiceLabel,
+    instanceId: string,
+  ): Promise<void> {
+    const { engine, resumeLog } = this.#deps
+    // Its last lines may say why it has ended.
+    const kept = await readKeptOutput(engine, Id)
+    void resumeLog(label, instanceId, kept).then(log => log[Symbol.dispose]())
+    if (State.ExitCode === 0) this.#recordSuccess(Id, label, Date.parse(State.FinishedAt))
+  }
+
+  #recordSuccess(id: string, { process, version }: ServiceLabel, exitedMs: number): void {
+    if (process !== 'web') return
+    this.#successes.push({ version, isUnasked: hasExitedUnasked(this.#deps.engine, id, exitedMs) })
+  }
+
   async #add({ Id: id }: ContainerInfo, listed: readonly ContainerInfo[]): Promise<void> {
-    const { engine, networks, resumeLog, onNotice } = this.#deps
+    const { engine, networks, onNotice } = this.#deps
     const info = await inspectIfPresent(engine, id)
     if (info === undefined) return
     this.#seen.add(id)
@@ -142,9 +169,7 @@ export class Survivors {
     const instanceId = Labels[instanceLabel] ?? id
     const label = readServiceLabel(Labels)
     if (!info.State.Running && !info.State.Paused) {
-      // Its last lines may say why it has ended.
-      const kept = label && (await readKeptOutput(engine, id))
-      if (label && kept) void resumeLog(label, instanceId, kept).then(log => log[Symbol.dispose]())
+      if (label !== undefined) await this.#addExited(info, label, instanceId)
       return
     }
     // The container of a function has nothing to save, and is removed as a stray.
@@ -159,6 +184,11 @@ export class Survivors {
     void container.removed.then(
       () => !container.isAbandoned && this.#all.delete(id) && network.release(),
     )
+    // The container may also exit between this listing and its adoption.
+    void container.exited.then(({ code }) => {
+      if (code === 0 && this.#all.has(id) && !survivor.isStopping && label !== undefined)
+        this.#recordSuccess(id, label, Date.now())
+    })
     const hasNetwork = holder !== undefined || !mode.startsWith('container:')
     try {
       await survivor.attach()

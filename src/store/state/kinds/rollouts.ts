@@ -5,6 +5,7 @@
 
 import * as is from '../../../base/shape.ts'
 import type { Previous, Rollout } from '../../../model/deploys/rollout.ts'
+import { isFinished } from '../../../model/services/finished.ts'
 import type { Applied, Change } from '../applied.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { type CommandOf, conflict, done, rule } from '../kind.ts'
@@ -37,6 +38,8 @@ const restartShape = {
 
 export const rolloutsSince = 7
 export const workerRolloutsSince = 8
+/** From this command version on, a service can be finished. */
+export const finishesSince = 11
 /** From this command version on, a rollout records which version serves meanwhile. */
 const servingVersionSince = 8
 
@@ -139,6 +142,7 @@ function snapshotOf(tx: Tx, fnId: string) {
   const fn = findFn(tx, fnId)
   const app = fn && findApp(tx, fn.appId)
   if (fn === undefined || app === undefined) return undefined
+  if (isFinished(fn) && clusterVersionOf(tx) >= finishesSince) return undefined
   const { image, memoryMb, config, annotations } = fn
   const redis = findRedisApp(tx, app.id)
   const previous: Previous = {
@@ -194,8 +198,12 @@ function applyDecision(
 function restart(tx: Tx, { id, atMs, stopsFirst }: Restart): Applied {
   const app = findApp(tx, findFn(tx, id)?.appId ?? '')
   if (app === undefined) return conflict('fn-not-found')
-  tx.run('REPLACE INTO restarts VALUES (?, ?)', id, restartsOf(tx, id) + 1)
+  countRestart(tx, id)
   return done([touchApp(tx, app, atMs), ...(stopsFirst ? [removeRollout(tx, id)] : [])])
+}
+
+export function countRestart(tx: Tx, fnId: string): void {
+  tx.run('REPLACE INTO restarts VALUES (?, ?)', fnId, restartsOf(tx, fnId) + 1)
 }
 
 function putRollout(tx: Tx, fnId: string, rollout: Rollout): Change {
@@ -213,12 +221,12 @@ function putRollout(tx: Tx, fnId: string, rollout: Rollout): Change {
   return { kind: 'rollout', id: fnId, row: rollout }
 }
 
-function removeRollout(tx: Tx, fnId: string): Change {
+export function removeRollout(tx: Tx, fnId: string): Change {
   tx.run('DELETE FROM rollouts WHERE fn_id = ?', fnId)
   return { kind: 'rollout', id: fnId, row: null }
 }
 
-function restartsOf(rows: Rows, fnId: string): number {
+export function restartsOf(rows: Rows, fnId: string): number {
   return Number(rows.get('SELECT * FROM restarts WHERE fn_id = ?', fnId)?.count ?? 0)
 }
 

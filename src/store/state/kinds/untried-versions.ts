@@ -35,6 +35,10 @@ export function findUntriedVersion(rows: Rows, fnId: string): number | undefined
   return row && number(row, 'number')
 }
 
+export function markTried(tx: Tx, fnId: string): void {
+  tx.run('DELETE FROM untried_versions WHERE fn_id = ?', fnId)
+}
+
 export function markUntried(tx: Tx, fnId: string, version: number): void {
   tx.run('REPLACE INTO untried_versions VALUES (?, ?)', fnId, version)
 }
