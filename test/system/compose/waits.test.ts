@@ -1,6 +1,7 @@
 /** What a start waits for, what it says meanwhile, and that no wait blocks the awaited service. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { join } from 'node:path'
+import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
@@ -25,8 +26,7 @@ beforeAll(async () => {
 
 afterAll(() => resources.disposeAsync())
 
-function open(name: string) {
-  const work = new Workspace(fnd)
+function open(name: string, work = new Workspace(fnd)) {
   return {
     work,
     page: () => work.get(`/t/${name}/web/`),
@@ -153,4 +153,30 @@ test.concurrent('a deploy says which of the exposed ports it took', async () => 
     'deploy --image box:1 --pull never --app image --name web',
   )
   expect(stderr).toContain('on port 80, and not on 9000; choose another with --port')
+})
+
+test('the client that sets a database up may run on another node', async () => {
+  await using nodes = new AsyncDisposableStack()
+  const other = nodes.use(await Daemon.start({ bridge: true }))
+  const cluster = nodes.use(
+    await LocalCluster.prepare(3, at => ({
+      DOCKER_HOST: [daemon, other][at]?.host ?? 'none',
+      FND_NETWORK_POOL_SIZE: '0',
+      FND_ELECTION_TIMEOUT: '5s',
+    })),
+  )
+  for (const node of cluster.nodes)
+    nodes.defer(async () => void (node.isRunning && (await node.stop())))
+  await makeServiceImage(other.docker, 'httpd', 'box:1')
+  await cluster.node(0).start()
+  using first = new Workspace(cluster.node(0))
+  const unchecked = { db: { command: db.command, volumes } }
+  expect(await open('apart', first).deploy(unchecked)).toStartWith('0 ')
+  for (const node of cluster.nodes.slice(1)) await node.start()
+  await cluster.waitUntilHealthy()
+  // The volume keeps the database on the first node, and a job runs where the deploy arrives.
+  await using stack = open('apart', new Workspace(cluster.node(1)))
+  const setup = { ...shell('nc db 7000 && test ! -e /serve'), restart: 'no', depends_on: ['db'] }
+  const output = await stack.deploy({ db: { ...db, volumes }, setup })
+  expect(output).toMatch(/^0 .*db: waiting for its health command.*running setup/s)
 })
