@@ -169,6 +169,8 @@ const samples: Readonly<Record<string, Samples>> = {
   'health-retries': counts(1, 1000),
   'depends-on': words('db,cache', 'migrate'),
   'ignore-health-of': words('db,cache', 'mail'),
+  restart: words('on-failure', 'always'),
+  'update-order': words('stop-first', 'start-first'),
   'run-once': { valid: [['true', true]], invalid: texts('maybe') },
   volumes: {
     valid: [...texts('data,/var/lib/app'), ['./files/', 'files']],
@@ -260,6 +262,8 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   'health-interval': [],
   'health-timeout': [],
   'health-retries': [],
+  restart: [],
+  'update-order': ['service'],
   'run-once': [],
   'named-volumes': [],
   'keep-image-volumes': [],

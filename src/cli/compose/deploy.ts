@@ -19,7 +19,7 @@ import type { Session } from '../session.ts'
 import { withDeployedContainers } from './deployed-containers.ts'
 import { localDisk } from './disk.ts'
 import { unreadOverridesOf } from './find.ts'
-import { withFormerRestarts } from './former-restarts.ts'
+import { hasFormerPolicy, withFormerRestarts } from './former-restarts.ts'
 import {
   type Deployment,
   fetchDeployment,
@@ -103,6 +103,9 @@ export async function deployCompose(
   return { ...result, sources }
 }
 
+const startWaitMs = 15_000
+const statePollMs = 250
+
 async function keepFormerRestarts(
   { client }: Session,
   stack: Stack,
@@ -111,8 +114,14 @@ async function keepFormerRestarts(
 ): Promise<Project> {
   // The project for an older server has no restart policies.
   if (fns.length === 0 || !project.fns.some(fn => fn.fields.restart)) return project
-  const ids = fns.map(({ id }) => id)
-  return withFormerRestarts(stack, project, fns, await listServices(client, ids))
+  const ids = fns.filter(hasFormerPolicy).map(({ id }) => id)
+  const untilMs = performance.now() + startWaitMs
+  // After an upgrade, only the end of its start tells a worker from a seed that keeps exiting.
+  for (; ; await Bun.sleep(statePollMs)) {
+    const states = ids.length === 0 ? [] : await listServices(client, ids)
+    if (states.every(({ state }) => state !== 'starting') || performance.now() > untilMs)
+      return withFormerRestarts(stack, project, fns, states)
+  }
 }
 
 /** The steps before the failure stay deployed, and may have published a service. */

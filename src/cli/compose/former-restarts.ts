@@ -28,6 +28,10 @@ const notes = {
 }
 type Change = keyof typeof notes
 
+export function hasFormerPolicy(fn: WireFn): boolean {
+  return fn.annotations?.[restartKey] === undefined && roleOf(fn) !== 'run-once'
+}
+
 /** Also adds a note to the stack for each behaviour that this deploy changes. */
 export function withFormerRestarts(
   { services, reading }: Stack,
@@ -39,7 +43,7 @@ export function withFormerRestarts(
   const fns = project.fns.map((fn): ProjectFn => {
     const [old, service] = [stored.find(one => one.name === fn.name), services.get(fn.name)]
     if (old === undefined || service === undefined || fn.fields.run_once) return fn
-    const isFormer = old.annotations?.[restartKey] === undefined && roleOf(old) !== 'run-once'
+    const isFormer = hasFormerPolicy(old)
     const hasInherited = old.annotations?.[inheritedKey] !== undefined
     const isUp = !states.some(one => one.fn_id === old.id && one.type === 'web' && isTrouble(one))
     const isStated = restartPolicyOf(service)?.text() || service.get('x-fnd', 'restart')

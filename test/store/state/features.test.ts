@@ -50,6 +50,8 @@ test('every value that a setting gained later has a version of its own', () => {
     'fn dialect: "fn" "iron"',
     'fn pull: "missing" "always" "never"',
     'fn runtime: "embedded" "node"',
+    'fn restart: "always" "on-failure"',
+    'fn update-order: "start-first" "stop-first"',
   ])
 })
 

@@ -5,6 +5,7 @@ import { Workspace } from '../../deploy/workspace.ts'
 import { until } from '../../until.ts'
 import { Daemon } from '../docker/daemon.ts'
 import { makeServiceImage } from '../docker/service-images.ts'
+import { binaryOf, releaseOf } from '../upgrade/releases.ts'
 
 setDefaultTimeout(600_000)
 const waitMs = 120_000
@@ -13,12 +14,12 @@ function service(script: string, keys: object = {}): object {
   return { image: 'box:1', command: ['sh', '-c', script], stop_grace_period: '5s', ...keys }
 }
 
-async function openShop(nodeCount: number) {
+async function openShop(nodeCount: number, program?: string) {
   await using stack = new AsyncDisposableStack()
   const daemon = stack.use(await Daemon.start({ bridge: true }))
   await makeServiceImage(daemon.docker, 'httpd', 'box:1', [], {})
   const env = { DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0', FND_ELECTION_TIMEOUT: '5s' }
-  const cluster = stack.use(await LocalCluster.start(nodeCount, () => env))
+  const cluster = stack.use(await LocalCluster.start(nodeCount, () => env, program))
   for (const node of cluster.nodes)
     stack.defer(async () => void (node.isRunning && (await node.stop())))
   const fnd = cluster.node(0)
@@ -74,6 +75,8 @@ test('a seed runs once for each deploy or command, and for nothing else', async 
   expect(await wordsOf('seed')).toBe(runs)
 
   await user.ok('config set shop/seed A=1')
+  for (const id of [1, 2, 3])
+    for (const verb of ['drain', 'undrain']) await user.ok(`nodes ${verb} ${id}`)
   for (const node of cluster.nodes) {
     await node.stop()
     await node.start()
@@ -171,4 +174,31 @@ test('a deploy shows a failed first start, and a presumed job that does not end'
   await stuck.prints('bot: the deploy has waited 30 s')
   await shop.user.ok('abort shop')
   expect(await stuck.ended).toMatch(/waited 30 s.* set x-fnd\.run_once: false/)
+})
+
+test('after 0.7.0, a worker keeps its restarts, and a seed finishes', async () => {
+  await using shop = await openShop(1, await binaryOf(releaseOf('a25ffae')))
+  const { fnd, user, deploy, reaches } = shop
+  const worker = service('exec sleep 999')
+  const services = { worker, seed: service('. /seed.sh', { volumes: ['./seed.sh:/seed.sh'] }) }
+  user.write({ 'seed.sh': 'true' })
+  await deploy(services, 1)
+  await fnd.stop()
+  await fnd.start()
+  const hasUpgraded = async () =>
+    (await fnd.api('GET', '/fnd/v1/nodes')).items[0].command_version > 10
+  await until(hasUpgraded)
+  expect(await deploy(services)).toMatch(/worker: as before.*shop\/seed is finished/s)
+  user.write({ 'seed.sh': 'echo @changed' })
+  expect(await deploy(services)).not.toMatch(/as before|from now on, (exit|the old)/)
+  expect(await user.ok('fns show shop/worker')).toMatch(/restart\W+always/)
+  expect(await shop.wordsOf('seed')).toBe('changed')
+
+  await user.ok('backup fnd.backup')
+  const before = await user.ok('fns show shop/seed')
+  await user.ok('restore fnd.backup --app shop --yes')
+  await reaches('worker', 'up')
+  expect(await user.ok('fns show shop/seed')).toContain(
+    /finished since \S+/.exec(before)?.[0] ?? '?',
+  )
 })
