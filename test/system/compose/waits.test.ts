@@ -82,6 +82,18 @@ test.concurrent.each([
   }
 })
 
+test.concurrent('a setup service that finishes runs once in each deploy', async () => {
+  await using stack = open('ends')
+  const setup = { ...shell('nc db 7000 && echo was set up'), depends_on: ['db'], environment: {} }
+  const services = { db, setup, web: { ports: [80], depends_on: healthy } }
+  for (const round of [1, 2]) {
+    expect(await stack.deploy(services, round)).toStartWith('0 ')
+    expect((await stack.work.ok('logs ends/setup')).match(/was set up/g)).toHaveLength(round)
+  }
+  await stack.work.ok('stop ends --yes')
+  await stack.work.ok('start ends')
+})
+
 test.concurrent('a derived order gives way to a job for which the database waits', async () => {
   await using stack = open('derived')
   const waiting = shell('until test -e /rows/$$ROUND; do sleep 1; done; exec /serve')
