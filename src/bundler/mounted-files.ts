@@ -26,8 +26,6 @@ import { isExecutableAt } from './script.ts'
 export interface MountSource extends FileMount {
   /** An absolute path, or the content of a file. */
   readonly source: string | Uint8Array
-  /** The files go into a volume, where the server creates the mount points that are missing. */
-  readonly isSynced?: boolean
   /** Relative paths that are left out, like those that another mount covers. */
   readonly ignored?: readonly string[] | undefined
 }
@@ -55,7 +53,7 @@ export function packMountedFiles(
   const targets = [...sources.map(({ target }) => target), ...otherTargets]
   checkTargets(sources, targets)
   const listing: Listing = { files: [], links: [], dirs: [], inputs: [], notes: [] }
-  for (const [index, { source, target, isReadOnly, isSynced, ignored = [] }] of sources.entries()) {
+  for (const [index, { source, target, isReadOnly, volume, ignored = [] }] of sources.entries()) {
     const path = bundlePathOf({ target }, index)
     if (typeof source !== 'string') {
       listing.files.push({ path, content: source, isExecutable: false })
@@ -65,14 +63,19 @@ export function packMountedFiles(
       const hidden = targets.filter(one => one.startsWith(`${target}/`))
       const below = hidden.map(one => posix.relative(target, one))
       addSource(listing, realpathSync(source), path, [...below, ...ignored])
-      if (isReadOnly && !isSynced) checkMountPoints(source, below)
+      // In a volume, the server creates the mount points that are missing.
+      if (isReadOnly && volume === undefined) checkMountPoints(source, below)
     } catch (cause) {
       if (cause instanceof CliError) throw cause
       const reason = existsSync(source) ? (cause as Error).message : 'it does not exist'
       throw new CliError('usage', `cannot read ${source} for ${target}: ${reason}`, { cause })
     }
   }
-  const mounts = sources.map(({ target, isReadOnly }) => ({ target, isReadOnly }))
+  const mounts = sources.map(({ target, isReadOnly, volume }) => ({
+    target,
+    isReadOnly,
+    ...(volume && { volume }),
+  }))
   return { ...listing, manifest: { version: 1, kind: 'files', mounts } }
 }
 

@@ -87,6 +87,10 @@ export interface NamedMount {
   readonly isReadOnly: boolean
 }
 
+export function mountText({ name, target, isReadOnly }: NamedMount): string {
+  return `${name}:${target}${isReadOnly ? ':ro' : ''}`
+}
+
 export const namedMounts = listOf(
   'name:path',
   'mounts such as media:/srv/media or media:/srv/media:ro',

@@ -80,7 +80,9 @@ export const longSettings = [
   ...[service.args, service.entrypointArgs, service.healthCommand].map(annotationKeyOf),
   ...[service.aliases, service.dependsOn, service.ignoresHealthOf].map(annotationKeyOf),
   ...[service.secretFiles, service.tmpfs, volume.namedMounts].map(annotationKeyOf),
-  ...[service.imageVolumes, volume.layout].map(annotationKeyOf),
+  ...[service.imageVolumes, service.fileModes, volume.layout, volume.mountOptions].map(
+    annotationKeyOf,
+  ),
   ...[service.ulimits, service.unsetVariables].map(annotationKeyOf),
   hostSetting,
   allowFromSetting,

@@ -8,6 +8,7 @@ import { operationalError } from '../cluster/files/kind.ts'
 import { containerUid, isConfined } from '../exec/docker/container-spec.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { MountPoint, VolumeDir, VolumeMount } from '../exec/files/volume.ts'
+import type { ActiveMount } from '../model/named-volumes/active.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
 import { sourceOf } from './directories.ts'
 import type { VolumeGate } from './gate.ts'
@@ -19,7 +20,6 @@ import { hasDirectory, innerPathsOf, narrowTo, widenTo } from './nesting.ts'
 import type { Adoption } from './outside/adoption.ts'
 import { isShipped, mountPathOf } from './paths.ts'
 import {
-  type ActiveMount,
   findActiveMounts,
   freezeWritersAbove,
   type MountContext,
@@ -111,7 +111,7 @@ async function prepareNamed(
 ): Promise<void> {
   const { spec, dir, gate, points } = context
   for (const one of named) await syncProjectFiles(deps, context, one)
-  for (const one of named.filter(({ files }) => files === undefined)) {
+  for (const one of named.filter(({ syncedPath }) => syncedPath === undefined)) {
     // A reader must not put its image's files into the folder of another service.
     if (prepareSubpath(dir, one) || (one.subpath !== undefined && one.isReadOnly)) continue
     await fillIfEmpty({ dirs: deps.dirs, docker: deps.exec.docker, gate }, spec, one)

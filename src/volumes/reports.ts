@@ -9,6 +9,8 @@ import type { Series } from '../metrics/series.ts'
 import type { MetricName } from '../metrics/table.ts'
 import type { Warning } from '../model/health.ts'
 import { isSyncReport, type SyncReport } from '../model/named-volumes/sync-report.ts'
+import { roleOf } from '../model/services/order.ts'
+import { isStopped } from '../model/services/stopped.ts'
 import type { Volume } from '../model/volume.ts'
 import { mountedDirsOf, mountsOf } from '../model/volume-settings.ts'
 import type { WireVolume } from '../wire/volumes.ts'
@@ -16,6 +18,7 @@ import { wirePathsOf } from './addressing.ts'
 import { sourceOf } from './directories.ts'
 import type { Home } from './home.ts'
 import type { NodeVolumes } from './node-volumes.ts'
+import { liveKeysOf } from './sync/mounts.ts'
 import { readSyncReport } from './sync/state.ts'
 import { ageText, lastSnapshotText, sizeText, totalBytes, wireSnapshotOf } from './texts.ts'
 
@@ -127,12 +130,14 @@ export class VolumeReports {
   #syncsOf(volume: Volume): Record<string, SyncReport> {
     const { users, dirs } = this.#service
     const members = users.members.of(volume.name)
+    const running = members.filter(({ fn }) => !isStopped(fn) && roleOf(fn) !== 'run-once')
     const synced = members.flatMap(mountsOf).flatMap(one => (one.isSynced ? one.dir : []))
     const entries = mountedDirsOf(members).flatMap(dir => {
       const report = readSyncReport(sourceOf(dirs.dirOf(volume), dir))
       if (report === undefined) return []
+      const overridden = report.overridden.filter(key => liveKeysOf(running, dir).includes(key))
       const conflicts = synced.includes(dir) ? report.conflicts : { count: 0, paths: [] }
-      return [[dir, { ...report, conflicts }] as const]
+      return [[dir, { ...report, conflicts, overridden }] as const]
     })
     return Object.fromEntries(entries)
   }

@@ -173,6 +173,12 @@ const projectBody = wireObject(
       }),
     ),
     check_required: flag('With `dry_run`: fail if a required variable or secret is missing.'),
+    settings_version: t.Optional(
+      t.Number({
+        description:
+          'The command version up to which the client knows the settings, by default 10. `prune` keeps newer ones.',
+      }),
+    ),
     prune: flag('Remove everything that the request does not mention.'),
     check: flag(
       'Start each changed bundle once before anything is changed. A service that holds state is ' +

@@ -31,6 +31,10 @@ const syncSchema = () =>
       conflicts: t.Object(fileList(), {
         description: "Files that the project and a service have changed. The service's stay.",
       }),
+      overridden: t.Array(t.String(), {
+        description:
+          "The mounts, as `service:target`, that show the files of another service's version.",
+      }),
       events: t.Array(
         t.Object({
           id: t.String(),

@@ -25,6 +25,7 @@ import { jsonResponse } from '../objects/json.ts'
 import { checkAliases } from '../rules/aliases.ts'
 import { checkNoCycle } from '../rules/order.ts'
 import { type CommitDeps, commitProject } from './commit.ts'
+import { withUnknownSettings } from './older-clients.ts'
 import { invalid, Plan } from './plan.ts'
 import { runTrialStarts } from './trial-starts.ts'
 import { plannedMountsOf } from './volumes.ts'
@@ -94,7 +95,12 @@ export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Plan> 
       ? { ...withOwnCommand(fn), is_app: true, detect: false }
       : fn,
   )
-  const plan = new Plan(deps, { ...input, functions })
+  const findStored = (name: string) => {
+    const first = { after: '', limit: 1 }
+    const [app] = deps.state.apps({ name: input.name }, first)
+    return app && deps.state.fns({ appId: app.id, name }, first)[0]
+  }
+  const plan = new Plan(deps, withUnknownSettings({ ...input, functions }, findStored))
   checkOrder(deps, plan)
   return plan
 }

@@ -21,6 +21,9 @@ import type { PlannedMounts } from '../../volumes/uploads/claims.ts'
 import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
 import { withRemovals } from './compare.ts'
 
+const { args, entrypointArgs } = functionSettings.service
+const commandKeys = [args, entrypointArgs].map(annotationKeyOf)
+
 /** Returns the request's functions with their layouts. Throws `FndError` to refuse the project. */
 export function planVolumes(
   state: Pick<Reads, 'volumes'>,
@@ -68,11 +71,14 @@ export function findRenamed(
     const before = writtenBy(stored.find(({ id }) => id === fn.id))
     return writtenBy(fn).filter(({ name }) => !before.some(one => one.name === name))
   }
+  // Many different services mount the project's code or configuration at the same path.
+  const hasSameCommand = (a: Fn, b: Fn) =>
+    commandKeys.every(key => a.annotations[key] === b.annotations[key])
   const replaces = (fn: Fn, old: Fn) =>
     addedTo(fn).some(({ name, target }) =>
-      writtenBy(old).some(
-        one => one.name === name && (one.target === target || fn.image === old.image),
-      ),
+      writtenBy(old)
+        .filter(one => !one.isSynced || hasSameCommand(fn, old))
+        .some(one => one.name === name && (one.target === target || fn.image === old.image)),
     )
   return stored
     .filter(old => !names.includes(old.name))

@@ -3,7 +3,9 @@
 import { ignoreOperational } from '../../base/errors.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ExecParts } from '../../exec/parts.ts'
-import type { Notice } from '../../model/notices.ts'
+import { filesSetting } from '../../model/images/mounted-files.ts'
+import { activeMountsOf } from '../../model/named-volumes/active.ts'
+import { type Notice, notice } from '../../model/notices.ts'
 import { pathsOutside, usesNamedVolumes, volumeSettings } from '../../model/volume-settings.ts'
 import type { FnChange } from '../../store/state/transition.ts'
 import { databaseNotice, trialDatabasesMethod } from '../../volumes/outside/databases.ts'
@@ -50,7 +52,10 @@ export function openFileReview(
     const written = changes.filter(isWritten)
     const ofPaths = await Promise.all(written.map(one => mountablePaths(cluster, one)))
     const ofFiles = [trialDatabases(written), discards.review(endingsOf(changes), asksFirst)]
-    return [...ofPaths, ...(await Promise.all(ofFiles))].flat()
+    const ofRollbacks = await Promise.all(
+      written.filter(isRollback).map(one => unkeptFiles(cluster, one)),
+    )
+    return [...ofPaths, ...ofRollbacks, ...(await Promise.all(ofFiles))].flat()
   }
 }
 
@@ -68,4 +73,22 @@ async function mountablePaths({ replicator }: ClusterParts, change: WrittenFn): 
   const bundle = await (isRollback(change) ? fetching.catch(ignoreOperational) : fetching)
   if (bundle === undefined) return []
   return paths.flatMap(path => enforce(after, isRollback(change), () => isShipped(bundle, path)))
+}
+
+/** A rollback does not bring back a volume that a later deploy has unmounted. */
+async function unkeptFiles({ replicator }: ClusterParts, { after }: WrittenFn): Promise<Notice[]> {
+  const { name, annotations } = after.fn
+  const hash: string = JSON.parse(annotations[filesSetting] ?? '""')
+  const bundle = hash === '' ? undefined : await replicator.ensure(hash).catch(ignoreOperational)
+  const files = bundle?.manifest.kind === 'files' ? bundle.manifest.mounts : []
+  const mounted = activeMountsOf(volumeSettings(annotations).mounts, files).map(one => one.target)
+  return files
+    .filter(({ volume, target }) => volume !== undefined && !mounted.includes(target))
+    .map(({ volume, target }) =>
+      notice(
+        'volume-not-mounted',
+        `warning: ${name} no longer mounts ${volume}, so ${target} has only the project's files, ` +
+          'and writes to it are discarded; to mount it again, deploy that version of the project',
+      ),
+    )
 }

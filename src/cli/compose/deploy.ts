@@ -23,10 +23,10 @@ import { hasFormerPolicy, withFormerRestarts } from './former-restarts.ts'
 import {
   type Deployment,
   fetchDeployment,
-  noteNewPrivateFiles,
   refuseLostSecrets,
   warnOfRenamedVolumes,
 } from './history.ts'
+import { withDeployedKeys } from './mounts/deployed-keys.ts'
 import { withoutNewerSettings } from './older-server.ts'
 import type { ComposeFlags } from './options.ts'
 import { anyOf } from './patterns.ts'
@@ -71,8 +71,8 @@ export async function deployCompose(
   const deployed = await fetchDeployment(client, stack.name, version)
   const translated = withDeployedContainers(stack, projectOf(stack, deployed), deployed)
   const supported = withoutNewerSettings(stack, translated, version)
-  const project = await keepFormerRestarts(session, stack, supported, deployed)
-  noteNewPrivateFiles(stack, project, deployed)
+  const withKeys = withDeployedKeys(stack, supported, deployed.fns)
+  const project = await keepFormerRestarts(session, stack, withKeys, deployed)
   warnOfRenamedVolumes(stack, project, deployed)
   refuseLostSecrets(stack, project, deployed)
   noteShorterWaits(stack, project, deployed.fns)

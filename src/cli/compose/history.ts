@@ -10,7 +10,6 @@ import type { WireFn } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
 import { findApp, listFns } from '../objects.ts'
 import type { Project } from '../project/load.ts'
-import { isPrivate } from './mounts/modes.ts'
 import type { MountHistory } from './mounts/sources.ts'
 import { uploadsKey } from './project.ts'
 import type { Stack } from './spec/stack.ts'
@@ -66,25 +65,6 @@ export function warnOfRenamedVolumes(stack: Stack, project: Project, { fns }: De
           `now has the volume ${volume} at ${target}; its data so far stays in ${former}`,
         )
     }
-  }
-}
-
-/** Adds to the stack's notes, once for each file. 0.7.0 made every mounted file readable to all. */
-export function noteNewPrivateFiles(
-  { reading }: Stack,
-  project: Project,
-  { fns }: Deployment,
-): void {
-  const key = annotationKeyOf(functionSettings.service.fileModes)
-  for (const { name, fields } of project.fns) {
-    const known = Object(fns.find(one => one.name === name)?.annotations?.[key])
-    const paths = Object.entries(fields.file_modes ?? {})
-      .filter(([path, mode]) => isPrivate(mode) && !(path in known))
-      .map(([path]) => path)
-    if (paths.length === 0) continue
-    reading.notes.add(
-      `${name}: only the owner can read ${paths.slice(0, 5).join(', ')}, as here; x-fnd.file_modes sets another owner or mode`,
-    )
   }
 }
 

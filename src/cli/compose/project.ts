@@ -3,7 +3,7 @@ import { basename } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import { isBelow } from '../../bundler/platform.ts'
-import type { NamedMount } from '../../model/container-setting-types.ts'
+import { mountText } from '../../model/container-setting-types.ts'
 import { functionSettings } from '../../model/function-settings.ts'
 import { printable } from '../output/terminal-text.ts'
 import type { FuncFile } from '../project/format.ts'
@@ -157,10 +157,6 @@ function warnOfUploadedSecrets({ reading }: Stack, fns: readonly ProjectFn[]): v
         "which is not encrypted; move it, or make sure that the folder's .fndignore names it",
     )
   }
-}
-
-function mountText({ name, target, isReadOnly }: NamedMount): string {
-  return `${name}:${target}${isReadOnly ? ':ro' : ''}`
 }
 
 /** Undefined if nothing is refused. */

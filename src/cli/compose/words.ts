@@ -13,8 +13,7 @@ const fieldsByKey = {
   entrypoint: 'entrypoint service_entrypoint entrypoint_args',
   volumes: 'volumes named_volumes volume_options files',
   secrets: 'secret_files',
-  depends_on: 'depends_on',
-  ignore_health_of: 'depends_on',
+  depends_on: 'depends_on ignore_health_of',
 }
 
 /** These can be set in both ways. */

@@ -1,4 +1,5 @@
 /** Reads what the field `files` of a service names. */
+
 import { posix, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import {
@@ -7,6 +8,7 @@ import {
   packMountedFiles,
 } from '../../bundler/mounted-files.ts'
 import { namedMounts } from '../../model/container-setting-types.ts'
+import { volumePathOf } from '../../model/images/mounted-files.ts'
 import type { FileField } from './format.ts'
 import type { ProjectFn } from './load.ts'
 
@@ -14,21 +16,21 @@ import type { ProjectFn } from './load.ts'
 export function mountedFilesOf({ dir, fields }: ProjectFn): MountedFiles | undefined {
   const { files = [], volumes = '', tmpfs = '', named_volumes = '', secret_files = {} } = fields
   if (files.length === 0) return undefined
-  const synced = files.flatMap(({ target }) =>
-    fields.volume_options?.[target]?.sync ? target : [],
-  )
+  const named = namedMounts.read(named_volumes) ?? []
+  const sources = files.map((file): MountSource => {
+    const source = sourceOf(dir, file)
+    const { sync, subpath, ignore } = fields.volume_options?.[source.target] ?? {}
+    const name = named.find(({ target }) => target === source.target)?.name
+    return sync && name
+      ? { ...source, volume: volumePathOf(name, subpath), ignored: ignore }
+      : source
+  })
+  const synced = sources.flatMap(({ volume, target }) => (volume ? target : []))
   const otherTargets = [
     ...`${volumes},${tmpfs}`.split(','),
-    ...(namedMounts.read(named_volumes) ?? [])
-      .map(({ target }) => target)
-      .filter(target => !synced.includes(target)),
+    ...named.map(({ target }) => target).filter(target => !synced.includes(target)),
     ...Object.keys(secret_files),
   ]
-  const sources = files.map(one => ({
-    ...sourceOf(dir, one),
-    isSynced: synced.includes(one.target),
-    ignored: fields.volume_options?.[one.target]?.ignore,
-  }))
   return packMountedFiles(sources, otherTargets)
 }
 

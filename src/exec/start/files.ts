@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import { bundlePathOf, fileSecretPrefix } from '../../model/images/mounted-files.ts'
+import { activeMountsOf } from '../../model/named-volumes/active.ts'
 import type { Bundle } from '../../store/bundles/bundles.ts'
 import type { FnSpec } from '../driver.ts'
 import type { Step } from './starter.ts'
@@ -33,7 +34,7 @@ export function fetchFiles(bundles: FileSource): Step {
         return { ...mount, path, isFile: (statIn(dir) ?? statIn(base))?.isFile() === true }
       })
       // A volume at the same target receives the files itself, or has replaced them.
-      const volumes = spec.volume?.mounts?.map(({ target }) => target) ?? []
+      const volumes = activeMountsOf(spec.volume?.mounts ?? [], all).map(({ target }) => target)
       const mounts = all.filter(({ target }) => !volumes.includes(target))
       const skipped = all.filter(one => !mounts.includes(one)).map(({ path }) => path)
       const copyTo = (dir: string) => bundles.trees.copy(hash, dir, skipped)

@@ -11,7 +11,12 @@ export const fileSecretPrefix = 'file.'
 export const fileMountsMax = 100
 
 export type FileMount = is.Infer<typeof isFileMount>
-const isFileMount = is.object({ target: is.where(is.text, isMountTarget), isReadOnly: is.boolean })
+const isFileMount = is.object({
+  target: is.where(is.text, isMountTarget),
+  isReadOnly: is.boolean,
+  /** The result of `volumePathOf`, for files that are synced with a named volume. */
+  volume: is.optional(is.text),
+})
 
 export const areFileMounts = is.where(is.array(isFileMount), all => all.length <= fileMountsMax)
 
@@ -28,4 +33,8 @@ export interface FilesManifest {
  */
 export function bundlePathOf({ target }: Pick<FileMount, 'target'>, index: number): string {
   return `${index}/${target.split('/').at(-1)}`
+}
+
+export function volumePathOf(name: string, subpath: string | undefined): string {
+  return subpath === undefined ? name : `${name}/${subpath}`
 }

@@ -119,7 +119,11 @@ function imageFrom({ architecture }: Record<string, unknown>): ImageManifest {
 function filesFrom({ mounts }: Record<string, unknown>): FilesManifest {
   if (!areFileMounts(mounts))
     throw invalid(`mounts must list up to ${fileMountsMax} absolute targets, each with isReadOnly`)
-  const known = mounts.map(({ target, isReadOnly }) => ({ target, isReadOnly }))
+  const known = mounts.map(({ target, isReadOnly, volume }) => ({
+    target,
+    isReadOnly,
+    ...(volume && { volume }),
+  }))
   return { version: 1, kind: 'files', mounts: known }
 }
 

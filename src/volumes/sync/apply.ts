@@ -12,11 +12,13 @@ import {
   defaultModeOf,
   directory,
   isFile,
+  isInside,
   isSame,
+  isVisible,
   linkPrefix,
 } from './decide.ts'
 import { applyOwners, type MountUsers } from './owners.ts'
-import { isVisible, listProjectFiles, type MountPlace, type ProjectFiles } from './project-files.ts'
+import { listProjectFiles, type MountPlace, type ProjectFiles } from './project-files.ts'
 import { SyncState } from './state.ts'
 import { FileTree, setOwner } from './tree.ts'
 
@@ -44,7 +46,7 @@ export function recheckConflicts({ source, scratch }: MountPlace): void {
 function resolveConflicts(state: SyncState, tree: FileTree): boolean {
   const before = state.conflicts.size
   for (const [path, wanted] of state.conflicts)
-    if (isSame(tree.contentOf(path), wanted)) state.setBase(path, wanted)
+    if (isSame(tree.contentOf(path), wanted)) state.setBase(path, wanted, undefined, true)
   return state.conflicts.size < before
 }
 
@@ -60,7 +62,7 @@ export function openSyncState(source: string, tree: FileTree): SyncState {
 }
 
 export function applyProjectFiles(request: SyncRequest, users: MountUsers): void {
-  const { source, subpath, key, version, scratch } = request
+  const { source, subpath, covered, key, version, scratch } = request
   const tree = new FileTree(source)
   const state = openSyncState(source, tree)
   const wanted = listProjectFiles(request.files, request)
@@ -85,7 +87,7 @@ export function applyProjectFiles(request: SyncRequest, users: MountUsers): void
   changeFiles(request, state, tree, drafts)
   const applied = applyOwners({ ...users, place: request, tree, state, wanted, created })
   syncFileSystem(source)
-  state.mounts.set(key, { ...applied, version })
+  state.mounts.set(key, { ...applied, version, subpath, covered, digest: state.digestOf(request) })
   changes.clear()
   state.save(scratch)
 }
@@ -103,6 +105,11 @@ function planChanges(
   if (tree.statsOf(subpath) === undefined) for (const path of known) state.base.delete(path)
   for (const path of state.conflicts.keys())
     if (isVisible(path, place)) state.conflicts.delete(path)
+  releaseForeignFiles(
+    place,
+    state,
+    known.filter(path => !project.has(path)),
+  )
   const own = known.filter(path => state.base.get(path)?.subpaths.includes(subpath))
   const changes = new Map<string, Content>()
   const kept: string[] = []
@@ -116,10 +123,30 @@ function planChanges(
     if (verdict === 'keep') kept.push(path)
     if (verdict === 'apply') changes.set(path, wanted)
     else if (verdict === 'conflict') state.conflicts.set(path, wanted)
+    else if (base === undefined) state.setBase(path, wanted, subpath, true)
     else record({ state, tree, subpath }, path, wanted)
   }
   state.addEvent({ kind: 'kept' }, kept)
   return changes
+}
+
+/** Keeps a mount from deleting the files that a service or an inner mount has brought too. */
+function releaseForeignFiles(
+  { subpath, liveKeys }: MountPlace,
+  state: SyncState,
+  dropped: readonly string[],
+): void {
+  const inner = liveKeys
+    .flatMap(key => state.mounts.get(key)?.subpath ?? [])
+    .filter(one => one !== subpath && isInside(one, subpath))
+  for (const path of dropped) {
+    const entry = state.base.get(path)
+    if (entry === undefined) continue
+    const subpaths = entry.subpaths.filter(one => one !== subpath)
+    if (entry.isOfService && subpaths.length === 0) state.base.delete(path)
+    else if (entry.isOfService || subpaths.some(one => inner.includes(one)))
+      state.base.set(path, { ...entry, subpaths })
+  }
 }
 
 /** Records that the volume has the project's version, and applies a changed executable bit. */

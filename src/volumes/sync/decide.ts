@@ -65,3 +65,11 @@ export function isInside(path: string, dir: string): boolean {
 export function pathBelow(path: string, dir: string): string {
   return dir === '' ? path : path.slice(dir.length + 1)
 }
+
+/** Whether a mount of `subpath` shows the path. */
+export function isVisible(
+  path: string,
+  { subpath, covered }: { readonly subpath: string; readonly covered: readonly string[] },
+): boolean {
+  return isInside(path, subpath) && !covered.some(one => isInside(path, one))
+}

@@ -7,14 +7,15 @@ import { FndError } from '../../base/errors.ts'
 import { readFilePermissions } from '../../exec/docker/service/file-permissions.ts'
 import type { FnSpec } from '../../exec/driver.ts'
 import type { MountPoint } from '../../exec/files/volume.ts'
-import { bundlePathOf } from '../../model/images/mounted-files.ts'
+import { type ActiveMount, activeMountsOf } from '../../model/named-volumes/active.ts'
 import type { PlacedMount } from '../../model/named-volumes/layout.ts'
+import { membersOf, mountsOf, type StoredFn } from '../../model/volume-settings.ts'
 import { sourceOf } from '../directories.ts'
 import type { VolumeGate } from '../gate.ts'
 import type { MountDeps } from '../mount-deps.ts'
 import type { SyncRequest } from './apply.ts'
 import { isInside, joinPath } from './decide.ts'
-import type { MountPlace, ProjectFiles } from './project-files.ts'
+import type { MountPlace } from './project-files.ts'
 import { FileTree, nameOfText } from './tree.ts'
 
 export interface MountContext {
@@ -26,11 +27,6 @@ export interface MountContext {
   readonly points: readonly MountPoint[]
 }
 
-export interface ActiveMount extends PlacedMount {
-  /** Set if the project's files are applied to the mount. */
-  readonly files?: ProjectFiles
-}
-
 /** The named volumes that this version of a service mounts. Rejects with `FndError`. */
 export async function findActiveMounts(
   { cluster }: MountDeps,
@@ -39,13 +35,16 @@ export async function findActiveMounts(
   const mounts = volume?.mounts ?? []
   const hash = mounts.some(one => one.isSynced) ? service?.files : undefined
   const manifest = hash === undefined ? undefined : (await cluster.replicator.ensure(hash)).manifest
-  const targets = manifest?.kind === 'files' ? manifest.mounts.map(one => one.target) : []
-  return mounts.flatMap((mount): ActiveMount[] => {
-    const index = mount.isSynced ? targets.indexOf(mount.target) : -1
-    if (hash === undefined || index < 0) return mount.needsFiles ? [] : [mount]
-    const treesDir = cluster.store.bundles.trees.layout.dir
-    return [{ ...mount, files: { treesDir, hash, path: bundlePathOf(mount, index) } }]
-  })
+  return activeMountsOf(mounts, manifest?.kind === 'files' ? manifest.mounts : [])
+}
+
+/** Identifies the synced mounts of a named volume in its record. */
+export function liveKeysOf(members: readonly StoredFn[], dir: string): string[] {
+  return members.flatMap(route =>
+    mountsOf(route).flatMap(one =>
+      one.dir === dir && one.isSynced ? `${route.fn.name}:${one.target}` : [],
+    ),
+  )
 }
 
 export function placeOf(
@@ -64,6 +63,7 @@ export function placeOf(
     covered: [...inner, ...ignored].map(path => nameOfText(joinPath(subpath, path))).sort(),
     mounted: running.map(one => nameOfText(one.subpath ?? '')),
     scratch,
+    liveKeys: [],
   }
 }
 
@@ -86,19 +86,27 @@ export function freezeWritersAbove(
 }
 
 export async function syncProjectFiles(
-  { dirs, exec: { docker } }: MountDeps,
+  { cluster: { store }, dirs, exec: { docker } }: MountDeps,
   context: MountContext,
   mount: ActiveMount,
 ): Promise<void> {
-  const { files, target, isReadOnly } = mount
-  if (files === undefined) return
+  const { syncedPath: path, target, isReadOnly } = mount
   const { spec, gate } = context
+  const hash = spec.service?.files
+  if (path === undefined || hash === undefined) return
+  const files = { treesDir: store.bundles.trees.layout.dir, hash, path }
+  const members = membersOf(spec.volume?.name ?? '', [...store.routes.all()])
   const image = await docker.images.ensure(spec)
   await using scratch = dirs.scratch()
   const place = placeOf({ ...context, scratch: scratch.dir }, mount)
-  const ofOwners = [image.id, image.user, isReadOnly, spec.service?.fileModes]
-  const inputs = JSON.stringify([files.hash, place.subpath, place.covered, ofOwners])
-  const request: SyncRequest = { ...place, files, version: Bun.SHA256.hash(inputs, 'hex') }
+  // The key changes with a deploy, a rollback and `fnd restart`, but not with a crash or a move.
+  const version = [spec.lastingKey, image.id].join()
+  const request: SyncRequest = {
+    ...place,
+    liveKeys: liveKeysOf(members, mount.dir),
+    files,
+    version,
+  }
   const work = await dirs.run('findSyncWork', request)
   if (work === undefined) return
   if (work === 'recheck') {

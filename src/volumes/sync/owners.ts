@@ -5,6 +5,7 @@ import {
   type FilePermissions,
   hostIdsOf,
   type Ids,
+  type Permission,
   permissionAt,
 } from '../../model/images/file-modes.ts'
 import { defaultModeOf, directory, joinPath, pathBelow } from './decide.ts'
@@ -27,7 +28,9 @@ interface OwnersJob extends MountUsers {
   readonly created: ReadonlySet<string>
 }
 
-export function applyOwners(job: OwnersJob): Omit<AppliedMount, 'version'> {
+export function applyOwners(
+  job: OwnersJob,
+): Pick<AppliedMount, 'uid' | 'permissions' | 'pathsWithMode' | 'readers'> {
   const uid = job.isReadOnly ? 0 : job.user.uid
   if (uid !== 0) {
     giveToWriter(job)
@@ -62,29 +65,52 @@ function shareWithWriter({ tree, state, wanted, user, root }: OwnersJob): void {
   }
 }
 
-function applyPermissions(job: OwnersJob): Pick<AppliedMount, 'permissions' | 'pathsWithMode'> {
+function applyPermissions(
+  job: OwnersJob,
+): Pick<AppliedMount, 'permissions' | 'pathsWithMode' | 'readers'> {
   const { place, tree, wanted, created, target } = job
   const before = job.state.mounts.get(place.key)
-  const permissions = JSON.stringify(job.permissions)
   const hadMode = new Set(before?.pathsWithMode)
-  const pathsWithMode: string[] = []
-  if (job.permissions.length + hadMode.size === 0) return { permissions, pathsWithMode }
+  const result = {
+    permissions: JSON.stringify(job.permissions),
+    pathsWithMode: [] as string[],
+    readers: [] as [string, number][],
+  }
+  if (job.permissions.length + hadMode.size === 0) return result
   for (const [path, content] of wanted) {
     const stats = tree.statsOf(path)
     if (stats === undefined || stats.isSymbolicLink()) continue
     if (stats.isDirectory() !== (content === directory)) continue
     const seenAt = joinPath(target, textOfName(pathBelow(path, place.subpath)))
     const stated = permissionAt(job.permissions, seenAt, defaultModeOf(content))
-    if (stated.mode !== undefined) pathsWithMode.push(path)
-    if (!created.has(path) && permissions === before?.permissions) continue
-    // The files of a new mount may have been taken over from a container, and belong to root.
-    const isUnowned =
-      created.has(path) || (stats.uid === job.root.uid && stats.gid === job.root.gid)
-    if (stated.owner !== undefined && (isUnowned || !stated.isDefaultOwner))
-      setOwner(tree.fileOf(path), hostIdsOf(stated.owner, job.root))
-    else if (stated.owner !== undefined) continue
-    if (stated.mode !== undefined || hadMode.has(path))
-      chmodSync(tree.fileOf(path), stated.mode ?? defaultModeOf(content))
+    if (stated.mode !== undefined) result.pathsWithMode.push(path)
+    const reader = readerOf(stated)
+    if (reader !== undefined) result.readers.push([path, reader])
+    if (!created.has(path) && result.permissions === before?.permissions) continue
+    const mode = stated.mode ?? (hadMode.has(path) ? defaultModeOf(content) : undefined)
+    setAccess(job, stats, { ...stated, path, mode })
   }
-  return { permissions, pathsWithMode }
+  return result
+}
+
+/** Undefined unless the file is private, and its container depends on its owner. */
+function readerOf({ mode = 0o644, owner, isDefaultOwner }: Permission): number | undefined {
+  return (mode & 0o007) === 0 && !isDefaultOwner ? owner?.uid : undefined
+}
+
+function setAccess(job: OwnersJob, { uid, gid }: Ids, wanted: Permission): void {
+  const { tree, state, place, created, root } = job
+  const { path, owner, isDefaultOwner } = wanted
+  // The files of a new mount may have been taken over from a container, and belong to root.
+  const isUnowned = created.has(path) || (uid === root.uid && gid === root.gid)
+  if (owner !== undefined && isDefaultOwner && !isUnowned) return
+  // No private mode would let the users of two services read the same key.
+  const reader = readerOf(wanted)
+  const others = place.liveKeys.filter(key => key !== place.key && reader !== undefined)
+  const isContested = others
+    .flatMap(key => state.mounts.get(key)?.readers ?? [])
+    .some(([file, other]) => file === path && other !== reader)
+  if (owner !== undefined) setOwner(tree.fileOf(path), hostIdsOf(owner, root))
+  if (wanted.mode !== undefined)
+    chmodSync(tree.fileOf(path), wanted.mode | (isContested ? 0o044 : 0))
 }

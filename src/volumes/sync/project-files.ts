@@ -2,7 +2,7 @@
 
 import { entriesOf } from '../../store/bundles/trees/commit.ts'
 import { Layout } from '../../store/bundles/trees/layout.ts'
-import { contentOf, directory, isInside, joinPath, pathBelow } from './decide.ts'
+import { contentOf, directory, isInside, isVisible, joinPath, pathBelow } from './decide.ts'
 import { nameOfText } from './tree.ts'
 
 export interface ProjectFiles {
@@ -19,16 +19,14 @@ export interface MountPlace {
   readonly subpath: string
   /** Identifies the service and the mount point. */
   readonly key: string
+  /** The keys of the mounts that the app's services still have. */
+  readonly liveKeys: readonly string[]
   /** The paths that are ignored, or that other mounts hide. A bundle has placeholders there. */
   readonly covered: readonly string[]
   /** The paths that running containers have mounted. */
   readonly mounted: readonly string[]
   /** An empty directory on the same file system. */
   readonly scratch: string
-}
-
-export function isVisible(path: string, { subpath, covered }: MountPlace): boolean {
-  return isInside(path, subpath) && !covered.some(one => isInside(path, one))
 }
 
 /** Returns the content by its path in the volume. */

@@ -17,7 +17,7 @@ import {
   type SyncEvent,
   type SyncReport,
 } from '../../model/named-volumes/sync-report.ts'
-import type { Content } from './decide.ts'
+import { type Content, directory, isVisible } from './decide.ts'
 import { textOfName } from './tree.ts'
 
 /** The name of a path's directory is encoded, and so has no `#`. */
@@ -39,11 +39,17 @@ const isAppliedMount = is.object({
   /** Changes with the modes and owners that the service states. */
   permissions: is.text,
   pathsWithMode: is.array(isPath),
+  /** The user that must be able to read each private file. */
+  readers: is.array(is.tuple(isPath, is.count)),
+  subpath: is.text,
+  covered: is.array(is.text),
+  /** The result of `digestOf` after its files were applied. */
+  digest: is.text,
 })
 
 const isBody = is.object({
   mounts: is.array(is.tuple(is.text, isAppliedMount)),
-  base: is.array(is.tuple(isPath, is.text, is.array(is.text))),
+  base: is.array(is.tuple(isPath, is.text, is.array(is.text), is.boolean)),
   conflicts: isContents,
   unfinished: is.object({ subpath: is.text, changes: isContents }),
 })
@@ -52,6 +58,8 @@ export interface BaseEntry {
   readonly content: string
   /** The mounts that have brought the path. Only they remove it, since each has its own ignores. */
   readonly subpaths: readonly string[]
+  /** The volume had the file before the project did, so the project does not remove it. */
+  readonly isOfService: boolean
 }
 
 export function stateFileOf(source: string): string {
@@ -70,7 +78,9 @@ export function readSyncReport(source: string): SyncReport | undefined {
   const buffer = Buffer.allocUnsafe(headerBytesMax)
   const [header] = buffer.toString('utf8', 0, readSync(fd, buffer)).split('\n')
   const report = parse(header, isSyncReport)
-  return report && report.conflicts.count + report.events.length > 0 ? report : undefined
+  return report && report.conflicts.count + report.events.length + report.overridden.length > 0
+    ? report
+    : undefined
 }
 
 export class SyncState {
@@ -96,19 +106,33 @@ export class SyncState {
     }
     this.#events = report.events
     for (const [key, mount] of body.mounts) this.mounts.set(key, mount)
-    for (const [path, content, subpaths] of body.base) this.base.set(path, { content, subpaths })
+    for (const [path, content, subpaths, isOfService] of body.base)
+      this.base.set(path, { content, subpaths, isOfService })
     for (const [path, content] of body.conflicts) this.conflicts.set(path, content ?? undefined)
     this.unfinished.subpath = body.unfinished.subpath
     for (const [path, content] of body.unfinished.changes)
       this.unfinished.changes.set(path, content ?? undefined)
   }
 
-  setBase(path: string, content: Content, subpath?: string): void {
+  /** `isFound` means that the content was already in the volume, and has not been copied there. */
+  setBase(path: string, content: Content, subpath?: string, isFound = false): void {
+    const isOfService = this.base.get(path)?.isOfService ?? (isFound && content !== directory)
     const subpaths = new Set(this.base.get(path)?.subpaths)
     if (subpath !== undefined) subpaths.add(subpath)
     if (content === undefined) this.base.delete(path)
-    else this.base.set(path, { content, subpaths: [...subpaths] })
+    else this.base.set(path, { content, subpaths: [...subpaths], isOfService })
     this.conflicts.delete(path)
+  }
+
+  /** Identifies the version of the project's files that a mount shows. */
+  digestOf(mount: Pick<AppliedMount, 'subpath' | 'covered'>): string {
+    let sum = 0n
+    for (const [path, { content, subpaths, isOfService }] of this.base) {
+      if (isOfService || !subpaths.includes(mount.subpath) || !isVisible(path, mount)) continue
+      const wanted = this.conflicts.get(path) ?? content
+      sum ^= Bun.hash.xxHash64(`${path}\0${wanted}`)
+    }
+    return sum.toString(16)
   }
 
   /** Makes the next start with this mount compare all its files again. */
@@ -128,10 +152,18 @@ export class SyncState {
     const report: SyncReport = {
       conflicts: listOf([...this.conflicts.keys()]),
       events: this.#events,
+      overridden: [...this.mounts].flatMap(([key, one]) =>
+        this.digestOf(one) === one.digest ? [] : key,
+      ),
     }
     const body = {
       mounts: [...this.mounts],
-      base: Array.from(this.base, ([path, { content, subpaths }]) => [path, content, subpaths]),
+      base: Array.from(this.base, ([path, one]) => [
+        path,
+        one.content,
+        one.subpaths,
+        one.isOfService,
+      ]),
       conflicts: [...this.conflicts],
       unfinished: { ...this.unfinished, changes: [...this.unfinished.changes] },
     }

@@ -18,13 +18,8 @@ import { basename, dirname, join } from 'node:path'
 import { sqliteLogSuffixes } from '../../base/files/sqlite-file.ts'
 import { syncFileSystem } from '../disk/system.ts'
 import { openSyncState } from '../sync/apply.ts'
-import { directory, foreign, isSame, joinPath, pathBelow } from '../sync/decide.ts'
-import {
-  isVisible,
-  listProjectFiles,
-  type MountPlace,
-  type ProjectFiles,
-} from '../sync/project-files.ts'
+import { directory, foreign, isSame, isVisible, joinPath, pathBelow } from '../sync/decide.ts'
+import { listProjectFiles, type MountPlace, type ProjectFiles } from '../sync/project-files.ts'
 import type { SyncState } from '../sync/state.ts'
 import { FileTree, nameOfText, setOwner } from '../sync/tree.ts'
 

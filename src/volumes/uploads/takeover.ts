@@ -58,6 +58,7 @@ export class UploadTakeover {
     const { cluster, dirs } = deps
     this.#deps = deps
     this.#sets = new WrittenUploads(cluster, dirs)
+    this.#lendTakenMounts()
     cluster.problems.add(() =>
       Array.from(this.#failures, ([name, reason]) => ({
         code: 'volume-files-waiting',
@@ -121,6 +122,17 @@ export class UploadTakeover {
     }
   }
 
+  /** A set is kept until its rollout ends, so that this is still known after a restart of fnd. */
+  #lendTakenMounts(): void {
+    const { cluster, exec } = this.#deps
+    for (const { fnId, taken } of this.#sets.list()) {
+      const route = cluster.store.routes.fnById(fnId)
+      if (route?.rollout === undefined || taken.length === 0) continue
+      for (const target of taken) exec.specs.lendVolumePath(fnId, target)
+      exec.invocations.routeChanged(fnId, route)
+    }
+  }
+
   async #claimAll(): Promise<void> {
     for (const route of this.#deps.routes.values())
       if (route.rollout !== undefined) await claimHere(this.#deps.exec, route, targetsOf(route))
@@ -143,7 +155,11 @@ export class UploadTakeover {
         const isExpired = cluster.clock.nowMs() - set.changedMs > unwantedMsMax
         if (route && targetsOf(route).some(target => target in set.mounts))
           await this.#deliver(set, route)
-        else if (isExpired || Object.keys(set.mounts).length === 0) await this.#sets.remove(set)
+        else if (
+          route?.rollout === undefined &&
+          (isExpired || Object.keys(set.mounts).length === 0)
+        )
+          await this.#sets.remove(set)
       } catch (cause) {
         const { message } = asFndError(operationalError(cause, 'volume-failed'), unit)
         if (route !== undefined) failures.set(`${route.app.name}/${route.fn.name}`, message)

@@ -28,6 +28,8 @@ export interface UploadSet extends UploadClaim {
   readonly id: string
   readonly dir: string
   readonly changedMs: number
+  /** The mount points whose files a volume has taken. */
+  readonly taken: readonly string[]
 }
 
 const sendMethod = new PeerUpload('volume.written-upload', {
@@ -63,7 +65,10 @@ export class WrittenUploads {
       const claim = readClaim(dir) ?? { fnId: '', hash: '', mounts: {}, targets: [] }
       const left = Object.entries(claim.mounts).filter(([, path]) => existsSync(join(dir, path)))
       const changedMs = lstatSync(dir, { throwIfNoEntry: false })?.ctimeMs ?? 0
-      return { ...claim, id, dir, mounts: Object.fromEntries(left), changedMs }
+      const taken = Object.keys(claim.mounts).filter(
+        target => !left.some(([one]) => one === target),
+      )
+      return { ...claim, id, dir, taken, mounts: Object.fromEntries(left), changedMs }
     })
   }
 

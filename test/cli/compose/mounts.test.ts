@@ -96,6 +96,17 @@ test('services whose data is stored apart still deploy, each with its own copy',
   expect(notes).toContain('fnd volumes merge shop/db shop/web')
 })
 
+test('a reader keeps its volume while the writer is in an inactive profile', () => {
+  const history = historyOf(mount('./x:/a', 'x/a').fields)
+  for (const layout of [...history.layouts.values()]) history.layouts.set('certbot', layout)
+  expect(mount('./x:/a:ro', 'x/a', '', history).fields.named_volumes).toBe('project.x:/a:ro')
+})
+
+test('no hint copies a local database over the files that the server has', () => {
+  const { refusals } = mount('./x:/a', 'x/a.db-wal', '', historyOf(mount('./x:/a', 'x/a').fields))
+  expect(refusals).toEqual([expect.not.stringContaining('fnd volumes cp')])
+})
+
 test('an older cluster gets an upload, with a warning', () => {
   const { fields, notes } = mount('./x:/a', 'x/a', '', { canSync: false })
   expect([fields.files?.length, fields.named_volumes]).toEqual([1, undefined])

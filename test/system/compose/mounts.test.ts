@@ -54,9 +54,15 @@ test('writes are shared, and outlast a crash, a deploy, a rollback and a backup'
   await stack.ok(String(hint).replace('<file>', 'site.conf'))
   expect(await stack.sh('web', read)).toBe('2A2code public')
   expect(await stack.sh('web', 'stat -c %u:%a /etc/site.conf')).toBe('1001:644')
-  expect(await stack.deploy(services)).not.toMatch(/have changed|removed/)
+  expect(await stack.deploy(services)).not.toMatch(/warning|removed/)
 
   await stack.ok('rollback shop/web --yes')
+  expect(await stack.sh('web', read)).toBe('1A1code old public')
+  stack.write({ 'app/code': 'broken' })
+  const job = { ...shellService(['./app:/app']), command: 'false', 'x-fnd': { run_once: true } }
+  const web = { ...services.web, depends_on: ['job'] }
+  const failed = await stack.deploy({ ...services, job, web }, { code: 1 })
+  await stack.ok(String(/another service's version.*: fnd (.*)/.exec(failed)?.[1]))
   expect(await stack.sh('web', read)).toBe('1A1code old public')
   await stack.ok('backup saved')
   await stack.ok('stop shop')
@@ -84,6 +90,9 @@ test('an upload is taken over even by a failed version, and a rollback unmounts'
   const failed = await stack.deploy({ web: { ...web, command: 'false' } }, { code: 1 })
   expect(failed).not.toContain('discards')
   expect(await stack.sh('web', 'printf D > /media/d; cat /media/*')).toBe('1CD')
+  await fnd.stop()
+  await fnd.start()
+  expect(await stack.sh('web', 'cat /media/*')).toBe('1CD')
   await stack.deploy({ web })
   await stack.deploy({ web: shellService([...web.volumes, './index.html:/www/index.html']) })
   const read = () => stack.sh('web', 'cat /media/* /www/index.html')
@@ -93,7 +102,9 @@ test('an upload is taken over even by a failed version, and a rollback unmounts'
 
   expect(await stack.deploy({ web: shellService(['./media:/media:ro']) })).not.toContain('pauses')
   expect(await read()).toBe('2hello from httpd')
-  await stack.deploy({ web })
+  expect((await stack.run('rollback blog/web --yes')).stderr).toContain('no longer mounts')
+  const many = Array.from({ length: 12 }, (_, at) => `./index.html:/etc/pages/${at}.html`)
+  await stack.deploy({ web: shellService([...web.volumes, ...many]) })
   expect(await read()).toBe('2CDhello from httpd')
   await stack.ok('stop blog')
 })

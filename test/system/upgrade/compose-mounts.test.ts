@@ -1,5 +1,8 @@
 /** 0.7.0 gave each container a copy of a writable mount, and discarded that when it stopped. */
+
 import { expect, test } from 'bun:test'
+import { chmodSync } from 'node:fs'
+import { join } from 'node:path'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { MountingStack, makeShellImage, shellService } from '../compose/mounting-stack.ts'
@@ -16,9 +19,16 @@ test('an upgrade restarts nothing of a stack, and its next deploy loses no file'
   await fnd.start(released)
   await using _ = { [Symbol.asyncDispose]: async () => void (await fnd.stop()) }
   using stack = new MountingStack(fnd, 'shop', { 'public/system/a': '1', 'site.conf': '1' })
+  stack.write({ 'db.key': '' })
+  chmodSync(join(stack.dir, 'db.key'), 0o600)
   const folder = './public/system:/system'
   const services = {
-    db: { image: 'like-postgres:1', pull_policy: 'never', environment: { POSTGRES_PASSWORD: 'x' } },
+    db: {
+      image: 'like-postgres:1',
+      pull_policy: 'never',
+      environment: { POSTGRES_PASSWORD: 'x' },
+      volumes: ['./db.key:/db.key:ro'],
+    },
     web: shellService([folder, './site.conf:/site.conf', '/cache'], { depends_on: ['db'] }),
     worker: shellService([folder], { user: 'node' }),
     apart: shellService(['./site.conf:/site.conf', '/own']),
@@ -50,7 +60,12 @@ test('an upgrade restarts nothing of a stack, and its next deploy loses no file'
   expect(await stack.sh('web', 'cat /system/* /site.conf')).toBe('2BCDW')
   expect(await stack.sh('apart', 'cat /site.conf')).toBe('P')
   expect(await containers(ofDatabase)).toEqual(database)
-  expect(await stack.deploy(services)).not.toContain('no longer discarded')
+  expect(await stack.deploy(services)).not.toMatch(/no longer discarded|db.key;/)
+  expect(next).toContain('can still read /db.key;')
+
+  stack.write({ 'public/system/a': '3' })
+  await stack.deploy(services, { client: released })
+  expect(await stack.sh('web', 'cat /system/* /site.conf')).toBe('3BCDW')
 
   const [, ...commands] = /own copy .* run fnd (.*), fnd (.*) and fnd (.*), and/.exec(next) ?? []
   expect(commands).toHaveLength(3)

@@ -1,6 +1,7 @@
 import { expect, test } from 'bun:test'
 import { chmodSync, mkdirSync, readdirSync, rmSync, statSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
+import { activeMountsOf } from '../../../src/model/named-volumes/active.ts'
 import { VolumeGate } from '../../../src/volumes/gate.ts'
 import { freezeWritersAbove, prepareSubpath } from '../../../src/volumes/sync/mounts.ts'
 import { SyncState } from '../../../src/volumes/sync/state.ts'
@@ -50,7 +51,50 @@ test('a restart of a sibling with older files does not undo a deploy', () => {
   volume.start({ a: '1' }, { key: 'worker' })
   volume.start({ a: '2' })
   volume.start({ a: '1' }, { key: 'worker' })
-  expect(volume.read()).toEqual({ a: '2' })
+  expect([volume.read(), volume.overridden]).toEqual([{ a: '2' }, ['worker']])
+  volume.start({ a: '1' })
+  expect(volume.overridden).toEqual([])
+})
+
+test("a service's file stays, although the project has had a copy of it for a while", () => {
+  using volume = new SyncedVolume()
+  volume.start({ a: '1' })
+  volume.write({ 'up/photo': 'app' })
+  volume.start({ a: '1', 'up/photo': 'app' })
+  volume.start({ a: '2', 'up/photo': 'app' })
+  volume.start({ a: '1' })
+  expect(volume.read()).toEqual({ a: '1', 'up/photo': 'app' })
+})
+
+test('a file stays for as long as an inner mount brings it', () => {
+  using volume = new SyncedVolume()
+  volume.start({ a: '1', 'conf/x': '1', 'conf/y': '1' })
+  volume.start({ x: '1', y: '1' }, { key: 'front', subpath: 'conf' })
+  volume.start({ a: '1' })
+  volume.start({ x: '1' }, { key: 'front', subpath: 'conf' })
+  expect([volume.read(), volume.overridden]).toEqual([{ a: '1', 'conf/x': '1' }, []])
+})
+
+test('a key that the users of two services need is readable for both', () => {
+  using volume = new SyncedVolume()
+  for (const [key, uid] of [
+    ['web', 999],
+    ['front', 1000],
+  ] as const) {
+    const permissions = [{ path: '/site/key', mode: 0o600, owner: { uid, gid: uid } }]
+    volume.start({ key: '1' }, { key, permissions })
+  }
+  expect(statSync(join(volume.source, 'key')).mode & 0o777).toBe(0o644)
+})
+
+test('after a rollback, files go only to the volume for which they were deployed', () => {
+  const mount = { name: 'a', dir: ':a', target: '/new', isReadOnly: false, isSynced: true }
+  const activeWith = (target: string, volume?: string) =>
+    activeMountsOf([{ ...mount, needsFiles: true }], [{ target, volume, isReadOnly: false }])
+  expect(activeWith('/new')).toMatchObject([{ target: '/new', syncedPath: '0/new' }])
+  expect(activeWith('/old', 'a')).toMatchObject([{ target: '/old', syncedPath: '0/old' }])
+  expect(activeWith('/new', 'b')).toEqual([])
+  expect(activeMountsOf([mount], [])).toEqual([mount])
 })
 
 test('a mount leaves alone what it ignores, and what other mounts hide', () => {

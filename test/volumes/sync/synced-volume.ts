@@ -63,6 +63,10 @@ export class SyncedVolume {
     return readSyncReport(this.source)?.conflicts.paths ?? []
   }
 
+  get overridden() {
+    return readSyncReport(this.source)?.overridden ?? []
+  }
+
   get events() {
     return readSyncReport(this.source)?.events.map(one => `${one.kind} ${one.paths}`) ?? []
   }
@@ -78,6 +82,7 @@ export class SyncedVolume {
       subpath: '',
       key: 'web',
       covered: [],
+      liveKeys: ['web', 'front'],
       mounted: [],
       scratch,
       ...options,

@@ -112,7 +112,7 @@ function pauseNoteOf(
     .filter(({ source, place }) => place && (source.isWritable || source.choice === 'sync'))
     .filter(({ source }) => synced.some(one => overlaps(one.source, source)))
     .map(({ source }) => source.label)
-  return `${service}: pauses in a deploy and stays on one node, to keep what is written to ${labels.join(', ')}; if nothing is, add :ro`
+  return `${service}: pauses in a deploy and stays on one node, to keep what is written to ${labels.join(', ') || 'its files'}; if nothing is, add :ro`
 }
 
 /** Gives a service its own volume for a folder that it cannot share yet. Uploads come first. */

@@ -41,6 +41,7 @@ function unsentNoteOf(
     history.uploads.has(hashOf(label)),
   ]
   const copy = `to copy them in: ${copyCommand(stack, source)}`
+  if (source.kind === 'other') return undefined
   if (hasFiles && exists)
     return `${label} stays a volume, so its files here are not uploaded; ${fixOf(source, 'sync')} changes that, or ${copy}`
   if (hasFiles && wasUploaded && history.canSync)

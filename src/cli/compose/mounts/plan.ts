@@ -56,7 +56,9 @@ class Planner {
     this.#stack = stack
     this.#history = history
     this.#sources = sources.filter(one => one.choice !== 'omit' && this.#isAllowed(one))
-    const free = this.#sources.filter(one => one.choice !== 'upload' && one.kind !== 'other')
+    const free = this.#sources
+      .filter(one => one.choice !== 'upload')
+      .filter(one => one.kind !== 'other' || this.#needsVolume(one))
     const isWritten = (source: Source): boolean =>
       history.canSync && free.some(one => one.isWritable && overlaps(one, source))
     this.#candidates = free.filter(one => this.#needsVolume(one) || isWritten(one))
@@ -96,7 +98,22 @@ class Planner {
   /** Whether the source is a volume even if nothing writes to it. */
   #needsVolume(source: Source): boolean {
     const isChosen = source.choice === 'volume' || source.choice === 'sync'
-    return isChosen || !source.hasFiles || this.#hasPlainVolume(source)
+    return (
+      isChosen || !source.hasFiles || this.#hasPlainVolume(source) || this.#hasAbsentWriter(source)
+    )
+  }
+
+  /** A service of an inactive profile stays deployed, and its readers must still see its files. */
+  #hasAbsentWriter({ mounts }: Source): boolean {
+    const { layouts } = this.#history
+    const written = [...layouts]
+      .filter(([service]) => !this.#stack.services.has(service))
+      .flatMap(([, layout]) => layout.mounts.flatMap(one => (one.isReadOnly ? [] : one.name)))
+    return mounts.some(({ service, target }) =>
+      layouts
+        .get(service)
+        ?.mounts.some(one => one.isSynced && one.target === target && written.includes(one.name)),
+    )
   }
 
   #hasPlainVolume(source: Source): boolean {
@@ -167,12 +184,13 @@ class Planner {
     if (kind === 'file' || choice !== undefined) return
     const { obstacle } = inspectFolder(this.#stack.reading.disk, path, ignored)
     if (obstacle === undefined) return
-    refuse(
-      source,
-      `which looks like live data (${obstacle}); write ${fixOf(source, 'volume')}, deploy, and ` +
-        `copy it in: ${copyCommand(this.#stack, source)}. If the folder has project files too, ` +
-        'name the data in its .fndignore',
-    )
+    // If the server has the folder already, the local data is probably that of a trial run.
+    const fix = this.#wasUploaded(source)
+      ? `to leave the server's files as they are, write ${fixOf(source, 'volume')}; or name just the local data in the folder's .fndignore`
+      : `write ${fixOf(source, 'volume')}, deploy, and copy it in: ` +
+        `${copyCommand(this.#stack, source)}. ` +
+        'If the folder has project files too, name the data in its .fndignore'
+    refuse(source, `which looks like live data (${obstacle}); ${fix}`)
   }
 
   #checkWithoutFiles(source: Source, place: Place): void {

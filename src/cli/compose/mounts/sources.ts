@@ -73,8 +73,7 @@ function sourceOf(
   const isAbsolute = /^(?:[/~\\]|\w:)/.test(written)
   // On Linux, `C:\data` resolves to a path in the project.
   const isOfHost = isOutside ? isAbsolute || systemPath.test(path) : /^\w:/.test(written)
-  const own = isOfHost ? posix.join(written, '.') : relativePath(dir, path) || '.'
-  const label = isOfHost || /^\.\.?(?:\/|$)/.test(own) ? own : `./${own}`
+  const label = isOfHost ? posix.join(written, '.') : labelOf(relativePath(dir, path))
   const choice =
     chosen ?? (['/etc/localtime', '/etc/timezone'].includes(label) ? 'omit' : undefined)
   const kind = disk.kindOf(path)
@@ -83,6 +82,12 @@ function sourceOf(
     kind === 'folder' ? isRead && !inspectFolder(disk, path).isEmpty : kind !== 'missing'
   const isWritable = mounts.some(one => !one.isReadOnly)
   return { path, label, isOfHost, kind, hasFiles, isWritable, choice, mounts }
+}
+
+/** `relative` is empty for the project's own directory. */
+export function labelOf(relative: string): string {
+  if (relative === '') return '.'
+  return /^\.\.(?:\/|$)/.test(relative) ? relative : `./${relative}`
 }
 
 export function fixOf({ label }: Source, choice: Choice): string {

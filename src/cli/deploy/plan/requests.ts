@@ -1,5 +1,6 @@
 /** Turns an app and its uploaded code into the bodies for `POST /fnd/v1/projects`. */
 
+import { allSettings } from '../../../model/function-settings.ts'
 import { isWholeApp } from '../../../model/manifests/manifest.ts'
 import { finishedMarker } from '../../../model/services/finished.ts'
 import { roleOf } from '../../../model/services/order.ts'
@@ -123,6 +124,7 @@ function bodyOf(
     ...app,
     functions,
     service_names: serviceNamesOf(fns),
+    settings_version: Math.max(...allSettings.map(({ since }) => since)),
     prune,
     check,
     dry_run: isDry,

@@ -49,6 +49,7 @@ export function describeSyncedFiles(
       return [
         ...events.map(one => describeEvent(volume, named, one)),
         ...describeConflicts(volume, named),
+        ...describeOverridden(volume, named),
       ]
     }),
   )
@@ -77,6 +78,17 @@ function describeConflicts(volume: WireVolume, named: NamedVolume): string[] {
       `${named.path}, and the service's version stays; ` +
       `to use the project's: fnd volumes cp <file> ${shellWord(address)}`,
   ]
+}
+
+function describeOverridden(volume: WireVolume, { sync }: NamedVolume): string[] {
+  return (sync?.overridden ?? []).map(mount => {
+    const at = mount.lastIndexOf(':')
+    const service = shellWord(`${volume.function.split('/')[0]}/${mount.slice(0, at)}`)
+    return (
+      `warning: ${mount.slice(at + 1)} of ${service} has the project's files of another ` +
+      `service's version; to apply its own for all that share them: fnd restart ${service}`
+    )
+  })
 }
 
 function listText({ paths, count }: FileList): string {

@@ -1,0 +1,50 @@
+/**
+ * A client cannot mean to remove a setting that it does not know. Otherwise, one deploy by a
+ * colleague with an older fnd would unmount a volume, or change a broker's host name. Pure.
+ */
+
+import { mountText, namedMounts } from '../../model/container-setting-types.ts'
+import { allSettings, functionSettings } from '../../model/function-settings.ts'
+import { filesSetting } from '../../model/images/mounted-files.ts'
+import type { Fn } from '../../model/objects.ts'
+import { annotationKeyOf } from '../../model/setting.ts'
+import { namedVolumesSetting, volumeSettings } from '../../model/volume-settings.ts'
+import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
+
+/** Clients up to 0.7.0 do not say which settings they know. */
+const unstatedVersion = 10
+const optionsKey = annotationKeyOf(functionSettings.volume.mountOptions)
+
+export function withUnknownSettings(
+  input: ProjectInput,
+  findStored: (name: string) => Fn | undefined,
+): ProjectInput {
+  const known = input.settings_version ?? unstatedVersion
+  const keys = allSettings.filter(({ since }) => since > known).map(annotationKeyOf)
+  if (!input.prune || keys.length === 0) return input
+  const complete = <F extends Pick<ProjectFn, 'name' | 'annotations'>>(fn: F): F => {
+    const { annotations: given = {} } = fn
+    const stored = findStored(fn.name)?.annotations ?? {}
+    const missing = keys.filter(key => key in stored && !(key in given))
+    if (missing.length === 0) return fn
+    const kept = Object.fromEntries(missing.map(key => [key, JSON.parse(stored[key] ?? '""')]))
+    const mounts = missing.includes(optionsKey) && mountsWithOptions(given, stored)
+    return { ...fn, annotations: { ...given, ...kept, ...mounts } }
+  }
+  const rest = input.rest && { ...input.rest, functions: input.rest.functions.map(complete) }
+  return { ...input, functions: input.functions.map(complete), ...(rest && { rest }) }
+}
+
+/** The client sends plain files for a synced volume, and a volume of its own for a subpath. */
+function mountsWithOptions(
+  given: Readonly<Record<string, unknown>>,
+  stored: Fn['annotations'],
+): Record<string, string> {
+  const wanted = namedMounts.read(String(given[namedVolumesSetting] ?? '')) ?? []
+  const { namedMounts: present = [], mountOptions = {} } = volumeSettings(stored)
+  const kept = present
+    .filter(({ target }) => target in mountOptions)
+    .filter(({ target }) => given[filesSetting] || wanted.some(one => one.target === target))
+  const others = wanted.filter(({ target }) => !kept.some(one => one.target === target))
+  return { [namedVolumesSetting]: [...kept, ...others].map(mountText).sort().join() }
+}

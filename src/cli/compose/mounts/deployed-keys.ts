@@ -1,0 +1,81 @@
+/** Compares the private files of a project with those of its last deploy. Pure. */
+
+import { relativePath } from '../../../bundler/platform.ts'
+import { annotationKeyOf, type Setting } from '../../../model/setting.ts'
+import { service as rows } from '../../../model/setting-sections/service.ts'
+import { isWithin } from '../../../model/volume-settings.ts'
+import type { WireFn } from '../../../wire/objects.ts'
+import type { Project, ProjectFn } from '../../project/load.ts'
+import { uploadsKey } from '../project.ts'
+import type { Stack } from '../spec/stack.ts'
+import { isPrivate } from './modes.ts'
+import { labelOf } from './sources.ts'
+import { hashOf } from './volume-names.ts'
+
+/** The annotation that records that a deploy has named the keys which stay readable. */
+const openKeysKey = 'fnd-deploy/open-keys'
+
+/**
+ * 0.7.0 let every user of a container read a mounted key. A service from then keeps that until its
+ * key has an owner, because fnd cannot know which user reads it. Each result is noted once.
+ */
+export function withDeployedKeys(stack: Stack, project: Project, all: readonly WireFn[]): Project {
+  const fns = project.fns.map((fn): ProjectFn => {
+    const { name, fields } = fn
+    const stored = all.find(one => one.name === name)
+    const modes = Object.entries(fields.file_modes ?? {})
+    const added = modes.filter(
+      ([path, mode]) => isPrivate(mode) && !(path in mapOf(stored, rows.fileModes)),
+    )
+    const open = added.filter(
+      ([path, mode]) => mode.default_owner && wasOpen(stack, fn, stored, path),
+    )
+    const note = (entries: typeof modes, who: string): void => {
+      const paths = entries
+        .slice(0, 5)
+        .map(([path]) => path)
+        .join(', ')
+      if (paths !== '')
+        stack.reading.notes.add(
+          `${name}: ${who} read ${paths}; x-fnd.file_modes sets another mode or owner`,
+        )
+    }
+    note(
+      added.filter(one => !open.includes(one)),
+      'only the owner can',
+    )
+    if (open.length === 0) return fn
+    if (!stored?.annotations?.[openKeysKey]) note(open, 'every user of the container can still')
+    const { file_modes: _, ...others } = fields
+    const kept = modes.filter(one => !open.includes(one))
+    const annotations = { ...fields.annotations, [openKeysKey]: true }
+    return {
+      ...fn,
+      fields: {
+        ...others,
+        annotations,
+        ...(kept.length > 0 && { file_modes: Object.fromEntries(kept) }),
+      },
+    }
+  })
+  return { ...project, fns }
+}
+
+function mapOf(fn: WireFn | undefined, setting: Setting): object {
+  return Object(fn?.annotations?.[annotationKeyOf(setting)])
+}
+
+function wasOpen({ dir }: Stack, fn: ProjectFn, stored: WireFn | undefined, path: string): boolean {
+  const annotations = stored?.annotations
+  // Later releases store `init` for every new service.
+  if (!annotations || (annotationKeyOf(rows.hasInit) in annotations && !annotations[openKeysKey]))
+    return false
+  const uploads = String(annotations[uploadsKey]).split(',')
+  const sources = (fn.fields.files ?? []).flatMap(
+    one => (isWithin(path, one.target) && one.source) || [],
+  )
+  return (
+    path in mapOf(stored, rows.secretFiles) ||
+    sources.some(source => uploads.includes(hashOf(labelOf(relativePath(dir, source)))))
+  )
+}
