@@ -9,6 +9,7 @@ import type { Series } from '../metrics/series.ts'
 import type { MetricName } from '../metrics/table.ts'
 import type { Warning } from '../model/health.ts'
 import { isSyncReport, type SyncReport } from '../model/named-volumes/sync-report.ts'
+import { isFinished } from '../model/services/finished.ts'
 import { roleOf } from '../model/services/order.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import type { Volume } from '../model/volume.ts'
@@ -130,7 +131,9 @@ export class VolumeReports {
   #syncsOf(volume: Volume): Record<string, SyncReport> {
     const { users, dirs } = this.#service
     const members = users.members.of(volume.name)
-    const running = members.filter(({ fn }) => !isStopped(fn) && roleOf(fn) !== 'run-once')
+    const running = members.filter(
+      ({ fn }) => !isStopped(fn) && !isFinished(fn) && roleOf(fn) !== 'run-once',
+    )
     const synced = members.flatMap(mountsOf).flatMap(one => (one.isSynced ? one.dir : []))
     const entries = mountedDirsOf(members).flatMap(dir => {
       const report = readSyncReport(sourceOf(dirs.dirOf(volume), dir))

@@ -163,6 +163,7 @@ const func = {
   unset_variables: list(verbatim),
   ulimits: orIgnored(joined(settings.ulimits)),
   pids_limit: orIgnored(settings.pids_limit),
+  restart: orIgnored(settings.restart),
   health_command: shortOrLong(yaml => ['/bin/sh', '-c', verbatim(yaml)], list(verbatim)),
   files: orIgnored(list(mountedFile)),
   secret_files: map(text),

@@ -87,7 +87,13 @@ function addBinds(
   const { notes } = stack.reading
   const sources = sourcesOf(stack, mounts)
   for (const { label, mounts } of sources.filter(one => one.choice === 'omit'))
-    for (const mount of mounts) describe(mount, `stays as it is in the image, without ${label}`)
+    for (const mount of mounts)
+      describe(
+        mount,
+        label === mount.target
+          ? 'is not mounted, and stays as it is in the image'
+          : `stays as it is in the image, without ${label}`,
+      )
   const plans = planMounts(stack, sources, history)
   const planned = plans
     .flatMap(plan => plan.source.mounts.map(mount => ({ ...plan, mount })))

@@ -1,9 +1,11 @@
 /** Reads the server's response to a deploy, and words its warnings and its failure. */
+
 import { CliError } from '../../../base/cli-error.ts'
 import type { StartFailure } from '../../../base/errors.ts'
 import { tryParseJson } from '../../../base/parse/json-text.ts'
 import { fieldsOf } from '../../../base/shape.ts'
 import { nounOf } from '../../../model/fn-noun.ts'
+import { roleOf } from '../../../model/services/order.ts'
 import { isStartFailure } from '../../../model/services/start-failure.ts'
 import type { ResultOf } from '../../../wire/routes.ts'
 import type { Change } from '../../changes.ts'
@@ -80,7 +82,12 @@ function explainStart(request: DeployRequest, fn: UploadedFn, failed: FailedDepl
   const { body } = request
   const { error, failure, isStored } = failed
   const secretAdvice = isStored ? ownSecretCommand(body.name, fn.name) : fn.secretAdvice
-  const context = { secretAdvice, volumes: volumePathsOf({ ...fn.stored, ...fn.annotations }) }
+  const isSurelyService = roleOf(fn) === 'any-port'
+  const context = {
+    secretAdvice,
+    isSurelyService,
+    volumes: volumePathsOf({ ...fn.stored, ...fn.annotations }),
+  }
   const subject = subjectOf(request, fn)
   const { omitted = [], misfits = [] } = fn.content ?? {}
   if (failure !== undefined) {

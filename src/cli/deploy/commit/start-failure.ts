@@ -17,6 +17,8 @@ export interface HintContext {
   readonly secretAdvice: string
   /** The paths of its volume. */
   readonly volumes: readonly string[]
+  /** Its settings show that it is not one of Fn's images. */
+  readonly isSurelyService?: boolean
 }
 
 export function functionFailure(
@@ -202,7 +204,8 @@ function hintFor(
       return "build the image for the server's processor; a script needs a #! line"
     if (exit_code === 0) return runOnceHint
     if (/health command|HEALTHCHECK/.test(reason)) return healthCommandHint
-    const exitHint = `${variablesHint(failed)}; for one of Fn's images, pass --mode function`
+    const modeHint = failed.isSurelyService ? '' : "; for one of Fn's images, pass --mode function"
+    const exitHint = variablesHint(failed) + modeHint
     return pidOneHintFor(output) ?? (cause === 'exit' ? exitHint : containerHints[cause])
   }
   const hint = cause === 'exit' ? variablesHint(failed) : causeHints[cause]

@@ -100,8 +100,13 @@ const versionedAnnotations: ReadonlySet<string> = new Set([
   'fnd.io/tmpfs',
   'fnd.io/user',
   'fnd.io/working-dir',
-  // No command before version 11 has this one.
+  // No command before version 11 has these.
   'fnd.io/file-modes',
+  'fnd.io/pids-limit',
+  'fnd.io/stdin-open',
+  'fnd.io/tty',
+  'fnd.io/ulimits',
+  'fnd.io/unset-variables',
 ])
 
 const since = 4
