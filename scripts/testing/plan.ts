@@ -9,6 +9,7 @@ export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
   'an upgrade from the last release': [
     'test/system/upgrade/last-release.test.ts',
     'test/system/upgrade/containers.test.ts',
+    'test/system/upgrade/compose-mounts.test.ts',
   ],
   Docker: ['test/system/docker/stack.test.ts', 'test/system/docker/survivors.test.ts'],
   systemd: ['test/system/service/service.test.ts'],
@@ -18,7 +19,7 @@ export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
     'test/system/docker/service-volumes.test.ts',
     'test/system/cluster/volume-failover.test.ts',
   ],
-  'the newest cases': ['shared/faults/compose', 'shared/faults/starts'],
+  'the newest cases': ['shared/faults/compose', 'shared/faults/meaning'],
   backups: ['test/system/offsite/offsite.test.ts'],
   'the console': ['test/system/console/console.test.ts'],
   'a recipe': ['test/system/recipes/postgresql.test.ts'],

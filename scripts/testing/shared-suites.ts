@@ -74,6 +74,7 @@ export const sharedSuites: readonly Job[] = [
   cases('faults/hosts'),
   cases('faults/http'),
   cases('faults/input'),
+  cases('faults/meaning'),
   cases('faults/offsite'),
   cases('faults/production'),
   cases('faults/scaling'),
