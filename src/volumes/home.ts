@@ -36,6 +36,7 @@ export interface HomeDeps extends VolumeDeps {
   readonly onUnsettled: () => void
 }
 
+type ExclusiveWork = 'release' | 'copy' | 'removal'
 type Job = 'arrive' | 'open' | 'move' | 'switch' | 'lease' | 'snapshot'
 
 const snapshotEveryMs = 60_000
@@ -67,6 +68,8 @@ export class Home {
   readonly #deps: HomeDeps
   /** Snapshots, and all that needs the gate closed. The gate opens only in a turn. */
   readonly #turns = new Serial()
+  /** Taken before `#turns` by work that stops writers, and so must wait for a running job. */
+  readonly #writersLock = new Serial()
   readonly #jobs = new Set<Job>()
   readonly #switching: Switching
   #snapshotDueMs: number
@@ -182,21 +185,12 @@ export class Home {
 
   /** Runs a task between two snapshots, while all users or `only` these stop. Calls wait. */
   exclusively<T>(
-    work: 'release' | 'copy' | 'removal',
+    work: ExclusiveWork,
     task: () => Promise<T>,
     only?: readonly string[],
   ): Promise<T> {
-    // A release or a removal may be the cure for whatever makes snapshots fail.
-    const onFailure = work === 'copy' ? refuseCopy : ignoreOperational
-    const done = this.#turns.run(async () => {
-      // This one does most of the copying, while the app still serves.
-      await this.#snapshot(routine).catch(onFailure)
-      await this.#switching.close(closeReasons[work], only)
-      await this.#snapshot(work === 'release' ? 'rollout' : 'copy').catch(onFailure)
-      if (!this.mayWrite) throw new FndError('volume-busy')
-      const isClosed = (only ?? this.gate.users).every(user => !this.gate.versionOf(user))
-      assert(isClosed, 'the gate stays closed for the whole turn')
-      this.gate.wasUsed = true
+    const done = this.#withBothLocks(async () => {
+      await this.#closeFor(work, only)
       const result = await task()
       // Gigabytes may have been added, and the app need not wait until they are replicated.
       if (work !== 'release') await this.#switchVersion()
@@ -206,10 +200,27 @@ export class Home {
     return done.finally(() => this.advance())
   }
 
+  async #closeFor(work: ExclusiveWork, only: readonly string[] | undefined): Promise<void> {
+    // A release or a removal may be the cure for whatever makes snapshots fail.
+    const onFailure = work === 'copy' ? refuseCopy : ignoreOperational
+    // This one does most of the copying, while the app still serves.
+    await this.#snapshot(routine).catch(onFailure)
+    await this.#switching.close(closeReasons[work], only)
+    await this.#snapshot(work === 'release' ? 'rollout' : 'copy').catch(onFailure)
+    if (!this.mayWrite) throw new FndError('volume-busy')
+    const isClosed = (only ?? this.gate.users).every(user => !this.gate.versionOf(user))
+    assert(isClosed, 'the gate stays closed for the whole turn')
+    this.gate.wasUsed = true
+  }
+
+  #withBothLocks<T>(task: () => Promise<T>): Promise<T> {
+    return this.#writersLock.run(() => this.#turns.run(task))
+  }
+
   /** Resolves when nothing writes. Calls and snapshots wait until the result is disposed of. */
   stopForReading(): Promise<Disposable> {
     const stopped = Promise.withResolvers<Disposable>()
-    const turn = this.#turns.run(async () => {
+    const turn = this.#withBothLocks(async () => {
       if (!this.mayWrite) throw new FndError('volume-busy')
       const details = { volume: this.first.name }
       this.#deps.log.warn(details, 'no room for a snapshot; stopping the app to copy its volume')
@@ -223,21 +234,37 @@ export class Home {
   /** Runs the release command of a version. Its deploy keeps only the snapshot from before that. */
   release<T>(
     names: readonly [user: string, ...former: string[]],
-    version: string | undefined,
+    { version, isJob }: { readonly version: string | undefined; readonly isJob: boolean },
     task: () => Promise<T>,
   ): Promise<T> {
     const run = () => {
       this.#switching.releasedVersions.set(names[0], this.snapshotFailure ? undefined : version)
       return task()
     }
-    return this.exclusively('release', run, names)
+    return isJob ? this.#runJob(names, run) : this.exclusively('release', run, names)
+  }
+
+  /** A job may wait for a service that shares the volume, so those start and get snapshots. */
+  #runJob<T>(names: readonly string[], task: () => Promise<T>): Promise<T> {
+    const { runningJobs } = this.#switching
+    const done = this.#writersLock.run(async () => {
+      using _ = { [Symbol.dispose]: () => runningJobs.clear() }
+      await this.#turns.run(async () => {
+        await this.#closeFor('release', names)
+        for (const name of names) runningJobs.add(name)
+      })
+      const result = await task()
+      await this.#turns.run(() => this.#snapshot(routine)).catch(ignoreOperational)
+      return result
+    })
+    return done.finally(() => this.advance())
   }
 
   /** Takes a last snapshot, and records that a failover would now lose nothing. */
   shutDown(): Promise<void> {
     const { view } = this.#deps
     if (this.#state === 'active') this.#state = 'stopping'
-    return this.#turns.run(async () => {
+    return this.#withBothLocks(async () => {
       await Promise.all(this.gate.users.map(user => this.gate.close(user, closeReasons.shutdown)))
       if (this.gate.wasUsed) await this.#snapshot(routine)
       const volume = this.#current()
@@ -304,7 +331,7 @@ export class Home {
     const { view, log } = this.#deps
     try {
       if (phase === 'copying') await this.#copyAhead()
-      await this.#turns.run(() => this.#handOver())
+      await this.#withBothLocks(() => this.#handOver())
     } catch (error) {
       if (!(error instanceof FndError) || this.volume?.move === undefined) throw error
       log.warn({ volume: name, reason: error.message }, 'a volume could not be moved')
@@ -326,7 +353,7 @@ export class Home {
     }
     await this.#deps.users.waitForClients?.(this.first.name)
     // A release command may have the directory, and must not lose it halfway.
-    await this.#turns.run(() => this.#deps.view.change(this.#current(), { do: 'close' }))
+    await this.#withBothLocks(() => this.#deps.view.change(this.#current(), { do: 'close' }))
   }
 
   async #handOver(): Promise<void> {

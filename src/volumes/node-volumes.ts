@@ -283,7 +283,8 @@ export class NodeVolumes implements AsyncDisposable {
     const spec = specs.of(route)
     await this.view.addNames(home.first.name, dirsByNameOf(spec.volume?.mounts ?? []))
     const names = [spec.fnName, ...(route.formerNames ?? [])] as const
-    return home.release(names, spec.volume?.version, async () => {
+    const command = { version: spec.volume?.version, isJob: spec.service?.isOneShot === true }
+    return home.release(names, command, async () => {
       if (spec.volume) await this.users.waitForStopped(spec.volume, home.gate)
       await this.space.protectLogFromCommand(home)
       return run(await this.#mountAt(home, spec))

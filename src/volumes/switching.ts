@@ -23,6 +23,8 @@ export class Switching {
   #dockerOutage: DockerOutage | undefined
   /** By user: the version to which the gate was last opened. */
   readonly #lastVersions = new Map<string, string | undefined>()
+  /** The users whose job is running. The gate stays closed to their other processes. */
+  readonly runningJobs = new Set<string>()
   /** By user: the version for whose release command a snapshot has been kept. */
   readonly releasedVersions = new Map<string, string | undefined>()
 
@@ -43,7 +45,7 @@ export class Switching {
   /** The users of which the gate does not admit the version that should run. */
   outdated(): string[] {
     const wanted = this.#users.versionsOf(this.#name)
-    const all = new Set([...this.#gate.users, ...wanted.keys()])
+    const all = new Set([...this.#gate.users, ...wanted.keys()]).difference(this.runningJobs)
     return [...all].filter(user => this.#gate.versionOf(user) !== wanted.get(user))
   }
 
@@ -118,6 +120,8 @@ export class Switching {
     const before = users.versionsOf(name)
     await this.#settleStrays()
     const after = users.versionsOf(name)
-    return gate.users.filter(user => gate.isUsedBy(user) && before.get(user) === after.get(user))
+    return gate.users
+      .filter(user => !this.runningJobs.has(user))
+      .filter(user => gate.isUsedBy(user) && before.get(user) === after.get(user))
   }
 }
