@@ -154,3 +154,14 @@ test('a free VOLUME is kept, also without the image, and a name takes it over', 
   await shop.deploy([service('db', 'all:/srv,rows:/srv/data', settings)])
   expect(shop.placeOf('db')).toBe(place)
 })
+
+test('only a client that knows a setting removes it by leaving it out', async () => {
+  await using shop = await openShop()
+  const newer = { 'volume-options': { '/data': { subpath: 'db' } }, 'container-hostname': 'a' }
+  await shop.deploy([service('db', 'all:/data', { ...newer, init: false })])
+  const older = [service('db', 'folder.db:/data')]
+  expect(await shop.deploy(older, { prune: true })).toEqual([])
+  await shop.deploy(older, { prune: true, settings_version: commandVersion })
+  expect(shop.placeOf('db')).toBe('db :folder.db')
+  expect(shop.fnOf('db')?.annotations).not.toContainKey('fnd.io/container-hostname')
+})

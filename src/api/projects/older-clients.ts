@@ -13,11 +13,13 @@ import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
 
 /** Clients up to 0.7.0 do not say which settings they know. */
 const unstatedVersion = 10
+const initKey = annotationKeyOf(functionSettings.service.hasInit)
 const optionsKey = annotationKeyOf(functionSettings.volume.mountOptions)
 
 export function withUnknownSettings(
   input: ProjectInput,
   findStored: (name: string) => Fn | undefined,
+  onKept: (name: string) => void,
 ): ProjectInput {
   const known = input.settings_version ?? unstatedVersion
   const keys = allSettings.filter(({ since }) => since > known).map(annotationKeyOf)
@@ -27,12 +29,17 @@ export function withUnknownSettings(
     const stored = findStored(fn.name)?.annotations ?? {}
     const missing = keys.filter(key => key in stored && !(key in given))
     if (missing.length === 0) return fn
+    onKept(fn.name)
+    // A newer client implies this value, and its removal would restart the service.
+    if (stored[initKey] === 'false' && !(initKey in given)) missing.push(initKey)
     const kept = Object.fromEntries(missing.map(key => [key, JSON.parse(stored[key] ?? '""')]))
     const mounts = missing.includes(optionsKey) && mountsWithOptions(given, stored)
     return { ...fn, annotations: { ...given, ...kept, ...mounts } }
   }
   const rest = input.rest && { ...input.rest, functions: input.rest.functions.map(complete) }
-  return { ...input, functions: input.functions.map(complete), ...(rest && { rest }) }
+  // Such a client sends a service in several steps, and a seed must not run in each of them.
+  const functions = input.functions.map(fn => ({ keep_finished: true, ...complete(fn) }))
+  return { ...input, functions, ...(rest && { rest }) }
 }
 
 /** The client sends plain files for a synced volume, and a volume of its own for a subpath. */

@@ -7,6 +7,7 @@
 import { FndError } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { functionSettings } from '../../model/function-settings.ts'
+import { notice } from '../../model/notices.ts'
 import { dependenciesOf } from '../../model/services/order.ts'
 import { readSettings } from '../../model/setting.ts'
 import { functionMemoryMbMax } from '../../model/setting-sections/instance.ts'
@@ -95,14 +96,24 @@ export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Plan> 
       ? { ...withOwnCommand(fn), is_app: true, detect: false }
       : fn,
   )
-  const findStored = (name: string) => {
-    const first = { after: '', limit: 1 }
-    const [app] = deps.state.apps({ name: input.name }, first)
-    return app && deps.state.fns({ appId: app.id, name }, first)[0]
-  }
-  const plan = new Plan(deps, withUnknownSettings({ ...input, functions }, findStored))
+  const plan = new Plan(deps, completeForOlderClient(deps, { ...input, functions }))
   checkOrder(deps, plan)
   return plan
+}
+
+function completeForOlderClient({ state, adminRequest }: Deps, input: ProjectInput): ProjectInput {
+  const findStored = (name: string) => {
+    const first = { after: '', limit: 1 }
+    const [app] = state.apps({ name: input.name }, first)
+    return app && state.fns({ appId: app.id, name }, first)[0]
+  }
+  const kept = new Set<string>()
+  const completed = withUnknownSettings(input, findStored, name => kept.add(name))
+  const message =
+    `warning: the settings that a newer fnd has given ${[...kept].join(', ')} stay as they are, ` +
+    'such as restart policies and writable mounts; upgrade this client to change them'
+  if (kept.size > 0) adminRequest.addNotice(notice('setting-overridden', message))
+  return completed
 }
 
 /** A rule checks this too, but not in a dry run, which comes before the first step of a deploy. */
