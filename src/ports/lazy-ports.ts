@@ -1,6 +1,7 @@
 /** Private ports as the rest of the node sees them. Their code is loaded when an app has one. */
 
 import { contain } from '../base/faults.ts'
+import type { ListeningServices } from '../exec/docker/service/listening.ts'
 import type { FnSpec, StartSpec, TcpPorts } from '../exec/driver.ts'
 import type { ContainerNetwork } from '../exec/network.ts'
 import { admits, hasPrivatePorts, referencesIn, resolveReferences } from '../model/private-ports.ts'
@@ -26,8 +27,10 @@ export class LazyPorts implements AsyncDisposable {
   #loading: Promise<PrivatePorts> | undefined
   #loaded: PrivatePorts | undefined
   #isClosed = false
+  #listening: ListeningServices | undefined
 
   start(deps: PrivatePortsDeps): void {
+    this.#listening = deps.exec.docker.driver.listening
     this.#deps.resolve(deps)
     deps.cluster.store.routes.follow(({ fnId, after }) => {
       const hadPorts = this.#routes.delete(fnId)
@@ -89,7 +92,11 @@ export class LazyPorts implements AsyncDisposable {
         const route = findService()
         if (route === undefined || client.isClosed) return client.reset()
         const from = findClient()
-        const isSetup = from !== undefined && maySetUp(from.fn, route.fn.name)
+        // A client that is a server itself has its own clients, and stays with a healthy version.
+        const isSetup =
+          from !== undefined &&
+          maySetUp(from.fn, route.fn.name) &&
+          !this.#listening?.hasListened(from.fn.id)
         ports.accept(client, { appName: route.app.name, fnId: route.fn.id, port, isSetup })
       }),
     )

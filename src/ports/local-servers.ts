@@ -91,6 +91,8 @@ export class LocalServers {
   #unreadyOf({ fnId, port }: Target): TcpPorts[] {
     return [...this.#containers].flatMap(({ progress, tcp }) => {
       if (progress?.spec.fnId !== fnId || progress.hasEnded) return []
+      // PostgreSQL listens during its recovery, but turns every client away.
+      if (progress.condition.port === port) return []
       return progress.stage !== 'starting' && progress.ports?.reachable.includes(port) ? tcp : []
     })
   }

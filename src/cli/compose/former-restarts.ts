@@ -45,7 +45,8 @@ export function withFormerRestarts(
     if (old === undefined || service === undefined || fn.fields.run_once) return fn
     const isFormer = hasFormerPolicy(old)
     const hasInherited = old.annotations?.[inheritedKey] !== undefined
-    const isUp = !states.some(one => one.fn_id === old.id && one.type === 'web' && isTrouble(one))
+    const own = states.filter(one => one.fn_id === old.id && one.type === 'web')
+    const isUp = !own.some(one => isTrouble(one) || one.state === 'stopped')
     const isStated = restartPolicyOf(service)?.text() || service.get('x-fnd', 'restart')
     const inherits = !isStated && (hasInherited || (isFormer && isUp))
     for (const change of isFormer ? changesOf(fn, inherits) : [])

@@ -132,8 +132,9 @@ export class ContainerLauncher {
    * the other claimed containers.
    */
   async claimUploads(serving: FnSpec, targets: readonly string[]): Promise<FnSpec[]> {
-    await this.survivors.find().catch(cause => isOperational(cause) || Promise.reject(cause))
-    for (const { label, instanceId } of this.survivors.list())
+    const { survivors } = this
+    await survivors.find().catch(cause => isOperational(cause) || Promise.reject(cause))
+    for (const { label, instanceId } of survivors.list())
       if (label?.version === serving.lastingKey) this.#files.claim(instanceId, serving, targets)
     return this.#containersOf(serving.fnId)
       .filter(({ filesId, spec }) => this.#files.claim(filesId, spec, targets))

@@ -57,7 +57,11 @@ export function milestoneOf(client: OrderedFn, server: string): Milestone {
 export function maySetUp(client: OrderedFn, server: string): boolean {
   const milestone = milestoneOf(client, server)
   if (roleOf(client) === 'run-once') return milestone !== 'ready'
-  return milestone === 'started' && textOf(client, service.port) === ''
+  return milestone === 'started' && !hasVisitorPort(client)
+}
+
+export function hasVisitorPort(fn: OrderedFn): boolean {
+  return textOf(fn, service.port) !== ''
 }
 
 function isServer(fn: OrderedFn): boolean {

@@ -49,6 +49,7 @@ test('a worker of 0.7.0 that is up keeps being restarted until its file states a
 })
 
 test('a seed that 0.7.0 keeps repeating may finish, and the deploy says so', () => {
+  expect(redeploy('', {}, 'stopped').restart).toBe('on-failure')
   const { restart, notes } = redeploy('', {}, 'down')
   expect(restart).toBe('on-failure')
   expect(notes).toContain('exit code 0 finishes')

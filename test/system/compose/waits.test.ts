@@ -104,11 +104,11 @@ test.concurrent('a derived order gives way to a job for which the database waits
   for (const round of [1, 2]) expect(await stack.deploy(services, round)).toStartWith('0 ')
 })
 
-test.concurrent('a job gets a service that it needs from a later step', async () => {
+test.concurrent('a job gets a service of a later step that shares its volume', async () => {
   await using stack = open('later')
   const output = await stack.deploy({
-    docs: { ports: [80] },
-    fetch: shell('until wget -qO- docs:80 2>/dev/null; do sleep 1; done'),
+    docs: { ports: [80], volumes },
+    fetch: { ...shell('until wget -qO- docs:80 2>/dev/null; do sleep 1; done'), volumes },
     web: { ports: [80], depends_on: { fetch: completed } },
   })
   expect(output).toStartWith('0 ')
@@ -128,6 +128,21 @@ test('a service sets up its database in deploys, at fnd start and after a reboot
   await fnd.start()
   await until(async () => (await stack.page()) === 'page 2\n', 'the site is back', waitMs)
   expect(await stack.work.ok('logs plain/db')).not.toContain('did not pass')
+})
+
+test.concurrent('a broken server gets no traffic, and replaces nothing that works', async () => {
+  await using stack = open('broken')
+  const auth = { healthcheck: { test: 'test $$ROUND = 1' }, 'x-fnd': { start_timeout: 30 } }
+  const asks = shell('/serve & while sleep 1; do wget -qO- auth:80; done')
+  const api = { ...asks, depends_on: ['auth'], environment: {} }
+  const services = { auth, api, web: { ports: [80], depends_on: ['auth'] } }
+  expect(await stack.deploy(services)).toStartWith('0 ')
+  expect(await stack.deploy(services, 2)).toStartWith('1 ')
+  expect(await stack.page()).toBe('page 1\n')
+  const seen = (await stack.work.ok('logs broken/api')).match(/page \d/g)
+  expect([...new Set(seen)]).toEqual(['page 1'])
+  const exits = { ...services, api: { ...api, command: 'true' } }
+  expect(await stack.deploy(exits)).toMatch(/^1 .*exit code 0/s)
 })
 
 test.concurrent('a check that cannot be executed fails, and the old version returns', async () => {

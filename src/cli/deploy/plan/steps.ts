@@ -7,6 +7,7 @@ import {
   allServersOf,
   clientsFirst,
   dependenciesOf,
+  hasVisitorPort,
   isBackEnd,
   milestoneOf,
   type OrderedFn,
@@ -70,8 +71,14 @@ export function unblockedOf<F extends StepFn>(fns: readonly F[], progress: Deplo
   const graph = serverGraphOf(fns, 'start')
   const stageOf = ({ name }: F): StartStage => (stored.has(name) && stages.get(name)) || 'starting'
   const isStalled = fns.some(fn => stageOf(fn) === 'stalled')
+  // A site that is serving keeps its version until its own step, in case an earlier one fails.
+  const jobs = fns.filter(fn => roleOf(fn) === 'run-once' && !done.has(fn.name))
+  const mayBeReplaced = (fn: F): boolean =>
+    fn.isNew || !hasVisitorPort(fn) || jobs.some(job => dependenciesOf(job).includes(fn.name))
   const isOpen = (fn: F): boolean =>
-    roleOf(fn) === 'run-once' ? !done.has(fn.name) : needsNoTrial(fn) && !stored.has(fn.name)
+    roleOf(fn) === 'run-once'
+      ? !done.has(fn.name)
+      : needsNoTrial(fn) && !stored.has(fn.name) && mayBeReplaced(fn)
   const upstreamOf = (fn: F): StartStage[] => Array.from(allServersOf(graph, fn), stageOf)
   const mayBeAwaited = (fn: F): boolean => isStalled || upstreamOf(fn).includes('started')
   const mayStart = (fn: F): boolean =>

@@ -25,7 +25,7 @@ export async function watchForCompletion(
   listening.watch(spec, image, command)
   const { container, released } = command
   if (hasFailed(await released) || container.wasAskedToStop) return
-  if (listening.hasListened(spec, image)) return
+  if (listening.hasListened(spec.fnId)) return
   if (await hasExitedUnasked(engine, container.id, Date.now())) spec.onCompleted?.()
 }
 
@@ -33,10 +33,9 @@ export async function watchForCompletion(
 export async function replayCompletion(
   { launcher, listening }: CompletionDeps,
   spec: StartSpec,
-  image: ImageInfo,
 ): Promise<void> {
   if (!declaresNoPort(spec) || !(await launcher.survivors.takeCompleted(spec))) return
-  if (spec.service?.restart !== 'on-failure' || listening.hasListened(spec, image)) return
+  if (spec.service?.restart !== 'on-failure' || listening.hasListened(spec.fnId)) return
   spec.onCompleted?.()
   throw new FndError('init-failed', { detail: 'it exited with code 0 while fnd was not running' })
 }

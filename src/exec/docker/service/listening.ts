@@ -2,11 +2,9 @@
  * Finds out which services listen on a port without declaring one. A server is restarted after any
  * exit, and overlaps with its next version. A service that never listens needs neither.
  */
-import { createHash } from 'node:crypto'
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ignoreCodes } from '../../../base/errors.ts'
 import { contain } from '../../../base/faults.ts'
 import type { FnSpec } from '../../driver.ts'
 import { listeners } from '../../process/sockets/listeners.ts'
@@ -26,8 +24,8 @@ export class ListeningServices {
   /** A file for each function, because a container may exit while fnd is not running. */
   readonly #dir: string
   readonly #onNotice: (detail: string) => void
-  /** By function id: the hash of the command that has listened, as in its file. */
-  readonly #commands = new Map<string, string>()
+  /** By function id: whether it has such a file. */
+  readonly #known = new Map<string, boolean>()
   /** The running containers that have listened, with the keys of their specs. */
   readonly #servers = new Map<ContainerCommand, string>()
 
@@ -41,11 +39,11 @@ export class ListeningServices {
     return declaresNoPort(spec) && !this.#servers.values().some(key => key === spec.key)
   }
 
-  /** Whether the service has listened on this node with its present command. */
-  hasListened(spec: FnSpec, image: ImageInfo): boolean {
-    const read = (): string => readFileSync(join(this.#dir, spec.fnId), 'utf8')
-    const known = this.#commands.get(spec.fnId) ?? ignoreCodes(['ENOENT'], read)
-    return known === commandHashOf(spec, image)
+  /** Any version on this node counts, because a server may exit with 0 after a bad change. */
+  hasListened(fnId: string): boolean {
+    const known = this.#known.get(fnId) ?? existsSync(join(this.#dir, fnId))
+    this.#known.set(fnId, known)
+    return known
   }
 
   /** Polls until the container listens or exits, and less often as it gets older. */
@@ -58,22 +56,22 @@ export class ListeningServices {
         await sleep(pauseMs, undefined, { ref: false })
       }
       this.#servers.set(command, spec.key)
-      this.#remember(spec.fnId, commandHashOf(spec, image))
+      this.#remember(spec.fnId)
       await command.released
       this.#servers.delete(command)
     })
   }
 
   forget(fnId: string): void {
-    this.#commands.delete(fnId)
+    this.#known.delete(fnId)
     rmSync(join(this.#dir, fnId), { force: true })
   }
 
-  #remember(fnId: string, hash: string): void {
-    this.#commands.set(fnId, hash)
+  #remember(fnId: string): void {
+    this.#known.set(fnId, true)
     try {
       mkdirSync(this.#dir, { recursive: true, mode: 0o700 })
-      writeFileSync(join(this.#dir, fnId), hash, { mode: 0o600 })
+      writeFileSync(join(this.#dir, fnId), '', { mode: 0o600 })
     } catch (cause) {
       this.#onNotice(`cannot record that function ${fnId} listens on a port: ${cause}`)
     }
@@ -86,10 +84,4 @@ async function listens({ child, hostname }: ContainerCommand, image: ImageInfo):
   // fnd cannot see the container's processes, as when it runs in a container itself.
   const probes = image.ports.slice(0, probedPortsMax).map(port => accepts({ hostname, port }))
   return (await Promise.all(probes)).includes(true)
-}
-
-function commandHashOf({ service = {} }: FnSpec, image: ImageInfo): string {
-  const { commands, args, entrypoint, entrypointArgs } = service
-  const parts = [commands?.web, args, entrypoint, entrypointArgs, image.entrypoint, image.cmd]
-  return createHash('sha256').update(JSON.stringify(parts)).digest('hex')
 }

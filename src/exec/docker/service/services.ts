@@ -69,7 +69,7 @@ export class ContainerServices {
     let judged: Promise<void> | undefined
     try {
       await this.#checkReachable(spec)
-      await replayCompletion(this.#deps, spec, image)
+      await replayCompletion(this.#deps, spec)
       const env = spec.service?.setsPort === false ? {} : { PORT: String(port) }
       process = await this.#start(spec, image, 'web', { id, env })
       judged = watchForCompletion(this.#deps, spec, image, process.sandboxed)

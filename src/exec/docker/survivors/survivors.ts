@@ -144,13 +144,13 @@ export class Survivors {
   }
 
   async #addExited(
-    { Id, State }: ContainerInspectInfo,
+    { Id, State, Config }: ContainerInspectInfo,
     label: ServiceLabel,
     instanceId: string,
   ): Promise<void> {
     const { engine, resumeLog } = this.#deps
     // Its last lines may say why it has ended.
-    const kept = await readKeptOutput(engine, Id)
+    const kept = await readKeptOutput(engine, Id, Config.Tty)
     void resumeLog(label, instanceId, kept).then(log => log[Symbol.dispose]())
     if (State.ExitCode === 0) this.#recordSuccess(Id, label, Date.parse(State.FinishedAt))
   }
