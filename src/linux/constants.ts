@@ -14,6 +14,7 @@ export const AT_FDCWD = -100
 export const AT_SYMLINK_NOFOLLOW = 0x100
 export const AT_EMPTY_PATH = 0x1000
 export const AT_RECURSIVE = 0x8000
+export const RENAME_EXCHANGE = 2
 export const F_SETFD = 2
 export const F_GETFL = 3
 export const F_SETFL = 4

@@ -66,6 +66,7 @@ export const syscallNumbers = {
   read: [0, 63],
   reboot: [169, 142],
   recvmsg: [47, 212],
+  renameat2: [316, 276],
   request_key: [249, 218],
   rt_sigaction: [13, 134],
   rt_sigprocmask: [14, 135],

@@ -4,7 +4,9 @@
 export const noticeCodes = [
   'allowed-app-missing',
   'canary-ended',
+  'database-files-added',
   'database-outside-volume',
+  'database-replaced',
   'database-restarts',
   'deploy-overlap',
   'disk-counts-as-memory',

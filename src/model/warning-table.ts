@@ -146,8 +146,9 @@ const volumes = {
   },
   'volume-set-aside': {
     meaning:
-      'A node still has its own copy of a volume that was moved away by force. It changes the exit code only with `--strict`.',
-    remedy: 'Rescue what you need, and delete the directory.',
+      'A node still has its own copy of a volume that was moved away by force, or has one in `<dir>.old` after joining again. It changes the exit code only with `--strict`.',
+    remedy:
+      '[Bring its files back](../topics/recovery.md#bringing-files-back) if you need them, and delete the directory.',
   },
 } satisfies Section
 

@@ -14,6 +14,7 @@
  *   SpaceGuard         Stops apps that fill the disk, if `Reclaimer` cannot free enough.
  */
 
+import { join, resolve } from 'node:path'
 import { assert, FndError, ignoreOperational } from '../base/errors.ts'
 import { every } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
@@ -31,6 +32,7 @@ import { dirsByNameOf } from '../model/named-volumes/layout.ts'
 import { routine, type Volume } from '../model/volume.ts'
 import { volumeNameOf, volumeSettings } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import { listFormerCopies } from './copying/former-copies.ts'
 import { mayWrite } from './decide.ts'
 import { Directories } from './directories.ts'
 import { VolumeGate } from './gate.ts'
@@ -333,7 +335,7 @@ export class NodeVolumes implements AsyncDisposable {
 
   #sweep(): void {
     const volumes = new Map(this.view.all().map(one => [one.id, one]))
-    this.setAside = this.dirs.list().flatMap(local => {
+    const own = this.dirs.list().flatMap(local => {
       const volume = volumes.get(local.id)
       const dir = this.dirs.dirOf(local)
       if (volume?.epoch === local.epoch || volume?.phase === 'arriving') return []
@@ -344,6 +346,15 @@ export class NodeVolumes implements AsyncDisposable {
       this.dirs.discard(dir)
       return []
     })
+    this.setAside = [...own, ...this.view.all().flatMap(one => this.#findInOldData(one))]
+  }
+
+  /** A node that joins again leaves its data in `<dir>.old`, which fnd never changes. */
+  #findInOldData({ id, name, home, epoch, savedEpochs }: Volume): NodeVolumes['setAside'] {
+    return listFormerCopies(join(`${resolve(this.deps.config.dataDir)}.old`, 'volumes', id))
+      .filter(copy => !savedEpochs.includes(copy.epoch))
+      .filter(copy => copy.epoch !== epoch || !this.view.isConnected(home))
+      .map(({ dir }) => ({ name, dir }))
   }
 
   async #collect(): Promise<void> {

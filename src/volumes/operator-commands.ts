@@ -1,6 +1,6 @@
 /** What operators do with volumes, through any node. All methods reject with `FndError`. */
 
-import { existsSync, lstatSync, readdirSync, renameSync, rmSync } from 'node:fs'
+import { chmodSync, existsSync, lstatSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { FndError } from '../base/errors.ts'
 import { makeDir } from '../base/files/fsync.ts'
@@ -28,6 +28,7 @@ import { spaceForVolumes } from '../store/disk/volume-space.ts'
 import type { WireVolume } from '../wire/volumes.ts'
 import { innermostFirst, isEncodedPath, namedDirsOf, namesOf, storedPathOf } from './addressing.ts'
 import { unpackInto } from './copying/archive.ts'
+import { type CopyOutcome, isCopyOutcome } from './copying/outcome.ts'
 import { giveToApp, keptOwnersFor } from './copying/owners.ts'
 import {
   type Selection,
@@ -37,6 +38,7 @@ import {
   type UnwrittenSnapshot,
 } from './copying/reading.ts'
 import { sourceOf } from './directories.ts'
+import { replaceDirectory } from './disk/system.ts'
 import type { Home } from './home.ts'
 import { isIdMarker } from './id-ranges.ts'
 import { Merging } from './merging.ts'
@@ -62,7 +64,7 @@ const removeMethod = new PeerMethod('volume.remove-path', {
 })
 const copyInMethod = new PeerUpload('volume.copy-in', {
   request: is.object({ name: is.text, path: is.text, keepsOwners: is.optional(is.boolean) }),
-  response: is.unknown,
+  response: isCopyOutcome,
 })
 const replaceMethod = new PeerUpload('volume.replace', {
   request: is.object({ name: is.text }),
@@ -95,7 +97,7 @@ export class OperatorCommands {
       uploads: {
         ...replaceMethod.serve(({ name }, tar) => this.replace(name, tar).then(() => ({}))),
         ...copyInMethod.serve(({ name, path, keepsOwners }, tar) =>
-          this.copyIn(name, path, tar, keepsOwners).then(() => ({})),
+          this.copyIn(name, path, tar, keepsOwners),
         ),
       },
     })
@@ -272,7 +274,7 @@ export class OperatorCommands {
     path: string,
     tar: AsyncIterable<Uint8Array>,
     keepsOwners = false,
-  ): Promise<void> {
+  ): Promise<CopyOutcome> {
     const { nodeId, peers } = this.#cluster
     const { dirs, users } = this.#service
     const volume = await this.#service.settled(name)
@@ -283,10 +285,13 @@ export class OperatorCommands {
     ])
     if (keepsOwners && this.#cluster.state.clusterVersion() < namedVolumesSince)
       throw refusal('--keep-owners needs a newer fnd on every node')
-    if (node !== nodeId) {
-      await copyInMethod.send(peers, node, { name, path, ...(keepsOwners && { keepsOwners }) }, tar)
-      return
-    }
+    if (node !== nodeId)
+      return copyInMethod.send(
+        peers,
+        node,
+        { name, path, ...(keepsOwners && { keepsOwners }) },
+        tar,
+      )
     const home = await this.#service.homeOf(name)
     await using scratch = dirs.scratch()
     const owners = keepsOwners ? keptOwnersFor(this.#service, home) : {}
@@ -296,7 +301,8 @@ export class OperatorCommands {
       name,
       Object.fromEntries(namedDirsOf(volume, users.members.of(name))),
     )
-    await home.exclusively('copy', async () => {
+    return await home.exclusively('copy', async () => {
+      const previous = home.volume?.last?.number
       const [top = '', ...below] = names
       const base = join(dirs.dirOf(home.first), 'files', top)
       const volumePath = decodeURIComponent(top)
@@ -308,8 +314,10 @@ export class OperatorCommands {
       if (!keepsOwners) await giveToApp(this.#service, name, scratch.dir, base)
       // A project's files include keys and configuration, whose modes servers check.
       const keepsReplacedOwners = !keepsOwners && existsSync(stateFileOf(base))
-      await dirs.run('mergeInto', scratch.dir, base, below, { keepsOwners, keepsReplacedOwners })
+      const options = { keepsOwners, keepsReplacedOwners }
+      const { databases } = await dirs.run('mergeInto', scratch.dir, base, below, options)
       await dirs.run('syncFileSystem', base)
+      return { databases, previous }
     })
   }
 
@@ -324,24 +332,26 @@ export class OperatorCommands {
     }
     const home = await this.#service.homeOf(name)
     await using scratch = dirs.scratch()
+    const draft = join(scratch.dir, 'files')
+    mkdirSync(draft)
     // A backup may hold a volume that was above its limit, which can be raised only afterwards.
-    await this.#unpack(tar, scratch.dir, Infinity, {
+    await this.#unpack(tar, draft, Infinity, {
       isExact: true,
       // A container may have several users. The files of a process get its user when it starts.
       withOwners: process.geteuid?.() === 0,
     })
-    const tops = readdirSync(scratch.dir)
+    const tops = readdirSync(draft)
     // A link in this place would be followed by the mount.
     const isValid = (top: string) =>
       isRecord(top)
-        ? lstatSync(join(scratch.dir, top)).isFile()
-        : isEncodedPath(top) && hasDirectory(scratch.dir, top)
+        ? lstatSync(join(draft, top)).isFile()
+        : isEncodedPath(top) && hasDirectory(draft, top)
     const stray = tops.find(top => !isValid(top))
     if (stray !== undefined) throw refusal(`${stray} is not the directory of a path`)
     await home.exclusively('copy', async () => {
       const files = join(dirs.dirOf(home.first), 'files')
-      for (const top of readdirSync(files)) dirs.discard(join(files, top))
-      for (const top of tops) renameSync(join(scratch.dir, top), join(files, top))
+      chmodSync(draft, lstatSync(files).mode)
+      replaceDirectory(Buffer.from(draft), Buffer.from(files))
       await dirs.run('syncFileSystem', files)
       await space.measureNow(home)
     })

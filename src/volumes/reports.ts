@@ -91,6 +91,11 @@ export class VolumeReports {
           new Map(Object.entries(report?.syncs ?? {})),
         ),
         last_snapshot: last === undefined ? null : wireSnapshotOf(last),
+        storage: {
+          id: volume.id,
+          epoch,
+          directories: [...new Set([...mountedDirsOf(members), ...Object.keys(sizes)])],
+        },
       }
     })
   }
@@ -146,12 +151,12 @@ export class VolumeReports {
   }
 
   #ownWarnings(): Warning[] {
-    const { reconciler, space, setAside, users } = this.#service
+    const { reconciler, space, setAside, users, view } = this.#service
     const warnings: Warning[] = setAside.map(({ name, dir }) => ({
       code: 'volume-set-aside',
       message: `${dir} is a former copy of the volume ${name}, set aside with its newer writes`,
       subject: dir,
-      hint: 'rescue what you need with fnd volumes cp on that node, and delete the directory',
+      hint: rescueHint(view.get(name), dir),
       expected: true,
     }))
     for (const [name, home] of reconciler.homes) {
@@ -259,4 +264,12 @@ function unavailableWarning(volume: Volume, reason: string): Warning {
     subject: volume.name,
     hint: `repair its node, or go on from that snapshot: fnd volumes move ${shellWord(volume.name)} <node> --force`,
   }
+}
+
+/** Without the volume's row, only the operator knows whose files the directory has. */
+function rescueHint(volume: Volume | undefined, dir: string): string {
+  const words = volume
+    ? `${shellWord(volume.name)} ${shellWord(dir)}`
+    : `<app/fn> ${shellWord(dir)} --force`
+  return `delete it once you do not need it; to replace the volume's files with it, run on that node: fnd volumes rescue ${words}`
 }

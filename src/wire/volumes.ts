@@ -83,6 +83,15 @@ const volumeSchema = () =>
         }),
       ),
       last_snapshot: t.Nullable(snapshotSchema()),
+      storage: t.Optional(
+        t.Object(
+          { id: t.String(), epoch: t.Number(), directories: t.Array(t.String()) },
+          {
+            description:
+              'The home keeps these directories in `volumes/<id>/<epoch>/files`, under URL-encoded names.',
+          },
+        ),
+      ),
     },
     { title: 'Volume', description: 'The directories that a function keeps.' },
   )
@@ -106,7 +115,7 @@ export const volumeRoutes = group({ tag: 'Functions', isReplicated: true })({
     summary: 'Replace all files of a volume',
     description:
       'Takes a tar with a directory for each path, named by the URL-encoded path. A snapshot keeps the previous files.',
-    note: '`fnd restore --app` uses it.',
+    note: '`fnd restore --app` and `fnd volumes rescue` use it.',
     params,
     query: t.Object({ names: optional('A JSON object with the path of each named volume') }),
     isRaw: true,
@@ -209,7 +218,7 @@ export const volumeRoutes = group({ tag: 'Functions', isReplicated: true })({
   'PUT /fnd/v1/volumes/:app/:fn/files': {
     summary: 'Copy a file or directory into a volume',
     description:
-      'Takes a tar with one entry at its top, or a SQLite database and its logs. The function is restarted.',
+      'Takes a tar with one entry at its top, or a SQLite database and its logs. The function is restarted. The data directory of a database server is replaced as a whole.',
     params,
     query: t.Object({ path, owners: optional('With true, the files keep the owners in the tar') }),
     isRaw: true,

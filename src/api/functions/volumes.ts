@@ -5,6 +5,7 @@ import { streamOf } from '../../base/streams/adapters.ts'
 import { bodyChunks } from '../../http/read-body.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { type DirsByName, isDirsByName } from '../../model/named-volumes/layout.ts'
+import { noticesOfCopy } from '../../volumes/copying/outcome.ts'
 import type { LazyVolumes } from '../../volumes/lazy-volumes.ts'
 import type { OperatorCommands } from '../../volumes/operator-commands.ts'
 import { wireSnapshotOf } from '../../volumes/texts.ts'
@@ -119,7 +120,14 @@ function copyRoutes(volumes: Volumes, deps: Deps): RouteHandlers {
     'PUT /fnd/v1/volumes/:app/:fn/files': ({ request, params, query: { path = '', owners } }) =>
       interrupting({ request, params }, path, async (operations, name) => {
         const stored = await operations.pathOf(name, String(params.fn), path)
-        await operations.copyIn(name, stored, bodyChunks(request), owners === 'true')
+        const outcome = await operations.copyIn(
+          name,
+          stored,
+          bodyChunks(request),
+          owners === 'true',
+        )
+        for (const notice of noticesOfCopy(name, path, outcome))
+          deps.guard.adminRequestOf(request).addNotice(notice)
         return noContent()
       }),
   }

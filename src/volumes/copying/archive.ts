@@ -34,7 +34,7 @@ export async function* entriesOfPath(
   const stats = await lstat(source)
   const own = Buffer.from(name)
   const target = stats.isSymbolicLink() ? await readlink(source, 'buffer') : undefined
-  const owner = withOwners ? exactFields(stats.uid, stats.gid, stats.mode & 0o777) : {}
+  const owner = withOwners ? exactFields(stats.uid, stats.gid, stats.mode & 0o1777) : {}
   const header = { ...nameFields(own, target, owner), mode: stats.mode & 0o777, mtime: stats.mtime }
   if (target !== undefined) {
     yield { header: { ...header, type: 'symlink' } }

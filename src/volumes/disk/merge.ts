@@ -11,9 +11,11 @@ import {
   renameSync,
   unlinkSync,
 } from 'node:fs'
-import { basename, join } from 'node:path'
+import { basename, join, parse, relative } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import { findLogSuffixes, isDatabase, sqliteLogSuffixes } from '../../base/files/sqlite-file.ts'
+import { DatabasePlan } from '../copying/database-plan.ts'
+import type { ChangedDatabase } from '../copying/outcome.ts'
 
 /** SQLite would apply these files of the old database to the new one. */
 const journalSuffixes = [...sqliteLogSuffixes, '-shm']
@@ -23,43 +25,63 @@ export interface MergeOptions {
   readonly keepsOwners?: boolean
   /** A file gets the owner and mode of the one that it replaces, as with `cp`. */
   readonly keepsReplacedOwners?: boolean
+  /** Replaces a database's directory in a volume. No snapshot has local files, so those stay. */
+  readonly replaceDirectory?: (from: Buffer, to: Buffer) => void
+}
+
+export interface Merged {
+  /** The new paths of the logs that came with a SQLite database. */
+  readonly logs: string[]
+  readonly databases: ChangedDatabase[]
 }
 
 /**
  * `source` holds one file or directory, which goes to `names` below `base`. A directory's content
  * is added to what is there. A file goes into an existing directory, or else gets that name.
- * A SQLite database may come with its logs, which follow it. Returns their new paths.
+ * A SQLite database may come with its logs, which follow it. The data directories of two
+ * database servers are never merged.
  */
 export function mergeInto(
   source: string,
   base: string,
   names: readonly string[],
   options: MergeOptions = {},
-): string[] {
+): Merged {
   const [name, ...others] = readdirSync(source).sort()
   const logs = name === undefined ? [] : findLogSuffixes(join(source, name))
   if (name === undefined || others.length > logs.length)
     throw refusal('expected one file or directory')
   const from = join(source, name)
-  let to = base
-  for (const next of names) {
-    if (kindOf(to) === undefined) {
-      mkdirSync(to)
-      copyOwner(options.keepsOwners ? base : source, to)
-    }
-    if (kindOf(to) !== 'directory') throw refusal(`${basename(to)} is not a directory`)
-    to = join(to, next)
-  }
+  const parents = names.map((_, count) => join(base, ...names.slice(0, count)))
+  const obstacle = parents.find(path => kindOf(path) === 'other')
+  if (obstacle !== undefined) throw refusal(`${basename(obstacle)} is not a directory`)
+  const to = join(base, ...names)
   const target = kindOf(from) === 'other' && kindOf(to) === 'directory' ? join(to, name) : to
+  const isVolume = options.replaceDirectory !== undefined
+  const plan = new DatabasePlan({
+    from: latin1Of(from),
+    to: latin1Of(target),
+    top: latin1Of(isVolume ? base : parse(base).root),
+    mayReplace: isVolume,
+  })
   for (const suffix of ['', ...logs])
-    checkMove(Buffer.from(from + suffix), Buffer.from(target + suffix))
+    checkMove(Buffer.from(from + suffix), Buffer.from(target + suffix), plan)
+  for (const parent of parents.filter(path => kindOf(path) === undefined)) {
+    mkdirSync(parent)
+    copyOwner(options.keepsOwners ? base : source, parent)
+  }
   for (const suffix of ['', ...logs])
-    move(Buffer.from(from + suffix), Buffer.from(target + suffix), options)
-  return logs.map(suffix => target + suffix)
+    move(Buffer.from(from + suffix), Buffer.from(target + suffix), plan, options)
+  const databases = [...plan.replaced, ...plan.extended].map(([path, server]) => ({
+    path: relative(to, Buffer.from(path, 'latin1').toString()),
+    server,
+    isReplaced: plan.replaced.has(path),
+  }))
+  return { logs: logs.map(suffix => target + suffix), databases }
 }
 
 /** Finds what would stop a copy halfway. */
-function checkMove(from: Buffer, to: Buffer): void {
+function checkMove(from: Buffer, to: Buffer, plan: DatabasePlan): void {
   if (kindOf(to) !== 'directory') return
   if (kindOf(from) !== 'directory') throw refusal(`${basename(String(to))} is a directory`)
   try {
@@ -67,8 +89,9 @@ function checkMove(from: Buffer, to: Buffer): void {
   } catch {
     throw refusal(`the directory ${basename(String(to))} is read-only; change its mode first`)
   }
+  if (plan.replaced.has(latin1Of(to))) return
   for (const name of readdirSync(from, 'latin1'))
-    checkMove(append(from, `/${name}`), append(to, `/${name}`))
+    checkMove(append(from, `/${name}`), append(to, `/${name}`), plan)
 }
 
 function copyOwner(model: string | Buffer, path: string | Buffer): void {
@@ -77,12 +100,19 @@ function copyOwner(model: string | Buffer, path: string | Buffer): void {
   chmodSync(path, mode)
 }
 
-function move(from: Buffer, to: Buffer, options: MergeOptions): void {
+function move(from: Buffer, to: Buffer, plan: DatabasePlan, options: MergeOptions): void {
+  if (options.replaceDirectory && plan.replaced.has(latin1Of(to))) {
+    // PostgreSQL checks the owner and mode of its directory. Only root can give one away.
+    const mayCopyOwner = [0, lstatSync(to).uid].includes(process.geteuid?.() ?? 0)
+    if (!options.keepsOwners && mayCopyOwner) copyOwner(to, from)
+    options.replaceDirectory(from, to)
+    return
+  }
   if (kindOf(to) === 'directory') {
     if (options.keepsOwners) copyOwner(from, to)
     // In this order, a database comes before its own journals.
     for (const name of readdirSync(from, 'latin1').sort())
-      move(append(from, `/${name}`), append(to, `/${name}`), options)
+      move(append(from, `/${name}`), append(to, `/${name}`), plan, options)
     return
   }
   const isFile = (path: Buffer) => lstatSync(path, { throwIfNoEntry: false })?.isFile()
@@ -95,6 +125,10 @@ function move(from: Buffer, to: Buffer, options: MergeOptions): void {
 /** Paths are bytes, because a name need not be UTF-8. */
 function append(path: Buffer, latin1: string): Buffer {
   return Buffer.concat([path, Buffer.from(latin1, 'latin1')])
+}
+
+function latin1Of(path: string | Buffer): string {
+  return Buffer.from(path).toString('latin1')
 }
 
 /** A link to a directory is not a directory. */

@@ -1,6 +1,6 @@
 /** The system calls that `node:fs` lacks, or makes too slowly for the pause of a snapshot. */
 import { ptr } from 'bun:ffi'
-import { closeSync, constants as fileConstants, openSync } from 'node:fs'
+import { closeSync, constants as fileConstants, openSync, renameSync } from 'node:fs'
 import { constants } from 'node:os'
 import {
   AT_EMPTY_PATH,
@@ -13,6 +13,7 @@ import {
   O_CLOEXEC,
   O_NONBLOCK,
   O_PATH,
+  RENAME_EXCHANGE,
   S_IFDIR,
   S_IFMT,
   S_IFREG,
@@ -21,7 +22,7 @@ import {
 } from '../../linux/constants.ts'
 import { fileSyscall } from '../../linux/libc.ts'
 
-const { EAGAIN, ENOENT, ENXIO } = constants.errno
+const { EAGAIN, EINVAL, ENOENT, ENOSYS, ENXIO } = constants.errno
 const { O_NOFOLLOW } = fileConstants
 
 /** An entry of a directory. It is valid only during the call that receives it. */
@@ -152,6 +153,30 @@ export function allocate(path: string, bytes: number): void {
   const fd = openSync(path, 'a')
   fileSyscall('fallocate', fd, 0, 0, bytes)
   closeSync(fd)
+}
+
+/**
+ * Puts `from` in the place of `to` in one step, so a crash leaves one of them there, complete.
+ * `from` must be inside a scratch directory, which receives the former files.
+ */
+export function replaceDirectory(from: Buffer, to: Buffer): void {
+  const paths = Buffer.from(new ArrayBuffer(from.length + to.length + 2))
+  from.copy(paths)
+  to.copy(paths, from.length + 1)
+  const toAt = ptr(paths) + from.length + 1
+  const result = fileSyscall('renameat2', AT_FDCWD, paths, AT_FDCWD, toAt, RENAME_EXCHANGE)
+  if (result === 0) return
+  if (result !== -EINVAL && result !== -ENOSYS)
+    throw new Error(`renameat2 failed with errno ${-result}`)
+  // NFS and older ZFS cannot exchange. A crash there can leave no directory, but never a mix.
+  const former = Buffer.concat([from, Buffer.from(`.${crypto.randomUUID()}`)])
+  renameSync(to, former)
+  try {
+    renameSync(from, to)
+  } catch (error) {
+    renameSync(former, to)
+    throw error
+  }
 }
 
 export function syncFileSystem(dir: string): void {

@@ -10,10 +10,10 @@ import { Capture, type CaptureRequest, captureUnwritten } from './capture.ts'
 import { checkOut, sealCheckout } from './checkout.ts'
 import { findLargest, hasMatches, removeMatches } from './cleanup.ts'
 import { indexExcerpt, readExcerpt, readExcerptPart } from './excerpt.ts'
-import { mergeInto } from './merge.ts'
+import { type MergeOptions, mergeInto } from './merge.ts'
 import { NoRoomError } from './pack-writer.ts'
 import { shiftOwners } from './shift-owners.ts'
-import { allocate, syncFileSystem } from './system.ts'
+import { allocate, replaceDirectory, syncFileSystem } from './system.ts'
 import { readUnwrittenPack } from './unwritten-packs.ts'
 import { changeOwner, findOwner, lastChangeMs, measure, measureOnDisk, survey } from './walk.ts'
 
@@ -53,7 +53,8 @@ const tasks = {
   findOwner,
   findLargest,
   hasMatches,
-  mergeInto,
+  mergeInto: (source: string, base: string, names: readonly string[], options: MergeOptions) =>
+    mergeInto(source, base, names, { ...options, replaceDirectory }),
   removeMatches,
   removeTree,
   allocate,

@@ -84,6 +84,7 @@ const recipes = {
       'bin/postgres',
       'bin/initdb',
       'bin/psql',
+      'lib/amcheck.so',
       'lib/plpgsql.so',
       'lib/dict_snowball.so',
     ]

@@ -92,7 +92,7 @@ async function leaveFullHome(): Promise<void> {
   const losing = new Section('topics/recovery.md', 'Losing a node')
   await operator.run(losing.block('--force', { n3: 'n2' }), confirmed)
   await operator.run(`rm ${filler} ${n3.dataDir}/volumes/*/*/files/data/exports/new`)
-  await operator.copyInFilesLeftOn(n3)
+  await operator.rescueFilesLeftOn(n3)
   await shop.check()
 }
 

@@ -31,8 +31,7 @@ async function makeHome(name: string): Promise<void> {
 }
 
 async function bringBackFrom(dataDir: string): Promise<void> {
-  const found = await operator.run(bringingBack.command('ls ', { '<dir>.old': dataDir }))
-  await operator.run(bringingBack.block('volumes cp', { '<files>': found.trim() }), {
+  await operator.run(bringingBack.block('volumes rescue', { '<old dir>': dataDir }), {
     answer: 'shop/web',
   })
 }
@@ -194,7 +193,7 @@ async function acknowledgeFailover(): Promise<void> {
   await n2.stop('SIGKILL')
   await operator.statusShows(/volumes\s+acknowledge/)
   await n2.start()
-  await operator.copyInFilesLeftOn(n2)
+  await operator.rescueFilesLeftOn(n2)
   const failover = new Section('topics/volumes.md', 'Automatic failover')
   await operator.run(failover.command('acknowledge'))
   expect(await operator.run('fnd status || true')).not.toContain('volume-failed-over')

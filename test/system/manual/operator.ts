@@ -16,7 +16,7 @@ interface RunOptions {
   readonly exitCode?: number
 }
 
-export async function createNode(name: string): Promise<Fnd> {
+export async function createNode(name: string, env: Record<string, string> = {}): Promise<Fnd> {
   return new Fnd({
     FND_NAME: name,
     FND_PEER_LISTEN: `127.0.0.1:${await freePort()}`,
@@ -25,6 +25,7 @@ export async function createNode(name: string): Promise<Fnd> {
     // A node that joins becomes a voter after half of this.
     FND_VOTER_DEAD_AFTER: '8s',
     FND_HOT_START_TIMEOUT_MSECS: '60000',
+    ...env,
   })
 }
 
@@ -49,8 +50,9 @@ export class Operator implements AsyncDisposable {
     symlinkSync(binary, join(this.work.dir, 'bin/fnd'))
   }
 
-  static async prepare(): Promise<Operator> {
-    return new Operator([await createNode('n1'), await createNode('n2'), await createNode('n3')])
+  static async prepare(env: Record<string, string> = {}): Promise<Operator> {
+    const create = (name: string) => createNode(name, env)
+    return new Operator([await create('n1'), await create('n2'), await create('n3')])
   }
 
   async startCluster(): Promise<void> {
@@ -127,11 +129,10 @@ export class Operator implements AsyncDisposable {
     return until(probe, `the status shows ${pattern}`, 120_000)
   }
 
-  /** Copies in the directory that `fnd status` names on a former home. */
-  async copyInFilesLeftOn(node: Fnd): Promise<void> {
-    const dir = await this.statusShows(new RegExp(`${node.dataDir}/volumes/[\\w-]+/\\d+`))
-    const steps = new Section('topics/recovery.md', 'Bringing files back')
-    await this.run(steps.command('volumes cp', { '<files>': `${dir}/files/data` }))
+  /** Runs the command that `fnd status` prints for a former home, and returns its output. */
+  async rescueFilesLeftOn(node: Fnd): Promise<string> {
+    const pattern = new RegExp(`fnd volumes rescue \\S+ ${node.dataDir}/[^"]+`)
+    return this.run((await this.statusShows(pattern)).replace('<app/fn>', 'shop/web'))
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -268,7 +268,7 @@ async function replaceDamagedVolume(): Promise<void> {
   }
   await recoverRows()
   expect(await shop.read('rows')).toEqual([])
-  await operator.copyInFilesLeftOn(n1)
+  await operator.rescueFilesLeftOn(n1)
   await shop.check()
 }
 

@@ -12,6 +12,7 @@ import type { CliCommand, Session } from '../../session.ts'
 import { printForOwners } from '../owners.ts'
 import type { CopyOptions } from './copy.ts'
 import { listVolumes, requireShared, requireVolume } from './find.ts'
+import type { RescueOptions } from './rescue.ts'
 
 interface Confirmed {
   readonly yes?: boolean
@@ -64,6 +65,16 @@ export function addVolumes(program: CliCommand): void {
     .option('--force', 'if its node is lost, go on from the last snapshot')
     .option(...yesOption)
     .run(move)
+  add(
+    'rescue',
+    'replace all files with those that a former home has kept',
+    'shop/web /var/lib/fnd.old',
+    'takes a snapshot first',
+  )
+    .argument('<dir>', 'the directory that fnd status names, or an old data directory')
+    .option('--force', 'accept a directory that belongs to no known volume')
+    .option(...yesOption)
+    .run(rescue)
   add(
     'acknowledge',
     'end the warning that a failover left writes behind',
@@ -258,6 +269,15 @@ async function copy(
   options: CopyOptions,
 ): Promise<void> {
   await (await import('./copy.ts')).copyFiles(session, source, target, options)
+}
+
+async function rescue(
+  session: Session,
+  name: string,
+  dir: string,
+  options: RescueOptions,
+): Promise<void> {
+  await (await import('./rescue.ts')).rescueVolume(session, name, dir, options)
 }
 
 async function merge(

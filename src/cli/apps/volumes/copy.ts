@@ -7,13 +7,13 @@ import { CliError } from '../../../base/cli-error.ts'
 import { streamOf } from '../../../base/streams/adapters.ts'
 import { namedVolumesSince } from '../../../model/volume.ts'
 import { unpackInto } from '../../../volumes/copying/archive.ts'
-import { mergeInto } from '../../../volumes/disk/merge.ts'
-import { usersOf } from '../../../volumes/sharing-texts.ts'
+import { describeChange } from '../../../volumes/copying/outcome.ts'
+import { type Merged, mergeInto } from '../../../volumes/disk/merge.ts'
 import { hasCommandVersion } from '../../deploy/old-servers/features.ts'
-import { requireFn } from '../../objects.ts'
 import type { Session } from '../../session.ts'
 import { type FoundVolume, requireShared, requireVolume } from './find.ts'
 import { LocalSource } from './local-source.ts'
+import { confirmDiscards } from './users.ts'
 
 const remotePattern = /^([\w-]+\/[^/:]+|[\w-]{2,}):(.*)$/s
 
@@ -63,16 +63,10 @@ async function copyIn(
   { volume, names, path }: Remote,
   keepsOwners: boolean,
 ): Promise<void> {
-  const { client, discards } = session
+  const { client } = session
   if (keepsOwners && !(await hasCommandVersion(client, namedVolumesSince)))
     throw new CliError('failed', '--keep-owners needs a newer fnd on every node')
-  if (discards.asks && volume.state !== 'unused') {
-    const users = await Promise.all(usersOf(volume).map(user => requireFn(client, user)))
-    await discards.confirmAhead(
-      client,
-      users.map(({ fn }) => fn.id),
-    )
-  }
+  await confirmDiscards(session, volume)
   const local = new LocalSource(realpathSync(source), basename(resolve(source)), keepsOwners)
   const isIntoDirectory = path.endsWith('/') && statSync(source).isFile()
   const response = await client
@@ -103,13 +97,16 @@ async function copyOut(
   })
   if (!response.ok || response.body === null) throw await client.failure(response)
   if (target.endsWith('/')) await mkdir(target, { recursive: true })
-  const local = existsSync(target) ? realpathSync(target) : resolve(target)
-  for (const log of await receive(response.body, local))
+  const local = existsSync(target)
+    ? realpathSync(target)
+    : join(realpathSync(dirname(target)), basename(target))
+  const { logs, databases } = await receive(response.body, local)
+  for (const database of databases) terminal.note(describeChange(target, database))
+  for (const log of logs)
     terminal.note(`note: also copied ${basename(log)}, the database's log; keep the two together`)
 }
 
-/** Returns the paths of the logs that came with a database. */
-async function receive(tar: AsyncIterable<Uint8Array>, target: string): Promise<string[]> {
+async function receive(tar: AsyncIterable<Uint8Array>, target: string): Promise<Merged> {
   const isDirectory = statSync(target, { throwIfNoEntry: false })?.isDirectory()
   const draft = await mkdtemp(join(isDirectory ? target : dirname(target), '.fnd-'))
   try {

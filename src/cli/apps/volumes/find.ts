@@ -29,6 +29,12 @@ export async function requireVolume(
   const mounted = all.find(one => usersOf(one).includes(path))
   const volume = all.find(one => one.function === path) ?? mounted
   if (volume === undefined) {
+    const ofApp = all.map(one => one.function).filter(one => one.startsWith(`${name}/`))
+    if (ofApp.length > 0) {
+      throw new CliError('not-found', `${name} is an app, and this command takes one volume`, {
+        hint: `name ${ofApp.join(' or ')}`,
+      })
+    }
     throw new CliError('not-found', `${name} has no volume`, {
       hint: 'list them with fnd volumes, or add one under volumes in its project or Compose file, or with: fnd fns update <app>/<service> --volume <path>',
     })

@@ -1,6 +1,6 @@
-/** Reads the local files that `fnd volumes cp` sends, and notices if they change meanwhile. */
+/** Reads the local files that are sent to a volume, and notices if they change meanwhile. */
 
-import { existsSync, lstatSync } from 'node:fs'
+import { existsSync, lstatSync, readdirSync } from 'node:fs'
 import type { Headers } from 'tar-stream'
 import { CliError } from '../../../base/cli-error.ts'
 import { findLogSuffixes, isDatabase } from '../../../base/files/sqlite-file.ts'
@@ -15,6 +15,14 @@ export class LocalSource {
   readonly #name: string
   readonly #withOwners: boolean
   readonly #sent = new Map<string, Headers>()
+  #isWholeVolume = false
+
+  /** Sends every entry of a volume's directory `files`, with its owner. No file may change. */
+  static ofVolume(files: string): LocalSource {
+    const source = new LocalSource(`${files}/`, '', true)
+    source.#isWholeVolume = true
+    return source
+  }
 
   constructor(path: string, name: string, withOwners = false) {
     this.#withOwners = withOwners
@@ -37,7 +45,10 @@ export class LocalSource {
   }
 
   async *#entries(): AsyncGenerator<ArchiveEntry> {
-    for (const suffix of ['', ...findLogSuffixes(this.#path)]) {
+    const suffixes = this.#isWholeVolume
+      ? readdirSync(this.#path)
+      : ['', ...findLogSuffixes(this.#path)]
+    for (const suffix of suffixes) {
       const entries = entriesOfPath(
         Buffer.from(this.#path + suffix),
         this.#name + suffix,
@@ -51,7 +62,7 @@ export class LocalSource {
     }
     this.changed = this.#findChanged()
     // Pages from different moments make a corrupt database, which must not replace an intact one.
-    const database = this.changed.find(isPartOfDatabase)
+    const database = this.changed.find(path => this.#isWholeVolume || isPartOfDatabase(path))
     if (database === undefined) return
     this.failure = changedError(database)
     throw this.failure

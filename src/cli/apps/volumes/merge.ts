@@ -2,15 +2,13 @@
 
 import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
-import { stopGroupsOf } from '../../../model/services/order.ts'
-import { stoppedSetting } from '../../../model/services/stopped.ts'
 import { usersOf } from '../../../volumes/sharing-texts.ts'
 import { switchFns } from '../../changes.ts'
 import { confirmLoss } from '../../confirm.ts'
-import { requireFn } from '../../objects.ts'
 import { checkServices } from '../../service-states.ts'
 import type { Session } from '../../session.ts'
 import { requireVolume } from './find.ts'
+import { findRunningUsers } from './users.ts'
 
 export async function mergeVolumes(
   session: Session,
@@ -30,9 +28,7 @@ export async function mergeVolumes(
     if (users.length > 0) terminal.note(`This stops ${users.join(' and ')} meanwhile.`)
     await confirmLoss(terminal, 'a merge', source)
   }
-  const fns = await Promise.all(users.map(async user => (await requireFn(client, user)).fn))
-  const running = fns.filter(({ annotations }) => annotations?.[stoppedSetting] === undefined)
-  const ids = stopGroupsOf(running).flatMap(group => group.map(({ id }) => id))
+  const ids = await findRunningUsers(session, from.volume)
   using _ = terminal.interrupts.explain(
     () => `services may be left stopped; start them with: fnd start ${shellWord(from.names.app)}`,
   )
