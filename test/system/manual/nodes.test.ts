@@ -20,6 +20,7 @@ afterAll(() => operator[Symbol.asyncDispose]())
 const [n1, n2, n3] = operator.nodes
 const maintenance = new Section('topics/clusters.md', 'Maintenance')
 const copies = new Section('topics/recovery.md', 'Copied data directories')
+const moving = new Section('topics/recovery.md', 'Moving to another machine')
 const losing = new Section('topics/recovery.md', 'Losing a node')
 const bringingBack = new Section('topics/recovery.md', 'Bringing files back')
 
@@ -129,7 +130,7 @@ async function moveDirectory(): Promise<void> {
     await shop.write()
     await from.stop()
     await operator.run(
-      copies.block('rsync', { '<machine>:<new dir>': to.dataDir, '<dir>': from.dataDir }),
+      moving.block('rsync', { '<machine>:<new dir>': to.dataDir, '<dir>': from.dataDir }),
     )
     await to.start()
     await shop.check()
