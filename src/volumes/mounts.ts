@@ -15,7 +15,7 @@ import type { VolumeGate } from './gate.ts'
 import { shiftToRange } from './id-ranges.ts'
 import { copyFromImage, findImageUser } from './image-seed.ts'
 import type { MountDeps } from './mount-deps.ts'
-import { addMountPoints, fillIfEmpty } from './named-mounts.ts'
+import { addMountPoints, applyStatedMode, fillIfEmpty } from './named-mounts.ts'
 import { hasDirectory, innerPathsOf, narrowTo, widenTo } from './nesting.ts'
 import type { Adoption } from './outside/adoption.ts'
 import { isShipped, mountPathOf } from './paths.ts'
@@ -116,6 +116,7 @@ async function prepareNamed(
     if (prepareSubpath(dir, one) || (one.subpath !== undefined && one.isReadOnly)) continue
     await fillIfEmpty({ dirs: deps.dirs, docker: deps.exec.docker, gate }, spec, one)
     if (!one.isReadOnly) await takeFromProcess(deps, spec, one.source)
+    await applyStatedMode(deps.exec.docker, spec, one)
   }
   // Subpaths are checked last, because the project and the image can bring links too.
   const files = named.filter(one => prepareSubpath(dir, one)).map(({ path }) => path)

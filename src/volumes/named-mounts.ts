@@ -1,10 +1,12 @@
 /** Prepares the named volumes of a container. It runs in a turn of their gate. */
 
-import { existsSync, lstatSync, readdirSync } from 'node:fs'
+import { chmodSync, existsSync, lstatSync, readdirSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
 import type { DockerRuntime } from '../exec/docker/open.ts'
+import { readFilePermissions } from '../exec/docker/service/file-permissions.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { MountPoint, VolumeDir } from '../exec/files/volume.ts'
+import { hostIdsOf } from '../model/images/file-modes.ts'
 import { isWithin } from '../model/volume-settings.ts'
 import type { Directories } from './directories.ts'
 import {
@@ -17,6 +19,7 @@ import {
 import type { VolumeGate } from './gate.ts'
 import { copyFromImage } from './image-seed.ts'
 import { moveUnlessTaken } from './nesting.ts'
+import { setOwner } from './sync/tree.ts'
 
 export interface NamedMountDeps {
   readonly dirs: Directories
@@ -53,6 +56,23 @@ export async function fillIfEmpty(
   if (!isUnfilled(source)) return
   beginFill(draft, source)
   await dirs.run('finishFill', source)
+}
+
+/** Applies the entry of `file_modes` for the mount point, for as long as the volume is empty. */
+export async function applyStatedMode(
+  docker: DockerRuntime,
+  spec: FnSpec,
+  { path, source, isReadOnly }: VolumeDir,
+): Promise<void> {
+  if (isReadOnly || spec.service?.fileModes?.[path] === undefined || !isUnfilled(source)) return
+  const image = await docker.images.ensure(spec)
+  const { permissions } = await docker.driver.withServices(services =>
+    services.readImage(image, files => readFilePermissions(spec, image, files)),
+  )
+  const { mode, owner, isDefaultOwner } = permissions.find(one => one.path === path) ?? {}
+  const { idOffsets } = await docker.engine.facts()
+  if (owner !== undefined && !isDefaultOwner) setOwner(source, hostIdsOf(owner, idOffsets))
+  if (mode !== undefined) chmodSync(source, mode)
 }
 
 /** `points` are all mounts of the container, including `volumes`. */

@@ -20,6 +20,7 @@ export interface Deployment extends MountHistory {
   readonly commandVersion: number
 }
 
+const fileModesKey = annotationKeyOf(functionSettings.service.fileModes)
 const mountsIn = (stored: unknown) => namedMounts.read(String(stored ?? '')) ?? []
 export const mountsOf = (fn: WireFn) =>
   mountsIn(fn.annotations?.[annotationKeyOf(functionSettings.volume.namedMounts)])
@@ -47,6 +48,7 @@ export async function fetchDeployment(
     commandVersion,
     storedIn,
     layouts,
+    fileModes: new Map(fns.map(fn => [fn.name, Object(fn.annotations?.[fileModesKey])])),
     canSync: commandVersion >= functionSettings.volume.mountOptions.since,
     volumes: new Set([...fns.flatMap(mountsOf).map(one => one.name), ...storedIn.keys()]),
     uploads: new Set(fns.flatMap(fn => String(fn.annotations?.[uploadsKey] ?? '').split(','))),

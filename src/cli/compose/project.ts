@@ -124,7 +124,11 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
     secret_files: Object.keys(grants.secretFiles).length > 0 ? grants.secretFiles : undefined,
     expects: { config: grants.external.map(one => ({ name: one, required: true })) },
     ...own,
-    file_modes: sortedOrNone({ ...modes, ...own.file_modes }) as Fields['file_modes'],
+    file_modes: sortedOrNone({
+      ...mounts.folderModes,
+      ...modes,
+      ...own.file_modes,
+    }) as Fields['file_modes'],
     // A job may have inherited `ports` from the service whose image it uses.
     ...(isOneShot ? privateFields : publicFields(name, service, own)),
     annotations: { ...own.annotations, [uploadsKey]: mounts.uploads.sort().join() },

@@ -1,6 +1,6 @@
 /** Puts advice into the words of a Compose file. Pure. */
 
-import { flagSettings } from '../../model/function-settings.ts'
+import { flagSettings, functionSettings } from '../../model/function-settings.ts'
 import { fieldNameOf } from '../../model/setting.ts'
 import { type FieldWriter, inFieldWords } from '../project/field-words.ts'
 
@@ -44,9 +44,11 @@ export const writeComposeKey: FieldWriter = (field, value) => {
   return `${key}: ${value}${/^\d+$/.test(value) ? (units[field] ?? '') : ''}`
 }
 
+const advisedSettings = [...flagSettings, functionSettings.service.healthCommand]
+
 /** Some advice names a field of app.yaml instead of a flag. */
 const advisedField = new RegExp(
-  String.raw`(?<=\b(?:set|raise) )(?=[a-z]+[_:])(?:${flagSettings.map(fieldNameOf).join('|')})\b`,
+  String.raw`(?<=\b(?:set|raise) )(?=[a-z]+[_:])(?:${advisedSettings.map(fieldNameOf).join('|')})\b`,
   'g',
 )
 

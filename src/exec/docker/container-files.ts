@@ -27,6 +27,7 @@ import {
   hostIdsOf,
   type Ids,
   permissionAt,
+  permissionsWithin,
 } from '../../model/images/file-modes.ts'
 import type { FnSpec, StartSpec } from '../driver.ts'
 import { addClaim, claimFileOf, writtenUploadsDirOf } from './upload-claims.ts'
@@ -95,7 +96,10 @@ export class ContainerFiles {
       const canWrite = spec.files.mounts.some(one => !one.isReadOnly)
       const access = { ...given, root, user: canWrite ? given.user : ofRoot.user }
       for (const { path, target } of spec.files.mounts)
-        await handOver(join(dir, path), target, access)
+        await handOver(join(dir, path), target, {
+          ...access,
+          permissions: permissionsWithin(given.permissions, target),
+        })
     }
     if (spec.secretFiles !== undefined) {
       if ((await statfs(memoryDir)).type !== TMPFS_MAGIC)
@@ -108,7 +112,7 @@ export class ContainerFiles {
         const path = join(dir, String(index))
         await writeFile(path, value, { flag: 'wx' })
         // By default, entry points can read a secret before and after they change their user.
-        const { mode = 0o444, owner } = permissionAt(given.permissions, target, 0o444)
+        const { mode = 0o444, owner } = permissionsWithin(given.permissions, target)[0] ?? {}
         await chmod(path, mode)
         if (owner !== undefined) await setOwner(path, hostIdsOf(owner, root))
       }

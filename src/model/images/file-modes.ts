@@ -86,6 +86,11 @@ export function permissionAt(
   return { ...covering.findLast(one => one.owner !== undefined), path, mode }
 }
 
+/** The entries for one mount. A mount inside another inherits nothing from that. */
+export function permissionsWithin(all: readonly Permission[], target: string): Permission[] {
+  return all.filter(({ path }) => `${path}/`.startsWith(`${target}/`))
+}
+
 /** Translates the ids of a container into those of its host, which differ with `userns-remap`. */
 export function hostIdsOf({ uid, gid }: Ids, root: Ids): Ids {
   return { uid: root.uid + uid, gid: root.gid + gid }

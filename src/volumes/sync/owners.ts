@@ -7,6 +7,7 @@ import {
   type Ids,
   type Permission,
   permissionAt,
+  permissionsWithin,
 } from '../../model/images/file-modes.ts'
 import { defaultModeOf, directory, joinPath, pathBelow } from './decide.ts'
 import type { MountPlace } from './project-files.ts'
@@ -36,7 +37,10 @@ export function applyOwners(
     giveToWriter(job)
     shareWithWriter(job)
   }
-  return { uid, ...applyPermissions(job) }
+  return {
+    uid,
+    ...applyPermissions({ ...job, permissions: permissionsWithin(job.permissions, job.target) }),
+  }
 }
 
 /** A service that runs as root, or that only reads, may have been the first to mount the files. */
@@ -52,7 +56,10 @@ function giveToWriter({ place, tree, state, user, root }: OwnersJob): void {
   }
 }
 
-/** Two services may write as different users. Only fnd can enter the directory above the volume. */
+/**
+ * A second user writes through the group, because MySQL ignores configuration that everyone can
+ * write. Only a third needs that.
+ */
 function shareWithWriter({ tree, state, wanted, user, root }: OwnersJob): void {
   const others = Array.from(state.mounts.values(), one => one.uid)
     .filter(uid => uid !== 0 && uid !== user.uid)
@@ -61,7 +68,11 @@ function shareWithWriter({ tree, state, wanted, user, root }: OwnersJob): void {
   for (const path of wanted.keys()) {
     const stats = tree.statsOf(path)
     if (stats === undefined || stats.isSymbolicLink() || !others.includes(stats.uid)) continue
-    if (stats.mode & 0o004) chmodSync(tree.fileOf(path), stats.mode | 0o022)
+    if ((stats.mode & 0o004) === 0) continue
+    const { gid } = hostIdsOf(user, root)
+    const isGroupTaken = (stats.mode & 0o020) !== 0 && stats.gid !== gid
+    if (!isGroupTaken) setOwner(tree.fileOf(path), { uid: stats.uid, gid })
+    chmodSync(tree.fileOf(path), stats.mode | (isGroupTaken ? 0o002 : 0o020))
   }
 }
 

@@ -109,6 +109,25 @@ test('an upload is taken over even by a failed version, and a rollback unmounts'
   await stack.ok('stop blog')
 })
 
+test('services with different users write to the same folders', async () => {
+  using stack = new MountingStack(fnd, 'users', { 'both/a': '', 'open/.keep': '', 'own/.keep': '' })
+  chmodSync(join(stack.dir, 'open'), 0o777)
+  chownSync(join(stack.dir, 'own'), 999, 999)
+  const volumes = ['./both:/both', './open:/open']
+  await stack.deploy({
+    node: shellService(volumes, { user: 'node' }),
+    nginx: shellService(volumes, { user: 'nginx' }),
+    root: shellService(['./own:/own']),
+  })
+  for (const name of ['node', 'nginx'])
+    expect(await stack.sh(name, `echo >> /both/a; touch /both/${name} /open/${name}`)).toBe('')
+  expect(await stack.sh('node', 'stat -c %a /both/a')).toBe('664')
+  expect(await stack.sh('root', 'stat -c %u /own')).toBe('999')
+  rmSync(join(stack.dir, 'own'), { recursive: true })
+  await stack.ok('diff compose.yaml --exit-code')
+  await stack.ok('stop users')
+})
+
 test('PostgreSQL accepts a private key as an upload, in a volume and as a secret', async () => {
   await makeServiceImages(daemon.docker, ['postgres'])
   using stack = new MountingStack(fnd, 'keys', { 'tls/readme': '', 'uploads/a': '' })

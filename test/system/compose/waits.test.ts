@@ -151,7 +151,7 @@ test.concurrent('a check that cannot be executed fails, and the old version retu
   expect(await stack.deploy({ web })).toStartWith('0 ')
   for (const check of [['CMD', 'curl'], 'curl localhost >/dev/null 2>&1 || exit 1']) {
     const output = await stack.deploy({ web: { ...web, healthcheck: { test: check } } }, 2)
-    expect(output).toMatch(/^1 .*cannot be executed: curl is missing/s)
+    expect(output).toMatch(/^1 .*cannot be executed: curl is missing.*set x-fnd.health_command: /s)
     expect(await stack.page()).toBe('page 1\n')
   }
   const installs = shell('(sleep 8; ln -s /bin/true /tmp/true) & exec /serve')

@@ -1,6 +1,7 @@
 /** Compares the private files of a project with those of its last deploy. Pure. */
 
 import { relativePath } from '../../../bundler/platform.ts'
+import { namedMounts } from '../../../model/container-setting-types.ts'
 import { annotationKeyOf, type Setting } from '../../../model/setting.ts'
 import { service as rows } from '../../../model/setting-sections/service.ts'
 import { isWithin } from '../../../model/volume-settings.ts'
@@ -42,7 +43,9 @@ export function withDeployedKeys(stack: Stack, project: Project, all: readonly W
     }
     note(
       added.filter(one => !open.includes(one)),
-      'only the owner can',
+      sharesVolume(fn, project)
+        ? 'unless services with different users share it, only the owner can'
+        : 'only the owner can',
     )
     if (open.length === 0) return fn
     if (!stored?.annotations?.[openKeysKey]) note(open, 'every user of the container can still')
@@ -59,6 +62,14 @@ export function withDeployedKeys(stack: Stack, project: Project, all: readonly W
     }
   })
   return { ...project, fns }
+}
+
+function sharesVolume(fn: ProjectFn, { fns }: Project): boolean {
+  const syncedOf = ({ fields }: ProjectFn): string[] =>
+    (namedMounts.read(fields.named_volumes ?? '') ?? [])
+      .filter(({ target }) => fields.volume_options?.[target]?.sync)
+      .map(({ name }) => name)
+  return fns.some(one => one !== fn && syncedOf(one).some(name => syncedOf(fn).includes(name)))
 }
 
 function mapOf(fn: WireFn | undefined, setting: Setting): object {

@@ -37,6 +37,20 @@ export function fileModesOf(stack: Stack, service: string, all: readonly Mounted
   return Object.fromEntries(found.slice(0, fileModesMax))
 }
 
+/** For a folder that becomes a volume without its files. Undefined if the defaults will do. */
+export function folderModeOf(
+  { dir, reading: { disk } }: Stack,
+  path: string,
+): FileMode | undefined {
+  const [access, project] = [disk.accessOf(path), disk.accessOf(dir)]
+  if (!access?.isFolder || project === undefined) return undefined
+  const mode = writableModeOf(access, project, {
+    owner: chosenOwnerOf(access, project),
+    parent: {},
+  })
+  return Object.keys(mode).length > 0 ? mode : undefined
+}
+
 export function isPrivate({ mode }: FileMode): boolean {
   return mode?.endsWith('0') === true
 }

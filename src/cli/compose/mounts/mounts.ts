@@ -1,13 +1,16 @@
 /** Translates each entry of `volumes` into settings, and says what it has become. Pure. */
+
 import { posix } from 'node:path'
 import { shellWord } from '../../../base/shell-word.ts'
 import type { NamedMount } from '../../../model/container-setting-types.ts'
+import type { FileMode } from '../../../model/images/file-modes.ts'
 import type { FileField, FuncFile } from '../../project/format.ts'
 import { targetOf } from '../spec/long-forms.ts'
 import type { Stack } from '../spec/stack.ts'
 import type { Value } from '../spec/value.ts'
 import { checkTarget } from '../translate/settings.ts'
 import { declaredName, definitionOf } from '../translate/variables.ts'
+import { folderModeOf } from './modes.ts'
 import { mountNotesOf } from './notes.ts'
 import { type MountPlan, overlaps, planMounts } from './plan.ts'
 import { Sharing, type StoredApart } from './sharing.ts'
@@ -18,6 +21,8 @@ export interface ServiceMounts {
   readonly volumes: NamedMount[]
   /** By mount point. */
   readonly volumeOptions: NonNullable<FuncFile['volume_options']>
+  /** By mount point, for the folders whose files are not uploaded. */
+  readonly folderModes: Record<string, FileMode>
   readonly files: FileField[]
   readonly tmpfs: string[]
   /** Short hashes of the uploaded paths, which fit into an annotation. */
@@ -37,6 +42,7 @@ export function mountsOf(stack: Stack, history: MountHistory): Map<string, Servi
     const result: ServiceMounts = {
       volumes: [],
       volumeOptions: {},
+      folderModes: {},
       files: [],
       tmpfs: [],
       uploads: [],
@@ -99,7 +105,12 @@ function addBinds(
     .flatMap(plan => plan.source.mounts.map(mount => ({ ...plan, mount })))
     .filter(({ mount }) => checkTarget(mount.item, mount.target))
   const binds = separateIfStoredApart(stack, all, planned, history)
-  for (const bind of binds) addBind(all.get(bind.mount.service) as ServiceMounts, bind, history)
+  for (const bind of binds) {
+    const result = all.get(bind.mount.service) as ServiceMounts
+    addBind(result, bind, history)
+    const mode = bind.sendsFiles ? undefined : firstModeOf(stack, bind, history)
+    if (mode !== undefined) result.folderModes[bind.mount.target] = mode
+  }
   for (const [service, { volumes }] of all) {
     const synced = binds.filter(one => one.mount.service === service && one.place && one.sendsFiles)
     // With another volume, the service would pause in spite of `:ro`.
@@ -107,6 +118,15 @@ function addBinds(
       notes.add(pauseNoteOf(service, synced, plans))
   }
   for (const note of mountNotesOf(stack, plans, history)) notes.add(note)
+}
+
+/** Only the first mount counts, or a deploy from another machine would restart a database. */
+function firstModeOf(stack: Stack, bind: Bind, history: MountHistory): FileMode | undefined {
+  const { service, target } = bind.mount
+  const isMounted = history.layouts.get(service)?.mounts.some(one => one.target === target)
+  return isMounted
+    ? history.fileModes?.get(service)?.[target]
+    : folderModeOf(stack, bind.source.path)
 }
 
 function pauseNoteOf(

@@ -1,7 +1,9 @@
 /** The local paths that services mount, and the messages about them. Pure. */
+
 import { posix } from 'node:path'
 import { shellWord } from '../../../base/shell-word.ts'
 import { isWithin, relativePath } from '../../../bundler/platform.ts'
+import type { FileModes } from '../../../model/images/file-modes.ts'
 import type { VolumeLayout } from '../../../model/named-volumes/layout.ts'
 import type { Disk } from '../disk.ts'
 import type { Stack } from '../spec/stack.ts'
@@ -18,6 +20,8 @@ export interface MountHistory {
   readonly storedIn: ReadonlyMap<string, string>
   /** By service. */
   readonly layouts: ReadonlyMap<string, VolumeLayout>
+  /** By service. */
+  readonly fileModes?: ReadonlyMap<string, FileModes>
   /** False if a node is too old to apply a project's files to a volume. */
   readonly canSync: boolean
 }

@@ -76,7 +76,7 @@ function describeConflicts(volume: WireVolume, named: NamedVolume): string[] {
   return [
     `warning: both the project and a service have changed ${listText(conflicts)} in ` +
       `${named.path}, and the service's version stays; ` +
-      `to use the project's: fnd volumes cp <file> ${shellWord(address)}`,
+      `to use the project's ${path}: fnd volumes cp <file> ${shellWord(address)}`,
   ]
 }
 
