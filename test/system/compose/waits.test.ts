@@ -148,10 +148,13 @@ test.concurrent('a broken server gets no traffic, and replaces nothing that work
 test.concurrent('a check that cannot be executed fails, and the old version returns', async () => {
   await using stack = open('checks')
   const web = { ports: [80], volumes }
-  expect(await stack.deploy({ web })).toStartWith('0 ')
+  const broken = { ...web, healthcheck: { test: ['CMD', 'curl'] } }
+  expect(await stack.deploy({ web: broken })).toContain('set x-fnd.health_command: []')
+  const unchecked = { ...broken, 'x-fnd': { health_command: [] } }
+  expect(await stack.deploy({ web: unchecked })).toStartWith('0 ')
   for (const check of [['CMD', 'curl'], 'curl localhost >/dev/null 2>&1 || exit 1']) {
     const output = await stack.deploy({ web: { ...web, healthcheck: { test: check } } }, 2)
-    expect(output).toMatch(/^1 .*cannot be executed: curl is missing.*set x-fnd.health_command: /s)
+    expect(output).toMatch(/^1 .*cannot be executed: curl is missing/s)
     expect(await stack.page()).toBe('page 1\n')
   }
   const installs = shell('(sleep 8; ln -s /bin/true /tmp/true) & exec /serve')
