@@ -28,6 +28,7 @@ test('the constants have the values of the headers', () => {
     ...['audit', 'capability', 'close_range', 'filter', 'if_ether'].map(one => `linux/${one}`),
     ...['fanotify', 'magic', 'memfd', 'rtnetlink', 'sched', 'seccomp'].map(one => `linux/${one}`),
     'asm/unistd',
+    'stdio',
   ]
   // The headers of Debian 12 are older than the first, and only x64 has the second.
   const absent = ['MFD_EXEC', ...(process.arch === 'x64' ? [] : ['__X32_SYSCALL_BIT'])]
