@@ -427,6 +427,10 @@ const other = {
   'token-exists': { status: 409, message: 'A token has this name; revoke it, or choose another' },
   'token-not-found': { status: 404, message: 'There is no token with this name' },
   'tokens-too-many': { status: 409, message: 'There can be at most 1000 tokens; revoke some' },
+  'deploy-lock-lost': {
+    status: 409,
+    message: "The deploy has lost its app's lock, through fnd abort or a broken connection",
+  },
   'rollout-superseded': { status: 409, message: 'It has changed again' },
   'rotation-conflict': { status: 409, message: 'Another rotation happened at the same time' },
   'rotation-incomplete': {

@@ -2,7 +2,13 @@ import { CliError } from '../base/cli-error.ts'
 import { parseExact, stringifyExact, tryParseJson } from '../base/parse/json-text.ts'
 import { readJsonLines } from '../base/streams/json-lines.ts'
 import type { ClientConfig } from '../config/config.ts'
-import { commitHeader, damageHeader, deployAgeHeader, tokenPrefix } from '../model/access.ts'
+import {
+  commitHeader,
+  damageHeader,
+  deployAgeHeader,
+  deployIdHeader,
+  tokenPrefix,
+} from '../model/access.ts'
 import {
   confirmRestartsPreference,
   type Notice,
@@ -86,6 +92,8 @@ export class FndClient {
   commit: string | undefined
   /** When the deploy began that the following changes belong to, by `performance.now()`. */
   deployStartedMs: number | undefined
+  /** The id of the deploy lock under which the following changes are made. */
+  deployId: string | undefined
   readonly #config: ClientConfig
   readonly #events: ClientEvents | undefined
   readonly #servers: LocalServers | undefined
@@ -187,6 +195,7 @@ export class FndClient {
   async #fetch(target: string, request: Request): Promise<Response> {
     const headers = new Headers(request.headers)
     if (request.isPublic !== true && this.commit) headers.set(commitHeader, this.commit)
+    if (request.isPublic !== true && this.deployId) headers.set(deployIdHeader, this.deployId)
     if (request.isPublic !== true && isChange(request) && this.#events !== undefined) {
       headers.append('prefer', noticesPreference)
     }

@@ -23,6 +23,7 @@ const hints: ReadonlyMap<unknown, string> = new Map<ErrorCode, string>([
   ['app-name-invalid', 'an app name may contain letters, digits, - and _'],
   ['trigger-name-invalid', 'a trigger name may contain letters, digits, - and _'],
   ['fn-name-invalid', 'the name may contain ASCII letters, digits and -_.~$&+:=@'],
+  ['deploy-lock-lost', 'another deploy may have run since; see fnd audit before you try again'],
   ['disk-full', 'enlarge that disk, or free space on it; fnd status names the node'],
   ['fn-timeout-range', 'a queued call may run longer: --async-timeout'],
 ])

@@ -10,6 +10,8 @@ export const tokenPattern = /\bfndt_[\da-f]{64}\b/
 export const commitHeader = 'fnd-git-commit'
 /** How many milliseconds before this request the client began its deploy. */
 export const deployAgeHeader = 'fnd-deploy-age'
+/** The id of the lock that the request's deploy holds. */
+export const deployIdHeader = 'fnd-deploy-id'
 export const commitPattern = /^[\da-f]{7,64}(?:-dirty)?$/
 
 /** `read` and `invoke` do not include each other. */

@@ -18,6 +18,7 @@ import { webhookApi } from '../api/cluster/webhook.ts'
 import { sessionsApi } from '../api/console/session-routes.ts'
 import { bundlesApi } from '../api/deploy/bundles.ts'
 import { imagesApi } from '../api/deploy/images.ts'
+import { deployLocksApi } from '../api/deploy/locks.ts'
 import { noteApi } from '../api/deploy/note.ts'
 import { platformsApi, sharePlatform } from '../api/deploy/platforms.ts'
 import { registriesApi } from '../api/deploy/registries.ts'
@@ -180,6 +181,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     rollouts: deps.rollouts,
     runReleases: deps.processes.runReleases,
     releases: deps.processes.releases,
+    deployLocks: deps.processes.deployLocks,
     cluster: cluster.members,
     readBarrier: cluster.readBarrier,
     backups: cluster.backups,
@@ -231,6 +233,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       releasesApi(admin, (adminRequest, fn) =>
         addVolumeBeforeRelease({ cluster, exec }, adminRequest, fn),
       ),
+      deployLocksApi(admin),
       nodesApi(admin),
       nodeActionsApi(admin),
       joinTokensApi(admin),

@@ -8,10 +8,7 @@
  * (`release.ts`).
  */
 
-import * as is from '../base/shape.ts'
 import { pollUntil } from '../base/time/wait.ts'
-import { inBody, inHead } from '../cluster/link/formats.ts'
-import { joinLists, PeerMethod } from '../cluster/link/peer-method.ts'
 import { lastGraceMsMax } from '../exec/instances/stops.ts'
 import { bundleHashOf } from '../exec/specs/specs.ts'
 import type { ProcessId } from '../lb/process-assignment.ts'
@@ -26,6 +23,7 @@ import { workerRolloutsSince } from '../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { WireProcessType } from '../wire/functions.ts'
 import type { ProcessCoordinator } from './coordinator.ts'
+import { DeployLocks } from './deploy-lock/locks.ts'
 import { followFormations } from './formations.ts'
 import { runReleaseMethod } from './release-method.ts'
 import type { WorkersReport } from './reports.ts'
@@ -35,6 +33,7 @@ import type { Formation, ProcessesDeps, ReleaseControl, RunReleases } from './ty
 export interface Processes extends AsyncDisposable {
   readonly runReleases: RunReleases
   readonly releases: ReleaseControl
+  readonly deployLocks: DeployLocks
   /** The function's process types with their processes on all nodes; undefined if it has none. */
   describe(fnId: string): Promise<WireProcessType[] | undefined>
   countsOf(fnId: string): ProcessCounts
@@ -49,12 +48,6 @@ export interface Processes extends AsyncDisposable {
   /** For a node that stops: stops its workers, and waits for its release commands. */
   drain(timeoutMs: number): Promise<void>
 }
-
-/** Takes an app's name. A node that claims its turn responds with its own id. */
-const holdersMethod = new PeerMethod('release.holders', {
-  request: inHead(is.text),
-  response: inBody(is.array(is.count)),
-})
 
 export function openProcesses(deps: ProcessesDeps): Processes {
   const { cluster, handlers } = deps
@@ -73,10 +66,8 @@ export function openProcesses(deps: ProcessesDeps): Processes {
     void coordinator?.then(loaded => loaded.wake())
   })
 
-  const releasing = new Set<string>()
-  const claims = holdersMethod.share(cluster, app => (releasing.has(app) ? [cluster.nodeId] : []))
-  const holders = (app: string) => claims(app).then(joinLists)
   const runningReleases = new RunningReleases(cluster)
+  const deployLocks = new DeployLocks(cluster, runningReleases)
   const releases = () => import('./release.ts')
   handlers.register({
     downloads: runReleaseMethod.serve(async route =>
@@ -86,8 +77,9 @@ export function openProcesses(deps: ProcessesDeps): Processes {
 
   return {
     releases: runningReleases,
+    deployLocks,
     runReleases: async (...args) =>
-      (await releases()).runReleases({ ...deps, runningReleases, releasing, holders }, ...args),
+      (await releases()).runReleases({ ...deps, runningReleases }, ...args),
     describe: async fnId => (await coordinator)?.describe(fnId),
     countsOf: fnId => formations.get(fnId)?.counts ?? new Map(),
     memoryBytesOf: fnId => opened?.memoryBytesOf(fnId) ?? [],
@@ -102,7 +94,7 @@ export function openProcesses(deps: ProcessesDeps): Processes {
     async drain(timeoutMs) {
       runningReleases.isClosed = true
       const workers = opened?.stopProcesses(Math.max(timeoutMs, lastGraceMsMax))
-      const isDone = () => releasing.size === 0 && runningReleases.routes.length === 0
+      const isDone = () => !deployLocks.hasCommands && runningReleases.routes.length === 0
       await pollUntil(cluster.clock, isDone, { pollMs: 20, timeoutMs })
       for (const { app, fn } of runningReleases.routes) {
         const text = 'cutting off a release command, because FND_DRAIN_TIMEOUT has passed'

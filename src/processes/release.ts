@@ -1,10 +1,10 @@
-/** Runs the `release` commands of a deploy, one deploy of an app at a time. */
+/** Runs the release commands and jobs of a deploy. */
 
 import { FndError } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
 import { type LineWriter, readJsonLines, writeJsonLines } from '../base/streams/json-lines.ts'
 import { systemClock } from '../base/time/clock.ts'
-import { pollUntil, withTimeout } from '../base/time/wait.ts'
+import { abortOf, pollUntil, withTimeout } from '../base/time/wait.ts'
 import type { Download } from '../cluster/link/peer-stream.ts'
 import { exitText } from '../exec/driver.ts'
 import type { VolumeMount } from '../exec/files/volume.ts'
@@ -22,26 +22,16 @@ import type { FnRoute } from '../store/state/state.ts'
 import type { ReleaseEvent } from '../wire/deploys.ts'
 import { runReleaseMethod } from './release-method.ts'
 import type { RunningReleases } from './running-releases.ts'
-import type { ProcessesDeps, ReleasePlan } from './types.ts'
+import type { ProcessesDeps, ReleasePlan, RunReleases } from './types.ts'
 
 interface RunDeps extends ProcessesDeps {
   readonly runningReleases: RunningReleases
 }
 
-interface ReleaseDeps extends RunDeps {
-  /** The apps whose turn this node holds or is asking for. */
-  readonly releasing: Set<string>
-  /** The nodes that have the app in `releasing`. */
-  readonly holders: (app: string) => Promise<number[]>
-}
-
 type Writer = LineWriter<ReleaseEvent>
 type Failure = Pick<Extract<ReleaseEvent, { event: 'failed' }>, 'message' | 'cause'>
 
-/** How long a client may keep its turn after the commands: enough for the longest trial start. */
-const turnMsMax = 900_000
 const retryMs = 200
-const quietTries = 4
 const aborted: Failure = { message: 'it was stopped with fnd abort', cause: 'aborted' }
 
 const isRunEvent = is.union(
@@ -51,36 +41,29 @@ const isRunEvent = is.union(
 )
 
 export async function runReleases(
-  deps: ReleaseDeps,
-  makePlan: () => ReleasePlan,
+  deps: RunDeps,
+  { app, fns, renamed = [] }: ReleasePlan,
   writer: Writer,
-): Promise<void> {
-  let fnName: string | undefined
-  try {
-    using _turn = await takeTurn(deps, makePlan().app.name, writer)
-    // The deploy before this one may have changed the config.
-    await deps.cluster.readBarrier.linearize()
-    const { app, fns, renamed = [] } = makePlan()
-    for (const fn of fns) {
+): ReturnType<RunReleases> {
+  for (const fn of fns) {
+    try {
       const command = await commandOf(deps, fn)
-      if (writer.signal.aborted) return
+      if (writer.signal.aborted) throw new FndError('client-gone')
       if (command === undefined) continue
-      fnName = fn.name
-      writer.write({ event: 'started', fn: fnName, command })
+      writer.write({ event: 'started', fn: fn.name, command })
       const formerNames = renamed.flatMap(([former, { id }]) => (id === fn.id ? former.name : []))
       const failure = await runAnywhere(deps, { app, fn, formerNames }, writer)
-      if (failure !== undefined) return writer.write({ event: 'failed', fn: fnName, ...failure })
+      if (failure !== undefined) return { event: 'failed', fn: fn.name, ...failure }
+    } catch (error) {
+      if (!(error instanceof FndError)) throw error
+      return { event: 'failed', fn: fn.name, message: error.message }
     }
-    writer.write({ event: 'done' })
-    await abortOf(AbortSignal.any([writer.signal, AbortSignal.timeout(turnMsMax)]))
-  } catch (error) {
-    if (!(error instanceof FndError)) throw error
-    writer.write({ event: 'failed', fn: fnName, message: error.message })
   }
+  return { event: 'done' }
 }
 
 /** A service with `run-once` is a release command and nothing else. */
-async function commandOf({ cluster }: ReleaseDeps, fn: FnRoute['fn']): Promise<string | undefined> {
+async function commandOf({ cluster }: RunDeps, fn: FnRoute['fn']): Promise<string | undefined> {
   if (isOneShot(fn)) return readSettings(functionSettings.service, fn.annotations).commands?.web
   const manifest =
     imageServiceOf(fn) ??
@@ -88,32 +71,9 @@ async function commandOf({ cluster }: ReleaseDeps, fn: FnRoute['fn']): Promise<s
   return manifest.kind === 'service' ? manifest.processes.release : undefined
 }
 
-function abortOf(signal: AbortSignal): Promise<undefined> {
-  return new Promise(resolve =>
-    signal.aborted
-      ? resolve(undefined)
-      : signal.addEventListener('abort', () => resolve(undefined)),
-  )
-}
-
-/** A node claims the app and then looks for other claims, so of two rivals one sees the other. */
-async function takeTurn({ releasing, holders }: ReleaseDeps, app: string, writer: Writer) {
-  for (let tries = 0; !writer.signal.aborted; tries++) {
-    if (!releasing.has(app)) {
-      releasing.add(app)
-      const isAlone = (await holders(app)).length === 1
-      if (isAlone) return { [Symbol.dispose]: () => void releasing.delete(app) }
-      releasing.delete(app)
-    }
-    if (tries === quietTries) writer.write({ event: 'waiting' })
-    await Bun.sleep(retryMs * (0.5 + Math.random()))
-  }
-  throw new FndError('client-gone')
-}
-
 /** Uses another node only if this one lacks the runtime or the volume. Returns why it failed. */
 async function runAnywhere(
-  deps: ReleaseDeps,
+  deps: RunDeps,
   route: ReleaseRoute,
   writer: Writer,
 ): Promise<Failure | undefined> {

@@ -20,11 +20,11 @@ export interface ReleasePlan {
   readonly renamed?: readonly [former: Fn, successor: Fn][]
 }
 
-/** Reports every failure as an event. */
+/** Returns the last event, which the caller writes. The caller must hold the app's lock. */
 export type RunReleases = (
-  makePlan: () => ReleasePlan,
+  plan: ReleasePlan,
   writer: LineWriter<ReleaseEvent>,
-) => Promise<void>
+) => Promise<Extract<ReleaseEvent, { event: 'done' | 'failed' }>>
 
 export interface RunningRelease {
   readonly fn: string

@@ -1,6 +1,6 @@
 /** Deploys of a function or a project, with their trial starts and release commands. */
 import { t } from 'elysia'
-import { annotationsSchema, listOf, optional, recent, wireObject } from './fields.ts'
+import { annotationsSchema, optional, recent, wireObject } from './fields.ts'
 import { tcpPortsSchema } from './functions.ts'
 import {
   appSchema,
@@ -9,7 +9,7 @@ import {
   storedFnSchema,
   storedTriggerSchema,
 } from './objects.ts'
-import { group, type Json, json, jsonLines } from './route.ts'
+import { group, type Json, json, jsonLines, noBody } from './route.ts'
 import { versionSchema } from './versions.ts'
 
 const percentSchema = t.Number({
@@ -172,6 +172,11 @@ const projectBody = wireObject(
           'Only for `/projects/release`: run these stored services with `fnd.io/run-once`.',
       }),
     ),
+    run_versions: t.Optional(
+      t.Record(t.String(), t.Number(), {
+        description: 'The version to run, by the names in `run_once`. Default: the current one.',
+      }),
+    ),
     check_required: flag('With `dry_run`: fail if a required variable or secret is missing.'),
     settings_version: t.Optional(
       t.Number({
@@ -238,7 +243,7 @@ const trialSchema = () =>
     { title: 'Trial', description: 'A successful trial start.' },
   )
 
-/** `notice` needs `Prefer: notices`. `waiting` means that another deploy has its turn. */
+/** `notice` needs `Prefer: notices`. `waiting` means that another deploy has the lock. */
 const releaseEventSchema = () =>
   t.Union([
     t.Object({ event: t.Literal('notice'), code: t.String(), message: t.String() }),
@@ -263,8 +268,35 @@ const releaseSchema = () =>
 
 const releaseDescription =
   'Takes the body of the deploy, validates it, and changes nothing. `event` is `waiting`, ' +
-  '`started`, `output`, and finally `failed` or `done`. After `done`, keep the response ' +
-  'open until the deploy is finished: other release commands of the app wait until then.'
+  '`started`, `output`, and finally `failed` or `done`. Without `Fnd-Deploy-Id`, the request ' +
+  "takes the app's lock itself, so keep the response open until the deploy is finished."
+
+const lockSchema = () =>
+  t.Object(
+    {
+      id: t.String({ description: 'Send it as `Fnd-Deploy-Id` with each request of the deploy.' }),
+      is_held: t.Boolean(),
+      other: t.Optional(
+        t.Object(
+          { holder: t.String(), age_ms: t.Number() },
+          { description: 'The deploy that has the lock, or whose abandoned lock was taken over.' },
+        ),
+      ),
+      running: t.Array(t.String(), { description: 'The services whose commands are running.' }),
+      missing_nodes: t.Array(t.Number(), { description: 'The nodes that did not respond.' }),
+    },
+    { title: 'DeployLock', description: "The result of an attempt to take an app's lock." },
+  )
+export type WireDeployLock = Json<typeof lockSchema>
+
+const abortedSchema = () =>
+  t.Object({
+    items: t.Array(releaseSchema()),
+    lock_holder: optional("Whose deploy had the app's lock."),
+  })
+
+const app = t.String({ description: 'Name of the app, which need not exist yet.' })
+const lockParams = t.Object({ app, id: t.String({ description: 'Id of the lock.' }) })
 
 export const deployRoutes = {
   ...group({ tag: 'Functions', isReplicated: true })({
@@ -313,13 +345,35 @@ export const deployRoutes = {
       response: jsonLines(releaseEventSchema),
       errors: [400, 409, 413, 503],
     },
+    'POST /fnd/v1/deploy-locks/:app': {
+      summary: 'Take the deploy lock of an app',
+      description: 'Until `is_held` is true, repeat the request with its `id` as `Fnd-Deploy-Id`.',
+      params: t.Object({ app }),
+      response: json(lockSchema),
+      errors: [400, 409, 503],
+    },
+    'PUT /fnd/v1/deploy-locks/:app/:id': {
+      summary: 'Renew a deploy lock',
+      description:
+        'Responds after 5 s; repeat it at once. Another deploy may take the lock when this ' +
+        'connection breaks, or 30 s after the last response.',
+      params: lockParams,
+      response: noBody(),
+      errors: [409, 503],
+    },
+    'DELETE /fnd/v1/deploy-locks/:app/:id': {
+      summary: 'Release a deploy lock',
+      params: lockParams,
+      response: noBody(),
+      errors: [503],
+    },
     'DELETE /fnd/v1/releases/:app': {
-      summary: 'Abort the release commands of an app',
-      description: 'Responds when they have stopped, on any node. Their deploys fail.',
-      params: t.Object({
-        app: t.String({ description: 'Name of the app, which need not exist yet.' }),
-      }),
-      response: json(listOf(releaseSchema), 'The commands that were running'),
+      summary: 'Abort the running deploy of an app',
+      description:
+        'Stops its release commands and jobs on any node, and revokes its lock. Responds when ' +
+        'they have stopped.',
+      params: t.Object({ app }),
+      response: json(abortedSchema, 'The commands that were running'),
       errors: [503],
     },
     'POST /fnd/v1/projects/release': {

@@ -1,4 +1,5 @@
 /** A whole API over a real store in a fresh directory, called without a socket. */
+
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -17,6 +18,7 @@ import { fnReportApi, type NodeReports, nodeApi } from '../../src/api/cluster/no
 import { nodeActionsApi, nodesApi } from '../../src/api/cluster/nodes.ts'
 import { bundlesApi } from '../../src/api/deploy/bundles.ts'
 import { type Images, imagesApi } from '../../src/api/deploy/images.ts'
+import { deployLocksApi } from '../../src/api/deploy/locks.ts'
 import { noteApi } from '../../src/api/deploy/note.ts'
 import { registriesApi } from '../../src/api/deploy/registries.ts'
 import { releasesApi } from '../../src/api/deploy/releases.ts'
@@ -47,6 +49,7 @@ import { type Config, readConfig } from '../../src/config/config.ts'
 import type { TryStart } from '../../src/exec/instances/trial.ts'
 import { Metrics } from '../../src/metrics/metrics.ts'
 import { RecentTrials } from '../../src/model/deploys/recent-trials.ts'
+import { DeployLocks } from '../../src/processes/deploy-lock/locks.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
 import { type LoneStore, openAlone } from '../store/sample.ts'
 import { loneCluster } from './lone.ts'
@@ -137,6 +140,7 @@ const storeFeatures = [
   imagesApi,
   nodeApi,
   releasesApi,
+  deployLocksApi,
   nodesApi,
   nodeActionsApi,
   joinTokensApi,
@@ -270,7 +274,17 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     waitForStart: () => Promise.resolve(undefined),
     recordFailedTrial: () => undefined,
     recentTrials: new RecentTrials<RecentTrial>(),
-    runReleases: () => Promise.resolve(),
+    runReleases: () => Promise.resolve({ event: 'done' as const }),
+    deployLocks: new DeployLocks(
+      {
+        ...common,
+        nodeId: 1,
+        readBarrier: lone.readBarrier,
+        peers: { states: () => [], call: () => Promise.reject(new Error('there is no peer')) },
+        handlers: { register: () => undefined },
+      },
+      { list: noReleases },
+    ),
     releases: { list: noReleases, abort: noReleases },
     guard,
     tokens,

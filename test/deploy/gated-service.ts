@@ -25,6 +25,15 @@ const id = crypto.randomUUID()
     return { 'web/Procfile': 'web: node a.js', 'web/a.js': source }
   }
 
+  /** A build script that ends when the gate opens. */
+  slowBuild(): Record<string, string> {
+    return {
+      'web/package.json': JSON.stringify({ scripts: { build: 'node wait.mjs' } }),
+      'web/wait.mjs': `while (!(await (await fetch('${this.#server.url}')).text()))
+  await new Promise(done => setTimeout(done, 20))`,
+    }
+  }
+
   close(): void {
     this.isOpen = false
     this.waits = 0

@@ -41,6 +41,7 @@ test('a deploy fails if a rollback or another deploy supersedes it', async () =>
   const second = work.start(`${deploy} --no-check`)
   await second.prints('starting new instances')
   work.write(service('three'))
+  await work.ok('abort undone')
   expect(await work.start(deploy).ended).not.toContain('warning')
   expect(await second.ended).toMatch(/^1 .*v2 of undone\/web was superseded by v3/s)
   expect(await work.ok('rollback undone/web')).toContain('100% to v1')
@@ -53,7 +54,9 @@ test.each(['plain', 'project'])(
     const { gate, work, deploy, waiting } = setup
     if (app === 'project')
       work.write({ 'app.yaml': 'name: project\nfunctions: { web: { code: web } }' })
-    const slow = work.start(app === 'project' ? 'deploy' : deploy)
+    // A deploy takes its lock only after its build.
+    work.write(gate.slowBuild())
+    const slow = work.start(`${app === 'project' ? 'deploy' : deploy} --build`)
     await waiting()
     using other = new Workspace(fnd, service('three'))
     await other.ok(`${deploy} --name web --no-check`)

@@ -182,6 +182,15 @@ const login = { appId: 'a', host: 'h', username: 'u', sealed: 's', updatedMs: 1 
 const maps = { config: { a: '1' }, annotations: { k: '1' } }
 const limits = { memoryMb: 1, timeoutS: 1, idleTimeoutS: 1 }
 const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kind }> } = {
+  'deploy-lock.acquire': {
+    type: 'deploy-lock.acquire',
+    app: 'a',
+    id: 'l',
+    holder: 'ci',
+    scope: 'deploy',
+    atMs: 5,
+  },
+  'deploy-lock.release': { type: 'deploy-lock.release', app: 'a', id: 'other' },
   'state.check': { type: 'state.check' },
   'fn.restart': { type: 'fn.restart', id: 'f', atMs: 5, stopsFirst: false },
   'rollout.workers': {

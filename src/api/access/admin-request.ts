@@ -24,6 +24,7 @@ import {
 import type { DiscardReview, EndedProcesses } from '../../volumes/outside/discard-review.ts'
 import type { WireDiscard } from '../../wire/services.ts'
 import type { Identity } from '../auth.ts'
+import { deployIdOf } from '../deploy/deploy-id.ts'
 import { overlapWarnings } from '../deploy/overlaps.ts'
 import { RequestRollouts } from '../request-rollouts.ts'
 import type { Auditor } from './auditor.ts'
@@ -228,8 +229,9 @@ export class AdminRequest {
     const command =
       this.app === undefined ? limited : mapSteps(limited, step => withWholeHosts(state, step))
     const audit = this.audit(describeCommand(state, command))
+    const lockId = deployIdOf(this.parts.request)
     const outcome = await this.rollouts.propose(
-      audit === undefined ? command : { ...command, audit },
+      { ...command, ...(audit && { audit }), ...(lockId && { lockId }) },
       state,
     )
     if (!outcome.ok && outcome.code === 'token-invalid') throw new FndError(outcome.code)

@@ -1,12 +1,15 @@
 /** Runs the `release` commands that a deploy needs, before the deploy itself is sent. */
 
-import { FndError } from '../../base/errors.ts'
-import { writeJsonLines } from '../../base/streams/json-lines.ts'
+import { FndError, ignoreOperational } from '../../base/errors.ts'
+import { type LineWriter, writeJsonLines } from '../../base/streams/json-lines.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { abortOf, withTimeout } from '../../base/time/wait.ts'
 import { joinLists } from '../../cluster/link/peer-method.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { isOneShot } from '../../model/images/service.ts'
 import type { Fn } from '../../model/objects.ts'
 import type { ReleaseControl, ReleasePlan, RunReleases } from '../../processes/types.ts'
+import { asVersion } from '../../store/state/kinds/versions.ts'
 import type { ProjectInput, ReleaseEvent } from '../../wire/deploys.ts'
 import type { AdminRequest } from '../access/admin-request.ts'
 import { withAdminRequest } from '../admin.ts'
@@ -22,20 +25,34 @@ import {
   enableRedis,
   type ProjectsApiDeps,
 } from '../projects/routes.ts'
+import { deployIdOf } from './deploy-id.ts'
+import { lockRequestOf } from './locks.ts'
 import { projectOf } from './single-routes.ts'
 
-const pollMs = 100
+type Deps = ProjectsApiDeps & {
+  readonly runReleases: RunReleases
+  readonly releases: ReleaseControl
+}
 
-async function abortReleases(releases: ReleaseControl, app: string, request: Request) {
+const pollMs = 100
+/** How long a client without a lock of its own may take to deploy: the longest trial start. */
+const implicitLockMsMax = 900_000
+
+async function abortDeploy(deps: Deps, app: string, request: Request) {
+  const { releases, state, deployLocks } = deps
   holdConnection(request)
+  const lock = state.deployLock(app)
   const aborted = await releases.abort(app)
+  // Without a quorum the commands must stop all the same, and the deploy can change nothing.
+  const holder =
+    lock && (await deployLocks.revoke(app, lock.id).then(() => lock.holder, ignoreOperational))
   let left = joinLists(aborted)
   const items = left.map(({ fn, node }) => ({ fn, node }))
   while (left.some(one => one.isAborted) && !request.signal.aborted) {
     await Bun.sleep(pollMs)
     left = joinLists(await releases.list(app))
   }
-  const response = jsonResponse({ items })
+  const response = jsonResponse({ items, lock_holder: holder })
   if (aborted.missing.length > 0)
     response.headers.set(missingNodesHeader, aborted.missing.join(', '))
   return response
@@ -47,14 +64,53 @@ function oneShotsOf({ state }: ProjectsApiDeps, input: ProjectInput): ReleasePla
   if (app?.name !== input.name) throw new FndError('app-not-found')
   const fns = [...new Set(input.run_once)].map(name => {
     const [fn] = state.fns({ appId: app.id, name }, first)
-    if (fn?.name === name && isOneShot(fn)) return fn
-    throw invalid('run_once', `${app.name} has no service ${name} with run_once`)
+    if (fn?.name !== name || !isOneShot(fn))
+      throw invalid('run_once', `${app.name} has no service ${name} with run_once`)
+    const number = new Map(Object.entries(input.run_versions ?? {})).get(name)
+    if (number === undefined) return fn
+    const version = state.versions(fn).find(one => one.number === number)
+    if (version === undefined)
+      throw invalid('run_versions', `${app.name}/${name} has no version ${number}`)
+    return version.isCurrent ? fn : asVersion(fn, version)
   })
   return { app, fns }
 }
 
+/** Reports every failure as an event. `makePlan` is called when the app's lock is held. */
+async function runUnderLock(
+  deps: Deps,
+  { request, app }: { readonly request: Request; readonly app: string },
+  makePlan: () => ReleasePlan,
+  writer: LineWriter<ReleaseEvent>,
+): Promise<void> {
+  const { deployLocks } = deps
+  const { signal } = writer
+  const run = async () => {
+    const plan = makePlan()
+    return await deps.runReleases(plan, writer)
+  }
+  try {
+    const id = deployIdOf(request)
+    if (id !== undefined)
+      return await deployLocks.keepDuring(app, id, async () => writer.write(await run()))
+    const waiting = { signal, onWait: () => writer.write({ event: 'waiting' }) }
+    await deployLocks.holdDuring(
+      lockRequestOf(deps, request, app, 'release'),
+      waiting,
+      async () => {
+        const end = await run()
+        writer.write(end)
+        if (end.event === 'done') await withTimeout(systemClock, abortOf(signal), implicitLockMsMax)
+      },
+    )
+  } catch (error) {
+    if (!(error instanceof FndError)) throw error
+    writer.write({ event: 'failed', message: error.message })
+  }
+}
+
 export function releasesApi(
-  deps: ProjectsApiDeps & { readonly runReleases: RunReleases; readonly releases: ReleaseControl },
+  deps: Deps,
   beforeRelease?: (adminRequest: AdminRequest, fn: Fn) => Promise<void>,
 ): RouteHandlers {
   const hasRelease = (fn: Fn) => serviceOf(deps, fn)?.processes.release !== undefined
@@ -69,7 +125,7 @@ export function releasesApi(
     if (names.length === 0) return new Response('{"event":"done"}\n', { headers: jsonLinesHeaders })
     announceRestarts(own, draft)
     if (draft.redis === 'enable') await enableRedis(own, draft)
-    // The state may change while this deploy waits for its turn.
+    // The state may change while this deploy waits for the lock.
     const makePlan = (): ReleasePlan => {
       const { app, fns, commands, renamed } = new Plan(own, draft.input)
       own.adminRequest.check({ type: 'batch', commands })
@@ -80,23 +136,23 @@ export function releasesApi(
     const notices = own.adminRequest.takeNoticesForStream()
     const events = writeJsonLines<ReleaseEvent>(writer => {
       for (const notice of notices) writer.write({ event: 'notice', ...notice })
-      return deps.runReleases(makePlan, writer)
+      return runUnderLock(deps, { request, app: input.name }, makePlan, writer)
     })
     return new Response(events, { headers: jsonLinesHeaders })
   }
-  // They are stored first, so they find their volumes, files and secrets as any service does.
+  // Jobs are stored first, so they find their volumes, files and secrets as any service does.
   const runOneShots = async (request: Request, input: ProjectInput): Promise<Response> => {
     await deps.readBarrier.linearize()
-    const makePlan = (): ReleasePlan => oneShotsOf(deps, input)
-    // A wrong name gets an error status, which is impossible once the events have begun.
-    makePlan()
+    // Another deploy may store its own jobs while this one waits, so the plan is made at once.
+    const plan = oneShotsOf(deps, input)
     holdConnection(request)
-    const events = writeJsonLines<ReleaseEvent>(writer => deps.runReleases(makePlan, writer))
+    const events = writeJsonLines<ReleaseEvent>(writer =>
+      runUnderLock(deps, { request, app: input.name }, () => plan, writer),
+    )
     return new Response(events, { headers: jsonLinesHeaders })
   }
   return {
-    'DELETE /fnd/v1/releases/:app': ({ params, request }) =>
-      abortReleases(deps.releases, params.app, request),
+    'DELETE /fnd/v1/releases/:app': ({ params, request }) => abortDeploy(deps, params.app, request),
     'POST /fnd/v1/deploys/release': ({ body, request }) => release(request, projectOf(body)),
     // Elysia decides from a handler's source whether to await it, and would miss this promise.
     'POST /fnd/v1/projects/release': async ({ body, request }) =>

@@ -10,6 +10,7 @@ import type { ObjectCommand } from '../../store/state/commands.ts'
 import { contentOf, currentOf, type Version } from '../../store/state/kinds/versions.ts'
 import type { ProjectChange, WireDeploy } from '../../wire/deploys.ts'
 import { type AdminDeps, publicBase, type WithAdminRequest } from '../admin.ts'
+import { type LockDeps, waitForOtherDeploy } from '../deploy/locks.ts'
 import { changeRedis, type RedisDeps } from '../functions/redis.ts'
 import { type VersionDeps, versionToWire } from '../functions/versions.ts'
 import { serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
@@ -20,7 +21,7 @@ import type { SecretsDeps } from './secrets.ts'
 import type { TriedProject } from './trial-starts.ts'
 import { portNotice, visitorNotice } from './visitors.ts'
 
-export type CommitDeps = VersionDeps & RedisDeps & RealStartDeps & SecretsDeps
+export type CommitDeps = VersionDeps & RedisDeps & RealStartDeps & SecretsDeps & LockDeps
 
 type Deps = WithAdminRequest<CommitDeps>
 
@@ -46,6 +47,7 @@ export async function commitProject(
     // The start of a function's image does not show whether it has its own routes.
     if (trial && (!detect || trial.isService)) isApp.set(name, trial.isApp)
   }
+  await waitForOtherDeploy(deps, request, input.name)
   const sinceMs = performance.now()
   const plan = await proposePlan(deps, () => new Plan(deps, input, { isApp, ids }))
   if (plan.redis === 'disable') await changeRedis(deps, 'disable', plan.app.id)

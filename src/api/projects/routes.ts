@@ -18,6 +18,7 @@ import type { ProjectChange, ProjectInput } from '../../wire/deploys.ts'
 import type { JsonResponse } from '../../wire/route.ts'
 import { appOf, type WithAdminRequest, withAdminRequest } from '../admin.ts'
 import { type ModeDeps, withOwnCommand } from '../deploy/image-mode.ts'
+import { waitForOtherDeploy } from '../deploy/locks.ts'
 import { errorResponseTo } from '../errors.ts'
 import { changeRedis, redisCommand } from '../functions/redis.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -41,6 +42,7 @@ export function projectsApi(
   return {
     'POST /fnd/v1/projects': async ({ body, request }) => {
       const deps = withAdminRequest(shared, request)
+      if (!body.dry_run) await waitForOtherDeploy(deps, request, body.name)
       const draft = await draftPlan(deps, body)
       // A dry run passes no rules, and precedes a deploy in several requests.
       checkAliases(draft.fns)

@@ -44,3 +44,12 @@ export async function pollUntil(
   const deadlineMs = clock.monotonicMs() + timeoutMs
   while (!isMet() && clock.monotonicMs() < deadlineMs) await sleep(clock, pollMs)
 }
+
+/** Resolves when the signal fires. */
+export function abortOf(signal: AbortSignal): Promise<undefined> {
+  return new Promise(resolve =>
+    signal.aborted
+      ? resolve(undefined)
+      : signal.addEventListener('abort', () => resolve(undefined), { once: true }),
+  )
+}

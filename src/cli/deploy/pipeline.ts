@@ -12,6 +12,7 @@ import { commit } from './commit/commit.ts'
 import { afterReleaseCommands } from './commit/release-command.ts'
 import { checkStillDeployed } from './commit/superseded.ts'
 import { Unblocker } from './commit/unblock.ts'
+import { withDeployLock } from './lock.ts'
 import { planRequests } from './plan/requests.ts'
 import { warnOfHiddenValues } from './plan/secrets.ts'
 import { watchSyncedFiles } from './report/synced-files.ts'
@@ -38,15 +39,14 @@ export async function deploy(
     for (const fn of target.fns) fns.push(await buildAndUpload(session, target, fn, options))
   const results: DeployResult[] = []
   for (const [target, fns] of uploaded) {
-    const storing = store(session, target, fns, options)
-    const result = await showStartsDuring(
-      session,
-      target.app.name,
-      storing,
-      target.advisePort,
-    ).catch(error => {
-      throw error instanceof CliError ? (target.explain?.(error) ?? error) : error
-    })
+    const { name } = target.app
+    const run = (): Promise<DeployResult> =>
+      showStartsDuring(session, name, store(session, target, fns, options), target.advisePort)
+    const result = await (options.isDry ? run() : withDeployLock(session, name, run)).catch(
+      error => {
+        throw error instanceof CliError ? (target.explain?.(error) ?? error) : error
+      },
+    )
     await warnOfResult(session, target, result, targets, options)
     await target.report?.(result)
     results.push(result)

@@ -2,12 +2,14 @@
  * Applies one command to the rows, by the rule of its kind. Every node that applies the same log
  * holds the same rows and gives the same outcomes.
  */
+
 import { assert } from '../../base/errors.ts'
 import type { Applied, Change } from './applied.ts'
 import { type Command, type ObjectCommand, stepsIn } from './commands.ts'
 import { conflict, done } from './kind.ts'
 import type { Audit, AuditWriter } from './kinds/audit.ts'
 import { newestVersion, setAuthor } from './kinds/authors.ts'
+import { isLockHeld } from './kinds/deploy-locks.ts'
 import { withNextRun } from './kinds/finished-services.ts'
 import { prepareFnRecords } from './kinds/fn-records.ts'
 import { prepareRollouts, prepareScheduleUpdate } from './kinds/rollouts.ts'
@@ -18,7 +20,8 @@ import { type RowCommand, ruleOf } from './kinds.ts'
 import type { Tx } from './rows.ts'
 
 export function apply(tx: Tx, command: Command, writer: AuditWriter): Applied {
-  const { audit } = command
+  const { audit, lockId } = command
+  if (lockId !== undefined && !isLockHeld(tx, lockId)) return conflict('deploy-lock-lost')
   const changeRollouts = prepareRolloutChanges(tx, command)
   const applied =
     audit === undefined ? applyChange(tx, command) : applyAudited(tx, command, audit, writer)

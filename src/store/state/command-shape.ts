@@ -16,6 +16,7 @@ export function mayBeCommand(value: unknown): value is Command {
   if (!is.anyObject(value) || typeof value.type !== 'string') return false
   if (value.audit !== undefined && !isAudit(value.audit)) return false
   if (value.rollout !== undefined && !isRolloutStart(value.rollout)) return false
+  if (value.lockId !== undefined && !is.text(value.lockId)) return false
   if (value.type !== 'batch') return ruleOf(value.type)?.accepts(value) ?? true
   const { commands } = value
   return Array.isArray(commands) && commands.length <= batchMax && commands.every(isObjectCommand)

@@ -19,7 +19,12 @@ export type Command = (
   | RowCommand
   /** All of the commands in order, or none: the first conflict is the outcome of the batch. */
   | { readonly type: 'batch'; readonly commands: readonly ObjectCommand[] }
-) & { readonly audit?: Audit | undefined; readonly rollout?: RolloutStart }
+) & {
+  readonly audit?: Audit | undefined
+  readonly rollout?: RolloutStart
+  /** The command is refused unless the deploy lock with this id is held. */
+  readonly lockId?: string
+}
 
 /** Changes of Fn's objects, and of their secrets. */
 export type ObjectCommand =

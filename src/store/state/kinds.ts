@@ -9,6 +9,7 @@ import { authors } from './kinds/authors.ts'
 import { certificates } from './kinds/certificates.ts'
 import { comparison } from './kinds/comparison.ts'
 import { deletedFns } from './kinds/deleted-fns.ts'
+import { deployLocks } from './kinds/deploy-locks.ts'
 import { finishedServices } from './kinds/finished-services.ts'
 import { fns } from './kinds/fns.ts'
 import { joinTokens } from './kinds/join-tokens.ts'
@@ -51,6 +52,7 @@ const kinds = [
   audit,
   authors,
   uploads,
+  deployLocks,
   adminToken,
   secretsKey,
   joinTokens,

@@ -74,6 +74,10 @@ export const samples: readonly Sample[] = [
   ['POST /fnd/v1/projects', 'deploy app', project],
   ['POST /fnd/v1/deploys/release', 'deploy app', { ...fn, app: '{app}' }],
   ['POST /fnd/v1/projects/release', 'deploy app', project],
+  ['POST /fnd/v1/deploy-locks/{app}', 'deploy app'],
+  ['PUT /fnd/v1/deploy-locks/{app}/unknown', 'deploy app'],
+  ['DELETE /fnd/v1/deploy-locks/{app}/unknown', 'deploy app'],
+  // This also revokes the lock, for which later samples would wait.
   ['DELETE /fnd/v1/releases/{app}', 'deploy app'],
   ['POST /fnd/v1/trials?app={app}', 'deploy app', { name: 'f', image: 'example/image' }],
   ['PUT /fnd/v1/bundles/{newHash}', 'deploy any'],

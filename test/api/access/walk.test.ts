@@ -30,6 +30,10 @@ const unrecorded = [
   'DELETE /tasks',
   'POST /fnd/v1/fns/{fn}/test',
   'POST /fnd/v1/fns/{fn}/exec/1-unknown/input',
+  // The changes that are made under a lock have records of their own.
+  'POST /fnd/v1/deploy-locks/{app}',
+  'PUT /fnd/v1/deploy-locks/{app}/unknown',
+  'DELETE /fnd/v1/deploy-locks/{app}/unknown',
 ]
 
 /** These routes have something to change or show only after another sample. */

@@ -178,6 +178,8 @@ class Model {
       case 'token.delete':
       case 'audit.record':
       case 'bundle.upload':
+      case 'deploy-lock.acquire':
+      case 'deploy-lock.release':
         throw new Error(`${given.type} is tested in test/api/access`)
       case 'join-token.create':
       case 'join-token.delete':

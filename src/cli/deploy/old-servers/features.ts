@@ -74,10 +74,15 @@ export function withServerChecks<T extends CodeOptions>(client: FndClient, optio
 }
 
 /** Older servers would ignore `is_single` and `try_node`, and any node may get the request. */
-export async function takesSingleProjects(client: FndClient): Promise<boolean> {
-  if (client.clusterVersion >= singleProjectsVersion) return true
+export function takesSingleProjects(client: FndClient): Promise<boolean> {
+  return reachesCommandVersion(client, singleProjectsVersion)
+}
+
+/** Like `hasCommandVersion`, but sends no request if the last response has shown the version. */
+export async function reachesCommandVersion(client: FndClient, version: number): Promise<boolean> {
+  if (client.clusterVersion >= version) return true
   // A new cluster raises its version only a moment after its start.
-  return client.clusterVersion > 0 && hasCommandVersion(client, singleProjectsVersion)
+  return client.clusterVersion > 0 && hasCommandVersion(client, version)
 }
 
 /** Older servers run images only as functions. */

@@ -1,0 +1,113 @@
+/** Holds an app's lock, so that no other deploy lands between the steps of this one. */
+
+import { CliError } from '../../base/cli-error.ts'
+import { deployIdHeader } from '../../model/access.ts'
+import { deployLocksSince } from '../../store/state/kinds/deploy-locks.ts'
+import type { WireDeployLock } from '../../wire/deploys.ts'
+import type { FndClient } from '../client.ts'
+import { printable } from '../output/terminal-text.ts'
+import { hasCode } from '../server-errors.ts'
+import type { Session } from '../session.ts'
+import { reachesCommandVersion } from './old-servers/features.ts'
+
+const retryMs = 250
+/** A deploy that is already waiting outlasts an election or a restart of its node. */
+const outageMsMax = 30_000
+const releaseTimeoutMs = 5000
+
+/**
+ * Every request of `session.client` within `work` names the lock. While a node is too old for
+ * locks, `work` runs without one.
+ */
+export async function withDeployLock<T>(
+  session: Session,
+  app: string,
+  work: () => Promise<T>,
+): Promise<T> {
+  const { client } = session
+  if (client.deployId !== undefined) return work()
+  const id = await acquire(session, app)
+  if (id === undefined) return work()
+  const ended = new AbortController()
+  client.deployId = id
+  void keepRenewing(client, app, id, ended.signal)
+  try {
+    return await work()
+  } finally {
+    client.deployId = undefined
+    ended.abort()
+    const signal = AbortSignal.timeout(releaseTimeoutMs)
+    // If this fails, the next deploy finds the lock abandoned.
+    await client
+      .open('DELETE /fnd/v1/deploy-locks/:app/:id', { app, id, signal })
+      .catch(() => undefined)
+  }
+}
+
+async function acquire({ client, terminal }: Session, app: string): Promise<string | undefined> {
+  if (!(await reachesCommandVersion(client, deployLocksSince))) return undefined
+  using _ = terminal.interrupts.explain(() => `${app} was not changed`)
+  let lock = await request(client, app)
+  let shown: string | undefined
+  while (lock?.is_held === false) {
+    const subject = [lock.other?.holder, lock.running, lock.missing_nodes].join()
+    if (subject !== shown) terminal.note(printable(waitingText(app, lock)))
+    shown = subject
+    lock = await request(client, app, lock.id)
+  }
+  if (lock?.other !== undefined) terminal.note(printable(takeoverText(app, lock)))
+  return lock?.id
+}
+
+async function request(
+  client: FndClient,
+  app: string,
+  id?: string,
+): Promise<WireDeployLock | undefined> {
+  const headers = id === undefined ? {} : { [deployIdHeader]: id }
+  for (let failedMs: number | undefined; ; await Bun.sleep(retryMs)) {
+    let status = 503
+    try {
+      const response = await client.open('POST /fnd/v1/deploy-locks/:app', { app, headers })
+      status = response.status
+      return await client.read(response)
+    } catch (error) {
+      if (hasCode(error, 'upgrade-pending')) return undefined
+      failedMs ??= performance.now()
+      const mayPass = error instanceof CliError && status >= 502 && status <= 504
+      if (id === undefined || !mayPass || performance.now() - failedMs > outageMsMax) throw error
+    }
+  }
+}
+
+/** A lost lock needs no report here, because the server refuses the deploy's next change. */
+async function keepRenewing(
+  client: FndClient,
+  app: string,
+  id: string,
+  signal: AbortSignal,
+): Promise<void> {
+  while (!signal.aborted) {
+    const response = await client
+      .open('PUT /fnd/v1/deploy-locks/:app/:id', { app, id, signal })
+      .catch(() => undefined)
+    if (signal.aborted || [401, 403, 409].includes(response?.status ?? 0)) return
+    if (!response?.ok) await Bun.sleep(retryMs)
+  }
+}
+
+function waitingText(app: string, { other, running, missing_nodes }: WireDeployLock): string {
+  const whose = other && `, which ${other.holder} began ${Math.round(other.age_ms / 1000)} s ago`
+  return [
+    `waiting for another deploy of ${app}${whose ?? ''}`,
+    ...(running.length > 0 ? [`it is running the command of ${running.join(' and ')}`] : []),
+    ...missing_nodes.map(node => `node ${node} does not respond`),
+    `if it is stuck: fnd abort ${app}`,
+  ].join('; ')
+}
+
+function takeoverText(app: string, { other, missing_nodes }: WireDeployLock): string {
+  const fact = `an earlier deploy of ${app} by ${other?.holder} did not reach its end`
+  if (missing_nodes.length === 0) return fact
+  return `warning: ${fact}, and its job may still be running on node ${missing_nodes.join(' or ')}`
+}
