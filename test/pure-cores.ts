@@ -4,7 +4,7 @@
 export const coreFiles = [
   /^src\/model\/retry-policy\.ts$/,
   /^src\/raft\/core\//,
-  /^src\/store\/state\/(apply|columns|commands|kinds?|kinds\/[\w-]+|patch)\.ts$/,
+  /^src\/store\/state\/(apply|columns|commands|kinds?|(kinds|deploys)\/[\w-]+|patch)\.ts$/,
   /^src\/store\/queue\/(apply|transaction)\.ts$/,
   /^src\/exec\/(calls\/call|policy|pool\/[\w-]+|start\/(crashes|restarts))\.ts$/,
   /^src\/exec\/docker\/stdio\/(format-\w+|sniff)\.ts$/,
@@ -52,6 +52,7 @@ export const coreHelpers = [
   'src/model/services/finished.ts',
   'src/model/routing/methods.ts',
   'src/model/objects.ts',
+  'src/model/deploys/record.ts',
   'src/model/routing/patterns.ts',
   ...['volume', 'named-volumes/layout'].map(name => `src/model/${name}.ts`),
   'src/model/webhook.ts',

@@ -24,6 +24,9 @@ export function ownerOf({ table, key }: SealedValue): string {
   switch (table) {
     case 'secrets':
       return ownerOfSecret({ appId: first, fnId: second }, third)
+    case 'version_secrets':
+      return ownerOfSecret({ appId: third, fnId: first }, fourth)
+    case 'deploy_secrets':
     case 'rollout_secrets':
       return ownerOfSecret({ appId: second, fnId: third }, fourth)
     case 'registries':
@@ -48,6 +51,10 @@ function describe(state: Reads, { table, key: [first = '', second = '', third] }
       return `the secret ${third} of ${[app, state.fn(second)?.name].filter(Boolean).join('/')}`
     case 'rollout_secrets':
       return `a former secret of ${state.app(second)?.name}/${state.fn(first)?.name}`
+    case 'version_secrets':
+      return `a secret of v${second} of ${state.app(third ?? '')?.name}/${state.fn(first)?.name}`
+    case 'deploy_secrets':
+      return `a secret of a removed service of ${state.app(second)?.name}`
     case 'registries':
       return `the credentials of ${app} for ${second}`
     case 'redis_apps':

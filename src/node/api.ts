@@ -26,6 +26,7 @@ import { addVolumeBeforeRelease } from '../api/deploy/release-volumes.ts'
 import { releasesApi } from '../api/deploy/releases.ts'
 import { type RecentTrial, singleDeploysApi } from '../api/deploy/single-routes.ts'
 import { treesApi } from '../api/deploy/trees.ts'
+import { deployRecordsApi } from '../api/deploy-records/routes.ts'
 import { makeUnexpectedErrorHandler } from '../api/errors.ts'
 import { execApi } from '../api/functions/exec.ts'
 import { logsApi } from '../api/functions/logs.ts'
@@ -216,6 +217,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
         claimUploads: deps.access.claimUploads,
       }),
       versionsApi(admin),
+      deployRecordsApi(admin),
       rolloutsApi(admin),
       networkApi(admin, deps.access.survey),
       servicesApi(admin, cluster.nodeId, fnIds => deps.services.list(fnIds), exec.listStarts),

@@ -135,6 +135,9 @@ export type ProjectFn = typeof fn.static
 
 const flag = (description: string) => t.Optional(t.Boolean({ description }))
 
+const names = (description: string) =>
+  t.Optional(t.Array(t.String({ maxLength: 4096 }), { maxItems: 200, description }))
+
 const projectBody = wireObject(
   {
     ...t.Omit(appSchema, ['name']).properties,
@@ -177,6 +180,8 @@ const projectBody = wireObject(
         description: 'The version to run, by the names in `run_once`. Default: the current one.',
       }),
     ),
+    files: names("The project's files, for the record of the deploy."),
+    profiles: names('The active profiles, for the record of the deploy.'),
     check_required: flag('With `dry_run`: fail if a required variable or secret is missing.'),
     settings_version: t.Optional(
       t.Number({

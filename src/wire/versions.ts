@@ -40,6 +40,43 @@ export const versionSchema = () =>
   )
 export type WireVersion = Json<typeof versionSchema>
 
+const deployRecordSchema = () =>
+  t.Object(
+    {
+      number: t.Number(),
+      created_at: updatedAtSchema,
+      author: t.String(),
+      commit: t.Nullable(t.String({ description: 'The `Fnd-Git-Commit` header of the deploy.' })),
+      files: t.Array(t.String(), {
+        description:
+          "Empty if the deploy stored none. The newest record that has any names the project's files.",
+      }),
+      profiles: t.Array(t.String()),
+      functions: t.Array(
+        t.Object({
+          name: t.String(),
+          version: t.Nullable(
+            t.Number({ description: 'Null if the deploy removed the function.' }),
+          ),
+          changed: t.Boolean(),
+        }),
+        { description: 'All that the deploy changed, and about 200 of the others at most.' },
+      ),
+      app_changed: t.Boolean({ description: "The app's own config or settings changed." }),
+      incomplete: t.Boolean({
+        description: 'The deploy has not got past a release command or a trial start.',
+      }),
+      snapshots: t.Array(
+        t.Object({ volume_id: t.String(), volume: t.String(), number: t.Number() }),
+        { description: 'Taken before its first job or release command.' },
+      ),
+      undoes: t.Nullable(t.Number({ description: 'For a rollback: the deploy that it undid.' })),
+      undone_by: t.Nullable(t.Number()),
+    },
+    { title: 'DeployRecord', description: 'One deploy or rollback of an app.' },
+  )
+export type WireDeployRecord = Json<typeof deployRecordSchema>
+
 const trafficBody = wireObject(
   {
     shares: t.Record(t.String(), t.Number(), {
@@ -133,6 +170,13 @@ const restartBody = wireObject(
 )
 
 export const versionRoutes = group({ tag: 'Functions', isReplicated: true })({
+  'GET /fnd/v1/apps/:app_id/deploys': {
+    summary: 'List the deploys of an app',
+    description: 'Deploys are recorded once every node runs a release later than 0.7.0.',
+    params: appParams,
+    response: json(listOf(deployRecordSchema), 'Newest first'),
+    errors: [404],
+  },
   'GET /fnd/v1/fns/:fn_id/versions': {
     summary: 'List the versions of a function',
     description: 'Each version has its share of the calls and its own URL.',

@@ -24,6 +24,7 @@ import { registriesApi } from '../../src/api/deploy/registries.ts'
 import { releasesApi } from '../../src/api/deploy/releases.ts'
 import { type RecentTrial, singleDeploysApi } from '../../src/api/deploy/single-routes.ts'
 import { treesApi } from '../../src/api/deploy/trees.ts'
+import { deployRecordsApi } from '../../src/api/deploy-records/routes.ts'
 import { redisApi } from '../../src/api/functions/redis.ts'
 import { rolloutsApi } from '../../src/api/functions/rollouts.ts'
 import { secretsApi } from '../../src/api/functions/secrets.ts'
@@ -128,6 +129,7 @@ const storeFeatures = [
   triggersApi,
   singleDeploysApi,
   projectsApi,
+  deployRecordsApi,
   versionsApi,
   rolloutsApi,
   secretsApi,

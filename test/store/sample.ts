@@ -191,6 +191,7 @@ const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kin
     atMs: 5,
   },
   'deploy-lock.release': { type: 'deploy-lock.release', app: 'a', id: 'other' },
+  'deploy.record': { type: 'deploy.record' },
   'state.check': { type: 'state.check' },
   'fn.restart': { type: 'fn.restart', id: 'f', atMs: 5, stopsFirst: false },
   'rollout.workers': {

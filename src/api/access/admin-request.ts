@@ -6,6 +6,7 @@
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { deployAgeHeader, includesRole, type Role } from '../../model/access.ts'
+import type { DeployMark } from '../../model/deploys/record.ts'
 import { storedHashesOf } from '../../model/images/stored-image.ts'
 import { confirmRestartsPreference, type Notice, noticesPreference } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
@@ -72,6 +73,8 @@ export class AdminRequest {
   readonly rule: Rule
   /** The body is added once it is parsed. */
   parts: RequestParts
+  /** While this is set, the request's changes go into the record of a deploy. */
+  deployMark: DeployMark | undefined
   readonly rollouts: RequestRollouts
   readonly #deps: AdminRequestDeps
   readonly #route: string
@@ -231,7 +234,12 @@ export class AdminRequest {
     const audit = this.audit(describeCommand(state, command))
     const lockId = deployIdOf(this.parts.request)
     const outcome = await this.rollouts.propose(
-      { ...command, ...(audit && { audit }), ...(lockId && { lockId }) },
+      {
+        ...command,
+        ...(audit && { audit }),
+        ...(lockId && { lockId }),
+        ...(this.deployMark && { deploy: this.deployMark }),
+      },
       state,
     )
     if (!outcome.ok && outcome.code === 'token-invalid') throw new FndError(outcome.code)
@@ -242,6 +250,12 @@ export class AdminRequest {
     // The outcome of a batch has no object, but the caller expects the function that it updated.
     if (added.length === 0 || !('id' in given)) return outcome
     return { ok: true, object: state.fn(String(given.id)) ?? null }
+  }
+
+  /** Writes to the record of a deploy without changing its app. */
+  proposeMark(deploy: DeployMark): Promise<Outcome> {
+    const lockId = deployIdOf(this.parts.request)
+    return this.#deps.state.propose({ type: 'deploy.record', deploy, ...(lockId && { lockId }) })
   }
 
   /** It includes the client's build and upload, and the trial starts within this request. */

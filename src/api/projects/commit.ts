@@ -11,6 +11,7 @@ import { contentOf, currentOf, type Version } from '../../store/state/kinds/vers
 import type { ProjectChange, WireDeploy } from '../../wire/deploys.ts'
 import { type AdminDeps, publicBase, type WithAdminRequest } from '../admin.ts'
 import { type LockDeps, waitForOtherDeploy } from '../deploy/locks.ts'
+import { markRequest, recordSources } from '../deploy-records/marks.ts'
 import { changeRedis, type RedisDeps } from '../functions/redis.ts'
 import { type VersionDeps, versionToWire } from '../functions/versions.ts'
 import { serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
@@ -48,8 +49,10 @@ export async function commitProject(
     if (trial && (!detect || trial.isService)) isApp.set(name, trial.isApp)
   }
   await waitForOtherDeploy(deps, request, input.name)
+  markRequest(deps, input.name, { files: input.files, profiles: input.profiles, isAttempt: false })
   const sinceMs = performance.now()
   const plan = await proposePlan(deps, () => new Plan(deps, input, { isApp, ids }))
+  await recordSources(deps, input)
   if (plan.redis === 'disable') await changeRedis(deps, 'disable', plan.app.id)
   if (plan.changedFns.length === 0) await deps.adminRequest.reviewUnchanged(plan.app.id)
   // A later change may replace these while the services start.

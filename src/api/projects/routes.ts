@@ -4,7 +4,7 @@
  * sends the project, whose changes are stored in one log entry.
  */
 
-import { FndError } from '../../base/errors.ts'
+import { FndError, ignoreOperational } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { functionSettings } from '../../model/function-settings.ts'
 import { notice } from '../../model/notices.ts'
@@ -19,6 +19,7 @@ import type { JsonResponse } from '../../wire/route.ts'
 import { appOf, type WithAdminRequest, withAdminRequest } from '../admin.ts'
 import { type ModeDeps, withOwnCommand } from '../deploy/image-mode.ts'
 import { waitForOtherDeploy } from '../deploy/locks.ts'
+import { markRequest, recordAttempt } from '../deploy-records/marks.ts'
 import { errorResponseTo } from '../errors.ts'
 import { changeRedis, redisCommand } from '../functions/redis.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -62,7 +63,11 @@ export function projectsApi(
       await shared.claimUploads(plannedMountsOf(deps.state, draft.app.id, body))
       if (draft.redis === 'enable') await enableRedis(deps, draft)
       if (body.service_names) await shared.announceNames(draft.app.id, body.service_names)
-      const tried = await runTrialStarts(deps, draft, request.signal)
+      const tried = await runTrialStarts(deps, draft, request.signal).catch(async error => {
+        // The client needs the reason of the failed start, even if the record cannot be written.
+        await recordAttempt(deps, body.name).catch(ignoreOperational)
+        throw error
+      })
       const { changes, functions, error } = await commitProject(deps, tried, draft.newIds)
       if (error !== undefined) return storedFailure(request, error)
       // What was stored ahead of the trial starts is no longer a change in the last plan.
@@ -100,6 +105,7 @@ export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Plan> 
   )
   const plan = new Plan(deps, completeForOlderClient(deps, { ...input, functions }))
   checkOrder(deps, plan)
+  markRequest(deps, input.name)
   return plan
 }
 

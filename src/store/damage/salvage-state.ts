@@ -111,8 +111,12 @@ function mend(db: Database, { table, key, row }: DamagedRow): void {
   // The previous version must not run without one of its secrets.
   if (table === 'rollout_secrets')
     db.run('DELETE FROM rollouts WHERE fn_id = ?', [JSON.parse(key)[0]])
+  // A rollback must neither undo half of a deploy nor skip one. The key begins with the app's ID.
+  if (['deploy_records', 'deploy_changes', 'deploy_secrets'].includes(table))
+    db.run('DELETE FROM deploy_records WHERE instr(?, app_id) = 1', [JSON.parse(key)[0]])
   // The versions of a function refer to each other. Without any, it is at version 1.
-  if (table === 'versions') db.run('DELETE FROM versions WHERE fn_id = ?', [JSON.parse(key)[0]])
+  if (table === 'versions' || table === 'version_secrets')
+    db.run('DELETE FROM versions WHERE fn_id = ?', [JSON.parse(key)[0]])
 }
 
 function insert(db: Database, table: string, row: Row): void {

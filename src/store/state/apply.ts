@@ -6,6 +6,7 @@
 import { assert } from '../../base/errors.ts'
 import type { Applied, Change } from './applied.ts'
 import { type Command, type ObjectCommand, stepsIn } from './commands.ts'
+import { prepareDeployRecord } from './deploys/recorder.ts'
 import { conflict, done } from './kind.ts'
 import type { Audit, AuditWriter } from './kinds/audit.ts'
 import { newestVersion, setAuthor } from './kinds/authors.ts'
@@ -23,8 +24,10 @@ export function apply(tx: Tx, command: Command, writer: AuditWriter): Applied {
   const { audit, lockId } = command
   if (lockId !== undefined && !isLockHeld(tx, lockId)) return conflict('deploy-lock-lost')
   const changeRollouts = prepareRolloutChanges(tx, command)
+  const recordDeploy = prepareDeployRecord(tx, command)
   const applied =
     audit === undefined ? applyChange(tx, command) : applyAudited(tx, command, audit, writer)
+  if (applied.outcome.ok) recordDeploy?.()
   if (changeRollouts === undefined || !applied.outcome.ok) return applied
   return { outcome: applied.outcome, changes: [...applied.changes, ...changeRollouts()] }
 }

@@ -1,5 +1,6 @@
 import { FndError, StartError } from '../../base/errors.ts'
 import { commandVersionGiven } from '../../base/version.ts'
+import { deployRecordsSince } from '../../model/deploys/record.ts'
 import type { Command } from './commands.ts'
 import { auditVersion } from './kinds/audit.ts'
 import { deployLocksSince } from './kinds/deploy-locks.ts'
@@ -28,6 +29,7 @@ const decoder = new TextDecoder('utf-8', { fatal: true })
  */
 export function versionNeeded(command: Command): number {
   if (command.lockId !== undefined) return Math.max(deployLocksSince, versionOfKind(command.type))
+  if (command.deploy) return Math.max(deployRecordsSince, versionOfKind(command.type))
   if (command.type === 'token.create' && command.token.hosts) return tokenHostsSince
   if (command.audit !== undefined) return Math.max(auditVersion, versionOfKind(command.type))
   if ('patch' in command && 'emptyConfig' in command.patch) return 4

@@ -3,7 +3,9 @@
  * anything, and a command that makes `apply` throw would crash every replica, at every start.
  * Conflicts with existing rows are detected by `apply`. Pure.
  */
+
 import * as is from '../../base/shape.ts'
+import { isDeployMark } from '../../model/deploys/record.ts'
 import type { Command } from './commands.ts'
 import { isAudit } from './kinds/audit.ts'
 import { isRolloutStart } from './kinds/rollouts.ts'
@@ -17,13 +19,14 @@ export function mayBeCommand(value: unknown): value is Command {
   if (value.audit !== undefined && !isAudit(value.audit)) return false
   if (value.rollout !== undefined && !isRolloutStart(value.rollout)) return false
   if (value.lockId !== undefined && !is.text(value.lockId)) return false
+  if (value.deploy !== undefined && !isDeployMark(value.deploy)) return false
   if (value.type !== 'batch') return ruleOf(value.type)?.accepts(value) ?? true
   const { commands } = value
   return Array.isArray(commands) && commands.length <= batchMax && commands.every(isObjectCommand)
 }
 
 function isObjectCommand(value: unknown): boolean {
-  if (!is.anyObject(value) || !/^(?:app|fn|trigger)\.|^secrets\.update$/.test(String(value.type)))
+  if (!is.anyObject(value) || !/^(?:app|fn|trigger|secrets)\./.test(String(value.type)))
     return false
   return ruleOf(String(value.type)) !== undefined && mayBeCommand(value)
 }

@@ -1,8 +1,9 @@
+import type { DeployMark } from '../../model/deploys/record.ts'
 import type { AppCommand } from './kinds/apps.ts'
 import type { Audit } from './kinds/audit.ts'
 import type { FnCommand } from './kinds/fns.ts'
 import type { RolloutStart } from './kinds/rollouts.ts'
-import type { SecretsCommand } from './kinds/secrets.ts'
+import type { PendingSecretsCommand, SecretsCommand } from './kinds/secrets.ts'
 import type { TriggerCommand } from './kinds/triggers.ts'
 import type { VersionCommand } from './kinds/versions.ts'
 import type { RowCommand } from './kinds.ts'
@@ -24,6 +25,7 @@ export type Command = (
   readonly rollout?: RolloutStart
   /** The command is refused unless the deploy lock with this id is held. */
   readonly lockId?: string
+  readonly deploy?: DeployMark
 }
 
 /** Changes of Fn's objects, and of their secrets. */
@@ -33,6 +35,8 @@ export type ObjectCommand =
   | TriggerCommand
   | VersionCommand
   | SecretsCommand
+  /** Only the rollback of an app has this step, since version 11. */
+  | PendingSecretsCommand
 
 export function stepsIn(command: Command): readonly Command[] {
   return command.type === 'batch' ? command.commands : [command]

@@ -1,6 +1,8 @@
 /** Every kind of row. Tables, commands and queries of the state are derived from this list. */
 
 import type { DamagePolicy } from './damage-policy.ts'
+import { deployRecords } from './deploys/records.ts'
+import { versionSecrets } from './deploys/version-secrets.ts'
 import type { CommandOf, Kind, Rule } from './kind.ts'
 import { adminToken } from './kinds/admin-token.ts'
 import { apps } from './kinds/apps.ts'
@@ -63,6 +65,8 @@ const kinds = [
   volumes,
   webhook,
   offsite,
+  deployRecords,
+  versionSecrets,
 ] as const satisfies readonly Kind[]
 
 type AnyKind = (typeof kinds)[number]

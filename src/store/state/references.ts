@@ -22,8 +22,15 @@ export const referencesSql = `(${[
   ...selectBundles('fn_id, percent', 'versions', 'content', '$.annotations'),
 ].join(' UNION ALL ')})`
 
+const removed = 'deploy_changes WHERE image NOT NULL'
+const ofRemoved = selectBundles('record_id', removed, 'change', '$.before.fn.annotations')
+
+/** A table of `record_id` and `bundle`, for removed functions that a rollback can bring back. */
+export const removedReferencesSql = `(${ofRemoved.join(' UNION ALL ')})`
+
 /** This query also runs on snapshots. */
-export const imagesSql = `SELECT DISTINCT bundle AS image FROM ${referencesSql} WHERE bundle NOT NULL`
+export const imagesSql = `SELECT bundle AS image FROM ${referencesSql} WHERE bundle NOT NULL
+  UNION SELECT bundle FROM ${removedReferencesSql} WHERE bundle NOT NULL`
 
 /** The hashes in the rows of `imagesSql`, sorted. */
 export function referencedBundles(rows: readonly { readonly image?: unknown }[]): string[] {

@@ -156,6 +156,8 @@ class Model {
         throw new Error(`${given.type} is tested in versions.test.ts`)
       case 'secrets.prepare':
         throw new Error(`${given.type} is tested in pending-fns.test.ts`)
+      case 'deploy.record':
+        throw new Error(`${given.type} is tested in api/deploy/records.test.ts`)
       case 'certificate.set':
       case 'certificate.delete':
       case 'acme.account':

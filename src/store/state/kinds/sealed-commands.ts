@@ -28,7 +28,7 @@ export function mapSealed(
     replace({ table, key, sealed })
   switch (command.type) {
     case 'batch':
-      if (!command.commands.some(({ type }) => type === 'secrets.update')) return undefined
+      if (!command.commands.some(({ type }) => type.startsWith('secrets.'))) return undefined
       return mapSteps(command, step => mapSealed(step, replace) ?? step)
     case 'secrets.update':
     case 'secrets.prepare': {

@@ -5,6 +5,11 @@ import { type App, type Fn, fnShape } from '../../../model/objects.ts'
 import type { Applied } from '../applied.ts'
 import { columnsOf } from '../columns.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
+import {
+  ownerVersionOf,
+  updateVersionSecrets,
+  versionSecretsOf,
+} from '../deploys/version-secrets.ts'
 import { conflict, done, rule } from '../kind.ts'
 import type { Rows, Tx } from '../rows.ts'
 import { clusterVersionOf } from '../rows.ts'
@@ -55,8 +60,11 @@ const updateShape = {
   /** Name → encrypted value. */
   set: is.record(is.text),
   unset: is.array(is.text),
+  /** Absent for a change by hand, which holds for all versions. Since version 11. */
+  origin: is.optional(is.literal('deploy', 'canary', 'rollback')),
 }
 
+export type PendingSecretsCommand = PendingUpdate & { readonly type: 'secrets.prepare' }
 type PendingUpdate = is.Fields<typeof pendingUpdateShape>
 const pendingUpdateShape = { ...updateShape, ...pendingFnShape }
 
@@ -107,7 +115,15 @@ function updateSecrets(tx: Tx, command: SecretsUpdate): Applied {
   const app = findApp(tx, appId)
   if (app === undefined) return conflict('app-not-found')
   if (fnId !== '' && findFn(tx, fnId)?.appId !== appId) return conflict('fn-not-found')
-  return writeSecrets(tx, app, command)
+  if (command.origin !== 'rollback') return writeSecrets(tx, app, command)
+  // A secret may have been set by hand since the rollback was planned.
+  const kept = versionSecretsOf(tx, fnId, ownerVersionOf(tx, command))
+  const set = Object.fromEntries(Object.entries(command.set).filter(([name]) => kept.has(name)))
+  return writeSecrets(tx, app, {
+    ...command,
+    set,
+    unset: command.unset.filter(name => kept.has(name)),
+  })
 }
 
 /** For a function that does not exist yet. Its id stays reserved while it has a secret. */
@@ -131,11 +147,13 @@ function prepareSecrets(tx: Tx, command: PendingUpdate): Applied {
 function writeSecrets(tx: Tx, app: App, command: SecretsUpdate): Applied {
   const { appId, fnId, atMs, set, unset } = command
   const after = new Map(secretsOf(tx, command).map(({ name, sealed }) => [name, sealed]))
+  const former = new Map([...unset, ...Object.keys(set)].map(name => [name, after.get(name) ?? '']))
   for (const name of new Set(unset)) if (!after.delete(name)) return conflict('secret-not-found')
   for (const [name, sealed] of Object.entries(set)) after.set(name, sealed)
   const length = [...after.values()].reduce((sum, sealed) => sum + sealed.length, 0)
   const countMax = clusterVersionOf(tx) >= deployedSecretsSince ? secretsMax : earlierSecretsMax
   if (after.size > countMax || length > sealedLengthMax) return conflict('secrets-too-many')
+  updateVersionSecrets(tx, command, former)
   for (const name of unset) {
     tx.run('DELETE FROM secrets WHERE app_id = ? AND fn_id = ? AND name = ?', appId, fnId, name)
   }

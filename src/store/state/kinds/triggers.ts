@@ -171,7 +171,7 @@ function triggerChanged(trigger: Trigger): Applied {
   return { outcome: { ok: true, object: trigger }, changes: [change] }
 }
 
-function findTrigger(rows: Rows, id: string): Trigger | undefined {
+export function findTrigger(rows: Rows, id: string): Trigger | undefined {
   const row = rows.get('SELECT * FROM triggers WHERE id = ?', id)
   return row === undefined ? undefined : triggerFrom(row)
 }

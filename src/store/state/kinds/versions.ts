@@ -8,6 +8,7 @@ import * as is from '../../../base/shape.ts'
 import type { Annotations, Fn } from '../../../model/objects.ts'
 import type { Applied } from '../applied.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
+import { versionSecretsOf } from '../deploys/version-secrets.ts'
 import { type CommandOf, conflict, rule } from '../kind.ts'
 import { hasTooManyAnnotations, type Update } from '../patch.ts'
 import { clusterVersionOf, number, type Rows, sortedMap, type Tx, text } from '../rows.ts'
@@ -65,6 +66,8 @@ const deployShape = {
   ...fnUpdateShape,
   /** The new version's share of the calls. Absent or 100: it becomes the current one. */
   percent: is.optional(percent),
+  /** A later step changes the function's secrets, which makes a version too. Since version 11. */
+  hasNewSecrets: is.optional(is.boolean),
 }
 
 export type Traffic = is.Fields<typeof trafficShape>
@@ -219,16 +222,19 @@ export function changesBetween(old: Fn, fn: Fn): FnPatch {
 }
 
 export function deployFn(tx: Tx, command: Deploy): Applied {
-  const { id, atMs, patch, percent = 100 } = command
+  const { id, atMs, patch, percent = 100, hasNewSecrets } = command
   const old = findFn(tx, id)
   if (old === undefined) return conflict('fn-not-found')
   const wanted = patchedFn(old, patch)
   if (hasTooManyAnnotations(wanted.annotations)) return conflict('annotation-too-many')
   const content = JSON.stringify(contentOf(wanted))
-  if (content === JSON.stringify(contentOf(old))) return updateFn(tx, command)
+  if (content === JSON.stringify(contentOf(old)) && !hasNewSecrets) return updateFn(tx, command)
   const [newest] = versionsOf(tx, old) as [Version]
   // The same deploy again, perhaps with a larger share, adds no version.
-  const isRepeated = content === JSON.stringify(newest.content)
+  const isRepeated =
+    content === JSON.stringify(newest.content) &&
+    !hasNewSecrets &&
+    versionSecretsOf(tx, id, newest.number).size === 0
   const version = isRepeated ? newest.number : newest.number + 1
   const insert =
     'INSERT INTO versions (fn_id, number, created_ms, image, content) VALUES (?, ?, ?, ?, ?)'
@@ -315,7 +321,7 @@ function saveFn(tx: Tx, fn: Fn, atMs: number): Applied {
   return { outcome, changes: [...changes, { kind: 'table', id: 'versions' }] }
 }
 
-function versionsOf(rows: Rows, fn: Fn): Version[] {
+export function versionsOf(rows: Rows, fn: Fn): Version[] {
   const found = rows.all('SELECT * FROM versions WHERE fn_id = ? ORDER BY number DESC', fn.id)
   if (found.length === 0)
     found.push({ number: 1, created_ms: fn.createdMs, previous: 0, percent: 0, content: null })

@@ -1,0 +1,91 @@
+/** The record of one deploy of an app, and what a rollback needs to undo it. Pure. */
+
+import * as is from '../../base/shape.ts'
+import type { App, Fn, Trigger } from '../objects.ts'
+import type { Rollout } from './rollout.ts'
+
+export const deployRecordsSince = 11
+
+export type DeploySnapshot = is.Infer<typeof isDeploySnapshot>
+const isDeploySnapshot = is.object({
+  volumeId: is.text,
+  /** The volume's name, as `app/service`. */
+  volume: is.text,
+  number: is.positive,
+})
+
+/** A mark travels as the field `deploy` of each command of a deploy, and selects its record. */
+export type DeployMark = is.Infer<typeof isDeployMark>
+export const isDeployMark = is.object({
+  appName: is.text,
+  /** The ID is `''` for an older client, whose requests are grouped by `ageMs`. */
+  id: is.text,
+  atMs: is.count,
+  /** How long ago the client began the deploy. */
+  ageMs: is.count,
+  author: is.text,
+  commit: is.optional(is.text),
+  files: is.optional(is.array(is.text)),
+  profiles: is.optional(is.array(is.text)),
+  snapshots: is.optional(is.array(isDeploySnapshot)),
+  /** The deploy has changes that it has not stored yet. */
+  isAttempt: is.optional(is.boolean),
+  /** Set for a rollback: the number of the deploy that it undoes. */
+  undoes: is.optional(is.positive),
+})
+
+export interface DeployRecord extends Omit<DeployMark, 'appName' | 'ageMs'> {
+  readonly number: number
+  /** The current version of each function after the deploy, by name. */
+  readonly versions: Readonly<Record<string, number>>
+  /** The names of the functions that it has added, changed or removed; `''` stands for the app. */
+  readonly changed: readonly string[]
+  readonly undoneBy?: number
+}
+
+export interface RecordedFn {
+  readonly fn: Fn
+  readonly version: number
+  /** The last version that has served, which is not the current one after a failed start. */
+  readonly servedVersion: number
+  /** A canary changes these two, and leaves the current version as it is. */
+  readonly newestVersion: number
+  readonly canaryPercent: number
+  readonly rollout?: Rollout | undefined
+}
+
+export interface RecordedChange<T> {
+  /** Absent if the deploy has created the object. */
+  readonly before?: T | undefined
+  /** Absent if the deploy has deleted the object. */
+  readonly after?: T | undefined
+}
+
+export interface DeployChanges {
+  readonly app: RecordedChange<App> | undefined
+  readonly fns: readonly RecordedChange<RecordedFn>[]
+  readonly triggers: readonly RecordedChange<Trigger>[]
+}
+
+/** Finds the record that an earlier request of the same deploy has made. Newest records first. */
+export function findOwnRecord(
+  records: readonly DeployRecord[],
+  { id, author, atMs, ageMs }: DeployMark,
+): DeployRecord | undefined {
+  const open = records.filter(one => one.id === id && !one.undoneBy && !one.undoes)
+  if (id !== '') return open[0]
+  return open.find(one => one === records[0] && one.author === author && one.atMs >= atMs - ageMs)
+}
+
+/** The newest deploy whose changes are still in effect. */
+export function lastEffectiveOf(records: readonly DeployRecord[]): DeployRecord | undefined {
+  return records.find(one => one.changed.length > 0 && !one.undoneBy && !one.undoes)
+}
+
+/**
+ * The deploy that a rollback undoes. After a deploy that failed before it stored anything, that is
+ * the failed one, so that `fnd deploy || fnd rollback` never takes back a good release.
+ */
+export function rollbackTargetOf(records: readonly DeployRecord[]): DeployRecord | undefined {
+  return records[0]?.isAttempt ? records[0] : lastEffectiveOf(records)
+}
