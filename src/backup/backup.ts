@@ -94,13 +94,13 @@ interface CollectedBackup extends BackupContents, AsyncDisposable {
 }
 
 export interface BackupCollector
-  extends Pick<VolumeSources, 'snapshotVolume' | 'findWaitingFiles'> {
+  extends Pick<VolumeSources, 'snapshotTogether' | 'findWaitingFiles'> {
   collect(options: CollectOptions): Promise<CollectedBackup>
 }
 
 export function makeBackups(sources: BackupSources): Backups & BackupCollector {
   return {
-    snapshotVolume: sources.snapshotVolume,
+    snapshotTogether: sources.snapshotTogether,
     findWaitingFiles: sources.findWaitingFiles,
     collect: options => collectBackup(sources, options),
     open: async options =>

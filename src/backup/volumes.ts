@@ -4,7 +4,7 @@ import { Database } from 'bun:sqlite'
 import { join } from 'node:path'
 import { FndError } from '../base/errors.ts'
 import type { Packs } from '../cluster/files/packs.ts'
-import type { StoredSnapshot } from '../model/volume.ts'
+import { appOfVolume, type StoredSnapshot } from '../model/volume.ts'
 import type { BackupPart } from '../store/snapshot/backup.ts'
 import { lastSnapshotsSql } from '../store/state/kinds/volumes.ts'
 import type { UnwrittenSnapshot } from '../volumes/copying/reading.ts'
@@ -14,8 +14,10 @@ import type { WaitingFiles } from './waiting-files.ts'
 export interface VolumeSources {
   readonly packs: Packs
   readonly findWaitingFiles: () => Promise<readonly WaitingFiles[]>
-  /** Rejects with `FndError`. */
-  readonly snapshotVolume: (id: string) => Promise<StoredSnapshot>
+  /** Takes volumes of one app together. The result has an entry for each id. */
+  readonly snapshotTogether: (
+    ids: readonly string[],
+  ) => Promise<ReadonlyMap<string, StoredSnapshot | FndError>>
   /** Needs no room on the disk, but stops the app. Rejects with `FndError`. */
   readonly takeUnwrittenSnapshot: (name: string) => Promise<UnwrittenSnapshot>
   /** Whether `takeUnwrittenSnapshot` may be used. */
@@ -61,6 +63,12 @@ interface Choice {
   readonly isLarge?: boolean
 }
 
+interface Verified {
+  readonly choice: Choice
+  /** The hashes of the packs that no reachable node has intact. */
+  readonly lost: readonly string[]
+}
+
 /**
  * The snapshots are taken after the state, so that they hold the effect of every queued call that
  * the state counts as done. `held` protects their packs from collection.
@@ -71,17 +79,15 @@ export async function saveVolumes(
   held: AsyncDisposableStack,
 ): Promise<SavedVolumes> {
   const { packs } = sources
-  const renew = async (old: Choice): Promise<Choice> => {
-    const choice = await withNewSnapshot(sources, old)
-    held.use(choice.unwritten ?? packs.keep(Object.keys(choice.snapshot?.packs ?? {})))
-    return choice
-  }
   const volumes = readVolumes(statePath)
   // If this came after the snapshots, files that arrive in between would be missed by both.
   const waiting = volumes.length > 0 ? await sources.findWaitingFiles() : []
   // All snapshots come before the slow verification, to keep them close to the state in time.
-  const choices: Choice[] = []
-  for (const stored of volumes) choices.push(await renew(stored))
+  const apps: Choice[][] = []
+  for (const stored of Map.groupBy(volumes, ({ name }) => appOfVolume(name)).values())
+    apps.push(await renewApp(sources, stored, held))
+  const verified: Verified[] = []
+  for (const choices of apps) verified.push(...(await verifyApp(sources, choices, held)))
 
   const parts = new Map<string, BackupPart>()
   const newer: Record<string, StoredSnapshot> = {}
@@ -90,20 +96,14 @@ export async function saveVolumes(
   const large: string[] = []
   const gaps: string[] = []
   const damaged: string[] = []
-  for (let choice of choices) {
-    let lost = await findLostPacks(sources, choice)
-    if (lost.length > 0 && choice.failure === undefined) {
-      // The search has shown the damage to the home, which now reads those blocks again.
-      choice = await renew(choice)
-      lost = await findLostPacks(sources, choice)
-    }
+  for (let { choice, lost } of verified) {
     const saved = withSavedSnapshot(choice, lost, sources.savedSnapshotOf(choice.id))
     if (saved !== undefined) [choice, lost] = [saved, []]
     const ownGaps = [...gapsOf(choice, lost), ...waitingGapsOf(choice, waiting)]
     const ownDamage = lost.map(hash => packs.replicator.kind.describe(hash))
     gaps.push(...ownGaps)
     damaged.push(...ownDamage)
-    const [app = ''] = choice.name.split('/')
+    const app = appOfVolume(choice.name)
     if (ownGaps.length > 0)
       gapsByApp.set(app, [...(gapsByApp.get(app) ?? []), ...ownGaps, ...ownDamage])
     if (choice.snapshot === undefined) continue
@@ -159,16 +159,56 @@ function readVolumes(statePath: string): Choice[] {
   }))
 }
 
-async function withNewSnapshot(sources: VolumeSources, old: Choice): Promise<Choice> {
-  try {
-    const snapshot = await sources.snapshotVolume(old.id)
-    return snapshot.number === old.snapshot?.number ? old : { ...old, snapshot, isNewer: true }
-  } catch (cause) {
-    if (!(cause instanceof FndError)) throw cause
-    if (cause.code !== 'disk-full') return { ...old, failure: cause.message }
-    if (sources.mayStopApps) return withUnwrittenSnapshot(sources, old)
-    return { ...old, failure: 'no room for a snapshot; fnd offsite run stops the app to save it' }
+/** Takes new snapshots of one app's volumes, apart from those that have failed or are stopped. */
+async function renewApp(
+  sources: VolumeSources,
+  olds: readonly Choice[],
+  held: AsyncDisposableStack,
+): Promise<Choice[]> {
+  const wanted = olds.filter(one => one.unwritten === undefined && one.failure === undefined)
+  const results = await sources.snapshotTogether(wanted.map(({ id }) => id))
+  const choices: Choice[] = []
+  let hasStoppedOne = false
+  for (const old of olds) {
+    const result = results.get(old.id)
+    const choice = result === undefined ? old : await withResult(sources, old, result)
+    choices.push(choice)
+    if (result === undefined) continue
+    held.use(choice.unwritten ?? sources.packs.keep(Object.keys(choice.snapshot?.packs ?? {})))
+    hasStoppedOne ||= choice.unwritten !== undefined
   }
+  // A stopped volume is newer than these snapshots, but stands still while they are taken again.
+  return hasStoppedOne ? renewApp(sources, choices, held) : choices
+}
+
+async function verifyApp(
+  sources: VolumeSources,
+  choices: readonly Choice[],
+  held: AsyncDisposableStack,
+): Promise<Verified[]> {
+  const verify = async (all: readonly Choice[]): Promise<Verified[]> => {
+    const verified: Verified[] = []
+    for (const choice of all) verified.push({ choice, lost: await findLostPacks(sources, choice) })
+    return verified
+  }
+  const first = await verify(choices)
+  // The search has shown any damage to the home, whose next snapshot reads those blocks again.
+  const isRepairable = first.some(({ choice, lost }) => lost.length > 0 && !choice.failure)
+  return isRepairable ? verify(await renewApp(sources, choices, held)) : first
+}
+
+async function withResult(
+  sources: VolumeSources,
+  old: Choice,
+  result: StoredSnapshot | FndError,
+): Promise<Choice> {
+  if (!(result instanceof FndError))
+    return result.number === old.snapshot?.number
+      ? old
+      : { ...old, snapshot: result, isNewer: true }
+  if (result.code !== 'disk-full') return { ...old, failure: result.message }
+  if (sources.mayStopApps) return withUnwrittenSnapshot(sources, old)
+  return { ...old, failure: 'no room for a snapshot; fnd offsite run stops the app to save it' }
 }
 
 async function withUnwrittenSnapshot(sources: VolumeSources, old: Choice): Promise<Choice> {

@@ -8,8 +8,18 @@ export const snapshotDeletionSince = 8
 /** The command version with `isSaved`, `losses` and their changes. */
 export const failoverRecordsSince = 8
 export const namedVolumesSince = 10
+/** The command version with the snapshot reason `deploy`. */
+export const deploySnapshotsSince = 11
 
-export const snapshotReasons = ['periodic', 'manual', 'rollout', 'move', 'restore', 'copy'] as const
+export const snapshotReasons = [
+  'periodic',
+  'manual',
+  'rollout',
+  'move',
+  'restore',
+  'copy',
+  'deploy',
+] as const
 export type SnapshotReason = (typeof snapshotReasons)[number]
 
 /**
@@ -104,6 +114,10 @@ export const isVolumeChange = is.union(
 
 const savedEpochsMax = 20
 const lossesMax = 10
+
+export function appOfVolume(name: string): string {
+  return name.split('/')[0] ?? ''
+}
 
 export function nextSnapshotNumber({ last, highestNumber = 0 }: Volume): number {
   return Math.max(last?.number ?? 0, highestNumber) + 1

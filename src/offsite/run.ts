@@ -1,7 +1,8 @@
 /** Brings the bucket up to date: makes a point if anything has changed, and prunes. */
 import { isDeepStrictEqual } from 'node:util'
-import { FndError, ignoreOperational } from '../base/errors.ts'
+import { FndError } from '../base/errors.ts'
 import { type OffsiteReport, packedPointsSince } from '../model/offsite.ts'
+import { appOfVolume } from '../model/volume.ts'
 import { type BackupFile, type BackupPart, gapsOf } from '../store/snapshot/backup.ts'
 import { filesOfSnapshot, statePath } from '../store/snapshot/sections.ts'
 import type { Base, SavedPoint } from './bucket/writer.ts'
@@ -55,13 +56,15 @@ async function surveyAndPrune(context: JobContext, written?: string) {
 
 /** Only a snapshot shows that a volume has not changed. It pauses the app, so it comes last. */
 async function isUnchanged(cluster: OffsiteCluster, fingerprint: string): Promise<boolean> {
-  const roots = new Map(cluster.state.volumes().map(({ id, last }) => [id, last?.root]))
+  const volumes = cluster.state.volumes()
+  const roots = new Map(volumes.map(({ id, last }) => [id, last?.root]))
   const matches = (): boolean => fingerprintOf(hashOfState(cluster), roots) === fingerprint
-  for (const id of roots.keys()) {
+  for (const ofApp of Map.groupBy(volumes, ({ name }) => appOfVolume(name)).values()) {
     if (!matches()) return false
-    const snapshot = await cluster.backups.snapshotVolume(id).catch(ignoreOperational)
-    if (snapshot === undefined) return false
-    roots.set(id, snapshot.root)
+    for (const [id, result] of await cluster.backups.snapshotTogether(ofApp.map(one => one.id))) {
+      if (result instanceof FndError) return false
+      roots.set(id, result.root)
+    }
   }
   return matches() && (await cluster.backups.findWaitingFiles()).length === 0
 }

@@ -140,6 +140,10 @@ export class ServiceOrder implements StartOrder, Disposable {
     await pollUntil(this.#deps.cluster.clock, () => clients().length === 0, { pollMs, timeoutMs })
   }
 
+  serversInApp(appId: string): Graph {
+    return this.#graphOf(this.#deps.cluster.store.routes.fnsOfApp(appId), 'stop')
+  }
+
   [Symbol.dispose](): void {
     this.#isClosed = true
     this.#unsubscribe()

@@ -20,7 +20,7 @@ const stageMethod = new PeerMethod('volume.stage', {
 })
 
 interface Arrival {
-  readonly turns: Serial
+  readonly lock: Serial
   job?: { readonly root: string; readonly done: Promise<void> } | undefined
 }
 
@@ -48,7 +48,7 @@ export class Arrivals {
     const { disk } = this.#deps
     const snapshot = volume.last && this.#view.snapshot(volume, volume.last.number)
     this.#arrivalOf(volume.id).job = undefined
-    return this.#inTurn(volume.id, async () => {
+    return this.#withLock(volume.id, async () => {
       if (snapshot !== undefined) await disk.stage(volume.id, snapshot)
       await disk.install(volume)
     })
@@ -63,7 +63,7 @@ export class Arrivals {
       if ((volume?.phase === 'arriving' ? volume.home : volume?.move?.to) === cluster.nodeId)
         continue
       arrival.job = undefined
-      void arrival.turns.run(async () => disk.unstage(id))
+      void arrival.lock.run(async () => disk.unstage(id))
     }
   }
 
@@ -75,7 +75,7 @@ export class Arrivals {
     const snapshot = this.#view.snapshot(volume, number)
     const arrival = this.#arrivalOf(volume.id)
     if (arrival.job?.root !== snapshot.root) {
-      const done = this.#inTurn(volume.id, async () => {
+      const done = this.#withLock(volume.id, async () => {
         if (volume.home !== cluster.nodeId) await users.prepare(name)
         await disk.stage(volume.id, snapshot)
         if (volume.home !== cluster.nodeId) disk.checkRoom?.()
@@ -85,8 +85,8 @@ export class Arrivals {
     return resolvesWithin(cluster.clock, arrival.job.done, waitMs)
   }
 
-  #inTurn(id: string, task: () => Promise<void>): Promise<void> {
-    return this.#arrivalOf(id).turns.run(() =>
+  #withLock(id: string, task: () => Promise<void>): Promise<void> {
+    return this.#arrivalOf(id).lock.run(() =>
       task().catch(cause => {
         this.#deps.disk.unstage(id)
         throw operationalError(cause, 'volume-failed')
@@ -95,7 +95,7 @@ export class Arrivals {
   }
 
   #arrivalOf(id: string): Arrival {
-    const arrival = this.#all.get(id) ?? { turns: new Serial() }
+    const arrival = this.#all.get(id) ?? { lock: new Serial() }
     this.#all.set(id, arrival)
     return arrival
   }

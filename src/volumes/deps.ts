@@ -6,9 +6,12 @@ import type { StoredSnapshot, Volume } from '../model/volume.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import type { Captured, CaptureRequest } from './disk/capture.ts'
 import type { VolumeGate } from './gate.ts'
+import type { VolumeServers } from './snapshots/plan.ts'
 
 export interface CaptureOptions
   extends Pick<CaptureRequest, 'limitBytes' | 'compacts' | 'marginBytes' | 'watchedFilesMin'> {
+  /** Decides, after the copying ahead, whether `frozen` is needed. */
+  readonly needsPause: (hasChanges: boolean) => Promise<boolean>
   /** Runs a task while nothing writes. */
   readonly frozen: (task: () => Promise<void>) => Promise<void>
 }
@@ -35,6 +38,7 @@ export interface VolumeUsers {
   versionsOf(name: string): ReadonlyMap<string, string>
   /** Sorts users into groups that stop one after the other, clients first. */
   stopGroupsOf?(name: string, users: readonly string[]): (readonly string[])[]
+  serversIn?(app: string): VolumeServers
   settingsOf(name: string): { readonly limitBytes: number; readonly failsOver: boolean }
   /** Lets running calls finish, and stops the instances. */
   evict(name: string, user: string, reason: string): Promise<void>

@@ -99,7 +99,10 @@ export class Directories implements Disposable {
   }
 
   /** Writes the packs of a snapshot on this node. */
-  async capture(volume: Volume, { frozen, ...options }: CaptureOptions): Promise<Captured> {
+  async capture(
+    volume: Volume,
+    { needsPause, frozen, ...options }: CaptureOptions,
+  ): Promise<Captured> {
     const { files, dir: packsDir } = this.#packs
     const damaged = Array.from(files.damaged.entries(), ([hash]) => hash)
     const dir = this.dirOf(volume)
@@ -107,7 +110,7 @@ export class Directories implements Disposable {
       thread.isPinned = true
       try {
         const hasChanges = await thread.call('copyAhead', { ...options, dir, packsDir, damaged })
-        if (hasChanges)
+        if (await needsPause(hasChanges))
           await frozen(async () => this.#reportFullScan(volume, await thread.call('copyRest')))
         return await thread.call('finishCapture')
       } finally {

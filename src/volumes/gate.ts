@@ -46,7 +46,7 @@ export class VolumeGate {
   readonly #mounts = new WeakMap<VolumeWriter, readonly MountedDir[]>()
   readonly #frozen = new Set<VolumeWriter>()
   /** Nothing starts during a freeze. */
-  readonly #turns = new Serial()
+  readonly #lock = new Serial()
   /** Whether anything may have written since this was last cleared. */
   wasUsed = true
 
@@ -93,7 +93,7 @@ export class VolumeGate {
     const admission = this.#admissionOf(user)
     const { closings } = admission
     return start =>
-      this.#turns.run(async () => {
+      this.#lock.run(async () => {
         if (closings !== admission.closings) throw new FndError('volume-busy')
         const writer = await start()
         this.add(user, writer, graceMs, volume)
@@ -119,7 +119,7 @@ export class VolumeGate {
     this.open(user, undefined)
     await drain?.()
     admission.closings += 1
-    await this.#turns.settled()
+    await this.#lock.settled()
     await Promise.all(Array.from(admission.writers, one => stop(admission, ...one)))
   }
 
@@ -133,8 +133,13 @@ export class VolumeGate {
     }
   }
 
+  /** Runs a task with the gate's lock. */
+  withoutStarts(task: () => Promise<void>): Promise<void> {
+    return this.#lock.run(task)
+  }
+
   frozen(task: () => Promise<void>): Promise<void> {
-    return this.#turns.run(async () => {
+    return this.#lock.run(async () => {
       await using _ = await this.freezeWriters()
       await task()
     })

@@ -1,9 +1,17 @@
 /**
  * The home node's work for one epoch of a volume: its gate, its snapshots and its move.
  *
- * `advance` compares the row with what is running, and starts jobs. Jobs of different kinds may
- * overlap, so whatever reads the whole directory or needs the gate closed runs in a turn, one at a
- * time. The row may change during any `await`, so each step reads it again.
+ * `advance` compares the row with what is running, and starts tasks. Tasks of different kinds may
+ * overlap, and the row may change during any `await`, so each step reads it again.
+ *
+ * Several services may share the volume, so a lock that is held for one of them holds up the rest.
+ * There are three locks, which are taken in this order:
+ *
+ *   commands lock   Jobs and release commands share it while they run. A copy, a handover and a
+ *                   shutdown would cut those off, so they take it alone.
+ *   volume lock     A snapshot holds it, and so does whatever closes or opens the gate. Nothing
+ *                   holds it while a command runs, or while waiting for the commands lock.
+ *   the gate's lock A start or a freeze holds it.
  */
 
 import { assert, FndError, ignoreOperational } from '../base/errors.ts'
@@ -12,18 +20,19 @@ import { type Lanes, Serial } from '../base/serial.ts'
 import { shellWord } from '../base/shell-word.ts'
 import { sleep, withTimeout } from '../base/time/wait.ts'
 import {
-  nextSnapshotNumber,
+  appOfVolume,
   routine,
   type SnapshotReason,
-  type StoredSnapshot,
   type Volume,
   type VolumeSnapshot,
 } from '../model/volume.ts'
 import type { Arrivals } from './arrivals.ts'
-import { isFenced, isIdle, mayWrite, nextLease } from './decide.ts'
+import { isFenced, mayWrite, nextLease } from './decide.ts'
 import type { VolumeDeps } from './deps.ts'
 import { closeReasons, VolumeGate } from './gate.ts'
-import { snapshotsToDrop } from './retention.ts'
+import { SharedLock } from './locks/shared-lock.ts'
+import type { SnapshotGroup } from './snapshots/group.ts'
+import { type SnapshotOptions, Snapshotter } from './snapshots/snapshotter.ts'
 import { Switching } from './switching.ts'
 import type { VolumeView } from './view.ts'
 
@@ -32,26 +41,19 @@ export interface HomeDeps extends VolumeDeps {
   readonly arrivals: Arrivals
   /** Limits the periodic snapshots that a node takes at a time. */
   readonly lanes: Lanes
+  /** Takes the periodic snapshots of all volumes of the app. */
+  readonly snapshotApp: (app: string) => Promise<void>
   /** Asks for `advance` to be called regularly, until `isSettled`. */
   readonly onUnsettled: () => void
 }
 
-type ExclusiveWork = 'release' | 'copy' | 'removal'
-type Job = 'arrive' | 'open' | 'move' | 'switch' | 'lease' | 'snapshot'
+type ExclusiveWork = 'copy' | 'removal'
+type Task = 'arrive' | 'open' | 'move' | 'switch' | 'lease' | 'snapshot'
 
-const snapshotEveryMs = 60_000
-/** Somebody waits for a manual snapshot, so it seldom takes on the work of compacting. */
-const manualCompactionEveryMs = 3_600_000
-/** The wait for a new volume's first snapshot, and after one has failed. */
-const snapshotSoonMs = 10_000
-/** Keeps the pauses under 1 % of the time. */
-const restPerPause = 120
 /** Longer work goes on without its lane, so that it does not hold up other volumes. */
 const laneMsMax = 3000
 /** The manual promises a warning when more than this is at risk. */
 const atRiskMsMax = 120_000
-/** Fewer files are checked in about 10 ms, which watching them would hardly shorten. */
-const watchedFilesMin = 2000
 const retryMs = 1000
 const copyRoundsMax = 3
 /** After a longer round of a move, too much may have changed for a short pause. */
@@ -63,24 +65,16 @@ export class Home {
   readonly first: Volume
   /** Why the directory cannot be used. */
   problem: string | undefined
-  /** Why the last snapshot failed. */
-  snapshotFailure: string | undefined
   readonly #deps: HomeDeps
-  /** Snapshots, and all that needs the gate closed. The gate opens only in a turn. */
-  readonly #turns = new Serial()
-  /** Taken before `#turns` by work that stops writers, and so must wait for a running job. */
-  readonly #writersLock = new Serial()
-  readonly #jobs = new Set<Job>()
+  readonly #commandsLock = new SharedLock()
+  readonly #volumeLock = new Serial()
+  readonly #tasks = new Set<Task>()
   readonly #switching: Switching
-  #snapshotDueMs: number
-  /** Until then, a long pause keeps periodic snapshots from being taken. */
-  #restUntilMs = -Infinity
-  /** The last time at which a snapshot was known to hold all writes. */
-  #savedMs: number
-  #compactedMs: number
-  #isCapturing = false
-  /** When the last successful snapshot began. */
-  #readMs = -Infinity
+  readonly #snapshotter: Snapshotter
+  /** The periodic snapshots that are running, or waiting for the lock. */
+  #periodicCount = 0
+  /** Periodic snapshots could displace the one that the target of a move is unpacking. */
+  #isStaging = false
   /** `stopping`: the node takes a last snapshot. `ended`: the epoch is over, or the node closed. */
   #state: 'active' | 'stopping' | 'ended' = 'active'
 
@@ -96,11 +90,8 @@ export class Home {
       onKill: reason => deps.users.onKill?.(first.name, reason),
     })
     this.#switching = new Switching(first.name, this.gate, deps.users, () => this.#now())
-    this.#savedMs = this.#now()
-    this.#compactedMs = this.#now()
-    // The writes from before a restart of fnd may have been waiting for a snapshot already.
-    const ageMs = Math.max(0, deps.cluster.clock.nowMs() - (first.last?.atMs ?? -Infinity))
-    this.#snapshotDueMs = this.#now() + Math.max(snapshotSoonMs, snapshotEveryMs - ageMs)
+    const current = (): Volume => this.#current()
+    this.#snapshotter = new Snapshotter({ ...deps, gate: this.gate, current }, first.last)
   }
 
   /** Undefined once the epoch is over. */
@@ -125,7 +116,7 @@ export class Home {
 
   /** After `advance`: whether it has left nothing to wait for, other than the next snapshot. */
   get isSettled(): boolean {
-    return this.#jobs.size === 0 && this.mayWrite
+    return this.#tasks.size === 0 && this.mayWrite
   }
 
   /** Set if the gate stays closed until the Docker daemon is back. */
@@ -135,7 +126,7 @@ export class Home {
 
   /** For how long writes may have gone without a snapshot. */
   get atRiskMs(): number {
-    return this.#mayHaveUnsavedWrites ? this.#now() - this.#savedMs : 0
+    return this.#snapshotter.atRiskMs
   }
 
   get isSnapshotOverdue(): boolean {
@@ -144,11 +135,23 @@ export class Home {
 
   /** For how long the last pause still puts off the next periodic snapshot. */
   get restMs(): number {
-    return Math.max(0, this.#restUntilMs - this.#now())
+    return this.#snapshotter.restMs
   }
 
-  get #mayHaveUnsavedWrites(): boolean {
-    return this.#isCapturing || this.gate.wasUsed
+  /** Why the last snapshot failed. */
+  get snapshotFailure(): string | undefined {
+    return this.#snapshotter.failure
+  }
+
+  /** Whether the volume takes part when a periodic snapshot of its app is due. */
+  get joinsPeriodicSnapshot(): boolean {
+    const mayChange = this.gate.wasUsed || this.#deps.users.versionsOf(this.first.name).size > 0
+    const isBusy = this.#isStaging || this.#periodicCount > 0
+    return this.mayWrite && mayChange && !isBusy && !this.#snapshotter.mustRest
+  }
+
+  get #isSnapshotDue(): boolean {
+    return this.#snapshotter.isDue && !this.#isStaging && this.#periodicCount === 0
   }
 
   /** Starts what the row and the function's settings call for. */
@@ -158,7 +161,8 @@ export class Home {
     if (this.isFenced) gate.kill(closeReasons.lost)
     if (volume === undefined || this.#state !== 'active') return
     const { name, phase } = volume
-    if (phase === 'arriving' || !this.#mayHaveUnsavedWrites) this.#savedMs = this.#now()
+    if (phase === 'arriving' || !this.#snapshotter.mayHaveUnsavedWrites)
+      this.#snapshotter.markSaved()
     if (phase === 'arriving') return this.#start('arrive', () => this.#arrive(volume))
     this.problem = disk.has(volume) ? undefined : 'its directory is missing'
     if (this.problem) gate.kill(closeReasons.missing)
@@ -166,21 +170,27 @@ export class Home {
     if (phase !== 'open') this.#start('move', () => this.#move(volume))
     if (!this.mayWrite) return
     if (this.#switching.outdated().length > 0) {
-      this.#start('switch', () => this.#turns.run(() => this.#switchVersion()))
+      this.#start('switch', () => this.#volumeLock.run(() => this.#switchVersion()))
     }
     const lease = nextLease(volume, users.settingsOf(name).failsOver)
     if (lease) this.#start('lease', () => this.#changeLease(volume, lease))
-    if (phase === 'open' && gate.wasUsed && this.#now() >= this.#snapshotDueMs) {
-      this.#start('snapshot', () => this.#snapshotInLane())
-    }
+    if (this.#isSnapshotDue) this.#start('snapshot', () => this.#snapshotInLane())
   }
 
   /** Resolves when a majority has all that was written before the call. */
-  snapshot(reason: SnapshotReason): Promise<VolumeSnapshot> {
-    // Each one puts off the next periodic snapshot, so frequent ones must compact in its place.
-    const everyMs = reason === routine ? snapshotEveryMs : manualCompactionEveryMs
-    const compacts = () => this.#now() - this.#compactedMs >= everyMs
-    return this.#turns.run(() => this.#snapshot(reason, compacts()))
+  snapshot(reason: SnapshotReason, group?: SnapshotGroup): Promise<VolumeSnapshot> {
+    return this.#volumeLock.run(() =>
+      this.#snapshot(reason, { compacts: this.#snapshotter.shouldCompact(reason), group }),
+    )
+  }
+
+  async snapshotPeriodically(group?: SnapshotGroup): Promise<VolumeSnapshot> {
+    this.#periodicCount += 1
+    try {
+      return await this.#volumeLock.run(() => this.#snapshot(routine, { compacts: true, group }))
+    } finally {
+      this.#periodicCount -= 1
+    }
   }
 
   /** Runs a task between two snapshots, while all users or `only` these stop. Calls wait. */
@@ -193,14 +203,17 @@ export class Home {
       await this.#closeFor(work, only)
       const result = await task()
       // Gigabytes may have been added, and the app need not wait until they are replicated.
-      if (work !== 'release') await this.#switchVersion()
+      await this.#switchVersion()
       await this.#snapshot(routine).catch(ignoreOperational)
       return result
     })
     return done.finally(() => this.advance())
   }
 
-  async #closeFor(work: ExclusiveWork, only: readonly string[] | undefined): Promise<void> {
+  async #closeFor(
+    work: ExclusiveWork | 'release',
+    only: readonly string[] | undefined,
+  ): Promise<void> {
     // A release or a removal may be the cure for whatever makes snapshots fail.
     const onFailure = work === 'copy' ? refuseCopy : ignoreOperational
     // This one does most of the copying, while the app still serves.
@@ -209,61 +222,59 @@ export class Home {
     await this.#snapshot(work === 'release' ? 'rollout' : 'copy').catch(onFailure)
     if (!this.mayWrite) throw new FndError('volume-busy')
     const isClosed = (only ?? this.gate.users).every(user => !this.gate.versionOf(user))
-    assert(isClosed, 'the gate stays closed for the whole turn')
+    assert(isClosed, 'the gate stays closed while the lock is held')
     this.gate.wasUsed = true
   }
 
   #withBothLocks<T>(task: () => Promise<T>): Promise<T> {
-    return this.#writersLock.run(() => this.#turns.run(task))
+    return this.#commandsLock.runAlone(() => this.#volumeLock.run(task))
   }
 
   /** Resolves when nothing writes. Calls and snapshots wait until the result is disposed of. */
   stopForReading(): Promise<Disposable> {
     const stopped = Promise.withResolvers<Disposable>()
-    const turn = this.#withBothLocks(async () => {
+    const reading = this.#withBothLocks(async () => {
       if (!this.mayWrite) throw new FndError('volume-busy')
       const details = { volume: this.first.name }
       this.#deps.log.warn(details, 'no room for a snapshot; stopping the app to copy its volume')
       await this.#switching.close(closeReasons.reading)
       await new Promise<void>(resume => stopped.resolve({ [Symbol.dispose]: resume }))
     })
-    turn.catch(stopped.reject)
+    reading.catch(stopped.reject)
     return stopped.promise
   }
 
-  /** Runs the release command of a version. Its deploy keeps only the snapshot from before that. */
-  release<T>(
+  /**
+   * Runs a job or the release command of a version, while only its own service is stopped. The
+   * command may wait for another service or job on the volume, so those start and get snapshots.
+   */
+  runCommand<T>(
     names: readonly [user: string, ...former: string[]],
-    { version, isJob }: { readonly version: string | undefined; readonly isJob: boolean },
+    version: string | undefined,
     task: () => Promise<T>,
   ): Promise<T> {
-    const run = () => {
-      this.#switching.releasedVersions.set(names[0], this.snapshotFailure ? undefined : version)
-      return task()
-    }
-    return isJob ? this.#runJob(names, run) : this.exclusively('release', run, names)
-  }
-
-  /** A job may wait for a service that shares the volume, so those start and get snapshots. */
-  #runJob<T>(names: readonly string[], task: () => Promise<T>): Promise<T> {
-    const { runningJobs } = this.#switching
-    const done = this.#writersLock.run(async () => {
-      using _ = { [Symbol.dispose]: () => runningJobs.clear() }
-      await this.#turns.run(async () => {
+    const { runningCommands, releasedVersions } = this.#switching
+    const done = this.#commandsLock.runShared(async () => {
+      using _ = { [Symbol.dispose]: () => void runningCommands.delete(names) }
+      await this.#volumeLock.run(async () => {
         await this.#closeFor('release', names)
-        for (const name of names) runningJobs.add(name)
+        runningCommands.add(names)
+        // The deploy keeps only the snapshot from before the command.
+        releasedVersions.set(names[0], this.snapshotFailure ? undefined : version)
       })
       const result = await task()
-      await this.#turns.run(() => this.#snapshot(routine)).catch(ignoreOperational)
+      await this.#volumeLock.run(() => this.#snapshot(routine)).catch(ignoreOperational)
       return result
     })
     return done.finally(() => this.advance())
   }
 
   /** Takes a last snapshot, and records that a failover would now lose nothing. */
-  shutDown(): Promise<void> {
+  async shutDown(): Promise<void> {
     const { view } = this.#deps
     if (this.#state === 'active') this.#state = 'stopping'
+    // The node may exit before a command ends, and the other services' writes must not wait for it.
+    if (this.#switching.runningCommands.size > 0) await this.snapshot(routine)
     return this.#withBothLocks(async () => {
       await Promise.all(this.gate.users.map(user => this.gate.close(user, closeReasons.shutdown)))
       if (this.gate.wasUsed) await this.#snapshot(routine)
@@ -278,17 +289,17 @@ export class Home {
     this.gate.kill(closeReasons.lost)
   }
 
-  /** Runs a job unless it is running. After a failure, `advance` starts it again. */
-  #start(job: Job, run: () => Promise<unknown>): void {
-    if (this.#jobs.has(job)) return
-    this.#jobs.add(job)
-    const unit = { operation: 'keeping a volume', details: { volume: this.first.name, job } }
+  /** Runs a task unless it is running. After a failure, `advance` starts it again. */
+  #start(task: Task, run: () => Promise<unknown>): void {
+    if (this.#tasks.has(task)) return
+    this.#tasks.add(task)
+    const unit = { operation: 'keeping a volume', details: { volume: this.first.name, job: task } }
     contain(unit, async () => {
       await run().catch(cause => {
         if (this.#state !== 'ended') asFndError(cause, unit)
         return sleep(this.#deps.cluster.clock, retryMs)
       })
-      this.#jobs.delete(job)
+      this.#tasks.delete(task)
     })
   }
 
@@ -364,10 +375,15 @@ export class Home {
   }
 
   async #stage({ number }: VolumeSnapshot): Promise<void> {
-    for (;;) {
-      const { name, move } = this.#current()
-      if (move === undefined) throw new FndError('volume-changed')
-      if (await this.#deps.arrivals.stageOn(move.to, name, move.restores ?? number)) return
+    this.#isStaging = true
+    try {
+      for (;;) {
+        const { name, move } = this.#current()
+        if (move === undefined) throw new FndError('volume-changed')
+        if (await this.#deps.arrivals.stageOn(move.to, name, move.restores ?? number)) return
+      }
+    } finally {
+      this.#isStaging = false
     }
   }
 
@@ -375,90 +391,25 @@ export class Home {
     const { lanes, cluster } = this.#deps
     let snapshot: Promise<void> | undefined
     await lanes.run(() => {
-      snapshot = this.#turns.run(() => this.#snapshotIfChanged())
+      snapshot = this.#snapshotIfChanged()
       return withTimeout(cluster.clock, snapshot, laneMsMax)
     })
     await snapshot
   }
 
   async #snapshotIfChanged(): Promise<void> {
-    const checkedMs = this.#now()
-    const changedAgoMs =
-      (await this.#deps.disk.changedAgoMs(this.#current()).catch(ignoreOperational)) ?? 0
-    // No file has changed since all writes were saved, so they still are.
-    if (this.#readMs > -Infinity && this.#now() - changedAgoMs < this.#savedMs)
-      this.#savedMs = checkedMs
-    if (this.restMs > 0) this.#snapshotDueMs = this.#now() + Math.min(this.restMs, snapshotEveryMs)
-    else if (!this.snapshotFailure && isIdle(changedAgoMs, this.#now() - this.#readMs))
-      this.#snapshotDueMs = this.#now() + snapshotEveryMs
-    else await this.#snapshot(routine, true)
+    await this.#volumeLock.run(() => this.#snapshotter.postponeIfNeedless())
+    // The frequent attempts after a failure must not pause the rest of the app each time.
+    if (this.#isSnapshotDue && !this.snapshotFailure)
+      await this.#deps.snapshotApp(appOfVolume(this.first.name))
+    if (this.#isSnapshotDue && this.mayWrite) await this.snapshotPeriodically()
   }
 
-  async #snapshot(reason: SnapshotReason, compacts = false): Promise<VolumeSnapshot> {
-    const { disk, users, cluster } = this.#deps
-    const { gate } = this
-    const volume = this.#current()
+  async #snapshot(reason: SnapshotReason, options: SnapshotOptions = {}): Promise<VolumeSnapshot> {
+    const { phase } = this.#current()
     if (this.problem) throw new FndError('volume-unavailable', { detail: this.problem })
-    if (volume.phase === 'arriving') throw new FndError('volume-busy')
-    const timing = { atMs: cluster.clock.nowMs(), pauseMs: 0 }
-    const beganMs = this.#now()
-    let instantMs = beganMs
-    const frozen = async (task: () => Promise<void>) => {
-      instantMs = this.#now()
-      if (!gate.hasWriters) return gate.frozen(task)
-      timing.atMs = cluster.clock.nowMs()
-      try {
-        await gate.frozen(task)
-      } finally {
-        timing.pauseMs = Math.ceil(this.#now() - instantMs)
-      }
-    }
-    // Whatever still runs may write after the capture, and so needs another snapshot.
-    gate.wasUsed = gate.hasWriters
-    this.#isCapturing = true
-    try {
-      const { limitBytes } = users.settingsOf(volume.name)
-      await users.settleStrays?.(volume.name, gate)
-      // Watching slows the scan, and without a writer there is no pause to shorten.
-      const watching = gate.hasWriters ? { watchedFilesMin } : {}
-      const captured = await disk.capture(volume, { frozen, limitBytes, compacts, ...watching })
-      const snapshot = await this.#record({ ...captured, ...timing, reason }, limitBytes)
-      this.snapshotFailure = undefined
-      this.#readMs = beganMs
-      if (compacts) this.#compactedMs = beganMs
-      this.#savedMs = instantMs
-      return snapshot
-    } catch (error) {
-      gate.wasUsed = true
-      this.snapshotFailure = (error as Error).message
-      throw error
-    } finally {
-      this.#isCapturing = false
-      this.#snapshotDueMs = this.#now() + (this.snapshotFailure ? snapshotSoonMs : snapshotEveryMs)
-      this.#restUntilMs = this.#now() + restPerPause * timing.pauseMs
-    }
-  }
-
-  async #record(
-    { packs, ...taken }: Omit<StoredSnapshot, 'number'>,
-    limitBytes: number,
-  ): Promise<VolumeSnapshot> {
-    const { view, cluster } = this.#deps
-    for (;;) {
-      const volume = this.#current()
-      const { id, last, move } = volume
-      if (taken.reason === routine && taken.root === last?.root) return last
-      const snapshot = { ...taken, number: nextSnapshotNumber(volume) }
-      const all = [...cluster.state.volumeSnapshots(id), { ...snapshot, packs }]
-      const drops = snapshotsToDrop(all, limitBytes).filter(number => number !== move?.restores)
-      try {
-        await view.change(volume, { do: 'snapshot', snapshot, packs, drops })
-        return snapshot
-      } catch (error) {
-        // If another change came first, the snapshot is still good for the new revision.
-        if (this.#current().revision === volume.revision) throw error
-      }
-    }
+    if (phase === 'arriving') throw new FndError('volume-busy')
+    return this.#snapshotter.take(reason, options)
   }
 
   #current(): Volume {

@@ -1,7 +1,7 @@
 /** Volumes as the rest of the node sees them. Their code is loaded when the cluster has one. */
 
 import { FndError, ignoreOperational } from '../base/errors.ts'
-import { contain } from '../base/faults.ts'
+import { asFndError, contain } from '../base/faults.ts'
 import type { VolumesPort } from '../cluster/members/ports.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { FnSpec } from '../exec/driver.ts'
@@ -136,14 +136,28 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
     await home?.snapshot(routine).catch(ignoreOperational)
   }
 
-  /** For a backup: a snapshot of all that has been written so far. Rejects with `FndError`. */
-  async snapshot(id: string): Promise<StoredSnapshot> {
+  /** For a backup: takes volumes of one app together. The result has an entry for each id. */
+  async snapshotTogether(ids: readonly string[]): Promise<Map<string, StoredSnapshot | FndError>> {
     const { service, operations } = await this.#load()
-    const volume = service.view.all().find(one => one.id === id)
-    if (volume === undefined) throw new FndError('volume-not-found')
-    const { number } = await operations.snapshot(volume.name, routine)
-    await this.#cluster.readBarrier.linearize()
-    return service.view.snapshot(volume, number)
+    const volumes = service.view.all().filter(({ id }) => ids.includes(id))
+    const names = volumes.map(({ name }) => name)
+    const outcomes = await operations.snapshotTogether(names, routine)
+    const read = async (id: string): Promise<StoredSnapshot> => {
+      const volume = volumes.find(one => one.id === id)
+      const { snapshot, failure } = outcomes.find(({ name }) => name === volume?.name) ?? {}
+      if (failure !== undefined) {
+        const code = failure.code === 'disk-full' ? 'disk-full' : 'volume-failed'
+        throw new FndError(code, { message: failure.message })
+      }
+      if (volume === undefined || snapshot === undefined) throw new FndError('volume-not-found')
+      await this.#cluster.readBarrier.linearize()
+      return service.view.snapshot(volume, snapshot.number)
+    }
+    const unit = { operation: 'taking a snapshot' }
+    const entries = ids.map(
+      async id => [id, await read(id).catch(error => asFndError(error, unit))] as const,
+    )
+    return new Map(await Promise.all(entries))
   }
 
   async takeUnwrittenSnapshot(name: string): Promise<UnwrittenSnapshot> {

@@ -7,6 +7,7 @@
  *   NodeVolumes        Builds the parts below, and mounts volumes for processes.
  *   VolumeView         Reads the rows, and proposes changes to them.
  *   VolumeReconciler   Acts on the rows, with a `Home` for each volume of this node.
+ *   AppSnapshots       Has the homes take the snapshots of an app's volumes together.
  *   OperatorCommands   Carries out `fnd volumes`, mostly by changing a row and awaiting the result.
  *   Adoption           Gives a new path the files that running instances have written there.
  *   UploadTakeover     Does the same for a named volume that replaces mounted files.
@@ -285,8 +286,7 @@ export class NodeVolumes implements AsyncDisposable {
     const spec = specs.of(route)
     await this.view.addNames(home.first.name, dirsByNameOf(spec.volume?.mounts ?? []))
     const names = [spec.fnName, ...(route.formerNames ?? [])] as const
-    const command = { version: spec.volume?.version, isJob: spec.service?.isOneShot === true }
-    return home.release(names, command, async () => {
+    return home.runCommand(names, spec.volume?.version, async () => {
       if (spec.volume) await this.users.waitForStopped(spec.volume, home.gate)
       await this.space.protectLogFromCommand(home)
       return run(await this.#mountAt(home, spec))

@@ -14,11 +14,9 @@ import { PeerUpload } from '../cluster/link/peer-stream.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { DirsByName } from '../model/named-volumes/layout.ts'
 import {
-  isSnapshot,
   namedVolumesSince,
   routine,
   type SnapshotReason,
-  snapshotReasons,
   type Volume,
   type VolumeChange,
   type VolumeSnapshot,
@@ -45,17 +43,14 @@ import { Merging } from './merging.ts'
 import { hasDirectory, narrowTo, widenTo } from './nesting.ts'
 import type { NodeVolumes } from './node-volumes.ts'
 import { VolumeReports } from './reports.ts'
+import { failedOutcome } from './snapshots/app-snapshots.ts'
+import { type SnapshotOutcome, snapshotMethod } from './snapshots/methods.ts'
 import { isStateFile, stateFileOf } from './sync/state.ts'
 
 const longMs = 6 * 3_600_000
 const pollMs = 50
 const diskFailures = ['disk-full', 'volume-full', 'volume-failed', 'pack-damaged']
 
-const snapshotMethod = new PeerMethod('volume.snapshot', {
-  request: inHead(is.object({ name: is.text, reason: is.literal(...snapshotReasons) })),
-  response: inHead(isSnapshot),
-  timeoutMs: longMs,
-})
 const isPlace = is.object({ name: is.text, path: is.text })
 const removeMethod = new PeerMethod('volume.remove-path', {
   request: inHead(isPlace),
@@ -139,6 +134,22 @@ export class OperatorCommands {
     const { home } = await this.#service.settled(name)
     if (home !== nodeId) return snapshotMethod.call(peers, home, { name, reason })
     return (await this.#service.homeOf(name)).snapshot(reason)
+  }
+
+  /** Takes volumes of one app together, and returns a snapshot or a failure for each. */
+  async snapshotTogether(
+    names: readonly string[],
+    reason: SnapshotReason,
+    waitMs = longMs,
+  ): Promise<SnapshotOutcome[]> {
+    const service = this.#service
+    const found = await Promise.all(
+      names.map(name => service.settled(name).catch(error => failedOutcome(name, error))),
+    )
+    const volumes = found.filter((one): one is Volume => 'home' in one)
+    const failed = found.filter((one): one is SnapshotOutcome => !('home' in one))
+    const options = { reason, waitMs, isPeriodic: false }
+    return [...(await service.reconciler.appSnapshots.take(volumes, options)), ...failed]
   }
 
   async deleteSnapshot(name: string, number: number): Promise<void> {

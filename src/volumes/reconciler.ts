@@ -14,6 +14,7 @@ import { leaderStep, leaseMs } from './decide.ts'
 import type { VolumeDeps } from './deps.ts'
 import { Failover } from './failover.ts'
 import { Home, type HomeDeps } from './home.ts'
+import { AppSnapshots } from './snapshots/app-snapshots.ts'
 import { VolumeView } from './view.ts'
 
 const pace = { busyMs: 250, restMs: 1000 }
@@ -29,6 +30,7 @@ export class VolumeReconciler implements Disposable {
   readonly view: VolumeView
   /** By the name of the volume. */
   readonly homes = new Map<string, Home>()
+  readonly appSnapshots: AppSnapshots
   readonly #deps: HomeDeps
   readonly #failover: Failover
   readonly #timer: PacedTimer
@@ -47,11 +49,13 @@ export class VolumeReconciler implements Disposable {
     const { clock, readBarrier } = deps.cluster
     const view = new VolumeView(deps.cluster, () => this.wake())
     this.view = view
+    this.appSnapshots = new AppSnapshots(deps, view, this.homes)
     this.#deps = {
       ...deps,
       view,
       arrivals: new Arrivals(deps, view),
       lanes: new Lanes(4),
+      snapshotApp: app => this.appSnapshots.takePeriodic(app),
       onUnsettled: () => this.#unsettle(),
     }
     this.#failover = new Failover(deps, view)

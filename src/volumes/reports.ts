@@ -190,7 +190,12 @@ export class VolumeReports {
     return view.all().flatMap(volume => {
       const { name, home } = volume
       const node = view.nodeText(home)
-      if (!view.isConnected(home)) return unavailableWarning(volume, `${node} does not respond`)
+      if (!view.isConnected(home)) {
+        const warning = unavailableWarning(volume, `${node} does not respond`)
+        if (view.all().filter(one => one.home === home).length === 1) return warning
+        const hint = `repair its node, or let all its volumes go on from their snapshots: fnd volumes move-all ${home} <node> --force`
+        return { ...warning, hint }
+      }
       if (view.node(home)?.state === 'active') return []
       const whyStuck = view.whyStuck(volume)
       const reason = whyStuck ? `: ${whyStuck}` : ''
@@ -253,7 +258,7 @@ function snapshotWarnings(home: Home, volume: Volume): Warning[] {
     home.restMs > 0
       ? `the last one froze the app for long, so the next waits ${ageText(home.restMs)} more; ` +
         `to take one now, run: fnd volumes snapshot ${shellWord(name)}`
-      : 'wait for its release command or a large copy to end, or check the disks and network'
+      : 'wait for a slow restart or a large copy to end, or check the disks and network'
   return [{ code: 'volume-snapshot-overdue', message, subject: name, hint }]
 }
 

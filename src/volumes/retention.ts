@@ -54,8 +54,9 @@ export function snapshotsToDrop(all: readonly StoredSnapshot[], limitBytes: numb
     ...lastOf(latestMax, reason => reason !== 'restore'),
     ...lastOf(eventsMax, reason => reason === 'manual'),
     ...lastOf(eventsMax, reason => reason === 'restore'),
+    ...lastOf(eventsMax, reason => reason === 'deploy'),
     // Restores are counted apart, so that a search does not displace what it is looking for.
-    ...lastOf(eventsMax, reason => !['manual', 'periodic', 'restore'].includes(reason)),
+    ...lastOf(eventsMax, reason => !['manual', 'deploy', 'periodic', 'restore'].includes(reason)),
     ...periods.flatMap(({ ms, count }) => {
       const lastByPeriod = new Map(all.map(one => [Math.floor(one.atMs / ms), one]))
       return [...lastByPeriod.values()].slice(-count)

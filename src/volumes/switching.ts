@@ -1,4 +1,4 @@
-/** Closes and opens a gate as the versions of its users change. Call it in a turn of the home. */
+/** Closes and opens a gate as the versions of its users change. The caller has the volume lock. */
 
 import { assert, FndError } from '../base/errors.ts'
 import { routine, type SnapshotReason } from '../model/volume.ts'
@@ -23,8 +23,8 @@ export class Switching {
   #dockerOutage: DockerOutage | undefined
   /** By user: the version to which the gate was last opened. */
   readonly #lastVersions = new Map<string, string | undefined>()
-  /** The users whose job is running. The gate stays closed to their other processes. */
-  readonly runningJobs = new Set<string>()
+  /** The users of each running job or release command. The gate stays closed to them. */
+  readonly runningCommands = new Set<readonly string[]>()
   /** By user: the version for whose release command a snapshot has been kept. */
   readonly releasedVersions = new Map<string, string | undefined>()
 
@@ -45,7 +45,7 @@ export class Switching {
   /** The users of which the gate does not admit the version that should run. */
   outdated(): string[] {
     const wanted = this.#users.versionsOf(this.#name)
-    const all = new Set([...this.#gate.users, ...wanted.keys()]).difference(this.runningJobs)
+    const all = new Set([...this.#gate.users, ...wanted.keys()]).difference(this.#commandUsers())
     return [...all].filter(user => this.#gate.versionOf(user) !== wanted.get(user))
   }
 
@@ -93,6 +93,10 @@ export class Switching {
     }
   }
 
+  #commandUsers(): Set<string> {
+    return new Set([...this.runningCommands].flat())
+  }
+
   #open(user: string): void {
     const version = this.#users.versionsOf(this.#name).get(user)
     this.#lastVersions.set(user, version)
@@ -121,7 +125,7 @@ export class Switching {
     await this.#settleStrays()
     const after = users.versionsOf(name)
     return gate.users
-      .filter(user => !this.runningJobs.has(user))
+      .filter(user => !this.#commandUsers().has(user))
       .filter(user => gate.isUsedBy(user) && before.get(user) === after.get(user))
   }
 }

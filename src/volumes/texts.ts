@@ -20,6 +20,10 @@ export function lastSnapshotText({ last }: Volume, nowMs: number): string {
   return last ? `its last snapshot is ${ageText(nowMs - last.atMs)} old` : 'it has no snapshot'
 }
 
+export function takenText(taken: WireVolumeSnapshot | null, nowMs: number): string {
+  return taken === null ? 'none' : `${ageText(nowMs - Date.parse(taken.created_at))} ago`
+}
+
 export function totalBytes(sizes: Readonly<Record<string, number>> = {}): number {
   return Object.values(sizes).reduce((sum, bytes) => sum + bytes, 0)
 }

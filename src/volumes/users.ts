@@ -11,12 +11,13 @@ import { stopGroupsOf } from '../model/services/order.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { volumeMbMax } from '../model/setting-sections/volume.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
-import { sharedSettingsOf } from '../model/volume-settings.ts'
+import { hasVolume, sharedSettingsOf, volumeNameOf } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { VolumeUsers } from './deps.ts'
 import { findMounterOf } from './foreign-mounts.ts'
 import { closeReasons, type VolumeGate } from './gate.ts'
 import type { VolumeMembers } from './members.ts'
+import { type VolumeServers, volumeServersOf } from './snapshots/plan.ts'
 
 export interface UsersDeps {
   readonly cluster: ClusterParts
@@ -64,6 +65,14 @@ export class FunctionUsers implements VolumeUsers {
     const members = this.members.of(name)
     const fns = users.map(user => members.find(({ fn }) => fn.name === user)?.fn ?? { name: user })
     return stopGroupsOf(fns).map(group => group.map(fn => fn.name))
+  }
+
+  serversIn(app: string): VolumeServers {
+    const member = this.members.routes.values().find(route => route.app.name === app)
+    if (member === undefined) return new Map()
+    return volumeServersOf(this.#deps.exec.order.serversInApp(member.app.id), ({ route }) =>
+      hasVolume(route) ? volumeNameOf(route) : undefined,
+    )
   }
 
   evict(name: string, user: string, reason: string): Promise<void> {

@@ -2,6 +2,8 @@
 
 import { FndError } from '../../base/errors.ts'
 import { processTypeOf } from '../../model/process-name.ts'
+import type { ServerGraph } from '../../model/services/order.ts'
+import type { FnRoute } from '../../store/state/state.ts'
 import type { FnSpec, Site, StartSpec } from '../driver.ts'
 import type { VolumeMount } from '../files/volume.ts'
 import type { NodeMemory } from '../memory/node-memory.ts'
@@ -19,6 +21,8 @@ export interface StartOrder {
   waitForServers(spec: StartSpec, signal: AbortSignal): Promise<void>
   /** On a node that stops or drains: resolves when the clients that leave it have stopped. */
   waitForClients(spec: FnSpec): Promise<void>
+  /** The servers that each function of the app may use while it runs. */
+  serversInApp(appId: string): ServerGraph<{ readonly route: FnRoute }>
 }
 
 export interface StepDeps {

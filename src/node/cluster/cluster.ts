@@ -149,7 +149,7 @@ function backupsOf(node: ConnectedMember, later: LaterParts): ClusterNode['backu
     readBarrier,
     findWaitingFiles: shareWaitingFiles({ nodeId, peers, handlers }, config.dataDir),
     takeUnwrittenSnapshot: name => volumes().takeUnwrittenSnapshot(name),
-    snapshotVolume: id => volumes().snapshot(id),
+    snapshotTogether: ids => volumes().snapshotTogether(ids),
   })
 }
 

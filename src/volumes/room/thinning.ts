@@ -62,8 +62,9 @@ function candidatesOf({ histories, nowMs }: ThinningFacts): Candidate[] {
 }
 
 function rankOf({ volume, snapshot }: Candidate): number {
-  if (snapshot.number === volume.last?.number) return 3
-  if (snapshot.reason === 'manual') return 2
+  if (snapshot.number === volume.last?.number) return 4
+  if (snapshot.reason === 'manual') return 3
+  if (snapshot.reason === 'deploy') return 2
   return snapshot.reason === 'periodic' ? 0 : 1
 }
 

@@ -89,8 +89,8 @@ async function restoreWithoutRoom(): Promise<void> {
 async function leaveFullHome(): Promise<void> {
   const filler = await outgrowSnapshots()
   await shop.write()
-  const losing = new Section('topics/recovery.md', 'Losing a node')
-  await operator.run(losing.block('--force', { n3: 'n2' }), confirmed)
+  const failing = new Section('topics/recovery.md', 'A node with a full or failing disk')
+  await operator.run(failing.command('--force', { n3: 'n2' }), confirmed)
   await operator.run(`rm ${filler} ${n3.dataDir}/volumes/*/*/files/data/exports/new`)
   await operator.rescueFilesLeftOn(n3)
   await shop.check()

@@ -183,7 +183,9 @@ async function rejoinWipedHome(): Promise<void> {
   await n2.stop()
   await operator.joinAgain(n2)
   await operator.waitForVoters()
-  await operator.run(losing.block('--force'), { answer: 'shop/web' })
+  // The node that has joined again has the name of the volume's former home, but another id.
+  const home = String((await operator.volumes())[0]?.node)
+  await operator.run(losing.block('--force', { n2: home }), { answer: home })
   await shop.check()
 }
 

@@ -2,9 +2,8 @@ import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
 import { pathsText } from '../../../volumes/sharing-texts.ts'
-import { ageText, sizeText } from '../../../volumes/texts.ts'
+import { sizeText, takenText } from '../../../volumes/texts.ts'
 import type { WireVolumeSnapshot } from '../../../wire/volumes.ts'
-import { requireNode } from '../../cluster/nodes.ts'
 import { confirmLoss, yesOption } from '../../confirm.ts'
 import { fnArgumentHelp } from '../../flags/options.ts'
 import { formatTable, printTable } from '../../output/table.ts'
@@ -12,6 +11,7 @@ import type { CliCommand, Session } from '../../session.ts'
 import { printForOwners } from '../owners.ts'
 import type { CopyOptions } from './copy.ts'
 import { listVolumes, requireShared, requireVolume } from './find.ts'
+import { moveAllVolumes, moveVolume } from './move.ts'
 import type { RescueOptions } from './rescue.ts'
 
 interface Confirmed {
@@ -30,7 +30,7 @@ export function addVolumes(program: CliCommand): void {
       .command(name, { isDefault: name === 'list' })
       .description(description)
       .example(`fnd volumes ${name} ${example}`, effect)
-    return ['list', 'snapshots', 'cp'].includes(name)
+    return ['list', 'snapshots', 'move-all', 'cp'].includes(name)
       ? command
       : command.argument('<app/fn>', fnArgumentHelp)
   }
@@ -64,7 +64,13 @@ export function addVolumes(program: CliCommand): void {
     .argument('<node>', 'node id or name')
     .option('--force', 'if its node is lost, go on from the last snapshot')
     .option(...yesOption)
-    .run(move)
+    .run(moveVolume)
+  add('move-all', 'move all volumes of a node to another', 'n2 n3 --force', 'after the loss of n2')
+    .argument('<from>', 'node id or name')
+    .argument('<to>', 'node id or name')
+    .option('--force', 'if the node is lost, go on from the last snapshots')
+    .option(...yesOption)
+    .run(moveAllVolumes)
   add(
     'rescue',
     'replace all files with those that a former home has kept',
@@ -132,10 +138,6 @@ function noSuchSnapshot(name: string, number: number): CliError {
   return new CliError('not-found', `${name} has no snapshot ${number}`, { hint })
 }
 
-function takenText(taken: WireVolumeSnapshot | null): string {
-  return taken === null ? 'none' : `${ageText(Date.now() - Date.parse(taken.created_at))} ago`
-}
-
 async function list(session: Session): Promise<void> {
   const items = await listVolumes(session.client)
   const rows = items.map(one => [
@@ -143,7 +145,7 @@ async function list(session: Session): Promise<void> {
     pathsText(one),
     `${one.node_name} (${one.node})`,
     sizeText(one.bytes) + (one.bytes_max === null ? '' : ` of ${sizeText(one.bytes_max)}`),
-    takenText(one.last_snapshot),
+    takenText(one.last_snapshot, Date.now()),
     one.problem === undefined ? one.state : `${one.state}: ${one.problem}`,
   ])
   const heading = ['NAME', 'PATH', 'NODE', 'SIZE', 'LAST SNAPSHOT', 'STATE']
@@ -214,7 +216,7 @@ async function restore(
     const taken = items.find(({ number }) => number === snapshot)
     if (taken === undefined) throw noSuchSnapshot(name, snapshot)
     terminal.note(
-      `All files of ${name} go back to snapshot ${snapshot}, taken ${takenText(taken)}.`,
+      `All files of ${name} go back to snapshot ${snapshot}, taken ${takenText(taken, Date.now())}.`,
     )
     terminal.note('A new snapshot saves the present files first.')
     await confirmLoss(terminal, 'a restore', name)
@@ -228,37 +230,6 @@ async function restore(
   await session.print(
     { restored: snapshot, previous },
     () => `restored snapshot ${snapshot} of ${name}${undo}`,
-  )
-}
-
-async function move(
-  session: Session,
-  name: string,
-  word: string,
-  { force = false, yes }: Confirmed & { force?: boolean },
-): Promise<void> {
-  const { client, terminal } = session
-  const { names, volume } = await requireShared(session, name)
-  const node = await requireNode(client, word)
-  const last = volume.last_snapshot
-  const loss = last
-    ? `everything written after snapshot ${last.number}, taken ${takenText(last)}`
-    : 'all its files, because it has no snapshot'
-  if (force && !yes) {
-    // A home that has been removed from the cluster has no name.
-    const home = `${volume.node_name || 'its former home'} (node ${volume.node})`
-    terminal.note(`Unless ${home} can hand it over, ${name} will lose ${loss}.`)
-    await confirmLoss(terminal, 'a forced move', name)
-  }
-  terminal.progress(`copying ${sizeText(volume.bytes)}`)
-  const moved = await client.request('POST /fnd/v1/volumes/:app/:fn/move', {
-    ...names,
-    body: { node: node.id, force },
-  })
-  const outcome = moved.from_snapshot ? `it has lost ${loss}` : 'nothing was lost'
-  await session.print(
-    { ...moved, node: node.id },
-    () => `the volume of ${name} is on ${node.name} (node ${node.id}); ${outcome}`,
   )
 }
 

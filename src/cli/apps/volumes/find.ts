@@ -45,8 +45,12 @@ export async function requireVolume(
     terminal.note(
       `warning: this is the volume that ${path} has left; it now uses ${mounted.function}`,
     )
+  return { volume, names: routeNamesOf(path) }
+}
+
+export function routeNamesOf(path: string): FoundVolume['names'] {
   const [app = '', fn = ''] = path.split('/')
-  return { volume, names: { app, fn } }
+  return { app, fn }
 }
 
 /** For a command that affects all services of the volume, and therefore names the others. */

@@ -1,0 +1,164 @@
+/**
+ * Takes the snapshots of an app's volumes together, for backups, deploys and the timer. The nodes
+ * follow each other in the steps of `plan.ts`, and each takes its volumes as one `SnapshotGroup`.
+ * No node holds a lock or a frozen service while it waits for another node's step.
+ */
+
+import { FndError, ignoreOperational } from '../../base/errors.ts'
+import { asFndError } from '../../base/faults.ts'
+import { joinOrRun } from '../../base/serial.ts'
+import { pollUntil, withTimeout } from '../../base/time/wait.ts'
+import { appOfVolume, routine, type Volume } from '../../model/volume.ts'
+import type { VolumeDeps } from '../deps.ts'
+import type { Home } from '../home.ts'
+import { ageText } from '../texts.ts'
+import type { VolumeView } from '../view.ts'
+import { SnapshotGroup } from './group.ts'
+import {
+  periodicMethod,
+  type SnapshotOutcome,
+  type StepRequest,
+  snapshotMethod,
+  stepMethod,
+} from './methods.ts'
+import { planSteps } from './plan.ts'
+
+type Options = Omit<StepRequest, 'names'>
+
+/** A slow volume must not keep the others from their next periodic snapshots. */
+const periodic: Options = { reason: routine, isPeriodic: true, waitMs: 45_000 }
+/** A node that has just started, or got a volume, needs a moment to open it. */
+const homeWait = { pollMs: 20, timeoutMs: 10_000 }
+const responseMarginMs = homeWait.timeoutMs + 5000
+
+export class AppSnapshots {
+  readonly #deps: VolumeDeps
+  readonly #view: VolumeView
+  readonly #homes: ReadonlyMap<string, Home>
+  /** The periodic snapshots that this node is coordinating, by app. */
+  readonly #rounds = new Map<string, Promise<void>>()
+
+  constructor(deps: VolumeDeps, view: VolumeView, homes: ReadonlyMap<string, Home>) {
+    this.#deps = deps
+    this.#view = view
+    this.#homes = homes
+    deps.cluster.handlers.register({
+      calls: {
+        ...stepMethod.serve(request => this.#takeHere(request)),
+        ...periodicMethod.serve(({ app }) => this.#joinRound(app, this.#reachableVolumesOf(app))),
+      },
+    })
+  }
+
+  /** The volumes belong to one app. The failure of one does not stop the others. */
+  async take(volumes: readonly Volume[], options: Options): Promise<SnapshotOutcome[]> {
+    const [first, second] = volumes
+    const servers = first && second && this.#deps.users.serversIn?.(appOfVolume(first.name))
+    const outcomes: SnapshotOutcome[] = []
+    for (const { node, names } of planSteps(volumes, servers ?? new Map()))
+      outcomes.push(...(await this.#takeOn(node, { ...options, names })))
+    return outcomes
+  }
+
+  /** All homes ask the one with the lowest id, so that volumes that are due share one round. */
+  async takePeriodic(app: string): Promise<void> {
+    const { nodeId, peers } = this.#deps.cluster
+    const volumes = this.#reachableVolumesOf(app)
+    const coordinator = Math.min(nodeId, ...volumes.map(({ home }) => home))
+    if (coordinator === nodeId) return this.#joinRound(app, volumes)
+    try {
+      await periodicMethod.call(peers, coordinator, { app })
+    } catch (error) {
+      // The volumes of this node need their snapshots even if that node is lost or too old.
+      ignoreOperational(error)
+      const own = volumes.filter(({ home }) => home === nodeId)
+      await this.#joinRound(app, own)
+    }
+  }
+
+  /** Each home reports its own failures in `fnd status`, so the outcomes are not needed. */
+  #joinRound(app: string, volumes: readonly Volume[]): Promise<void> {
+    return joinOrRun(this.#rounds, app, async () => void (await this.take(volumes, periodic)))
+  }
+
+  #reachableVolumesOf(app: string): Volume[] {
+    const view = this.#view
+    return view
+      .all()
+      .filter(({ name, home }) => appOfVolume(name) === app && view.isConnected(home))
+  }
+
+  async #takeOn(node: number, request: StepRequest): Promise<readonly SnapshotOutcome[]> {
+    const { nodeId, peers } = this.#deps.cluster
+    if (node === nodeId) return this.#takeHere(request)
+    try {
+      return await stepMethod.call(peers, node, request, request.waitMs + responseMarginMs)
+    } catch (error) {
+      const isOlder = Object(error).code === 'peer-method-unknown'
+      if (isOlder && !request.isPeriodic) return this.#takeOnOlderNode(node, request)
+      return request.names.map(name => failedOutcome(name, error))
+    }
+  }
+
+  /** Up to 0.7.0, a node takes one volume at a time, and has its own timer for each. */
+  async #takeOnOlderNode(node: number, request: StepRequest): Promise<SnapshotOutcome[]> {
+    const { names, reason, waitMs } = request
+    const outcomes: SnapshotOutcome[] = []
+    for (const name of names) {
+      const taking = snapshotMethod.call(this.#deps.cluster.peers, node, { name, reason }, waitMs)
+      outcomes.push(await outcomeOf(name, taking))
+    }
+    return outcomes
+  }
+
+  async #takeHere(request: StepRequest): Promise<SnapshotOutcome[]> {
+    const { clock } = this.#deps.cluster
+    const { isPeriodic, waitMs } = request
+    const names = request.names.filter(
+      name => !isPeriodic || this.#homes.get(name)?.joinsPeriodicSnapshot,
+    )
+    const isOpen = (name: string): boolean =>
+      (this.#homes.get(name)?.volume?.phase ?? 'arriving') !== 'arriving'
+    await pollUntil(clock, () => names.every(isOpen), homeWait)
+    const outcomes = new Map<string, SnapshotOutcome>()
+    await withTimeout(clock, this.#takeGroup({ ...request, names }, outcomes), waitMs)
+    const failure = { code: 'volume-busy', message: `it took more than ${ageText(waitMs)}` }
+    return names.map(name => outcomes.get(name) ?? { name, failure })
+  }
+
+  /** Adds each outcome as soon as it is known, because the caller may stop waiting. */
+  async #takeGroup(request: StepRequest, outcomes: Map<string, SnapshotOutcome>): Promise<void> {
+    const { names, reason, isPeriodic } = request
+    const group = new SnapshotGroup(this.#deps.cluster.clock, names)
+    const takeOne = async (name: string): Promise<void> => {
+      const home = this.#homes.get(name)
+      const taking = isPeriodic ? home?.snapshotPeriodically(group) : home?.snapshot(reason, group)
+      outcomes.set(
+        name,
+        await outcomeOf(name, taking ?? Promise.reject(new FndError('volume-busy'))),
+      )
+      group.end(name)
+    }
+    // All locks are requested in one tick, so two groups get them in the same order.
+    await Promise.all(names.map(takeOne))
+    // The clients of a late volume are taken again, so that they are at least not older than it.
+    const late = names.findIndex(name => group.isLate(name) && outcomes.get(name)?.snapshot)
+    if (late >= 0) await this.#takeGroup({ ...request, names: names.slice(late + 1) }, outcomes)
+  }
+}
+
+function outcomeOf(
+  name: string,
+  taking: Promise<SnapshotOutcome['snapshot']>,
+): Promise<SnapshotOutcome> {
+  return taking.then(
+    snapshot => ({ name, snapshot }),
+    error => failedOutcome(name, error),
+  )
+}
+
+export function failedOutcome(name: string, cause: unknown): SnapshotOutcome {
+  const unit = { operation: 'taking a snapshot', details: { volume: name } }
+  const { code, message } = asFndError(cause, unit)
+  return { name, failure: { code, message } }
+}

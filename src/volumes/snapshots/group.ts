@@ -1,0 +1,93 @@
+/**
+ * Makes the snapshots of several volumes on one node show the same instant.
+ *
+ * Each volume takes its own locks, and waits for the others three times: when it has copied ahead,
+ * when nothing can start on it, and when it is frozen. Once all are frozen, each is read and thawed
+ * on its own, because what a thawed service does cannot change a volume that is still frozen. Every
+ * wait has a limit, so no lock can cause a deadlock. A volume that is late gets its own instant.
+ */
+
+import type { TimerClock } from '../../base/time/clock.ts'
+import { withTimeout } from '../../base/time/wait.ts'
+import { Barrier } from '../locks/barrier.ts'
+
+/** The limits get shorter as more is held up: first restarts, then starts, and then requests. */
+const waitsMs = { copied: 30_000, locked: 10_000, frozen: 5000 }
+const recordingWaitMs = 10_000
+
+type Stage = keyof typeof waitsMs
+
+export class SnapshotGroup {
+  readonly #clock: TimerClock
+  readonly #names: readonly string[]
+  readonly #barriers: Readonly<Record<Stage, Barrier>>
+  readonly #ends: ReadonlyMap<string, PromiseWithResolvers<void>>
+  readonly #late = new Set<string>()
+  readonly #frozen = new Set<string>()
+  #hasChanges = false
+  #atMs: number | undefined
+
+  /** `names` has servers before their clients. */
+  constructor(clock: TimerClock, names: readonly string[]) {
+    this.#clock = clock
+    this.#names = names
+    this.#barriers = {
+      copied: new Barrier(clock, names, waitsMs.copied),
+      locked: new Barrier(clock, names, waitsMs.locked),
+      frozen: new Barrier(clock, names, waitsMs.frozen),
+    }
+    this.#ends = new Map(names.map(name => [name, Promise.withResolvers()]))
+  }
+
+  /** Whether the volume's snapshot may be from after the group's instant. */
+  isLate(name: string): boolean {
+    return this.#late.has(name)
+  }
+
+  /** A volume without changes must pause too if another does, since it may change until then. */
+  async needsPause(name: string, hasChanges: boolean): Promise<boolean> {
+    this.#hasChanges ||= hasChanges
+    // A snapshot that has run out of room begins again.
+    if (this.#frozen.has(name)) this.#late.add(name)
+    await this.#meet('copied', name)
+    return this.#hasChanges
+  }
+
+  untilAllLocked(name: string): Promise<void> {
+    return this.#meet('locked', name)
+  }
+
+  /** Resolves with the time of the volume's snapshot. */
+  async untilAllFrozen(name: string): Promise<number> {
+    await this.#meet('frozen', name)
+    this.#frozen.add(name)
+    if (this.isLate(name)) return this.#clock.nowMs()
+    this.#atMs ??= this.#clock.nowMs()
+    return this.#atMs
+  }
+
+  /** If the node is lost between two records, a database must not be ahead of its uploads. */
+  async untilClientsRecorded(name: string): Promise<void> {
+    const clients = this.#names.slice(this.#names.indexOf(name) + 1)
+    const ends = clients.flatMap(one => (this.isLate(one) ? [] : this.#ends.get(one)?.promise))
+    if (ends.length > 0) await withTimeout(this.#clock, Promise.all(ends), recordingWaitMs)
+  }
+
+  /** Call it when the volume's snapshot has been recorded, or has failed. */
+  end(name: string): void {
+    this.#leave(name)
+    this.#ends.get(name)?.resolve()
+  }
+
+  async #meet(stage: Stage, name: string): Promise<void> {
+    if (this.isLate(name)) return
+    for (const late of await this.#barriers[stage].arrive(name)) {
+      this.#late.add(late)
+      this.#leave(late)
+    }
+  }
+
+  #leave(name: string): void {
+    for (const barrier of Object.values(this.#barriers)) barrier.leave(name)
+  }
+}

@@ -1,0 +1,189 @@
+/** Takes and records the snapshots of one volume on its home, and knows when the next is due. */
+
+import { ignoreOperational } from '../../base/errors.ts'
+import {
+  nextSnapshotNumber,
+  routine,
+  type SnapshotReason,
+  type StoredSnapshot,
+  type Volume,
+  type VolumeSnapshot,
+} from '../../model/volume.ts'
+import { isIdle } from '../decide.ts'
+import type { VolumeDeps } from '../deps.ts'
+import type { VolumeGate } from '../gate.ts'
+import { snapshotsToDrop } from '../retention.ts'
+import type { VolumeView } from '../view.ts'
+import type { SnapshotGroup } from './group.ts'
+
+interface SnapshotterDeps extends VolumeDeps {
+  readonly view: VolumeView
+  readonly gate: VolumeGate
+  /** Returns the volume's row. Throws `FndError` once the epoch is over. */
+  readonly current: () => Volume
+}
+
+export interface SnapshotOptions {
+  readonly compacts?: boolean
+  readonly group?: SnapshotGroup | undefined
+}
+
+const snapshotEveryMs = 60_000
+/** Somebody waits for a manual snapshot, so it seldom takes on the work of compacting. */
+const manualCompactionEveryMs = 3_600_000
+/** The wait for a new volume's first snapshot, and after one has failed. */
+const snapshotSoonMs = 10_000
+/** Keeps the pauses under 1 % of the time. */
+const restPerPause = 120
+/** After a pause up to this length, a volume gives up its rest to stay in step with its app. */
+const joinedPauseMsMax = 2000
+/** Fewer files are checked in about 10 ms, which watching them would hardly shorten. */
+const watchedFilesMin = 2000
+
+/** The asynchronous methods need the volume's lock. */
+export class Snapshotter {
+  /** Why the last snapshot failed. */
+  failure: string | undefined
+  readonly #deps: SnapshotterDeps
+  #dueMs: number
+  /** Until then, a long pause keeps periodic snapshots from being taken. */
+  #restUntilMs = -Infinity
+  #lastPauseMs = 0
+  /** The last time at which a snapshot was known to hold all writes. */
+  #savedMs: number
+  #compactedMs: number
+  #isCapturing = false
+  /** When the last successful snapshot began. */
+  #readMs = -Infinity
+
+  constructor(deps: SnapshotterDeps, last: VolumeSnapshot | undefined) {
+    this.#deps = deps
+    this.#savedMs = this.#now()
+    this.#compactedMs = this.#now()
+    // The writes from before a restart of fnd may have been waiting for a snapshot already.
+    const ageMs = Math.max(0, deps.cluster.clock.nowMs() - (last?.atMs ?? -Infinity))
+    this.#dueMs = this.#now() + Math.max(snapshotSoonMs, snapshotEveryMs - ageMs)
+  }
+
+  get isDue(): boolean {
+    return this.#deps.gate.wasUsed && this.#now() >= this.#dueMs
+  }
+
+  get mayHaveUnsavedWrites(): boolean {
+    return this.#isCapturing || this.#deps.gate.wasUsed
+  }
+
+  get atRiskMs(): number {
+    return this.mayHaveUnsavedWrites ? this.#now() - this.#savedMs : 0
+  }
+
+  get restMs(): number {
+    return Math.max(0, this.#restUntilMs - this.#now())
+  }
+
+  get mustRest(): boolean {
+    return this.restMs > 0 && this.#lastPauseMs > joinedPauseMsMax
+  }
+
+  markSaved(): void {
+    this.#savedMs = this.#now()
+  }
+
+  /** Each snapshot puts off the next periodic one, so frequent ones must compact in its place. */
+  shouldCompact(reason: SnapshotReason): boolean {
+    const everyMs = reason === routine ? snapshotEveryMs : manualCompactionEveryMs
+    return this.#now() - this.#compactedMs >= everyMs
+  }
+
+  /** Puts off the periodic snapshot if the volume is resting, or nothing has changed. */
+  async postponeIfNeedless(): Promise<void> {
+    if (!this.isDue) return
+    const { disk, current } = this.#deps
+    const checkedMs = this.#now()
+    const changedAgoMs = (await disk.changedAgoMs(current()).catch(ignoreOperational)) ?? 0
+    // No file has changed since all writes were saved, so they still are.
+    if (this.#readMs > -Infinity && this.#now() - changedAgoMs < this.#savedMs)
+      this.#savedMs = checkedMs
+    if (this.restMs > 0) this.#dueMs = this.#now() + Math.min(this.restMs, snapshotEveryMs)
+    else if (!this.failure && isIdle(changedAgoMs, this.#now() - this.#readMs))
+      this.#dueMs = this.#now() + snapshotEveryMs
+  }
+
+  async take(reason: SnapshotReason, options: SnapshotOptions): Promise<VolumeSnapshot> {
+    const { compacts = false, group } = options
+    const { disk, users, cluster, gate, current } = this.#deps
+    const volume = current()
+    const { name } = volume
+    const timing = { atMs: cluster.clock.nowMs(), pauseMs: 0 }
+    const beganMs = this.#now()
+    let instantMs = beganMs
+    const frozen = (task: () => Promise<void>): Promise<void> =>
+      gate.withoutStarts(async () => {
+        await group?.untilAllLocked(name)
+        instantMs = this.#now()
+        const { hasWriters } = gate
+        try {
+          await using _ = await gate.freezeWriters()
+          timing.atMs = (await group?.untilAllFrozen(name)) ?? cluster.clock.nowMs()
+          await task()
+        } finally {
+          if (hasWriters) timing.pauseMs = Math.ceil(this.#now() - instantMs)
+        }
+      })
+    const needsPause = async (hasChanges: boolean): Promise<boolean> =>
+      group?.needsPause(name, hasChanges) ?? hasChanges
+    // Whatever still runs may write after the capture, and so needs another snapshot.
+    gate.wasUsed = gate.hasWriters
+    this.#isCapturing = true
+    try {
+      const { limitBytes } = users.settingsOf(name)
+      await users.settleStrays?.(name, gate)
+      // Watching slows the scan, and without a writer there is no pause to shorten.
+      const watching = gate.hasWriters ? { watchedFilesMin } : {}
+      const request = { needsPause, frozen, limitBytes, compacts, ...watching }
+      const captured = await disk.capture(volume, request)
+      await group?.untilClientsRecorded(name)
+      const snapshot = await this.#record({ ...captured, ...timing, reason }, limitBytes)
+      this.failure = undefined
+      this.#readMs = beganMs
+      if (compacts) this.#compactedMs = beganMs
+      this.#savedMs = instantMs
+      return snapshot
+    } catch (error) {
+      gate.wasUsed = true
+      this.failure = (error as Error).message
+      throw error
+    } finally {
+      this.#isCapturing = false
+      this.#dueMs = this.#now() + (this.failure ? snapshotSoonMs : snapshotEveryMs)
+      this.#lastPauseMs = timing.pauseMs
+      this.#restUntilMs = this.#now() + restPerPause * timing.pauseMs
+    }
+  }
+
+  async #record(
+    { packs, ...taken }: Omit<StoredSnapshot, 'number'>,
+    limitBytes: number,
+  ): Promise<VolumeSnapshot> {
+    const { view, cluster, current } = this.#deps
+    for (;;) {
+      const volume = current()
+      const { id, last, move } = volume
+      if (taken.reason === routine && taken.root === last?.root) return last
+      const snapshot = { ...taken, number: nextSnapshotNumber(volume) }
+      const all = [...cluster.state.volumeSnapshots(id), { ...snapshot, packs }]
+      const drops = snapshotsToDrop(all, limitBytes).filter(number => number !== move?.restores)
+      try {
+        await view.change(volume, { do: 'snapshot', snapshot, packs, drops })
+        return snapshot
+      } catch (error) {
+        // If another change came first, the snapshot is still good for the new revision.
+        if (current().revision === volume.revision) throw error
+      }
+    }
+  }
+
+  #now(): number {
+    return this.#deps.cluster.clock.monotonicMs()
+  }
+}
