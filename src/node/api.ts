@@ -25,6 +25,7 @@ import { registriesApi } from '../api/deploy/registries.ts'
 import { addVolumeBeforeRelease } from '../api/deploy/release-volumes.ts'
 import { releasesApi } from '../api/deploy/releases.ts'
 import { type RecentTrial, singleDeploysApi } from '../api/deploy/single-routes.ts'
+import { makeSnapshotBeforeJobs } from '../api/deploy/snapshots.ts'
 import { treesApi } from '../api/deploy/trees.ts'
 import { deployRecordsApi } from '../api/deploy-records/routes.ts'
 import { makeUnexpectedErrorHandler } from '../api/errors.ts'
@@ -232,8 +233,9 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       treesApi(admin),
       imagesApi(admin),
       nodeApi(admin),
-      releasesApi(admin, (adminRequest, fn) =>
-        addVolumeBeforeRelease({ cluster, exec }, adminRequest, fn),
+      releasesApi(
+        { ...admin, snapshotBeforeJobs: makeSnapshotBeforeJobs(exec.volumes) },
+        (adminRequest, fn) => addVolumeBeforeRelease({ cluster, exec }, adminRequest, fn),
       ),
       deployLocksApi(admin),
       nodesApi(admin),

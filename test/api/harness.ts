@@ -276,6 +276,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     waitForStart: () => Promise.resolve(undefined),
     recordFailedTrial: () => undefined,
     recentTrials: new RecentTrials<RecentTrial>(),
+    snapshotBeforeJobs: async () => undefined,
     runReleases: () => Promise.resolve({ event: 'done' as const }),
     deployLocks: new DeployLocks(
       {

@@ -36,6 +36,7 @@ test('a SQLite app keeps its writes through deploys, moves, a lost node and a ba
   user.write({ Procfile: `${ledgerFiles.Procfile}release: test -s data/app.db\n` })
   await ledger.writeDuring(third, () => user.ok('deploy . --app shop --name web'))
   expect((await user.ok('volumes snapshots shop/web')).match(/rollout/g)).toHaveLength(1)
+  expect((await user.ok('volumes snapshots shop/web')).match(/deploy/g)).toHaveLength(1)
   expect(await user.ok('exec shop/web -- ls data')).toContain('app.db')
   expect(await volume()).toMatchObject({ node: 2, state: 'ready' })
 

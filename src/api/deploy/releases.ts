@@ -28,10 +28,12 @@ import {
 import { deployIdOf } from './deploy-id.ts'
 import { lockRequestOf } from './locks.ts'
 import { projectOf } from './single-routes.ts'
+import type { SnapshotBeforeJobs } from './snapshots.ts'
 
 type Deps = ProjectsApiDeps & {
   readonly runReleases: RunReleases
   readonly releases: ReleaseControl
+  readonly snapshotBeforeJobs: SnapshotBeforeJobs
 }
 
 const pollMs = 100
@@ -87,6 +89,12 @@ async function runUnderLock(
   const { signal } = writer
   const run = async () => {
     const plan = makePlan()
+    const own = withAdminRequest(deps, request)
+    await deps.snapshotBeforeJobs(own, app, notice => {
+      own.adminRequest.addNotice(notice)
+      for (const one of own.adminRequest.takeNoticesForStream())
+        writer.write({ event: 'notice', ...one })
+    })
     return await deps.runReleases(plan, writer)
   }
   try {

@@ -1,6 +1,5 @@
 import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../../base/cli-error.ts'
-import { shellWord } from '../../../base/shell-word.ts'
 import { pathsText } from '../../../volumes/sharing-texts.ts'
 import { sizeText, takenText } from '../../../volumes/texts.ts'
 import type { WireVolumeSnapshot } from '../../../wire/volumes.ts'
@@ -13,9 +12,16 @@ import type { CopyOptions } from './copy.ts'
 import { listVolumes, requireShared, requireVolume } from './find.ts'
 import { moveAllVolumes, moveVolume } from './move.ts'
 import type { RescueOptions } from './rescue.ts'
+import { restoreVolume } from './restore/one-volume.ts'
+import { requireSnapshot } from './restore/plan.ts'
 
 interface Confirmed {
   readonly yes?: boolean
+}
+
+interface RestoreOptions extends Confirmed {
+  readonly beforeDeploy?: number
+  readonly snapshots?: ReadonlyMap<string, number>
 }
 
 // biome-ignore lint/complexity/noExcessiveLinesPerFunction: it only declares the subcommands
@@ -30,7 +36,7 @@ export function addVolumes(program: CliCommand): void {
       .command(name, { isDefault: name === 'list' })
       .description(description)
       .example(`fnd volumes ${name} ${example}`, effect)
-    return ['list', 'snapshots', 'move-all', 'cp'].includes(name)
+    return ['list', 'snapshots', 'restore', 'move-all', 'cp'].includes(name)
       ? command
       : command.argument('<app/fn>', fnArgumentHelp)
   }
@@ -52,7 +58,19 @@ export function addVolumes(program: CliCommand): void {
     'shop/web 12',
     'restarts the app',
   )
-    .argument('<snapshot>', 'number of the snapshot', snapshotNumber)
+    .example('fnd volumes restore shop --before-deploy 7', 'all volumes, after a bad migration')
+    .argument('<app[/fn]>', 'one volume as app/name, or a whole app')
+    .argument('[snapshot]', 'for one volume: number of the snapshot', snapshotNumber)
+    .option(
+      '--before-deploy <number>',
+      "for an app: go back to before this deploy's first job",
+      deployNumber,
+    )
+    .option(
+      '--snapshots <list>',
+      'for an app: go back to these, such as db=12,web=7',
+      addVolumeSnapshots,
+    )
     .option(...yesOption)
     .run(restore)
   add(
@@ -133,9 +151,23 @@ function addSnapshotNumbers(text: string, earlier: readonly number[] = []): numb
   return [...new Set([...earlier, ...text.split(',').map(snapshotNumber)])]
 }
 
-function noSuchSnapshot(name: string, number: number): CliError {
-  const hint = `list them with: fnd volumes snapshots ${shellWord(name)}`
-  return new CliError('not-found', `${name} has no snapshot ${number}`, { hint })
+function deployNumber(text: string): number {
+  if (/^[1-9]\d{0,14}$/.test(text)) return Number(text)
+  throw new InvalidArgumentError('Expected a number from fnd versions <app>.')
+}
+
+function addVolumeSnapshots(
+  text: string,
+  earlier?: ReadonlyMap<string, number>,
+): Map<string, number> {
+  const numbers = new Map(earlier)
+  for (const pair of text.split(',')) {
+    const [, name, number = ''] = /^([^=]+)=(.*)$/.exec(pair) ?? []
+    if (name === undefined || numbers.has(name))
+      throw new InvalidArgumentError('Expected one snapshot for each volume, as in db=12,web=7.')
+    numbers.set(name, snapshotNumber(number))
+  }
+  return numbers
 }
 
 async function list(session: Session): Promise<void> {
@@ -204,33 +236,17 @@ function snapshotRow(one: WireVolumeSnapshot): string[] {
 async function restore(
   session: Session,
   name: string,
-  snapshot: number,
-  { yes }: Confirmed,
+  snapshot: number | undefined,
+  { beforeDeploy, snapshots, yes = false }: RestoreOptions,
 ): Promise<void> {
-  const { client, terminal } = session
-  const { volume, names } = await requireShared(session, name)
-  if (volume.paths.length > 1 && volume.paths.some(one => one.mounts !== undefined))
-    terminal.note('note: a named volume that was added or merged in after the snapshot is emptied')
-  if (!yes) {
-    const { items } = await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
-    const taken = items.find(({ number }) => number === snapshot)
-    if (taken === undefined) throw noSuchSnapshot(name, snapshot)
-    terminal.note(
-      `All files of ${name} go back to snapshot ${snapshot}, taken ${takenText(taken, Date.now())}.`,
-    )
-    terminal.note('A new snapshot saves the present files first.')
-    await confirmLoss(terminal, 'a restore', name)
+  const [point, other] = [snapshot, beforeDeploy, snapshots].filter(one => one !== undefined)
+  if (point === undefined || other !== undefined || (!snapshot && name.includes('/'))) {
+    const message =
+      'name a volume and a snapshot, or an app and either --before-deploy or --snapshots'
+    throw new CliError('usage', message, { hint: 'see: fnd volumes restore --help' })
   }
-  await client.request('POST /fnd/v1/volumes/:app/:fn/restore', { ...names, body: { snapshot } })
-  const { items } = await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
-  // A restore adds two snapshots of one instant, or only one if the volume had no directory.
-  const [saved, restored] = items.filter(({ reason }) => reason === 'restore').slice(-2)
-  const previous = saved?.created_at === restored?.created_at ? saved?.number : undefined
-  const undo = previous === undefined ? '' : `; snapshot ${previous} has the files from before`
-  await session.print(
-    { restored: snapshot, previous },
-    () => `restored snapshot ${snapshot} of ${name}${undo}`,
-  )
+  if (snapshot !== undefined) return restoreVolume(session, name, snapshot, yes)
+  await (await import('./restore/whole-app.ts')).restoreAppVolumes(session, name, point, yes)
 }
 
 async function copy(
@@ -269,8 +285,7 @@ async function removeSnapshots(
   const { client, terminal } = session
   const { names, volume } = await requireShared(session, name)
   const { items } = await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
-  const unknown = numbers.find(number => !items.some(one => one.number === number))
-  if (unknown !== undefined) throw noSuchSnapshot(name, unknown)
+  for (const number of numbers) requireSnapshot(name, items, number)
   const what = `snapshot${numbers.length > 1 ? 's' : ''} ${numbers.join(', ')} of ${volume.function}`
   if (!yes) {
     terminal.note(`This deletes ${what} permanently. The present files stay.`)

@@ -1,0 +1,67 @@
+/** Takes snapshots of all volumes of an app before the first job or release command of a deploy. */
+
+import { FndError } from '../../base/errors.ts'
+import { joinOrRun } from '../../base/serial.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { type Notice, notice } from '../../model/notices.ts'
+import { appOfVolume, deploySnapshotsSince } from '../../model/volume.ts'
+import type { LazyVolumes } from '../../volumes/lazy-volumes.ts'
+import type { WithAdminRequest } from '../admin.ts'
+import { attachSnapshots, findDeployRecord } from '../deploy-records/marks.ts'
+import type { ProjectsApiDeps } from '../projects/routes.ts'
+
+type Deps = WithAdminRequest<Pick<ProjectsApiDeps, 'state' | 'clock' | 'ids' | 'readBarrier'>>
+type Volumes = Pick<LazyVolumes, 'operations'>
+type Report = (notice: Notice) => void
+
+/** Call it with the deploy lock. A failure is only reported, because the deploy may cure it. */
+export type SnapshotBeforeJobs = (deps: Deps, app: string, report: Report) => Promise<void>
+
+/** The time that each node gets for its volumes. */
+const waitMs = 120_000
+const quietMs = 5000
+
+export function makeSnapshotBeforeJobs(volumes: Volumes): SnapshotBeforeJobs {
+  // The lock admits one deploy of an app, so requests that meet here belong to the same deploy.
+  const running = new Map<string, Promise<void>>()
+  return (deps, app, report) =>
+    joinOrRun(running, app, async () => {
+      try {
+        await takeOnce(volumes, deps, app, report)
+      } catch (error) {
+        if (!(error instanceof FndError)) throw error
+        report(failureNotice(`a record of the snapshots of ${app}`, error.message))
+      }
+    })
+}
+
+async function takeOnce(volumes: Volumes, deps: Deps, app: string, report: Report): Promise<void> {
+  const { state, readBarrier } = deps
+  const areTaken = async (): Promise<boolean> => {
+    await readBarrier.linearize()
+    return findDeployRecord(deps, app)?.snapshots !== undefined
+  }
+  if (await areTaken()) return
+  const own = state.volumes().filter(({ name }) => appOfVolume(name) === app)
+  if (own.length === 0) return
+  const waiting = notice('snapshots-pending', `waiting for snapshots of the volumes of ${app}`)
+  using _ = { [Symbol.dispose]: systemClock.after(quietMs, () => report(waiting)) }
+  const reason = state.clusterVersion() >= deploySnapshotsSince ? 'deploy' : 'rollout'
+  const names = own.map(({ name }) => name)
+  const outcomes = await (await volumes.operations()).snapshotTogether(names, reason, waitMs)
+  // A job that went through another node was first, and may have changed the data by now.
+  if (await areTaken()) return
+  const snapshots = own.flatMap(({ id, name }) => {
+    const number = outcomes.find(one => one.name === name)?.snapshot?.number
+    return number === undefined ? [] : { volumeId: id, volume: name, number }
+  })
+  const list = snapshots.map(({ volume, number }) => `snapshot ${number} of ${volume}`).join(', ')
+  if (list !== '') report(notice('snapshots-taken', `saved the data first: ${list}`))
+  for (const { name, failure } of outcomes)
+    if (failure !== undefined) report(failureNotice(`a snapshot of ${name}`, failure.message))
+  await attachSnapshots(deps, app, snapshots)
+}
+
+function failureNotice(missing: string, reason: string): Notice {
+  return notice('snapshot-failed', `warning: the deploy goes on without ${missing}: ${reason}`)
+}

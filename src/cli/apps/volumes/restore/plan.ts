@@ -1,0 +1,105 @@
+/** Chooses the snapshots to which the volumes of an app go back. Pure. */
+
+import { CliError } from '../../../../base/cli-error.ts'
+import { shellWord } from '../../../../base/shell-word.ts'
+import { ageText } from '../../../../volumes/texts.ts'
+import type { WireDeployRecord } from '../../../../wire/versions.ts'
+import type { WireVolume, WireVolumeSnapshot } from '../../../../wire/volumes.ts'
+
+export interface History {
+  readonly volume: WireVolume
+  /** Oldest first. */
+  readonly snapshots: readonly WireVolumeSnapshot[]
+}
+
+export interface Target {
+  readonly volume: WireVolume
+  readonly snapshot: WireVolumeSnapshot
+}
+
+export interface RestorePlan {
+  readonly targets: readonly Target[]
+  readonly warnings: readonly string[]
+}
+
+/** Throws `CliError` unless every volume that existed then can go back. */
+export function planBeforeDeploy(
+  app: string,
+  histories: readonly History[],
+  record: Pick<WireDeployRecord, 'number' | 'created_at' | 'snapshots'>,
+): RestorePlan {
+  const deploy = `deploy ${record.number}`
+  const targets: Target[] = []
+  const substitutes: Target[] = []
+  const problems: string[] = []
+  const warnings = record.snapshots
+    .filter(({ volume_id }) => !histories.some(({ volume }) => volume.storage?.id === volume_id))
+    .map(({ volume }) => `the volume ${volume} has been deleted or merged since ${deploy}`)
+  for (const { volume, snapshots } of histories) {
+    const name = volume.function
+    const taken = record.snapshots.find(({ volume_id }) => volume_id === volume.storage?.id)
+    const snapshot = snapshots.find(({ number }) => number === taken?.number)
+    const older = snapshots.findLast(({ created_at }) => created_at < record.created_at)
+    if (snapshot) targets.push({ volume, snapshot })
+    else if (taken) problems.push(`snapshot ${taken.number} of ${name} is no longer kept`)
+    else if (older) problems.push(`${deploy} took no snapshot of ${name}`)
+    else warnings.push(`${name} has no snapshot from before ${deploy}, and stays as it is`)
+    if (!snapshot && older) substitutes.push({ volume, snapshot: older })
+  }
+  if (problems.length === 0 && targets.length > 0) return { targets, warnings }
+  const reason =
+    record.snapshots.length === 0
+      ? `${deploy} has no snapshots; fnd takes them only before a job or release command`
+      : [...problems, ...warnings].join('; ')
+  const hint = alternativeHint(app, targets, substitutes, Date.parse(record.created_at))
+  throw new CliError('not-found', `nothing was restored: ${reason}`, { hint })
+}
+
+function alternativeHint(
+  app: string,
+  exact: readonly Target[],
+  older: readonly Target[],
+  deployMs: number,
+): string {
+  if (older.length === 0) return 'older data is only in backups; see: fnd restore --help'
+  const age = ageText(deployMs - Math.min(...older.map(one => Date.parse(one.snapshot.created_at))))
+  return (
+    `the nearest snapshots are from up to ${age} before the deploy, and may not be from one ` +
+    `instant; to go back to them, run: ${restoreCommand(app, [...exact, ...older])}`
+  )
+}
+
+/** `numbers` is keyed by the names of volumes without their app. Throws `CliError`. */
+export function planNumbered(
+  app: string,
+  histories: readonly History[],
+  numbers: ReadonlyMap<string, number>,
+): RestorePlan {
+  const targets = Array.from(numbers, ([short, number]): Target => {
+    const name = `${app}/${short}`
+    const history = histories.find(({ volume }) => volume.function === name)
+    if (history === undefined)
+      throw new CliError('not-found', `there is no volume ${name}`, { hint: 'see: fnd volumes' })
+    return { volume: history.volume, snapshot: requireSnapshot(name, history.snapshots, number) }
+  })
+  const others = histories.filter(({ volume }) => !targets.some(one => one.volume === volume))
+  return { targets, warnings: others.map(({ volume }) => `${volume.function} stays as it is`) }
+}
+
+export function requireSnapshot(
+  name: string,
+  snapshots: readonly WireVolumeSnapshot[],
+  number: number,
+): WireVolumeSnapshot {
+  const found = snapshots.find(one => one.number === number)
+  if (found !== undefined) return found
+  const hint = `list them with: fnd volumes snapshots ${shellWord(name)}`
+  throw new CliError('not-found', `${name} has no snapshot ${number}`, { hint })
+}
+
+export function restoreCommand(app: string, targets: readonly Target[]): string {
+  const pairs = targets.map(
+    ({ volume, snapshot }) => `${volume.function.slice(app.length + 1)}=${snapshot.number}`,
+  )
+  return `fnd volumes restore ${shellWord(app)} --snapshots ${shellWord(pairs.join())}`
+}

@@ -1,0 +1,31 @@
+import { expect, test } from 'bun:test'
+import { makeSnapshotBeforeJobs } from '../../../src/api/deploy/snapshots.ts'
+import type { DeployMark } from '../../../src/model/deploys/record.ts'
+
+test('jobs of one deploy wait for the same snapshots, and later ones take none', async () => {
+  const events: string[] = []
+  const records: DeployMark[] = []
+  const snapshotTogether = async (names: string[], reason: string) => {
+    await Bun.sleep(5)
+    events.push(`${reason} ${names}`)
+    return names.map(name => ({ name, snapshot: { number: 4 } }))
+  }
+  const take = makeSnapshotBeforeJobs({ operations: async () => ({ snapshotTogether }) } as never)
+  const state = {
+    clusterVersion: () => 11,
+    apps: () => [{ id: 'shop', name: 'shop' }],
+    deployRecords: () => records,
+    volumes: () => ['shop/db', 'shop2/db'].map(name => ({ id: name, name })),
+  }
+  const readBarrier = { linearize: async () => undefined }
+  const proposeMark = async (mark: DeployMark) => ({ ok: records.unshift(mark) > 0 })
+  const runJob = async (id: string): Promise<void> => {
+    const adminRequest = { deployMark: { id }, proposeMark }
+    await take({ state, readBarrier, adminRequest } as never, 'shop', () => undefined)
+    events.push(id)
+  }
+  await Promise.all([runJob('first'), runJob('first')])
+  await runJob('first')
+  await runJob('second')
+  expect(events).toEqual(['deploy shop/db', 'first', 'first', 'first', 'deploy shop/db', 'second'])
+})
