@@ -2,7 +2,7 @@
 
 import { flagSettings, functionSettings } from '../../model/function-settings.ts'
 import { fieldNameOf } from '../../model/setting.ts'
-import { type FieldWriter, inFieldWords } from '../project/field-words.ts'
+import { type FieldWriter, inFieldWords, mapAdvice } from '../project/field-words.ts'
 
 /** The fields of app.yaml that a key of Compose sets, and that `x-fnd` therefore lacks. */
 const fieldsByKey = {
@@ -22,6 +22,7 @@ const preferredKeys: Readonly<Record<string, string>> = {
   stop_timeout: 'stop_grace_period',
   instances: 'deploy.replicas',
   restart: 'restart',
+  pull: 'pull_policy',
   update_order: 'deploy.update_config.order',
   ...Object.fromEntries(
     'cpus init user working_dir stop_signal tmpfs pids_limit ulimits tty stdin_open'
@@ -52,9 +53,9 @@ const advisedField = new RegExp(
   'g',
 )
 
-/** `given` are the arguments of the command. Indented lines are the output of programs. */
+/** `given` are the arguments of the command. */
 export function inComposeWords(text: string, given: readonly string[] = []): string {
-  return inFieldWords(text, given, writeComposeKey).replace(/^\S.*/gm, line =>
-    line.replace(advisedField, field => writeComposeKey(field)),
+  return mapAdvice(inFieldWords(text, given, writeComposeKey), part =>
+    part.replace(advisedField, field => writeComposeKey(field)),
   )
 }

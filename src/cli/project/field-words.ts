@@ -57,8 +57,33 @@ export function inFieldWords(
   given: readonly string[] = [],
   write = writeField,
 ): string {
-  // Indented lines are the output of the user's programs.
-  return text.replace(/^\S.*/gm, line => rewordLine(line, given, write))
+  return mapAdvice(text, part => rewordLine(part, given, write))
+}
+
+/** The parts of messages that quote a command of the user, whose flags are not fnd's. */
+const quotedCommand = new RegExp(
+  `(${[
+    /^(?:release of \S+|running): .*/,
+    /mode: web service \(.*/,
+    /Procfile: release: .*/,
+    /fnd exec \S+ -- .*/,
+    /the schedule ".*, because/,
+    /its entry point ".*" is skipped/,
+    /ignored in the start script: .*(?=; set variables)/,
+    /^.* failed with exit code \d+$/,
+  ]
+    .map(({ source }) => source)
+    .join('|')})`,
+)
+
+/** Changes only fnd's own words. Indented lines are the output of the user's programs. */
+export function mapAdvice(text: string, change: (part: string) => string): string {
+  return text.replace(/(?<=^|\n)\S[^\n]*/g, line =>
+    line
+      .split(quotedCommand)
+      .map((part, at) => (at % 2 === 0 ? change(part) : part))
+      .join(''),
+  )
 }
 
 function rewordLine(line: string, given: readonly string[], write: FieldWriter): string {

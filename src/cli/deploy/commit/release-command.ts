@@ -113,7 +113,7 @@ async function showEvents(
     const text = line?.event === 'output' ? line.text : unfinished && '\n'
     const lines = (unfinished + text).split(/\r\n?|\n/)
     unfinished = lines.pop() ?? ''
-    for (const one of lines) terminal.note(`  ${one.replaceAll('\t', '  ')}`)
+    for (const one of lines) terminal.note(`  ${one}`)
     if (line === undefined || line.event === 'failed' || line.event === 'done') return line
     if (line.event === 'notice') session.showNotice(line)
     if (line.event === 'waiting')
