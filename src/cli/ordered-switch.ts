@@ -15,7 +15,15 @@ export function startInOrder(
   fns: readonly Target[],
   verb: 'start' | 'resume' = 'start',
 ): Promise<string[]> {
-  return switchFns(session, verb, idsByGroup(fns).reverse().flat())
+  return switchFns(
+    session,
+    verb,
+    inStartOrder(fns).map(({ id }) => id),
+  )
+}
+
+export function inStartOrder<F extends OrderedFn>(fns: readonly F[]): F[] {
+  return stopGroupsOf(fns).reverse().flat()
 }
 
 /** A group that does not stop fails the command, but the later ones are stopped all the same. */

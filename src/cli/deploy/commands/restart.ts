@@ -1,54 +1,117 @@
 import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
+import { finishedMarker } from '../../../model/services/finished.ts'
 import { roleOf } from '../../../model/services/order.ts'
 import { stoppedSetting } from '../../../model/services/stopped.ts'
+import type { WireApp, WireFn } from '../../../wire/objects.ts'
 import { changeAndWait } from '../../changes.ts'
 import { yesOption } from '../../confirm.ts'
-import { fnArgumentHelp, noWaitOption } from '../../flags/options.ts'
-import { requireFn } from '../../objects.ts'
-import type { CliCommand } from '../../session.ts'
+import { noWaitOption } from '../../flags/options.ts'
+import { listFns } from '../../objects.ts'
+import { inStartOrder } from '../../ordered-switch.ts'
+import type { CliCommand, Session } from '../../session.ts'
+import { showStartsDuring } from '../../waiting-starts.ts'
+import { withDeployLock } from '../lock.ts'
+import { findAppOrFn } from './app-or-fn.ts'
 
 interface RestartOptions {
   readonly stopFirst?: boolean
   readonly wait: boolean
 }
 
-function resultOf(path: string, { stopFirst, wait }: RestartOptions): string {
-  if (!stopFirst) return `${wait ? 'restarted' : 'restarting'} ${path}`
-  return `stopped the old instances of ${path}; for the new ones, see: fnd fns show ${shellWord(path)}`
+/** What `--json` prints for each function. */
+interface Restarted {
+  readonly app: string
+  readonly fn: string
+  readonly fn_id: string
 }
 
 export function addRestart(program: CliCommand): void {
   program
     .command('restart')
     .description('replace instances and workers, without a pause')
-    .argument('<app/fn>', fnArgumentHelp)
+    .argument('<app[/fn]>', 'a whole app, or one service or function as app/name')
     .option('--stop-first', 'stop the old instances at once; calls wait for the new ones')
     .addOption(noWaitOption())
     .option(...yesOption)
+    .example('fnd restart shop', 'all its services, databases first; no job runs')
     .example('fnd restart shop/web', 'the old instances serve until the new ones are ready')
     .example('fnd restart shop/web --stop-first', 'for a service that cannot run twice at a time')
     .run(async (session, given: string, options: RestartOptions) => {
-      const { client } = session
-      const { app, fn } = await requireFn(client, given)
-      const path = `${app.name}/${fn.name}`
-      if (fn.annotations?.[stoppedSetting] !== undefined) {
-        throw new CliError('failed', `${path} is stopped`, {
-          hint: `start it with: fnd start ${shellWord(path)}`,
-        })
+      const { app, fn } = await findAppOrFn(session, given, 'restart')
+      if (fn === undefined) {
+        const results = await withDeployLock(session, app.name, () =>
+          showStartsDuring(session, app.name, restartApp(session, app, options)),
+        )
+        return session.print(results, () => results.map(one => describe(one, options)).join('\n'))
       }
-      if (roleOf(fn) === 'run-once')
-        throw new CliError('failed', `${path} has run_once, so nothing of it is running`, {
-          hint: 'to run it again, deploy it',
-        })
-      const body = { stop_first: options.stopFirst === true }
-      await changeAndWait(
-        session,
-        'POST /fnd/v1/fns/:fn_id/restart',
-        { fn_id: fn.id, body },
-        'running',
-      )
-      const result = { app: app.name, fn: fn.name, fn_id: fn.id }
-      await session.print(result, () => resultOf(path, options))
+      checkRestartable(`${app.name}/${fn.name}`, fn)
+      const result = await restartFn(session, app, fn, options)
+      return session.print(result, () => describe(result, options))
     })
+}
+
+function checkRestartable(path: string, fn: WireFn): void {
+  if (fn.annotations?.[stoppedSetting] !== undefined) {
+    throw new CliError('failed', `${path} is stopped`, {
+      hint: `start it with: fnd start ${shellWord(path)}`,
+    })
+  }
+  if (roleOf(fn) === 'run-once')
+    throw new CliError('failed', `${path} has run_once, so nothing of it is running`, {
+      hint: 'to run it again, deploy it',
+    })
+}
+
+/** A finished service is often a seed, whose rows another run would duplicate. */
+function whyLeftOut(fn: WireFn): string | undefined {
+  if (roleOf(fn) === 'run-once') return 'is a job, and runs only in a deploy'
+  if (fn.annotations?.[stoppedSetting] !== undefined) return 'stays stopped'
+  return fn.annotations?.[finishedMarker] === undefined ? undefined : 'stays finished'
+}
+
+async function restartApp(
+  session: Session,
+  app: WireApp,
+  options: RestartOptions,
+): Promise<Restarted[]> {
+  const { client, terminal } = session
+  const fns: WireFn[] = []
+  for (const fn of inStartOrder(await listFns(client, app.id))) {
+    const reason = whyLeftOut(fn)
+    if (reason === undefined) fns.push(fn)
+    else terminal.note(`${app.name}/${fn.name} ${reason}`)
+  }
+  if (fns.length === 0) throw new CliError('failed', `${app.name} has nothing to restart`)
+  await session.discards.confirmAhead(
+    client,
+    fns.map(({ id }) => id),
+  )
+  const results: Restarted[] = []
+  try {
+    for (const fn of fns) results.push(await restartFn(session, app, fn, options))
+    return results
+  } catch (error) {
+    for (const result of results) terminal.note(describe(result, options))
+    for (const { name } of fns.slice(results.length + 1))
+      terminal.note(`${app.name}/${name} was not restarted`)
+    throw error
+  }
+}
+
+async function restartFn(
+  session: Session,
+  app: WireApp,
+  fn: WireFn,
+  { stopFirst = false }: RestartOptions,
+): Promise<Restarted> {
+  const input = { fn_id: fn.id, body: { stop_first: stopFirst } }
+  await changeAndWait(session, 'POST /fnd/v1/fns/:fn_id/restart', input, 'running')
+  return { app: app.name, fn: fn.name, fn_id: fn.id }
+}
+
+function describe({ app, fn }: Restarted, { stopFirst, wait }: RestartOptions): string {
+  const path = `${app}/${fn}`
+  if (!stopFirst) return `${wait ? 'restarted' : 'restarting'} ${path}`
+  return `stopped the old instances of ${path}; for the new ones, see: fnd fns show ${shellWord(path)}`
 }
