@@ -6,7 +6,7 @@ import type { ProjectChange } from '../../wire/deploys.ts'
 import { commonCommandVersion } from '../deploy/old-servers/features.ts'
 import { deploy } from '../deploy/pipeline.ts'
 import { warnOfCertificates } from '../deploy/report/certificates.ts'
-import type { DeployOptions, Target } from '../deploy/types.ts'
+import type { Target } from '../deploy/types.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
 import { printable } from '../output/terminal-text.ts'
 import type { ProjectOptions } from '../project/code.ts'
@@ -17,8 +17,9 @@ import { tooOldError } from '../provenance.ts'
 import { listServices } from '../service-states.ts'
 import type { Session } from '../session.ts'
 import { withDeployedContainers } from './deployed-containers.ts'
-import { localDisk } from './disk.ts'
 import { unreadOverridesOf } from './find.ts'
+import { confirmMissingFiles, warnOfMissingFiles } from './forgotten/check.ts'
+import { type Selection, selectionOf } from './forgotten/selection.ts'
 import { hasFormerPolicy, withFormerRestarts } from './former-restarts.ts'
 import {
   type Deployment,
@@ -28,30 +29,14 @@ import {
 } from './history.ts'
 import { withDeployedKeys } from './mounts/deployed-keys.ts'
 import { withoutNewerSettings } from './older-server.ts'
-import type { ComposeFlags } from './options.ts'
 import { anyOf } from './patterns.ts'
 import { projectOf, refusalOf } from './project.ts'
 import { describePlannedPublic, describePublic, fetchExposure } from './public.ts'
-import { readStack, type Stack } from './spec/stack.ts'
+import { stackOf } from './read.ts'
+import type { Stack } from './spec/stack.ts'
 import { noteShorterWaits } from './translate/conditions.ts'
 import { otherPortAdvice } from './translate/ports.ts'
 import { inComposeWords, writeComposeKey } from './words.ts'
-
-export function stackOf(
-  { host }: Session,
-  paths: readonly string[],
-  { app, profile, envFile }: ComposeFlags & Pick<DeployOptions, 'app' | 'envFile'>,
-): Stack {
-  const { env } = host
-  return readStack({
-    paths,
-    disk: localDisk(),
-    env,
-    envFiles: envFile?.texts,
-    profiles: profile,
-    app,
-  })
-}
 
 export async function deployCompose(
   session: Session,
@@ -69,20 +54,22 @@ export async function deployCompose(
   if (version < functionSettings.service.opensAnyPort.since)
     throw tooOldError(client.url, 'for Compose files')
   const deployed = await fetchDeployment(client, stack.name, version)
-  const supported = withoutNewerSettings(stack, projectOf(stack, deployed), version)
-  const withContainers = withDeployedContainers(stack, supported, deployed)
-  const withKeys = withDeployedKeys(stack, withContainers, deployed.fns)
-  const project = await keepFormerRestarts(session, stack, withKeys, deployed)
-  warnOfRenamedVolumes(stack, project, deployed)
-  refuseLostSecrets(stack, project, deployed)
-  noteShorterWaits(stack, project, deployed.fns)
+  const translated = await translate(session, stack, deployed)
   const refusal = refusalOf(stack)
   for (const note of stack.reading.notes)
     if (refusal === undefined || note.startsWith('warning:')) terminal.note(printable(note))
+  const given = selectionOf(stack, paths)
+  // A missing file may be the reason for a refusal.
+  const lacksFiles = await warnOfMissingFiles(session, stack, given, flags)
   if (refusal !== undefined) throw refusal
+  const project = lacksFiles
+    ? await confirmMissingFiles(session, translated, deployed, flags)
+    : translated
+  // Recording too few files would let the same mistake pass the next time.
+  const selection = lacksFiles && !flags.prune ? undefined : given
   const reword = (text: string): string => inComposeWords(text, host.argv)
   const { fns, ...result } = await withRewording(session, reword, () =>
-    deployProject(session, { stack, project }, deployed, options),
+    deployProject(session, { stack, project, selection }, deployed, options),
   ).catch(async error => {
     if (!options.isDry) await notePublicAfter(error, session, project)
     throw error
@@ -101,6 +88,18 @@ export async function deployCompose(
   }
   const sources = [{ inputs: [...stack.reading.inputs], files: [] }, ...fns.map(one => one.sources)]
   return { ...result, sources }
+}
+
+/** Adds to the stack's notes and refusals. */
+async function translate(session: Session, stack: Stack, deployed: Deployment): Promise<Project> {
+  const supported = withoutNewerSettings(stack, projectOf(stack, deployed), deployed.commandVersion)
+  const withContainers = withDeployedContainers(stack, supported, deployed)
+  const withKeys = withDeployedKeys(stack, withContainers, deployed.fns)
+  const project = await keepFormerRestarts(session, stack, withKeys, deployed)
+  warnOfRenamedVolumes(stack, project, deployed)
+  refuseLostSecrets(stack, project, deployed)
+  noteShorterWaits(stack, project, deployed.fns)
+  return project
 }
 
 const startWaitMs = 15_000
@@ -145,13 +144,20 @@ async function notePublicAfter(
   }
 }
 
+interface ComposeProject {
+  readonly stack: Stack
+  readonly project: Project
+  /** What the app is to remember. */
+  readonly selection: Selection | undefined
+}
+
 /**
  * The files say everything about their services, so these are always pruned: a service whose
  * `ports` are gone must lose its address. Only `--prune` extends that to the rest of the app.
  */
 async function deployProject(
   session: Session,
-  { stack, project }: { readonly stack: Stack; readonly project: Project },
+  { stack, project, selection }: ComposeProject,
   { fns: stored }: Deployment,
   flags: ProjectOptions,
 ) {
@@ -168,6 +174,7 @@ async function deployProject(
   )
   const target: Target = {
     ...own,
+    app: { ...own.app, ...selection },
     listsAllFunctions: true,
     advisePort: (name, awaited, open) => otherPortAdvice(stack.services.get(name), awaited, open),
     presumedJobs: project.presumedJobs,

@@ -36,7 +36,7 @@ export async function dev(
 ): Promise<void> {
   if (!existsSync(path)) throw new CliError('usage', `there is no file or directory ${path}`)
   const files = composeFilesAmong(path, more)
-  if (files === undefined) checkWithoutCompose(session, 'dev', path, options)
+  if (files === undefined) await checkWithoutCompose(session, 'dev', path, options)
   const port = givenPort ?? (isFree(portDefault) ? portDefault : 0)
   const settings = { port, data: options.data, isAnnounced: true, drainMs }
   const since = new Date()
@@ -146,7 +146,7 @@ class DevRun {
   async deployCompose(files: readonly string[]): Promise<Sources> {
     const { host, flags } = this.#session
     const session = new Session(host, { ...flags, watch: true })
-    const { stackOf } = await import('../compose/deploy.ts')
+    const { stackOf } = await import('../compose/read.ts')
     const { name, services, reading } = stackOf(session, files, this.#options)
     // A file that is only half saved does not rename the app.
     if (services.size > 0 && reading.refusals.size === 0) {

@@ -51,12 +51,12 @@ test('the files decide what runs and what is public, and no change loses data', 
     'gone.yaml': 'services: {web: !reset null}',
   })
   expect(await deploy('gone.yaml')).toMatch(/shop\/web: would be removed.*\(not in the file\)$/s)
-  expect(await deploy('closed.yaml')).toEndWith('private: web, db\npublic: nothing')
+  expect(await deploy('closed.yaml --prune')).toEndWith('private: web, db\npublic: nothing')
   expect(await reader.run('fnd triggers list shop --json')).toBe('[]')
   expect(await reader.run('fnd rollback shop/web --yes')).toContain('web stays private')
   expect(await reader.run('! fnd call shop/web < /dev/null')).toContain('takes no HTTP requests')
   expect(await deploy('gone.yaml --prune')).toContain('- service shop/web')
-  await deploy()
+  await deploy('--prune')
   expect(await note()).toBe(200)
 
   reader.write({ '.env': '', 'lax.yaml': 'services: {web: {environment: [WORD]}}' })

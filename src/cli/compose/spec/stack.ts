@@ -29,6 +29,7 @@ export interface Stack {
   readonly file: string
   readonly dir: string
   readonly root: Value
+  readonly profiles: readonly string[]
   /** Those of the active profiles. */
   readonly services: ReadonlyMap<string, Value>
   readonly reading: Reading
@@ -66,6 +67,7 @@ export function readStack({ paths: given, disk, env, envFiles, profiles, app }: 
     dir,
     root,
     reading,
+    profiles: active.filter(Boolean),
     services: select(root, active, reading),
   }
 }

@@ -57,7 +57,7 @@ export function addDeploy(program: CliCommand): void {
     .option('--traffic <percent>', 'share of calls for the new version (default: 100%)', percentage)
     .option('--no-traffic', 'serve the new version only at its own URL')
     .option('--push', 'push the images that a project builds')
-    .option('--update-images', "also give a project's databases the newest images of their tags")
+    .option('--update-images', 'also give databases the newest image of their tag or build')
     .option('--force', 'deploy to an app that was deployed from another stage')
     .addOption(noWaitOption())
     .option(...yesOption)
@@ -109,7 +109,7 @@ export function addDiff(program: CliCommand): void {
 }
 
 async function diffProjects(session: Session, path: string | undefined, options: DeployOptions) {
-  checkWithoutCompose(session, 'diff', path, options)
+  await checkWithoutCompose(session, 'diff', path, options)
   const dirs = await projectsAt(path)
   if (dirs.length === 0)
     throw new CliError('usage', `${path ?? 'this directory'} has no app.yaml or func.yaml`)
@@ -137,7 +137,7 @@ async function deployAny(
 ): Promise<void> {
   const options: DeployOptions = { ...flags, expectation: 'running' }
   const files = composeFilesAmong(path, more)
-  if (files === undefined) checkWithoutCompose(session, 'deploy', path, options)
+  if (files === undefined) await checkWithoutCompose(session, 'deploy', path, options)
   const deploy = files
     ? () => deployComposeOnce(session, files, options)
     : (await prepareDeploy(session, path, options)).deploy
