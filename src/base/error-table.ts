@@ -259,6 +259,11 @@ const images = {
     separator: ' ',
     help: 'The registry has no such image, or hides it from these credentials.',
   },
+  'image-not-pushed': {
+    status: 404,
+    message: "The registry does not have the client's build of this image",
+    help: 'Only a deploy gets this, and then uploads its own image.',
+  },
   'pulls-limited': {
     status: 429,
     message: 'Failed to pull image',

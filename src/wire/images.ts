@@ -43,6 +43,14 @@ const prepareBody = wireObject(
           'locally.',
       }),
     ),
+    local_digest: t.Optional(
+      t.String({
+        pattern: '^sha256:[0-9a-f]{64}$',
+        description:
+          "The digest of the client's image of this name. If the registry lacks it, nothing is " +
+          'pulled, and the result is `image-not-pushed`.',
+      }),
+    ),
     store: t.Optional(t.Boolean({ description: "Copy the image into the cluster's files." })),
     volumes: t.Optional(t.Array(t.String(), { description: 'The paths of its volume.' })),
     may_be_service: t.Optional(

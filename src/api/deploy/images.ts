@@ -23,7 +23,7 @@ import { recordUpload } from './bundles.ts'
 
 /** What the API needs of the driver's images. */
 export interface Images {
-  prepare(spec: ImageSpec, isPullGiven: boolean): Promise<PreparedImage>
+  prepare(spec: ImageSpec, isPullGiven: boolean, clientDigest?: string): Promise<PreparedImage>
   save<T>(spec: ImageSpec, bytesMax: number, use: (saved: SavedImage) => Promise<T>): Promise<T>
   readonly pulls: readonly PullStatus[]
   readonly stats: { readonly images: number; readonly bytes: number; readonly removed: number }
@@ -73,7 +73,7 @@ export function imagesApi(deps: ImagesDeps): RouteHandlers {
       holdConnection(request)
       const work = body.store
         ? storeImage(deps, spec, request)
-        : images.prepare(spec, Boolean(pull))
+        : images.prepare(spec, Boolean(pull), body.local_digest)
       const stream = progressStream(images, work, spec)
       return new Response(stream, {
         headers: jsonLinesHeaders,

@@ -8,7 +8,7 @@ import { stringifyExact } from '../../base/parse/json-text.ts'
 import { appNetworkSince, serviceNamesMarker, withoutMarker } from '../../model/app-network.ts'
 import { functionSettings } from '../../model/function-settings.ts'
 import { commandsSetting } from '../../model/images/service.ts'
-import { layersSetting } from '../../model/images/stored-image.ts'
+import { layersSetting, sourceHashKey } from '../../model/images/stored-image.ts'
 import type { AppInput, CommonInput, FnInput, TriggerInput } from '../../model/inputs.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { annotationOf, protectionAskedBy, protectiveAnnotationOf } from '../../model/protective.ts'
@@ -354,7 +354,9 @@ function fnAnnotations(input: FnInput, old: Fn): { readonly annotations?: Annota
       : validateAnnotations('fn', input, old.annotations, false)
   const isChanged = (key: string) => (patch?.[key] ?? old.annotations[key]) !== old.annotations[key]
   const isMoved = !isUnset(input.image) && input.image !== old.image
-  const removals = [digestSetting, layersSetting]
+  // The hash of the former image's sources would make a later deploy keep the wrong image.
+  const staleHash = input.annotations?.[sourceHashKey] === undefined ? [sourceHashKey] : []
+  const removals = [digestSetting, layersSetting, ...staleHash]
     .filter(key => old.annotations[key] !== undefined && !isChanged(key))
     .map(key => [key, '""'])
   if (removals.length > 0 && (isMoved || isChanged(digestSetting))) {

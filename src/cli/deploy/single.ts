@@ -5,6 +5,7 @@ import { assert } from '../../base/errors.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { buildBundleContent, configOf } from '../../bundler/content.ts'
 import { ofAppJson } from '../../bundler/schedules.ts'
+import { sourceHashKey } from '../../model/images/stored-image.ts'
 import { storedImages } from '../../store/bundles/features.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
 import { type Existing, findExisting } from '../objects.ts'
@@ -18,7 +19,7 @@ import {
   storedBuildOf,
 } from './build/dockerfile.ts'
 import { type ImageChoices, planImage, removedCommands } from './build/image-mode.ts'
-import { buildInputsOf } from './build/inputs.ts'
+import { buildInputsOf, hashSources } from './build/inputs.ts'
 import { buildForServer } from './build/local-docker.ts'
 import { hostFieldsFrom } from './flags/hosts.ts'
 import { namesOf } from './flags/names.ts'
@@ -37,6 +38,7 @@ import type {
   NamedOptions,
   Target,
 } from './types.ts'
+import { mayKeepBuild } from './upload/kept-build.ts'
 
 function singleTarget(options: NamedOptions, build: FnSource['build']): Target {
   const { app, name, path, trigger } = options
@@ -124,12 +126,20 @@ async function fromDockerfile(
   const image = builtImageName(options.app, options.name)
   const build = { image, owner: options.app, dir, file, ...buildInputsOf(options, host.env) }
   const stored = storedBuildOf(await findExisting(client, options), configOf(options))
+  const sourceHash = await hashSources(build)
+  const repeated = mayKeepBuild(build, options.updateImages)
+    ? { fnName: options.name, sourceHash }
+    : undefined
   const buildName = await buildForServer(session, build, stored)
-  const annotation = { ...lastBuildAnnotation(build), ...options.annotation }
+  const annotation = {
+    [sourceHashKey]: sourceHash,
+    ...lastBuildAnnotation(build),
+    ...options.annotation,
+  }
   const commands = procfileCommandsOf(dir)
   const built = await fromImage(session, image, { ...options, annotation, commands, isBuilt: true })
   const sources = { inputs: [resolve(dir, file)], files: [], inputDir: resolve(dir) }
-  const code = { ...built.code, buildName }
+  const code = { ...built.code, buildName, repeated }
   return { ...built, code, sources, schedules: { declared: ofAppJson({ dir: resolve(dir) }) } }
 }
 

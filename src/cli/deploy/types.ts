@@ -16,6 +16,7 @@ import type { ImagePlan } from './build/image-mode.ts'
 import type { BuildFlags } from './flags/code-options.ts'
 import type { CurrentPin } from './plan/current-pin.ts'
 import type { Adoption } from './plan/schedules.ts'
+import type { RepeatedBuild } from './upload/kept-build.ts'
 import type { Sources } from './watch.ts'
 
 export interface HostOptions {
@@ -47,7 +48,7 @@ export interface DeployOptions
   readonly force?: boolean
   readonly registry?: string
   readonly push?: boolean
-  /** A project's databases follow their tags too. */
+  /** A project's databases follow their tags too, and take a new build of the same sources. */
   readonly updateImages?: boolean
   /** Report the changes without making them. */
   readonly isDry?: boolean
@@ -136,6 +137,7 @@ export interface ImageCode {
   readonly image: string
   /** Set if this deploy has built it: the name that no other deploy can move. */
   readonly buildName?: string | undefined
+  readonly repeated?: RepeatedBuild | undefined
   readonly plan?: ImagePlan
   /** How the server gets the image. Without it, the image is only named. */
   readonly transfer?: {

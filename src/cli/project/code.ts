@@ -10,6 +10,7 @@ import { type DeclaredSchedule, ofAppJson } from '../../bundler/schedules.ts'
 import { statOf } from '../../bundler/trace/references.ts'
 import { isCode } from '../../bundler/trace/source.ts'
 import { manifestOf } from '../../bundler/trace/trace.ts'
+import { sourceHashKey } from '../../model/images/stored-image.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
 import { runtimeSetting } from '../../model/services/runtime.ts'
 import {
@@ -26,6 +27,7 @@ import { buildFlagIn } from '../deploy/flags/code-options.ts'
 import { digestKey } from '../deploy/plan/conflicts.ts'
 import { currentPinOf } from '../deploy/plan/current-pin.ts'
 import type { BuiltFn, DeployOptions } from '../deploy/types.ts'
+import { mayKeepBuild } from '../deploy/upload/kept-build.ts'
 import { watchedFiles } from '../deploy/watch.ts'
 import type { Existing } from '../objects.ts'
 import type { Session } from '../session.ts'
@@ -42,8 +44,6 @@ export interface ProjectOptions extends DeployOptions {
   readonly onBuild?: (() => void) | undefined
 }
 
-/** Holds the hash of an image's sources, with which `fnd diff` detects a change. */
-const buildKey = 'fnd-deploy/build'
 const formatKey = 'fnd.io/format'
 /** Stands for a bundle that a dry run cannot build. */
 const pendingImage = `bundle:sha256-${'0'.repeat(64)}`
@@ -191,8 +191,12 @@ async function fromDockerfile(job: CodeJob, named: string | undefined): Promise<
     : builtImageName(job.appName, name)
   const inputs = projectBuildInputs(fn, options, session.host.env)
   const file = fn.fields.dockerfile === named ? undefined : fn.fields.dockerfile
+  const sourceHash = await sourceHashOf(fn, inputs)
+  const repeated = mayKeepBuild(inputs, options.updateImages)
+    ? { fnName: fn.name, sourceHash }
+    : undefined
   const source = {
-    [buildKey]: await sourceHashOf(fn, inputs),
+    [sourceHashKey]: sourceHash,
     ...lastBuildAnnotation({ file, target: options.target }),
   }
   let buildName: string | undefined
@@ -211,7 +215,11 @@ async function fromDockerfile(job: CodeJob, named: string | undefined): Promise<
   // Never pull an image that was not pushed: a registry may have another one of the same name.
   const { code, annotations } = await fromImage(job, image, options.push ? 'always' : 'never')
   const contextDir = resolve(fn.dir)
-  return { code: { ...code, buildName }, annotations: { ...source, ...annotations }, contextDir }
+  return {
+    code: { ...code, buildName, repeated },
+    annotations: { ...source, ...annotations },
+    contextDir,
+  }
 }
 
 async function fromImage(job: CodeJob, image: string, pull?: string): Promise<FnCode> {
@@ -223,7 +231,7 @@ async function fromImage(job: CodeJob, image: string, pull?: string): Promise<Fn
   if (fn.fields.pin === false || policy === 'always')
     return { code, annotations: { [digestKey]: '' } }
   if (options.isDry) return { code, annotations: {} }
-  // Only a build passes `pull`, and its result is always meant to run.
+  // Only a build passes `pull`, and `kept-build.ts` decides about its result.
   const keepsDatabases = pull === undefined && !options.updateImages && !fn.followsTag
   const current = currentPinOf(job.existing.fn, image, keepsDatabases)
   const transfer = { pull: pull ?? policy, isBuilt: pull === 'never', current }
@@ -253,7 +261,13 @@ async function fromFiles(job: CodeJob): Promise<FnCode> {
   const format = job.annotations[formatKey] === undefined ? '' : 'http-stream'
   const isService = content.manifest.kind === 'service'
   const runtime = isService && { [runtimeSetting]: job.annotations[runtimeSetting] }
-  const annotations = { [digestKey]: '', [buildKey]: '', [formatKey]: format, ...limit, ...runtime }
+  const annotations = {
+    [digestKey]: '',
+    [sourceHashKey]: '',
+    [formatKey]: format,
+    ...limit,
+    ...runtime,
+  }
   return { code: { content }, annotations }
 }
 

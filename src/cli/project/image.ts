@@ -1,13 +1,13 @@
 /** Builds the images of a project's functions. */
 
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { dirname, join, resolve } from 'node:path'
-import { hashBuildContext } from '../../bundler/build-context.ts'
+import { basename, dirname, join, resolve } from 'node:path'
 import {
   type BuildInputs,
   buildInputsOf,
+  hashSources,
   parseBuildSecret,
   type StoredBuild,
 } from '../deploy/build/inputs.ts'
@@ -52,15 +52,18 @@ export function projectBuildInputs(
   }
 }
 
-/** It is stored, so a secret must not count. Project files are compared by their effect. */
-export async function sourceHashOf(fn: ProjectFn, { args, target }: BuildInputs): Promise<string> {
-  const file = fn.fields.dockerfile ?? 'Dockerfile'
-  const recipe = recipeOf(fn) ?? readFileSync(resolve(fn.dir, file), 'utf8')
-  const context = await hashBuildContext(fn.dir, file, isProjectFile)
-  const pairs = Object.entries(args)
-    .map(pair => pair.join('='))
-    .sort()
-  return Bun.SHA256.hash(JSON.stringify([recipe, context, pairs, target]), 'hex')
+/**
+ * The project's files are compared by their effect. Elsewhere, and in a Compose project, a file of
+ * such a name is a source, as `config/app.yaml` is.
+ */
+export function sourceHashOf(fn: ProjectFn, inputs: BuildInputs): Promise<string> {
+  const { dir, fields } = fn
+  const isOfProject = (path: string): boolean =>
+    fn.build === undefined &&
+    isProjectFile(path) &&
+    (basename(path).startsWith('func.') || resolve(dir, path, '..') === resolve(fn.file, '..'))
+  const file = fields.dockerfile ?? 'Dockerfile'
+  return hashSources({ ...inputs, dir, file }, recipeOf(fn), isOfProject)
 }
 
 /** Returns what `buildForServer` does. */

@@ -47,8 +47,11 @@ export interface EngineFacts {
   readonly hasMemoryLimits: boolean
   readonly hasPidsLimits: boolean
   readonly hasSeccomp: boolean
-  /** Where it keeps its images, on its own host. */
+  /** Its `data-root`, on its own host. */
   readonly rootDir: string
+  readonly hasContainerdStore: boolean
+  /** Docker reports it since version 27. */
+  readonly containerdSocket: string | undefined
 }
 
 export interface EngineOptions {
@@ -360,6 +363,8 @@ async function fetchFacts(docker: Docker): Promise<EngineFacts> {
     hasSelinux: security.includes('name=selinux'),
     isPodman,
     rootDir: info.DockerRootDir ?? '',
+    hasContainerdStore: String(info.DriverStatus).includes('io.containerd.snapshotter'),
+    containerdSocket: info.Containerd?.Address,
     hasCgroupV2: info.CgroupVersion === '2',
     // Only Docker's values are known to be reliable.
     hasMemoryLimits: isPodman || info.MemoryLimit !== false,

@@ -54,3 +54,6 @@ export function fitsImage(daemon: string | undefined, image: string | undefined)
   if (daemon === undefined || image === undefined) return true
   return image === anyArchitecture ? daemon !== noDaemon : daemon === image
 }
+
+/** The annotation with the hash of the sources from which a deploy has built the image. */
+export const sourceHashKey = 'fnd-deploy/build'

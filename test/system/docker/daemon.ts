@@ -45,6 +45,8 @@ export interface DaemonOptions {
   readonly isRemapped?: boolean
   /** Binds the daemon and its containers. */
   readonly memoryLimit?: MemoryLimit
+  /** A directory with another `dockerd` and `containerd` than the machine's. */
+  readonly programDir?: string
   /** For its daemon.json. */
   readonly settings?: object
   /** Containers outlive the daemon. */
@@ -105,6 +107,7 @@ export class Daemon implements AsyncDisposable {
       ? [memoryLimit.wrap('dockerd'), `--cgroup-parent=${memoryLimit.parent}`]
       : ['dockerd']
     this.#arguments = [
+      ...(options.programDir ? ['env', `PATH=${options.programDir}:${environment.PATH}`] : []),
       ...(options.isRemapped === true ? remappedDockerd(dir) : dockerd),
       ...['--host', this.host, '--config-file', join(dir, 'daemon.json')],
       ...['--data-root', join(dir, 'data'), '--exec-root', join(dir, 'exec')],

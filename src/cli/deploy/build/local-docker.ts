@@ -37,6 +37,10 @@ export interface LocalImage extends DeclaredVolumes, ImageProgram {
   readonly origin: 'built' | 'registry' | 'unknown'
   /** Its names by digest. */
   readonly digests: readonly string[]
+  /** The digest in containerd's store, unless the registry is known to have had it. */
+  readonly unconfirmedDigest: string | undefined
+  /** Unlike the id in containerd's store, this ignores the attestations that each build adds. */
+  readonly contentHash: string
 }
 
 const inspectTimeoutMs = 20_000
@@ -172,10 +176,22 @@ export async function findLocalImage(name: string): Promise<LocalImage | undefin
   const child = Bun.spawn(command, { stderr: 'ignore', timeout: inspectTimeoutMs })
   const found = Object(tryParseJson(await child.stdout.text()))[0]
   if (typeof found?.Id !== 'string') return undefined
+  const origin = originOf(found.Id, found.RepoDigests ?? [])
+  // Since Docker 29, `Identity` records pulls and pushes.
+  const isUnconfirmed =
+    origin === 'unknown' && found.Id.startsWith('sha256:') && !found.Identity?.Pull?.length
+  const content = [
+    found.Architecture,
+    found.Created,
+    found.Config,
+    found.RootFS?.Layers ?? found.Id,
+  ]
   return {
     id: found.Id,
     architecture: found.Architecture ?? '',
-    origin: originOf(found.Id, found.RepoDigests ?? []),
+    origin,
+    unconfirmedDigest: isUnconfirmed ? found.Id : undefined,
+    contentHash: Bun.SHA256.hash(JSON.stringify(content), 'hex'),
     digests: found.RepoDigests ?? [],
     volumes: Object.keys(found.Config?.Volumes ?? {}),
     workingDir: found.Config?.WorkingDir ?? '',

@@ -61,7 +61,7 @@ async function upload(
     await checkStaysService(session.client, existing, code.content)
     return { ...code, image: await uploadBundle(session, code.content, isDry), annotations }
   }
-  const { image, buildName, plan, transfer } = code
+  const { image, buildName, repeated, plan, transfer } = code
   await using _build = {
     [Symbol.asyncDispose]: async () => void (buildName && (await releaseBuild(buildName))),
   }
@@ -74,7 +74,7 @@ async function upload(
   const pin =
     plan &&
     transfer &&
-    (await provideImage(session, { ...transfer, appId, image, buildName, plan, volumes }))
+    (await provideImage(session, { ...transfer, appId, image, buildName, repeated, plan, volumes }))
   const pinned = {
     ...annotations,
     ...volumes.annotations,

@@ -27,7 +27,9 @@ import {
 import { hasCommandVersion, platformsOf } from '../old-servers/features.ts'
 import { digestKey } from '../plan/conflicts.ts'
 import type { CurrentPin } from '../plan/current-pin.ts'
+import { ImageIds } from './image-ids.ts'
 import type { ImageVolumes } from './image-volumes.ts'
+import { findKeptBuild, type RepeatedBuild } from './kept-build.ts'
 
 export interface ImageRequest {
   /** `''` while the app does not exist. */
@@ -41,6 +43,7 @@ export interface ImageRequest {
   /** What names the result of the caller's build. Another deploy may have moved `image`. */
   readonly buildName?: string | undefined
   readonly current?: CurrentPin | undefined
+  readonly repeated?: RepeatedBuild | undefined
 }
 
 type Prepared = Exclude<PullEvent, { status: 'pulling' }>
@@ -53,11 +56,40 @@ export interface ImagePin {
 }
 
 export async function provideImage(session: Session, request: ImageRequest): Promise<ImagePin> {
-  const pin = await pullOrStore(session, request)
+  const pin = (await keepEarlierBuild(session, request)) ?? (await pullOrStore(session, request))
   // The daemon's copy is then the only one, and a restart or a rollback needs it.
   if (request.isBuilt && pin.layers === undefined)
     await keepBuild(request.buildName ?? request.image, pin.digest)
   return pin
+}
+
+async function keepEarlierBuild(
+  session: Session,
+  request: ImageRequest,
+): Promise<ImagePin | undefined> {
+  const { client, terminal } = session
+  const { appId, image, buildName = image, repeated, isBuilt } = request
+  if (repeated === undefined || appId === '') return undefined
+  const build = { ...repeated, image, isPushed: !isBuilt }
+  const kept = findKeptBuild(await listFns(client, appId), build)
+  const local = kept && (await findLocalImage(buildName))
+  if (kept === undefined || local === undefined) return undefined
+  const { digest, layers, volumes = local.volumes } = kept
+  if (layers !== undefined && !(await findStored(session, request, digest))) return undefined
+  request.volumes.check(session, image, { ...local, volumes }, request.plan.volumes)
+  checkEntryPoint(session, request, local)
+  if (!hasDigest(local, digest) && (await storedIdOf(session, local)) !== digest) {
+    terminal.note(
+      `${repeated.fnName} keeps its image, because its sources have not changed; ` +
+        'to restart it on the new build, deploy with --update-images',
+    )
+  }
+  return { digest, layers }
+}
+
+/** podman writes ids without `sha256:`. */
+function hasDigest({ id, digests }: LocalImage, digest: string): boolean {
+  return digest.endsWith(id) || digests.some(one => one.endsWith(digest))
 }
 
 /** For an image that the deploy does not pin, and so would not look at. */
@@ -82,7 +114,24 @@ async function pullOrStore(session: Session, request: ImageRequest): Promise<Ima
   }
   const isPushed = request.buildName !== undefined && pull === 'always'
   const name = isPushed ? await pushedNameOf(buildName, image) : image
-  const outcome = await prepareOnServer(session, { ...request, image: name }, false)
+  return pullUnlessUnpushed(session, request, name, local)
+}
+
+/** `name` is what the server pulls. `local` is this machine's image of that name. */
+async function pullUnlessUnpushed(
+  session: Session,
+  request: ImageRequest,
+  name: string,
+  local: LocalImage | undefined,
+): Promise<ImagePin> {
+  const { image, pull, current } = request
+  // The running image came from the registry, even if the registry has deleted it since.
+  const localDigest = local?.id === current?.digest ? undefined : local?.unconfirmedDigest
+  const outcome = await prepareOnServer(session, { ...request, image: name, localDigest }, false)
+  if (local && outcome.status === 'failed' && outcome.code === 'image-not-pushed') {
+    session.terminal.note(`using this machine's ${image}, which its registry does not have`)
+    return uploadImage(session, request, local)
+  }
   const kept = await keepCurrent(session, request, outcome)
   if (kept !== undefined) return kept
   if (outcome.status === 'failed') {
@@ -93,13 +142,33 @@ async function pullOrStore(session: Session, request: ImageRequest): Promise<Ima
     return uploadImage(session, request, local)
   }
   checkPrepared(session, request, outcome)
-  const { digest, is_local: isLocal } = outcome
-  if (!isLocal) return { digest }
-  const known = await findStored(session, request, digest)
+  if (
+    local?.origin === 'unknown' &&
+    ![outcome.digest, outcome.id].some(one => hasDigest(local, one))
+  ) {
+    session.terminal.note(
+      `warning: the server takes another ${image} than this machine had; ` +
+        'to deploy your own build, build it again and pass --pull never',
+    )
+  }
+  const { digest } = outcome
+  return outcome.is_local ? storeFromServer(session, request, digest) : { digest }
+}
+
+async function storeFromServer(
+  session: Session,
+  request: ImageRequest,
+  digest: string,
+): Promise<ImagePin> {
+  const { ids } = memoryOf(session)
+  const known = await findStored(session, request, ids.get(digest) ?? digest)
   if (known !== undefined) return known
   const stored = await prepareOnServer(session, { ...request, pull: 'never' }, true)
-  if (stored.status === 'ready') return { digest: stored.digest, layers: stored.layers }
-  warnOfUnstored(session, image, stored.message)
+  if (stored.status === 'ready') {
+    if (stored.digest !== digest) ids.set(digest, stored.digest)
+    return { digest: stored.digest, layers: stored.layers }
+  }
+  warnOfUnstored(session, request.image, stored.message)
   return { digest }
 }
 
@@ -153,19 +222,46 @@ function warnOfUnstored({ terminal }: Session, image: string, reason: string): v
   terminal.note(`warning: ${image} runs only where a daemon has it, and is in no backup: ${reason}`)
 }
 
-/** The layers of the images that a command has sent, by id. Several services may share one. */
-const sentLayers = new WeakMap<FndClient, Map<string, string>>()
+interface UploadMemory {
+  /** The layers of the images that a command has sent, by id. Several services may share one. */
+  readonly sentLayers: Map<string, string>
+  readonly ids: ImageIds
+}
+
+const memories = new WeakMap<FndClient, UploadMemory>()
+
+function memoryOf({ client, host }: Session): UploadMemory {
+  const memory = memories.get(client) ?? { sentLayers: new Map(), ids: new ImageIds(host.env) }
+  memories.set(client, memory)
+  return memory
+}
+
+async function architecturesOf(client: FndClient): Promise<string[]> {
+  return (await platformsOf(client)).map(({ cpu = '' }) => architectureOf(cpu))
+}
+
+/** The content hash covers only this machine's platform, even if the image has several. */
+function exportKeyOf(local: LocalImage, nodes: readonly string[]): string {
+  return nodes.includes(local.architecture) ? local.contentHash : `${local.id} ${nodes}`
+}
+
+/** The id that the image has in the cluster, as far as that is known without an export. */
+async function storedIdOf(session: Session, local: LocalImage): Promise<string> {
+  const key = exportKeyOf(local, await architecturesOf(session.client))
+  return memoryOf(session).ids.get(key) ?? local.id.replace(/^(?:sha256:)?/, 'sha256:')
+}
 
 /** Finds the image among the app's functions, so that an unchanged one is not read again. */
 async function findStored(
-  { client }: Session,
+  session: Session,
   { appId }: ImageRequest,
   digest: string,
 ): Promise<ImagePin | undefined> {
+  const { client } = session
   const stored = (appId === '' ? [] : await listFns(client, appId))
     .filter(fn => fn.annotations?.[digestKey] === digest)
     .map(fn => fn.annotations?.[layersSetting])
-  for (const hash of [...stored, sentLayers.get(client)?.get(digest)]) {
+  for (const hash of [...stored, memoryOf(session).sentLayers.get(digest)]) {
     if (typeof hash !== 'string') continue
     const response = await client.open('HEAD /fnd/v1/bundles/:hash', { hash })
     if (response.ok) return { digest, layers: hash }
@@ -181,7 +277,8 @@ async function uploadImage(
   request.volumes.check(session, request.image, local, request.plan.volumes)
   checkEntryPoint(session, request, local)
   try {
-    return (await findStored(session, request, local.id)) ?? (await send(session, request, local))
+    const id = await storedIdOf(session, local)
+    return (await findStored(session, request, id)) ?? (await send(session, request, local))
   } catch (cause) {
     const reason = (cause as Error).message
     // An image that is too large to store can still run if the server's daemon has it too.
@@ -213,7 +310,7 @@ async function send(
   })
   try {
     terminal.progress(`reading ${image}`)
-    const nodes = (await platformsOf(client)).map(({ cpu = '' }) => architectureOf(cpu))
+    const nodes = await architecturesOf(client)
     const saved = await saveLocalImage(local, dir, nodes)
     if (!nodes.includes(saved.architecture)) {
       const advice = `build it with --platform linux/${nodes[0]}`
@@ -222,7 +319,9 @@ async function send(
     const bytes = await sendTree(session, saved)
     terminal.clearProgress()
     terminal.note(`stored this machine's ${image} in the cluster: ${mb(bytes)} MB were new`)
-    sentLayers.set(client, new Map(sentLayers.get(client)).set(saved.id, saved.hash))
+    const { sentLayers, ids } = memoryOf(session)
+    sentLayers.set(saved.id, saved.hash)
+    if (!saved.id.endsWith(local.id)) ids.set(exportKeyOf(local, nodes), saved.id)
     return { digest: saved.id, layers: saved.hash }
   } finally {
     terminal.clearProgress()
@@ -232,7 +331,14 @@ async function send(
 
 async function prepareOnServer(
   { client, terminal }: Session,
-  { appId, image, pull, plan, volumes }: ImageRequest,
+  {
+    appId,
+    image,
+    pull,
+    plan,
+    volumes,
+    localDigest,
+  }: ImageRequest & { readonly localDigest?: string | undefined },
   store: boolean,
 ): Promise<Prepared> {
   if (store) terminal.progress(`storing ${image} in the cluster`)
@@ -245,6 +351,7 @@ async function prepareOnServer(
       volumes: volumes.areKept ? [] : plan.volumes,
       may_be_service: plan.mode !== 'function',
       ...(store && { store }),
+      ...(localDigest && { local_digest: localDigest }),
     },
   })
   if (!response.ok) throw await client.failure(response)

@@ -3,6 +3,7 @@
  * the daemon's disk is nearly full. It removes only names that fnd pulled: an image that was also
  * tagged by hand stays.
  */
+
 import { FndError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/log.ts'
 import { SingleFlight } from '../../../base/serial.ts'
@@ -14,6 +15,7 @@ import { DockerError, type Engine } from '../engine.ts'
 import { findImage, imageIds } from './inspect.ts'
 import { removableImages } from './policy.ts'
 import type { ImageRecords } from './records.ts'
+import { imageDirOf } from './store-dir.ts'
 
 export interface ImageGcOptions {
   readonly engine: Engine
@@ -33,7 +35,7 @@ export interface ImageGcOptions {
 export async function isDaemonDiskLow(engine: Engine, { host }: DockerConfig): Promise<boolean> {
   if (host?.kind !== 'unix') return false
   try {
-    return isNearlyFull(diskUsage((await engine.facts()).rootDir))
+    return isNearlyFull(diskUsage(imageDirOf(await engine.facts())))
   } catch (cause) {
     // fnd may run in a container, or behind a proxy that forbids the request.
     if (!(isSystemError(cause) || cause instanceof DockerError)) throw cause

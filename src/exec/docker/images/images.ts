@@ -15,7 +15,12 @@ import { backgroundClock, type Clock } from '../../../base/time/clock.ts'
 import type { DockerConfig } from '../../../config/docker.ts'
 import { isSystemError } from '../../../linux/errors.ts'
 import type { ImageStats } from '../../../metrics/sources.ts'
-import { fullName, parseReference, type Reference } from '../../../model/images/reference.ts'
+import {
+  fullName,
+  parseReference,
+  type Reference,
+  repositoryOf,
+} from '../../../model/images/reference.ts'
 import { ownImageDomain } from '../../../model/images/stored-image.ts'
 import { uncoveredVolumes } from '../../../model/images/volumes.ts'
 import type { SavedImage } from '../../../store/bundles/images/saved.ts'
@@ -24,7 +29,7 @@ import type { FnSpec } from '../../driver.ts'
 import type { Engine } from '../engine.ts'
 import { type AppCredentials, type PullAuth, RegistryAuth } from './credentials.ts'
 import { ImageGc, isDaemonDiskLow } from './gc.ts'
-import { type FoundImage, findImage, imageIds, isPodman } from './inspect.ts'
+import { type FoundImage, findImage, imageIds, isMissingInRegistry, isPodman } from './inspect.ts'
 import { loadArchive } from './load.ts'
 import { ownerOf } from './owner.ts'
 import { decide, foreignImageError, pullPolicyError } from './policy.ts'
@@ -144,21 +149,25 @@ export class Images {
 
   /**
    * Resolves a name for a deploy: returns the newest image, pulled if a registry has it, and the
-   * digest (for a local image, the id) that pins it.
+   * digest (for a local image, the id) that pins it. `clientDigest` is that of the client's image
+   * of this name, which a pull must not replace unless the registry has it too.
    */
   async prepare(
     spec: ImageSpec,
     isPullGiven: boolean,
+    clientDigest?: string,
   ): Promise<ImageInfo & { pin: string; isLocal: boolean }> {
     const { name, pin } = targetOf(spec)
+    if (clientDigest !== undefined && (await this.#isUnpushed(spec, clientDigest)))
+      throw new FndError('image-not-pushed', { detail: spec.image })
     const local = isPullGiven ? undefined : await this.#find({ name, pin })
     // It came from `docker build` or `docker load`, so there is nothing to pull.
-    const isLocal = local !== undefined && local.digest === undefined
+    const isLocal = local !== undefined && (await this.#isBuiltLocally(spec, local))
     const pull = isPullGiven ? spec.pull : isLocal ? 'missing' : 'always'
     try {
       const info = await this.ensure({ ...spec, pull })
       // With `never`, other nodes do not pull it even if a registry has it.
-      const isUnpulled = info.digest === undefined || pull === 'never'
+      const isUnpulled = isLocal || info.digest === undefined || pull === 'never'
       return { ...info, pin: info.digest ?? info.id, isLocal: isUnpulled }
     } catch (cause) {
       if (local === undefined || !(await this.#mayBeBuiltLocally(local, cause))) throw cause
@@ -176,9 +185,26 @@ export class Images {
     return this.stored.save(await this.#ensure(spec), bytesMax, use)
   }
 
+  /** In containerd's store, every image has its id as its digest, so only the registry can tell. */
+  async #isBuiltLocally(spec: ImageSpec, image: FoundImage): Promise<boolean> {
+    const { id, digest } = image
+    if (digest === undefined) return true
+    if (id !== digest || this.#records.all.has(id) || this.#isForeign(image, spec)) return false
+    return this.#isUnpushed(spec, digest)
+  }
+
+  async #isUnpushed(spec: ImageSpec, digest: string): Promise<boolean> {
+    const { engine, config } = this.#options
+    const { reference, pin } = targetOf(spec)
+    if (pin !== undefined || reference.domain === ownImageDomain) return false
+    const auth = await this.#auth.authOf(spec.appId, reference.domain)
+    const name = `${repositoryOf(reference)}@${digest}`
+    return isMissingInRegistry(engine, name, auth.config, config.pullTimeoutMs)
+  }
+
   /**
-   * podman and containerd's image store give a digest to locally built images too, so only a
-   * failed pull identifies them. An image that fnd pulled never counts: it may be out of date.
+   * podman and containerd's image store give a digest to locally built images too, so a failed
+   * pull may be the only sign of one. An image that fnd pulled never counts: it may be out of date.
    */
   async #mayBeBuiltLocally({ id, digest }: FoundImage, cause: unknown): Promise<boolean> {
     const refusals = ['image-not-found', 'image-denied', 'pull-failed']

@@ -1,5 +1,5 @@
 /** Looks up images in the Docker daemon. */
-import type { HealthConfig } from 'dockerode'
+import type { AuthConfig, HealthConfig } from 'dockerode'
 import { FndError } from '../../../base/errors.ts'
 import { parseReference, repositoryOf } from '../../../model/images/reference.ts'
 import { layersSetting, ownImageDomain } from '../../../model/images/stored-image.ts'
@@ -128,6 +128,24 @@ async function inspectExactly(engine: Engine, name: string) {
   } catch (cause) {
     if (cause instanceof DockerError && cause.statusCode === 404) return undefined
     throw toPullError(cause, name)
+  }
+}
+
+/** True only if the registry responds that it has no such manifest. Pulls nothing. */
+export async function isMissingInRegistry(
+  engine: Engine,
+  name: string,
+  authconfig: AuthConfig | undefined,
+  timeoutMs: number,
+): Promise<boolean> {
+  try {
+    const options = authconfig ? { authconfig } : {}
+    await engine.request(docker => docker.getImage(name).distribution(options), timeoutMs)
+    return false
+  } catch (cause) {
+    if (!(cause instanceof DockerError)) throw cause
+    // The status alone would not do: podman responds with 404 because it lacks this route.
+    return /manifest unknown|unknown manifest|artifact \S+ not found/i.test(cause.message)
   }
 }
 
