@@ -74,6 +74,7 @@ test('a seed runs once for each deploy or command, and for nothing else', async 
   const runs = 'one one two two two one'
   expect(await wordsOf('seed')).toBe(runs)
 
+  expect(await user.ok('restart shop')).toBe('restarted shop/web\n')
   await user.ok('config set shop/seed A=1')
   for (const id of [1, 2, 3])
     for (const verb of ['drain', 'undrain']) await user.ok(`nodes ${verb} ${id}`)
@@ -87,6 +88,42 @@ test('a seed runs once for each deploy or command, and for nothing else', async 
   expect(await shop.fnd.metric('fnd_service_finished{app="shop",fn="seed",type="web"}')).toBe(1)
   expect(await wordsOf('seed')).toBe(runs)
   expect((await wordsOf('pair')).split(' ')).toHaveLength(6)
+})
+
+test('a node that stays lost does not make a finished service run again', async () => {
+  await using shop = await openShop(3)
+  const { user, cluster, wordsOf } = shop
+  // While the other nodes are drained, everything runs on the one that will be lost.
+  for (const id of [1, 2]) await user.ok(`nodes drain ${id}`)
+  await shop.deploy({
+    seed: service('echo @run'),
+    loader: service('echo @run', { volumes: ['/rows'] }),
+    worker: service('echo @run; exec sleep 999'),
+  })
+  for (const id of [1, 2]) await user.ok(`nodes undrain ${id}`)
+  await cluster.waitUntilHealthy()
+  await user.ok('volumes snapshot shop/loader')
+  expect([await wordsOf('seed'), await wordsOf('loader')]).toEqual(['run', 'run'])
+  await cluster.node(2).stop('SIGKILL')
+
+  // The lost node's logs are gone with it, so any word now comes from another run.
+  const hasMoved = async (): Promise<boolean> =>
+    (await user.run('logs shop/worker')).stdout.includes('@run')
+  await until(hasMoved, 'the worker runs on another node', waitMs)
+  const expectFinished = async (): Promise<void> => {
+    await shop.reaches('worker', 'up')
+    await Bun.sleep(5000)
+    for (const name of ['seed', 'loader']) {
+      expect(await user.ok('fns')).toMatch(new RegExp(`shop/${name} .* finished`))
+      expect((await user.run(`logs shop/${name}`)).stdout).not.toContain('@run')
+    }
+  }
+  await expectFinished()
+  await user.ok('volumes move shop/loader 1 --force --yes')
+  await user.ok('nodes rm 3 --force')
+  await expectFinished()
+  await user.ok('start shop')
+  expect([await wordsOf('seed'), await wordsOf('loader')]).toEqual(['run', 'run'])
 })
 
 test('only an unasked exit of a service that never listened finishes it', async () => {
