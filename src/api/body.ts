@@ -42,7 +42,7 @@ function configOf(map: JsonObject): JsonObject {
 const objectLists = ['functions', 'triggers']
 
 /** The fields that hold maps of scalars. */
-const mapFields = ['config', 'set', 'secrets', 'shares', 'headers', 'terminal']
+const mapFields = ['config', 'set', 'secrets', 'shares', 'run_versions', 'headers', 'terminal']
 
 function fieldOf(name: string, value: unknown, depth: number): unknown {
   if (name === objectLists[depth] && Array.isArray(value)) {

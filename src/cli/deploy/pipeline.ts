@@ -94,7 +94,7 @@ async function store(
     )
     parts.push(isLast ? part : noteEarlyPart(session, part, request.runs))
   }
-  const unblocker = new Unblocker(session, whole, (part, jobs) =>
+  using unblocker = new Unblocker(session, whole, (part, jobs) =>
     parts.push(noteEarlyPart(session, part, jobs)),
   )
   for (const request of requests) await unblocker.finishStep(request, storeStep(request))

@@ -167,8 +167,8 @@ export interface UploadedFn extends Pick<FnSource, 'name' | 'fields'> {
 
 /** One atomic change. */
 export interface DeployRequest extends Pick<Target, 'presumedJobs'> {
-  /** The names of the functions that the deploy has sent so far. All its requests share the set. */
-  readonly sent?: Set<string> | undefined
+  /** The functions sent so far, with the stored version once it is known. All requests share it. */
+  readonly sent?: Map<string, number | undefined> | undefined
   readonly body: ProjectBody
   /** In the order of `body.functions`. */
   readonly fns: readonly UploadedFn[]

@@ -1,10 +1,5 @@
 import { expect, test } from 'bun:test'
-import {
-  independentOf,
-  type StepFn,
-  stepsOf,
-  unblockedOf,
-} from '../../../src/cli/deploy/plan/steps.ts'
+import { type StepFn, stepsOf, unblockedOf } from '../../../src/cli/deploy/plan/steps.ts'
 import { findCycle, serverGraphOf, stopGroupsOf } from '../../../src/model/services/order.ts'
 import type { StartStage } from '../../../src/model/services/waiting-start.ts'
 
@@ -83,10 +78,20 @@ test.each<[StartStage, string, string]>([
   expect(namesOf(unblockedOf(waiting, progress))).toBe(expected)
 })
 
-test('a slow job gets the new services that depend on no job', () => {
-  const fns = [...waiting, service('old', {}, { isNew: false })]
-  const progress = { stored: new Set(['db', 'setup']), done: new Set<string>() }
-  expect(namesOf(independentOf(fns, progress))).toBe('docs')
+test('a slow job gets the other jobs and the new services that do not depend on it', () => {
+  const old = { isNew: false }
+  const fns = [
+    ...waiting,
+    service('worker', {}, old),
+    service('plain', { 'depends-on': 'setup', 'ignore-health-of': 'setup' }),
+    service('search', {}, old),
+    service('index', { 'run-once': true, 'depends-on': 'search' }),
+  ]
+  const progress = { stored: new Set(['db', 'setup']), done: new Set(['db']), stages: new Map() }
+  expect(unblockedOf(fns, progress)).toEqual([])
+  expect(namesOf(unblockedOf(fns, { ...progress, slowJobs: ['setup'] }))).toBe(
+    'prepare,migrate,docs,search',
+  )
 })
 
 test('a derived order gives way if its server waits for a stalled one', () => {

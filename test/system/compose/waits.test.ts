@@ -114,6 +114,37 @@ test.concurrent('a job gets a service of a later step that shares its volume', a
   expect(output).toStartWith('0 ')
 })
 
+test.concurrent('a job gets a later job for which it waits', async () => {
+  await using stack = open('jobs')
+  const output = await stack.deploy({
+    first: { ...shell('until test -e /rows/key; do sleep 1; done'), volumes },
+    second: { ...shell('touch /rows/key; echo made'), restart: 'no', volumes },
+    web: { ports: [80], depends_on: { first: completed } },
+  })
+  expect(output).toMatch(/^0 .*because first may be waiting for it.*second: made/s)
+  expect(output.match(/(?<=^running )\w+/gm)).toEqual(['first', 'second'])
+})
+
+test.concurrent('a job that fails beside a slow one runs again after it', async () => {
+  await using stack = open('again')
+  const job = (line: string) => ({ ...shell(line), restart: 'no', volumes })
+  const output = await stack.deploy({
+    migrate: job('until test -e /rows/tried; do sleep 1; done; touch /rows/table'),
+    seed: job('test -e /rows/table || { touch /rows/tried; exit 1; }'),
+  })
+  expect(output).toMatch(/^0 .*seed failed.*runs again after migrate/s)
+  expect(output.match(/(?<=^running )\w+/gm)).toEqual(['migrate', 'seed', 'seed'])
+})
+
+test.concurrent('a job runs the version that its deploy has stored', async () => {
+  await using stack = open('own')
+  for (const round of [1, 2])
+    await stack.deploy({ job: { ...shell('echo is $$ROUND'), restart: 'no' } }, round)
+  await stack.work.ok('rollback own/job')
+  // Without traffic, the deployed version does not become the current one.
+  expect((await stack.work.run('deploy compose.yaml --no-traffic')).stderr).toContain('  is 2')
+})
+
 test('a service sets up its database in deploys, at fnd start and after a reboot', async () => {
   await using stack = open('plain')
   const services = {

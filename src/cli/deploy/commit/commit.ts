@@ -19,7 +19,7 @@ export async function commit(session: Session, request: DeployRequest): Promise<
     sent?.has(fn.name) ? { ...fn, keep_finished: true } : fn,
   )
   const body = { ...request.body, functions }
-  for (const { name } of fns) sent?.add(name)
+  for (const { name } of fns) sent?.set(name, sent.get(name))
   const isChecked = body.check === true && !body.dry_run
   // The server waits for these rollouts, because their failure may call for a start on Node.
   const awaited = fns.filter((fn, at) => body.functions[at]?.try_node && startsInRollout(fn))
@@ -35,7 +35,11 @@ export async function commit(session: Session, request: DeployRequest): Promise<
     { body },
     describe,
   )
-  if (response.ok) return readResult(session, request, await client.read(response), change)
+  if (response.ok) {
+    const result = await client.read(response)
+    for (const { fn, version } of result.functions) sent?.set(fn.name, version.version)
+    return readResult(session, request, result, change)
+  }
   const failed = await readFailure(client, response)
   const error = explainFailure(request, failed)
   const fnId = fns.find(({ name }) => name === failed.fn)?.storedId

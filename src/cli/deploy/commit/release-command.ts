@@ -19,8 +19,8 @@ export function hasReleaseCommand({ content, annotations }: UploadedFn): boolean
 }
 
 /**
- * Runs `deploy` only if the commands succeed. The response stays open until then, which makes other
- * deploys of the app wait.
+ * Runs `deploy` only if the commands succeed. The response stays open until then, because that is
+ * what makes other deploys wait on a server without deploy locks.
  */
 export async function afterReleaseCommands<T>(
   session: Session,
@@ -31,15 +31,15 @@ export async function afterReleaseCommands<T>(
   const { body, fns } = request
   const app = body.name
   if (body.dry_run || !fns.some(hasReleaseCommand)) return deploy()
-  const turn = new AbortController()
-  using _ = { [Symbol.dispose]: () => turn.abort() }
+  const connection = new AbortController()
+  using _ = { [Symbol.dispose]: () => connection.abort() }
   let hasRun = false
   using _phase = terminal.interrupts.explain(() =>
     hasRun
       ? `${app} was not deployed, but its release command goes on; stop it with: fnd abort ${app}`
       : `${app} was not deployed`,
   )
-  const { response, rollouts } = await openRelease(session, request, turn.signal)
+  const { response, rollouts } = await openRelease(session, request, connection.signal)
   if (!response.ok || response.body === null) throw await client.failure(response)
   // The server may first have enabled Redis, or added a volume.
   await followRollouts(session, rollouts)
@@ -56,32 +56,43 @@ export async function afterReleaseCommands<T>(
   }
 }
 
-/** Runs the services with `run-once` of a request that is stored. Throws `CliError`. */
-export async function runOneShots(session: Session, request: DeployRequest): Promise<void> {
+interface JobRun {
+  readonly name: string
+  /** The names of the jobs that are running already, or `''`. */
+  readonly beside: string
+  readonly signal: AbortSignal
+}
+
+/** Runs a service with `run-once` that the deploy has stored. Throws `CliError`. */
+export async function runJob(
+  session: Session,
+  request: DeployRequest,
+  { name, beside, signal: given }: JobRun,
+): Promise<void> {
   const { client, terminal } = session
-  const { runs = [], presumedJobs = [] } = request
-  if (runs.length === 0) return
   const app = request.body.name
-  const turn = new AbortController()
-  using _ = { [Symbol.dispose]: () => turn.abort() }
-  const unfinished = `${runs.join(' or ')} may still be running; stop it with: fnd abort ${app}`
+  const connection = new AbortController()
+  using _ = { [Symbol.dispose]: () => connection.abort() }
+  const unfinished = `${name} may still be running; stop it with: fnd abort ${app}`
   using _phase = terminal.interrupts.explain(() => `the deploy is incomplete, and ${unfinished}`)
-  const body = { name: app, functions: [], run_once: [...runs] }
-  const response = await client.open('POST /fnd/v1/projects/release', { body, signal: turn.signal })
+  const version = request.sent?.get(name)
+  const versions = version === undefined ? {} : { [name]: version }
+  const body = { name: app, functions: [], run_once: [name], run_versions: versions }
+  const signal = AbortSignal.any([connection.signal, given])
+  const response = await client.open('POST /fnd/v1/projects/release', { body, signal })
   if (!response.ok || response.body === null) throw await client.failure(response)
   let timer: ReturnType<typeof setTimeout> | undefined
   using _timer = { [Symbol.dispose]: () => clearTimeout(timer) }
-  const end = await showEvents(session, app, response.lines(), ({ fn }) => {
-    terminal.note(printable(`running ${fn}`))
-    // Jobs run one after the other, so the previous one has ended.
-    clearTimeout(timer)
-    if (presumedJobs.includes(fn))
-      timer = setTimeout(() => terminal.note(presumedJobNote(app, fn)), presumedJobNoteMs)
-  })
+  const onStarted = (): void => {
+    const reason = beside && `, because ${beside} may be waiting for it`
+    terminal.note(printable(`running ${name}${reason}`))
+    if (request.presumedJobs?.includes(name))
+      timer = setTimeout(() => terminal.note(presumedJobNote(app, name)), presumedJobNoteMs)
+  }
+  const end = await showEvents(session, app, response.lines(), onStarted, beside && `${name}: `)
   if (end?.event === 'done') return
   if (end === undefined)
     throw new CliError('failed', 'the connection was lost', { hint: unfinished })
-  const name = end.fn ?? runs[0]
   throw new CliError('failed', `${name} failed: ${end.message}`, {
     hint: 'the services that depend on it were not deployed; the next deploy runs it again',
     failedFn: `${app}/${name}`,
@@ -104,6 +115,7 @@ async function showEvents(
   app: string,
   events: AsyncIterator<ReleaseEvent, unknown>,
   onStarted: (event: EventOf<'started'>) => void,
+  label = '',
 ): Promise<EventOf<'done' | 'failed'> | undefined> {
   const { terminal } = session
   let unfinished = ''
@@ -113,7 +125,7 @@ async function showEvents(
     const text = line?.event === 'output' ? line.text : unfinished && '\n'
     const lines = (unfinished + text).split(/\r\n?|\n/)
     unfinished = lines.pop() ?? ''
-    for (const one of lines) terminal.note(`  ${one}`)
+    for (const one of lines) terminal.note(`  ${label}${one}`)
     if (line === undefined || line.event === 'failed' || line.event === 'done') return line
     if (line.event === 'notice') session.showNotice(line)
     if (line.event === 'waiting')

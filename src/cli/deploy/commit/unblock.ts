@@ -1,35 +1,33 @@
 /**
  * Keeps the steps of a deploy from waiting for each other. A database may become healthy only
- * through a job or a service whose turn comes later, so those go on while its step still waits.
+ * through a job or a service of a later step, so those go on while its step still waits.
  */
 import { CliError } from '../../../base/cli-error.ts'
 import { milestoneOf, roleOf } from '../../../model/services/order.ts'
 import { isTrouble } from '../../../model/services/state.ts'
-import { listFns } from '../../objects.ts'
+import { listFns, requireApp } from '../../objects.ts'
 import { listServices } from '../../service-states.ts'
 import type { Session } from '../../session.ts'
 import { listStarts, pollDuring, startsPollMs } from '../../waiting-starts.ts'
 import { partOf, stepFnsOf } from '../plan/requests.ts'
-import { independentOf, type StepFn, unblockedOf } from '../plan/steps.ts'
+import { type StepFn, unblockedOf } from '../plan/steps.ts'
 import type { DeployRequest, Stored } from '../types.ts'
 import { commit } from './commit.ts'
-import { runOneShots } from './release-command.ts'
+import { Jobs } from './jobs.ts'
 
-/** A job that runs for longer may be waiting for a service of a later step. */
-const slowJobMs = 30_000
-
-export class Unblocker {
+export class Unblocker implements Disposable {
   readonly #session: Session
   readonly #whole: DeployRequest
   readonly #fns: readonly StepFn[]
   readonly #onStored: (part: Stored, jobs: readonly string[] | undefined) => void
   readonly #sent: Set<string>
-  readonly #finishedJobs = new Set<string>()
-  #runningJobs: readonly string[] = []
+  readonly #jobs: Jobs
+  /** Resolves with the error of a job that began before its step. */
+  readonly #jobFailure = Promise.withResolvers<unknown>()
   #isStepStored = false
-  #hasFailed = false
+  #isDisposed = false
 
-  /** `whole` is the last request of the deploy. `onStored` gets what is stored out of turn. */
+  /** `whole` is the last request of the deploy. `onStored` gets what is stored before its step. */
   constructor(
     session: Session,
     whole: DeployRequest,
@@ -40,6 +38,7 @@ export class Unblocker {
     this.#fns = stepFnsOf(whole)
     this.#sent = new Set(whole.unchanged)
     this.#onStored = onStored
+    this.#jobs = new Jobs(session, whole)
   }
 
   /** Waits for `storing`, which stores and checks a request, and then runs the remaining jobs. */
@@ -48,20 +47,19 @@ export class Unblocker {
     for (const { name } of fns) this.#sent.add(name)
     if (body.dry_run) return storing
     this.#isStepStored = false
-    try {
-      await pollDuring(
-        storing.then(() => this.#waitForServersOf(runs)),
-        () => this.#unblock(request),
-      )
-    } catch (error) {
-      this.#hasFailed = true
-      for (const job of this.#runningJobs)
-        this.#session.terminal.note(
-          `${job} may still be running; stop it with: fnd abort ${body.name}`,
-        )
-      throw error
+    const finish = async (): Promise<void> => {
+      await storing
+      this.#isStepStored = true
+      await this.#waitForServersOf(runs)
+      for (const name of runs) if (!this.#isDisposed) await this.#jobs.run(name)
     }
-    await this.#runJobs(request)
+    const failed = this.#jobFailure.promise.then(error => Promise.reject(error))
+    await pollDuring(Promise.race([failed, finish()]), () => this.#unblock(request))
+  }
+
+  [Symbol.dispose](): void {
+    this.#isDisposed = true
+    this.#jobs[Symbol.dispose]()
   }
 
   /** A job that waited on the server for a start from before this deploy would hold up all jobs. */
@@ -81,27 +79,32 @@ export class Unblocker {
       if (error instanceof CliError) return []
       throw error
     })
-    if (fns.length === 0 || this.#hasFailed) return
     await this.#store(fns)
-    await this.#runJobs(partOf(this.#whole, fns, true))
+    const jobs = this.#jobs
+    const job = fns.find(fn => roleOf(fn) === 'run-once' && !jobs.begun.has(fn.name))
+    if (job !== undefined && jobs.areAllSlow && !this.#isDisposed)
+      jobs.start(job.name).catch(this.#jobFailure.resolve)
   }
 
   async #findUnblocked(step: DeployRequest): Promise<StepFn[]> {
     const { client } = this.#session
+    const { name: app } = this.#whole.body
+    const jobs = this.#jobs
     const isOpen = (fn: StepFn): boolean =>
-      !(roleOf(fn) === 'run-once' ? this.#finishedJobs : this.#sent).has(fn.name)
-    if (!this.#fns.some(isOpen)) return []
-    const starts = await listStarts(client, this.#whole.body.name)
-    const slow = starts.filter(({ stage }) => stage !== 'starting')
-    if (slow[0] === undefined) return []
+      !(roleOf(fn) === 'run-once' ? jobs.begun : this.#sent).has(fn.name)
+    if (!this.#fns.some(isOpen) || !jobs.areAllSlow) return []
+    const slowJobs = jobs.running
+    const slow = (await listStarts(client, app)).filter(({ stage }) => stage !== 'starting')
+    if (slow.length === 0 && slowJobs.length === 0) return []
     if (!this.#isStepStored) {
       // The starts that were just listed may be older than the step, so the next poll goes on.
-      this.#isStepStored = await this.#isStored(step)
+      if (await this.#isStored(step)) this.#isStepStored = true
       return []
     }
     return unblockedOf(this.#fns, {
       stored: this.#sent,
-      done: new Set([...this.#finishedJobs, ...(await this.#listReady(slow[0].app_id))]),
+      done: new Set([...jobs.finished, ...(await this.#listReady(app))]),
+      slowJobs,
       stages: new Map(slow.map(({ fn, stage }) => [fn, stage])),
     })
   }
@@ -115,8 +118,9 @@ export class Unblocker {
     return changes.every(({ kind, action }) => kind !== 'function' || action === 'keep')
   }
 
-  async #listReady(appId: string): Promise<string[]> {
+  async #listReady(app: string): Promise<string[]> {
     const { client } = this.#session
+    const { id: appId } = await requireApp(client, app)
     const fns = (await listFns(client, appId)).filter(
       fn => roleOf(fn) !== 'run-once' && this.#sent.has(fn.name),
     )
@@ -133,25 +137,10 @@ export class Unblocker {
   /** The last step checks the starts of these functions. */
   async #store(fns: readonly StepFn[]): Promise<void> {
     const unsent = fns.filter(({ name }) => !this.#sent.has(name))
-    if (unsent.length === 0 || this.#hasFailed) return
+    if (unsent.length === 0 || this.#isDisposed) return
     const request = partOf(this.#whole, unsent, true)
     const part = await commit(this.#session, request)
     for (const { name } of unsent) this.#sent.add(name)
     if (part.changes.some(({ action }) => action !== 'keep')) this.#onStored(part, request.runs)
-  }
-
-  async #runJobs(request: DeployRequest): Promise<void> {
-    const runs = request.runs?.filter(name => !this.#finishedJobs.has(name)) ?? []
-    const slowFromMs = performance.now() + slowJobMs
-    const progress = { stored: this.#sent, done: this.#finishedJobs }
-    this.#runningJobs = runs
-    try {
-      await pollDuring(runOneShots(this.#session, { ...request, runs }), async () => {
-        if (performance.now() >= slowFromMs) await this.#store(independentOf(this.#fns, progress))
-      })
-    } finally {
-      this.#runningJobs = []
-    }
-    for (const name of runs) this.#finishedJobs.add(name)
   }
 }

@@ -33,7 +33,13 @@ export async function planRequests(
   const { early, ahead } = stepsOf(fns.length === 1 ? [] : all)
   const late = all.filter(fn => !early.some(step => step.includes(fn)))
   const { presumedJobs } = target
-  const last = { body, fns, runs: runsOf(late), sent: new Set<string>(), presumedJobs }
+  const last = {
+    body,
+    fns,
+    runs: runsOf(late),
+    sent: new Map<string, number | undefined>(),
+    presumedJobs,
+  }
   if (early.length === 0) return [last]
   // This also refuses a mistake anywhere in the project before a database is touched.
   const { changes } = await commit(session, {

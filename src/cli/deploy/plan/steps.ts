@@ -60,14 +60,16 @@ export interface DeployProgress {
   /** The stored services that are ready, and the jobs that have run. */
   readonly done: ReadonlySet<string>
   readonly stages: ReadonlyMap<string, StartStage>
+  /** The jobs that have been running for a long time. */
+  readonly slowJobs?: readonly string[]
 }
 
 /**
- * The services and jobs that go on although a step has not ended, because a start in that step may
- * be waiting for them. A declared dependency still holds them back.
+ * The services and jobs that go on although a step has not ended, because a start or a job in that
+ * step may be waiting for them. A declared dependency still holds them back.
  */
 export function unblockedOf<F extends StepFn>(fns: readonly F[], progress: DeployProgress): F[] {
-  const { stored, done, stages } = progress
+  const { stored, done, stages, slowJobs = [] } = progress
   const graph = serverGraphOf(fns, 'start')
   const stageOf = ({ name }: F): StartStage => (stored.has(name) && stages.get(name)) || 'starting'
   const isStalled = fns.some(fn => stageOf(fn) === 'stalled')
@@ -77,10 +79,17 @@ export function unblockedOf<F extends StepFn>(fns: readonly F[], progress: Deplo
     fn.isNew || !hasVisitorPort(fn) || jobs.some(job => dependenciesOf(job).includes(fn.name))
   const isOpen = (fn: F): boolean =>
     roleOf(fn) === 'run-once'
-      ? !done.has(fn.name)
+      ? !done.has(fn.name) && !slowJobs.includes(fn.name)
       : needsNoTrial(fn) && !stored.has(fn.name) && mayBeReplaced(fn)
-  const upstreamOf = (fn: F): StartStage[] => Array.from(allServersOf(graph, fn), stageOf)
-  const mayBeAwaited = (fn: F): boolean => isStalled || upstreamOf(fn).includes('started')
+  const upstreamOf = (fn: F): StartStage[] =>
+    Array.from(allServersOf(graph, fn), one =>
+      slowJobs.includes(one.name) ? 'stalled' : stageOf(one),
+    )
+  // A slow migration must not bring a worker's new code early, since its old version is there.
+  const mayServeJob = (fn: F): boolean =>
+    fn.isNew || jobs.some(job => job === fn || allServersOf(graph, job).has(fn))
+  const mayBeAwaited = (fn: F): boolean =>
+    isStalled || upstreamOf(fn).includes('started') || (slowJobs.length > 0 && mayServeJob(fn))
   const mayStart = (fn: F): boolean =>
     (graph.get(fn) ?? []).every(
       one =>
@@ -89,19 +98,7 @@ export function unblockedOf<F extends StepFn>(fns: readonly F[], progress: Deplo
   return fns.filter(fn => isOpen(fn) && mayBeAwaited(fn) && mayStart(fn))
 }
 
-/** The new services of later steps that a slow job may be waiting for, since they need no job. */
-export function independentOf<F extends StepFn>(
-  fns: readonly F[],
-  { stored, done }: Omit<DeployProgress, 'stages'>,
-): F[] {
-  const graph = serverGraphOf(fns, 'start')
-  const isInPlace = (fn: F): boolean => (roleOf(fn) === 'run-once' ? done : stored).has(fn.name)
-  return fns.filter(
-    fn => fn.isNew && needsNoTrial(fn) && !isInPlace(fn) && graph.get(fn)?.every(isInPlace),
-  )
-}
-
-/** Storing such a service out of turn skips neither a trial start nor a release command. */
+/** Storing such a service before its step skips neither a trial start nor a release command. */
 function needsNoTrial(fn: StepFn): boolean {
   return roleOf(fn) === 'any-port' && !fn.hasRelease
 }
