@@ -16,7 +16,7 @@ export const coreFiles = [
   /^src\/cluster\/virtual-ip\/(lease|packets)\.ts$/,
   /^src\/exec\/readiness\/(decide|settled|stage)\.ts$/,
   /^src\/rollout\/(decide|workers)\.ts$/,
-  /^src\/processes\/deploy-lock\/decide\.ts$/,
+  /^src\/processes\/(deploy-lock|moves)\/decide\.ts$/,
   /^src\/webhook\/decide\.ts$/,
   /^src\/volumes\/(decide|retention)\.ts$/,
   /^src\/queue\/(dispatch|growth|pacing\/start-rate)\.ts$/,

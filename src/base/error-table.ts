@@ -135,6 +135,11 @@ const node = {
     message: 'The request would restart a database',
     help: 'The request has `Prefer: confirm-restarts`, and would [restart a database](../topics/deploys.md#config-and-secrets). Nothing was changed.',
   },
+  'waits-for-command': {
+    status: 409,
+    message: 'The request would wait for a migration or a scheduled command',
+    help: 'A move or a drain has `Prefer: announce-wait`. Nothing was changed; repeat it without that.',
+  },
   'volume-one-version': {
     status: 409,
     message: 'With a volume, it runs only its current version, which gets all calls',

@@ -10,6 +10,7 @@ import {
   tokenPrefix,
 } from '../model/access.ts'
 import {
+  announceWaitPreference,
   confirmRestartsPreference,
   type Notice,
   noticesHeader,
@@ -82,6 +83,8 @@ export interface ClientEvents {
   /** The same for a change that would restart a database. It needs `discarding`. */
   restarting?(notes: readonly string[]): Promise<void>
 }
+
+const movingPaths = /^\/fnd\/v1\/(?:nodes\/\d|leave|volumes\/.*\/move$)/
 
 /** An HTTP client for one server. It sends the token, and turns failures into `CliError`. */
 export class FndClient {
@@ -167,11 +170,12 @@ export class FndClient {
   async #sendConfirmed(target: string, request: Request, mayRestart = false): Promise<Response> {
     // A stream cannot be sent twice, so its command asks beforehand.
     const asksFirst = isChange(request) && !(request.body instanceof ReadableStream)
-    if (!asksFirst || this.#events?.discarding === undefined) return this.#fetch(target, request)
+    if (!asksFirst || this.#events?.discarding === undefined)
+      return this.#sendAnnounced(target, request)
     const headers = new Headers(request.headers)
     headers.append('prefer', 'confirm-discards')
     if (!mayRestart) headers.append('prefer', confirmRestartsPreference)
-    const first = await this.#fetch(target, { ...request, headers })
+    const first = await this.#sendAnnounced(target, { ...request, headers })
     if (first.status !== 409) return first
     const { code, message } = Object(tryParseJson(await first.clone().text()))
     if (code === 'restarts-database' && !mayRestart) {
@@ -180,6 +184,19 @@ export class FndClient {
     }
     if (code !== 'discards-database') return first
     await this.#events.discarding(String(message).split('\n'))
+    return this.#sendAnnounced(target, request)
+  }
+
+  /** Says for which commands a move or a drain waits, before that wait begins. */
+  async #sendAnnounced(target: string, request: Request): Promise<Response> {
+    if (!isChange(request) || !movingPaths.test(target)) return this.#fetch(target, request)
+    const headers = new Headers(request.headers)
+    headers.append('prefer', announceWaitPreference)
+    const first = await this.#fetch(target, { ...request, headers })
+    if (first.status !== 409) return first
+    const { code, message } = Object(tryParseJson(await first.clone().text()))
+    if (code !== 'waits-for-command') return first
+    this.#events?.notice?.({ message: String(message) })
     return this.#fetch(target, request)
   }
 

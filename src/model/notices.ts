@@ -4,6 +4,7 @@
 export const noticeCodes = [
   'allowed-app-missing',
   'canary-ended',
+  'command-cut-off',
   'database-files-added',
   'database-outside-volume',
   'database-replaced',
@@ -57,5 +58,8 @@ export const noticesPreference = 'notices'
 
 /** With this in `Prefer`, a change that would restart a database gets `restarts-database`. */
 export const confirmRestartsPreference = 'confirm-restarts'
+
+/** With this in `Prefer`, a move or a drain gets `waits-for-command` instead of waiting. */
+export const announceWaitPreference = 'announce-wait'
 
 export const noticesHeader = 'fnd-notices'

@@ -17,6 +17,11 @@ const apps = {
       'A [release command](../topics/deploys.md#running-a-migration) has run for 30 s, holds a volume, or has lost its client. It changes the exit code only with `--strict`.',
     remedy: 'Wait, or stop it with `fnd abort`.',
   },
+  'move-waiting': {
+    meaning:
+      'A move or a drain [waits for a command](../topics/volumes.md#running-commands). It changes the exit code only with `--strict`.',
+    remedy: 'Wait, stop the command, or repeat the move with `--force`.',
+  },
   'service-down': {
     meaning:
       'A service is [down or crashing](../topics/services.md#states). It changes the exit code only with `--strict`.',

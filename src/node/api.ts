@@ -183,6 +183,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     rollouts: deps.rollouts,
     runReleases: deps.processes.runReleases,
     releases: deps.processes.releases,
+    commandGate: deps.processes.commandGate,
     deployLocks: deps.processes.deployLocks,
     cluster: cluster.members,
     readBarrier: cluster.readBarrier,

@@ -25,6 +25,7 @@ import type { WireProcessType } from '../wire/functions.ts'
 import type { ProcessCoordinator } from './coordinator.ts'
 import { DeployLocks } from './deploy-lock/locks.ts'
 import { followFormations } from './formations.ts'
+import type { CommandGate } from './moves/command-gate.ts'
 import { runReleaseMethod } from './release-method.ts'
 import type { WorkersReport } from './reports.ts'
 import { RunningReleases } from './running-releases.ts'
@@ -33,6 +34,7 @@ import type { Formation, ProcessesDeps, ReleaseControl, RunReleases } from './ty
 export interface Processes extends AsyncDisposable {
   readonly runReleases: RunReleases
   readonly releases: ReleaseControl
+  readonly commandGate: CommandGate
   readonly deployLocks: DeployLocks
   /** The function's process types with their processes on all nodes; undefined if it has none. */
   describe(fnId: string): Promise<WireProcessType[] | undefined>
@@ -78,6 +80,7 @@ export function openProcesses(deps: ProcessesDeps): Processes {
   return {
     releases: runningReleases,
     deployLocks,
+    commandGate: deps.commandGate,
     runReleases: async (...args) =>
       (await releases()).runReleases({ ...deps, runningReleases }, ...args),
     describe: async fnId => (await coordinator)?.describe(fnId),

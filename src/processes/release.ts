@@ -20,6 +20,7 @@ import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { ReleaseEvent } from '../wire/deploys.ts'
+import { moveWaitMsMax } from './moves/command-gate.ts'
 import { runReleaseMethod } from './release-method.ts'
 import type { RunningReleases } from './running-releases.ts'
 import type { ProcessesDeps, ReleasePlan, RunReleases } from './types.ts'
@@ -32,6 +33,7 @@ type Writer = LineWriter<ReleaseEvent>
 type Failure = Pick<Extract<ReleaseEvent, { event: 'failed' }>, 'message' | 'cause'>
 
 const retryMs = 200
+const interrupted: Failure = { message: 'its deploy was interrupted', cause: 'aborted' }
 const aborted: Failure = { message: 'it was stopped with fnd abort', cause: 'aborted' }
 
 const isRunEvent = is.union(
@@ -48,8 +50,10 @@ export async function runReleases(
   for (const fn of fns) {
     try {
       const command = await commandOf(deps, fn)
-      if (writer.signal.aborted) throw new FndError('client-gone')
+      await waitForMove(deps, app.name, writer)
+      if (writer.signal.aborted) return { event: 'failed', fn: fn.name, ...interrupted }
       if (command === undefined) continue
+      using _ = deps.commandGate.add({ app: app.name, fn: fn.name })
       writer.write({ event: 'started', fn: fn.name, command })
       const formerNames = renamed.flatMap(([former, { id }]) => (id === fn.id ? former.name : []))
       const failure = await runAnywhere(deps, { app, fn, formerNames }, writer)
@@ -60,6 +64,13 @@ export async function runReleases(
     }
   }
   return { event: 'done' }
+}
+
+async function waitForMove({ commandGate }: RunDeps, app: string, writer: Writer): Promise<void> {
+  const isOver = (): boolean => writer.signal.aborted || !commandGate.isClosed(app, 'release')
+  if (isOver()) return
+  writer.write({ event: 'output', text: 'fnd: waiting for a move or a drain of this app\n' })
+  await pollUntil(systemClock, isOver, { pollMs: retryMs, timeoutMs: moveWaitMsMax })
 }
 
 /** A service with `run-once` is a release command and nothing else. */
@@ -95,6 +106,7 @@ async function runAnywhere(
 /** The peer handler behind `runAnywhere`. */
 export function serveRelease(deps: RunDeps, route: ReleaseRoute): Download {
   const body = writeJsonLines<ReleaseEvent>(async writer => {
+    using _ = deps.commandGate.add({ app: route.app.name, fn: route.fn.name })
     const failure = await runHere(deps, route, writer)
     writer.write(failure === undefined ? { event: 'done' } : { event: 'failed', ...failure })
   })
@@ -107,7 +119,7 @@ async function runHere(
   writer: Writer,
 ): Promise<Failure | undefined> {
   using _held = hasVolume(route) ? await waitForScheduled(deps, route, writer) : undefined
-  if (writer.signal.aborted) return { message: 'its deploy was interrupted' }
+  if (writer.signal.aborted) return interrupted
   if (deps.runningReleases.isClosed)
     return { message: 'its node is stopping; deploy again when it is back' }
   using release = deps.runningReleases.add(route, writer.signal)

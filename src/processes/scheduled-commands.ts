@@ -2,6 +2,7 @@
  * Runs the commands of schedules on this node. The queue decides where and when, and records the
  * result. Each runs like `fnd exec`, but without input, and with its output in the log.
  */
+
 import { FndError } from '../base/errors.ts'
 import { countOf } from '../base/format.ts'
 import { systemClock } from '../base/time/clock.ts'
@@ -15,10 +16,11 @@ import { stopTimeoutMsOf } from '../model/settings.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { CommandEnd, CommandRun } from '../queue/schedules/command-run.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import { moveWaitMsMax } from './moves/command-gate.ts'
 import { requireCommandCode, reserveForCommand } from './one-off/admission.ts'
 import type { ProcessesDeps } from './types.ts'
 
-type Deps = Pick<ProcessesDeps, 'cluster' | 'exec'>
+type Deps = Pick<ProcessesDeps, 'cluster' | 'exec' | 'commandGate'>
 
 interface Running {
   readonly route: FnRoute
@@ -49,12 +51,14 @@ export class ScheduledCommands {
 
   /** Undefined if it has not begun. Rejects with `FndError` if it cannot start. */
   async run(run: CommandRun): Promise<CommandEnd | undefined> {
-    const { cluster, exec } = this.#deps
+    const { cluster, exec, commandGate } = this.#deps
     const routeNow = () => cluster.store.routes.fnById(run.fnId)
     const first = routeNow()
     if (first === undefined) throw new FndError('fn-not-found')
     await requireCommandCode(cluster, served(first))
     if (routeNow() !== first || !this.#mayStart(first)) return undefined
+    const mayWait = Date.now() - run.dueMs < moveWaitMsMax
+    if (mayWait && commandGate.isClosed(first.app.name, 'schedule')) return undefined
     const spec = exec.specs.of(first)
     using reservation = this.#reserve(first, run)
     if (reservation === undefined || !run.tryStart()) return undefined
@@ -62,6 +66,7 @@ export class ScheduledCommands {
     using _tracked = this.#track(running, run)
     const { signal } = running.stopping
     const { callId, command: line, env } = run
+    using _command = commandGate.add({ app: first.app.name, fn: first.fn.name, callId })
     try {
       const process = await exec.starter.startCommand(
         {

@@ -12,6 +12,7 @@ import type { App, Fn } from '../model/objects.ts'
 import type { ProcessCounts } from '../model/setting-types.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { ReleaseEvent } from '../wire/deploys.ts'
+import type { CommandGate } from './moves/command-gate.ts'
 
 /** The app and its services with a `release` command, as the deploy would leave them. */
 export interface ReleasePlan {
@@ -55,6 +56,7 @@ export interface ProcessesDeps {
     callOf(fnId: string): string | undefined
     holdBack(fnId: string): Disposable
   }
+  readonly commandGate: CommandGate
   readonly log: Logger
   readonly isDraining: () => boolean
 }

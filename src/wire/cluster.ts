@@ -101,6 +101,11 @@ const approveBody = wireObject(
   'The node to approve.',
 )
 
+const forceQuery = t.Object(
+  { force: optional('`true` waits for no migration or scheduled command.') },
+  { additionalProperties: true },
+)
+
 const nodeParams = t.Object({ node_id: idParameter('Id of the node') })
 
 const leavingSchema = () =>
@@ -225,7 +230,9 @@ export const clusterRoutes = {
       note: 'Returns 202.',
       params: nodeParams,
       query: t.Object(
-        { force: optional('`true` removes an unreachable node.') },
+        {
+          force: optional('`true` removes an unreachable node, and waits for no running command.'),
+        },
         { additionalProperties: true },
       ),
       statuses: [202],
@@ -238,6 +245,7 @@ export const clusterRoutes = {
         'The node accepts no new calls and fails `/readyz`. It transfers leadership, and is ' +
         'demoted to learner if another node can vote instead.',
       params: nodeParams,
+      query: forceQuery,
       response: json(nodeSchema, 'The updated node'),
       errors: [404, 409, 503],
     },
@@ -263,6 +271,7 @@ export const clusterRoutes = {
       errors: [404, 409, 503],
     },
     'POST /fnd/v1/leave': {
+      query: forceQuery,
       summary: 'Remove this node from the cluster',
       description:
         'The node transfers leadership, finishes its calls, is removed, and exits with status ' +

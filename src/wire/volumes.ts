@@ -190,7 +190,9 @@ export const volumeRoutes = group({ tag: 'Functions', isReplicated: true })({
       {
         node: integer({ minimum: 1, description: 'The id of the node.' }),
         force: t.Optional(
-          t.Boolean({ description: 'If its node is lost, use the last snapshot.' }),
+          t.Boolean({
+            description: 'Wait for no running command. If its node is lost, use the last snapshot.',
+          }),
         ),
       },
       'The target.',

@@ -278,6 +278,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     recentTrials: new RecentTrials<RecentTrial>(),
     snapshotBeforeJobs: async () => undefined,
     runReleases: () => Promise.resolve({ event: 'done' as const }),
+    commandGate: { waitForCommands: () => Promise.resolve([]) },
     deployLocks: new DeployLocks(
       {
         ...common,

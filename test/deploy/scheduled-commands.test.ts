@@ -154,15 +154,25 @@ test.each([
   expect(await work.ended(run.id)).toMatchObject({ state: 'done', attempts: [{ status: 200 }] })
 })
 
-test('a run begins again after its volume has moved, or its node was lost', async () => {
+test('a move waits for a run, which begins again after a forced move or a lost node', async () => {
   await using cluster = await LocalCluster.start(3, { FND_SPARE_WORKERS: '0' })
   using moved = shop('moved', 'volumes: [data]', {}, cluster.node(0))
   await moved.ok('deploy')
-  const first = await moved.begin()
+  const awaited = await moved.begin()
   const { items: nodes } = await cluster.node(0).api('GET', '/fnd/v1/nodes')
   const { items: volumes } = await cluster.node(0).api('GET', '/fnd/v1/volumes')
   const other = nodes.find((one: { id: number }) => one.id !== volumes[0].node)
-  await moved.ok(`volumes move moved/web ${other.id}`)
+  const move = moved.start(`volumes move moved/web ${other.id}`)
+  await move.prints(`for the scheduled command of moved/web (call ${awaited.id})`)
+  const status = async () => (await moved.run('status')).stdout
+  await until(async () => (await status()).includes('move-waiting'), 'status shows it', waitMs)
+  awaited.exit(0)
+  expect(await move.ended).toStartWith('0 ')
+  expect((await moved.ended(awaited.id)).attempts).toMatchObject([{ status: 200 }])
+
+  const first = await moved.begin()
+  expect((await moved.run(`nodes drain ${other.id} --force`)).stderr).toContain('may have cut off')
+  await moved.ok(`nodes undrain ${other.id}`)
   ;(await moved.began(first.id, 2)).resolve(new Response('0'))
   expect(await moved.ended(first.id)).toMatchObject({
     state: 'done',

@@ -30,10 +30,10 @@ export class Workspace extends BaseWorkspace<CliOptions> {
   }
 
   /** Starts a command whose messages the test reads, or that it interrupts, while it runs. */
-  start(line: string) {
-    const child = Bun.spawn([binary, ...line.split(' ')], {
+  start(line: string, { program = binary, ...options }: CliOptions & { program?: string } = {}) {
+    const child = Bun.spawn([program, ...line.split(' ')], {
       cwd: this.dir,
-      env: { ...bareEnv({ server: this.#server }), HOME: join(this.dir, '.home') },
+      env: { ...bareEnv({ server: this.#server, ...options }), HOME: join(this.dir, '.home') },
       stdout: 'ignore',
       stderr: 'pipe',
     })
@@ -49,8 +49,8 @@ export class Workspace extends BaseWorkspace<CliOptions> {
       ended,
       prints: (text: string) =>
         until(() => stderr.includes(text), `${line} prints ${text}`, 60_000),
-      interrupt() {
-        child.kill('SIGINT')
+      interrupt(signal: NodeJS.Signals = 'SIGINT') {
+        child.kill(signal)
         return ended
       },
     }

@@ -1,4 +1,5 @@
 /** Routes that list and manage the nodes of the cluster. */
+
 import { FndError } from '../../base/errors.ts'
 import { buildOf } from '../../cluster/members/build.ts'
 import type {
@@ -14,6 +15,7 @@ import type { WireCluster } from '../../wire/status.ts'
 import type { AdminDeps } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
+import { type PlannedMoveDeps, waitBeforeMove } from './planned-moves.ts'
 
 export function nodeToWire(node: NodeReport): WireNode {
   const { version, commit } = buildOf(node)
@@ -81,13 +83,13 @@ function idFrom(parameter: unknown): number {
   throw new FndError('node-not-found')
 }
 
-function isForced(text: string | undefined): boolean {
+export function isForced(text: string | undefined): boolean {
   if (text === undefined || text === 'false' || text === '0') return false
   if (text === 'true' || text === '1') return true
   throw new FndError('invalid-field', { field: 'force', message: 'force must be true or false' })
 }
 
-type NodesApiDeps = AdminDeps & { readonly cluster: ClusterControl }
+type NodesApiDeps = AdminDeps & PlannedMoveDeps & { readonly cluster: ClusterControl }
 
 async function nodeBody(cluster: ClusterControl, id: number): Promise<WireNode> {
   const node = (await cluster.nodes()).nodes.find(one => one.id === id)
@@ -117,6 +119,7 @@ export function nodesApi(deps: NodesApiDeps): RouteHandlers {
       const node = await nodeBody(cluster, id)
       const adminRequest = deps.guard.adminRequestOf(request)
       await adminRequest.reviewEnding({ node: id })
+      await waitBeforeMove(deps, request, { node: id }, force)
       const audit = adminRequest.audit({ summary: force ? 'forced' : '' })
       // Its volumes move first.
       holdConnection(request)
@@ -138,10 +141,11 @@ export function nodeActionsApi(deps: NodesApiDeps): RouteHandlers {
       return jsonResponse(await nodeBody(cluster, id))
     }
   return {
-    'POST /fnd/v1/nodes/:node_id/drain': async context => {
-      const node = idFrom(context.params.node_id)
-      await deps.guard.adminRequestOf(context.request).reviewEnding({ node })
-      return change((id, audit) => cluster.drain(id, audit))(context)
+    'POST /fnd/v1/nodes/:node_id/drain': async ({ params, query, request }) => {
+      const node = idFrom(params.node_id)
+      await deps.guard.adminRequestOf(request).reviewEnding({ node })
+      await waitBeforeMove(deps, request, { node }, isForced(query.force))
+      return change((id, audit) => cluster.drain(id, audit))({ params, request })
     },
     'POST /fnd/v1/nodes/:node_id/undrain': change((id, audit) => cluster.undrain(id, audit)),
     'POST /fnd/v1/nodes/:node_id/promote': change(id => cluster.promote(id)),

@@ -1,7 +1,7 @@
 /** Runs the `release` commands that a deploy needs, before the deploy itself is sent. */
 
 import { FndError, ignoreOperational } from '../../base/errors.ts'
-import { type LineWriter, writeJsonLines } from '../../base/streams/json-lines.ts'
+import { type LineWriter, withSignal, writeJsonLines } from '../../base/streams/json-lines.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { abortOf, withTimeout } from '../../base/time/wait.ts'
 import { joinLists } from '../../cluster/link/peer-method.ts'
@@ -81,13 +81,13 @@ function oneShotsOf({ state }: ProjectsApiDeps, input: ProjectInput): ReleasePla
 /** Reports every failure as an event. `makePlan` is called when the app's lock is held. */
 async function runUnderLock(
   deps: Deps,
-  { request, app }: { readonly request: Request; readonly app: string },
+  { request, app, id }: { request: Request; app: string; id: string | undefined },
   makePlan: () => ReleasePlan,
   writer: LineWriter<ReleaseEvent>,
 ): Promise<void> {
   const { deployLocks } = deps
   const { signal } = writer
-  const run = async () => {
+  const run = async (lost: AbortSignal): Promise<void> => {
     const plan = makePlan()
     const own = withAdminRequest(deps, request)
     await deps.snapshotBeforeJobs(own, app, notice => {
@@ -95,22 +95,17 @@ async function runUnderLock(
       for (const one of own.adminRequest.takeNoticesForStream())
         writer.write({ event: 'notice', ...one })
     })
-    return await deps.runReleases(plan, writer)
+    // A revoked lock ends the waits before a command, as a client that has gone does.
+    const ended = AbortSignal.any([signal, lost])
+    const end = await deps.runReleases(plan, withSignal(writer, ended))
+    writer.write(end)
+    if (id === undefined && end.event === 'done')
+      await withTimeout(systemClock, abortOf(ended), implicitLockMsMax)
   }
   try {
-    const id = deployIdOf(request)
-    if (id !== undefined)
-      return await deployLocks.keepDuring(app, id, async () => writer.write(await run()))
+    if (id !== undefined) return await deployLocks.keepDuring(app, id, run)
     const waiting = { signal, onWait: () => writer.write({ event: 'waiting' }) }
-    await deployLocks.holdDuring(
-      lockRequestOf(deps, request, app, 'release'),
-      waiting,
-      async () => {
-        const end = await run()
-        writer.write(end)
-        if (end.event === 'done') await withTimeout(systemClock, abortOf(signal), implicitLockMsMax)
-      },
-    )
+    await deployLocks.holdDuring(lockRequestOf(deps, request, app, 'release'), waiting, run)
   } catch (error) {
     if (!(error instanceof FndError)) throw error
     writer.write({ event: 'failed', message: error.message })
@@ -123,6 +118,7 @@ export function releasesApi(
 ): RouteHandlers {
   const hasRelease = (fn: Fn) => serviceOf(deps, fn)?.processes.release !== undefined
   const release = async (request: Request, input: ProjectInput): Promise<Response> => {
+    const deploy = { request, app: input.name, id: deployIdOf(request) }
     const own = withAdminRequest(deps, request)
     const draft = await draftPlan(own, input)
     // A deploy that would be refused must not migrate anything.
@@ -144,18 +140,19 @@ export function releasesApi(
     const notices = own.adminRequest.takeNoticesForStream()
     const events = writeJsonLines<ReleaseEvent>(writer => {
       for (const notice of notices) writer.write({ event: 'notice', ...notice })
-      return runUnderLock(deps, { request, app: input.name }, makePlan, writer)
+      return runUnderLock(deps, deploy, makePlan, writer)
     })
     return new Response(events, { headers: jsonLinesHeaders })
   }
   // Jobs are stored first, so they find their volumes, files and secrets as any service does.
   const runOneShots = async (request: Request, input: ProjectInput): Promise<Response> => {
+    const deploy = { request, app: input.name, id: deployIdOf(request) }
     await deps.readBarrier.linearize()
     // Another deploy may store its own jobs while this one waits, so the plan is made at once.
     const plan = oneShotsOf(deps, input)
     holdConnection(request)
     const events = writeJsonLines<ReleaseEvent>(writer =>
-      runUnderLock(deps, { request, app: input.name }, () => plan, writer),
+      runUnderLock(deps, deploy, () => plan, writer),
     )
     return new Response(events, { headers: jsonLinesHeaders })
   }

@@ -10,6 +10,7 @@ import type { LazyVolumes } from '../../volumes/lazy-volumes.ts'
 import type { OperatorCommands } from '../../volumes/operator-commands.ts'
 import { wireSnapshotOf } from '../../volumes/texts.ts'
 import type { AdminDeps } from '../admin.ts'
+import { type PlannedMoveDeps, waitBeforeMove } from '../cluster/planned-moves.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
 
@@ -19,7 +20,7 @@ interface Named {
 }
 
 type Volumes = Pick<LazyVolumes, 'list' | 'operations'>
-type Deps = Pick<AdminDeps, 'guard'>
+type Deps = PlannedMoveDeps & Pick<AdminDeps, 'state'>
 
 const noContent = () => new Response(null, { status: 204 })
 
@@ -80,14 +81,20 @@ export function volumesApi(volumes: Volumes, deps: Deps): RouteHandlers {
         await operations.acknowledge(name)
         return noContent()
       }),
-    'POST /fnd/v1/volumes/:app/:fn/move': ({ request, params, body: { node, force = false } }) =>
-      interrupting(
+    'POST /fnd/v1/volumes/:app/:fn/move': async ({ request, params, body }) => {
+      const { node, force = false } = body
+      const moved = await (await volumes.operations()).nameOf(`${params.app}/${params.fn}`)
+      const { home = node } = deps.state.volumes().find(({ name }) => name === moved) ?? {}
+      if (home !== node)
+        await waitBeforeMove(deps, request, { node: home, app: String(params.app) }, force)
+      return interrupting(
         { request, params },
         `to node ${node}${force ? ', forced' : ''}`,
         async (operations, name) => {
           return jsonResponse({ from_snapshot: !(await operations.move(name, node, force)) })
         },
-      ),
+      )
+    },
     ...copyRoutes(volumes, deps),
   }
 }

@@ -14,6 +14,11 @@ export interface LineWriter<T> {
   readonly signal: AbortSignal
 }
 
+/** The same writer, for work that should end on this signal instead. */
+export function withSignal<T>(writer: LineWriter<T>, signal: AbortSignal): LineWriter<T> {
+  return Object.create(writer, { signal: { value: signal } })
+}
+
 /** The stream ends when `produce` does, which continues even without a reader. */
 export function writeJsonLines<T>(
   produce: (writer: LineWriter<T>) => Promise<void>,

@@ -5,17 +5,19 @@ export function addLeave(program: CliCommand): void {
   program
     .command('leave')
     .description('remove the node at --url from its cluster, and stop it')
+    .option('--force', 'do not wait for running migrations and scheduled commands')
     .option('--no-wait', 'return without waiting for the node to leave')
     .example('fnd leave', 'hand over leadership, finish calls, exit')
     .example('fnd leave --url http://10.0.0.3:8080', 'remove another node')
-    .run(async (session, options: { wait?: boolean }) => {
+    .run(async (session, options: { wait?: boolean; force?: boolean }) => {
       const { client, ambientContext: name } = session
       if (name !== undefined) {
         throw new CliError('usage', `the context ${name} is in use; say which node should leave`, {
           hint: `pass --url, --context local for this machine, or --context ${name} for ${client.url}`,
         })
       }
-      const response = await client.request('POST /fnd/v1/leave')
+      const query = options.force ? { force: 'true' } : {}
+      const response = await client.request('POST /fnd/v1/leave', { query })
       if (options.wait === false) {
         return session.print(response, () => `the node at ${client.url} is leaving the cluster`)
       }

@@ -21,12 +21,8 @@ export function addNodes(program: CliCommand): void {
   addList(nodes)
   addUsage(nodes)
   addRemove(nodes)
+  addDrain(nodes)
   const actions = [
-    [
-      'drain',
-      'send a node no new calls; it gives up leadership and, if possible, its vote',
-      'drained',
-    ],
     ['undrain', 'let a drained node accept calls again', 'accepts calls again'],
     ['promote', 'make a learner a voter, replacing another voter', 'is a voter'],
     ['demote', 'make a voter a learner; another node becomes a voter', 'is a learner'],
@@ -117,9 +113,26 @@ export async function requireNode(client: FndClient, word: string): Promise<Wire
   })
 }
 
+function addDrain(nodes: CliCommand): void {
+  nodes
+    .command('drain')
+    .description('send a node no new calls; it gives up leadership and, if possible, its vote')
+    .argument('<node>', 'node name or id')
+    .option('--force', 'do not wait for running migrations and scheduled commands')
+    .example('fnd nodes drain n2', 'drain the node named n2')
+    .run(async (session, word: string, { force }: { force?: boolean }) => {
+      const { id } = await requireNode(session.client, word)
+      const input = { node_id: id, query: force ? { force: 'true' } : {} }
+      const node = await session.client.request('POST /fnd/v1/nodes/:node_id/drain', input)
+      await waitForVolumesToLeave(session, id)
+      await waitForWorkersToStop(session, id)
+      await session.print(node, () => `node ${node.name} (${id}) drained`)
+    })
+}
+
 function addNodeAction(
   nodes: CliCommand,
-  [name, description, done]: readonly ['drain' | 'undrain' | 'promote' | 'demote', string, string],
+  [name, description, done]: readonly ['undrain' | 'promote' | 'demote', string, string],
 ): void {
   nodes
     .command(name)
@@ -131,10 +144,6 @@ function addNodeAction(
       const node = await session.client.request(`POST /fnd/v1/nodes/:node_id/${name}`, {
         node_id: id,
       })
-      if (name === 'drain') {
-        await waitForVolumesToLeave(session, id)
-        await waitForWorkersToStop(session, id)
-      }
       await session.print(node, () => `node ${node.name} (${id}) ${done}`)
     })
 }

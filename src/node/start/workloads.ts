@@ -3,6 +3,7 @@
 import { BundleCollector } from '../../cluster/files/collect.ts'
 import type { FnFigures } from '../../cluster/instances.ts'
 import { QueueHold } from '../../offsite/hold.ts'
+import { CommandGate } from '../../processes/moves/command-gate.ts'
 import { type OneOffs, openOneOffs } from '../../processes/one-off/open.ts'
 import { openProcesses, type Processes } from '../../processes/open.ts'
 import { ScheduledCommands } from '../../processes/scheduled-commands.ts'
@@ -16,6 +17,7 @@ import { SurvivorAdoption } from '../survivors.ts'
 import type { Placement } from './execution.ts'
 
 export interface Dispatchers extends Placement {
+  readonly commandGate: CommandGate
   readonly scheduled: ScheduledCommands
   readonly rollouts: RolloutsNode
   readonly access: AccessNode
@@ -41,7 +43,8 @@ export function openDispatchers(
 ): Dispatchers {
   const { config, log, cluster, handlers, ids, metrics, monitoring } = node
   const { exec, balancing, catchUp, lifecycle, networks } = node
-  const scheduled = new ScheduledCommands({ cluster, exec })
+  const commandGate = new CommandGate(cluster, exec.runner)
+  const scheduled = new ScheduledCommands({ cluster, exec, commandGate })
   lifecycle.addDrain(() => scheduled.drain(config.limits.drainMs))
   const rollouts = opening.use(
     openRollouts({
@@ -80,7 +83,7 @@ export function openDispatchers(
     }),
   )
   const scale = opening.use(openScale(cluster, handlers, exec.runner, queue.strain))
-  return { ...node, scheduled, rollouts, access, hold, queue, scale }
+  return { ...node, commandGate, scheduled, rollouts, access, hold, queue, scale }
 }
 
 /** Opens volumes, workers and one-off commands, and tracks the state of each service. */
@@ -122,6 +125,7 @@ export function openWorkloads(opening: AsyncDisposableStack, node: Dispatchers):
       log,
       isDraining,
       scheduled: node.scheduled,
+      commandGate: node.commandGate,
       revision: balancing.revision,
     }),
   )

@@ -26,6 +26,9 @@ export interface LockCluster extends PeerEndpoint, Pick<ClusterParts, 'clock' | 
   readonly readBarrier: Pick<ClusterParts['readBarrier'], 'linearize'>
 }
 
+/** The signal fires when the lock is revoked. */
+type LockedWork = (lost: AbortSignal) => Promise<void>
+
 /** A request stays open this long, so that a killed client shows at once by its connection. */
 export const longPollMs = 5000
 const gatherIntervalMs = 250
@@ -100,24 +103,26 @@ export class DeployLocks {
   }
 
   /** Keeps the lock held during `run`, even without its client. Rejects if it is lost already. */
-  async keepDuring(app: string, id: string, run: () => Promise<void>): Promise<void> {
+  async keepDuring(app: string, id: string, run: LockedWork): Promise<void> {
     using _ = this.#uses.add(app, { id, kind: 'command' })
     await this.#requireHeld(app, id)
-    await run()
+    const over = new AbortController()
+    void this.#waitForChange(app, id, Infinity, over.signal).then(() => over.abort())
+    await run(over.signal).finally(() => over.abort())
   }
 
   /** Holds the lock during `run`, on behalf of a client that does not take it itself. */
   async holdDuring(
     request: LockRequest,
     { signal, onWait }: { readonly signal: AbortSignal; readonly onWait: () => void },
-    run: () => Promise<void>,
+    run: LockedWork,
   ): Promise<void> {
     const { app, id } = request
     if (this.#cluster.state.clusterVersion() < deployLocksSince) {
       using _claim = await this.#claimApp(app, signal, onWait)
       using _use = this.#uses.add(app, { id, kind: 'command' })
       await this.#cluster.readBarrier.linearize()
-      return await run()
+      return await run(signal)
     }
     if (!(await this.acquire(request, 2 * gatherIntervalMs, signal)).isHeld) {
       onWait()

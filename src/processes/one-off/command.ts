@@ -22,7 +22,7 @@ import type { ExecEvent, ExecInput, ExecRequest } from '../../wire/exec.ts'
 import type { ProcessesDeps } from '../types.ts'
 import type { Pace } from './pace.ts'
 
-export interface CommandDeps extends Omit<ProcessesDeps, 'log'> {
+export interface CommandDeps extends Omit<ProcessesDeps, 'log' | 'commandGate'> {
   readonly pace: Pace
 }
 

@@ -34,7 +34,8 @@ const methodsSince: Readonly<Record<number, string>> = {
       volume.collect-files volume.replace volume.rescued-files`,
   9: 'node.network offsite.was-down service.start-result service.written',
   10: 'app.names port.found port.state volume.merge',
-  11: `app.starts deploy-lock.uses rollouts.stop-replaced service.first-failures
+  11: `commands.running
+      app.starts deploy-lock.uses rollouts.stop-replaced service.first-failures
       volume.snapshot-app volume.snapshot-together
       volume.claim-uploads volume.collect-uploads volume.written-upload`,
 }
