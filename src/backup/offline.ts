@@ -37,6 +37,7 @@ import { addRecovery, forgetRecoveries } from '../store/state/kinds/recoveries.t
 import { findSecretsKey } from '../store/state/kinds/secrets-key.ts'
 import { imagesSql, referencedBundles } from '../store/state/references.ts'
 import { map, type Tx, text } from '../store/state/rows.ts'
+import { waitingUploadsIn } from '../volumes/uploads/sets.ts'
 import { findLosses, type Loss, mayLackSavedData } from './losses.ts'
 import { claimVolumes, locateVolumes, type VolumeWhereabouts } from './recovered-volumes.ts'
 
@@ -57,6 +58,8 @@ export interface DataSummary {
   /** Names of the damaged items, which a recovery drops. */
   readonly damaged: readonly string[]
   readonly volumes: readonly VolumeWhereabouts[]
+  /** Files that containers have written to their uploads have not reached a volume yet. */
+  readonly hasWaitingUploads: boolean
 }
 
 export interface Restored {
@@ -109,6 +112,7 @@ export async function inspectData(dataDir: string): Promise<DataSummary> {
       isSuperseded: whySuperseded(dataDir) !== undefined,
       damaged,
       volumes: locateVolumes(db.rows, dataDir),
+      hasWaitingUploads: waitingUploadsIn(dataDir).length > 0,
     }
   } finally {
     await log.close()

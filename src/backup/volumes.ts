@@ -8,7 +8,6 @@ import { appOfVolume, type StoredSnapshot } from '../model/volume.ts'
 import type { BackupPart } from '../store/snapshot/backup.ts'
 import { lastSnapshotsSql } from '../store/state/kinds/volumes.ts'
 import type { UnwrittenSnapshot } from '../volumes/copying/reading.ts'
-import { rescuedDir } from '../volumes/outside/rescued-sets.ts'
 import type { WaitingFiles } from './waiting-files.ts'
 
 export interface VolumeSources {
@@ -245,7 +244,5 @@ function gapsOf({ name, snapshot, failure }: Choice, lost: readonly string[]): s
 function waitingGapsOf({ id, name }: Choice, waiting: readonly WaitingFiles[]): string[] {
   return waiting
     .filter(({ volumeId }) => volumeId === id)
-    .map(
-      ({ node }) => `the files that wait for the volume ${name} in ${rescuedDir} on node ${node}`,
-    )
+    .map(({ node, dir }) => `the files that wait for the volume ${name} in ${dir} on node ${node}`)
 }

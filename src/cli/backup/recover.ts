@@ -1,6 +1,7 @@
 import { join, resolve } from 'node:path'
 import type { DataSummary } from '../../backup/offline.ts'
 import type { VolumeWhereabouts } from '../../backup/recovered-volumes.ts'
+import { writtenUploadsDirOf } from '../../exec/docker/upload-claims.ts'
 import { confirmLoss } from '../confirm.ts'
 import type { CliCommand } from '../session.ts'
 import { warnOfMissing } from './restore.ts'
@@ -68,6 +69,7 @@ function warningText(found: DataSummary, dataDir: string): string {
       .filter(({ isHere }) => isHere)
       .map(({ name, dir }) => `It has the files of the volume ${name}, in ${dir}. Keep them.`),
     ...waitingLines(found.volumes, dataDir),
+    ...(found.hasWaitingUploads ? waitingUploadsLines(dataDir) : []),
     ...elsewhereLines(found.volumes, dataDir),
     '',
     'Recovery makes this node the only member of a new cluster:',
@@ -85,6 +87,13 @@ function waitingLines(volumes: readonly VolumeWhereabouts[], dataDir: string): s
   return [
     `warning: ${join(dataDir, 'volumes', 'rescued')} has the only copy of files that wait for the volume of ${names.join(', ')}.`,
     'If you recover another node, copy that directory into its volumes/ with rsync -a or cp -a.',
+  ]
+}
+
+function waitingUploadsLines(dataDir: string): string[] {
+  return [
+    `warning: ${writtenUploadsDirOf(dataDir)} has the only copy of files that wait for a volume.`,
+    'If you recover another node, copy that directory into its data directory with rsync -a or cp -a.',
   ]
 }
 

@@ -22,8 +22,11 @@ const isUploadClaim = is.object({
   targets: is.array(is.text),
 })
 
+/** Relative to a data directory. */
+export const writtenUploadsDir = 'written-uploads'
+
 export function writtenUploadsDirOf(dataDir: string): string {
-  return resolve(dataDir, 'written-uploads')
+  return resolve(dataDir, writtenUploadsDir)
 }
 
 export function claimFileOf(dir: string): string {

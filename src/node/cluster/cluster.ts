@@ -147,7 +147,7 @@ function backupsOf(node: ConnectedMember, later: LaterParts): ClusterNode['backu
     log,
     packs: files.packs,
     readBarrier,
-    findWaitingFiles: shareWaitingFiles({ nodeId, peers, handlers }, config.dataDir),
+    findWaitingFiles: shareWaitingFiles({ nodeId, peers, handlers }, store, config.dataDir),
     takeUnwrittenSnapshot: name => volumes().takeUnwrittenSnapshot(name),
     snapshotTogether: ids => volumes().snapshotTogether(ids),
   })

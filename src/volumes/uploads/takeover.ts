@@ -23,7 +23,8 @@ import type { MountDeps } from '../mount-deps.ts'
 import type { VolumeReconciler } from '../reconciler.ts'
 import { freezeWritersOf, placeOf } from '../sync/mounts.ts'
 import { claimHere, newTargetsOf } from './claims.ts'
-import { type UploadSet, WrittenUploads } from './written-uploads.ts'
+import type { UploadSet } from './sets.ts'
+import { WrittenUploads } from './written-uploads.ts'
 
 export interface TakeoverDeps extends MountDeps {
   readonly log: Logger

@@ -3,7 +3,7 @@
  * and then on the volume's home, and is deleted on one only when the next has it on disk.
  */
 
-import { existsSync, lstatSync, readdirSync, renameSync, rmSync } from 'node:fs'
+import { renameSync, rmSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import { fsyncDirSync, makeDir } from '../../base/files/fsync.ts'
@@ -11,26 +11,12 @@ import * as is from '../../base/shape.ts'
 import { operationalError } from '../../cluster/files/kind.ts'
 import { PeerUpload } from '../../cluster/link/peer-stream.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
-import {
-  claimFileOf,
-  readClaim,
-  type UploadClaim,
-  writtenUploadsDirOf,
-} from '../../exec/docker/upload-claims.ts'
+import { claimFileOf, writtenUploadsDirOf } from '../../exec/docker/upload-claims.ts'
 import { spaceForVolumes } from '../../store/disk/volume-space.ts'
 import { entriesOfPath, packEntries, unpackInto } from '../copying/archive.ts'
 import type { Directories } from '../directories.ts'
 import { moveUnlessTaken } from '../nesting.ts'
-
-/** `mounts` has only those that no volume has taken yet. */
-export interface UploadSet extends UploadClaim {
-  /** The id of its container. */
-  readonly id: string
-  readonly dir: string
-  readonly changedMs: number
-  /** The mount points whose files a volume has taken. */
-  readonly taken: readonly string[]
-}
+import { listUploadSets, type UploadSet } from './sets.ts'
 
 const sendMethod = new PeerUpload('volume.written-upload', {
   request: is.object({ id: is.where(is.text, id => /^[\w-]+$/.test(id)) }),
@@ -57,19 +43,8 @@ export class WrittenUploads {
     })
   }
 
-  /** The oldest container comes first. A set whose deletion was interrupted has no mounts. */
   list(): UploadSet[] {
-    const ids = existsSync(this.root) ? readdirSync(this.root).sort() : []
-    return ids.map(id => {
-      const dir = join(this.root, id)
-      const claim = readClaim(dir) ?? { fnId: '', hash: '', mounts: {}, targets: [] }
-      const left = Object.entries(claim.mounts).filter(([, path]) => existsSync(join(dir, path)))
-      const changedMs = lstatSync(dir, { throwIfNoEntry: false })?.ctimeMs ?? 0
-      const taken = Object.keys(claim.mounts).filter(
-        target => !left.some(([one]) => one === target),
-      )
-      return { ...claim, id, dir, taken, mounts: Object.fromEntries(left), changedMs }
-    })
+    return listUploadSets(this.root)
   }
 
   markTaken({ dir }: UploadSet, path: string): void {

@@ -1,5 +1,7 @@
 import { expect, test } from 'bun:test'
+import { join } from 'node:path'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import { until } from '../../until.ts'
 import { Daemon } from '../docker/daemon.ts'
 import { MountingStack, makeShellImage, shellService } from './mounting-stack.ts'
 
@@ -37,4 +39,19 @@ test('a volume takes over an upload from another node, and stays synced after a 
   stack.write({ 'media/a': '2', 'media/b': '2' })
   expect(await stack.deploy(services, { dockerHost: first.host })).toContain('have changed b in')
   expect(await stack.sh('web', 'cat /media/*')).toBe('2B')
+
+  // A node that has stopped before it could deliver a container's files names them.
+  const third = cluster.node(2)
+  await third.stop()
+  const claim = { fnId: id, hash: '', mounts: { '/media': '0/media' }, targets: ['/media'] }
+  await Bun.write(join(third.dataDir, 'written-uploads/a/0/media/c'), 'C')
+  await Bun.write(join(third.dataDir, 'written-uploads/a/claim.json'), JSON.stringify(claim))
+  const declined = await stack.run(`recover --data ${third.dataDir}`, { stdin: 'no\n' })
+  expect(declined.stdout + declined.stderr).toContain('written-uploads has the only copy')
+  await cluster.node(own - 1).stop()
+  await third.start()
+  using onThird = new MountingStack(third, 'shop')
+  await until(async () => (await third.metric('fnd_raft_has_leader')) === 1, 'a leader', 60_000)
+  const backup = await onThird.run('backup waiting.backup')
+  expect(backup.stdout + backup.stderr).toContain('in written-uploads on node 3')
 }, 400_000)

@@ -64,7 +64,10 @@ async function startCluster(resources: AsyncDisposableStack) {
   while (daemons.length < 3) daemons.push(resources.use(await Daemon.start({ bridge: true })))
   const [daemon] = daemons as [Daemon]
   await makeServiceImage(daemon.docker, 'httpd', 'box:1', ['CMD ["true"]'], {})
-  const envOf = (at: number) => ({ DOCKER_HOST: daemons[at]?.host, FND_NETWORK_POOL_SIZE: '0' })
+  const envOf = (at: number) => ({
+    DOCKER_HOST: daemons[at]?.host ?? 'none',
+    FND_NETWORK_POOL_SIZE: '0',
+  })
   const cluster = resources.use(await LocalCluster.start(3, envOf))
   return { cluster, daemon }
 }
@@ -92,7 +95,8 @@ test(
       const leader = await leaderOf(cluster)
       ledger.gate = Promise.withResolvers()
       const first = deploy(`a${round}`, cluster.node(round % 3))
-      await until(() => ledger.migration?.name === first.name, 'a migration begins', waitMs)
+      const begun = until(() => ledger.migration?.name === first.name, 'a migration', waitMs)
+      expect(await Promise.race([begun, first.ended])).toBe(true)
       const program = fault === 'old client' ? released : binary
       const second = deploy(`b${round}`, cluster.node((round + 1) % 3), program)
       if (program === binary) await second.prints('it is running the command of migrate')

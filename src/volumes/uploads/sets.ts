@@ -1,0 +1,38 @@
+/** Lists the claimed files on disk. Backups and recoveries need this without the rest. */
+
+import { existsSync, lstatSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import {
+  readClaim,
+  type UploadClaim,
+  writtenUploadsDirOf,
+} from '../../exec/docker/upload-claims.ts'
+
+/** `mounts` has only those that no volume has taken yet. */
+export interface UploadSet extends UploadClaim {
+  /** The id of its container. */
+  readonly id: string
+  readonly dir: string
+  readonly changedMs: number
+  /** The mount points whose files a volume has taken. */
+  readonly taken: readonly string[]
+}
+
+/** The oldest container comes first. A set whose deletion was interrupted has no mounts. */
+export function listUploadSets(root: string): UploadSet[] {
+  const ids = existsSync(root) ? readdirSync(root).sort() : []
+  return ids.map(id => {
+    const dir = join(root, id)
+    const claim = readClaim(dir) ?? { fnId: '', hash: '', mounts: {}, targets: [] }
+    const left = Object.entries(claim.mounts).filter(([, path]) => existsSync(join(dir, path)))
+    const changedMs = lstatSync(dir, { throwIfNoEntry: false })?.ctimeMs ?? 0
+    const taken = Object.keys(claim.mounts).filter(target => !left.some(([one]) => one === target))
+    return { ...claim, id, dir, taken, mounts: Object.fromEntries(left), changedMs }
+  })
+}
+
+/** The sets in a data directory that have files which no volume has taken yet. */
+export function waitingUploadsIn(dataDir: string): UploadSet[] {
+  const sets = listUploadSets(writtenUploadsDirOf(dataDir))
+  return sets.filter(({ mounts }) => Object.keys(mounts).length > 0)
+}
