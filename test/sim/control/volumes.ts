@@ -19,6 +19,8 @@ import type { Prng } from '../prng.ts'
 import type { World } from '../world.ts'
 
 const name = 'services/db'
+/** Nothing writes to this volume, but its snapshots and those of the first wait for each other. */
+const sibling = 'services/uploads'
 const users = ['db', 'web']
 const writeEveryMs = 200
 
@@ -53,9 +55,10 @@ export class SimVolumes {
       disk: {
         has: volume => this.#dirs.has(keyOf(nodeId, volume)),
         changedAgoMs: async () => 0,
-        capture: async (volume, { frozen }) => {
+        capture: async (volume, { needsPause, frozen }) => {
           const read = () => String(this.#dirs.get(keyOf(nodeId, volume)))
           let root = ''
+          await needsPause(true)
           await frozen(async () => {
             root = read()
             await work(30)
@@ -83,12 +86,16 @@ export class SimVolumes {
     return control
   }
 
-  /** Creates the volume, deploys a new version, or moves the volume. */
-  async act({ view }: VolumeReconciler, state: State): Promise<void> {
+  /** Creates the volume, deploys a new version, or moves the volume, often during a backup. */
+  async act({ view, appSnapshots }: VolumeReconciler, state: State): Promise<void> {
     const volume = view.get(name)
     const to = this.#prng.pick(view.candidates())
     const user = this.#prng.pick(users) ?? ''
     if (to === undefined) return
+    if (volume !== undefined && view.get(sibling) === undefined)
+      await state.propose({ type: 'volume.create', id: 'uploads', name: sibling, home: to })
+    if (this.#prng.chance(0.5))
+      void appSnapshots.take(view.all(), { reason: 'periodic', isPeriodic: false, waitMs: 60_000 })
     if (volume === undefined)
       await state.propose({ type: 'volume.create', id: 'db', name, home: to })
     else if (this.#prng.chance(0.3))
