@@ -70,6 +70,8 @@ beforeAll(async () => {
   operator = resources.use(
     await Operator.prepare({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }),
   )
+  // Containers outlive a node that is killed, and would keep its directory in use.
+  resources.defer(() => daemon.stop())
   await operator.startCluster()
 }, 600_000)
 afterAll(() => resources.disposeAsync(), 120_000)
