@@ -223,6 +223,7 @@ const shots: [name: string, hash: string, button?: string][] = [
   ['app', '/apps/shop?range=6h'],
   ['app-services', '/apps/billing?range=6h'],
   ['stop', '/apps/billing', 'Stop billing/web'],
+  ['app-deploys', '/apps/shop?tab=deploys'],
   ['app-storage', '/apps/shop?tab=storage'],
   ['app-settings', '/apps/shop?tab=settings'],
   ['functions', '/functions'],

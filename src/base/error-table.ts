@@ -542,6 +542,7 @@ const other = {
 
   // Functions.
   'fn-version-not-found': { status: 404, message: 'There is no such version' },
+  'rollback-impossible': { status: 409, message: 'The last deploy of the app cannot be undone' },
   'secret-not-found': { status: 404, message: 'There is no such secret' },
   'secrets-too-many': {
     status: 400,

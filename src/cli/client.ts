@@ -55,7 +55,7 @@ export type RolloutRoute = Extract<
   RouteKey,
   | `PUT /v2/${'apps' | 'fns'}/${string}`
   | 'POST /v2/fns'
-  | `POST /fnd/v1/${'deploys' | 'projects'}`
+  | `POST /fnd/v1/${'deploys' | 'projects' | 'apps/:app_id/rollback'}`
   | `${'PUT' | 'POST' | 'DELETE'} ${string}/${'secrets' | 'traffic' | 'restart' | 'stop' | 'start'}`
   | `${'PUT' | 'POST' | 'DELETE'} ${string}/redis${'' | '/rotate' | '/flush'}`
 >

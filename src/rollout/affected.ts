@@ -7,7 +7,8 @@ import type { FnChange } from '../store/state/transition.ts'
 
 /** It is also true if the command may have repaired a rollout, to try that again. */
 export function replacesInstances({ before, after, steps }: FnChange): boolean {
-  if (before === undefined || after === undefined || isFinished(before.fn)) return false
+  if (before === undefined || after === undefined || isFinished(before.fn) || isFinished(after.fn))
+    return false
   if (steps.some(alwaysReplaces) || (before.rollout && steps.some(mayRepair))) return true
   return instanceIdentityOf(before) !== instanceIdentityOf({ app: after.app, fn: after.wanted })
 }

@@ -1,6 +1,6 @@
 /** Deploys of a function or a project, with their trial starts and release commands. */
 import { t } from 'elysia'
-import { annotationsSchema, optional, recent, wireObject } from './fields.ts'
+import { annotationsSchema, appParams, optional, recent, wireObject } from './fields.ts'
 import { tcpPortsSchema } from './functions.ts'
 import {
   appSchema,
@@ -10,7 +10,7 @@ import {
   storedTriggerSchema,
 } from './objects.ts'
 import { group, type Json, json, jsonLines, noBody } from './route.ts'
-import { versionSchema } from './versions.ts'
+import { deployRecordSchema, versionSchema } from './versions.ts'
 
 const percentSchema = t.Number({
   multipleOf: 1,
@@ -224,6 +224,29 @@ const projectSchema = () =>
     { title: 'Project', description: 'What a deploy changed, or would change.' },
   )
 
+const rollbackBody = wireObject(
+  {
+    deploy: t.Optional(
+      t.Number({ description: 'Fail unless this is the deploy to undo, so that a retry is safe.' }),
+    ),
+    dry_run: flag('Only report the changes.'),
+  },
+  'The rollback of an app.',
+)
+export type RollbackInput = typeof rollbackBody.static
+
+const rollbackSchema = () =>
+  t.Object(
+    {
+      deploy: deployRecordSchema(),
+      changes: t.Array(changeSchema(), { description: '`keep` marks what is not taken back.' }),
+      warnings: t.Array(t.String()),
+      next: t.Nullable(t.Number({ description: 'The deploy that another rollback would undo.' })),
+    },
+    { title: 'Rollback', description: 'The deploy that a rollback undoes, and what that changes.' },
+  )
+export type WireRollback = Json<typeof rollbackSchema>
+
 const trialSchema = () =>
   t.Object(
     {
@@ -315,6 +338,14 @@ export const deployRoutes = {
     },
   }),
   ...group({ tag: 'Apps', isReplicated: true })({
+    'POST /fnd/v1/apps/:app_id/rollback': {
+      summary: 'Undo the last deploy of an app',
+      description: 'Applies all changes atomically. No job runs, and data stays as it is.',
+      params: appParams,
+      body: rollbackBody,
+      response: json(rollbackSchema, 'The changes'),
+      errors: [400, 404, 409],
+    },
     'POST /fnd/v1/projects': {
       summary: 'Deploy an app with its functions and triggers',
       description: 'Applies all changes atomically.',

@@ -28,6 +28,12 @@ export const versionSchema = () =>
           description: 'Its own settings, such as `health-path`, as text.',
         }),
       ),
+      differing_secrets: t.Optional(
+        t.Array(t.String(), {
+          description: 'The names of the secrets that a switch to it changes.',
+        }),
+      ),
+      warning: t.Optional(t.String({ description: 'Set if it has an older image of a database.' })),
       url: t.Nullable(t.String({ description: 'The URL of the first trigger, for this version.' })),
       invoke_url: t.String(),
       created_at: updatedAtSchema,
@@ -40,7 +46,7 @@ export const versionSchema = () =>
   )
 export type WireVersion = Json<typeof versionSchema>
 
-const deployRecordSchema = () =>
+export const deployRecordSchema = () =>
   t.Object(
     {
       number: t.Number(),

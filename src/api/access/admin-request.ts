@@ -231,7 +231,8 @@ export class AdminRequest {
     const limited = this.has('admin') ? whole : mapSteps(whole, withoutQuota)
     const command =
       this.app === undefined ? limited : mapSteps(limited, step => withWholeHosts(state, step))
-    const audit = this.audit(describeCommand(state, command))
+    // The rollback of a deploy that stored nothing has no step that would name its app.
+    const audit = this.audit(stepsIn(command).length > 0 ? describeCommand(state, command) : {})
     const lockId = deployIdOf(this.parts.request)
     const outcome = await this.rollouts.propose(
       {

@@ -141,6 +141,7 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'POST /fnd/v1/fns/:fn_id/exec': deploy(fn, 'fn.exec'),
   'POST /fnd/v1/fns/:fn_id/exec/:exec_id/input': deploy(fn),
   'GET /fnd/v1/apps/:app_id/deploys': read(app),
+  'POST /fnd/v1/apps/:app_id/rollback': deploy(app, 'app.rollback'),
   'GET /fnd/v1/fns/:fn_id/versions': read(fn),
   'PUT /fnd/v1/fns/:fn_id/traffic': deploy(fn, 'fn.traffic'),
   'GET /fnd/v1/fns/:fn_id/rollouts': read(fn),

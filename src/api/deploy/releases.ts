@@ -14,6 +14,7 @@ import type { ProjectInput, ReleaseEvent } from '../../wire/deploys.ts'
 import type { AdminRequest } from '../access/admin-request.ts'
 import { withAdminRequest } from '../admin.ts'
 import { missingNodesHeader } from '../cluster/queried-nodes.ts'
+import { recordAttempt } from '../deploy-records/marks.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import { jsonLinesHeaders, jsonResponse } from '../objects/json.ts'
@@ -129,6 +130,7 @@ export function releasesApi(
     if (names.length === 0) return new Response('{"event":"done"}\n', { headers: jsonLinesHeaders })
     announceRestarts(own, draft)
     if (draft.redis === 'enable') await enableRedis(own, draft)
+    await recordAttempt(own, input.name)
     // The state may change while this deploy waits for the lock.
     const makePlan = (): ReleasePlan => {
       const { app, fns, commands, renamed } = new Plan(own, draft.input)

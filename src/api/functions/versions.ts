@@ -7,10 +7,22 @@ import { type Signer, versionSuffix } from '../../gateway/version-url.ts'
 import { bundleSettings } from '../../model/images/stored-image.ts'
 import type { Fn } from '../../model/objects.ts'
 import { digestSetting, settingPrefix } from '../../model/settings.ts'
+import type { Command } from '../../store/state/commands.ts'
 import { startSettingsOf } from '../../store/state/kinds/start-settings.ts'
-import { currentOf, type Traffic, type Version } from '../../store/state/kinds/versions.ts'
+import {
+  asVersion,
+  currentOf,
+  type Traffic,
+  type Version,
+} from '../../store/state/kinds/versions.ts'
 import type { WireVersion } from '../../wire/versions.ts'
-import { type AdminDeps, fnOf, publicBase, requireFn } from '../admin.ts'
+import { type AdminDeps, publicBase, requireFn } from '../admin.ts'
+import {
+  differingSecrets,
+  olderImageWarning,
+  secretNamesStepOf,
+  secretsStepOf,
+} from '../deploy-records/version-switch.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, shownPath, timeText } from '../objects/json.ts'
 
@@ -34,11 +46,15 @@ export function versionsApi(deps: VersionDeps): RouteHandlers {
       await readBarrier.linearize()
       const fn = requireFn(state, params.fn_id)
       const shares = sharesFrom(body.shares, currentOf(state.versions(fn)).number)
-      fnOf(
-        await deps.guard
-          .adminRequestOf(request)
-          .propose({ type: 'fn.traffic', id: fn.id, atMs: clock.nowMs(), shares }),
-      )
+      const atMs = clock.nowMs()
+      const step = { type: 'fn.traffic', id: fn.id, atMs, shares } as const
+      const whole = shares.find(({ percent }) => percent === 100)
+      const secrets = whole && secretsStepOf(state, fn, whole.version, atMs)
+      const command: Command = secrets
+        ? { type: 'batch', commands: [step, secrets, secretNamesStepOf(fn, secrets)] }
+        : step
+      const outcome = await deps.guard.adminRequestOf(request).propose(command)
+      if (!outcome.ok) throw new FndError(outcome.code)
       return list(requireFn(state, fn.id), request)
     },
   }
@@ -73,6 +89,10 @@ export function versionToWire(
   const origin = state.authorOf(fn.id, version.number)
   const suffix = versionSuffix(secrets, fn.id, version.number, version.createdMs)
   const [trigger] = state.triggers({ appId: fn.appId, fnId: fn.id }, { after: '', limit: 1 })
+  const appName = state.app(fn.appId)?.name ?? ''
+  const differing = [...differingSecrets(state, fn, version.number).keys()]
+  const isOlder = version.number < state.currentVersion(fn).number
+  const warning = isOlder && olderImageWarning(appName, fn, asVersion(fn, version))
   return {
     version: version.number,
     current: version.isCurrent,
@@ -87,7 +107,9 @@ export function versionToWire(
     idle_timeout: idleTimeoutS,
     config,
     settings: settingsOf(fn, version),
-    url: trigger ? `${base}/t/${state.app(fn.appId)?.name}${suffix}${shownPath(trigger)}` : null,
+    ...(differing.length > 0 && { differing_secrets: differing }),
+    ...(warning && { warning }),
+    url: trigger ? `${base}/t/${appName}${suffix}${shownPath(trigger)}` : null,
     invoke_url: `${base}/invoke/${fn.id}${suffix}`,
     created_at: timeText(version.createdMs),
     author: origin?.author ?? null,

@@ -1,6 +1,7 @@
 /** Computes the commands that make an app match its project, and a readable list of them. */
 
 import { type ErrorCode, FndError } from '../../base/errors.ts'
+import { deployRecordsSince } from '../../model/deploys/record.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
 import { hasPrivatePorts } from '../../model/private-ports.ts'
@@ -16,6 +17,7 @@ import {
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import { patchedApp } from '../../store/state/kinds/apps.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
+import type { SecretsCommand } from '../../store/state/kinds/secrets.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
 import { Addresses } from '../../store/state/routing/addresses.ts'
 import type { ProjectChange, ProjectFn, ProjectInput, ProjectTrigger } from '../../wire/deploys.ts'
@@ -196,7 +198,7 @@ export class Plan {
     const row = old === undefined ? this.#createFn(wanted) : this.#updateFn(wanted, old)
     const secrets = planSecrets(this.#deps, wanted.secrets, row, old)
     if (secrets !== undefined) {
-      this.#writes.push(secrets.command)
+      this.#writeSecrets(secrets.command, old)
       if (row === old) this.#recordChange('update', [row.name])
       if (old !== undefined) this.changes.at(-1)?.details.push(...secrets.details)
     }
@@ -207,6 +209,30 @@ export class Plan {
     if (!this.input.is_single) checkFnStarts(this.#deps, this.app, fn)
     this.fns.push(fn)
     return fn
+  }
+
+  /** New values make a version, so that a rollback can bring the former ones back. */
+  #writeSecrets(command: SecretsCommand, old: Fn | undefined): void {
+    if (old === undefined || this.#deps.state.clusterVersion() < deployRecordsSince) {
+      this.#writes.push(command)
+    } else if ((this.input.percent ?? 100) < 100) {
+      this.#writes.push({ ...command, origin: 'canary' })
+    } else {
+      const last = this.#writes.at(-1)
+      const own = last?.type === 'fn.deploy' && last.id === old.id ? last : undefined
+      if (own !== undefined) this.#writes.pop()
+      this.#writes.push(
+        {
+          type: 'fn.deploy',
+          id: old.id,
+          atMs: command.atMs,
+          patch: {},
+          ...own,
+          hasNewSecrets: true,
+        },
+        { ...command, origin: 'deploy' },
+      )
+    }
   }
 
   #createFn(wanted: ProjectFn): Fn {

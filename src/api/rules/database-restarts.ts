@@ -6,6 +6,7 @@ import { hasTcpPorts } from '../../model/private-ports.ts'
 import { isLikelyDatabase } from '../../model/services/order.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { replacesInstances } from '../../rollout/affected.ts'
+import type { Command } from '../../store/state/commands.ts'
 import type { FnChange, Transition } from '../../store/state/transition.ts'
 
 export function databaseRestarts(transition: Transition): Notice[] {
@@ -13,7 +14,7 @@ export function databaseRestarts(transition: Transition): Notice[] {
     const { before, after, steps } = change
     if (!before || !after) return []
     // With `any-port` it may as well be an app with uploads, whose every deploy must not ask.
-    const isDeployed = steps.some(({ type }) => type === 'fn.deploy' || type === 'fn.traffic')
+    const isDeployed = steps.some(changesVersion)
     if (!hasTcpPorts(before.fn) && (isDeployed || !isLikelyDatabase(before.fn))) return []
     if (isStopped(before.fn) || isStopped(after.fn) || !replacesInstances(change)) return []
     // Its author has asked for exactly that.
@@ -23,6 +24,11 @@ export function databaseRestarts(transition: Transition): Notice[] {
     const text = `note: this restarts the ${noun} ${before.app.name}/${before.fn.name}`
     return reason === undefined ? [] : notice('database-restarts', `${text}, because ${reason}`)
   })
+}
+
+/** A deploy with an empty patch only changes secrets. */
+function changesVersion(step: Command): boolean {
+  return step.type === 'fn.deploy' ? Object.keys(step.patch).length > 0 : step.type === 'fn.traffic'
 }
 
 /** Undefined if the change leaves everything as it is, as enabling Redis a second time does. */

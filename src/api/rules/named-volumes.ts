@@ -15,7 +15,7 @@ import {
   volumesSetting,
 } from '../../model/volume-settings.ts'
 import type { Command } from '../../store/state/commands.ts'
-import { mapSteps } from '../../store/state/commands.ts'
+import { mapSteps, stepsIn } from '../../store/state/commands.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import type { FnChange, Transition } from '../../store/state/transition.ts'
 import { type Facts, forWrittenFns, isWritten, type Rule } from './rule.ts'
@@ -28,8 +28,9 @@ export function withVolumeLayouts(
 ): Command {
   const patches = new Map(all.flatMap(one => layoutPatchesOf(one, facts)))
   if (patches.size === 0) return command
+  const updatedIds = stepsIn(command).flatMap(step => (step.type === 'fn.update' ? step.id : []))
   return mapSteps(command, step => {
-    if (step.type === 'fn.traffic' && patches.has(step.id))
+    if (step.type === 'fn.traffic' && patches.has(step.id) && !updatedIds.includes(step.id))
       throw refusal('that version cannot mount the same named volumes; deploy it instead')
     if (step.type === 'fn.create')
       return { ...step, fn: patchedFn(step.fn, { annotations: patches.get(step.fn.id) ?? {} }) }

@@ -30,7 +30,7 @@ export function isWritten(change: FnChange): change is WrittenFn {
 }
 
 export function isRollback({ steps }: FnChange): boolean {
-  return steps.every(({ type }) => type === 'fn.traffic')
+  return steps.some(({ type }) => type === 'fn.traffic')
 }
 
 /** Runs a check that throws `FndError`. If `onlyWarns`, it returns that as a warning instead. */

@@ -5,7 +5,11 @@ import { hasPrivatePorts, opensAnyPort } from '../../model/private-ports.ts'
 import { hasPortTwice, httpPortOf, refusesVisitors } from '../../model/services/visitors.ts'
 import { forWrittenFns, isRollback, type Rule } from './rule.ts'
 
-export const rolledBackPort: Rule = forWrittenFns((change, { state }) => {
+/** The rollback of an app brings triggers back too, and lists those itself. */
+export const rolledBackPort: Rule = (transition, facts) =>
+  transition.changesTriggers ? [] : portNotices(transition, facts)
+
+const portNotices: Rule = forWrittenFns((change, { state }) => {
   const [old, { fn }] = [change.before?.fn, change.after]
   if (old === undefined || !isRollback(change) || !opensAnyPort(old)) return []
   const [trigger] = state.triggers({ appId: fn.appId, fnId: fn.id }, { after: '', limit: 1 })

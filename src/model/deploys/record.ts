@@ -41,6 +41,8 @@ export interface DeployRecord extends Omit<DeployMark, 'appName' | 'ageMs'> {
   /** The names of the functions that it has added, changed or removed; `''` stands for the app. */
   readonly changed: readonly string[]
   readonly undoneBy?: number
+  /** The record is kept only for its files. Later ones are gone, so it cannot be undone. */
+  readonly isExpired?: true
 }
 
 export interface RecordedFn {
@@ -79,7 +81,9 @@ export function findOwnRecord(
 
 /** The newest deploy whose changes are still in effect. */
 export function lastEffectiveOf(records: readonly DeployRecord[]): DeployRecord | undefined {
-  return records.find(one => one.changed.length > 0 && !one.undoneBy && !one.undoes)
+  return records.find(
+    one => one.changed.length > 0 && !one.undoneBy && !one.undoes && !one.isExpired,
+  )
 }
 
 /**

@@ -6,6 +6,7 @@ interface Compared {
   readonly timeout: number
   readonly idle_timeout: number
   readonly config: Readonly<Record<string, unknown>>
+  readonly differing_secrets?: readonly string[] | undefined
   readonly settings?: Readonly<Record<string, string>> | undefined
 }
 
@@ -24,7 +25,8 @@ export function describeVersionChanges(from: Compared, to: Compared): string[] {
   const settings = differencesOf(settingsOf(from), settingsOf(to)).map(
     ({ name, before = 'unset', after = 'unset' }) => `${name} changes from ${before} to ${after}`,
   )
-  return [...config, ...settings]
+  const secrets = (to.differing_secrets ?? []).map(name => `secret ${name} is as it was then`)
+  return [...config, ...secrets, ...settings]
 }
 
 function settingsOf({ memory, timeout, idle_timeout, settings }: Compared): object {

@@ -67,7 +67,8 @@ function deployedFnIds(command: Command): string[] {
 function applyChange(tx: Tx, command: Command): Applied {
   switch (command.type) {
     case 'batch':
-      return applyBatch(tx, command.commands)
+      // The rollback of an app must not run a finished service again, which is often a seed.
+      return applyBatch(tx, command.commands, command.deploy?.undoes ? applyRule : applyChange)
     case 'fn.update':
     case 'fn.deploy':
     case 'fn.traffic':
@@ -90,11 +91,15 @@ function applyRule(tx: Tx, command: RowCommand): Applied {
 }
 
 /** Later commands see what earlier ones wrote, so that a conflict may come after a write. */
-function applyBatch(tx: Tx, commands: readonly ObjectCommand[]): Applied {
+function applyBatch(
+  tx: Tx,
+  commands: readonly ObjectCommand[],
+  applyStep: typeof applyRule,
+): Applied {
   const changes: Change[] = []
   tx.run('SAVEPOINT batch')
   for (const command of commands) {
-    const applied = applyChange(tx, command)
+    const applied = applyStep(tx, command)
     if (!applied.outcome.ok) {
       tx.run('ROLLBACK TO batch')
       tx.run('RELEASE batch')

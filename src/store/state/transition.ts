@@ -46,6 +46,8 @@ export type FnChange = Change<FnState>
 export interface Transition extends Change<AppState> {
   /** The functions that a step reaches, by itself or through their app. */
   readonly fns: readonly FnChange[]
+  /** The command changes triggers too, so the stored ones do not describe its result. */
+  readonly changesTriggers: boolean
 }
 
 /** There is one for each app that the command concerns. */
@@ -54,6 +56,7 @@ export function transitionsOf(stored: Stored, command: Command): Transition[] {
     const target = targetOf(stored, step)
     return target === undefined ? [] : { ...target, step }
   })
+  const changesTriggers = stepsIn(command).some(({ type }) => type.startsWith('trigger.'))
   return Array.from(
     Map.groupBy(targets, ({ appId }) => appId),
     ([appId, own]) => {
@@ -66,7 +69,7 @@ export function transitionsOf(stored: Stored, command: Command): Transition[] {
         after: after?.fns.get(id),
         steps: own.filter(({ fnId }) => fnId === id || fnId === '').map(({ step }) => step),
       }))
-      return { before, after, steps, fns }
+      return { before, after, steps, fns, changesTriggers }
     },
   )
 }

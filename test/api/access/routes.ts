@@ -100,6 +100,7 @@ export const samples: readonly Sample[] = [
   ['POST /fnd/v1/fns/{fn}/exec', 'deploy app', { command: ['true', 'SECRET'] }],
   ['POST /fnd/v1/fns/{fn}/exec/1-unknown/input', 'deploy app', { offset: 0 }],
   ['GET /fnd/v1/apps/{appId}/deploys', 'read app'],
+  ['POST /fnd/v1/apps/{appId}/rollback', 'deploy app', {}],
   ['GET /fnd/v1/fns/{fn}/versions', 'read app'],
   ['PUT /fnd/v1/fns/{fn}/traffic', 'deploy app', { shares: { 1: 100 } }],
   ['GET /fnd/v1/fns/{fn}/rollouts', 'read app'],

@@ -437,6 +437,12 @@ async function loadManyLogLines(): Promise<void> {
 
 /** Nodes are drained and made leader, and the join command is shown. */
 async function manageNodes(): Promise<void> {
+  await tab.go('/apps/shop?tab=deploys')
+  await tab
+    .card('Deploys')
+    .locator('tr', { hasText: /pay v\d/ })
+    .first()
+    .waitFor()
   await tab.go('/apps/shop?tab=storage')
   await tab.act('Enable Redis', 'fnd redis enable shop', 'Connections')
   await post(pay.url, '')

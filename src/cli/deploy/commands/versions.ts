@@ -6,6 +6,7 @@ import { shellWord } from '../../../base/shell-word.ts'
 import { describeVersionChanges } from '../../../model/deploys/version-changes.ts'
 import { isScheduleKey, schedulePrefix } from '../../../model/schedules/schedule.ts'
 import { namedVolumesSetting } from '../../../model/volume-settings.ts'
+import type { WireApp, WireFn } from '../../../wire/objects.ts'
 import type { WireVersion } from '../../../wire/versions.ts'
 import { printForAllOwners } from '../../apps/owners.ts'
 import { changeAndFollow } from '../../changes.ts'
@@ -19,6 +20,10 @@ import { checkServices, type Expectation } from '../../service-states.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { checkStillCurrent } from '../commit/superseded.ts'
 import { watchSyncedFiles } from '../report/synced-files.ts'
+import { confirmRollback, listDeploys, rollBackApp } from './app-history.ts'
+import { findAppOrFn } from './app-or-fn.ts'
+
+const targetHelp = 'a whole app, or one service or function as app/name'
 
 type Shares = Readonly<Record<number, number>>
 
@@ -32,19 +37,22 @@ interface History {
 export function addVersions(program: CliCommand): void {
   program
     .command('versions')
-    .description('list the versions of a service or function, and their URLs')
-    .argument('[app/fn]', `${fnArgumentHelp} (default: all)`)
-    .example('fnd versions shop/pay', 'newest first')
+    .description('list the deploys of an app, or the versions of a service or function')
+    .argument('[app[/fn]]', `${targetHelp} (default: all versions)`)
+    .example('fnd versions shop', 'who deployed what, newest first')
+    .example('fnd versions shop/pay', 'each version with its URL')
     .run(async (session, path: string | undefined) => {
       if (path === undefined) return listAll(session)
-      const { versions, fnId } = await historyOf(session, path)
+      const { app, fn } = await findAppOrFn(session, path, 'versions')
+      if (fn === undefined) return listDeploys(session, app)
+      const { versions, fnId } = await historyOf(session, { app, fn })
       await session.print(versions, () => formatTable(heading, versions.map(rowOf)))
       await noteServingVersion(session, fnId)
     })
   program
     .command('rollback')
-    .description('roll back to an earlier version, with its config and limits')
-    .argument('<app/fn>', fnArgumentHelp)
+    .description('undo the last deploy of an app, or roll back one service or function')
+    .argument('<app[/fn]>', targetHelp)
     .argument(
       '[version]',
       'version or code hash (default: the last one that served)',
@@ -52,10 +60,17 @@ export function addVersions(program: CliCommand): void {
     )
     .addOption(noWaitOption())
     .option(...yesOption)
-    .example('fnd rollback shop/pay', 'undo the last deploy')
+    .example('fnd rollback shop', 'undo the last deploy; data stays as it is')
+    .example('fnd rollback shop/pay', 'only this one, with its config and limits')
     .example('fnd rollback shop/pay v3', 'roll back to version 3')
     .run(async (session, path: string, given: number | string | undefined) => {
-      const history = await historyOf(session, path)
+      const { app, fn } = await findAppOrFn(session, path, 'rollback')
+      if (fn === undefined && given === undefined) return rollBackApp(session, app)
+      if (fn === undefined)
+        throw new CliError('usage', `a version belongs to one service: write ${app.name}/NAME`, {
+          hint: `an app goes back one deploy at a time: fnd rollback ${shellWord(path)}`,
+        })
+      const history = await historyOf(session, { app, fn })
       const version = typeof given === 'string' ? newestWith(history, given) : given
       await setShares(session, history, { [version ?? rollbackTarget(history)]: 100 }, 'running')
     })
@@ -69,7 +84,7 @@ export function addVersions(program: CliCommand): void {
     .example('fnd traffic shop/pay v7=10%', 'send one call in ten to v7')
     .example('fnd traffic shop/pay v7=100%', 'make it the current version')
     .run(async (session, path: string, shares: Shares) => {
-      const history = await historyOf(session, path)
+      const history = await historyOf(session, await requireFn(session.client, path))
       if (Object.keys(shares).length > 0) await setShares(session, history, shares, 'stored')
       else await printShares(session, history)
       await noteServingVersion(session, history.fnId)
@@ -107,8 +122,10 @@ function share(text: string, before: Shares = {}): Shares {
   return { ...before, [version]: percentage(text.slice(at + 1)) }
 }
 
-async function historyOf({ client }: Session, given: string): Promise<History> {
-  const { app, fn } = await requireFn(client, given)
+async function historyOf(
+  { client }: Session,
+  { app, fn }: { app: WireApp; fn: WireFn },
+): Promise<History> {
   const path = `${app.name}/${fn.name}`
   const response = await client.request('GET /fnd/v1/fns/:fn_id/versions', { fn_id: fn.id })
   return { path, fnId: fn.id, annotations: fn.annotations ?? {}, versions: response.items }
@@ -140,6 +157,7 @@ async function setShares(
   }
   const target = history.versions.find(one => shares[one.version] === 100)
   if (target !== undefined) noteChanges(session, history, target)
+  if (target?.warning !== undefined) await confirmRollback(session, [target.warning])
   const [appName = ''] = history.path.split('/')
   const hasVolumes = namedVolumesSetting in history.annotations
   await using _ = hasVolumes ? await watchSyncedFiles(session, appName) : undefined

@@ -10,11 +10,12 @@ import { Environment } from '../environment.tsx'
 import { FunctionList } from '../functions.tsx'
 import { currentTab, TabBar } from '../tab-bar.tsx'
 import { Volumes } from '../volumes.tsx'
+import { Deploys } from './deploys.tsx'
 import { Quota } from './quota.tsx'
 import { AppRedis } from './redis.tsx'
 import { AppSummary } from './summary.tsx'
 
-const tabs = { activity: 'Activity', storage: 'Storage', settings: 'Settings' }
+const tabs = { activity: 'Activity', deploys: 'Deploys', storage: 'Storage', settings: 'Settings' }
 
 export function AppView({ name }: { name: string }) {
   const links = (
@@ -53,6 +54,7 @@ function Tabs({ app }: { app: WireApp }) {
           <FunctionList app={app} />
         </>
       )}
+      {tab === 'deploys' && <Deploys app={app} />}
       {tab === 'storage' && (
         <>
           <AppRedis app={app} />

@@ -34,7 +34,8 @@ function MakeCurrent({ fn, from, to }: { fn: WireFnMatch; from: WireVersion; to:
       text:
         `All calls of ${fn.function} go to v${version}, with the code, config and limits that it ` +
         `had. Any traffic split ends, and v${current} gets no more calls.` +
-        (changes.length > 0 ? ` Besides the code: ${changes.join('; ')}.` : ''),
+        (changes.length > 0 ? ` Besides the code: ${changes.join('; ')}.` : '') +
+        (to.warning ? ` ${to.warning.replace(/^w/, 'W')}.` : ''),
       command: isBack
         ? commands.rollBack(fn.function, version)
         : commands.traffic(fn.function, shares),

@@ -88,7 +88,9 @@ export function putRecord(tx: Tx, appId: string, record: DeployRecord): void {
 /** Spares the record that the next rollback needs, and the one that names the project's files. */
 export function dropOldRecords(tx: Tx, appId: string): void {
   const all = recordsOf(tx, appId)
-  const needed = [lastEffectiveOf(all), all.find(one => one.files !== undefined)]
-  for (const { number } of all.slice(recordsKept).filter(one => !needed.includes(one)))
-    tx.run('DELETE FROM deploy_records WHERE id = ?', recordIdOf(appId, number))
+  const withFiles = all.find(one => one.files !== undefined)
+  for (const record of all.slice(recordsKept).filter(one => one !== lastEffectiveOf(all))) {
+    tx.run('DELETE FROM deploy_records WHERE id = ?', recordIdOf(appId, record.number))
+    if (record === withFiles) putRecord(tx, appId, { ...record, isExpired: true })
+  }
 }

@@ -1,0 +1,59 @@
+import {
+  describeDeployChanges,
+  describeDeployFiles,
+  describeDeployState,
+} from '../../../model/deploys/record-text.ts'
+import type { WireApp } from '../../../wire/objects.ts'
+import type { WireDeployRecord } from '../../../wire/versions.ts'
+import { none } from '../../lib/format.ts'
+import { api } from '../../state/api.ts'
+import { useQuery } from '../../state/query.ts'
+import { Badge, Time } from '../../ui/basics.tsx'
+import { Card, Empty, Loaded } from '../../ui/layout.tsx'
+import { type Column, Table } from '../../ui/table.tsx'
+
+const columns: Column<WireDeployRecord>[] = [
+  {
+    title: 'Deploy',
+    cell: one => {
+      const state = describeDeployState(one)
+      return (
+        <span class="row">
+          <strong>{one.number}</strong> {state && <Badge>{state}</Badge>}
+        </span>
+      )
+    },
+  },
+  { title: 'Changed', cell: describeDeployChanges },
+  { title: 'Author', cell: one => one.author },
+  {
+    title: 'Commit',
+    cell: one => <code>{one.commit?.replace(/^(.{7})[\da-f]*/, '$1') ?? none}</code>,
+  },
+  { title: 'Files', kind: 'minor', cell: one => describeDeployFiles(one) || none },
+  {
+    title: 'Snapshots',
+    kind: 'minor',
+    cell: one =>
+      one.snapshots.map(({ volume, number }) => `${volume} ${number}`).join(', ') || none,
+  },
+  { title: 'Deployed', cell: one => <Time at={one.created_at} /> },
+]
+
+export function Deploys({ app }: { app: WireApp }) {
+  const query = useQuery(api('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id }))
+  return (
+    <Card title="Deploys">
+      <Loaded query={query}>
+        {({ items }) => (
+          <Table
+            rows={items}
+            keyOf={one => one.number}
+            columns={columns}
+            empty={<Empty title="No recorded deploys" />}
+          />
+        )}
+      </Loaded>
+    </Card>
+  )
+}

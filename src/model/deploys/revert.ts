@@ -1,0 +1,42 @@
+/** Takes back what a deploy did to config or settings, and leaves later changes alone. Pure. */
+
+import { isolatedSetting, serviceNamesMarker } from '../app-network.ts'
+import { memoryQuotaSetting } from '../memory-quota.ts'
+import { finishedMarker } from '../services/finished.ts'
+import { invokeKeySetting, jwtKeySetting, privateSetting } from '../settings.ts'
+
+type Strings = Readonly<Record<string, string>>
+
+export interface Reverted {
+  /** The former values of the keys that go back; undefined for a key that the deploy added. */
+  readonly values: ReadonlyMap<string, string | undefined>
+  /** The keys that the deploy has changed, but that stay as they are. */
+  readonly kept: readonly { readonly key: string; readonly reason: string }[]
+}
+
+/** A rollback must not open an app, or bring back a key that was replaced because it had leaked. */
+const protections = [invokeKeySetting, jwtKeySetting, privateSetting, isolatedSetting]
+/** The server sets these markers, and they describe no deploy. */
+const markers = [finishedMarker, serviceNamesMarker]
+
+export function revertValues(before: Strings, after: Strings, now: Strings): Reverted {
+  const values = new Map<string, string | undefined>()
+  const kept: Reverted['kept'][number][] = []
+  for (const key of Object.keys({ ...before, ...after }).filter(one => !markers.includes(one))) {
+    const [former, deployed, present] = [before, after, now].map(all =>
+      Object.hasOwn(all, key) ? all[key] : undefined,
+    )
+    if (former === deployed || former === present) continue
+    const reason = present === deployed ? whyProtected(key, present) : 'it was changed afterwards'
+    if (reason === undefined) values.set(key, former)
+    else kept.push({ key, reason })
+  }
+  return { values, kept }
+}
+
+function whyProtected(key: string, value = 'false'): string | undefined {
+  if (key === memoryQuotaSetting) return 'a rollback changes no quota'
+  return protections.includes(key) && value !== 'false'
+    ? 'a rollback lifts no protection'
+    : undefined
+}

@@ -1,0 +1,246 @@
+import { Database } from 'bun:sqlite'
+import { afterAll, expect, test } from 'bun:test'
+import { join } from 'node:path'
+import { SecretBox } from '../../../src/store/secrets.ts'
+import { ownerOfSecret } from '../../../src/store/state/kinds/secrets.ts'
+import { imagesSql } from '../../../src/store/state/references.ts'
+import type { WireFn, WireTrigger } from '../../../src/wire/objects.ts'
+import type { WireDeployRecord } from '../../../src/wire/versions.ts'
+import { InProcessWorkspace } from '../../deploy/in-process-workspace.ts'
+import { until } from '../../until.ts'
+import { openServer, tarOf } from '../access/server.ts'
+
+const fnd = await openServer()
+const user = new InProcessWorkspace(fnd)
+afterAll(async () => {
+  user[Symbol.dispose]()
+  await fnd.close()
+})
+
+/** Waits until the node has committed its last change to the file. */
+async function select<Row>(sql: string, ...values: string[]): Promise<Row[]> {
+  const { headers } = await fnd.send(fnd.root, 'GET /v2/apps')
+  using db = new Database(join(fnd.dataDir, 'store', 'state.db'), { readonly: true })
+  const isCurrent = db.query('SELECT 1 FROM meta WHERE applied_index >= ?')
+  await until(() => isCurrent.get(Number(headers.get('fnd-applied-index'))) !== null)
+  return db.query<Row, string[]>(sql).all(...values)
+}
+
+function appNamed(name: string) {
+  const app = async () => (await fnd.ok(`GET /v2/apps?name=${name}`)).items[0]
+  const fns = async (): Promise<WireFn[]> =>
+    (await fnd.ok(`GET /v2/fns?app_id=${(await app()).id}`)).items
+  const idOf = async (fn: string) => (await fns()).find(one => one.name === fn)?.id ?? ''
+  return {
+    app,
+    fns,
+    idOf,
+    deploy(all: Record<string, object>, more = {}, headers = {}) {
+      const functions = Object.entries(all).map(([fn, own]) => ({ name: fn, image: 'a:1', ...own }))
+      return fnd.ok('POST /fnd/v1/projects', { name, functions, prune: true, ...more }, headers)
+    },
+    images: async () => (await fns()).map(one => `${one.name} ${one.image}`),
+    records: async (): Promise<WireDeployRecord[]> =>
+      (await fnd.ok(`GET /fnd/v1/apps/${(await app()).id}/deploys`)).items,
+    async hosts() {
+      const { items } = await fnd.ok(`GET /v2/triggers?app_id=${(await app()).id}`)
+      return items.flatMap((one: WireTrigger) => one.annotations?.['fnd.io/host'] ?? [])
+    },
+    changeSecrets: async (fn: string, body: object) =>
+      fnd.ok(`PUT /fnd/v1/fns/${await idOf(fn)}/secrets`, body),
+    async secrets(fn: string) {
+      const scope = { appId: (await app()).id, fnId: await idOf(fn) }
+      const rows = await select<{ name: string; sealed: string }>(
+        'SELECT * FROM secrets WHERE fn_id = ?',
+        scope.fnId,
+      )
+      const box = new SecretBox(fnd.dataDir)
+      return Object.fromEntries(
+        rows.map(one => [one.name, box.open(one.sealed, ownerOfSecret(scope, one.name))]),
+      )
+    },
+  }
+}
+
+async function run(line: string, code = 0, token = fnd.root): Promise<string> {
+  const result = await user.run(line, { env: { FND_TOKEN: token } })
+  expect(result.code, result.stderr).toBe(code)
+  return result.stderr + result.stdout
+}
+
+test('each rollback undoes one deploy, and skips those that changed nothing', async () => {
+  const { deploy, images, records, fns } = appNamed('steps')
+  const token = await fnd.token('steps-ci', 'deploy', 'steps')
+  const next = { image: 'a:2' }
+  await deploy({ web: {}, docs: {} }, { files: ['a.yaml'], profiles: ['tools'] })
+  await deploy({ web: {}, docs: next }, {}, { 'fnd-git-commit': 'abcdef0123' })
+  await deploy({ web: next, docs: next }, { files: ['b.yaml'] })
+  await deploy({ web: next, docs: next }, { files: ['b.yaml'] })
+  await deploy({ web: next, docs: next }, { files: ['c.yaml'] })
+  const [docs] = await fns()
+  expect(await run('rollback steps', 0, token)).toMatch(
+    /leaves data as it is.*\nrolled back deploy 3/,
+  )
+  expect(await images()).toEqual(['docs a:2', 'web a:1'])
+  expect((await fns())[0]).toEqual(docs)
+  const rows = (await run('versions steps', 0, token)).trim().split('\n').slice(1)
+  expect(rows.map(row => row.split(/ {2,}/).toSpliced(1, 1).join('|'))).toEqual([
+    '5 (rollback of 3)|steps-ci|-|web v1|a.yaml --profile tools|-',
+    '4|fnd:admin|-|nothing|c.yaml|-',
+    '3 (undone)|fnd:admin|-|web v2|b.yaml|-',
+    '2|fnd:admin|abcdef0|docs v2|-|-',
+    '1|fnd:admin|-|the app, docs v1, web v1|a.yaml --profile tools|-',
+  ])
+  expect((await records())[0]?.functions[0]).toEqual({ name: 'docs', version: 2, changed: false })
+  const [, hint = ''] = /at a time: fnd (.*)/.exec(await run('rollback steps v1', 2)) ?? []
+  await run(hint)
+  expect(await images()).toEqual(['docs a:1', 'web a:1'])
+  const [, stop = ''] = /before deploy 1; .*: fnd (.*)/.exec(await run('rollback steps', 1)) ?? []
+  await run(stop)
+})
+
+test.each(['env1', 'env2/web'])(
+  'rollback %s takes back only the values of the project',
+  async path => {
+    const { deploy, secrets, changeSecrets, images } = appNamed(path.slice(0, 4))
+    const good = { MODE: 'good', KEY: 'leaked', GONE: 'leaked', OLD: 'x', 'file.secrets.a': 'one' }
+    const bad = { MODE: 'bad', KEY: 'other', GONE: 'other', NEW: 'y', 'file.secrets.a': 'two' }
+    await deploy({ web: { secrets: good } })
+    await deploy({ web: { image: 'a:2', secrets: good } })
+    await deploy({ web: { image: 'a:2', secrets: bad } })
+    const set = { KEY: 'by hand', OWN: 'mine' }
+    await changeSecrets('web', { set, unset: ['GONE'] })
+    expect(await run(`rollback ${path}`)).toContain('secret MODE')
+    expect(await images()).toEqual(['web a:2'])
+    expect(await secrets('web')).toEqual({
+      MODE: 'good',
+      OLD: 'x',
+      'file.secrets.a': 'one',
+      ...set,
+    })
+    await run(`rollback ${path.slice(0, 4)}/web v3`)
+    expect(await secrets('web')).toEqual({ MODE: 'bad', NEW: 'y', 'file.secrets.a': 'two', ...set })
+    await run(`rollback ${path.slice(0, 4)}/web v1`)
+    await deploy({ web: { secrets: {} } })
+    expect(await secrets('web')).toEqual({ OWN: 'mine', 'file.secrets.a': 'one' })
+  },
+)
+
+test('a rollback ends a canary, and takes back the values that it brought', async () => {
+  const { deploy, secrets } = appNamed('canary')
+  await deploy({ web: { secrets: { MODE: 'good' } } })
+  await deploy({ web: { image: 'a:2', secrets: { MODE: 'bad' } } }, { percent: 10 })
+  await run('rollback canary')
+  expect(await run('traffic canary/web')).toContain('100% to v1')
+  expect(await secrets('web')).toEqual({ MODE: 'good' })
+})
+
+test('added services go and removed ones return, also after a rotation of the key', async () => {
+  const { app, deploy, images, hosts, secrets, changeSecrets } = appNamed('shape')
+  const { hash, image, bytes } = await tarOf('removed')
+  await fnd.ok(`PUT /fnd/v1/bundles/${hash}`, bytes)
+  const host = 'shape.example.com'
+  await deploy({ old: { image, host, secrets: { A: '1' } }, web: { secrets: { B: '1' } } })
+  await changeSecrets('old', { set: { OWN: 'old' } })
+  await deploy({ added: { host }, web: { secrets: { B: '2' } } }, { is_whole: true })
+  await changeSecrets('added', { set: { OWN: 'added' } })
+  expect(await select(imagesSql)).toContainEqual({ image })
+  await run('rotate secrets-key')
+  const sealed = `SELECT substr(sealed, 1, 3) AS key FROM
+    (SELECT sealed FROM deploy_secrets UNION SELECT sealed FROM version_secrets) WHERE sealed <> ''`
+  expect(await select(`${sealed} GROUP BY key`)).toEqual([{ key: 'k1.' }])
+
+  const token = await fnd.token('shape-ci', 'deploy', 'shape')
+  expect(await run('rollback shape', 0, token)).toContain('warning: this removes shape/added')
+  expect(await images()).toEqual([`old ${image}`, 'web a:1'])
+  expect(await hosts()).toEqual([host])
+  expect([await secrets('old'), await secrets('web')]).toEqual([{ A: '1', OWN: 'old' }, { B: '1' }])
+  await deploy({ added: {} }, { is_whole: true })
+  expect(await secrets('added')).toEqual({ OWN: 'added' })
+
+  await fnd.ok(`DELETE /v2/apps/${(await app()).id}`)
+  expect(await select(imagesSql)).toEqual([])
+  expect(await select('SELECT * FROM deploy_secrets')).toEqual([])
+})
+
+test('config, settings and hosts go back, but later changes and protections stay', async () => {
+  const { app, deploy, fns, hosts } = appNamed('conf')
+  await deploy({ web: { host: 'one.example.com' } }, { config: { A: '1', B: '1', C: '1' } })
+  const annotations = { 'fnd.io/max-instances': 3, 'fnd.io/private': true }
+  const config = { A: '2', B: '2', D: '2' }
+  await deploy({ web: { host: 'two.example.com', annotations } }, { config, is_whole: true })
+  await run('config set conf B=3')
+  const other = appNamed('squatter')
+  await other.deploy({ web: { host: 'one.example.com' } })
+  expect(await run('rollback conf', 1)).toContain('one.example.com belongs to squatter')
+  await fnd.ok(`DELETE /v2/apps/${(await other.app()).id}`)
+  const output = await run('rollback conf')
+  expect(output).toContain('conf: B stays, because it was changed afterwards')
+  expect(output).toContain('conf/web: private stays')
+  expect((await app()).config).toEqual({ A: '1', B: '3', C: '1' })
+  expect(await hosts()).toEqual(['one.example.com'])
+  const stored = (await fns())[0]?.annotations ?? {}
+  expect(Object.keys(annotations).filter(key => key in stored)).toEqual(['fnd.io/private'])
+})
+
+test('a rollback after a failed trial start does not undo the deploy before it', async () => {
+  const { deploy, images, app } = appNamed('tried')
+  await deploy({ web: {} })
+  await deploy({ web: { image: 'a:2' } })
+  const { hash, image, bytes } = await tarOf("' is no valid code")
+  await fnd.ok(`PUT /fnd/v1/bundles/${hash}`, bytes)
+  await expect(deploy({ web: { image } }, { check: true })).rejects.toThrow()
+  expect(await run('rollback tried')).toContain(
+    'nothing to undo; another rollback would undo deploy 2',
+  )
+  const line = `POST /fnd/v1/apps/${(await app()).id}/rollback`
+  expect((await fnd.send(fnd.root, line, { deploy: 3 })).status).toBe(409)
+  expect(await images()).toEqual(['web a:2'])
+  expect(await fnd.audit('action=app.rollback&app=tried')).toHaveLength(1)
+})
+
+test('the requests of an older client share a record, by the age of its deploy', async () => {
+  const { deploy, records, images } = appNamed('older')
+  await deploy({ db: {}, web: {} })
+  await deploy({ db: { image: 'a:2' } }, {}, { 'fnd-deploy-age': '0' })
+  await deploy({ web: { image: 'a:2' } }, {}, { 'fnd-deploy-age': '600000' })
+  await Bun.sleep(5)
+  await deploy({ web: { image: 'a:3' } }, {}, { 'fnd-deploy-age': '0' })
+  expect(await records()).toHaveLength(3)
+  for (const _ of [3, 2]) await run('rollback older')
+  expect(await images()).toEqual(['db a:1', 'web a:1'])
+})
+
+test('records are bounded, and a version that is gone is named', async () => {
+  const { deploy, records, idOf } = appNamed('many')
+  await deploy({ web: {} }, { files: ['app.yaml'] })
+  for (let n = 2; n <= 13; n++) await deploy({ web: { secrets: { N: String(n) } } })
+  expect((await records()).map(one => one.number)).toEqual([13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 1])
+  const id = await idOf('web')
+  expect(await select('SELECT * FROM version_secrets WHERE fn_id = ?', id)).toHaveLength(9)
+  for (let n = 2; n <= 11; n++) await fnd.ok(`PUT /v2/fns/${id}`, { image: `a:${n}` })
+  expect(await run('rollback many', 1)).toContain('many/web had before it is no longer kept')
+})
+
+test('a rollback does not jump over deploys whose records are gone', async () => {
+  const { deploy, images } = appNamed('gap')
+  await deploy({ web: {}, api: {} })
+  await deploy({ api: { image: 'a:2' } }, { files: ['app.yaml'] })
+  for (let n = 3; n <= 13; n++) await deploy({ web: { image: `a:${n}` } })
+  while ((await user.run('rollback gap')).code === 0);
+  expect(await images()).toContain('api a:2')
+})
+
+test('an app without records says so, and its first recorded deploy can be undone', async () => {
+  const { id } = await fnd.ok('POST /v2/apps', { name: 'bare' })
+  await fnd.ok('POST /v2/fns', { app_id: id, name: 'bare', image: 'a:1' })
+  expect(await run('versions bare/')).toContain('bare has no recorded deploy')
+  expect(await run('rollback bare/', 1)).toContain('bare has no recorded deploy to undo')
+  const deploy = () => fnd.ok('POST /fnd/v1/deploys', { app: 'bare', name: 'bare', image: 'a:2' })
+  await deploy()
+  await run('rollback bare/')
+  // A name that identifies a function means that function, as in earlier releases.
+  expect(await run('versions bare')).toContain('v1 (current)')
+  await deploy()
+  expect(await run('rollback bare')).toContain('calls of bare/bare: 100% to v1')
+})
