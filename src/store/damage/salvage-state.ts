@@ -115,8 +115,13 @@ function mend(db: Database, { table, key, row }: DamagedRow): void {
   if (['deploy_records', 'deploy_changes', 'deploy_secrets'].includes(table))
     db.run('DELETE FROM deploy_records WHERE instr(?, app_id) = 1', [JSON.parse(key)[0]])
   // The versions of a function refer to each other. Without any, it is at version 1.
-  if (table === 'versions' || table === 'version_secrets')
-    db.run('DELETE FROM versions WHERE fn_id = ?', [JSON.parse(key)[0]])
+  if (table === 'versions' || table === 'version_secrets') {
+    const [fnId] = JSON.parse(key)
+    db.run('DELETE FROM versions WHERE fn_id = ?', [fnId])
+    db.run('DELETE FROM deploy_records WHERE app_id = (SELECT app_id FROM fns WHERE id = ?)', [
+      fnId,
+    ])
+  }
 }
 
 function insert(db: Database, table: string, row: Row): void {

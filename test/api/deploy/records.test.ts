@@ -1,6 +1,7 @@
 import { Database } from 'bun:sqlite'
 import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
+import { salvageState } from '../../../src/store/damage/salvage-state.ts'
 import { SecretBox } from '../../../src/store/secrets.ts'
 import { ownerOfSecret } from '../../../src/store/state/kinds/secrets.ts'
 import { imagesSql } from '../../../src/store/state/references.ts'
@@ -243,4 +244,27 @@ test('an app without records says so, and its first recorded deploy can be undon
   expect(await run('versions bare')).toContain('v1 (current)')
   await deploy()
   expect(await run('rollback bare')).toContain('calls of bare/bare: 100% to v1')
+})
+
+test('records are in a backup, and damage to one costs those of its app', async () => {
+  for (const name of ['saved', 'hurt'])
+    for (const MODE of ['good', 'bad']) await appNamed(name).deploy({ web: { secrets: { MODE } } })
+  await run('backup fnd.backup')
+  await run('restore fnd.backup --data copy')
+  const path = join(user.dir, 'copy', 'store', 'state.db')
+  {
+    using db = new Database(path)
+    const id = await appNamed('hurt').idOf('web')
+    db.run("UPDATE deploy_changes SET change = '{}' WHERE object_id = ? AND record_id GLOB '*/2'", [
+      id,
+    ])
+  }
+  salvageState(path)
+  using db = new Database(path)
+  const sql = `SELECT name, count(*) FROM deploy_records JOIN apps ON apps.id = app_id
+    WHERE name IN ('saved', 'hurt') GROUP BY name`
+  expect(db.query(sql).values()).toEqual([['saved', 2]])
+
+  await run('restore fnd.backup --app saved --yes')
+  expect(await appNamed('saved').records()).toEqual([])
 })
