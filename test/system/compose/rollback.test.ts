@@ -69,7 +69,6 @@ test('a stack goes back in order and without jobs, also from a failed deploy', a
   }
   expect(await user.sh('web', `rm /rows/starts; ${showValues}`)).toBe('bad bad')
   const { code, stderr } = await user.run('rollback shop')
-  console.log(stderr, await user.ok('versions shop'))
   expect(code, stderr).toBe(0)
   expect(await user.sh('web', showValues)).toBe('good good')
   expect(await user.sh('web', 'echo $(cat /rows/starts /rows/jobs)')).toBe(
@@ -96,7 +95,7 @@ test('a stack goes back in order and without jobs, also from a failed deploy', a
 
 test('records begin when the last node is upgraded, also for the released client', async () => {
   const client = await binaryOf(releaseOf('a25ffae'))
-  await using cluster = await LocalCluster.start(2, () => env, client)
+  await using cluster = await LocalCluster.start(3, () => env, client)
   const fnd = cluster.node(0)
   await using _ = {
     [Symbol.asyncDispose]: async () =>
@@ -112,7 +111,7 @@ test('records begin when the last node is upgraded, also for the released client
   const upgrade = async (at: number): Promise<void> => {
     await cluster.node(at).stop()
     await cluster.node(at).start()
-    await until(async () => (await user.run('apps update old --annotation a=1')).code === 0)
+    await cluster.waitUntilHealthy()
   }
   await user.deploy(services, { top, client })
   expect(await user.fails('rollback old')).toMatch(/too old|upgrade/)
@@ -121,6 +120,7 @@ test('records begin when the last node is upgraded, also for the released client
   await user.deploy(services, { top })
   expect(await user.fails('rollback old')).toContain('a node still runs an older fnd')
   await upgrade(1)
+  await upgrade(2)
   await until(async () => !(await user.fails('rollback old')).includes('older fnd'))
 
   user.write(values('three'))

@@ -1,0 +1,34 @@
+/** The rollback of an app whose service comes from a directory, and has a release command. */
+import { expect, test } from 'bun:test'
+import { Fnd } from '../e2e/fnd.ts'
+import { Workspace } from './workspace.ts'
+
+function release(word: string, migration = `echo ${word} > data/schema`): Record<string, string> {
+  return {
+    Procfile: `web: node server.js\nrelease: ${migration}\n`,
+    'server.js': `
+      if (require('fs').readFileSync('data/schema', 'utf8').trim() > '${word}') process.exit(1)
+      require('http').createServer((_, response) => response.end('${word}')).listen(process.env.PORT)`,
+  }
+}
+
+test('code that needs its former data returns by the commands that the rollback prints', async () => {
+  await using fnd = await Fnd.start()
+  using user = new Workspace(fnd)
+  const deploy = 'deploy . --app shop --name web --volume data'
+  for (const word of ['a', 'b']) {
+    user.write(release(word))
+    await user.ok(deploy)
+  }
+  user.write(release('c', 'false'))
+  await user.fails(deploy)
+  expect(await user.ok('rollback shop')).toContain('deploy 3 of shop has left nothing to undo')
+  expect(await user.get('/t/shop/web/')).toBe('b')
+
+  const output = await user.fails('rollback shop')
+  console.log(output)
+  await user.ok(`${/before that deploy: fnd (.*)/.exec(output)?.[1]} --yes`)
+  console.log(await user.get('/t/shop/web/'))
+  await user.ok(`${/its starts again: fnd (.*)/.exec(output)?.[1]}`)
+  expect(await user.get('/t/shop/web/')).toBe('a')
+}, 180_000)
