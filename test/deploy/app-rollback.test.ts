@@ -8,11 +8,11 @@ function release(word: string, migration = `echo ${word} > data/schema`): Record
     Procfile: `web: node server.js\nrelease: ${migration}\n`,
     'server.js': `
       if (require('fs').readFileSync('data/schema', 'utf8').trim() > '${word}') process.exit(1)
-      require('http').createServer((_, response) => response.end('${word}')).listen(process.env.PORT)`,
+      require('http').createServer((_, res) => res.end('${word}')).listen(process.env.PORT)`,
   }
 }
 
-test('code that needs its former data returns by the commands that the rollback prints', async () => {
+test('code that needs its former data starts after the printed restore', async () => {
   await using fnd = await Fnd.start()
   using user = new Workspace(fnd)
   const deploy = 'deploy . --app shop --name web --volume data'
@@ -26,9 +26,6 @@ test('code that needs its former data returns by the commands that the rollback 
   expect(await user.get('/t/shop/web/')).toBe('b')
 
   const output = await user.fails('rollback shop')
-  console.log(output)
   await user.ok(`${/before that deploy: fnd (.*)/.exec(output)?.[1]} --yes`)
-  console.log(await user.get('/t/shop/web/'))
-  await user.ok(`${/its starts again: fnd (.*)/.exec(output)?.[1]}`)
   expect(await user.get('/t/shop/web/')).toBe('a')
 }, 180_000)

@@ -100,7 +100,8 @@ function copyIntactRows(from: Database, to: Database): void {
   to.run(volumesSql)
 }
 
-function mend(db: Database, { table, key, row }: DamagedRow): void {
+function mend(db: Database, { table, key, keyColumns, row }: DamagedRow): void {
+  const keyPart = (column: string): string => JSON.parse(key)[keyColumns.indexOf(column)]
   // An app's functions, secrets and Redis keys are worth more than its own config. Its
   // annotations stay, because its functions would be public without its invoke keys.
   if (table === 'apps' && db.query('SELECT 1 WHERE json_valid(?)').get(row?.annotations ?? null)) {
@@ -110,13 +111,13 @@ function mend(db: Database, { table, key, row }: DamagedRow): void {
   if (table.startsWith('audit')) db.run('DELETE FROM audit_counts')
   // The previous version must not run without one of its secrets.
   if (table === 'rollout_secrets')
-    db.run('DELETE FROM rollouts WHERE fn_id = ?', [JSON.parse(key)[0]])
-  // A rollback must neither undo half of a deploy nor skip one. The key begins with the app's ID.
+    db.run('DELETE FROM rollouts WHERE fn_id = ?', [keyPart('fn_id')])
+  // A rollback must neither undo half of a deploy nor skip one. The key contains the app's ID.
   if (['deploy_records', 'deploy_changes', 'deploy_secrets'].includes(table))
-    db.run('DELETE FROM deploy_records WHERE instr(?, app_id) = 1', [JSON.parse(key)[0]])
+    db.run('DELETE FROM deploy_records WHERE instr(?, app_id) > 0', [key])
   // The versions of a function refer to each other. Without any, it is at version 1.
   if (table === 'versions' || table === 'version_secrets') {
-    const [fnId] = JSON.parse(key)
+    const fnId = keyPart('fn_id')
     db.run('DELETE FROM versions WHERE fn_id = ?', [fnId])
     db.run('DELETE FROM deploy_records WHERE app_id = (SELECT app_id FROM fns WHERE id = ?)', [
       fnId,

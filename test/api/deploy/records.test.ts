@@ -5,7 +5,6 @@ import { salvageState } from '../../../src/store/damage/salvage-state.ts'
 import { SecretBox } from '../../../src/store/secrets.ts'
 import { ownerOfSecret } from '../../../src/store/state/kinds/secrets.ts'
 import { imagesSql } from '../../../src/store/state/references.ts'
-import { addSums } from '../../../src/store/state/sums.ts'
 import type { WireFn, WireTrigger } from '../../../src/wire/objects.ts'
 import type { WireDeployRecord } from '../../../src/wire/versions.ts'
 import { InProcessWorkspace } from '../../deploy/in-process-workspace.ts'
@@ -255,7 +254,6 @@ test('records are in a backup, and damage to one costs those of its app', async 
   const path = join(user.dir, 'copy', 'store', 'state.db')
   {
     using db = new Database(path)
-    addSums(db)
     const id = await appNamed('hurt').idOf('web')
     db.run("UPDATE deploy_changes SET change = '{}' WHERE object_id = ? AND record_id GLOB '*/2'", [
       id,

@@ -114,7 +114,7 @@ test('records begin when the last node is upgraded, also for the released client
     await cluster.waitUntilHealthy()
   }
   await user.deploy(services, { top, client })
-  expect(await user.fails('rollback old')).toMatch(/too old|upgrade/)
+  expect(await user.fails('rollback old')).toContain('too old to record deploys')
   await upgrade(0)
   user.write(values('two'))
   await user.deploy(services, { top })

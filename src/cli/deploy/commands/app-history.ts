@@ -13,6 +13,7 @@ import { sendChange } from '../../changes.ts'
 import { isInteractive, requireWord } from '../../confirm.ts'
 import { formatTable } from '../../output/table.ts'
 import { printable } from '../../output/terminal-text.ts'
+import { isUnknownRoute, tooOldError } from '../../provenance.ts'
 import { followRollouts } from '../../rollouts.ts'
 import { checkServices } from '../../service-states.ts'
 import type { Session } from '../../session.ts'
@@ -24,13 +25,22 @@ const heading = ['DEPLOY', 'DEPLOYED', 'AUTHOR', 'COMMIT', 'CHANGED', 'FILES', '
 const rollbackRoute = 'POST /fnd/v1/apps/:app_id/rollback'
 
 export async function listDeploys(session: Session, app: WireApp): Promise<void> {
-  const { items } = await session.client.request('GET /fnd/v1/apps/:app_id/deploys', {
-    app_id: app.id,
-  })
+  const { items } = await session.client
+    .request('GET /fnd/v1/apps/:app_id/deploys', {
+      app_id: app.id,
+    })
+    .catch(explainOldServer(session))
   const empty = `${app.name} has no recorded deploy; for the versions of services, run: fnd versions`
   await session.print(items, () =>
     items.length > 0 ? formatTable(heading, items.map(rowOf)) : empty,
   )
+}
+
+function explainOldServer({ client }: Session): (error: unknown) => never {
+  return error => {
+    if (!isUnknownRoute(error)) throw error
+    throw tooOldError(client.url, 'to record deploys', 'name one service, as app/name')
+  }
 }
 
 function rowOf(one: WireDeployRecord): string[] {
@@ -50,7 +60,9 @@ export async function rollBackApp(session: Session, app: WireApp): Promise<void>
   const { client, terminal } = session
   const result = await withDeployLock(session, app.name, async () => {
     const input = { app_id: app.id, body: { dry_run: true } }
-    const { deploy, changes, warnings } = await client.read(await client.open(rollbackRoute, input))
+    const { deploy, changes, warnings } = await client
+      .read(await client.open(rollbackRoute, input))
+      .catch(explainOldServer(session))
     const time = deploy.created_at.replace(/\.\d+/, '')
     terminal.note(`undoing deploy ${deploy.number} of ${app.name}, by ${deploy.author} at ${time}`)
     for (const change of changes) terminal.note(printable(describeChange(change)))
@@ -80,10 +92,9 @@ async function undo(session: Session, app: WireApp, deploy: number): Promise<Wir
     await followRollouts(session, rollouts)
     await checkServices(session, changed, 'running')
   } catch (error) {
-    session.terminal.note(
-      'the rollback is stored, so another one would go further back; ' +
-        `to try its starts again: fnd restart ${shellWord(`${app.name}/`)}`,
-    )
+    const cure =
+      result.deploy.snapshots.length > 0 ? '; the restore of the volumes completes it' : ''
+    session.terminal.note(`the rollback is stored, so another one would go further back${cure}`)
     throw error
   }
   return result

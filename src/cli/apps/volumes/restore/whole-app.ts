@@ -15,6 +15,7 @@ import { checkServices } from '../../../service-states.ts'
 import type { Session } from '../../../session.ts'
 import { showStartsDuring } from '../../../waiting-starts.ts'
 import { listVolumes, routeNamesOf } from '../find.ts'
+import { finishFailedRollback } from './failed-rollback.ts'
 import { goingBackText, noteLaterNames, restoreSnapshot } from './one-volume.ts'
 import {
   type History,
@@ -118,6 +119,7 @@ async function restoreWhileStopped(
   const saved = await restoreEach(session, app.name, plan.targets)
   if (fns.length === 0) terminal.note(`note: ${app.name} stays stopped until you run: ${start}`)
   try {
+    if (typeof point === 'number') await finishFailedRollback(session, app, point)
     const starting = startInOrder(session, fns, 'resume').then(ids =>
       checkServices(session, ids, 'running'),
     )
