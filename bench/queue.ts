@@ -1,12 +1,15 @@
 /** Compares the durable queue with RabbitMQ and bunqueue, and measures the cost of a backlog. */
+
 import { readFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
+import { binaryOf, releaseOf } from '../test/system/upgrade/releases.ts'
 import { type Figure, printFigures } from './figures.ts'
 import { median, table } from './fnd.ts'
 import { runLoad } from './load.ts'
 import { startBunqueue } from './queue/bunqueue.ts'
 import { type FndSide, startFnd } from './queue/fnd.ts'
 import { startRabbitMq } from './queue/rabbitmq.ts'
+import { services } from './queue/services.ts'
 import { drive, type Side } from './queue/side.ts'
 
 const { values } = parseArgs({
@@ -14,7 +17,7 @@ const { values } = parseArgs({
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '3' },
     clients: { type: 'string', default: '1,64,256' },
-    parts: { type: 'string', default: 'cluster,distant,single,share,callers,backlog' },
+    parts: { type: 'string', default: 'cluster,distant,single,share,callers,backlog,services' },
   },
 })
 const rounds = Number(values.rounds)
@@ -145,29 +148,42 @@ async function fillBacklog(fnd: FndSide, count: number): Promise<void> {
   await Bun.sleep(Math.max(0, dueMs - Date.now()))
 }
 
-async function share(): Promise<Figure[]> {
-  const figures: Figure[] = []
-  for (const nodes of [1, 3]) {
-    await using fnd = await startFnd(nodes)
-    const [alone, beside, p99s]: [number[], number[], number[]] = [[], [], []]
-    await fillBacklog(fnd, 50 * (rounds + 1) * durationMs)
-    for (let round = 0; round <= rounds; round++) {
-      alone.push(await drainRate(fnd, () => Bun.sleep(durationMs)))
-      beside.push(await drainRate(fnd, async () => p99s.push(await call(fnd, { rate: 100 }))))
-      // The leader takes a second to notice that the callers have left.
-      await Bun.sleep(1100)
-    }
-    const [aloneRate = 0, besideRate = 0, p99Ms = 0] = [alone, beside, p99s].map(all =>
-      median(all.slice(1)),
-    )
-    table([
-      ['', 'queued calls/s', 'beside 100 calls/s', 'their p99 ms'],
-      [fnd.name, aloneRate, besideRate, p99Ms],
-    ])
-    const name = `queued calls/s beside 100 calls/s, ${fnd.name}`
-    figures.push({ name, value: besideRate / aloneRate, unit: '× alone', targetMin: 0.6 })
+async function shareOf(program?: string) {
+  await using fnd = await startFnd(3, 0, program)
+  const [alone, beside, p99s]: [number[], number[], number[]] = [[], [], []]
+  await fillBacklog(fnd, 25 * (rounds + 1) * durationMs)
+  for (let round = 0; round <= rounds; round++) {
+    alone.push(await drainRate(fnd, () => Bun.sleep(durationMs)))
+    beside.push(await drainRate(fnd, async () => p99s.push(await call(fnd, { rate: 100 }))))
+    // The leader takes a second to notice that the callers have left.
+    await Bun.sleep(1100)
   }
-  return figures
+  const warm = (all: number[]): number => median(all.slice(1))
+  return { alone: warm(alone), beside: warm(beside), p99Ms: warm(p99s) }
+}
+
+async function share(): Promise<Figure[]> {
+  const old = await shareOf(await binaryOf(releaseOf('b939a12')))
+  const own = await shareOf()
+  table([
+    ['3 nodes', 'queued calls/s', 'beside 100 calls/s', 'their p99 ms'],
+    ['fnd', own.alone, own.beside, own.p99Ms],
+    ['fnd 0.6.0', old.alone, old.beside, old.p99Ms],
+  ])
+  return [
+    {
+      name: 'p99 of 100 calls/s beside a backlog',
+      value: own.p99Ms / old.p99Ms,
+      unit: '× 0.6.0',
+      targetMax: 1.3,
+    },
+    {
+      name: 'queued calls/s beside 100 calls/s',
+      value: own.beside / own.alone,
+      unit: '× alone',
+      targetMin: 0.3,
+    },
+  ]
 }
 
 async function callers(): Promise<Figure[]> {
@@ -235,7 +251,7 @@ async function backlog(): Promise<Figure[]> {
 }
 
 const figures: Figure[] = []
-for (const part of [cluster, distant, single, share, callers, backlog]) {
+for (const part of [cluster, distant, single, share, callers, backlog, services]) {
   if (values.parts.split(',').includes(part.name)) figures.push(...(await part()))
 }
 printFigures(figures)

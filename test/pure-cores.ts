@@ -19,7 +19,7 @@ export const coreFiles = [
   /^src\/processes\/(deploy-lock|moves)\/decide\.ts$/,
   /^src\/webhook\/decide\.ts$/,
   /^src\/volumes\/(decide|retention)\.ts$/,
-  /^src\/queue\/(dispatch|growth|pacing\/start-rate)\.ts$/,
+  /^src\/queue\/(dispatch|growth|pacing\/(start-rate|service-limit))\.ts$/,
 ]
 /** Pure helper files that a core may import. They obey the same rules. */
 export const coreHelpers = [

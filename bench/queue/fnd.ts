@@ -37,8 +37,8 @@ async function openConnection(port: number, onClose: () => void): Promise<Send> 
   }
 }
 
-export async function startFnd(members: number, roundTripMs = 0) {
-  const cluster = await BenchCluster.start(members, {}, roundTripMs)
+export async function startFnd(members: number, roundTripMs = 0, program?: string) {
+  const cluster = await BenchCluster.start(members, {}, roundTripMs, program)
   const leader = await cluster.leader()
   const env = { FND_URL: leader.url, FND_TOKEN: leader.token }
   const deploy = (name: string) =>

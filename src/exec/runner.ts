@@ -25,7 +25,7 @@ import { cutOff, markInterrupted, waitBeforeEviction } from './calls/interruptio
 import { Pins, pollTimeoutMs } from './calls/pins.ts'
 import { errorOfResponse } from './calls/response-error.ts'
 import { Streams } from './calls/streams.ts'
-import type { FnSpec, TcpPorts } from './driver.ts'
+import type { FnSpec, Instance, TcpPorts } from './driver.ts'
 import type { VolumeSpec } from './files/volume.ts'
 import { InstanceChecks } from './instances/instance-checks.ts'
 import { IsolatedSpecs } from './instances/isolated.ts'
@@ -197,6 +197,12 @@ export class Runner {
 
   instancesOf(key: string): ReturnType<InstanceLifecycle['instancesOf']> {
     return this.#lifecycle.instancesOf(key)
+  }
+
+  /** The instance that the next call would get without waiting. */
+  nextInstanceOf(key: string): Instance | undefined {
+    const id = this.#pool.nextInstanceOf(key)
+    return id === undefined ? undefined : (this.#lifecycle.running.get(id)?.instance ?? undefined)
   }
 
   /** Those of the spec's instance that is ready, if there is one. */

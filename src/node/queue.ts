@@ -130,6 +130,8 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       consistency: readBarrier,
       local: localExecutorOf(exec),
       specOf: route => exec.invocations.specOf(route),
+      currentRoute: id => store.versions.byId(id),
+      nextInstanceOf: spec => exec.runner.nextInstanceOf(spec.key),
       isolatedLoadOf: route => exec.invocations.isolatedLoadOf(route),
       endOf: call => exec.runner.endOf(call),
       exceptionOf: call => deps.monitoring.exceptions.ofCall(call),

@@ -617,6 +617,11 @@ export class Pool<C extends object> {
     return fleet && this.#inventory.loadOf(fleet, nowMs)
   }
 
+  nextInstanceOf(key: string): InstanceId | undefined {
+    const fleet = this.#inventory.fleets.get(key)
+    return fleet && (fleet.pick() ?? this.#inventory.overbooking.pick(fleet))?.id
+  }
+
   load(nowMs: number): PoolLoad {
     return this.#inventory.load(this.#waiting.size, nowMs)
   }

@@ -66,6 +66,7 @@ export const queue = {
     type: integer(1, 1000),
     default: 100,
     help: 'queued calls that may run at once in the cluster',
+    note: 'Unless it is set, a web service gets [only as many as it works on](../topics/queue.md#queued-calls-of-a-web-service).',
     restarts: false,
   },
   startIntervalMs: {

@@ -7,7 +7,6 @@
 
 import { FndError } from '../../base/errors.ts'
 import { reportFault, unitOfRoute } from '../../base/faults.ts'
-import type { FnSpec } from '../../exec/driver.ts'
 import type { FnLoad } from '../../exec/pool/fleet.ts'
 import { instancesMaxDefault } from '../../exec/specs/spec.ts'
 import type { QueueStrain } from '../../lb/autoscale/usage.ts'
@@ -17,10 +16,13 @@ import { routeId } from '../../model/objects.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { Attempt } from '../attempt.ts'
 import { type Isolation, isolationOf } from '../suspicion.ts'
+import type { ServiceLimit } from './service-limit.ts'
+import { ServiceLimits, type ServiceLimitsDeps } from './service-limits.ts'
 
-export interface AdmissionDeps {
+export interface AdmissionDeps extends ServiceLimitsDeps {
   readonly local: LocalExecutor
-  readonly specOf: (route: FnRoute) => FnSpec
+  /** Takes a `routeId`. Undefined if the function or the version was deleted. */
+  readonly currentRoute: (id: string) => FnRoute | undefined
   readonly isolatedLoadOf: (route: FnRoute) => FnLoad | undefined
   /** Memory for all instances of this node. */
   readonly memoryMb: number
@@ -30,7 +32,6 @@ export interface AdmissionDeps {
 interface Lane {
   readonly id: string
   readonly isIsolated: boolean
-  /** The function as of the newest attempt. */
   route: FnRoute
   readonly backlog: Attempt[]
   readonly admitted: Set<Attempt>
@@ -38,6 +39,10 @@ interface Lane {
   isExclusive: boolean
   /** Admitted attempts that have no slot yet. */
   readonly pending: Set<Attempt>
+  /** Set for a web service whose limit adapts. */
+  limit: ServiceLimit | undefined
+  /** That limit holds the backlog here. */
+  isServiceBusy: boolean
   /** When one of its attempts last began, or its instance was starting. */
   progressMs: number
   /** When it last had no attempts waiting, or gave half of them back for other nodes to share. */
@@ -56,6 +61,7 @@ const stuckMs = 1500
 
 export class Admission {
   readonly #deps: AdmissionDeps
+  readonly #services: ServiceLimits
   readonly #lanes = new Map<string, Lane>()
   readonly #laneOf = new Map<Attempt, Lane>()
   /** The lane that found no memory for one instance. Others give up their turns to let it in. */
@@ -64,6 +70,7 @@ export class Admission {
 
   constructor(deps: AdmissionDeps) {
     this.#deps = deps
+    this.#services = new ServiceLimits(deps, () => this.#admitSoon())
   }
 
   get isEmpty(): boolean {
@@ -82,6 +89,8 @@ export class Admission {
       admitted: new Set(),
       isExclusive: false,
       pending: new Set(),
+      limit: undefined,
+      isServiceBusy: false,
       progressMs: 0,
       sharedMs: performance.now(),
       turnFromMs: 0,
@@ -111,12 +120,17 @@ export class Admission {
   onStarted(attempt: Attempt): void {
     const lane = this.#laneOf.get(attempt)
     if (lane === undefined) return
-    if (lane.pending.delete(attempt) && attempt.startedMs > 0) lane.progressMs = performance.now()
+    if (lane.pending.delete(attempt) && attempt.startedMs > 0) {
+      lane.progressMs = performance.now()
+      lane.limit?.callStarted(lane.progressMs)
+    }
     if (lane.backlog.length + lane.pending.size > 0) this.#admitSoon()
   }
 
   onFinished(attempt: Attempt): void {
-    this.#laneOf.get(attempt)?.admitted.delete(attempt)
+    const lane = this.#laneOf.get(attempt)
+    if (lane?.admitted.delete(attempt) && attempt.startedMs > 0 && !attempt.isAborted)
+      lane.limit?.callEnded(Math.max(0, Date.now() - attempt.startedMs), lane.admitted.size + 1)
     this.onStarted(attempt)
     this.#laneOf.delete(attempt)
   }
@@ -146,7 +160,7 @@ export class Admission {
 
   #isAtOwnLimit(lane: Lane): boolean {
     const isFull = lane.admitted.size >= this.#slotsMaxOf(lane)
-    return isFull || isTakingTurns(lane) || this.#exceedsQuota(lane)
+    return isFull || lane.isServiceBusy || isTakingTurns(lane) || this.#exceedsQuota(lane)
   }
 
   /** Whether the app's quota has no room for one more attempt. */
@@ -192,11 +206,20 @@ export class Admission {
   }
 
   #admit(lane: Lane): void {
-    const { local, isStopping } = this.#deps
-    if (isStopping?.()) return this.#returnToLeader(lane, 0)
+    const { local, isStopping, currentRoute } = this.#deps
+    const route = currentRoute(routeId(lane.route))
+    if (isStopping?.() || route === undefined) return this.#returnToLeader(lane, 0)
+    // A call with a stale route would bring the former version back into the pool.
+    lane.route = route
     const load = this.#loadOf(lane)
     if (load !== undefined && load.waiting > lane.pending.size) return this.#returnToLeader(lane, 0)
-    while (lane.backlog.length > 0 && !isTakingTurns(lane) && this.#hasRoom(lane)) {
+    lane.isServiceBusy = false
+    while (
+      lane.backlog.length > 0 &&
+      !isTakingTurns(lane) &&
+      this.#hasRoom(lane) &&
+      this.#mayAdmit(lane, load)
+    ) {
       // Read first: after a throw, `#guard` finds only the attempts that are still in the backlog.
       const { concurrency } = local.sizeOf(lane.route)
       const attempt = lane.backlog.shift() as Attempt
@@ -212,6 +235,15 @@ export class Admission {
         attempt.fail(reportFault(cause, unitOfRoute('queued call', lane.route)))
       }
     }
+  }
+
+  #mayAdmit(lane: Lane, load: FnLoad | undefined): boolean {
+    const { route, admitted, pending, isIsolated } = lane
+    if (isIsolated) return true
+    lane.limit = this.#services.of(route)
+    const counts = { admitted: admitted.size, pending: pending.size }
+    lane.isServiceBusy = !this.#services.mayAdmit(route, counts, load)
+    return !lane.isServiceBusy
   }
 
   /** Returns the attempts that have not begun, except the `kept` oldest. */
