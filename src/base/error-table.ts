@@ -138,7 +138,7 @@ const node = {
   'waits-for-command': {
     status: 409,
     message: 'The request would wait for a migration or a scheduled command',
-    help: 'A move or a drain has `Prefer: announce-wait`. Nothing was changed; repeat it without that.',
+    help: 'A move or a drain has the header `Fnd-Waited-Ms`. Nothing was changed; repeat it with the time since the first request.',
   },
   'volume-one-version': {
     status: 409,

@@ -10,11 +10,11 @@ import {
   tokenPrefix,
 } from '../model/access.ts'
 import {
-  announceWaitPreference,
   confirmRestartsPreference,
   type Notice,
   noticesHeader,
   noticesPreference,
+  waitedHeader,
 } from '../model/notices.ts'
 import {
   type InputArguments,
@@ -187,17 +187,20 @@ export class FndClient {
     return this.#sendAnnounced(target, request)
   }
 
-  /** Says for which commands a move or a drain waits, before that wait begins. */
+  /** Says for which commands a move or a drain waits, and repeats the request meanwhile. */
   async #sendAnnounced(target: string, request: Request): Promise<Response> {
     if (!isChange(request) || !movingPaths.test(target)) return this.#fetch(target, request)
     const headers = new Headers(request.headers)
-    headers.append('prefer', announceWaitPreference)
-    const first = await this.#fetch(target, { ...request, headers })
-    if (first.status !== 409) return first
-    const { code, message } = Object(tryParseJson(await first.clone().text()))
-    if (code !== 'waits-for-command') return first
-    this.#events?.notice?.({ message: String(message) })
-    return this.#fetch(target, request)
+    const fromMs = performance.now()
+    for (let shown = ''; ; ) {
+      headers.set(waitedHeader, String(shown ? Math.ceil(performance.now() - fromMs) : 0))
+      const response = await this.#fetch(target, { ...request, headers })
+      if (response.status !== 409) return response
+      const { code, message } = Object(tryParseJson(await response.clone().text()))
+      if (code !== 'waits-for-command') return response
+      if (message !== shown) this.#events?.notice?.({ message })
+      shown = message
+    }
   }
 
   async #identify({ signal }: Request): Promise<number> {

@@ -59,7 +59,7 @@ export const noticesPreference = 'notices'
 /** With this in `Prefer`, a change that would restart a database gets `restarts-database`. */
 export const confirmRestartsPreference = 'confirm-restarts'
 
-/** With this in `Prefer`, a move or a drain gets `waits-for-command` instead of waiting. */
-export const announceWaitPreference = 'announce-wait'
+/** How long a move or a drain has waited so far. With it, a long wait gets `waits-for-command`. */
+export const waitedHeader = 'fnd-waited-ms'
 
 export const noticesHeader = 'fnd-notices'

@@ -2,7 +2,12 @@
 
 import { FndError } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
-import { type LineWriter, readJsonLines, writeJsonLines } from '../base/streams/json-lines.ts'
+import {
+  type LineWriter,
+  readJsonLines,
+  withSignal,
+  writeJsonLines,
+} from '../base/streams/json-lines.ts'
 import { systemClock } from '../base/time/clock.ts'
 import { abortOf, pollUntil, withTimeout } from '../base/time/wait.ts'
 import type { Download } from '../cluster/link/peer-stream.ts'
@@ -118,20 +123,24 @@ async function runHere(
   route: ReleaseRoute,
   writer: Writer,
 ): Promise<Failure | undefined> {
-  using _held = hasVolume(route) ? await waitForScheduled(deps, route, writer) : undefined
+  using release = deps.runningReleases.add(route, writer.signal)
+  const { signal } = release
+  // A client that goes away cancels the waits, but not the command: half a migration is worse.
+  const waiting = AbortSignal.any([signal, writer.signal])
+  using _held = hasVolume(route)
+    ? await waitForScheduled(deps, route, withSignal(writer, waiting))
+    : undefined
+  if (signal.aborted) return aborted
+  release.markBegun()
   if (writer.signal.aborted) return interrupted
   if (deps.runningReleases.isClosed)
     return { message: 'its node is stopping; deploy again when it is back' }
-  using release = deps.runningReleases.add(route, writer.signal)
   const { exec } = deps
   const spec = exec.specs.of(route)
-  const { signal } = release
   const memoryWait = {
     timeoutMs: releaseTimeoutSOf(route) * 1000,
     onWait: (text: string) => writer.write({ event: 'output', text }),
   }
-  // A client that goes away cancels the waits, but not the command: half a migration is worse.
-  const waiting = AbortSignal.any([signal, writer.signal])
   const run = async (mount?: VolumeMount) => {
     const process = await exec.starter.startCommand(
       {
@@ -200,7 +209,8 @@ async function supervise(
   if (hasVolume(route) && exit?.signal === 'SIGKILL' && !exit.outOfMemory)
     return { message: 'it was killed; check with fnd volumes whether its volume is full' }
   if (exit?.code === 0) return undefined
-  if (exit) return { message: exitText(exit), ...(exit.outOfMemory && { cause: 'out-of-memory' }) }
+  if (exit?.outOfMemory) return { message: exitText(exit), cause: 'out-of-memory' }
+  if (exit) return { message: exitText(exit), ...(isOneShot(route.fn) && { cause: 'exit' }) }
   await process.stop(stopTimeoutMsOf(fnSettings(route.fn.annotations)))
   if (signal.aborted) return aborted
   return { message: `it ran for more than ${releaseTimeoutS} s; raise --release-timeout` }

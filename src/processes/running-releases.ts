@@ -12,10 +12,16 @@ import type { ReleaseControl, RunningRelease } from './types.ts'
 
 interface Release {
   readonly route: FnRoute
-  readonly startedMs: number
+  /** Undefined while the command waits for a scheduled one. */
+  startedMs: number | undefined
   readonly controller: AbortController
   /** Fires when the deploy that waits for the command has gone. */
   readonly clientGone: AbortSignal
+}
+
+interface Registration extends Disposable {
+  readonly signal: AbortSignal
+  markBegun(): void
 }
 
 type Query = is.Infer<typeof isQuery>
@@ -51,11 +57,17 @@ export class RunningReleases implements ReleaseControl {
   }
 
   /** Registers a command until the result is disposed. Its signal asks the command to stop. */
-  add(route: FnRoute, clientGone: AbortSignal): Disposable & { readonly signal: AbortSignal } {
+  add(route: FnRoute, clientGone: AbortSignal): Registration {
     const controller = new AbortController()
-    const release = { route, clientGone, controller, startedMs: performance.now() }
+    const release: Release = { route, clientGone, controller, startedMs: undefined }
     this.#all.add(release)
-    return { signal: controller.signal, [Symbol.dispose]: () => void this.#all.delete(release) }
+    return {
+      signal: controller.signal,
+      markBegun() {
+        release.startedMs = performance.now()
+      },
+      [Symbol.dispose]: () => void this.#all.delete(release),
+    }
   }
 
   get routes(): FnRoute[] {
@@ -73,6 +85,7 @@ export class RunningReleases implements ReleaseControl {
 
 /** Expected, because one app's migration must not fail a script that checks the cluster. */
 function warningOf({ route, startedMs, clientGone }: Release): Warning | undefined {
+  if (startedMs === undefined) return undefined
   const ageMs = performance.now() - startedMs
   const effects = [
     ...(clientGone.aborted ? ['its deploy was interrupted'] : []),

@@ -282,7 +282,9 @@ const releaseEventSchema = () =>
       event: t.Literal('failed'),
       fn: t.Optional(t.String()),
       message: t.String(),
-      cause: optional('`aborted`, `out-of-memory` or `node-memory`, if it is one of these.'),
+      cause: optional(
+        '`aborted`, `out-of-memory`, `node-memory`, or for a job `exit`, if one applies.',
+      ),
     }),
     t.Object({ event: t.Literal('done') }),
   ])

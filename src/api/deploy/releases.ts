@@ -45,12 +45,16 @@ async function abortDeploy(deps: Deps, app: string, request: Request) {
   const { releases, state, deployLocks } = deps
   holdConnection(request)
   const lock = state.deployLock(app)
-  const aborted = await releases.abort(app)
+  const first = await releases.abort(app)
   // Without a quorum the commands must stop all the same, and the deploy can change nothing.
   const holder =
     lock && (await deployLocks.revoke(app, lock.id).then(() => lock.holder, ignoreOperational))
+  // A command may have begun before the lock was revoked. The next deploy's must be left alone.
+  const mayHaveBegun = lock !== undefined && state.deployLock(app) === undefined
+  const aborted = mayHaveBegun ? await releases.abort(app) : first
   let left = joinLists(aborted)
-  const items = left.map(({ fn, node }) => ({ fn, node }))
+  const byFn = new Map([...joinLists(first), ...left].map(({ fn, node }) => [fn, { fn, node }]))
+  const items = [...byFn.values()]
   while (left.some(one => one.isAborted) && !request.signal.aborted) {
     await Bun.sleep(pollMs)
     left = joinLists(await releases.list(app))

@@ -85,7 +85,9 @@ export function volumesApi(volumes: Volumes, deps: Deps): RouteHandlers {
       const { node, force = false } = body
       const moved = await (await volumes.operations()).nameOf(`${params.app}/${params.fn}`)
       const { home = node } = deps.state.volumes().find(({ name }) => name === moved) ?? {}
-      if (home !== node)
+      // A move that is going to be refused need not wait for that.
+      const isActive = deps.state.nodes().some(one => one.id === node && one.state === 'active')
+      if (home !== node && isActive)
         await waitBeforeMove(deps, request, { node: home, app: String(params.app) }, force)
       return interrupting(
         { request, params },

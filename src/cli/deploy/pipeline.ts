@@ -14,6 +14,7 @@ import { checkStillDeployed } from './commit/superseded.ts'
 import { Unblocker } from './commit/unblock.ts'
 import { withDeployLock } from './lock.ts'
 import { planRequests } from './plan/requests.ts'
+import { withStoredNow } from './plan/reread.ts'
 import { warnOfHiddenValues } from './plan/secrets.ts'
 import { watchSyncedFiles } from './report/synced-files.ts'
 import { warnOfResult } from './report/warnings.ts'
@@ -57,9 +58,10 @@ export async function deploy(
 async function store(
   session: Session,
   target: Target,
-  fns: readonly UploadedFn[],
+  uploaded: readonly UploadedFn[],
   options: DeployOptions,
 ): Promise<DeployResult> {
+  const fns = await withStoredNow(session.client, target, uploaded)
   // `fnd dev` makes secrets of the env files in order to override the project's values.
   if (!options.watch) await warnOfHiddenValues(session, target, fns)
   const requests = await planRequests(session, target, fns, options)

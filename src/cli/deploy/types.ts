@@ -158,6 +158,8 @@ export interface UploadedFn extends Pick<FnSource, 'name' | 'fields'> {
   /** The function's annotations before the deploy. */
   readonly stored: ShownAnnotations
   readonly image: string
+  /** The mounted files of earlier deploys are to be removed. */
+  readonly mountsNoFiles?: boolean
   /** The files of a bundle. */
   readonly content?: BundleContent
   readonly imageMode?: ImagePlan['mode'] | undefined

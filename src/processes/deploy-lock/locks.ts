@@ -38,6 +38,8 @@ export class DeployLocks {
   readonly #releases: Pick<ReleaseControl, 'list'>
   readonly #uses: LockUses
   readonly #claimApp: ClaimApp
+  /** By app. A takeover may need longer than a proxy lets one request wait. */
+  readonly #abandoned = new Map<string, { readonly id: string; readonly sinceMs: number }>()
 
   constructor(cluster: LockCluster, releases: Pick<ReleaseControl, 'list'>) {
     this.#cluster = cluster
@@ -58,15 +60,14 @@ export class DeployLocks {
     await state.checkUpgrade([{ type: 'deploy-lock.release', app, id }])
     await readBarrier.linearize()
     const deadlineMs = clock.monotonicMs() + waitMs
-    let lastUsedMs = clock.monotonicMs()
     let replaced: DeployLock | undefined
     while (!signal.aborted) {
       const stored = state.deployLock(app)
       const facts = await this.#factsOf(app, stored)
       const verdict = judgeLock(id, facts)
       const nowMs = clock.monotonicMs()
-      if (verdict !== 'abandoned') lastUsedMs = nowMs
-      const mayTake = verdict === 'free' || nowMs - lastUsedMs >= takeoverDelayMs(facts)
+      const abandonedMs = this.#abandonedMs(app, verdict === 'abandoned' ? stored : undefined)
+      const mayTake = verdict === 'free' || abandonedMs >= takeoverDelayMs(facts)
       const isTaken = mayTake && (await this.#store(request, stored))
       // A former holder may have begun a command just before it lost the lock, so look once more.
       if (verdict === 'own' || (isTaken && stored === undefined)) {
@@ -74,12 +75,11 @@ export class DeployLocks {
         return { ...facts, isHeld: true, other: replaced }
       }
       if (isTaken) replaced = stored
-      // The delay of a takeover is counted within one request, so only a first one cuts it short.
-      const mayGiveUp = verdict === 'busy' || (waitMs === 0 && facts.missing.length > 0)
+      // The short delay of a takeover is not worth a message.
+      const mayGiveUp = !isTaken && (verdict === 'busy' || facts.missing.length > 0)
       if (mayGiveUp && nowMs >= deadlineMs)
         return { ...facts, isHeld: false, other: stored?.id === id ? undefined : stored }
       await this.#waitForChange(app, stored?.id, gatherIntervalMs, signal)
-      if (state.deployLock(app)?.id !== stored?.id) lastUsedMs = clock.monotonicMs()
     }
     throw new FndError('client-gone')
   }
@@ -145,6 +145,15 @@ export class DeployLocks {
       await this.#waitForChange(app, stored.id, gatherIntervalMs, signal)
       if (signal.aborted) throw new FndError('client-gone')
     }
+  }
+
+  /** Returns for how long each look from this node has found `lock` abandoned. */
+  #abandonedMs(app: string, lock: DeployLock | undefined): number {
+    const nowMs = this.#cluster.clock.monotonicMs()
+    if (lock === undefined) this.#abandoned.delete(app)
+    else if (this.#abandoned.get(app)?.id !== lock.id)
+      this.#abandoned.set(app, { id: lock.id, sinceMs: nowMs })
+    return nowMs - (this.#abandoned.get(app)?.sinceMs ?? nowMs)
   }
 
   async #factsOf(app: string, stored: DeployLock | undefined): Promise<LockFacts> {

@@ -23,6 +23,7 @@ import {
 /** The longest that a move waits for commands, or a command for a move. */
 export const moveWaitMsMax = 900_000
 const pollMs = 500
+const triesMax = 10
 /** A hold outlasts its request until the leader has begun the move. */
 const holdMs = 3000
 
@@ -78,7 +79,7 @@ export class CommandGate {
   ): Promise<RunningCommand[]> {
     const { clock } = this.#cluster
     const deadlineMs = clock.monotonicMs() + timeoutMs
-    const look = async (holds: Holds) => affectedBy(move, (await this.#gather(holds)).responses)
+    const look = async (holds: Holds) => affectedBy(move, await this.#reports(holds))
     let found = await look({ schedule: [], release: [] })
     const warnings = (): Warning[] => found.commands.map(command => warningOf(move, command))
     this.#waits.add(warnings)
@@ -92,6 +93,17 @@ export class CommandGate {
       if (found.commands.length > 0) await sleep(clock, pollMs)
     }
     return found.commands
+  }
+
+  /** A busy node may miss one request, which must not pass for the end of its commands. */
+  async #reports(holds: Holds): Promise<GatherResult<CommandReport>['responses']> {
+    for (let tries = 1; ; tries++) {
+      const { responses, missing } = await this.#gather(holds)
+      const isLate = this.#cluster.peers
+        .states()
+        .some(one => one.isConnected && missing.includes(one.id))
+      if (!isLate || tries === triesMax) return responses
+    }
   }
 
   #servedApps(): string[] {

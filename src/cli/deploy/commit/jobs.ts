@@ -1,4 +1,5 @@
 /** The jobs of one deploy. Each runs in its step, or earlier if something may wait for it. */
+import type { CliError } from '../../../base/cli-error.ts'
 import type { Session } from '../../session.ts'
 import type { DeployRequest } from '../types.ts'
 import { runJob } from './release-command.ts'
@@ -13,7 +14,7 @@ interface Run {
 
 export class Jobs implements Disposable {
   readonly finished = new Set<string>()
-  /** The jobs that have begun at least once. */
+  /** The jobs that must not begin early: they have run, are running, or wait for a retry. */
   readonly begun = new Set<string>()
   readonly #session: Session
   readonly #whole: DeployRequest
@@ -37,22 +38,22 @@ export class Jobs implements Disposable {
   /** Resolves when the job has succeeded. Throws `CliError` if it fails. */
   async run(name: string): Promise<void> {
     await this.#runs.get(name)?.ended
-    while (!this.finished.has(name)) {
-      if (this.begun.has(name)) await Promise.all(this.#runs.values().map(({ ended }) => ended))
-      await this.start(name)
-    }
+    if (!this.finished.has(name)) await this.start(name, { isEarly: false })
   }
 
-  /** Beside another job, a failure is not final: this one may need what the other has yet to do. */
-  start(name: string): Promise<void> {
+  /** An early job that fails beside another is retried, since it may need what that one does. */
+  start(name: string, { isEarly = true } = {}): Promise<void> {
+    const othersEnded = Promise.allSettled(this.#runs.values().map(({ ended }) => ended))
     const { terminal } = this.#session
     const others = this.running.join(' and ')
     const { signal } = this.#disposed
     const ended = runJob(this.#session, this.#whole, { name, beside: others, signal })
       .then(() => void this.finished.add(name))
-      .catch((error: Error) => {
-        if (others === '' || signal.aborted) throw error
+      .catch((error: CliError) => {
+        // After a lost connection the job may have succeeded, or may still be running.
+        if (!isEarly || others === '' || error.code !== 'exit') throw error
         terminal.note(`${error.message}; it runs again after ${others}`)
+        void othersEnded.then(() => this.#runs.has(name) || this.begun.delete(name))
       })
       .finally(() => this.#runs.delete(name))
     this.begun.add(name)

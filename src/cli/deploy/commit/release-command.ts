@@ -96,6 +96,7 @@ export async function runJob(
   throw new CliError('failed', `${name} failed: ${end.message}`, {
     hint: 'the services that depend on it were not deployed; the next deploy runs it again',
     failedFn: `${app}/${name}`,
+    code: end.cause,
   })
 }
 

@@ -31,7 +31,17 @@ export async function buildAndUpload(
     const annotations = { ...adopted, ...code.annotations, ...files }
     const ids = { storedId: existing.fn?.id, appId: existing.app?.id }
     const secretAdvice = secretAdviceFor(target, name, existing)
-    return { ...code, ...ids, name, fields, stored, sources, annotations, secretAdvice }
+    return {
+      ...code,
+      ...ids,
+      name,
+      fields,
+      stored,
+      sources,
+      annotations,
+      secretAdvice,
+      mountsNoFiles: built.mountedFiles === null,
+    }
   } catch (cause) {
     if (!isLabelled || !(cause instanceof CliError)) throw cause
     throw cause.with({ message: `${name}: ${cause.message}` })
