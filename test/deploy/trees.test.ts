@@ -35,7 +35,7 @@ function relay(intercept: (request: Request, body: Uint8Array) => Response | und
       const { pathname, search } = new URL(request.url)
       const body = await request.bytes()
       const init = { method, ...(body.length > 0 && { body }) }
-      const own = { authorization: headers.get('authorization') ?? '' }
+      const own = [...headers].filter(([name]) => ['authorization', 'fnd-deploy-id'].includes(name))
       return (
         intercept(request, body) ?? fetch(fnd.url + pathname + search, { ...init, headers: own })
       )

@@ -87,6 +87,8 @@ test('with --no-auth there is no sign-in, and the first deploy works as shown', 
   const script = `set -e; fnd() { '${binary}' --url ${open.url} "$@"; }; ${steps.join('; ')}`
   const options = { cwd: open.dir, env: open.environment, stdin: 'ignore' } as const
   expect(await Bun.spawn(['bash', '-c', script], options).stdout.text()).toContain('Hello!')
+  await own.go('/apps/default?tab=deploys')
+  await own.sees('the app, hello v1', own.card('Deploys'))
 })
 
 /** Config, secrets and a test request. */
@@ -437,12 +439,6 @@ async function loadManyLogLines(): Promise<void> {
 
 /** Nodes are drained and made leader, and the join command is shown. */
 async function manageNodes(): Promise<void> {
-  await tab.go('/apps/shop?tab=deploys')
-  await tab
-    .card('Deploys')
-    .locator('tr', { hasText: /pay v\d/ })
-    .first()
-    .waitFor()
   await tab.go('/apps/shop?tab=storage')
   await tab.act('Enable Redis', 'fnd redis enable shop', 'Connections')
   await post(pay.url, '')
