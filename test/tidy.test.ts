@@ -273,6 +273,7 @@ describe('files', () => {
       'test/preload.ts',
       'test/raft/conformance/shim.ts',
       'test/system/clients/through-proxies.ts',
+      'test/system/compose/comparison/compare.drill.ts',
       'test/system/compose/stacks.drill.ts',
       'test/system/injection/preload.ts',
       'test/volumes/writer.ts',

@@ -48,6 +48,10 @@ export const steps: readonly Step[] = [
   { name: 'soak/volumes', command: 'scripts/volume-drill.ts' },
   { name: 'soak/shared-volumes', command: 'scripts/shared-volume-drill.ts' },
   { name: 'soak/stacks', command: 'test ./test/system/compose/stacks.drill.ts' },
+  {
+    name: 'compose',
+    command: 'scripts/test-offline.ts ./test/system/compose/comparison/compare.drill.ts',
+  },
   ...['admin', 'injection'].map(soak),
   ...allReleases.map(({ commit }) => ({
     name: `upgrade/${commit}`,

@@ -9,7 +9,7 @@ import { keyRows } from '../../../src/cli/compose/keys.ts'
 import { fnRequest } from '../../../src/cli/project/request.ts'
 import { read } from '../../cli/compose/read.ts'
 import { seeded } from '../../seed.ts'
-import { generated } from '../services/generate.ts'
+import { installCompose } from './docker-compose.ts'
 import { environment, projects } from './generate.ts'
 
 setDefaultTimeout(600_000)
@@ -18,8 +18,7 @@ const cwd = mkdtempSync(join(tmpdir(), 'fnd-compose-'))
 const paths = ['compose.yaml', 'second.yaml']
 let program: string
 beforeAll(async () => {
-  const script = 'micromamba create -y -q -p "$PWD/env" -c conda-forge docker-compose=5.5.1'
-  program = join(await generated('compose', script), 'env/bin/docker-compose')
+  program = await installCompose()
   mkdirSync(join(cwd, 'sub'))
 })
 afterAll(() => rmSync(cwd, { recursive: true }))
