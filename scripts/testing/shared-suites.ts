@@ -77,6 +77,7 @@ export const sharedSuites: readonly Job[] = [
   cases('faults/meaning'),
   cases('faults/offsite'),
   cases('faults/production'),
+  cases('faults/releases'),
   cases('faults/scaling'),
   cases('faults/services'),
   cases('faults/starts'),
