@@ -12,6 +12,8 @@ export const commitHeader = 'fnd-git-commit'
 export const deployAgeHeader = 'fnd-deploy-age'
 /** The id of the lock that the request's deploy holds. */
 export const deployIdHeader = 'fnd-deploy-id'
+/** Its value in the first request for a lock, which shows that the header reaches the server. */
+export const noDeployId = 'none'
 export const commitPattern = /^[\da-f]{7,64}(?:-dirty)?$/
 
 /** `read` and `invoke` do not include each other. */

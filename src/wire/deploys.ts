@@ -306,6 +306,9 @@ const lockSchema = () =>
     {
       id: t.String({ description: 'Send it as `Fnd-Deploy-Id` with each request of the deploy.' }),
       is_held: t.Boolean(),
+      has_header: t.Boolean({
+        description: 'The request had `Fnd-Deploy-Id`. Send `none` at first, to test a proxy.',
+      }),
       other: t.Optional(
         t.Object(
           { holder: t.String(), age_ms: t.Number() },

@@ -58,3 +58,19 @@ test('a request without a lock waits for the deploy that has it', async () => {
   await fnd.api('DELETE', `/fnd/v1/deploy-locks/held/${id}`)
   expect((await plain).changes).toMatchObject([{ action: 'create', name: 'held' }])
 })
+
+test('behind a proxy that removes its header, a deploy warns and goes on', async () => {
+  await using proxy = Bun.serve({
+    port: 0,
+    async fetch(request) {
+      const { pathname, search } = new URL(request.url)
+      const { method, headers } = request
+      headers.delete('fnd-deploy-id')
+      const body = request.body && (await request.bytes())
+      return fetch(fnd.url + pathname + search, { method, headers, body })
+    },
+  })
+  using work = new Workspace(fnd, { 'one.js': respondsWith('one') })
+  const deploy = work.start(`deploy one.js --app proxied --url http://127.0.0.1:${proxy.port}`)
+  expect(await deploy.ended).toMatch(/^0 .*proxied is not locked/s)
+})

@@ -1,6 +1,6 @@
 import { FndError } from '../../base/errors.ts'
 import { idForm } from '../../base/ids.ts'
-import { deployIdHeader } from '../../model/access.ts'
+import { deployIdHeader, noDeployId } from '../../model/access.ts'
 
 /**
  * The id of the lock that the request's deploy holds, which is the same for all of its requests.
@@ -8,6 +8,7 @@ import { deployIdHeader } from '../../model/access.ts'
  */
 export function deployIdOf(request: Pick<Request, 'headers'>): string | undefined {
   const id = request.headers.get(deployIdHeader) ?? undefined
+  if (id === noDeployId) return undefined
   if (id === undefined || idForm.test(id)) return id
   const message = 'Fnd-Deploy-Id must be the id of a deploy lock'
   throw new FndError('invalid-field', { field: 'Fnd-Deploy-Id', message })

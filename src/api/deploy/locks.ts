@@ -1,6 +1,7 @@
 /** The routes with which a client takes, renews and releases the lock of an app. */
 
 import { holdConnection } from '../../http/server/request.ts'
+import { deployIdHeader } from '../../model/access.ts'
 import {
   type DeployLocks,
   type LockRequest,
@@ -29,6 +30,7 @@ export function deployLocksApi(deps: LockDeps): RouteHandlers {
       const { other } = attempt
       return jsonResponse({
         id: wanted.id,
+        has_header: request.headers.has(deployIdHeader),
         is_held: attempt.isHeld,
         other: other && { holder: other.holder, age_ms: Math.max(0, clock.nowMs() - other.atMs) },
         running: attempt.running,

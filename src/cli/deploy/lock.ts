@@ -1,7 +1,7 @@
 /** Holds an app's lock, so that no other deploy lands between the steps of this one. */
 
 import { CliError } from '../../base/cli-error.ts'
-import { deployIdHeader } from '../../model/access.ts'
+import { deployIdHeader, noDeployId } from '../../model/access.ts'
 import { deployLocksSince } from '../../store/state/kinds/deploy-locks.ts'
 import type { WireDeployLock } from '../../wire/deploys.ts'
 import type { FndClient } from '../client.ts'
@@ -36,18 +36,26 @@ export async function withDeployLock<T>(
   } finally {
     client.deployId = undefined
     ended.abort()
-    const signal = AbortSignal.timeout(releaseTimeoutMs)
-    // If this fails, the next deploy finds the lock abandoned.
-    await client
-      .open('DELETE /fnd/v1/deploy-locks/:app/:id', { app, id, signal })
-      .catch(() => undefined)
+    await release(client, app, id)
   }
+}
+
+/** If this fails, the next deploy finds the lock abandoned. */
+async function release(client: FndClient, app: string, id: string): Promise<void> {
+  const input = { app, id, signal: AbortSignal.timeout(releaseTimeoutMs) }
+  await client.open('DELETE /fnd/v1/deploy-locks/:app/:id', input).catch(() => undefined)
 }
 
 async function acquire({ client, terminal }: Session, app: string): Promise<string | undefined> {
   if (!(await reachesCommandVersion(client, deployLocksSince))) return undefined
   using _ = terminal.interrupts.explain(() => `${app} was not changed`)
   let lock = await request(client, app)
+  // Without the header, the deploy's own requests would wait for its lock.
+  if (lock?.has_header === false) {
+    terminal.note(`warning: ${app} is not locked, because a proxy removes the header Fnd-Deploy-Id`)
+    await release(client, app, lock.id)
+    return undefined
+  }
   let shown: string | undefined
   while (lock?.is_held === false) {
     const subject = [lock.other?.holder, lock.running, lock.missing_nodes].join()
@@ -64,7 +72,7 @@ async function request(
   app: string,
   id?: string,
 ): Promise<WireDeployLock | undefined> {
-  const headers = id === undefined ? {} : { [deployIdHeader]: id }
+  const headers = { [deployIdHeader]: id ?? noDeployId }
   for (let failedMs: number | undefined; ; await Bun.sleep(retryMs)) {
     let status = 503
     try {
