@@ -16,6 +16,10 @@ test('a service that never listens is told how to become a worker', () => {
   expect(hintOf('not-listening', 'polling for messages')).toContain('Procfile line "worker: ')
 })
 
+test('a service whose fixed port is refused is told to use $PORT', () => {
+  expect(hintOf('exit', 'Error: bind EADDRINUSE null:4000')).toContain('listen on $PORT')
+})
+
 test.each([
   ["OSError: [Errno 30] Read-only file system: '/data/chat'", '/data'],
   ["EACCES: permission denied, open '/app/avatars/1.png'", '/app/avatars'],

@@ -134,6 +134,10 @@ const tcpHint =
   'name the port that it listens on with --tcp; if it starts slowly, raise --start-timeout'
 
 const outputHints = [
+  [
+    /\bEADDRINUSE\b/,
+    "make it listen on $PORT, and only once; Node's cluster module does not work with a fixed port",
+  ],
   [/\bheap (?:out of memory|limit)/i, causeHints['out-of-memory']],
   [
     /NODE_MODULE_VERSION|invalid ELF header|\bundefined symbol|\bbindings file/,
