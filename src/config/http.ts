@@ -14,7 +14,13 @@ export interface ProxyConfig {
 
 /** nginx, HAProxy and cloud load balancers set these, and pass the others on from the client. */
 const usualProxyHeaders = defaultOf('FND_PROXY_HEADERS').toLowerCase().split(', ')
-const proxyHeaders = [...usualProxyHeaders, 'x-forwarded-host', 'forwarded', 'fn-http-request-url']
+const proxyHeaders = [
+  ...usualProxyHeaders,
+  'x-forwarded-host',
+  'forwarded',
+  'x-real-ip',
+  'fn-http-request-url',
+]
 
 export function readProxies(read: Reader): ProxyConfig {
   const networks = new BlockList()

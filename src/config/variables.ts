@@ -89,7 +89,7 @@ const server = {
   },
   FND_PROXY_HEADERS: {
     default: 'X-Forwarded-For, X-Forwarded-Proto',
-    help: 'the headers that those proxies write, and the only ones that fnd trusts. Also `X-Forwarded-Host`, `Forwarded` and `Fn-Http-Request-Url`; or `none`',
+    help: 'the headers that those proxies write, and the only ones that fnd trusts. Also `X-Forwarded-Host`, `Forwarded`, `X-Real-IP` and `Fn-Http-Request-Url`; or `none`',
   },
   FND_PROXY_PROTOCOL: {
     default: 'off',

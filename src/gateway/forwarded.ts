@@ -9,6 +9,7 @@ export const forwardedNames = [
   'x-forwarded-proto',
   'x-forwarded-host',
   'forwarded',
+  'x-real-ip',
 ] as const
 
 /** The forwarding headers of a request, as received. */
@@ -49,8 +50,12 @@ export class Callers {
   }
 
   /** `host` is that of the request's URL. */
-  of(request: HttpRequest, host: string, received: ForwardedHeaders = {}): Caller {
-    return callerFrom(received, this.addressOf(request), host, this.#rules)
+  of(request: HttpRequest, host: string, received?: ForwardedHeaders): Caller {
+    const peer = this.addressOf(request)
+    const caller = callerFrom(received ?? {}, peer, host, this.#rules)
+    if (received !== undefined && caller.address === undefined)
+      this.#rules.onUndeclaredProxy?.(peer)
+    return caller
   }
 }
 
@@ -63,6 +68,10 @@ export interface CallerRules {
   readonly publicUrl: string
   /** Whether the listener itself terminates TLS. */
   readonly isTls?: boolean
+  /** Whether the callers are the app's own instances, such as a proxy that names its visitor. */
+  readonly isSibling?: boolean
+  /** Called for a request with forwarding headers whose peer is not a trusted proxy. */
+  readonly onUndeclaredProxy?: (peer: string) => void
 }
 
 /** The caller, as the function sees it. */
@@ -73,6 +82,7 @@ export interface Caller {
   readonly headers: ForwardedHeaders
   /** Set behind a trusted proxy. A function cannot tell from `headers` whether there is one. */
   readonly address?: string | undefined
+  readonly isSibling?: boolean
 }
 
 /** `peer` is the remote address of the connection, and `host` is the request's `Host`. */
@@ -80,16 +90,20 @@ export function callerFrom(
   received: ForwardedHeaders,
   peer: string,
   host: string,
-  { isProxy, proxyHeaders, publicUrl, isTls }: CallerRules,
+  { isProxy, proxyHeaders, publicUrl, isTls, isSibling }: CallerRules,
 ): Caller {
   const isPublic = publicUrl.toLowerCase() === `https://${host.toLowerCase()}`
   const scheme = isTls === true || isPublic ? 'https' : 'http'
-  const own = { 'x-forwarded-proto': scheme, 'x-forwarded-host': host }
+  const own = { 'x-forwarded-proto': scheme, 'x-forwarded-host': host, 'x-real-ip': peer }
   if (isProxy === undefined) {
     // No header is trusted, but earlier addresses are passed on, as between proxies.
     const before = received['x-forwarded-for']
     const addresses = before === undefined ? peer : `${before}, ${peer}`
-    return { scheme, host, headers: { ...own, ...received, 'x-forwarded-for': addresses } }
+    const headers = { ...own, ...received, 'x-forwarded-for': addresses }
+    if (isSibling) return { scheme, host, headers, isSibling }
+    // Some frameworks prefer `Forwarded`, so its last element must be true as well.
+    if (headers.forwarded) headers.forwarded += `, for=${peer.includes(':') ? `"[${peer}]"` : peer}`
+    return { scheme, host, headers: { ...headers, 'x-real-ip': peer } }
   }
   if (!isProxy(peer)) return { scheme, host, headers: { ...own, 'x-forwarded-for': peer } }
   const trusted = (name: keyof ForwardedHeaders) =>
@@ -105,7 +119,10 @@ function callerBehind(
   isProxy: (address: string) => boolean,
 ): Caller {
   const elements = trusted('forwarded')
-  const listed = trusted('x-forwarded-for') ?? elements?.map(one => elementOf(one).for ?? 'unknown')
+  const listed =
+    trusted('x-forwarded-for') ??
+    elements?.map(one => elementOf(one).for ?? 'unknown') ??
+    trusted('x-real-ip')
   const chain = [...(listed ?? []).map(bareAddress), peer]
   // The last address that is not a proxy is the caller. Earlier ones are the caller's own claims.
   const caller = chain.findLastIndex(address => !isProxy(address))
@@ -122,6 +139,7 @@ function callerBehind(
     'x-forwarded-for': addresses.join(', '),
     'x-forwarded-proto': scheme,
     'x-forwarded-host': host,
+    'x-real-ip': addresses[0] ?? peer,
     ...(forwarded === undefined ? {} : { forwarded: forwarded.join().trim() }),
   }
   return { scheme, host, headers, address: addresses[0] }

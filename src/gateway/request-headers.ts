@@ -1,13 +1,24 @@
 /** Sorts a caller's headers into those that fnd acts on and those that the function gets. */
 import { connectionOptions, hopByHopNames } from '../http/headers.ts'
 import type { HeaderReader } from '../http/server/request.ts'
+import { checkedClaim, claimNames } from './claims.ts'
 import { type Caller, type ForwardedHeaders, forwardedNames } from './forwarded.ts'
 
-type Special = 'forwarded' | 'te' | 'length' | 'coding' | 'kind' | 'hop' | 'explain' | 'credential'
+type Special =
+  | 'forwarded'
+  | 'claim'
+  | 'te'
+  | 'length'
+  | 'coding'
+  | 'kind'
+  | 'hop'
+  | 'explain'
+  | 'credential'
 
 const special: ReadonlyMap<string, Special> = new Map([
   ...hopByHopNames.map(name => [name, 'hop'] as const),
   ...forwardedNames.map(name => [name, 'forwarded'] as const),
+  ...claimNames.map(name => [name, 'claim'] as const),
   ['te', 'te'],
   ['fn-invoke-type', 'kind'],
   ['content-length', 'length'],
@@ -28,12 +39,13 @@ const reserved = new RegExp(
     'fnd-client-address',
     'x-forwarded-prefix',
     ...forwardedNames,
+    ...claimNames,
   ].join('|')})$`.replaceAll('-', '[-_]'),
 )
 
 function isReserved(name: string): boolean {
   // This runs for every header of every call, and the first letter rules most of them out.
-  return (name[0] === 'f' || name[0] === 'x') && reserved.test(name)
+  return (name[0] === 'f' || name[0] === 'x' || name.includes('_')) && reserved.test(name)
 }
 
 export interface TokenFinder {
@@ -73,6 +85,7 @@ export class IncomingHead {
   /** The forwarding headers as received; they are not in `fields`. */
   forwarded: ForwardedHeaders | undefined
 
+  #claims: [name: string, value: string][] | undefined
   readonly #tokens: TokenFinder | undefined
 
   /** With `tokens`, a header that holds one of fnd's tokens is not passed to the function. */
@@ -85,7 +98,12 @@ export class IncomingHead {
   }
 
   /** Adds the forwarding headers that the function receives. */
-  forward({ headers, address }: Caller): void {
+  forward(caller: Caller): void {
+    const { headers, address } = caller
+    for (const [name, claimed] of this.#claims ?? []) {
+      const value = checkedClaim(name, claimed, caller)
+      if (value !== undefined) this.fields.push(name, value)
+    }
     if (address !== undefined) this.fields.push('fnd-client-address', address)
     for (const name of forwardedNames) {
       const value = headers[name]
@@ -119,6 +137,11 @@ export class IncomingHead {
         return false
       case 'forwarded':
         this.forwarded = { ...this.forwarded, [name]: value }
+        return false
+      case 'claim':
+        this.forwarded ??= {}
+        this.#claims ??= []
+        this.#claims.push([name, value])
         return false
       case 'explain':
         this.isExplained = value !== '0'

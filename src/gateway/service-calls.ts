@@ -15,7 +15,7 @@ export function serviceHandler(
 ): Handler {
   // Neither the TLS of the main port nor its proxies are in front of this one.
   const callers = new Callers(
-    { isProxy: undefined, proxyHeaders: [], publicUrl: '' },
+    { isProxy: undefined, proxyHeaders: [], publicUrl: '', isSibling: true },
     clientAddress,
   )
   const counter = gateway.counterOf('any', '/t/:app/*source')

@@ -120,10 +120,12 @@ export function planAdmittedCall(
     !isPreflight(request)
   let { url } = request
   if (head.forwarded === undefined && callers.isPlain) {
-    head.fields.push('x-forwarded-for', callers.addressOf(request))
+    const address = callers.addressOf(request)
+    head.fields.push('x-forwarded-for', address, 'x-real-ip', address)
   } else if (head.forwarded === undefined && callers.isDirectTls && url.startsWith('https:')) {
     const host = url.slice('https://'.length, pathStart(url))
-    head.fields.push('x-forwarded-for', callers.addressOf(request))
+    const address = callers.addressOf(request)
+    head.fields.push('x-forwarded-for', address, 'x-real-ip', address)
     head.fields.push('x-forwarded-proto', 'https', 'x-forwarded-host', host)
   } else {
     const path = pathStart(url)

@@ -49,7 +49,7 @@ describe('settings of the server', () => {
     ['FND_CORS_ORIGINS', 'https://*.app.example'],
     ['FND_CORS_ORIGINS', 'https://app.example/path'],
     ['FND_CORS_ORIGINS', 'https://'],
-    ['FND_PROXY_HEADERS', 'x-real-ip'],
+    ['FND_PROXY_HEADERS', 'x-client-ip'],
     ['FND_PROXY_HEADERS', 'forwarded'],
     ['FND_TRUSTED_PROXIES', 'proxy.example'],
     ['FND_TRUSTED_PROXIES', '10.0.0.0/33'],

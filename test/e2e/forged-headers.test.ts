@@ -14,7 +14,8 @@ const forms = {
 describe.each(Object.entries(forms))('headers that fnd sets, for a %s', (_, code) => {
   const names = `Fnd-Schedule Fnd-Scheduled-At Fnd-Source-Call-Id Fnd-Source-State Fnd-Attempt
     Fnd-Params Fnd-Prefix Fnd-Url Fnd-Ticket Fn-Call-Id Fn-Deadline X-Forwarded-Prefix
-    Fnd-Client-Address Fnd-Schedule-Cron Fnd-Schedule-Http`.split(/\s+/)
+    Fnd-Client-Address Fnd-Schedule-Cron Fnd-Schedule-Http X-Real-IP True-Client-IP Client-IP
+    X-Forwarded-Port X-Forwarded-Ssl`.split(/\s+/)
   const spellings = names.flatMap(name => [name, `Fn-Http-H-${name}`, name.replaceAll('-', '_')])
   const forged = Object.fromEntries(spellings.map(name => [name, 'forged']))
   const headers = { ...forged, 'x-own': 'kept' }
@@ -69,6 +70,15 @@ describe.each(Object.entries(forms))('headers that fnd sets, for a %s', (_, code
       expectGenuine(seen)
       if (more !== asTrigger) expect(seen).toContain('"fnd-attempt":"1"')
     }
+  })
+
+  test('include X-Real-IP, and an undeclared proxy causes one warning', async () => {
+    for (const sent of [{}, headers, headers]) {
+      const response = await fetch(fn.url, { headers: sent })
+      expect(await response.text()).toContain('"x-real-ip":"127.0.0.1"')
+    }
+    const warnings = await until(() => fnd.logText().match(/add it to FND_TRUSTED_PROXIES/g))
+    expect(warnings).toHaveLength(1)
   })
 
   test('are removed from batches', async () => {

@@ -60,7 +60,7 @@ test('headers of a caller do not get past fetch', async () => {
     'fetch for 203.0.113.9',
   )
   const byId = await (await fetch(invoke, { method: 'POST', headers })).arrayBuffer()
-  expect(Buffer.from(Bun.gunzipSync(byId)).toString()).toBe('fetch for null')
+  expect(Buffer.from(Bun.gunzipSync(byId)).toString()).toBe('fetch for 127.0.0.1')
 
   const resultOf = async (target: string) =>
     (await fetch(`${(await enqueue(target, '', claims)).location}/response?wait=40`)).text()

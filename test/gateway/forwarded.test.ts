@@ -50,6 +50,7 @@ describe('a trusted proxy', () => {
     const proxyHeaders = ['x-forwarded-for', 'x-forwarded-proto']
     expect(seen(said, '10.0.0.1', { proxyHeaders }).headers).toEqual({
       'x-forwarded-for': '10.0.0.1',
+      'x-real-ip': '10.0.0.1',
       'x-forwarded-proto': 'http',
       'x-forwarded-host': 'inner:8080',
     })
@@ -84,6 +85,7 @@ test('with trusted proxies configured, headers from other addresses are ignored'
   expect(url).toBe('http://inner:8080')
   expect(headers).toEqual({
     'x-forwarded-for': '203.0.113.9',
+    'x-real-ip': '203.0.113.9',
     'x-forwarded-proto': 'http',
     'x-forwarded-host': 'inner:8080',
   })

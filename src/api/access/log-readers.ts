@@ -12,7 +12,7 @@ export interface LogReaderDeps {
   readonly authorizer: Authorizer
 }
 
-const proxyHeaders: readonly string[] = [...forwardedNames, 'x-real-ip', 'via']
+const proxyHeaders: readonly string[] = [...forwardedNames, 'via']
 
 /** The sender's address proves nothing, since a proxy on loopback relays anyone's requests. */
 export function mayReadLogs(

@@ -28,11 +28,13 @@ export interface Api extends Reporting {
 
 /** Short enough that deleting functions relieves a full disk. */
 const collectEveryMs = 60_000
+/** Any visitor can cause that warning, so it must not fill the log. */
+const proxyWarningEveryMs = 3_600_000
 
 export function openApi(opening: AsyncDisposableStack, node: Reporting): Api {
   const { config, log, cluster, peerCalls, metrics, addresses, monitoring, tls } = node
   const { exec, lifecycle, hold, scale, status } = node
-  const callers = callersOf(config)
+  const callers = callersOf(config, log)
   const { recorder } = monitoring.history
   const rateLimits = opening.use(openRateLimits({ cluster, peerCalls, callers, recorder, metrics }))
   const adminPorts = new AdminPorts(config, log, addresses)
@@ -121,7 +123,17 @@ function whereText(localUrl: string, host = ''): string {
   return isEveryAddress(host) ? `${localUrl} and all other addresses of this machine` : localUrl
 }
 
-function callersOf({ proxies, publicUrl, tls }: Config): Callers {
+function callersOf({ proxies, publicUrl, tls }: Config, log: Reporting['log']): Callers {
+  let warnedMs = Number.NEGATIVE_INFINITY
+  const onUndeclaredProxy = (peer: string): void => {
+    if (performance.now() - warnedMs < proxyWarningEveryMs) return
+    warnedMs = performance.now()
+    log.warn(
+      { peer },
+      "a request has a proxy's headers, but apps get its peer's address as the visitor's; " +
+        'if that peer is your proxy, add it to FND_TRUSTED_PROXIES',
+    )
+  }
   const rules = { isProxy: proxies.isTrusted, proxyHeaders: proxies.headers, publicUrl }
-  return new Callers({ ...rules, isTls: tls !== undefined }, clientAddress)
+  return new Callers({ ...rules, isTls: tls !== undefined, onUndeclaredProxy }, clientAddress)
 }

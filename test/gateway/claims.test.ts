@@ -1,0 +1,32 @@
+import { expect, test } from 'bun:test'
+import { type CallerRules, callerFrom } from '../../src/gateway/forwarded.ts'
+import { IncomingHead } from '../../src/gateway/request-headers.ts'
+
+const [peer, listed, claimed] = ['10.0.0.1', '192.0.2.1', '192.0.2.2']
+const sent = {
+  'x-forwarded-for': listed,
+  'x-real-ip': claimed,
+  'true-client-ip': claimed,
+  'x-forwarded-port': '8443',
+  forwarded: 'for=a',
+}
+const isProxy = (address: string): boolean => address === peer
+
+test.each<[string, Partial<CallerRules>, (string | undefined)[]]>([
+  ['a visitor', {}, [peer, peer, undefined, `for=a, for=${peer}`]],
+  ['a visitor beside a proxy', { isProxy: () => false }, [peer, peer, undefined, undefined]],
+  ['a trusted proxy', { isProxy }, [listed, listed, '8443', undefined]],
+  [
+    'a proxy that sets X-Real-IP',
+    { isProxy, proxyHeaders: ['x-real-ip'] },
+    [claimed, claimed, '8443', undefined],
+  ],
+  ['a sibling', { isSibling: true }, [claimed, claimed, '8443', 'for=a']],
+])('the headers that an app gets from %s', (_, own, expected) => {
+  const rules = { isProxy: undefined, proxyHeaders: ['x-forwarded-for'], publicUrl: '', ...own }
+  const head = new IncomingHead(new Headers(sent))
+  head.forward(callerFrom(head.forwarded ?? {}, peer, 'shop.example', rules))
+  const { fields } = head
+  const names = ['x-real-ip', 'true-client-ip', 'x-forwarded-port', 'forwarded']
+  expect(names.map(name => fields.find((_, at) => fields[at - 1] === name))).toEqual(expected)
+})
