@@ -6,6 +6,7 @@ import { CliError } from '../base/cli-error.ts'
 import type { ScheduleFields } from '../model/schedules/schedule.ts'
 import { entryIn } from './entry.ts'
 import { isBelow, relativePath } from './platform.ts'
+import { procfileOf } from './procfile.ts'
 import { nearestDirWith, statOf } from './trace/references.ts'
 import { isCode } from './trace/source.ts'
 import { parseConfig, wranglerOf } from './wrangler.ts'
@@ -57,6 +58,7 @@ const dokkuOverlaps: Readonly<Record<string, ScheduleFields['overlap']>> = {
 export function ofAppJson({ dir, entry }: Deployment): DeclaredSchedule[] {
   if (entry !== undefined || !statOf(join(dir, 'app.json'))?.isFile()) return []
   const { cron: jobs = [] } = readConfig(dir, 'app.json')?.config ?? {}
+  const lines = new Map(Object.entries(procfileOf(dir)))
   return [jobs].flat().map(job => {
     const { command, schedule, concurrency_policy: policy, maintenance } = Object(job)
     const cron = String(schedule)
@@ -66,7 +68,7 @@ export function ofAppJson({ dir, entry }: Deployment): DeclaredSchedule[] {
       file: 'app.json',
       fields: {
         cron,
-        command: String(command ?? ''),
+        command: lines.get(String(command).trim()) ?? String(command ?? ''),
         ...(overlap && { overlap }),
         platform: 'dokku',
       },

@@ -41,6 +41,7 @@ function shop(app: string, fields = '', more: Files = {}, node = fnd) {
   const work = new Workspace(node, {
     'server.js': server(`res.end('v1')`),
     'job.js': `const { FN_CALL_ID, FND_SCHEDULE, WORD } = process.env
+      process.on('SIGTERM', () => process.exit(0))
       console.log('job', FND_SCHEDULE, WORD)
       fetch('${gate.url}' + FN_CALL_ID).then(one => one.text()).then(code => process.exit(+code))`,
     'app.yaml': `name: ${app}
@@ -110,6 +111,32 @@ test('a timeout and a cancellation stop the command', async () => {
   await work.ok(`fns update ${work.path} --async-timeout 2s`)
   expect((await work.ended(await work.enqueue())).attempts).toMatchObject([
     { error: 'The command ran for more than 2 seconds; raise --async-timeout' },
+  ])
+})
+
+test('a run waits for its background processes, within its timeout', async () => {
+  const detach = (line: string): string =>
+    `require('child_process').spawn('sh', ['-c', '${line}'], { detached: true, stdio: 'inherit' }).unref()`
+  using work = shop('background', '', { 'job.js': detach('sleep 0.8; echo sent; sleep 0$MORE') })
+  await work.ok('deploy')
+  const id = await work.enqueue()
+  expect((await work.ended(id)).state).toBe('done')
+  expect(await work.ok(`logs ${id}`)).toContain('sent')
+
+  await work.ok(`fns update ${work.path} --async-timeout 1s --stop-timeout 1s --config MORE=600`)
+  expect((await work.ended(await work.enqueue())).state).toBe('failed')
+})
+
+test('a stopped command that exits with 0 is not done, and runs again', async () => {
+  using work = shop('graceful', 'volumes: [data]')
+  await work.ok('deploy')
+  const snapshot = await work.json(`volumes snapshot ${work.path}`)
+  const { id } = await work.begin()
+  await work.ok(`volumes restore ${work.path} ${snapshot.number} --yes`)
+  ;(await work.began(id, 2)).resolve(new Response('0'))
+  expect((await work.ended(id)).attempts).toMatchObject([
+    { error: expect.stringContaining('its volume is being restored') },
+    { status: 200 },
   ])
 })
 
@@ -193,9 +220,10 @@ test('a move waits for a run, which begins again after a forced move or a lost n
 })
 
 test("app.json's cron runs once for a directory, however many services it has", async () => {
-  const cron = [{ schedule: never, command: 'node job.js', concurrency_policy: 'forbid' }]
-  const service = '{ code: ., start: node server.js }'
+  const cron = [{ schedule: never, command: 'sweep', concurrency_policy: 'forbid' }]
+  const service = '{ code: ., start: node server.js, processes: { sweep: 0 } }'
   using work = shop('dokku', '', {
+    Procfile: 'sweep: node job.js\n',
     'app.json': JSON.stringify({ cron }),
     'app.yaml': `name: dokku\nservices:\n  web: ${service}\n  admin: ${service}\n`,
   })

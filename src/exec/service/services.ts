@@ -30,6 +30,7 @@ import type { SandboxedProcess } from '../process/sandboxed-process.ts'
 import { freePort } from '../process/sockets/binds.ts'
 import { startInstance } from '../readiness/instance.ts'
 import { type WebOptions, webOptionsOf } from '../readiness/web.ts'
+import { backgroundWaits } from './background.ts'
 import { BoundEndpoint } from './bound-endpoint.ts'
 import {
   nodeMounts,
@@ -95,7 +96,7 @@ const mib = 2 ** 20
  * Runs `$0`, and kills its process group when descriptor 3 ends. Without a pid namespace, the
  * kernel would kill only the shell if fnd crashed.
  */
-const withLifeline = `(read _ <&3; kill -9 0) >/dev/null 2>&1 & exec ${shellPath} -c "$0" 3<&-`
+const withLifeline = `(read _ <&3; kill -9 0) >/dev/null 2>&1 & exec ${shellPath} -c "$0" "$@" 3<&-`
 const defaults = defaultsOf(functionSettings.service)
 
 export class Services {
@@ -211,7 +212,7 @@ export class Services {
       }
       return {
         path: shellPath,
-        argv: [shellPath, '-c', ...(this.#isNamespaced ? [] : [withLifeline]), command],
+        argv: this.#argvOf(command, spec),
         hasLifeline: !this.#isNamespaced,
         stdio,
         env: withHeapSizes(this.#withHeadSize({ ...all, ...env }, node !== undefined), memoryMb),
@@ -269,6 +270,13 @@ export class Services {
 
   close(): Promise<void> {
     return this.#workspaces.close()
+  }
+
+  #argvOf(command: string, { purpose }: StartSpec): string[] {
+    const shell = [shellPath, '-c', ...(this.#isNamespaced ? [] : [withLifeline])]
+    if (purpose !== 'schedule') return [...shell, command]
+    const script = backgroundWaits[this.#isNamespaced ? 'namespace' : 'host']
+    return [...shell, script, shellPath, shellPath, '-c', command]
   }
 
   /** The service's own options come last, so they take precedence. */

@@ -62,6 +62,24 @@ async function invoke(path: string): Promise<string> {
   return work.get(`/invoke/${(await work.json(`fns show ${path}`)).id}`, { method: 'POST' })
 }
 
+test('a schedule waits for its background processes, which get its stop signal', async () => {
+  await using _ = stoppedAfterwards('due')
+  const run = async (command: string): Promise<string> => {
+    const schedules = { job: { cron: '0 0 1 1 *', command } }
+    expect(await deploy('due', { web: { port: 80, schedules } })).toStartWith('0 ')
+    return (await work.json('schedules run due/web')).call_id
+  }
+  const prints = (call: string, text: string): Promise<boolean> =>
+    until(async () => (await work.run(`logs ${call}`)).stdout.includes(text), text, waitMs)
+  const first = await run(`sh -c '(sleep 1; echo sent $((1 + 1))) &'`)
+  await work.ok(`calls result ${first}`)
+  await prints(first, 'sent 2')
+  const second = await run(`(trap 'echo left $((1 + 2)); exit' TERM; sleep 600 & wait) &`)
+  await prints(second, 'waiting for the background processes')
+  await work.ok(`calls cancel ${second}`)
+  await prints(second, 'left 3')
+})
+
 test('only a port that speaks HTTP gets visitors', async () => {
   await using _ = stoppedAfterwards('kinds')
   const services = {

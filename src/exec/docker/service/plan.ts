@@ -8,6 +8,7 @@ import {
 } from '../../../model/images/entry-point.ts'
 import type { ServiceSettings } from '../../../model/settings.ts'
 import type { StartSpec } from '../../driver.ts'
+import { backgroundWaits } from '../../service/background.ts'
 import type { ServicePlan } from '../container-spec.ts'
 import type { ImageInfo } from '../images/images.ts'
 
@@ -79,6 +80,22 @@ export function oneOffCommandOf(
   if (words === undefined) return { Entrypoint: wordsOf(line.trim(), 'SIGTERM') }
   const isLine = words.length === 1 && /\s/.test(words[0] ?? '')
   return { Entrypoint: isLine ? ['/bin/sh', '-c', line] : [...words] }
+}
+
+/**
+ * Runs a line below a shell that waits for its background processes. A line that needs no shell
+ * gets none if one of `variables` has a name such as `a.b`, because some shells drop those.
+ */
+export function scheduledCommandOf(
+  line: string,
+  hasShell: boolean,
+  variables: readonly string[],
+): ServicePlan['command'] {
+  const words = literalWordsOf(line.trim())
+  const fitsShell = hasShell && variables.every(one => /^[a-z_]\w*(?:=|$)/i.test(one))
+  if (words !== undefined && !fitsShell) return { Entrypoint: words }
+  const command = words ?? ['/bin/sh', '-c', line]
+  return { Entrypoint: ['/bin/sh', '-c', backgroundWaits.container, 'sh', ...command] }
 }
 
 /** Avoids the shell where it can: an image may have none, and entry points look at `$1`. */

@@ -35,6 +35,7 @@ import {
   oneOffCommandOf,
   portOf,
   releasedWordsOf,
+  scheduledCommandOf,
 } from './plan.ts'
 
 export interface ContainerServicesDeps extends CompletionDeps {
@@ -49,6 +50,7 @@ export interface ContainerServicesDeps extends CompletionDeps {
 /** The methods reject with `FndError`, `DockerError` or a system error. */
 export class ContainerServices {
   readonly #deps: ContainerServicesDeps
+  readonly #hasShell = new WeakMap<ImageInfo, boolean>()
   readonly #readiness: ContainerReadiness
   readonly #imageIds = new Map<ServiceProcess, string>()
 
@@ -202,7 +204,7 @@ export class ContainerServices {
     // `STOPSIGNAL` is meant for the image's server, and may kill another program outright.
     const stopSignal = type === 'web' || line === '' ? image.stopSignal : 'SIGTERM'
     const exact = oneOff
-      ? oneOffCommandOf(oneOff.words, line)
+      ? await this.#oneOffCommandOf(spec, image, oneOff)
       : exactCommandOf(line, image, stopSignal, spec.service)
     // `fnd exec` bypasses the image's own init, so its command always needs one.
     const mayHaveInit = oneOff !== undefined || spec.service?.hasInit !== false
@@ -231,6 +233,19 @@ export class ContainerServices {
       keepsStdinOpen: !oneOff && spec.service?.keepsStdinOpen,
       input: oneOff?.stdio && (oneOff.terminal === undefined ? 'pipe' : 'terminal'),
     }
+  }
+
+  async #oneOffCommandOf(
+    spec: StartSpec,
+    image: ImageInfo,
+    { words, line }: NonNullable<CommandOptions['oneOff']>,
+  ): Promise<ServicePlan['command']> {
+    if (spec.purpose !== 'schedule') return oneOffCommandOf(words, line)
+    const hasShell =
+      this.#hasShell.get(image) ??
+      (await this.readImage(image, files => files.ownerOf('/bin/sh'))) !== undefined
+    this.#hasShell.set(image, hasShell)
+    return scheduledCommandOf(line, hasShell, [...image.env, ...Object.keys(spec.env)])
   }
 
   async #userOf(spec: StartSpec, image: ImageInfo): Promise<string | undefined> {

@@ -1,0 +1,16 @@
+import { expect, test } from 'bun:test'
+import { scheduledCommandOf } from '../../../src/exec/docker/service/plan.ts'
+import { backgroundWaits } from '../../../src/exec/service/background.ts'
+
+test('without a pid namespace, the shell waits for a daemon, and keeps the exit code', async () => {
+  const line = 'setsid sh -c "sleep 0.5; echo sent" & exit 3'
+  const waiting = ['sh', '-c', backgroundWaits.host, 'sh', 'sh', '-c', line]
+  const child = Bun.spawn(['sh', '-c', '"$@"; echo $?', 'sh', ...waiting], { stderr: 'ignore' })
+  expect(await child.stdout.text()).toBe('sent\n3\n')
+})
+
+test('a scheduled command gets no shell that is missing, or that may drop a variable', () => {
+  const direct = { Entrypoint: ['job', 'a b'] }
+  expect(scheduledCommandOf('job "a b"', false, [])).toEqual(direct)
+  expect(scheduledCommandOf('job "a b"', true, ['node.name=a'])).toEqual(direct)
+})
