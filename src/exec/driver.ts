@@ -8,6 +8,7 @@ import type { VolumeMount, VolumeSpec } from './files/volume.ts'
 import type { InstanceNetwork } from './network.ts'
 import type { Purpose } from './policy.ts'
 import type { ThreadReading } from './pool/blocking.ts'
+import type { CheckOwner } from './readiness/liveness.ts'
 import type { StartProgress } from './readiness/progress.ts'
 import type { SiteSpec } from './static/spec.ts'
 
@@ -129,6 +130,7 @@ export interface StartSpec extends FnSpec {
    * before the start rejects or `exited` settles.
    */
   readonly onCompleted?: (() => void) | undefined
+  readonly checkOwner?: CheckOwner | undefined
   /** Called again and again while a check has no response, and with undefined when it has ended. */
   readonly onUnanswered?: ((check: UnansweredCheck | undefined) => void) | undefined
 }
@@ -234,7 +236,7 @@ export interface Instance {
   readonly status?: number
   /**
    * If present, a failed call does not replace the instance, which holds files and sessions.
-   * This is called instead, and the instance stops by itself unless it still responds.
+   * This is called instead, and the instance stops by itself if its checks then fail.
    */
   recheck?(callTimeoutMs: number): void
   /** Whether it passes its health check within this time. Never rejects. */

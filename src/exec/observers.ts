@@ -96,6 +96,8 @@ export type InstanceEvent = {
     }
   | { readonly kind: 'waiting'; readonly request: string }
   | { readonly kind: 'start-failed'; readonly error: FndError }
+  /** See `CheckOwner.reportOutage`. */
+  | { readonly kind: 'outage'; readonly reason: string | undefined }
   | { readonly kind: 'paused' }
   | { readonly kind: 'pause-failed'; readonly error: FndError }
   | { readonly kind: 'resumed' }

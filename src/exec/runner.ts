@@ -438,6 +438,7 @@ export class Runner {
     const nowMs = this.#now()
     call.finish(nowMs)
     call.outcome = outcome
+    if (outcome === 200 && call.webSocket !== 'open') running.servedMs = nowMs
     this.#options.instances.end(running.name, call.id)
     this.#options.calls.released(call, outcome)
     // The instance of a session takes several calls at a time, whatever its setting says.

@@ -54,6 +54,10 @@ export class InstanceWatch implements InstanceObserver {
         this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to start')
         this.onStartFailed?.(spec, event.error)
         return
+      case 'outage':
+        if (event.reason === undefined) this.#log.info(about, 'instance responds again')
+        else this.#log.warn({ ...about, reason: event.reason }, 'instance does not respond')
+        return
       case 'paused':
       case 'resumed':
         this.#log.debug(about, `instance ${event.kind}`)

@@ -16,6 +16,7 @@ interface Instance {
   readonly key: string
   phase: 'starting' | 'ready' | 'stopping'
   sinceMs: number
+  outage?: Series | undefined
 }
 
 interface Version {
@@ -57,6 +58,8 @@ export class InstanceHistory {
       this.hasFailed = false
     } else if (kind === 'start-failed' && event.error.code !== 'volume-busy') {
       this.#recordFailedStart(version, event.error, nowMs)
+    } else if (kind === 'outage') {
+      instance.outage = event.reason ? extend(undefined, event.reason, nowMs) : undefined
     } else if (kind === 'stopping') {
       if (instance.phase === 'ready') this.#endedMs = nowMs
       version.crashes.recordStop(nowMs - instance.sinceMs)
@@ -116,6 +119,7 @@ export class InstanceHistory {
     const crash = this.#lastCrash
     return {
       upMs,
+      outages: own.flatMap(one => (one.phase === 'ready' && withAges(one.outage, nowMs)) || []),
       startingMs: agesIn('starting')[0],
       alive: this.#instances.size,
       endedAgeMs: this.#endedMs === undefined ? undefined : nowMs - this.#endedMs,

@@ -20,6 +20,8 @@ export type InstanceReport = is.Infer<typeof isInstanceReport>
 const isInstanceReport = is.object({
   /** How long each ready instance has run. */
   upMs: is.array(is.number),
+  /** One for each ready instance that does not respond, and is left running. */
+  outages: is.optional(is.array(isFailures)),
   startingMs: is.optional(is.number),
   /** The instances of any version that have not exited. */
   alive: is.count,

@@ -149,11 +149,18 @@ function webState({ path, count }: Goal, { nodes, isIncomplete }: Facts): Verdic
     return { state: 'crashing', reason, hint, ageMs: crashes.firstAgeMs }
   }
 
+  const silent = merge(all.flatMap(one => one.outages ?? []))
+  if (silent?.count === upMs.length) {
+    const reason = `it runs, but ${silent.reason}`
+    return { state: 'down', reason, hint, ageMs: silent.lastAgeMs }
+  }
+
   if (upMs.length > 0) {
     const ageMs = Math.max(...upMs)
     const crashedAfterMs = least(all.map(one => one.crashedAfterMs)) ?? Infinity
     const isUnproven = crashedAfterMs < proofMsMax && ageMs < crashedAfterMs + proofMarginMs
-    return { state: 'up', reason: countOf(upMs.length, 'instance'), ageMs, isUnproven }
+    const rest = silent ? `, ${silent.count} without a response` : ''
+    return { state: 'up', reason: countOf(upMs.length, 'instance') + rest, ageMs, isUnproven }
   }
 
   const startingMs = least(all.map(one => one.startingMs))

@@ -1,6 +1,7 @@
 import { expect, test } from 'bun:test'
-import { headlineOf } from '../../src/console/lib/problems.ts'
+import { headlineOf, stateOf } from '../../src/console/lib/problems.ts'
 import type { WireRankedFn } from '../../src/wire/history.ts'
+import type { WireService } from '../../src/wire/services.ts'
 
 const failing = { problem: 'failing', errors: 500 }
 const behind = { problem: 'behind' }
@@ -30,4 +31,15 @@ test.each<[string, Partial<WireRankedFn>[] | undefined, string]>([
   )
   const { state, title } = headlineOf(cluster, fns)
   expect(`${state}: ${title}`).toBe(expected)
+})
+
+test('the earlier errors of a service are a figure, and not its state', () => {
+  const fn = { fn_id: 'a', function: 'shop/web', calls: 900, queue_failed: 0, ...failing }
+  const fns = [fn as WireRankedFn]
+  const services = [{ fn_id: 'a', type: 'web', state: 'up' } as WireService]
+  expect([stateOf(fns, services), stateOf(fns)]).toEqual(['up', 'failing'])
+  expect(headlineOf({ health: 'healthy', warnings: [] }, fns, services)).toEqual({
+    state: 'healthy',
+    title: 'The cluster is healthy; shop/web had 500 errors in 15 minutes',
+  })
 })

@@ -16,6 +16,16 @@ export function problemOf(fn: WireRankedFn): string | undefined {
   const errors = fn.errors - withdrawn
   if (fn.queue_failures > withdrawn || errors >= (fn.calls - withdrawn) * errorShareMin)
     return 'failing'
+  return queueProblemOf(fn)
+}
+
+function presentProblemOf(fn: WireRankedFn, services: readonly WireService[]): string | undefined {
+  return fn.problem === 'failing' && serviceStateOf(fn, services)
+    ? queueProblemOf(fn)
+    : problemOf(fn)
+}
+
+function queueProblemOf(fn: WireRankedFn): string | undefined {
   return fn.queue_oldest_ms >= behindMsMin ? 'behind' : undefined
 }
 
@@ -28,6 +38,14 @@ export function withoutStopped(
   return fns.filter(fn => !stopped.some(one => one.fn_id === fn.fn_id))
 }
 
+/** The state that the server has decided for a service. Earlier errors do not change it. */
+export function serviceStateOf(
+  fn: WireRankedFn,
+  services: readonly WireService[],
+): string | undefined {
+  return services.find(one => one.fn_id === fn.fn_id && one.type === 'web')?.state
+}
+
 /** The state of a function, or the worst state among those of an app. */
 export function stateOf(
   fns: readonly WireRankedFn[],
@@ -36,7 +54,7 @@ export function stateOf(
   // The server sends the worst first.
   const [service] = services
   if (service && isTrouble(service)) return service.state
-  const problems = withoutStopped(fns, services).map(problemOf)
+  const problems = fns.filter(fn => !serviceStateOf(fn, services)).map(problemOf)
   const worst = ['failing', 'behind', 'paused'].find(problem => problems.includes(problem))
   return worst ?? service?.state ?? (fns.some(fn => fn.calls > 0) ? 'active' : 'idle')
 }
@@ -79,7 +97,9 @@ export function headlineOf(
   const started = withoutStopped(fns ?? [], services)
   const warned = counted(warnings.length, 'warning')
   for (const [problem, state] of Object.entries(headlineStates)) {
-    const names = started.filter(fn => problemOf(fn) === problem).map(fn => fn.function)
+    const names = started
+      .filter(fn => presentProblemOf(fn, services) === problem)
+      .map(fn => fn.function)
     if (names.length === 0) continue
     const rest = warnings.length > 0 ? `, and the cluster has ${warned}` : ''
     return { state, title: `${subjectOf(names)} ${problem}${rest}` }
@@ -89,5 +109,10 @@ export function headlineOf(
   const failed = fns.reduce((sum, fn) => sum + fn.queue_failed, 0)
   if (failed > 0)
     return { state: 'failed-calls', title: `The queue holds ${counted(failed, 'failed call')}` }
+  const erred = started.find(fn => fn.errors > 0 && problemOf(fn) === 'failing')
+  if (erred !== undefined) {
+    const figure = `${erred.function} had ${counted(erred.errors, 'error')} in 15 minutes`
+    return { state: health, title: `The cluster is healthy; ${figure}` }
+  }
   return { state: health, title: 'The cluster is healthy, and nothing is failing' }
 }

@@ -3,7 +3,13 @@ import type { WireRankedFn, WireTop } from '../../wire/history.ts'
 import type { WireStatus } from '../../wire/status.ts'
 import { commands } from '../lib/commands.ts'
 import { count, counted, countedFns, duration, percent, sentence } from '../lib/format.ts'
-import { hasOnlyLocalData, headlineOf, problemOf, withoutStopped } from '../lib/problems.ts'
+import {
+  hasOnlyLocalData,
+  headlineOf,
+  problemOf,
+  serviceStateOf,
+  withoutStopped,
+} from '../lib/problems.ts'
 import { href } from '../lib/route.ts'
 import { api } from '../state/api.ts'
 import { useCluster } from '../state/cluster.ts'
@@ -121,7 +127,7 @@ function Attention({ top }: { top: Query<WireTop> }) {
     ...others.map(fn => ({
       ...fn,
       type: '',
-      state: problemOf(fn) ?? 'failed',
+      state: serviceStateOf(fn, services) ?? problemOf(fn) ?? 'failed',
       why: <Reason fn={fn} />,
     })),
   ]

@@ -95,6 +95,8 @@ export interface RunningInstance {
   unanswered?: { readonly request: string; readonly isReported: boolean } | undefined
   readonly startedMs: number
   readyMs: number
+  /** When it last completed a response. */
+  servedMs?: number
   /** The instance takes no more calls, and is stopped after its last one. */
   isUnfit: boolean
   isStopping: boolean

@@ -18,6 +18,7 @@ import type { NodeMemory, Reservation } from '../memory/node-memory.ts'
 import type { InstanceEventBody, InstanceObserver } from '../observers.ts'
 import { policyOf } from '../policy.ts'
 import type { Effect, InstanceId, Pool } from '../pool/pool.ts'
+import type { CallActivity } from '../readiness/liveness.ts'
 import type { Starter, StartRequest } from '../start/starter.ts'
 import type { StartOrder } from '../start/steps.ts'
 import type { KeptTrials } from './kept-trials.ts'
@@ -45,6 +46,7 @@ export interface LifecycleOwner {
   changePool(change: () => void, spec?: FnSpec): void
   /** Whether a call of the spec that has arrived after this time waits for a slot. */
   hasCallWaiting(key: string, sinceMs: number): boolean
+  calls(): readonly ActiveCall[]
   /** Reports a bug, and has the pool rebuilt. */
   repairAfter(cause: unknown, unit: Unit): void
 }
@@ -57,6 +59,7 @@ export function unitOf(operation: string, spec: FnSpec | undefined): Unit {
 const fetchingFromMs = 250
 /** A check that has been without a response for this long is named in the log. */
 const reportedFromMs = 5000
+const finishPollMs = 100
 
 export class InstanceLifecycle {
   readonly running = new Map<InstanceId, RunningInstance>()
@@ -155,6 +158,11 @@ export class InstanceLifecycle {
         ...requestOf(running),
         reservation,
         onUnanswered: check => this.#onUnanswered(running, check),
+        checkOwner: {
+          activity: () => this.#activityOf(running),
+          finishCalls: () => this.#finishCalls(running),
+          reportOutage: reason => this.#emit(running, { kind: 'outage', reason }),
+        },
         onCompleted() {
           running.hasCompleted = true
         },
@@ -194,6 +202,28 @@ export class InstanceLifecycle {
     running.client = check.connect({ headBytesMax, bodyBytesMax })
     running.readyMs = nowMs
     this.#owner.changePool(() => this.#pool.admitEarly(id, nowMs), spec)
+  }
+
+  #activityOf(running: RunningInstance): CallActivity {
+    const nowMs = this.#now()
+    let oldestCallMs: number | undefined
+    for (const call of this.#owner.calls()) {
+      // A WebSocket has no timeout, so it would excuse a server that hangs for ever.
+      if (call.running !== running || call.isOverdue || call.webSocket === 'open') continue
+      oldestCallMs = Math.max(oldestCallMs ?? 0, call.phases(nowMs).runMs)
+    }
+    const { servedMs } = running
+    return { oldestCallMs, sinceResponseMs: servedMs === undefined ? undefined : nowMs - servedMs }
+  }
+
+  async #finishCalls(running: RunningInstance): Promise<void> {
+    const { id, spec, instance } = running
+    if (instance === null) return
+    running.isUnfit = true
+    this.#owner.changePool(() => this.#pool.cordon(id, this.#now()), spec)
+    while (this.#owner.calls().some(call => call.slot === id)) await Bun.sleep(finishPollMs)
+    if (instance.tcp !== undefined && this.running.has(id))
+      await this.#options.finishRequests?.(spec, instance.tcp, this.overdue.signal)
   }
 
   /** The request to which a starting instance of the spec has yet to respond. */

@@ -35,6 +35,8 @@ export class InstanceState<F> {
   isHeld = false
   /** It is doomed because `instancesMax` or its app's quota has no room for it. */
   isSurplus = false
+  /** Set for a doomed instance that has failed its checks, which stop it instead of the pool. */
+  isCordoned = false
   /** The time from which `pauseAfterMs` is counted. */
   pauseFromMs = 0
   /**

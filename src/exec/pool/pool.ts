@@ -413,7 +413,7 @@ export class Pool<C extends object> {
       this.#fairness.forget(instance)
     }
     if (instance.phase === 'doomed') {
-      if (instance.running === 0) {
+      if (instance.running === 0 && !instance.isCordoned) {
         const why = instance.isSurplus ? 'retired' : 'unfit'
         this.#inventory.stop(instance, this.#fairness.forget(instance) ? 'evicted' : why)
       }
@@ -437,6 +437,17 @@ export class Pool<C extends object> {
     else instance.fleet.doom(instance)
     this.#scaler.afterChange(instance.fleet, nowMs)
     return true
+  }
+
+  /** Gives an instance no further calls. It counts against `instancesMax` until it is `gone`. */
+  cordon(id: InstanceId, nowMs: number): void {
+    const instance = this.#inventory.find(id)
+    if (instance === undefined) return
+    this.#fairness.forget(instance)
+    instance.isCordoned = true
+    instance.fleet.doom(instance)
+    this.#inventory.updateEvictable(instance.fleet)
+    this.#scaler.afterChange(instance.fleet, nowMs)
   }
 
   /** A running call became a stream (1), or one is about to be released (-1). */

@@ -54,16 +54,22 @@ export class ContainerReadiness {
           runHealthCommand({ ...target, command, timeoutMs: ms, signal }),
         wait,
         progress: spec.progress,
+        owner: spec.checkOwner,
         mayStillInstall: () => watch.mayStillInstall(),
       })
     const hasHealthCommand = check?.isOptional === false
-    const instance = await startInstance(process, spec, options, {
-      wait,
-      // Only as many failures as it would have survived without the restart of fnd may stop it.
-      health: hasHealthCommand && hasStartedLongAgo(start, wait) ? undefined : health,
-      hasSpokenHttp: former ? former.isApp : undefined,
-      settle: () => settle(start, wait, former, hasHealthCommand),
-    })
+    const instance = await startInstance(
+      process,
+      spec,
+      { ...options, hasHealthCommand },
+      {
+        wait,
+        // Only as many failures as it would have survived without the restart of fnd may stop it.
+        health: hasHealthCommand && hasStartedLongAgo(start, wait) ? undefined : health,
+        hasSpokenHttp: former ? former.isApp : undefined,
+        settle: () => settle(start, wait, former, hasHealthCommand),
+      },
+    )
     if (spec.sharesPort) await this.#remember(start, instance)
     return health?.watch(instance, options.failedGraceMs) ?? instance
   }

@@ -97,7 +97,7 @@ async function execute(run: Run): Promise<HealthResult> {
     if (Pid > 0) signalFromHost({ id: container.id, pid: Pid }, 'SIGKILL')
     if (!Pid || performance.now() - askedMs > slowDaemonMs)
       return unknown('the Docker daemon was too slow')
-    return { kind: 'failed', reason: `no result after ${Math.round(timeoutMs / 1000)} s`, output }
+    return { kind: 'silent', reason: `no result after ${Math.round(timeoutMs / 1000)} s`, output }
   }
   return unknown('it was cancelled')
 }

@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { contain } from '../../base/faults.ts'
 import type { Instance } from '../driver.ts'
+import { alive, type CheckOwner, livenessAfter } from './liveness.ts'
 import { findMissingProgram } from './missing-program.ts'
 import type { StartProgress } from './progress.ts'
 import type { StartWait } from './start-wait.ts'
@@ -18,8 +19,8 @@ export interface HealthCheck {
 }
 
 export interface HealthResult {
-  /** `unknown`: the container was frozen, or the daemon was slow or failed. */
-  readonly kind: 'passed' | 'failed' | 'unknown'
+  /** `silent`: it timed out. `unknown`: the container was frozen, or the daemon was at fault. */
+  readonly kind: 'passed' | 'failed' | 'silent' | 'unknown'
   readonly reason: string
   readonly output: string
 }
@@ -28,6 +29,7 @@ export interface HealthDeps {
   run(command: readonly string[], timeoutMs: number, signal: AbortSignal): Promise<HealthResult>
   readonly wait: StartWait
   readonly progress: StartProgress | undefined
+  readonly owner?: CheckOwner | undefined
   /** Whether the container may yet create a program that it lacks. */
   mayStillInstall(): boolean
 }
@@ -89,7 +91,7 @@ export class Health {
       if (missing !== undefined) return { ...result, missing }
       await Bun.sleep(Math.min(startPauseMs.max, startPauseMs.min + (runMs - startMs) / 10))
       await wait.checkAlive()
-      if (result.kind === 'failed') failed = result
+      if (result.kind !== 'unknown') failed = result
       else wait.extend(performance.now() - runMs)
       if (wait.leftMs === 0 || performance.now() - startMs >= limitMs) return failed ?? result
     }
@@ -115,7 +117,8 @@ export class Health {
       failedCheck = `${this.#check.name}: ${failed.reason}`
       this.#noteOutput(failed.output)
       this.#wait.process.note(`replacing the instance: ${failedCheck}`)
-      await instance.stop(graceMs)
+      await this.#deps.owner?.finishCalls()
+      if (!ended.signal.aborted) await instance.stop(graceMs)
     })
     return {
       ...instance,
@@ -132,12 +135,14 @@ export class Health {
 
   async #waitUntilUnhealthy(signal: AbortSignal): Promise<HealthResult | undefined> {
     const { intervalMs, timeoutMs, retries } = this.#check
-    let failures = 0
+    let liveness = alive
     while (await sleep(intervalMs, true, { signal, ref: false }).catch(() => false)) {
+      const startedMs = performance.now()
       const result = await this.#deps.run(this.#check.command, timeoutMs, signal)
       if (result.kind === 'unknown' || signal.aborted) continue
-      failures = result.kind === 'failed' ? failures + 1 : 0
-      if (failures >= retries) return result
+      const check = { outcome: result.kind, startedMs, endedMs: performance.now() }
+      liveness = livenessAfter(liveness, { ...check, ...this.#deps.owner?.activity() })
+      if (liveness.failures >= retries) return result
     }
     return undefined
   }

@@ -1,4 +1,4 @@
-/** The `web` process as an instance: waits until it serves, and stops it when it no longer does. */
+/** The `web` process as an instance: waits until it serves, and then begins its checks. */
 
 import { FndError } from '../../base/errors.ts'
 import { systemClock } from '../../base/time/clock.ts'
@@ -13,8 +13,9 @@ import type { Endpoint, StartHistory } from '../service/endpoint.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
 import { describeOrigin, Probe, type ProbeResult } from './probe.ts'
 import type { Condition } from './progress.ts'
+import { paceOf, type WebCheckOptions, WebChecks } from './web-checks.ts'
 
-export interface WebOptions {
+export interface WebOptions extends WebCheckOptions {
   readonly id: string
   /** The value of `$PORT`. */
   readonly port: number
@@ -22,28 +23,21 @@ export interface WebOptions {
   readonly history: StartHistory
   /** Identifies its config and secrets. The first start with new ones gets a request. */
   readonly key: string
-  readonly healthPath: string | undefined
   readonly site: StartSpec['site']
   /** Whether it must respond to a request even without a health path. */
   readonly isChecked: boolean
   readonly startTimeoutMs: number
   /** Set if it is known to speak HTTP. It then counts as started without a page after this time. */
   readonly pageMsMax?: number | undefined
-  readonly callTimeoutMs: number
-  /** Its time to stop after failed checks. */
-  readonly failedGraceMs: number
   readonly fndUrl: string | undefined
   readonly onUnanswered?: StartSpec['onUnanswered']
   readonly progress?: StartSpec['progress']
   readonly signal: AbortSignal
 }
 
-const healthEveryMs = 5000
 const retryMs = 1000
 const unansweredFromMs = 1000
 const unansweredEveryMs = 200
-const failuresMax = 3
-const probeMsMax = 10_000
 /** For a start that a call may be waiting for: half of a call's default timeout. */
 const badGatewayMsMax = 15_000
 
@@ -57,6 +51,9 @@ export function webOptionsOf(
 ): Omit<WebOptions, 'id' | 'port' | 'endpoint' | 'history' | 'signal'> {
   return {
     healthPath: spec.service?.healthPath,
+    opensAnyPort: spec.service?.opensAnyPort === true,
+    pace: paceOf(spec.service),
+    checkOwner: spec.checkOwner,
     site: spec.site,
     key: spec.key,
     isChecked: spec.purpose === 'trial' || spec.isStandby === true,
@@ -76,51 +73,50 @@ export class Web {
   /** Where calls go. The port is 0 until it listens. */
   #target: TcpAddress = { hostname: '', port: 0 }
   #client: PlainClient | undefined
-  #timer: ReturnType<typeof setTimeout> | undefined
-  #callTimeoutMs: number
-  #failedCheck: string | undefined
   /** Set by the first 502 during the start. */
   #badGatewayUntilMs: number | undefined
-  #isChecking = false
-  #isStopping = false
 
   constructor(process: ServiceProcess, options: WebOptions) {
     this.#process = process
     this.#options = options
     this.#probe = new Probe(options.healthPath, options.site)
-    this.#callTimeoutMs = options.callTimeoutMs
   }
 
   /** Rejects with `FndError`; the caller must then stop the process. */
   async start(): Promise<Instance> {
     const status = await this.#waitUntilReady()
     const { sandboxed, pid, exited } = this.#process
-    const { id, endpoint, healthPath } = this.#options
+    const { id, endpoint, history } = this.#options
     endpoint.onMove?.(port => {
       if (port === this.#target.port) return
       this.#target = { ...this.#target, port }
       this.#client?.retarget(port)
     })
-    if (healthPath !== undefined) this.#checkAfter(healthEveryMs)
-    void exited.then(() => this.#stopChecks())
+    const checks = new WebChecks(this.#options, {
+      process: this.#process,
+      send: timeoutMs => this.#probe.send(this.#target, timeoutMs),
+      passes: result => this.#probe.passes(result),
+      // The replacement may listen and hang as well, so it has to respond before it is ready.
+      onReplace() {
+        history.bindsOnce = false
+      },
+    })
+    void exited.then(() => checks.stop())
     return {
       id,
       pid,
       exited: exited.then(exit =>
-        this.#failedCheck === undefined ? exit : { ...exit, failedCheck: this.#failedCheck },
+        checks.failedCheck === undefined ? exit : { ...exit, failedCheck: checks.failedCheck },
       ),
       isApp: true,
       portChoice: endpoint.choiceOf?.(this.#target.port),
       ...(status !== undefined && { status }),
       connect: this.#connect,
       stop: graceMs => {
-        this.#stopChecks()
+        checks.stop()
         return this.#process.stop(graceMs)
       },
-      recheck: callTimeoutMs => {
-        this.#callTimeoutMs = callTimeoutMs
-        this.#checkAfter(0)
-      },
+      recheck: callTimeoutMs => checks.recheck(callTimeoutMs),
       responds: async ms => this.#probe.passes(await this.#probe.send(this.#target, ms)),
       memoryBytes: () => readIfRunning(sandboxed, () => sandboxed.memoryBytes()),
       cpuMs: () => readIfRunning(sandboxed, () => sandboxed.cpuMs()),
@@ -228,36 +224,5 @@ export class Web {
     }
     const { cause, reason } = this.#options.endpoint.whyAbsent(within)
     return process.error(cause, reason)
-  }
-
-  #checkAfter(ms: number): void {
-    if (this.#isChecking || this.#isStopping) return
-    clearTimeout(this.#timer)
-    this.#timer = setTimeout(() => void this.#check(), ms)
-  }
-
-  async #check(): Promise<void> {
-    const { healthPath } = this.#options
-    this.#isChecking = true
-    for (let failures = 1; !this.#isStopping; failures++) {
-      const result = await this.#probe.send(this.#target, Math.min(probeMsMax, this.#callTimeoutMs))
-      if (this.#probe.passes(result) || this.#isStopping) break
-      if (failures === failuresMax) {
-        const got = result ? `status ${result.status} (${describeOrigin(result)})` : 'no response'
-        // Its replacement may listen and hang as well, so that has to respond before it is ready.
-        this.#options.history.bindsOnce = false
-        this.#failedCheck = `GET ${healthPath ?? '/'} got ${got}`
-        this.#process.note(`replacing the instance: ${this.#failedCheck}`)
-        return this.#process.stop(this.#options.failedGraceMs)
-      }
-      await Bun.sleep(retryMs)
-    }
-    this.#isChecking = false
-    if (healthPath !== undefined) this.#checkAfter(healthEveryMs)
-  }
-
-  #stopChecks(): void {
-    this.#isStopping = true
-    clearTimeout(this.#timer)
   }
 }

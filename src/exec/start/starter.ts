@@ -44,6 +44,7 @@ export interface StartRequest {
   readonly onStarted?: () => void
   readonly onCompleted?: StartSpec['onCompleted']
   readonly onUnanswered?: StartSpec['onUnanswered']
+  readonly checkOwner?: StartSpec['checkOwner']
 }
 
 export interface Start {
@@ -134,7 +135,7 @@ export class Starter {
     launch: Launch<T>,
     steps: readonly Step[] = this.#steps,
   ): Promise<T> {
-    const { purpose, process, onUnanswered } = request
+    const { purpose, process, onUnanswered, checkOwner } = request
     const driver = this.#driverOf(request.spec)
     if (driver === undefined) {
       const detail = `'${request.spec.image}': no driver on this node runs such images`
@@ -145,7 +146,7 @@ export class Starter {
     const start = { request, driver, resources, policy, hasStarted: false }
     using starting = new DisposableStack()
     const progress = this.#track(request, starting)
-    let spec: StartSpec = { ...request.spec, purpose, process, progress, onUnanswered }
+    let spec: StartSpec = { ...request.spec, purpose, process, progress, onUnanswered, checkOwner }
     for (const step of steps) if (step.isWait) spec = await step.run(spec, start)
     request.onPrepared?.()
     progress?.waitFor({ what: 'its process to be created' })

@@ -343,27 +343,27 @@ export const service = {
     since: 10,
     type: seconds(1, 86_400),
     default: 30,
-    help: 'time between two runs of the health command, in seconds or with a unit',
+    help: 'time between two health checks, in seconds or with a unit; a health path has 5 s unless this is set',
     restarts: true,
-    ignoredWhen: isNotImageService,
+    ignoredWhen: lacksHealthCheck,
   },
   healthTimeoutS: {
     name: 'health-timeout',
     since: 10,
     type: seconds(1, 3600),
     default: 30,
-    help: 'time limit of the health command, in seconds or with a unit',
+    help: 'time limit of a health check, in seconds or with a unit; a health path has 10 s unless this is set',
     restarts: true,
-    ignoredWhen: isNotImageService,
+    ignoredWhen: lacksHealthCheck,
   },
   healthRetries: {
     name: 'health-retries',
     since: 10,
     type: integer(1, 1000),
     default: 3,
-    help: 'failures of the health command in a row after which an instance is replaced',
+    help: 'failed health checks in a row after which an instance is replaced',
     restarts: true,
-    ignoredWhen: isNotImageService,
+    ignoredWhen: lacksHealthCheck,
   },
   dependsOn: {
     name: 'depends-on',
@@ -465,6 +465,11 @@ export function isNotImageService(facts: FnFacts): Reason {
 
 function hasOwnRuntime(facts: FnFacts): Reason {
   return isNotService(facts) || (facts.kind === 'image' && 'an image brings its own runtime')
+}
+
+function lacksHealthCheck(facts: FnFacts): Reason {
+  if (facts.kind !== 'service') return isNotService(facts)
+  return readSettings(service, facts.annotations).healthPath === undefined && 'it needs health-path'
 }
 
 function lacksAnyPort(facts: FnFacts): Reason {

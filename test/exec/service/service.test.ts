@@ -185,7 +185,11 @@ test('the caller of a service that cannot start is not told to update an FDK', a
 })
 
 test('a failing health path replaces an instance, and a slow call does not', async () => {
-  const sick = await deployService(fnd, {}, { settings: { 'health-path': '/healthz' } })
+  const sick = await deployService(
+    fnd,
+    {},
+    { settings: { 'health-path': '/healthz', 'health-interval': 1 } },
+  )
   const slow = await deployService(fnd, {}, { timeout: 4 })
   const instanceId = async () => (await fnd.describe(sick.fn.id)).instances[0]?.id
   await sick.run('id')
@@ -198,6 +202,44 @@ test('a failing health path replaces an instance, and a slow call does not', asy
   await until(async () => (await instanceId()) !== first)
   expect(await sick.run('id')).not.toBe(sickId)
   expect(await slow.run('id')).toBe(slowId)
+})
+
+describe.concurrent('with a strict health check', () => {
+  const settings = {
+    'health-path': '/up',
+    'health-interval': 1,
+    'health-timeout': 1,
+    'health-retries': 2,
+  }
+  const block = (ms: number): string => `Bun.sleepSync(${ms})`
+
+  test('a busy server is not replaced', async () => {
+    const { run, logs } = await deployService(fnd, {}, { settings })
+    expect(await run(`${block(5500)}, id`)).toBe(await run('id'))
+    expect(await logs()).not.toContain('replacing')
+  })
+
+  test('an instance that is replaced finishes its call', async () => {
+    const { run, logs } = await deployService(fnd, {}, { settings })
+    const first = await run('id')
+    expect(await run('status = 503, Bun.sleep(5000).then(() => id)')).toBe(first)
+    await until(async () => (await logs()).includes('ended: a failed health check'))
+    expect(await run('id')).not.toBe(first)
+  })
+
+  test('a server that hangs is replaced, although it always has a call', async () => {
+    const { run, url } = await deployService(fnd, {}, { settings, timeout: 2 })
+    const first = await run('id')
+    const calls: Promise<unknown>[] = [run(block(600_000))]
+    let isReplaced = false
+    const visit = async (): Promise<void> => {
+      const response = await fetch(url)
+      if ((await response.text()) !== first && response.ok) isReplaced = true
+    }
+    const visitors = setInterval(() => calls.push(visit()), 300)
+    await until(() => isReplaced, 'it is replaced', 40_000).finally(() => clearInterval(visitors))
+    await Promise.all(calls)
+  })
 })
 
 test('databases and uploads look like data, caches and build output do not', () => {

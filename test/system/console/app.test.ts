@@ -86,13 +86,13 @@ test("the overview and a database's page say that its data is only on this machi
   await tab.sees('fnd has no copy of the volume of notes/db outside this machine.')
 })
 
-test('a service stops being called failing when its bad version is rolled back', async () => {
+test('the errors of a service are not its state, and a rollback withdraws them', async () => {
   await work.ok('deploy site --app shop --name web')
   await work.ok('deploy site --app shop --name web --config BROKEN=1')
   expect(await statusOf('shop/web/cart')).toBe(500)
   await tab.go('/apps/shop')
   await tab.revisit()
-  await tab.sees('Failing', tab.card('Services and functions'))
+  await tab.sees(/^Up$/, tab.card('Services and functions'))
   await work.ok('rollback shop/web')
   await tab.revisit()
   await tab.sees(/^Up$|^Sleeping$/, tab.card('Services and functions'))

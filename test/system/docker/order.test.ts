@@ -274,6 +274,29 @@ test('a health command goes on through a freeze, a stall and an adoption', async
   expect(await work.ok('logs checked')).toMatch(/health command printed: .*\/tmp\/ready/)
 })
 
+test('a closed port is reported, and its container keeps running', async () => {
+  await using _ = stoppedAfterwards('closed')
+  const waitFor = (name: string): string => `until [ -e /tmp/${name} ]; do sleep 0.2; done`
+  const serve = 'httpd -f -p 80 -h /www'
+  const start = `${serve} & ${waitFor('close')}; kill $!; ${waitFor('open')}; ${serve}`
+  expect(await deploy('closed', { web: { port: 80, start } })).toStartWith('0 ')
+  const label = [`fnd.io/fn-id=${(await work.json('fns show closed/web')).id}`]
+  const [found] = await daemon.docker.listContainers({ filters: { label } })
+  const container = daemon.docker.getContainer(found?.Id ?? '')
+  const create = async (name: string): Promise<unknown> =>
+    (await container.exec({ Cmd: ['touch', `/tmp/${name}`] })).start({ Detach: true })
+  const isReported = async (): Promise<boolean> => {
+    await (await fetch(`${fnd.url}/t/closed/web/`)).text()
+    return (await work.run('status')).stdout.includes('it runs, but GET / got no response')
+  }
+  await create('close')
+  await until(isReported, 'the closed port is reported', waitMs)
+  await create('open')
+  await until(async () => !(await isReported()), 'the report ends', waitMs)
+  expect(await work.ok('logs closed')).toMatch(/keeps running.*responds again/s)
+  expect((await container.inspect()).State.Running).toBe(true)
+})
+
 test("an image's HEALTHCHECK counts, unless it is off or for another program", async () => {
   await using _ = stoppedAfterwards('own')
   const Healthcheck = { Test: ['CMD-SHELL', 'echo not yet; exit 7'] }

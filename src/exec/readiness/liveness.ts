@@ -1,0 +1,67 @@
+/** Decides what the checks of a running instance prove. Pure. */
+
+/** `silent` is a check that has timed out, and `closed` one whose connection has failed. */
+export type CheckOutcome = 'passed' | 'failed' | 'silent' | 'closed'
+
+export interface CallActivity {
+  /** How long the oldest call that is within its timeout has run. */
+  readonly oldestCallMs?: number | undefined
+  /** The time since the instance last completed a response. */
+  readonly sinceResponseMs?: number | undefined
+}
+
+/** What the checks of an instance need of the runner. A trial has none. */
+export interface CheckOwner {
+  activity(): CallActivity
+  /** Gives the instance no further calls, and resolves when its running ones have ended. */
+  finishCalls(): Promise<void>
+  /** Reports why an instance that keeps running does not serve, or undefined once it does. */
+  reportOutage(reason: string | undefined): void
+}
+
+export interface Check extends CallActivity {
+  readonly outcome: CheckOutcome
+  readonly startedMs: number
+  readonly endedMs: number
+}
+
+export interface Liveness {
+  /** The failures since the last check that passed. */
+  readonly failures: number
+  /** The end of the first check without a response since the instance last responded at all. */
+  readonly silentFromMs?: number
+}
+
+export const alive: Liveness = { failures: 0 }
+
+/**
+ * A check without a response does not count if a call may have occupied the server. Calls that
+ * began during the silence cannot be its cause. Otherwise, steady visitors would keep a server
+ * that hangs from ever being replaced.
+ */
+export function livenessAfter(before: Liveness, check: Check): Liveness {
+  const { outcome, startedMs, endedMs, oldestCallMs, sinceResponseMs = Infinity } = check
+  if (outcome === 'passed') return alive
+  if (outcome === 'failed') return { failures: before.failures + 1 }
+  const respondedMs = endedMs - sinceResponseMs
+  const { silentFromMs: earlierMs = endedMs } = before
+  const silentFromMs = respondedMs > earlierMs ? endedMs : earlierMs
+  const hasOlderCall = oldestCallMs !== undefined && endedMs - oldestCallMs <= silentFromMs
+  const wasBusy = hasOlderCall || respondedMs >= startedMs
+  return { failures: before.failures + (wasBusy ? 0 : 1), silentFromMs }
+}
+
+export interface DeclaredChecks {
+  readonly healthPath: string | undefined
+  readonly hasHealthCommand?: boolean
+  readonly opensAnyPort: boolean
+}
+
+/**
+ * Whether HTTP checks with this outcome may replace the instance. A declared check decides alone.
+ * The image of a Compose service may close its port on purpose, as installers do.
+ */
+export function mayReplace(outcome: CheckOutcome, declared: DeclaredChecks): boolean {
+  if (declared.healthPath !== undefined) return true
+  return !declared.hasHealthCommand && !(declared.opensAnyPort && outcome === 'closed')
+}
