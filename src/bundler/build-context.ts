@@ -11,16 +11,36 @@ export function ignoreRulesOfBuild(dir: string, dockerfile: string): DockerIgnor
   return readDockerIgnore(`${resolve(dir, dockerfile)}.dockerignore`, join(dir, '.dockerignore'))
 }
 
+/** `sources` limits the hash to these paths, which may contain `*` and `?`. */
 export async function hashBuildContext(
   dir: string,
   dockerfile: string,
   isLeftOut: (path: string) => boolean,
+  sources?: readonly string[],
 ): Promise<string> {
+  const all = [...entriesBelow(dir, '', ignoreRulesOfBuild(dir, dockerfile))]
   const hasher = new Bun.CryptoHasher('sha256')
-  for (const [path, entry] of entriesBelow(dir, '', ignoreRulesOfBuild(dir, dockerfile))) {
+  for (const [path, entry] of sources ? selectSources(all, sources) : all) {
     if (!isLeftOut(path)) hasher.update(`${path}\0${await describeEntry(join(dir, path), entry)}\0`)
   }
   return hasher.digest('hex')
+}
+
+/** Case is ignored, as some file systems do. */
+function selectSources(all: [string, Dirent][], sources: readonly string[]): [string, Dirent][] {
+  const partsOf = (path: string): string[] => path.toLowerCase().split('/')
+  const patterns = sources.map(source => partsOf(source).map(part => new Bun.Glob(part)))
+  const selected: [string, Dirent][] = []
+  for (const [path, entry] of all) {
+    const parts = partsOf(path)
+    const matches = patterns.filter(globs =>
+      parts.every((part, at) => globs[at]?.match(part) ?? true),
+    )
+    // A build follows a link in the path of a source, which may lead anywhere in the context.
+    if (entry.isSymbolicLink() && matches.some(globs => globs.length >= parts.length)) return all
+    if (matches.length > 0) selected.push([path, entry])
+  }
+  return selected
 }
 
 /** The backups of fnd and their keys that a build can copy, relative to `dir`. */
@@ -49,14 +69,18 @@ function* entriesBelow(
   }
 }
 
-/** A build copies a link as it is, and keeps a file's execute bit. */
+/** A build copies a link as it is, and keeps permissions. */
 async function describeEntry(file: string, entry: Dirent): Promise<string> {
   try {
     if (entry.isSymbolicLink()) return `link ${readlinkSync(file)}`
-    if (!entry.isFile()) return 'no content'
+    // The group's write bit depends on the umask of the checkout.
+    const mode = statSync(file).mode & 0o757
+    // The usual modes add nothing, so that the hashes of earlier releases stay valid.
+    const unusual = mode === 0o644 || mode === 0o755 ? '' : ` ${mode}`
+    if (!entry.isFile()) return `no content${unusual}`
     const hasher = new Bun.CryptoHasher('sha256')
     for await (const chunk of createReadStream(file)) hasher.update(chunk)
-    return `file ${statSync(file).mode & 0o100} ${hasher.digest('hex')}`
+    return `file ${mode & 0o100}${unusual} ${hasher.digest('hex')}`
   } catch (error) {
     if (isUnreadable(error)) return 'unreadable'
     throw error

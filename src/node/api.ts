@@ -200,6 +200,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     queue,
     counts: exec.legacyCounts,
   })
+  const snapshotBeforeJobs = makeSnapshotBeforeJobs(exec.volumes)
   const api = makeApi({
     ...admin,
     version,
@@ -217,6 +218,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
         ...admin,
         announceNames: deps.access.announceNames,
         claimUploads: deps.access.claimUploads,
+        snapshotBeforeJobs,
       }),
       versionsApi(admin),
       deployRecordsApi(admin),
@@ -234,9 +236,8 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       treesApi(admin),
       imagesApi(admin),
       nodeApi(admin),
-      releasesApi(
-        { ...admin, snapshotBeforeJobs: makeSnapshotBeforeJobs(exec.volumes) },
-        (adminRequest, fn) => addVolumeBeforeRelease({ cluster, exec }, adminRequest, fn),
+      releasesApi({ ...admin, snapshotBeforeJobs }, (adminRequest, fn) =>
+        addVolumeBeforeRelease({ cluster, exec }, adminRequest, fn),
       ),
       deployLocksApi(admin),
       nodesApi(admin),

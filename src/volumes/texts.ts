@@ -36,5 +36,6 @@ export function wireSnapshotOf(snapshot: VolumeSnapshot): WireVolumeSnapshot {
     bytes: totalBytes(snapshot.sizes),
     copied_bytes: snapshot.copiedBytes,
     pause_ms: snapshot.pauseMs,
+    content_id: Bun.SHA256.hash(snapshot.root, 'hex').slice(0, 16),
   }
 }

@@ -180,6 +180,7 @@ const projectBody = wireObject(
         description: 'The version to run, by the names in `run_once`. Default: the current one.',
       }),
     ),
+    is_partial: flag('The deploy has further functions to store after this request.'),
     files: names("The project's files, for the record of the deploy."),
     profiles: names('The active profiles, for the record of the deploy.'),
     check_required: flag('With `dry_run`: fail if a required variable or secret is missing.'),

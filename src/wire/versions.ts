@@ -70,7 +70,7 @@ export const deployRecordSchema = () =>
       ),
       app_changed: t.Boolean({ description: "The app's own config or settings changed." }),
       incomplete: t.Boolean({
-        description: 'The deploy has not got past a release command or a trial start.',
+        description: 'The deploy has not got past a job, a release command or a trial start.',
       }),
       snapshots: t.Array(
         t.Object({ volume_id: t.String(), volume: t.String(), number: t.Number() }),

@@ -15,6 +15,7 @@ const snapshotSchema = () =>
       bytes: t.Number(),
       copied_bytes: t.Number({ description: 'What it added to the snapshot before it.' }),
       pause_ms: t.Number({ description: 'For how long the app was frozen.' }),
+      content_id: optional('A restore adds a snapshot with the same value as the restored one.'),
     },
     { title: 'VolumeSnapshot', description: 'All files of a volume at one instant.' },
   )

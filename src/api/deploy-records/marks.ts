@@ -14,7 +14,10 @@ import type { AdminDeps, WithAdminRequest } from '../admin.ts'
 import { deployIdOf } from '../deploy/deploy-id.ts'
 
 type Deps = WithAdminRequest<Pick<AdminDeps, 'state' | 'clock' | 'ids'>>
-type Details = Pick<DeployMark, 'files' | 'profiles' | 'snapshots' | 'isAttempt' | 'undoes'>
+type Details = Pick<
+  DeployMark,
+  'files' | 'profiles' | 'snapshots' | 'isAttempt' | 'hasJobs' | 'undoes'
+>
 
 /** Makes the further changes of this request a part of its deploy's record. */
 export function markRequest(deps: Deps, appName: string, details: Details = {}): void {
@@ -78,6 +81,17 @@ export function attachSnapshots(
 /** Records a deploy that may end without storing its changes, so that a rollback stops at it. */
 export async function recordAttempt(deps: Deps, appName: string): Promise<void> {
   await writeRecord(deps, appName, { isAttempt: true })
+}
+
+/** A job is an attempt too, because an unchanged one may fail before the deploy stores anything. */
+export async function recordJob(deps: Deps, appName: string): Promise<void> {
+  await writeRecord(deps, appName, { isAttempt: true, hasJobs: true })
+}
+
+/** Ends the attempt of a deploy whose last request had no change that could carry the mark. */
+export async function recordCompletion(deps: Deps, input: ProjectInput): Promise<void> {
+  if (!input.is_partial && findDeployRecord(deps, input.name)?.isAttempt)
+    await writeRecord(deps, input.name, { isAttempt: false })
 }
 
 /** A deploy without changes gets a record if the next one must remember other files or profiles. */

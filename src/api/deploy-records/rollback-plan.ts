@@ -5,7 +5,6 @@ import { shellWord } from '../../base/shell-word.ts'
 import type { RecordedChange, RecordedFn } from '../../model/deploys/record.ts'
 import { type Reverted, revertValues } from '../../model/deploys/revert.ts'
 import { served } from '../../model/deploys/rollout.ts'
-import { fileSecretPrefix } from '../../model/images/mounted-files.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { hostsOf } from '../../model/routing/hosts.ts'
 import { finishedMarker } from '../../model/services/finished.ts'
@@ -13,6 +12,7 @@ import { deployedSecretsOf } from '../../model/settings.ts'
 import type { AppPatch, ObjectCommand } from '../../store/state/commands.ts'
 import { patchedApp } from '../../store/state/kinds/apps.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
+import { identityOfSealed } from '../../store/state/kinds/sealed.ts'
 import { ownerOfSecret, type Secret, type SecretsCommand } from '../../store/state/kinds/secrets.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
 import { asVersion, type Version } from '../../store/state/kinds/versions.ts'
@@ -112,7 +112,7 @@ export class RollbackPlan {
     const name = (before ?? after)?.fn.name ?? ''
     const now = this.#fns.get(name)
     if (before === undefined) {
-      if (now !== undefined) this.#removeFn(now)
+      if (now !== undefined) this.#removeFn(now, after)
     } else if (after === undefined) {
       if (now === undefined) this.#recreateFn(before.fn)
       else this.#report('keep', [name], ['stays, because it was created again afterwards'])
@@ -122,13 +122,13 @@ export class RollbackPlan {
   }
 
   /** Secrets that were set by hand wait for the function's next deploy. */
-  #removeFn(fn: Fn): void {
+  #removeFn(fn: Fn, added: RecordedFn | undefined): void {
     const { state, ids } = this.#deps
     const { appId, id, name } = fn
-    const deployed = deployedSecretsOf(fn)
-    const own = state
-      .secrets({ appId, fnId: id })
-      .filter(one => !deployed.includes(one.name) && !one.name.startsWith(fileSecretPrefix))
+    const deployed = deployedSecretsOf(added?.fn)
+    const isDeployed = (one: Secret) =>
+      deployed.includes(one.name) && added?.secretIds?.includes(identityOfSealed(one.sealed))
+    const own = state.secrets({ appId, fnId: id }).filter(one => !isDeployed(one))
     this.#fns.delete(name)
     this.#removals.push({ type: 'fn.delete', id })
     if (own.length > 0)

@@ -6,6 +6,7 @@ import {
   deployRecordsSince,
   lastEffectiveOf,
   rollbackTargetOf,
+  skippedWithJobs,
 } from '../../model/deploys/record.ts'
 import type { App } from '../../model/objects.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
@@ -42,6 +43,11 @@ export async function rollBackApp(deps: Deps, app: App, input: RollbackInput): P
       `the next deploy of ${app.name} to undo is ${undone.number}, not ${input.deploy}`,
     )
   const plan = new RollbackPlan(deps, app, undone.number)
+  for (const { number } of skippedWithJobs(records, undone))
+    plan.warnings.push(
+      `warning: this skips deploy ${number}, which ran a job but changed no service, ` +
+        `and undoes deploy ${undone.number}`,
+    )
   const { commands } = plan
   if (commands.length > batchMax)
     throw impossible(`a rollback can make at most ${batchMax} changes; deploy the earlier files`)

@@ -1,10 +1,11 @@
 /** What goes with the switch of a function to another of its versions. */
 
 import { shortImage } from '../../base/format.ts'
-import { layersSetting } from '../../model/images/stored-image.ts'
+import { layersSetting, sourceHashKey } from '../../model/images/stored-image.ts'
 import type { Fn } from '../../model/objects.ts'
 import { isLikelyDatabase } from '../../model/services/order.ts'
 import { deployedSecretsKey, deployedSecretsOf, digestSetting } from '../../model/settings.ts'
+import { mountsVolume } from '../../model/volume-settings.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import { identityOfSealed } from '../../store/state/kinds/sealed.ts'
 import type { SecretsCommand } from '../../store/state/kinds/secrets.ts'
@@ -49,12 +50,18 @@ export function secretNamesStepOf(fn: Fn, { set, unset, atMs }: SecretsCommand):
   return { type: 'fn.update', id: fn.id, atMs, patch: { annotations } }
 }
 
+/** Any image that fnd did not build may be a database, even if it serves HTTP to visitors. */
+export function changesDatabaseImage(now: Fn, next: Fn): boolean {
+  const isForeign = mountsVolume(now.annotations) && now.annotations[sourceHashKey] === undefined
+  if (!(isLikelyDatabase(now) || isForeign) || next.image.startsWith('bundle:')) return false
+  const differs = (key: string): boolean => next.annotations[key] !== now.annotations[key]
+  return next.image !== now.image || [digestSetting, layersSetting].some(differs)
+}
+
 /** A database may have converted its files for the newer image. Undefined for other services. */
 export function olderImageWarning(appName: string, now: Fn, older: Fn): string | undefined {
-  if (!isLikelyDatabase(now) || older.image.startsWith('bundle:')) return undefined
+  if (!changesDatabaseImage(now, older)) return undefined
   const isSameName = older.image === now.image
-  const isSame = (key: string): boolean => older.annotations[key] === now.annotations[key]
-  if (isSameName && [digestSetting, layersSetting].every(isSame)) return undefined
   const [from, to] = [now, older].map(({ image }) => shortImage(image))
   const change = isSameName ? `to an older image of ${to}` : `from ${from} to the older image ${to}`
   return (

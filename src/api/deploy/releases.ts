@@ -14,7 +14,7 @@ import type { ProjectInput, ReleaseEvent } from '../../wire/deploys.ts'
 import type { AdminRequest } from '../access/admin-request.ts'
 import { withAdminRequest } from '../admin.ts'
 import { missingNodesHeader } from '../cluster/queried-nodes.ts'
-import { recordAttempt } from '../deploy-records/marks.ts'
+import { recordAttempt, recordCompletion, recordJob } from '../deploy-records/marks.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import { jsonLinesHeaders, jsonResponse } from '../objects/json.ts'
@@ -35,6 +35,14 @@ type Deps = ProjectsApiDeps & {
   readonly runReleases: RunReleases
   readonly releases: ReleaseControl
   readonly snapshotBeforeJobs: SnapshotBeforeJobs
+}
+
+interface Run {
+  readonly request: Request
+  readonly app: string
+  readonly id: string | undefined
+  /** The request's body, if it runs jobs and not release commands. */
+  readonly jobs?: ProjectInput
 }
 
 const pollMs = 100
@@ -86,7 +94,7 @@ function oneShotsOf({ state }: ProjectsApiDeps, input: ProjectInput): ReleasePla
 /** Reports every failure as an event. `makePlan` is called when the app's lock is held. */
 async function runUnderLock(
   deps: Deps,
-  { request, app, id }: { request: Request; app: string; id: string | undefined },
+  { request, app, id, jobs }: Run,
   makePlan: () => ReleasePlan,
   writer: LineWriter<ReleaseEvent>,
 ): Promise<void> {
@@ -95,6 +103,7 @@ async function runUnderLock(
   const run = async (lost: AbortSignal): Promise<void> => {
     const plan = makePlan()
     const own = withAdminRequest(deps, request)
+    if (jobs) await recordJob(own, app)
     await deps.snapshotBeforeJobs(own, app, notice => {
       own.adminRequest.addNotice(notice)
       for (const one of own.adminRequest.takeNoticesForStream())
@@ -103,6 +112,12 @@ async function runUnderLock(
     // A revoked lock ends the waits before a command, as a client that has gone does.
     const ended = AbortSignal.any([signal, lost])
     const end = await deps.runReleases(plan, withSignal(writer, ended))
+    if (jobs) {
+      // A failure is recorded again, because another job may have ended the attempt meanwhile.
+      const isDone = end.event === 'done' && !ended.aborted
+      // The client needs the job's result, even if the record cannot be written.
+      await (isDone ? recordCompletion(own, jobs) : recordJob(own, app)).catch(ignoreOperational)
+    }
     writer.write(end)
     if (id === undefined && end.event === 'done')
       await withTimeout(systemClock, abortOf(ended), implicitLockMsMax)
@@ -158,7 +173,7 @@ export function releasesApi(
     const plan = oneShotsOf(deps, input)
     holdConnection(request)
     const events = writeJsonLines<ReleaseEvent>(writer =>
-      runUnderLock(deps, deploy, () => plan, writer),
+      runUnderLock(deps, { ...deploy, jobs: input }, () => plan, writer),
     )
     return new Response(events, { headers: jsonLinesHeaders })
   }

@@ -3,14 +3,17 @@
 import { FndError } from '../../base/errors.ts'
 import { joinOrRun } from '../../base/serial.ts'
 import { systemClock } from '../../base/time/clock.ts'
+import { isOneShot } from '../../model/images/service.ts'
 import { type Notice, notice } from '../../model/notices.ts'
 import { appOfVolume, deploySnapshotsSince } from '../../model/volume.ts'
 import type { LazyVolumes } from '../../volumes/lazy-volumes.ts'
 import type { WithAdminRequest } from '../admin.ts'
 import { attachSnapshots, findDeployRecord } from '../deploy-records/marks.ts'
-import type { ProjectsApiDeps } from '../projects/routes.ts'
+import { changesDatabaseImage } from '../deploy-records/version-switch.ts'
+import type { CommitDeps } from '../projects/commit.ts'
+import type { Plan } from '../projects/plan.ts'
 
-type Deps = WithAdminRequest<Pick<ProjectsApiDeps, 'state' | 'clock' | 'ids' | 'readBarrier'>>
+type Deps = WithAdminRequest<Pick<CommitDeps, 'state' | 'clock' | 'ids' | 'readBarrier'>>
 type Volumes = Pick<LazyVolumes, 'operations'>
 type Report = (notice: Notice) => void
 
@@ -33,6 +36,20 @@ export function makeSnapshotBeforeJobs(volumes: Volumes): SnapshotBeforeJobs {
         report(failureNotice(`a record of the snapshots of ${app}`, error.message))
       }
     })
+}
+
+/**
+ * A newer image may convert a database's files, which the image of a rollback could not read. If a
+ * job or a release command may follow this step, the deploy's snapshots must therefore precede it.
+ */
+export function needsEarlySnapshots({ state }: Pick<Deps, 'state'>, { input, fns }: Plan): boolean {
+  // The client of 0.7.0 marks an early step only by `is_whole`.
+  const mayRunJobs = input.is_whole === false || fns.some(isOneShot)
+  if (!mayRunJobs || state.clusterVersion() < deploySnapshotsSince) return false
+  return fns.some(fn => {
+    const stored = state.fn(fn.id)
+    return stored !== undefined && !isOneShot(fn) && changesDatabaseImage(stored, fn)
+  })
 }
 
 async function takeOnce(volumes: Volumes, deps: Deps, app: string, report: Report): Promise<void> {

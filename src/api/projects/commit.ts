@@ -11,7 +11,7 @@ import { contentOf, currentOf, type Version } from '../../store/state/kinds/vers
 import type { ProjectChange, WireDeploy } from '../../wire/deploys.ts'
 import { type AdminDeps, publicBase, type WithAdminRequest } from '../admin.ts'
 import { type LockDeps, waitForOtherDeploy } from '../deploy/locks.ts'
-import { markRequest, recordSources } from '../deploy-records/marks.ts'
+import { markRequest, recordCompletion, recordSources } from '../deploy-records/marks.ts'
 import { changeRedis, type RedisDeps } from '../functions/redis.ts'
 import { type VersionDeps, versionToWire } from '../functions/versions.ts'
 import { serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
@@ -49,10 +49,12 @@ export async function commitProject(
     if (trial && (!detect || trial.isService)) isApp.set(name, trial.isApp)
   }
   await waitForOtherDeploy(deps, request, input.name)
-  markRequest(deps, input.name, { files: input.files, profiles: input.profiles, isAttempt: false })
+  const isAttempt = input.is_partial ? undefined : false
+  markRequest(deps, input.name, { files: input.files, profiles: input.profiles, isAttempt })
   const sinceMs = performance.now()
   const plan = await proposePlan(deps, () => new Plan(deps, input, { isApp, ids }))
   await recordSources(deps, input)
+  await recordCompletion(deps, input)
   if (plan.redis === 'disable') await changeRedis(deps, 'disable', plan.app.id)
   if (plan.changedFns.length === 0) await deps.adminRequest.reviewUnchanged(plan.app.id)
   // A later change may replace these while the services start.

@@ -19,6 +19,7 @@ import { patchedApp } from '../../store/state/kinds/apps.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import type { SecretsCommand } from '../../store/state/kinds/secrets.ts'
 import { patchedTrigger } from '../../store/state/kinds/triggers.ts'
+import { contentOf } from '../../store/state/kinds/versions.ts'
 import { Addresses } from '../../store/state/routing/addresses.ts'
 import type { ProjectChange, ProjectFn, ProjectInput, ProjectTrigger } from '../../wire/deploys.ts'
 import { type AdminDeps, fnStampFrom, stampFrom, type WithAdminRequest } from '../admin.ts'
@@ -198,7 +199,7 @@ export class Plan {
     const row = old === undefined ? this.#createFn(wanted) : this.#updateFn(wanted, old)
     const secrets = planSecrets(this.#deps, wanted.secrets, row, old)
     if (secrets !== undefined) {
-      this.#writeSecrets(secrets.command, old)
+      this.#writeSecrets(secrets.command, row, old)
       if (row === old) this.#recordChange('update', [row.name])
       if (old !== undefined) this.changes.at(-1)?.details.push(...secrets.details)
     }
@@ -212,27 +213,23 @@ export class Plan {
   }
 
   /** New values make a version, so that a rollback can bring the former ones back. */
-  #writeSecrets(command: SecretsCommand, old: Fn | undefined): void {
+  #writeSecrets(command: SecretsCommand, fn: Fn, old: Fn | undefined): void {
     if (old === undefined || this.#deps.state.clusterVersion() < deployRecordsSince) {
       this.#writes.push(command)
-    } else if ((this.input.percent ?? 100) < 100) {
-      this.#writes.push({ ...command, origin: 'canary' })
-    } else {
-      const last = this.#writes.at(-1)
-      const own = last?.type === 'fn.deploy' && last.id === old.id ? last : undefined
-      if (own !== undefined) this.#writes.pop()
-      this.#writes.push(
-        {
-          type: 'fn.deploy',
-          id: old.id,
-          atMs: command.atMs,
-          patch: {},
-          ...own,
-          hasNewSecrets: true,
-        },
-        { ...command, origin: 'deploy' },
-      )
+      return
     }
+    // Secrets reach all running versions at once, so they alone cannot make a canary.
+    const percent = Bun.deepEquals(contentOf(fn), contentOf(old))
+      ? 100
+      : (this.input.percent ?? 100)
+    const last = this.#writes.at(-1)
+    const own = last?.type === 'fn.deploy' && last.id === old.id ? last : undefined
+    if (own !== undefined) this.#writes.pop()
+    const { atMs } = command
+    this.#writes.push(
+      { type: 'fn.deploy', id: old.id, atMs, patch: {}, ...own, percent, hasNewSecrets: true },
+      { ...command, origin: percent < 100 ? 'canary' : 'deploy' },
+    )
   }
 
   #createFn(wanted: ProjectFn): Fn {

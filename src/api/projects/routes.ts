@@ -19,6 +19,7 @@ import type { JsonResponse } from '../../wire/route.ts'
 import { appOf, type WithAdminRequest, withAdminRequest } from '../admin.ts'
 import { type ModeDeps, withOwnCommand } from '../deploy/image-mode.ts'
 import { waitForOtherDeploy } from '../deploy/locks.ts'
+import { needsEarlySnapshots, type SnapshotBeforeJobs } from '../deploy/snapshots.ts'
 import { markRequest, recordAttempt } from '../deploy-records/marks.ts'
 import { errorResponseTo } from '../errors.ts'
 import { changeRedis, redisCommand } from '../functions/redis.ts'
@@ -38,7 +39,11 @@ export type ProjectsApiDeps = CommitDeps & ModeDeps
 type Deps = WithAdminRequest<ProjectsApiDeps>
 
 export function projectsApi(
-  shared: ProjectsApiDeps & { announceNames: AnnounceNames; claimUploads: ClaimUploads },
+  shared: ProjectsApiDeps & {
+    announceNames: AnnounceNames
+    claimUploads: ClaimUploads
+    snapshotBeforeJobs: SnapshotBeforeJobs
+  },
 ): RouteHandlers {
   return {
     'POST /fnd/v1/projects': async ({ body, request }) => {
@@ -68,6 +73,10 @@ export function projectsApi(
         await recordAttempt(deps, body.name).catch(ignoreOperational)
         throw error
       })
+      if (needsEarlySnapshots(deps, draft)) {
+        await waitForOtherDeploy(deps, request, body.name)
+        await shared.snapshotBeforeJobs(deps, body.name, one => deps.adminRequest.addNotice(one))
+      }
       const { changes, functions, error } = await commitProject(deps, tried, draft.newIds)
       if (error !== undefined) return storedFailure(request, error)
       // What was stored ahead of the trial starts is no longer a change in the last plan.

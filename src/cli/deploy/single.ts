@@ -19,8 +19,9 @@ import {
   storedBuildOf,
 } from './build/dockerfile.ts'
 import { type ImageChoices, planImage, removedCommands } from './build/image-mode.ts'
-import { buildInputsOf, hashSources } from './build/inputs.ts'
+import { buildInputsOf } from './build/inputs.ts'
 import { buildForServer } from './build/local-docker.ts'
+import { hashSources } from './build/source-hash.ts'
 import { hostFieldsFrom } from './flags/hosts.ts'
 import { namesOf } from './flags/names.ts'
 import { hasCommandVersion } from './old-servers/features.ts'

@@ -7,11 +7,11 @@ import { basename, dirname, join, resolve } from 'node:path'
 import {
   type BuildInputs,
   buildInputsOf,
-  hashSources,
   parseBuildSecret,
   type StoredBuild,
 } from '../deploy/build/inputs.ts'
 import { buildForServer, pushBuild, requireTool } from '../deploy/build/local-docker.ts'
+import { hashSources } from '../deploy/build/source-hash.ts'
 import type { DeployOptions } from '../deploy/types.ts'
 import type { Session } from '../session.ts'
 import { dockerfileOf } from './dockerfile.ts'
@@ -63,7 +63,8 @@ export function sourceHashOf(fn: ProjectFn, inputs: BuildInputs): Promise<string
     isProjectFile(path) &&
     (basename(path).startsWith('func.') || resolve(dir, path, '..') === resolve(fn.file, '..'))
   const file = fields.dockerfile ?? 'Dockerfile'
-  return hashSources({ ...inputs, dir, file }, recipeOf(fn), isOfProject)
+  const hasCommands = fields.build !== undefined
+  return hashSources({ ...inputs, dir, file, hasCommands }, recipeOf(fn), isOfProject)
 }
 
 /** Returns what `buildForServer` does. */

@@ -28,8 +28,9 @@ export const isDeployMark = is.object({
   files: is.optional(is.array(is.text)),
   profiles: is.optional(is.array(is.text)),
   snapshots: is.optional(is.array(isDeploySnapshot)),
-  /** The deploy has changes that it has not stored yet. */
+  /** The deploy has changes that it has not stored yet, or a job that has not succeeded. */
   isAttempt: is.optional(is.boolean),
+  hasJobs: is.optional(is.boolean),
   /** Set for a rollback: the number of the deploy that it undoes. */
   undoes: is.optional(is.positive),
 })
@@ -54,6 +55,8 @@ export interface RecordedFn {
   readonly newestVersion: number
   readonly canaryPercent: number
   readonly rollout?: Rollout | undefined
+  /** For a function that the deploy created: the identities of its secrets' values. */
+  readonly secretIds?: readonly string[]
 }
 
 export interface RecordedChange<T> {
@@ -92,4 +95,12 @@ export function lastEffectiveOf(records: readonly DeployRecord[]): DeployRecord 
  */
 export function rollbackTargetOf(records: readonly DeployRecord[]): DeployRecord | undefined {
   return records[0]?.isAttempt ? records[0] : lastEffectiveOf(records)
+}
+
+/** The later deploys that a rollback passes over, although their jobs may have changed data. */
+export function skippedWithJobs(
+  records: readonly DeployRecord[],
+  target: DeployRecord,
+): DeployRecord[] {
+  return records.filter(one => one.number > target.number && one.hasJobs && !one.undoneBy)
 }

@@ -117,6 +117,7 @@ export class Snapshotter {
     const timing = { atMs: cluster.clock.nowMs(), pauseMs: 0 }
     const beganMs = this.#now()
     let instantMs = beganMs
+    let othersMs = 0
     const frozen = (task: () => Promise<void>): Promise<void> =>
       gate.withoutStarts(async () => {
         await group?.untilAllLocked(name)
@@ -124,7 +125,9 @@ export class Snapshotter {
         const { hasWriters } = gate
         try {
           await using _ = await gate.freezeWriters()
+          const frozenMs = this.#now()
           timing.atMs = (await group?.untilAllFrozen(name)) ?? cluster.clock.nowMs()
+          othersMs = this.#now() - frozenMs
           await task()
         } finally {
           if (hasWriters) timing.pauseMs = Math.ceil(this.#now() - instantMs)
@@ -156,8 +159,9 @@ export class Snapshotter {
     } finally {
       this.#isCapturing = false
       this.#dueMs = this.#now() + (this.failure ? snapshotSoonMs : snapshotEveryMs)
-      this.#lastPauseMs = timing.pauseMs
-      this.#restUntilMs = this.#now() + restPerPause * timing.pauseMs
+      // A volume that rested for another's slow freeze would fall behind the rest of its app.
+      this.#lastPauseMs = Math.max(0, timing.pauseMs - othersMs)
+      this.#restUntilMs = this.#now() + restPerPause * this.#lastPauseMs
     }
   }
 

@@ -136,6 +136,28 @@ test('a rollback ends a canary, and takes back the values that it brought', asyn
   expect(await secrets('web')).toEqual({ MODE: 'good' })
 })
 
+test.each(['a:1', 'a:2'])('a canary of %s with only new values can be undone', async image => {
+  const name = `values${image.at(-1)}`
+  const { deploy, secrets } = appNamed(name)
+  await deploy({ web: { secrets: { MODE: 'first' } } })
+  for (const MODE of ['good', 'bad'])
+    await deploy({ web: { image, secrets: { MODE } } }, { percent: 10 })
+  expect(await run(`rollback ${name}`)).toContain('rolled back deploy 3')
+  await run(`rollback ${name}/web v2`)
+  expect(await secrets('web')).toEqual({ MODE: 'good' })
+})
+
+test('the removal of an added service keeps the values that were replaced by hand', async () => {
+  const { deploy, secrets, changeSecrets } = appNamed('hand')
+  await deploy({ web: {} })
+  await deploy({ worker: { secrets: { KEY: 'a', MODE: 'a', 'file.secrets.a': 'a' } } })
+  const set = { KEY: 'mine', 'file.secrets.b': 'mine' }
+  await changeSecrets('worker', { set })
+  await run('rollback hand')
+  await deploy({ worker: {} })
+  expect(await secrets('worker')).toEqual(set)
+})
+
 test('added services go and removed ones return, also after a rotation of the key', async () => {
   const { app, deploy, images, hosts, secrets, changeSecrets } = appNamed('shape')
   const { hash, image, bytes } = await tarOf('removed')
@@ -248,7 +270,8 @@ test('an app without records says so, and its first recorded deploy can be undon
 
 test('records are in a backup, and damage to one costs those of its app', async () => {
   for (const name of ['saved', 'hurt'])
-    for (const MODE of ['good', 'bad']) await appNamed(name).deploy({ web: { secrets: { MODE } } })
+    for (const MODE of ['good', 'bad'])
+      await appNamed(name).deploy({ web: { secrets: { MODE } } }, { files: ['a.yaml'] })
   await run('backup fnd.backup')
   await run('restore fnd.backup --data copy')
   const path = join(user.dir, 'copy', 'store', 'state.db')
@@ -266,5 +289,6 @@ test('records are in a backup, and damage to one costs those of its app', async 
   expect(db.query(sql).values()).toEqual([['saved', 2]])
 
   await run('restore fnd.backup --app saved --yes')
-  expect(await appNamed('saved').records()).toEqual([])
+  expect(await appNamed('saved').records()).toMatchObject([{ files: ['a.yaml'] }])
+  expect(await run('rollback saved', 1)).toContain('no recorded deploy to undo')
 })

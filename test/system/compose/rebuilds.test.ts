@@ -31,6 +31,7 @@ afterAll(() => resources.disposeAsync())
 
 const Dockerfile = `FROM box:1
 ARG COLOUR
+COPY . /src
 VOLUME /data
 CMD cat /proc/sys/kernel/random/uuid > /www/index.html; exec httpd -f -p 8080 -h /www`
 
@@ -97,4 +98,24 @@ test('it also keeps an image that was pushed', async () => {
   expect((await deploy(line)).restarted).toBe('')
   work.write({ 'db/schema.sql': '' })
   expect((await deploy(line)).restarted).toBe('db')
+})
+
+test('a locally built base is a source, and a file that is not copied is none', async () => {
+  using work = new Workspace(fnd, {
+    'db/Dockerfile': 'FROM shop-base\nCMD httpd -f -p 8080 -h /www',
+  })
+  await makeServiceImage(runner.docker, 'httpd', 'box:1')
+  const deploy = () =>
+    work.ok('deploy db --app based --volume /data --mode service', {
+      env: { DOCKER_HOST: runner.host },
+    })
+  for (const text of ['old', 'new']) {
+    work.write({ 'base/Dockerfile': 'FROM box:1\nCOPY index.html /www/', 'base/index.html': text })
+    await $`docker -H ${runner.host} build --tag shop-base ${work.dir}/base`.quiet()
+    await deploy()
+    expect(await work.get('/t/based/db/')).toBe(text)
+  }
+  work.write({ 'db/notes.txt': '' })
+  await deploy()
+  expect(await work.ok('versions based/db')).toContain('v2 (current)')
 })

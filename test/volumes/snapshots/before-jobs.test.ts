@@ -1,5 +1,6 @@
 import { expect, test } from 'bun:test'
 import { makeSnapshotBeforeJobs } from '../../../src/api/deploy/snapshots.ts'
+import { olderImageWarning } from '../../../src/api/deploy-records/version-switch.ts'
 import type { DeployMark } from '../../../src/model/deploys/record.ts'
 
 test('jobs of one deploy wait for the same snapshots, and later ones take none', async () => {
@@ -28,4 +29,14 @@ test('jobs of one deploy wait for the same snapshots, and later ones take none',
   await runJob('first')
   await runJob('second')
   expect(events).toEqual(['deploy shop/db', 'first', 'first', 'first', 'deploy shop/db', 'second'])
+})
+
+test('an image with a volume and a public port may be a database, unless fnd built it', () => {
+  const warningFor = (more: object) => {
+    const annotations = { 'fnd.io/volumes': '"/data"', 'fnd.io/port': '5984', ...more }
+    const fnOf = (image: string) => ({ name: 'db', image, annotations }) as never
+    return olderImageWarning('shop', fnOf('a:2'), fnOf('a:1'))
+  }
+  expect(warningFor({})).toContain('to the older image a:1')
+  expect(warningFor({ 'fnd-deploy/build': '"abc"' })).toBeUndefined()
 })

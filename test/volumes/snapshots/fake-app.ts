@@ -21,6 +21,7 @@ export async function pass(seconds: number): Promise<void> {
 
 interface Behaviour {
   copyMs?: number
+  freezeMs?: number
   readMs?: number
   isUnchanged?: boolean
   fails?: boolean
@@ -53,6 +54,8 @@ export class FakeApp implements Disposable {
     await pass(1)
     for (const id of Object.keys(homes)) {
       const freeze = async () => {
+        const { freezeMs } = app.disks[id] ?? {}
+        if (freezeMs) await sleep(clock, freezeMs)
         app.events.push(`freeze ${id}`)
         return { [Symbol.asyncDispose]: async () => void app.events.push(`thaw ${id}`) }
       }

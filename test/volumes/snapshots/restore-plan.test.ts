@@ -1,6 +1,9 @@
 import { expect, test } from 'bun:test'
+import { mixedRoundWarnings } from '../../../src/cli/apps/volumes/move.ts'
 import {
+  findEarlierUndoPoint,
   type History,
+  isRolledBackFor,
   planBeforeDeploy,
   planNumbered,
   restoreCommand,
@@ -62,4 +65,50 @@ test('the snapshots of the last ten deploys outlast any number of restarts', () 
       }) as StoredSnapshot,
   )
   expect(snapshotsToDrop(all, Infinity).filter(number => number <= 12)).toEqual([1, 2])
+})
+
+test('a repeated restore is undone to before its first try, unless the volume was used', () => {
+  const pair = (number: number, content_id: string) =>
+    [{ number }, { number: number + 1, content_id }].map(one => ({
+      ...one,
+      reason: 'restore',
+      created_at: timeOf(number),
+    }))
+  const find = (...all: object[]) =>
+    findEarlierUndoPoint(all.flat() as never, { content_id: 'a' } as never)?.number
+  expect(find(pair(1, 'b'), pair(3, 'a'), pair(5, 'a'))).toBe(3)
+  expect(find(pair(3, 'a'), pair(5, 'b'))).toBeUndefined()
+  expect(find(pair(3, 'a'), { reason: 'rollout' })).toBeUndefined()
+})
+
+test('a restore completes the rollbacks of all deploys that its snapshots precede', () => {
+  const record = (number: number, name: string, more: object) => ({
+    ...{ number, created_at: timeOf(number), snapshots: [], undoes: null, undone_by: null },
+    functions: [{ name, changed: true }],
+    ...more,
+  })
+  const records = [
+    record(14, 'api', { undoes: 9 }),
+    record(13, 'web', { undoes: 10 }),
+    record(10, 'web', { undone_by: 13 }),
+    record(9, 'api', { undone_by: 14 }),
+  ]
+  const completed = (number: number, later: object[] = []) => {
+    const { targets } = planNumbered('shop', [web], new Map([['web', number]]))
+    return ['api', 'web', 'db'].filter(fn =>
+      isRolledBackFor(fn, [...later, ...records] as never, targets),
+    )
+  }
+  expect(completed(8)).toEqual(['api', 'web'])
+  expect(completed(8, [record(15, 'api', {})])).toEqual(['web'])
+  expect(completed(12)).toEqual([])
+})
+
+test('a forced move names the volumes that are behind the rest of their app', () => {
+  const volumes = Object.entries({ 'a/web': 1, 'a/db': 9, 'b/web': 5, 'b/db': 5 }).map(
+    ([name, second]) => ({ function: name, last_snapshot: { created_at: timeOf(second) } }),
+  )
+  expect(mixedRoundWarnings(volumes as never)).toEqual([
+    expect.stringContaining('a/web is 8 s older than that of a/db'),
+  ])
 })

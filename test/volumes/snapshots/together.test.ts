@@ -78,6 +78,13 @@ test('a volume with a long pause rests while the other goes on', async () => {
   expect(app.seen('read')).toEqual(['app', 'db', 'app', 'app'])
 })
 
+test('a volume does not rest for the slow freeze of another', async () => {
+  using app = await FakeApp.start({ app: 1, db: 1 })
+  app.disks.db = { freezeMs: 4000 }
+  await pass(160)
+  expect(app.seen('record')).toEqual(['app', 'db', 'app', 'app'])
+})
+
 test('two groups that overlap do not wait for each other', async () => {
   using app = await FakeApp.start({ app: 1, db: 1 })
   const takings = [takeAll(app), app.homeOf('app').snapshot('manual'), takeAll(app)]

@@ -239,14 +239,15 @@ async function restore(
   snapshot: number | undefined,
   { beforeDeploy, snapshots, yes = false }: RestoreOptions,
 ): Promise<void> {
+  const app = name.replace(/\/$/, '')
   const [point, other] = [snapshot, beforeDeploy, snapshots].filter(one => one !== undefined)
-  if (point === undefined || other !== undefined || (!snapshot && name.includes('/'))) {
+  if (point === undefined || other !== undefined || (!snapshot && app.includes('/'))) {
     const message =
       'name a volume and a snapshot, or an app and either --before-deploy or --snapshots'
     throw new CliError('usage', message, { hint: 'see: fnd volumes restore --help' })
   }
   if (snapshot !== undefined) return restoreVolume(session, name, snapshot, yes)
-  await (await import('./restore/whole-app.ts')).restoreAppVolumes(session, name, point, yes)
+  await (await import('./restore/whole-app.ts')).restoreAppVolumes(session, app, point, yes)
 }
 
 async function copy(

@@ -1,7 +1,8 @@
 /** `fnd volumes move` and `fnd volumes move-all` */
 
 import { CliError } from '../../../base/cli-error.ts'
-import { sizeText, takenText } from '../../../volumes/texts.ts'
+import { appOfVolume } from '../../../model/volume.ts'
+import { ageText, sizeText, takenText } from '../../../volumes/texts.ts'
 import type { WireVolume } from '../../../wire/volumes.ts'
 import { requireNode } from '../../cluster/nodes.ts'
 import { confirmLoss } from '../../confirm.ts'
@@ -55,6 +56,7 @@ export async function moveAllVolumes(
     const hint = "fnd volumes shows the id of each volume's node, also of a removed one"
     throw new CliError('not-found', `node ${source} has no volumes`, { hint })
   }
+  if (force) for (const warning of mixedRoundWarnings(volumes)) terminal.note(warning)
   if (force && !yes) {
     for (const volume of volumes) terminal.note(riskText(volume.function, volume))
     await confirmLoss(terminal, 'a forced move', source)
@@ -81,6 +83,23 @@ export async function moveAllVolumes(
   if (results.length > 0) await session.print(results, () => lines.join('\n'))
   if (failures.length > 0)
     throw new CliError('failed', failures.join('\n'), { hint: 'see where each is: fnd volumes' })
+}
+
+/** One round gives a node's snapshots the same time, but adds none to an unchanged volume. */
+export function mixedRoundWarnings(volumes: readonly WireVolume[]): string[] {
+  const newestFirst = volumes
+    .flatMap(({ function: name, last_snapshot: last }) =>
+      last ? { name, atMs: Date.parse(last.created_at) } : [],
+    )
+    .sort((a, b) => b.atMs - a.atMs)
+  return newestFirst.flatMap(({ name, atMs }) => {
+    const newest = newestFirst.find(one => appOfVolume(one.name) === appOfVolume(name))
+    if (newest === undefined || newest.atMs === atMs) return []
+    return (
+      `warning: the last snapshot of ${name} is ${ageText(newest.atMs - atMs)} older than ` +
+      `that of ${newest.name}; if it was written to in between, the two may not fit together`
+    )
+  })
 }
 
 async function move(

@@ -1,13 +1,10 @@
 /** What the build of a Dockerfile gets besides its directory: arguments, a target and secrets. */
+
 import { existsSync, readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
 import { lenientTextOf } from '../../../base/text.ts'
-import {
-  backupsInContext,
-  hashBuildContext,
-  ignoreRulesOfBuild,
-} from '../../../bundler/build-context.ts'
+import { backupsInContext, ignoreRulesOfBuild } from '../../../bundler/build-context.ts'
 import { isBelow, relativePath } from '../../../bundler/platform.ts'
 import type { Variables } from '../../project/variables.ts'
 import type { BuildFlags } from '../flags/code-options.ts'
@@ -88,19 +85,6 @@ export function checkBuildSecrets({ secrets }: BuildInputs, env: Variables): voi
       hint: `write ${secretSyntax}`,
     })
   }
-}
-
-/** The hash is stored, so no secret may count. `recipe` replaces the text of the Dockerfile. */
-export async function hashSources(
-  { dir, file, args, target }: Pick<ImageBuild, 'dir' | 'file' | 'args' | 'target'>,
-  recipe: string = readFileSync(resolve(dir, file), 'utf8'),
-  isLeftOut: (path: string) => boolean = () => false,
-): Promise<string> {
-  const context = await hashBuildContext(dir, file, isLeftOut)
-  const pairs = Object.entries(args)
-    .map(pair => pair.join('='))
-    .sort()
-  return Bun.SHA256.hash(JSON.stringify([recipe, context, pairs, target]), 'hex')
 }
 
 export function buildWarnings(build: ImageBuild, { config, last }: StoredBuild): string[] {

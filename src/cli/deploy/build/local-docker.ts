@@ -41,6 +41,10 @@ export interface LocalImage extends DeclaredVolumes, ImageProgram {
   readonly unconfirmedDigest: string | undefined
   /** Unlike the id in containerd's store, this ignores the attestations that each build adds. */
   readonly contentHash: string
+  /** The image was neither imported, nor is a registry known to have it. */
+  readonly isLocalBuild: boolean
+  /** The image has `ONBUILD` instructions. */
+  readonly hasBuildTriggers: boolean
 }
 
 const inspectTimeoutMs = 20_000
@@ -192,6 +196,8 @@ export async function findLocalImage(name: string): Promise<LocalImage | undefin
     origin,
     unconfirmedDigest: isUnconfirmed ? found.Id : undefined,
     contentHash: Bun.SHA256.hash(JSON.stringify(content), 'hex'),
+    isLocalBuild: (origin === 'built' || isUnconfirmed) && !/^imported from/i.test(found.Comment),
+    hasBuildTriggers: found.Config?.OnBuild?.length > 0,
     digests: found.RepoDigests ?? [],
     volumes: Object.keys(found.Config?.Volumes ?? {}),
     workingDir: found.Config?.WorkingDir ?? '',

@@ -77,7 +77,8 @@ export async function runJob(
   using _phase = terminal.interrupts.explain(() => `the deploy is incomplete, and ${unfinished}`)
   const version = request.sent?.get(name)
   const versions = version === undefined ? {} : { [name]: version }
-  const body = { name: app, functions: [], run_once: [name], run_versions: versions }
+  const is_partial = request.fns.some(fn => request.sent?.get(fn.name) === undefined)
+  const body = { name: app, functions: [], run_once: [name], run_versions: versions, is_partial }
   const signal = AbortSignal.any([connection.signal, given])
   const response = await client.open('POST /fnd/v1/projects/release', { body, signal })
   if (!response.ok || response.body === null) throw await client.failure(response)

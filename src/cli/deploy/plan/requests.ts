@@ -68,7 +68,7 @@ export function partOf(
   isAhead: boolean,
 ): DeployRequest {
   const isIn = ({ name }: { name: string }): boolean => step.some(fn => fn.name === name)
-  const part = { ...body, is_whole: false, redis: body.redis || undefined }
+  const part = { ...body, is_whole: false, is_partial: true, redis: body.redis || undefined }
   const own = { ...part, functions: body.functions.filter(isIn), check: body.check && !isAhead }
   return { body: own, fns: fns.filter(isIn), runs: runsOf(step), isAhead, sent, presumedJobs }
 }

@@ -15,12 +15,20 @@ import { type Command, stepsIn } from '../commands.ts'
 import { findApp } from '../kinds/apps.ts'
 import { findFn } from '../kinds/fns.ts'
 import { findRollout } from '../kinds/rollouts.ts'
+import { identityOfSealed } from '../kinds/sealed.ts'
 import { type Secret, secretFrom } from '../kinds/secrets.ts'
 import { findTrigger } from '../kinds/triggers.ts'
 import { findUntriedVersion } from '../kinds/untried-versions.ts'
 import { currentOf, versionsOf } from '../kinds/versions.ts'
 import { number, type Tx, text } from '../rows.ts'
-import { dropOldRecords, nextRecordNumber, putRecord, recordIdOf, recordsOf } from './records.ts'
+import {
+  dropOldRecords,
+  expireRecords,
+  nextRecordNumber,
+  putRecord,
+  recordIdOf,
+  recordsOf,
+} from './records.ts'
 
 /** The most unchanged functions that a record lists. Changing this needs a new command version. */
 const unchangedMax = 200
@@ -42,7 +50,7 @@ interface Changed extends Reference {
 export function prepareDeployRecord(tx: Tx, command: Command): (() => void) | undefined {
   // A restore replaces the whole app, so the deploys before it can no longer be undone.
   if (command.type === 'app.update' && command.patch.annotations?.[restoringSetting] === 'true')
-    return () => tx.run('DELETE FROM deploy_records WHERE app_id = ?', command.id)
+    return () => expireRecords(tx, command.id)
   const mark = command.deploy
   if (mark === undefined) return undefined
   const steps = stepsIn(command)
@@ -148,6 +156,7 @@ function updatedRecord(
     profiles: mark.profiles ?? old.profiles,
     snapshots: added ? [...(old.snapshots ?? []), ...added] : old.snapshots,
     isAttempt: mark.isAttempt ?? old.isAttempt,
+    hasJobs: mark.hasJobs ?? old.hasJobs,
     ...listFns(tx, appId, [...old.changed, ...names]),
   }
 }
@@ -193,12 +202,21 @@ function putChanges(
     const earlier = tx.get(select, recordId, kind, id)
     const { before }: Pick<Changed, 'before'> = earlier ? JSON.parse(text(earlier, 'change')) : own
     const image = before && !after && 'fn' in before ? before.fn.image : null
-    const change = JSON.stringify({ before, after })
+    const isNewFn = !before && after && 'fn' in after
+    const change = JSON.stringify({
+      before,
+      after: isNewFn ? withSecretIds(tx, after) : after,
+    })
     tx.run('REPLACE INTO deploy_changes VALUES (?, ?, ?, ?, ?)', recordId, kind, id, image, change)
   }
   const insert = 'REPLACE INTO deploy_secrets VALUES (?, ?, ?, ?, ?, ?)'
   for (const { appId, fnId, name, sealed, updatedMs } of secrets)
     tx.run(insert, recordId, appId, fnId, name, sealed, updatedMs)
+}
+
+function withSecretIds(tx: Tx, recorded: RecordedFn): RecordedFn {
+  const secretIds = secretsOf(tx, recorded.fn.id).map(({ sealed }) => identityOfSealed(sealed))
+  return { ...recorded, secretIds }
 }
 
 /** A deploy is undone only once, so what its rollback needed is deleted. */

@@ -94,3 +94,12 @@ export function dropOldRecords(tx: Tx, appId: string): void {
     if (record === withFiles) putRecord(tx, appId, { ...record, isExpired: true })
   }
 }
+
+/** Leaves nothing to undo or restore, but the next deploy must still notice a forgotten file. */
+export function expireRecords(tx: Tx, appId: string): void {
+  const withFiles = recordsOf(tx, appId).find(one => one.files !== undefined)
+  tx.run('DELETE FROM deploy_records WHERE app_id = ?', appId)
+  if (withFiles === undefined) return
+  const { isAttempt: _attempt, snapshots: _snapshots, undoneBy: _undoneBy, ...kept } = withFiles
+  putRecord(tx, appId, { ...kept, isExpired: true })
+}

@@ -1,24 +1,27 @@
 import type { WireApp } from '../../../../wire/objects.ts'
 import { changeAndFollow } from '../../../changes.ts'
 import type { Session } from '../../../session.ts'
+import { isRolledBackFor, type Target } from './plan.ts'
 
 /**
  * A rollback's rollout fails if the former code cannot start on the migrated data, and the newer
- * code then goes on serving. Call this while the app is stopped and has its data from before the
- * deploy, so that the former code starts next, and the newer one never sees that data.
+ * code then goes on serving. Call this while the app is stopped and has its restored data,
+ * so that the former code starts next, and the newer one never sees that data.
  */
 export async function finishFailedRollback(
   session: Session,
   app: WireApp,
-  deploy: number,
+  targets: readonly Target[],
 ): Promise<void> {
   const { client, terminal } = session
   const owner = { app_id: app.id }
-  const [last] = (await client.request('GET /fnd/v1/apps/:app_id/deploys', owner)).items
-  if (last?.undoes !== deploy) return
+  const response = await client.open('GET /fnd/v1/apps/:app_id/deploys', owner)
+  // An older server records no deploys, and so cannot have rolled one back.
+  if (response.status === 404) return
+  const records = (await client.read(response)).items
   const { items } = await client.request('GET /fnd/v1/apps/:app_id/rollouts', owner)
   for (const { fn, fn_id } of items.filter(one => one.state === 'failed')) {
-    if (!last.app_changed && !last.functions.some(one => one.name === fn && one.changed)) continue
+    if (!isRolledBackFor(fn, records, targets)) continue
     await changeAndFollow(session, 'POST /fnd/v1/fns/:fn_id/restart', {
       fn_id,
       body: { stop_first: true },

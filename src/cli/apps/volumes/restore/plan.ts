@@ -103,3 +103,40 @@ export function restoreCommand(app: string, targets: readonly Target[]): string 
   )
   return `fnd volumes restore ${shellWord(app)} --snapshots ${shellWord(pairs.join())}`
 }
+
+/**
+ * Finds the files from before an earlier restore of the same snapshot, among the snapshots since
+ * the app has stopped. When a restore is repeated after a failure, only those fit the others.
+ */
+export function findEarlierUndoPoint(
+  snapshots: readonly WireVolumeSnapshot[],
+  target: WireVolumeSnapshot,
+): WireVolumeSnapshot | undefined {
+  const at = snapshots.findLastIndex(one => !['periodic', 'manual', 'move'].includes(one.reason))
+  const [saved, restored] = [snapshots[at - 1], snapshots[at]]
+  if (saved?.reason !== 'restore' || restored?.reason !== 'restore') return undefined
+  const isSame = target.content_id !== undefined && restored.content_id === target.content_id
+  if (!isSame || saved.created_at !== restored.created_at) return undefined
+  return findEarlierUndoPoint(snapshots.slice(0, at - 1), target) ?? saved
+}
+
+/** Whether a rollback took the service back over a deploy that the restored data precedes. */
+export function isRolledBackFor(
+  fn: string,
+  records: readonly WireDeployRecord[],
+  targets: readonly Target[],
+): boolean {
+  for (const { app_changed, functions, undoes, undone_by } of records) {
+    const isChanged = app_changed || functions.some(one => one.name === fn && one.changed)
+    if (!isChanged || undone_by !== null) continue
+    if (undoes === null) return false
+    const undone = records.find(({ number }) => number === undoes)
+    if (undone && targets.every(target => precedes(target, undone))) return true
+  }
+  return false
+}
+
+function precedes({ volume, snapshot }: Target, deploy: WireDeployRecord): boolean {
+  const taken = deploy.snapshots.find(({ volume_id }) => volume_id === volume.storage?.id)
+  return taken ? snapshot.number <= taken.number : snapshot.created_at < deploy.created_at
+}

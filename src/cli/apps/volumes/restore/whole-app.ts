@@ -4,7 +4,7 @@ import { CliError } from '../../../../base/cli-error.ts'
 import { shellWord } from '../../../../base/shell-word.ts'
 import { stoppedSetting } from '../../../../model/services/stopped.ts'
 import { appOfVolume } from '../../../../model/volume.ts'
-import type { WireApp } from '../../../../wire/objects.ts'
+import type { WireApp, WireFn } from '../../../../wire/objects.ts'
 import type { WireDeployRecord } from '../../../../wire/versions.ts'
 import type { FndClient } from '../../../client.ts'
 import { confirmLoss } from '../../../confirm.ts'
@@ -18,6 +18,7 @@ import { listVolumes, routeNamesOf } from '../find.ts'
 import { finishFailedRollback } from './failed-rollback.ts'
 import { goingBackText, noteLaterNames, restoreSnapshot } from './one-volume.ts'
 import {
+  findEarlierUndoPoint,
   type History,
   planBeforeDeploy,
   planNumbered,
@@ -77,6 +78,18 @@ async function readHistories(client: FndClient, app: string): Promise<History[]>
   return Promise.all(read)
 }
 
+async function readSinceStop(
+  client: FndClient,
+  app: string,
+  fns: readonly WireFn[],
+): Promise<History[]> {
+  const stoppedMs = Math.max(...fns.map(fn => Number(fn.annotations?.[stoppedSetting])))
+  return (await readHistories(client, app)).map(({ volume, snapshots }) => ({
+    volume,
+    snapshots: snapshots.filter(one => Date.parse(one.created_at) >= stoppedMs),
+  }))
+}
+
 async function requireRecord(
   client: FndClient,
   app: WireApp,
@@ -89,7 +102,8 @@ async function requireRecord(
     })
   const found = (await client.read(response)).items.find(one => one.number === number)
   if (found !== undefined) return found
-  const hint = `list them with: fnd versions ${shellWord(app.name)}`
+  // Without the slash, the name would mean a service that has it too.
+  const hint = `list them with: fnd versions ${shellWord(`${app.name}/`)}`
   throw new CliError('not-found', `${app.name} has no deploy ${number}`, { hint })
 }
 
@@ -116,10 +130,12 @@ async function restoreWhileStopped(
     await startInOrder(session, fns, 'resume')
     throw error
   }
-  const saved = await restoreEach(session, app.name, plan.targets)
+  // A restore that failed halfway has left the whole app stopped.
+  const earlier = fns.length === 0 ? await readSinceStop(client, app.name, all) : []
+  const saved = await restoreEach(session, app.name, plan.targets, earlier)
   if (fns.length === 0) terminal.note(`note: ${app.name} stays stopped until you run: ${start}`)
   try {
-    if (typeof point === 'number') await finishFailedRollback(session, app, point)
+    await finishFailedRollback(session, app, plan.targets)
     const starting = startInOrder(session, fns, 'resume').then(ids =>
       checkServices(session, ids, 'running'),
     )
@@ -135,8 +151,13 @@ async function restoreEach(
   { client, terminal }: Session,
   app: string,
   targets: readonly Target[],
+  earlier: readonly History[],
 ): Promise<Target[]> {
-  const saved: Target[] = []
+  const saved = targets.flatMap(({ volume, snapshot }): Target[] => {
+    const history = earlier.find(one => one.volume.function === volume.function)
+    const point = findEarlierUndoPoint(history?.snapshots ?? [], snapshot)
+    return point ? [{ volume, snapshot: point }] : []
+  })
   const advice = (): string => {
     const undo = saved.length > 0 ? `, or undo it with "${restoreCommand(app, saved)}"` : ''
     return (
@@ -149,7 +170,8 @@ async function restoreEach(
     terminal.progress(`restoring ${volume.function}`)
     try {
       const previous = await restoreSnapshot(client, routeNamesOf(volume.function), snapshot.number)
-      if (previous !== undefined) saved.push({ volume, snapshot: previous })
+      if (previous && !saved.some(one => one.volume === volume))
+        saved.push({ volume, snapshot: previous })
     } catch (error) {
       throw error instanceof CliError ? error.with({ hint: advice() }) : error
     }

@@ -1,0 +1,31 @@
+/** Hashes what a build reads, so that a change is found without comparing images. */
+
+import { readFileSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { hashBuildContext } from '../../../bundler/build-context.ts'
+import type { ImageBuild } from './inputs.ts'
+import { findLocalImage } from './local-docker.ts'
+import { recipeInputsOf } from './recipe-inputs.ts'
+
+interface Sources extends Pick<ImageBuild, 'dir' | 'file' | 'args' | 'target'> {
+  /** Commands run before the build, and may make what it copies from any other file. */
+  readonly hasCommands?: boolean
+}
+
+/** The hash is stored, so no secret may count. `recipe` replaces the text of the Dockerfile. */
+export async function hashSources(
+  { dir, file, args, target, hasCommands }: Sources,
+  recipe: string = readFileSync(resolve(dir, file), 'utf8'),
+  isLeftOut: (path: string) => boolean = () => false,
+): Promise<string> {
+  const { images, paths } = recipeInputsOf(recipe, args)
+  const bases = await Promise.all(images.map(findLocalImage))
+  // A base that was built here may hold the app's code, unlike an update from a registry.
+  const built = bases.flatMap(base => (base?.isLocalBuild ? base.contentHash : []))
+  const sources = hasCommands || bases.some(base => base?.hasBuildTriggers) ? undefined : paths
+  const context = await hashBuildContext(dir, file, isLeftOut, sources)
+  const pairs = Object.entries(args)
+    .map(pair => pair.join('='))
+    .sort()
+  return Bun.SHA256.hash(JSON.stringify([recipe, context, pairs, target, ...built]), 'hex')
+}
