@@ -69,6 +69,9 @@ export const deployRecordSchema = () =>
         { description: 'All that the deploy changed, and about 200 of the others at most.' },
       ),
       app_changed: t.Boolean({ description: "The app's own config or settings changed." }),
+      is_own: t.Optional(
+        t.Boolean({ description: "The deploy has the request's `Fnd-Deploy-Id`." }),
+      ),
       incomplete: t.Boolean({
         description: 'The deploy has not got past a job, a release command or a trial start.',
       }),

@@ -20,9 +20,13 @@ test('code that needs its former data starts after the printed restore', async (
     user.write(release(word))
     await user.ok(deploy)
   }
-  user.write(release('c', 'false'))
-  await user.fails(deploy)
-  expect(await user.ok('rollback shop')).toContain('deploy 3 of shop has left nothing to undo')
+  user.write(release('c', 'echo x >> data/damage; false'))
+  for (const number of [3, 4])
+    expect(await user.fails(deploy)).toContain(`fnd volumes restore shop --before-deploy ${number}`)
+  const { stdout, stderr } = await user.run('rollback shop')
+  expect(stdout).toContain('deploy 4 of shop has left nothing to undo')
+  await user.ok(`${/before that one: fnd (.*)/.exec(stderr)?.[1]} --yes`)
+  expect(await user.ok('exec shop/web -- ls data')).toBe('schema\n')
   expect(await user.get('/t/shop/web/')).toBe('b')
 
   const output = await user.fails('rollback shop')

@@ -1,38 +1,57 @@
 /** Lists the deploys of an app, and undoes the last one. */
 
+import { FndError } from '../../base/errors.ts'
 import type { ReadBarrier } from '../../cluster/read-consistency.ts'
 import type { DeployRecord } from '../../model/deploys/record.ts'
 import type { WireDeployRecord } from '../../wire/versions.ts'
 import { requireApp, withAdminRequest } from '../admin.ts'
+import { deployIdOf } from '../deploy/deploy-id.ts'
 import { type LockDeps, waitForOtherDeploy } from '../deploy/locks.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import type { SecretsDeps } from '../projects/secrets.ts'
 import { rollBackApp } from './rollback.ts'
+import { RollbackPlan } from './rollback-plan.ts'
 
 export function deployRecordsApi(
   shared: LockDeps & SecretsDeps & { readonly readBarrier: ReadBarrier },
 ): RouteHandlers {
   const { state } = shared
   return {
-    'GET /fnd/v1/apps/:app_id/deploys': ({ params }) => {
+    'GET /fnd/v1/apps/:app_id/deploys': ({ params, request }) => {
       const records = state.deployRecords(requireApp(state, params.app_id).id)
-      return jsonResponse({ items: records.map(recordToWire) })
+      const id = deployIdOf(request)
+      const items = records.map(one => ({
+        ...recordToWire(one),
+        ...(one.id === id && { is_own: true }),
+      }))
+      return jsonResponse({ items })
     },
     'POST /fnd/v1/apps/:app_id/rollback': async ({ params, body, request }) => {
       const deps = withAdminRequest(shared, request)
       if (!body.dry_run)
         await waitForOtherDeploy(deps, request, requireApp(state, params.app_id).name)
       await deps.readBarrier.linearize()
-      const { undone, plan, next } = await rollBackApp(deps, requireApp(state, params.app_id), body)
+      const app = requireApp(state, params.app_id)
+      const { undone, plan, next } = await rollBackApp(deps, app, body)
       const { changes, warnings } = plan
       return jsonResponse({
         deploy: recordToWire(undone),
         changes,
         warnings,
-        next: next?.number ?? null,
+        next: next && canUndo(deps, app, next.number) ? next.number : null,
       })
     },
+  }
+}
+
+function canUndo(...deploy: ConstructorParameters<typeof RollbackPlan>): boolean {
+  try {
+    new RollbackPlan(...deploy)
+    return true
+  } catch (error) {
+    if (!(error instanceof FndError)) throw error
+    return false
   }
 }
 

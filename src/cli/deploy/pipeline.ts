@@ -17,6 +17,7 @@ import { planRequests } from './plan/requests.ts'
 import { withStoredNow } from './plan/reread.ts'
 import { warnOfHiddenValues } from './plan/secrets.ts'
 import { watchSyncedFiles } from './report/synced-files.ts'
+import { noteHowToUndo } from './report/undo.ts'
 import { warnOfResult } from './report/warnings.ts'
 import type {
   Committed,
@@ -42,7 +43,15 @@ export async function deploy(
   for (const [target, fns] of uploaded) {
     const { name } = target.app
     const run = (): Promise<DeployResult> =>
-      showStartsDuring(session, name, store(session, target, fns, options), target.advisePort)
+      showStartsDuring(
+        session,
+        name,
+        store(session, target, fns, options),
+        target.advisePort,
+      ).catch(async error => {
+        if (!options.watch) await noteHowToUndo(session, name)
+        throw error
+      })
     const result = await (options.isDry ? run() : withDeployLock(session, name, run)).catch(
       error => {
         throw error instanceof CliError ? (target.explain?.(error) ?? error) : error

@@ -88,6 +88,7 @@ async function undo(session: Session, app: WireApp, deploy: number): Promise<Wir
   const result = await session.client.read(response)
   // The note comes first, because the former code may not start until its data is back too.
   session.terminal.note(describeData(app.name, result.deploy))
+  await noteFailedTries(session, app, deploy)
   try {
     await followRollouts(session, rollouts)
     await checkServices(session, changed, 'running')
@@ -98,6 +99,23 @@ async function undo(session: Session, app: WireApp, deploy: number): Promise<Wir
     throw error
   }
   return result
+}
+
+/** The snapshots of a repeated deploy already have what its failed tries did to the data. */
+async function noteFailedTries(
+  { client, terminal }: Session,
+  app: WireApp,
+  deploy: number,
+): Promise<void> {
+  const { items } = await client.request('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id })
+  const earlier = items.filter(({ number }) => number < deploy)
+  const complete = earlier.find(one => !one.incomplete)?.number ?? 0
+  const first = earlier.findLast(one => one.number > complete && one.snapshots.length > 0)
+  if (first === undefined) return
+  terminal.note(
+    `deploy ${first.number} had failed before it, and may have changed data too; to go back to ` +
+      `before that one: fnd volumes restore ${shellWord(app.name)} --before-deploy ${first.number}`,
+  )
 }
 
 function describeChange({ action, name, details }: ProjectChange): string {

@@ -26,6 +26,9 @@ export async function finishFailedRollback(
       fn_id,
       body: { stop_first: true },
     })
-    terminal.note(`${app.name}/${fn} now gets the version that the rollback could not start`)
+    terminal.note(
+      `${app.name}/${fn} now gets the version that the rollback could not start; ` +
+        'if you undo this restore, deploy the newer code again',
+    )
   }
 }

@@ -1,0 +1,24 @@
+import { CliError } from '../../../base/cli-error.ts'
+import { shellWord } from '../../../base/shell-word.ts'
+import { findApp } from '../../objects.ts'
+import type { Session } from '../../session.ts'
+
+/** Call it under the lock of a failed deploy, whose own error concerns only one service. */
+export async function noteHowToUndo({ client, terminal }: Session, name: string): Promise<void> {
+  try {
+    const app = client.deployId === undefined ? undefined : await findApp(client, name)
+    if (app === undefined) return
+    const { items } = await client.request('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id })
+    const own = items.find(one => one.is_own && one.number > 1)
+    if (own === undefined) return
+    if (own.app_changed || own.functions.filter(({ changed }) => changed).length > 1)
+      terminal.note(
+        `to undo all that this deploy has stored: fnd rollback ${shellWord(`${name}/`)}`,
+      )
+    const restore = `fnd volumes restore ${shellWord(name)} --before-deploy ${own.number}`
+    if (own.snapshots.length > 0) terminal.note(`if this deploy has damaged data: ${restore}`)
+  } catch (error) {
+    // The deploy's own error matters more, and says so if the server is gone.
+    if (!(error instanceof CliError)) throw error
+  }
+}
