@@ -60,6 +60,7 @@ export const sharedSuites: readonly Job[] = [
   cases('cases'),
   cases('faults/apart'),
   cases('faults/background'),
+  cases('faults/calls'),
   cases('faults/compose'),
   cases('faults/containers'),
   // It counts fnd's CPU time during a request, which grows if its client starves.
