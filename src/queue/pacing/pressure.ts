@@ -10,17 +10,11 @@ const idleLatenessMs = 0.15
 const decay = 0.6
 /** With fewer calls a second, this many are assumed, so that even one caller gets a response. */
 const perSecondMin = 20
-/**
- * Fewer calls a second count for less than their number. A hundred would otherwise allow 1 ms of
- * lateness, which any use of shared cores exceeds, and would then all but stop the queue.
- */
-const perSecondFull = 1000
 /** Ticks without a call, after which there is no pressure. */
 const idleTicksMin = 20
 
 export function pressureFrom(perSecond: number, lateMs: number): number {
-  const counted = perSecond * Math.min(1, perSecond / perSecondFull)
-  return (Math.max(counted, perSecondMin) / 1000) * Math.max(0, lateMs - idleLatenessMs)
+  return (Math.max(perSecond, perSecondMin) / 1000) * Math.max(0, lateMs - idleLatenessMs)
 }
 
 export interface PressureDeps {

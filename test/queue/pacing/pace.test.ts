@@ -28,7 +28,12 @@ test('the limit settles where the pressure is acceptable, from above and from be
 test('a short delay slows the queue only beside many callers, and a long one beside any', () => {
   const isSlowed = (perSecond: number, lateMs: number) =>
     turnAt(settle(() => pressureFrom(perSecond, lateMs))).pauseMs > 0
-  expect([isSlowed(100, 2), isSlowed(1000, 0.5), isSlowed(1, 10)]).toEqual([false, true, true])
+  expect([isSlowed(1, 2), isSlowed(100, 2), isSlowed(1000, 0.5), isSlowed(1, 10)]).toEqual([
+    false,
+    true,
+    true,
+    true,
+  ])
 })
 
 test('under any pressure the queue still advances', () => {
