@@ -63,6 +63,7 @@ const failures: Record<string, number> = {
   'GET /v2/fns/{fn}/calls/{waiting}/log': 404,
   'GET /fnd/v1/calls/{waiting}/log': 404,
   'GET /fnd/v1/calls/{waiting}/response': 409,
+  'PUT /fnd/v1/deploy-locks/{app}/unknown': 409,
   'POST /fnd/v1/trials?app={app}': 503,
   'POST /fnd/v1/fns/{fn}/exec/1-unknown/input': 404,
 }
@@ -84,7 +85,8 @@ test('every request of a token for one app works through a follower', async () =
     expect(status < 300 ? 200 : status, who).toBe(failures[line] ?? 200)
     const isCall = access.startsWith('invoke') || /\/(test|input)$/.test(line)
     // A request for certificates only hurries orders that fnd places anyway.
-    const isChange = !/^(GET|HEAD)|\/certificates$/.test(line) && !isCall
+    // The changes that are made under a lock have records of their own.
+    const isChange = !/^(GET|HEAD)|\/deploy-locks\/|\/certificates$/.test(line) && !isCall
     expect((await newestId()) !== before, who).toBe(isChange)
     if (usesUp(line)) await seed('shop')
   }

@@ -42,7 +42,8 @@ test('the project of the guide: diff, atomic deploy, redeploy and stage', async 
   // The whole project is one entry. Each upload and trial start has one for its audit record.
   const { items } = await fnd.api('GET', '/fnd/v1/audit')
   const steps = items.filter(({ action }: { action: string }) => /upload|trial/.test(action))
-  expect(await index()).toBe(before + steps.length + 1)
+  const lockEntries = 2 * ['acquire', 'release'].length
+  expect(await index()).toBe(before + steps.length + lockEntries + 1)
   expect(await work.get('/t/shop/orders/7/pay', post)).toBe('pay EUR 256')
   expect(await work.get('/t/shop/orders/7/pay')).toBe('404')
   expect(await work.get('/t/shop/cart/items')).toBe('/items')
