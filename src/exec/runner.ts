@@ -438,7 +438,8 @@ export class Runner {
     const nowMs = this.#now()
     call.finish(nowMs)
     call.outcome = outcome
-    if (outcome === 200 && call.webSocket !== 'open') running.servedMs = nowMs
+    // A proxy inside the instance goes on sending errors while the server behind it hangs.
+    if (outcome === 200 && call.status < 500 && call.webSocket !== 'open') running.servedMs = nowMs
     this.#options.instances.end(running.name, call.id)
     this.#options.calls.released(call, outcome)
     // The instance of a session takes several calls at a time, whatever its setting says.
