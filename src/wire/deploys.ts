@@ -1,6 +1,6 @@
 /** Deploys of a function or a project, with their trial starts and release commands. */
 import { t } from 'elysia'
-import { annotationsSchema, appParams, optional, recent, wireObject } from './fields.ts'
+import { annotationsSchema, appParams, listOf, optional, recent, wireObject } from './fields.ts'
 import { tcpPortsSchema } from './functions.ts'
 import {
   appSchema,
@@ -325,7 +325,7 @@ export type WireDeployLock = Json<typeof lockSchema>
 
 const abortedSchema = () =>
   t.Object({
-    items: t.Array(releaseSchema()),
+    ...listOf(releaseSchema)().properties,
     lock_holder: optional("Whose deploy had the app's lock."),
   })
 
