@@ -21,9 +21,12 @@ exit $fnd_code`
 export const backgroundWaits = {
   /** fnd signals the whole process group, so this shell only has to outlast the signal. */
   namespace: `trap fnd_stopped=1 TERM; "$@"; ${thenWaitWhile(othersInNamespace)}`,
-  /** Without a pid namespace, a variable marks the processes. One search can miss a fork. */
+  /**
+   * Without a pid namespace, a variable marks the processes. A process shows no variables during
+   * its `exec`, so the search is repeated after a pause.
+   */
   host: `trap fnd_stopped=1 TERM; ${marker} "$@"
-${thenWaitWhile(`${findMarked} || ${findMarked}`)}`,
+${thenWaitWhile(`${findMarked} || { sleep 0.5; ${findMarked}; }`)}`,
   /** Docker signals only this shell, whose trap a command in the foreground would delay. */
   container: `trap 'trap "" TERM; fnd_stopped=1; kill -TERM 0' TERM
 exec "$@" & wait $!; ${thenWaitWhile(othersInNamespace)}`,
