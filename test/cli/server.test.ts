@@ -73,9 +73,11 @@ describe('a server of the same user', () => {
       run(['deploy', file, '--app', 'herd', '--json']),
     )
     const results = await Promise.all(deploys)
-    expect(results.map(({ exitCode, stderr }) => ({ exitCode, stderr }))).toEqual(
-      results.map(() => ({ exitCode: 0, stderr: '' })),
-    )
+    // Which of them must wait for the app's lock depends on their timing.
+    const waits = /^waiting for another deploy of herd.*\n/gm
+    expect(
+      results.map(({ exitCode, stderr }) => ({ exitCode, stderr: stderr.replace(waits, '') })),
+    ).toEqual(results.map(() => ({ exitCode: 0, stderr: '' })))
     const ids = results.map(({ stdout }) => JSON.parse(stdout).fn_id)
     expect(new Set(ids).size).toBe(2)
   })
