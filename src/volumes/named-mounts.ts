@@ -1,4 +1,4 @@
-/** Prepares the named volumes of a container. It runs in a turn of their gate. */
+/** Prepares the named volumes of a container. The caller holds the lock of their gate. */
 
 import { chmodSync, existsSync, lstatSync, readdirSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'

@@ -84,7 +84,7 @@ export class Adoption implements Disposable {
     this.#writers.update()
   }
 
-  /** Lets their calls finish first. Call it outside the gate's turn, for which they may wait. */
+  /** Lets their calls finish first. Call it without the gate's lock, for which they may wait. */
   async stopWriters({ fnId, volume }: FnSpec): Promise<void> {
     const { name = '', paths = [] } = volume ?? {}
     const isFirstMount = this.#pathsBeingAdded(name).some(path => paths.includes(path))
@@ -94,7 +94,7 @@ export class Adoption implements Disposable {
     ])
   }
 
-  /** Call it in the gate's turn, or with the gate closed. */
+  /** Call it with the gate's lock, or with the gate closed. */
   async adopt(name: string, path: string): Promise<void> {
     const { routes, reconciler, exec } = this.#deps
     const volume = reconciler.homes.get(name)?.volume

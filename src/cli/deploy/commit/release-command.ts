@@ -51,7 +51,7 @@ export async function afterReleaseCommands<T>(
   try {
     return await deploy()
   } catch (error) {
-    if (hasRun) terminal.note('the release command has run, and fnd cannot undo its effects')
+    if (hasRun) terminal.note('the release command has run, and its effects stay')
     throw error
   }
 }
