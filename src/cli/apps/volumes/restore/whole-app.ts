@@ -103,7 +103,7 @@ async function requireRecord(
   const found = (await client.read(response)).items.find(one => one.number === number)
   if (found !== undefined) return found
   // Without the slash, the name would mean a service that has it too.
-  const hint = `list those that are kept: fnd versions ${shellWord(`${app.name}/`)}`
+  const hint = `list the kept ones with: fnd versions ${shellWord(`${app.name}/`)}`
   throw new CliError('not-found', `${app.name} has no deploy ${number}`, { hint })
 }
 
