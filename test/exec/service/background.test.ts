@@ -3,8 +3,10 @@ import { scheduledCommandOf } from '../../../src/exec/docker/service/plan.ts'
 import { backgroundWaits } from '../../../src/exec/service/background.ts'
 
 test('without a pid namespace, the shell waits for a daemon, and keeps the exit code', async () => {
-  const line = 'setsid sh -c "sleep 0.5; echo sent" & exit 3'
-  const waiting = ['sh', '-c', backgroundWaits.host, 'sh', 'sh', '-c', line]
+  const script = `
+    Bun.spawn(['sh', '-c', 'sleep 1; echo sent'], { detached: true, stdout: 'inherit' })
+    process.exit(3)`
+  const waiting = ['sh', '-c', backgroundWaits.host, 'sh', process.execPath, '-e', script]
   const child = Bun.spawn(['sh', '-c', '"$@"; echo $?', 'sh', ...waiting], { stderr: 'ignore' })
   expect(await child.stdout.text()).toBe('sent\n3\n')
 })
