@@ -23,6 +23,7 @@ import {
 import { type ImagePlan, planImage } from '../deploy/build/image-mode.ts'
 import { findLocalImage, reuseBuild } from '../deploy/build/local-docker.ts'
 import { buildProject, packageOf } from '../deploy/build/scripts.ts'
+import { withStoredBases } from '../deploy/build/source-hash.ts'
 import { buildFlagIn } from '../deploy/flags/code-options.ts'
 import { digestKey } from '../deploy/plan/conflicts.ts'
 import { currentPinOf } from '../deploy/plan/current-pin.ts'
@@ -196,7 +197,9 @@ async function fromDockerfile(job: CodeJob, named: string | undefined): Promise<
     ? { fnName: fn.name, sourceHash }
     : undefined
   const source = {
-    [sourceHashKey]: sourceHash,
+    [sourceHashKey]: options.isDry
+      ? withStoredBases(sourceHash, job.existing.fn?.annotations?.[sourceHashKey])
+      : sourceHash,
     ...lastBuildAnnotation({ file, target: options.target }),
   }
   let buildName: string | undefined

@@ -27,5 +27,11 @@ export async function hashSources(
   const pairs = Object.entries(args)
     .map(pair => pair.join('='))
     .sort()
-  return Bun.SHA256.hash(JSON.stringify([recipe, context, pairs, target, ...built]), 'hex')
+  const parts = [[recipe, context, pairs, target], ...(built.length > 0 ? [built] : [])]
+  return parts.map(part => Bun.SHA256.hash(JSON.stringify(part), 'hex')).join('+')
+}
+
+/** A machine that only compares may lack the base images, which then count as unchanged. */
+export function withStoredBases(hash: string, stored: unknown): string {
+  return typeof stored === 'string' && stored.startsWith(`${hash}+`) ? stored : hash
 }
