@@ -5,14 +5,15 @@ import type { CommittedEntry } from '../../src/raft/ports.ts'
 import { toBuffer } from '../../src/store/redis/codec.ts'
 import { RedisDb } from '../../src/store/redis/db.ts'
 import { encodeEffect, encodeRedisEntry, noBatch } from '../../src/store/redis/entry.ts'
+import { lateWriteLimits } from '../../src/store/redis/file.ts'
 import type { RedisRecords } from '../../src/store/redis/records.ts'
 import { virtualTime } from '../virtual-time.ts'
 
 const keys = ['\x01a', '\x01b', '\x01c']
 
 /** The first entry begins an epoch, and each later one sets every key to its index. */
-function entryAt(index: number): CommittedEntry {
-  const effects = keys.map(key => encodeEffect(key, `${index}`)).join('')
+function entryAt(index: number, padding = ''): CommittedEntry {
+  const effects = keys.map(key => encodeEffect(key, `${index}${padding}`)).join('')
   const turn = { epoch: 1, sequence: index - 1, nowMs: 0, isDeletion: false, effects, parcels: [] }
   const entry = encodeRedisEntry(
     index === 1 ? { type: 'begin', leader: 1, failed: noBatch } : { type: 'turn', ...turn },
@@ -121,4 +122,26 @@ test('a write waits for the last of two copies', () => {
     advance(10)
   }
   expect(stored()).toBe('3,3,3')
+})
+
+test.each([
+  { busyS: 0, writtenS: 5 },
+  { busyS: 7, writtenS: 15 },
+  { busyS: 60, writtenS: 30 },
+])('a burst and $busyS s of writes leave memory after $writtenS s', ({ busyS, writtenS }) => {
+  const { clock, advance } = virtualTime()
+  const records: RedisRecords = {
+    get: () => undefined,
+    write: (_, done) => clock.soon(() => done(undefined)),
+  }
+  const limits = lateWriteLimits(2 ** 32, 2 ** 32, 0)
+  const db = new RedisDb({ records, create: () => records, scheduler: clock, limits })
+  db.apply([entryAt(1), entryAt(2, 'x'.repeat(2 ** 19))])
+  advance(10)
+  let seconds = 0
+  for (; db.durablePosition.index === 0 && seconds < 60; seconds++) {
+    if (seconds < busyS) db.apply([entryAt(db.appliedIndex + 1)])
+    advance(1000)
+  }
+  expect(seconds).toBe(writtenS)
 })

@@ -128,6 +128,11 @@ export class Executor {
     this.#clock = new EpochClock(start.nowMs, ports.monotonicMs())
   }
 
+  /** The rows that are held in memory until they are on disk. */
+  get changedRowCount(): number {
+    return this.#overlay.changedRowCount
+  }
+
   turn(input: TurnInput): TurnOutput {
     const ports = this.#ports
     this.#accept(input)

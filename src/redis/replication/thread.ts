@@ -17,11 +17,14 @@ import {
 
 declare const self: Worker
 
+const burstRowsMin = 10_000
+
 const engines = new ScriptEngines()
 let file: LmdbRedis | undefined
 let ports: ExecutorPorts | undefined
 let checkpoint: (() => void) | undefined
 let executor: Executor | undefined
+let hadBurst = false
 
 function post(message: FromThread): void {
   self.postMessage(message)
@@ -55,12 +58,22 @@ function start({ path, trust, epoch, running, count, isStopping, hasStarted }: T
   else executor = new Executor(epoch, ports)
 }
 
+/** Allocation triggers the garbage collector, so an idle thread would keep a burst's garbage. */
+function collectAfterBurst(changedRowCount: number, isIdle: boolean): void {
+  hadBurst ||= changedRowCount >= burstRowsMin
+  if (!hadBurst || !isIdle || changedRowCount > burstRowsMin / 20) return
+  hadBurst = false
+  Bun.gc(true)
+}
+
 self.onmessage = ({ data }: MessageEvent<ToThread>) => {
   if (data === 'stop') void Promise.resolve(file?.close()).then(() => process.exit())
   else if ('path' in data) start(data)
   else if ('batches' in data) executor?.adopt(data)
   else if ('messages' in data) {
-    if (executor !== undefined) post(executor.turn(data))
+    if (executor === undefined) return
+    post(executor.turn(data))
+    collectAfterBurst(executor.changedRowCount, data.messages === '')
   } else if (ports !== undefined) {
     const result = runLong(data, { ...ports, checkpoint }, engines)
     self.postMessage(result, buffersOf(result))

@@ -42,8 +42,11 @@ const rowsPerSliceDefault = 1024
 const rowOverheadBytes = 256
 /** A few keys that change often take little memory. This multiple of `bytesMax` bounds a replay. */
 const replayFactor = 2
-/** Changes of this size are written after this time, so that a quiet node frees its memory. */
-const lateWrite = { bytesMin: 2 ** 20, delayMs: 30_000 }
+/**
+ * Changes of this size are written after an interval without further ones, or after the last
+ * interval. Until then they take memory here and in the leader's executor.
+ */
+const lateWrite = { bytesMin: 2 ** 20, intervalMs: 5000, intervalsMax: 6 }
 
 export class RedisDb {
   /** See `Machines.afterApply`. Until it is replaced, listeners are called at once. */
@@ -184,8 +187,7 @@ export class RedisDb {
     }
     if (this.isUsed) this.#writeBack.writeIfDue()
     else this.#writeBack.reset(this.position)
-    if (this.#entryBytes >= lateWrite.bytesMin)
-      this.#cancelLateWrite ??= this.#scheduler.after(lateWrite.delayMs, () => this.flush(ignore))
+    if (this.#entryBytes >= lateWrite.bytesMin) this.#cancelLateWrite ??= this.#writeWhenQuiet()
     return results
   }
 
@@ -245,6 +247,15 @@ export class RedisDb {
     this.#writeBack.reset(position)
     this.#serveCopies()
     this.#notify({ type: 'reset' })
+  }
+
+  #writeWhenQuiet(interval = 1): () => void {
+    const bytesBefore = this.#entryBytes
+    return this.#scheduler.after(lateWrite.intervalMs, () => {
+      if (this.#entryBytes === bytesBefore || interval === lateWrite.intervalsMax)
+        this.flush(ignore)
+      else this.#cancelLateWrite = this.#writeWhenQuiet(interval + 1)
+    })
   }
 
   #notify(event: Parameters<RedisListener>[0]): void {

@@ -69,6 +69,10 @@ export class Overlay implements Rows {
     return this.#sequence - 1
   }
 
+  get changedRowCount(): number {
+    return this.#cells.size
+  }
+
   /** Upper bound of the size of `takeEffects`. */
   get effectBytes(): number {
     return this.#effectBytes
