@@ -72,6 +72,17 @@ export const steps: readonly Step[] = [
     headlines: /^accepted, (run|64|256)/,
   },
   {
+    name: 'bench/redis-memory',
+    command: 'bench/redis.ts --parts memory --sessions 500000 --seconds 6',
+    headlines: /^memory/,
+  },
+  {
+    name: 'bench/visitors',
+    command: 'bench/queue.ts --parts share',
+    headlines: /beside/,
+    mustMeetTargets: true,
+  },
+  {
     name: 'bench/cluster',
     command: 'bench/cluster.ts --parts cluster --leaders-only --rounds 5 --seconds 2 --clients 64',
     headlines: /^writes\/s of fnd, leader to etcd, leader, 64/,
