@@ -32,7 +32,7 @@ async function unpack(bytes: Uint8Array): Promise<Map<string, Entry>> {
     entries.set(header.name, { mode: header.mode, mtimeMs: header.mtime?.getTime(), text })
     next()
   })
-  await new Promise((resolve, reject) => tar.on('finish', resolve).on('error', reject))
+  await new Promise<void>((resolve, reject) => tar.on('finish', resolve).on('error', reject))
   return entries
 }
 

@@ -2,11 +2,11 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
+import { entryOfBytes, packTar } from '../../src/base/streams/tar.ts'
 import { listSite } from '../../src/bundler/static/list.ts'
 import { chooseDockerfile, type DockerfileOptions } from '../../src/cli/deploy/build/dockerfile.ts'
 import { configForDaemon, parseImageConfig } from '../../src/store/bundles/images/config.ts'
 import { readSavedImage } from '../../src/store/bundles/images/saved.ts'
-import { packTar } from '../../src/store/bundles/trees/archive.ts'
 import { buildIndex, completeEntries } from '../../src/store/bundles/trees/entries.ts'
 import { copyTree, framesOf, type SourceTree } from '../../src/store/bundles/trees/frames.ts'
 import { Fnd } from '../e2e/fnd.ts'
@@ -26,13 +26,12 @@ function configOf(layers: readonly string[], more = {}): string {
 }
 
 function read(layers: readonly string[], files: Files, configName = 'c.json') {
-  const archive = packTar(async pack => {
-    pack.entry({ name: 'blobs', type: 'directory' })
-    for (const [name, content] of Object.entries(files)) pack.entry({ name }, Buffer.from(content))
-    pack.entry({ name: configName }, configOf(layers))
-    pack.entry({ name: 'manifest.json' }, JSON.stringify([{ Config: configName }]))
-    pack.finalize()
-  })
+  const archive = packTar([
+    { header: { name: 'blobs', type: 'directory' } },
+    ...Object.entries(files).map(([name, content]) => entryOfBytes({ name }, content)),
+    entryOfBytes({ name: configName }, configOf(layers)),
+    entryOfBytes({ name: 'manifest.json' }, JSON.stringify([{ Config: configName }])),
+  ])
   return readSavedImage(archive, mkdtempSync(join(fnd.dir, 'saved-')))
 }
 

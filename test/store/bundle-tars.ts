@@ -1,10 +1,11 @@
 /** Builds tars of bundles in memory. */
 import { createHash } from 'node:crypto'
-import { type Headers, pack } from 'tar-stream'
+import { pack } from 'tar-stream'
+import type { TarHeader } from '../../src/base/streams/tar.ts'
 
 export const manifest = JSON.stringify({ version: 1, kind: 'module', entry: 'main.js' })
 
-export type Item = [Headers | string, (string | Uint8Array)?]
+export type Item = [TarHeader | string, (string | Uint8Array)?]
 
 /** Returns a tar of the items, by default preceded by a module's two files. */
 export async function tarOf(

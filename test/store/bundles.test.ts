@@ -12,8 +12,8 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import fc from 'fast-check'
-import type { Headers } from 'tar-stream'
 import { FndError } from '../../src/base/errors.ts'
+import type { TarHeader } from '../../src/base/streams/tar.ts'
 import { entryPath, parseManifest } from '../../src/model/manifests/manifest.ts'
 import { Bundles } from '../../src/store/bundles/bundles.ts'
 import { seeded } from '../seed.ts'
@@ -98,7 +98,7 @@ describe('a bundle', () => {
     using dir = temporaryDir()
     const bundles = new Bundles(dir.path)
     const link = { name: 'node_modules/dates', type: 'symlink', linkname: '../packages/dates' }
-    const tar = await tarOf([[link as Headers], ['packages/dates/x.txt', 'today']])
+    const tar = await tarOf([[link as TarHeader], ['packages/dates/x.txt', 'today']])
     const bundle = await bundles.put(nameOf(tar), inPieces(tar), limits)
     expect(readFileSync(join(bundle.dir, 'node_modules/dates/x.txt'), 'utf8')).toBe('today')
   })

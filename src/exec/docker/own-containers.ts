@@ -1,5 +1,7 @@
 /** fnd's own containers: the holders of networks, and the probe of `fnd doctor`. */
+import { Readable } from 'node:stream'
 import type { ContainerCreateOptions } from 'dockerode'
+import { entryOfBytes, packTar } from '../../base/streams/tar.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import { exitProgram, pauseProgram } from '../host/pause-program.ts'
 import { diskLimitOf, overrideDefaults } from './container-spec.ts'
@@ -43,9 +45,8 @@ export async function ensureOwnImage(
   }
   const { Arch = '' } = await engine.request(docker => docker.version())
   const cpu = Arch === 'arm64' || Arch === 'aarch64' ? 'arm64' : 'x64'
-  const archive = (await import('tar-stream')).default.pack()
-  archive.entry({ name: file, mode: 0o755 }, Buffer.from(program(cpu)))
-  archive.finalize()
+  const entry = entryOfBytes({ name: file, mode: 0o755 }, program(cpu))
+  const archive = Readable.from(packTar([entry]))
   await engine.request(async docker => {
     const changes = [`ENTRYPOINT ["/${file}"]`]
     // podman ignores a separate `tag`.

@@ -7,11 +7,9 @@
 import { constants } from 'node:fs'
 import { chmod, type FileHandle, mkdir, open, symlink } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { Readable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
-import { extract, type Headers } from 'tar-stream'
 import { FndError } from '../../base/errors.ts'
 import { fsyncDir, writeAll } from '../../base/files/fsync.ts'
+import { type ReadEntry, readTar } from '../../base/streams/tar.ts'
 import { entryPath, isLinkInside, isSystemPath } from '../../model/manifests/manifest.ts'
 import { invalid, objectId, type TreeEntry } from './trees/entries.ts'
 
@@ -39,6 +37,7 @@ export interface UnpackResult {
  */
 const overheadBytesMax = 2 * 1024 * 1024
 const headerBytesMax = 4096
+const tooMuchHeaderData = 'the tar has too much header data'
 
 export async function unpack(
   stream: AsyncIterable<Uint8Array>,
@@ -75,22 +74,9 @@ class Unpacker {
   }
 
   async run(stream: AsyncIterable<Uint8Array>): Promise<void> {
-    const tar = extract()
-    const broken = new BrokenArchiveSignal()
-    let entry = Promise.resolve()
-    tar.on('entry', (header, contents, next) => {
-      const done = (error?: unknown) => {
-        if (!broken.isRaised) next(error)
-      }
-      entry = this.#unpackEntry(header, contents, broken).then(() => done(), done)
-    })
     try {
-      await pipeline(Readable.from(this.#hashAndLimit(stream)), tar)
+      for await (const entry of readTar(this.#hashAndLimit(stream))) await this.#unpackEntry(entry)
     } catch (cause) {
-      // The library never closes the entry stream of a broken archive. Signal the file being
-      // written, so that it is closed before it is removed.
-      broken.raise()
-      await entry
       await Promise.allSettled(this.#syncing)
       throw asFndError(cause)
     }
@@ -133,17 +119,13 @@ class Unpacker {
   }
 
   #checkOverhead(ahead: number): void {
-    // Readable and the library buffer a few chunks that they have not parsed yet.
+    // The library buffers a few chunks that it has not parsed yet.
     const slack = overheadBytesMax + this.#entries * headerBytesMax + 16 * chunkBytes
     const seen = this.#bytes + Math.min(ahead, 0)
-    if (seen - this.#contentBytes > slack) throw invalid('the tar has too much header data')
+    if (seen - this.#contentBytes > slack) throw invalid(tooMuchHeaderData)
   }
 
-  async #unpackEntry(
-    header: Headers,
-    contents: Readable,
-    broken: BrokenArchiveSignal,
-  ): Promise<void> {
+  async #unpackEntry({ header, content }: ReadEntry): Promise<void> {
     this.#entries += 1
     if (this.#entries > this.#limits.filesMax) {
       throw new FndError('bundle-too-large', { detail: `at most ${this.#limits.filesMax} files` })
@@ -151,16 +133,8 @@ class Unpacker {
     const path = entryPath(header.name)
     const quotedName = JSON.stringify(header.name.slice(0, 200))
     if (path === undefined) throw invalid(`the path ${quotedName} does not stay inside the bundle`)
-    if (header.type === 'directory') {
-      await this.#makeDir(path, quotedName)
-      contents.resume()
-      return
-    }
-    if (header.type === 'symlink') {
-      await this.#addLink(path, header.linkname ?? '', quotedName)
-      contents.resume()
-      return
-    }
+    if (header.type === 'directory') return this.#makeDir(path, quotedName)
+    if (header.type === 'symlink') return this.#addLink(path, header.linkname ?? '', quotedName)
     if (header.type !== 'file') {
       throw invalid(
         `${quotedName} is a ${header.type ?? 'tar entry of unknown type'}, not a plain file`,
@@ -169,14 +143,14 @@ class Unpacker {
     if (path === '' || header.name.endsWith('/'))
       throw invalid(`${quotedName} is not a valid file name`)
     await this.#claimPath(path, quotedName)
-    this.#contentBytes += header.size ?? 0
-    const isExecutable = ((header.mode ?? 0) & 0o111) !== 0
-    this.files.set(path, { isExecutable, bytes: header.size ?? 0 })
+    this.#contentBytes += header.size
+    const isExecutable = (header.mode & 0o111) !== 0
+    this.files.set(path, { isExecutable, bytes: header.size })
     const mode = isExecutable ? 0o555 : 0o444
     const hasher = new Bun.CryptoHasher('sha256')
-    const file = await writeEntry(join(this.#root, path), contents, broken, hasher)
+    const file = await writeEntry(join(this.#root, path), content, hasher)
     const id = objectId(hasher.digest('hex'), isExecutable)
-    this.entries.push({ path, id, bytes: header.size ?? 0 })
+    this.entries.push({ path, id, bytes: header.size })
     const syncing = syncAndClose(file, mode)
     syncing.catch(() => undefined)
     this.#syncing.push(syncing)
@@ -218,42 +192,18 @@ const chunkBytes = 64 * 1024
 /** Concurrent fsyncs. A disk completes many almost as fast as one. */
 const syncsMax = 32
 
-/** Signals a broken archive to a reader that waits for more of it. */
-class BrokenArchiveSignal {
-  isRaised = false
-  #onRaised: (() => void) | undefined
-
-  raise(): void {
-    this.isRaised = true
-    this.#onRaised?.()
-  }
-
-  /** Avoids `Promise.race`, which would retain every chunk until the signal is raised. */
-  race<T>(next: Promise<T>): Promise<T | 'broken'> {
-    return new Promise((resolve, reject) => {
-      this.#onRaised = () => resolve('broken')
-      if (this.isRaised) this.#onRaised()
-      next.then(resolve, reject)
-    })
-  }
-}
-
 /** Writes a file, and returns it still open. */
 async function writeEntry(
   path: string,
-  contents: Readable,
-  broken: BrokenArchiveSignal,
+  content: AsyncIterable<Uint8Array>,
   hasher: Bun.CryptoHasher,
 ): Promise<FileHandle> {
   const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | constants.O_NOFOLLOW
   const file = await open(path, flags, 0o600)
   try {
-    const chunks = contents[Symbol.asyncIterator]()
-    for (;;) {
-      const step = await broken.race(chunks.next())
-      if (step === 'broken' || step.done) break
-      hasher.update(step.value as Uint8Array)
-      await writeAll(file, step.value as Uint8Array)
+    for await (const chunk of content) {
+      hasher.update(chunk)
+      await writeAll(file, chunk)
     }
     return file
   } catch (cause) {
@@ -282,6 +232,7 @@ function asFndError(cause: unknown): unknown {
   if (cause instanceof FndError) return cause
   const { code, message, syscall } = cause as NodeJS.ErrnoException
   if (code === 'ENOSPC' || code === 'EDQUOT') return new FndError('disk-full', { cause })
+  if (message === 'Header exceeds max size') return invalid(tooMuchHeaderData)
   const isArchiveError =
     syscall === undefined && (code === undefined || code === 'ERR_STREAM_PREMATURE_CLOSE')
   if (!isArchiveError) return cause

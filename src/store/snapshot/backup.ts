@@ -6,11 +6,9 @@
 import { createReadStream, readFileSync } from 'node:fs'
 import { chmod, mkdir, open, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { PassThrough, Readable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
-import type { Pack } from 'tar-stream'
 import { FndError } from '../../base/errors.ts'
 import { fsyncDir, writeAll } from '../../base/files/fsync.ts'
+import { packTar, readTar } from '../../base/streams/tar.ts'
 import type { StoredSnapshot } from '../../model/volume.ts'
 import { describeSnapshot } from './file.ts'
 import { pathOfSection, sections, statePath } from './sections.ts'
@@ -173,41 +171,21 @@ export async function* exportBackup({
   parts,
 }: BackupContents): AsyncGenerator<Uint8Array, void, undefined> {
   const text = `${JSON.stringify(head, null, 2)}\n`
-  const tar = (await import('tar-stream')).default.pack()
-  // The library's own iterator would wait forever if the reader disconnects.
-  const out = tar.pipe(new PassThrough())
-  const aborter = new AbortController()
   const first = [
     partOfBytes(headName, Buffer.from(text)),
     partOfBytes(checksumName, Buffer.from(`${sha256Of(text)}  ${headName}\n`)),
   ]
-  const packing = packAll(tar, [...first, ...parts], aborter.signal).catch(cause => {
-    out.destroy(cause as Error)
-  })
-  try {
-    for await (const chunk of out) yield chunk as Uint8Array
-  } finally {
-    aborter.abort()
-    tar.destroy()
-    await packing
-  }
+  yield* packTar(
+    [...first, ...parts].map(part => ({
+      header: { name: part.path, mode: 0o600, size: part.bytes },
+      content: () => verifyChunks(part),
+    })),
+  )
 }
 
 function formatOf(files: readonly BackupFile[], { volumes = {} }: BackupNotes): number {
   if (Object.keys(volumes).length > 0) return 3
   return files.some(isTreePart) ? 2 : 1
-}
-
-async function packAll(
-  tar: Pack,
-  parts: readonly BackupPart[],
-  signal: AbortSignal,
-): Promise<void> {
-  for (const part of parts) {
-    const entry = tar.entry({ name: part.path, mode: 0o600, size: part.bytes })
-    await pipeline(Readable.from(verifyChunks(part), { highWaterMark: 1 }), entry, { signal })
-  }
-  tar.finalize()
 }
 
 async function* verifyChunks({
@@ -298,26 +276,24 @@ async function unpackTar(stream: AsyncIterable<Uint8Array>, dir: string): Promis
 /** Checks every file of a backup, and writes nothing. Rejects like `importBackup`. */
 export async function verifyBackup(source: BackupSource): Promise<BackupHead> {
   const stream = 'head' in source ? exportBackup(source) : source
-  const tar = (await import('tar-stream')).default.extract()
   const found = new Map<string, BackupFile>()
   const contents = new Map<string, Buffer>()
-  tar.on('entry', ({ name: path, type, size: bytes = 0 }, entry, next) => {
-    const hasher = new Bun.CryptoHasher('sha256')
-    const isKept = [headName, checksumName].includes(path) && bytes <= headBytesMax
-    const chunks: Buffer[] = []
-    entry.on('error', cause => tar.destroy(cause))
-    entry.on('data', (chunk: Buffer) => {
-      hasher.update(chunk)
-      if (isKept) chunks.push(chunk)
-    })
-    entry.on('end', () => {
-      if (found.has(path)) return next(new Error(`${path} appears twice`))
+  const readAll = async (): Promise<void> => {
+    for await (const { header, content } of readTar(stream)) {
+      const { name: path, type, size: bytes } = header
+      const hasher = new Bun.CryptoHasher('sha256')
+      const isKept = [headName, checksumName].includes(path) && bytes <= headBytesMax
+      const chunks: Uint8Array[] = []
+      for await (const chunk of content) {
+        hasher.update(chunk)
+        if (isKept) chunks.push(chunk)
+      }
+      if (found.has(path)) throw new Error(`${path} appears twice`)
       if (type !== 'directory') found.set(path, { path, bytes, sha256: hasher.digest('hex') })
       if (isKept) contents.set(path, Buffer.concat(chunks))
-      next()
-    })
-  })
-  await pipeline(Readable.from(stream), tar).catch(cause => {
+    }
+  }
+  await readAll().catch(cause => {
     if ('syscall' in cause || cause instanceof FndError) throw cause
     throw invalid(`not a readable tar (${cause.message})`, cause)
   })

@@ -1,25 +1,18 @@
 /** The tar in which `fnd volumes cp` sends one file or directory, in either direction. */
 
 import { isUtf8 } from 'node:buffer'
-import { on } from 'node:events'
 import { chmodSync, createReadStream, createWriteStream, lchownSync, openSync } from 'node:fs'
 import { link, lstat, mkdir, readdir, readlink, symlink, utimes } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { PassThrough, Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import tar, { type Headers } from 'tar-stream'
 import { FndError } from '../../base/errors.ts'
+import { packTar, readTar, type TarEntry, type TarHeader } from '../../base/streams/tar.ts'
 import { writeSparseFile } from './sparse-file.ts'
 
 const linksMax = 20_000
 
 /** The extended header of an entry. */
 type ExtraFields = Readonly<Record<string, string>>
-
-export interface ArchiveEntry {
-  readonly header: Headers
-  readonly content?: () => AsyncIterable<Uint8Array>
-}
 
 export function packPath(path: string, name: string): AsyncGenerator<Uint8Array> {
   return packEntries(entriesOfPath(Buffer.from(path), name))
@@ -30,7 +23,7 @@ export async function* entriesOfPath(
   source: Buffer,
   name: string | Buffer,
   withOwners = false,
-): AsyncGenerator<ArchiveEntry> {
+): AsyncGenerator<TarEntry> {
   const stats = await lstat(source)
   const own = Buffer.from(name)
   const target = stats.isSymbolicLink() ? await readlink(source, 'buffer') : undefined
@@ -55,37 +48,11 @@ export async function* entriesOfPath(
   }
 }
 
-export async function* packEntries(
-  entries: AsyncIterable<ArchiveEntry>,
-): AsyncGenerator<Uint8Array> {
-  const pack = tar.pack()
-  // The library's own iterator would wait forever if the reader disconnects.
-  const out = pack.pipe(new PassThrough())
-  const aborter = new AbortController()
-  const addAll = async (): Promise<void> => {
-    for await (const { header, content } of entries) {
-      aborter.signal.throwIfAborted()
-      // Only this callback learns that the content did not have the announced size.
-      const written = Promise.withResolvers<Error | null | undefined>()
-      const entry = pack.entry(header, written.resolve)
-      if (content === undefined) continue
-      const chunks = Readable.from(content(), { highWaterMark: 1 })
-      await pipeline(chunks, entry, { signal: aborter.signal })
-      const error = await written.promise
-      if (error) throw error
-    }
-  }
-  pack.on('error', cause => out.destroy(cause))
-  const packing = addAll().then(
-    () => pack.finalize(),
-    cause => out.destroy(new FndError('volume-failed', { detail: cause.message, cause })),
-  )
+export async function* packEntries(entries: AsyncIterable<TarEntry>): AsyncGenerator<Uint8Array> {
   try {
-    yield* out
-  } finally {
-    aborter.abort()
-    pack.destroy()
-    await packing
+    yield* packTar(entries)
+  } catch (cause) {
+    throw new FndError('volume-failed', { detail: (cause as Error).message, cause })
   }
 }
 
@@ -94,7 +61,7 @@ export function nameFields(
   name: Buffer,
   target?: Buffer,
   more: ExtraFields = {},
-): Pick<Headers, 'name' | 'linkname'> {
+): Pick<TarHeader, 'name' | 'linkname'> {
   const pax: ExtraFields = {
     ...more,
     ...(!isUtf8(name) && { 'FND.path': name.toString('base64') }),
@@ -113,7 +80,7 @@ export function exactFields(uid: number, gid: number, mode: number): ExtraFields
 }
 
 /** The names as Latin-1, in which every byte is one character. */
-function namesOf(header: Headers): { name: string; target: string } {
+function namesOf(header: TarHeader): { name: string; target: string } {
   const pax: ExtraFields = Object(header).pax ?? {}
   const read = (base64: string | undefined, text: string) =>
     (base64 === undefined ? Buffer.from(text) : Buffer.from(base64, 'base64')).toString('latin1')
@@ -134,12 +101,7 @@ export async function unpackInto(
   admit?: (bytes: number) => void | Promise<void>,
   { withOwners = false, isImage = false, isExact = false, idOffsets = { uid: 0, gid: 0 } } = {},
 ): Promise<void> {
-  const extract = tar.extract()
-  // An error may follow the one that has ended the loop.
-  extract.on('error', () => undefined)
-  const source = Readable.from(chunks, { highWaterMark: 1 })
-  source.on('error', cause => extract.destroy(cause)).pipe(extract)
-  const links: [target: Buffer, path: Buffer, header: Headers][] = []
+  const links: [target: Buffer, path: Buffer, header: TarHeader][] = []
   const closedDirs: [path: Buffer, mode: number][] = []
   const top = Buffer.from(join(dir, '/')).toString('latin1')
   const pathOf = (name: string): Buffer => {
@@ -147,50 +109,42 @@ export async function unpackInto(
     if (!path.startsWith(top)) throw refusal(`${bytesOf(name)} leads out of the directory`)
     return bytesOf(path)
   }
-  const setOwner = (path: Buffer, header: Headers) => {
+  const setOwner = (path: Buffer, header: TarHeader) => {
     const { uid = header.uid, gid = header.gid } = Object(header).pax ?? {}
     if (withOwners) lchownSync(path, Number(uid) + idOffsets.uid, Number(gid) + idOffsets.gid)
   }
-  const modeOf = (header: Headers, least: number): number => {
+  const modeOf = (header: TarHeader, least: number): number => {
     const { mode = 0o644 } = header
     return isExact
       ? Number(Object(header).pax?.['FND.mode'] ?? mode) & 0o1777
       : (mode & 0o777) | least
   }
-  try {
-    for await (const [header, entry, next] of on(extract, 'entry', { close: ['finish'] })) {
-      const { type, size = 0, mtime = new Date() } = header as Headers
-      const { name, target } = namesOf(header)
-      const path = pathOf(name)
-      await admit?.(isExact ? 4096 : Math.max(size, 4096))
-      const parent = bytesOf(dirname(path.toString('latin1')))
-      await mkdir(type === 'directory' ? path : parent, { recursive: true })
-      if (type === 'file') {
-        if (isExact) await writeSparseFile(path, entry, size, admit)
-        else await pipeline(entry, createWriteStream('', { fd: openSync(path, 'wx') }))
-        await utimes(path, mtime, mtime)
-        chmodSync(path, modeOf(header, 0o600))
-        setOwner(path, header)
-        next()
-        continue
-      }
-      if (type === 'directory') {
-        const mode = modeOf(header, 0o700)
-        chmodSync(path, mode | 0o700)
-        // The caller must be able to move the directories at the top.
-        if ((mode & 0o700) !== 0o700 && name.includes('/')) closedDirs.push([path, mode])
-        setOwner(path, header)
-      } else if (type === 'symlink' && target && target.length < 4096)
-        links.push([bytesOf(target), path, header])
-      else if (!isImage)
-        throw refusal(`${header.name} is not a file, a directory or a symbolic link`)
-      else if (type === 'link') await link(pathOf(target), path)
-      if (links.length > linksMax) throw refusal(`one copy can have at most ${linksMax} links`)
-      entry.resume()
-      next()
+  for await (const { header, content } of readTar(chunks)) {
+    const { type, size, mtime } = header
+    const { name, target } = namesOf(header)
+    const path = pathOf(name)
+    await admit?.(isExact ? 4096 : Math.max(size, 4096))
+    const parent = bytesOf(dirname(path.toString('latin1')))
+    await mkdir(type === 'directory' ? path : parent, { recursive: true })
+    if (type === 'file') {
+      if (isExact) await writeSparseFile(path, content, size, admit)
+      else await pipeline(content, createWriteStream('', { fd: openSync(path, 'wx') }))
+      await utimes(path, mtime, mtime)
+      chmodSync(path, modeOf(header, 0o600))
+      setOwner(path, header)
+      continue
     }
-  } finally {
-    source.destroy()
+    if (type === 'directory') {
+      const mode = modeOf(header, 0o700)
+      chmodSync(path, mode | 0o700)
+      // The caller must be able to move the directories at the top.
+      if ((mode & 0o700) !== 0o700 && name.includes('/')) closedDirs.push([path, mode])
+      setOwner(path, header)
+    } else if (type === 'symlink' && target && target.length < 4096)
+      links.push([bytesOf(target), path, header])
+    else if (!isImage) throw refusal(`${header.name} is not a file, a directory or a symbolic link`)
+    else if (type === 'link') await link(pathOf(target), path)
+    if (links.length > linksMax) throw refusal(`one copy can have at most ${linksMax} links`)
   }
   // Every directory exists by now, so nothing is created through a link.
   for (const [target, path, header] of links) {

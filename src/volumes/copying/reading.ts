@@ -9,17 +9,12 @@ import { FndError } from '../../base/errors.ts'
 import { findLogSuffixes, sqliteLogSuffixes } from '../../base/files/sqlite-file.ts'
 import { disposeAfter } from '../../base/streams/dispose-after.ts'
 import { endWhenStalled } from '../../base/streams/stalled-reader.ts'
+import type { TarEntry } from '../../base/streams/tar.ts'
 import { nextSnapshotNumber, routine, type StoredSnapshot } from '../../model/volume.ts'
 import type { ExcerptEntry } from '../disk/excerpt.ts'
 import { partBytes } from '../disk/format.ts'
 import type { NodeVolumes } from '../node-volumes.ts'
-import {
-  type ArchiveEntry,
-  entriesOfPath,
-  exactFields,
-  nameFields,
-  packEntries,
-} from './archive.ts'
+import { entriesOfPath, exactFields, nameFields, packEntries } from './archive.ts'
 
 export interface Selection {
   /** The path as names below `files`. */
@@ -76,7 +71,7 @@ export async function tarOfDirectory(
   if (!existsWithoutLinks(files, names)) return undefined
   const path = join(files, ...names)
   const suffixes = withLogs ? findLogSuffixes(path) : []
-  const entries = async function* (): AsyncGenerator<ArchiveEntry> {
+  const entries = async function* (): AsyncGenerator<TarEntry> {
     for (const suffix of ['', ...suffixes]) {
       yield* entriesOfPath(Buffer.from(path + suffix), topName + suffix)
     }
@@ -122,7 +117,7 @@ export async function* entriesOfExcerpt(
   reader: ExcerptReader,
   nameOf: (path: string) => Buffer,
   { isExact = false } = {},
-): AsyncGenerator<ArchiveEntry> {
+): AsyncGenerator<TarEntry> {
   const contentOf = async function* ({ path, attributes, firstPart }: ExcerptEntry) {
     yield* slicesOf(firstPart)
     for (let number = 1; number * partBytes < (attributes.bytes ?? 0); number++) {

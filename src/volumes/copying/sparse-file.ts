@@ -1,7 +1,7 @@
 /** Writes a new file with holes in place of its zeros, as the checkout of a snapshot does. */
 
 import { open } from 'node:fs/promises'
-import { type Readable, Writable } from 'node:stream'
+import { Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 
 const blockBytes = 4096
@@ -12,7 +12,7 @@ const admittedBytesMax = 8 * 2 ** 20
 /** `admit` is asked only for the bytes that are written, and throws to refuse them. */
 export async function writeSparseFile(
   path: Buffer,
-  content: Readable,
+  content: AsyncIterable<Uint8Array>,
   size: number,
   admit?: (bytes: number) => void | Promise<void>,
 ): Promise<void> {

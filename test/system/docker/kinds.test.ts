@@ -5,6 +5,7 @@
 
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
+import { Readable } from 'node:stream'
 import { pack } from 'tar-stream'
 import { Container } from '../../../src/exec/docker/container.ts'
 import { ContainerStdio, stdinOf } from '../../../src/exec/docker/stdio/container-stdio.ts'
@@ -34,7 +35,7 @@ beforeAll(async () => {
   const script = '/busybox cp /busybox /tmp/echo && /tmp/echo ran'
   const changes = [`ENTRYPOINT ["/busybox", "sh", "-c", "${script}"]`]
   const image = { repo: 'closed-tmp', tag: '1', changes }
-  await followProgress(builder.docker, await builder.docker.importImage(tar, image))
+  await followProgress(builder.docker, await builder.docker.importImage(Readable.from(tar), image))
 })
 afterAll(async () => {
   await registry?.stop()

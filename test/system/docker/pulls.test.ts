@@ -11,6 +11,7 @@ import {
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { connect, createServer, type Socket } from 'node:net'
+import { Readable } from 'node:stream'
 import { pack } from 'tar-stream'
 import type { AppCredential } from '../../../src/exec/docker/images/credentials.ts'
 import { alwaysFreshMs } from '../../../src/exec/docker/images/images.ts'
@@ -213,7 +214,10 @@ test('a pull reports its progress', async () => {
   const archive = pack()
   archive.entry({ name: 'random' }, randomBytes(16_000_000))
   archive.finalize()
-  const imported = await daemon.docker.importImage(archive, { repo: 'made', tag: 'big' })
+  const imported = await daemon.docker.importImage(Readable.from(archive), {
+    repo: 'made',
+    tag: 'big',
+  })
   await followProgress(daemon.docker, imported)
   await registry.push(daemon.docker, 'made:big', 'p/big:1')
   await daemon.docker.getImage('made:big').remove()

@@ -8,10 +8,11 @@ import { existsSync, readdirSync, readFileSync, readlinkSync, realpathSync } fro
 import { dirname, join } from 'node:path'
 import { PassThrough } from 'node:stream'
 import type Docker from 'dockerode'
-import { type Headers, pack } from 'tar-stream'
+import { pack } from 'tar-stream'
+import type { TarHeader } from '../../../src/base/streams/tar.ts'
 import { followProgress } from './images.ts'
 
-type Entry = Headers & { readonly content?: string | Buffer }
+type Entry = TarHeader & { readonly content?: string | Buffer }
 
 interface Recipe {
   readonly files: readonly Entry[]

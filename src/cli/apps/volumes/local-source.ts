@@ -1,10 +1,10 @@
 /** Reads the local files that are sent to a volume, and notices if they change meanwhile. */
 
 import { existsSync, lstatSync, readdirSync } from 'node:fs'
-import type { Headers } from 'tar-stream'
 import { CliError } from '../../../base/cli-error.ts'
 import { findLogSuffixes, isDatabase } from '../../../base/files/sqlite-file.ts'
-import { type ArchiveEntry, entriesOfPath, packEntries } from '../../../volumes/copying/archive.ts'
+import type { TarEntry, TarHeader } from '../../../base/streams/tar.ts'
+import { entriesOfPath, packEntries } from '../../../volumes/copying/archive.ts'
 
 export class LocalSource {
   /** Why the tar broke off. To the HTTP client, that looks like a lost connection. */
@@ -14,7 +14,7 @@ export class LocalSource {
   readonly #path: string
   readonly #name: string
   readonly #withOwners: boolean
-  readonly #sent = new Map<string, Headers>()
+  readonly #sent = new Map<string, TarHeader>()
   #isWholeVolume = false
 
   /** Sends every entry of a volume's directory `files`, with its owner. No file may change. */
@@ -44,7 +44,7 @@ export class LocalSource {
     }
   }
 
-  async *#entries(): AsyncGenerator<ArchiveEntry> {
+  async *#entries(): AsyncGenerator<TarEntry> {
     const suffixes = this.#isWholeVolume
       ? readdirSync(this.#path)
       : ['', ...findLogSuffixes(this.#path)]

@@ -1,10 +1,9 @@
 /** Reads the files of an image through a container that is never started. */
-import { on } from 'node:events'
 import { posix } from 'node:path'
-import type { Readable } from 'node:stream'
+import { addAbortSignal, type Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
-import tar, { type Headers } from 'tar-stream'
 import { FndError } from '../../../base/errors.ts'
+import { readTar, type TarHeader } from '../../../base/streams/tar.ts'
 import { DockerError, type Engine } from '../engine.ts'
 import { type UserIds, userIdsOf } from './plan.ts'
 
@@ -62,18 +61,15 @@ export class ImageFiles {
 
   async #readEntry<T>(
     path: string,
-    read: (header: Headers, content: Readable) => Promise<T>,
+    read: (header: TarHeader, content: AsyncIterable<Uint8Array>) => Promise<T>,
   ): Promise<T | undefined> {
     const archive = await this.archiveOf(path)
     if (archive === undefined) return undefined
-    const extract = tar.extract()
     // An error may follow the entry that has ended the loop.
-    extract.on('error', () => undefined)
-    archive.on('error', cause => extract.destroy(cause)).pipe(extract)
-    const options = { close: ['finish'], signal: AbortSignal.timeout(tableTimeoutMs) }
+    archive.on('error', () => undefined)
+    addAbortSignal(AbortSignal.timeout(tableTimeoutMs), archive)
     try {
-      for await (const [header, entry] of on(extract, 'entry', options))
-        return await read(header, entry)
+      for await (const { header, content } of readTar(archive)) return await read(header, content)
       return undefined
     } catch (cause) {
       throw new FndError('docker-unavailable', { detail: `cannot read the image's ${path}`, cause })

@@ -1,8 +1,7 @@
 /** Turns a stored image into an archive for `docker load`. */
 import { createReadStream } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
-import { pipeline } from 'node:stream/promises'
-import { packTar } from '../trees/archive.ts'
+import { entryOfBytes, packTar, type TarEntry } from '../../../base/streams/tar.ts'
 import { invalid } from '../trees/entries.ts'
 import type { Trees } from '../trees/trees.ts'
 import {
@@ -26,18 +25,16 @@ export function loadableArchive(
   image: ImageConfig,
   { tag, labels }: { readonly tag: string; readonly labels: Record<string, string> },
 ): AsyncGenerator<Uint8Array> {
-  return packTar(async (pack, signal) => {
+  async function* entries(): AsyncGenerator<TarEntry> {
     const listed = { Config: configPath, RepoTags: [tag], Layers: image.layers.map(layerPathOf) }
-    pack.entry({ name: configPath }, configForDaemon(image, labels))
+    yield entryOfBytes({ name: configPath }, configForDaemon(image, labels))
     for (const id of new Set(image.layers)) {
       const file = trees.layout.object(id)
       const { size } = await stat(file)
-      signal.throwIfAborted()
-      const entry = pack.entry({ name: layerPathOf(id), size })
-      await pipeline(createReadStream(file), entry, { signal })
+      yield { header: { name: layerPathOf(id), size }, content: () => createReadStream(file) }
     }
-    // It comes last, so that a daemon refuses an archive that was cut short.
-    pack.entry({ name: 'manifest.json' }, JSON.stringify([listed]))
-    pack.finalize()
-  })
+    // The manifest comes last, so that a daemon refuses an archive that was cut short.
+    yield entryOfBytes({ name: 'manifest.json' }, JSON.stringify([listed]))
+  }
+  return packTar(entries())
 }

@@ -6,12 +6,11 @@ import { createHash } from 'node:crypto'
 import { open, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pipeline as chain, Readable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
 import { createGunzip, createZstdDecompress } from 'node:zlib'
-import tar from 'tar-stream'
 import { writeAll } from '../../../base/files/fsync.ts'
 import type { SizedFile } from '../../../base/files/hash-file.ts'
 import { tryParseJson } from '../../../base/parse/json-text.ts'
+import { readTar } from '../../../base/streams/tar.ts'
 import type { ImageManifest } from '../../../model/images/stored-image.ts'
 import { buildIndex, completeEntries, invalid, type TreeEntry } from '../trees/entries.ts'
 import type { ObjectContent, SourceTree } from '../trees/frames.ts'
@@ -73,19 +72,11 @@ async function extract(
   checkWrite?: CheckWrite,
 ): Promise<Map<string, SavedFile>> {
   const files = new Map<string, SavedFile>()
-  const entries = tar.extract()
   let count = 0
-  entries.on('entry', ({ name }, content, next) => {
-    count += 1
-    writeFile(uncompressed(content), join(dir, String(count)), checkWrite).then(
-      file => {
-        files.set(name, file)
-        next()
-      },
-      cause => entries.destroy(cause),
-    )
-  })
-  await pipeline(archive, entries)
+  for await (const { header, content } of readTar(archive)) {
+    const path = join(dir, String(++count))
+    files.set(header.name, await writeFile(uncompressed(content), path, checkWrite))
+  }
   return files
 }
 
@@ -97,10 +88,7 @@ async function writeFile(
   const hasher = createHash('sha256')
   let bytes = 0
   await using handle = await open(file, 'wx', 0o600)
-  // Leaving a `for await` would close the archive, which hides the reason and may never finish.
-  const reader = chunks[Symbol.asyncIterator]()
-  for (let read = await reader.next(); !read.done; read = await reader.next()) {
-    const chunk = read.value
+  for await (const chunk of chunks) {
     checkWrite?.(chunk.length)
     hasher.update(chunk)
     bytes += chunk.length

@@ -1,8 +1,6 @@
 /** Stored trees as streams: a tar for `fnd export`, and the parts of a backup. */
 import { createReadStream } from 'node:fs'
-import { PassThrough } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
-import tar from 'tar-stream'
+import { packTar, type TarEntry } from '../../../base/streams/tar.ts'
 import type { BackupPart } from '../../snapshot/backup.ts'
 import { rootIdOf } from './entries.ts'
 import type { Trees } from './trees.ts'
@@ -10,39 +8,19 @@ import type { Trees } from './trees.ts'
 const largeObjectBytes = 2 ** 19
 
 export function tarOfTree(trees: Trees, hash: string): AsyncGenerator<Uint8Array> {
-  return packTar((pack, signal) => packAll(trees, hash, pack, signal))
+  return packTar(entriesOf(trees, hash))
 }
 
-/** Yields the archive that `fill` writes and finalizes. The signal fires if the reader stops. */
-export async function* packTar(
-  fill: (pack: tar.Pack, signal: AbortSignal) => Promise<void>,
-): AsyncGenerator<Uint8Array> {
-  const pack = tar.pack()
-  // The library's own iterator would wait forever if the reader disconnects.
-  const out = pack.pipe(new PassThrough())
-  const aborter = new AbortController()
-  const packing = fill(pack, aborter.signal).catch(cause => out.destroy(cause))
-  try {
-    yield* out
-  } finally {
-    aborter.abort()
-    pack.destroy()
-    await packing
-  }
-}
-
-async function packAll(trees: Trees, hash: string, pack: tar.Pack, signal: AbortSignal) {
+async function* entriesOf(trees: Trees, hash: string): AsyncGenerator<TarEntry> {
   for await (const { entries } of trees.pages(hash)) {
-    for (const { path: name, id, bytes: size, target: linkname } of entries) {
-      signal.throwIfAborted()
+    for (const { path: name, id, bytes: size = 0, target: linkname } of entries) {
       if (id !== undefined) {
-        const entry = pack.entry({ name, size, mode: id.endsWith('x') ? 0o755 : 0o644 })
-        await pipeline(createReadStream(trees.layout.object(id)), entry, { signal })
-      } else if (linkname === undefined) pack.entry({ name, type: 'directory' })
-      else pack.entry({ name, type: 'symlink', linkname })
+        const header = { name, size, mode: id.endsWith('x') ? 0o755 : 0o644 }
+        yield { header, content: () => createReadStream(trees.layout.object(id)) }
+      } else if (linkname === undefined) yield { header: { name, type: 'directory' } }
+      else yield { header: { name, type: 'symlink', linkname } }
     }
   }
-  pack.finalize()
 }
 
 /**
