@@ -38,7 +38,8 @@ async function runTests(files: readonly string[], options: TestOptions): Promise
   rmSync(reportPath, { force: true })
   const skipped = countOf(report, 'skipped')
   const failed = countOf(report, 'failures') + skipped
-  const unreported = files.filter(file => !report.includes(` file="${file}"`))
+  const reported = Array.from(report.matchAll(/ file="([^"]+)" tests="[1-9]/g), match => match[1])
+  const unreported = files.filter(file => !reported.includes(file))
   const problems = [
     ...(skipped > 0 ? [`error: ${skipped} tests were skipped, which counts as a failure`] : []),
     ...unreported.map(file => `error: ${file} reported no test`),
