@@ -77,3 +77,11 @@ test('a reader that pauses holds the source back, and one that leaves closes it'
   }
   expect(await closed.promise).toBeLessThan(10)
 })
+
+test('going on after a part of some content throws instead of hanging', async () => {
+  const skim = async () => {
+    for await (const { content } of readTar(pieces(sample, 512)))
+      for await (const _ of content) break
+  }
+  await expect(skim()).rejects.toThrow('read to its end')
+})

@@ -3,6 +3,7 @@
  * ends differ from Node's, so they do not leave this file.
  */
 import type { Extract, Header, Pack } from 'tar-stream'
+import { assert } from '../errors.ts'
 
 export type TarHeader = Partial<Header> & Pick<Header, 'name'>
 type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>
@@ -16,7 +17,7 @@ export interface TarEntry {
 
 export interface ReadEntry {
   readonly header: Header
-  /** What has not been read when the next entry is requested is skipped. */
+  /** Before the next entry, read all of the content or none. */
   readonly content: AsyncIterable<Uint8Array>
 }
 
@@ -48,24 +49,26 @@ export async function* readTar(chunks: Chunks): AsyncGenerator<ReadEntry, void, 
   const archive = (await import('tar-stream')).default.extract()
   const closed = Promise.withResolvers<Error | undefined>()
   archive.on('error', closed.resolve).on('close', () => closed.resolve(undefined))
-  const feeding = writeChunks(chunks, archive)
-  feeding.catch(cause => archive.destroy(cause))
+  let isReading = false
+  writeChunks(chunks, archive).catch(cause => archive.destroy(cause))
   for await (const entry of archive) {
     async function* content(): AsyncGenerator<Uint8Array> {
       // The library never ends the content of a directory that claims to have some.
       if (entry.header.type === 'directory') return
       try {
+        isReading = true
         yield* entry as AsyncIterable<Uint8Array>
+        isReading = false
       } catch (cause) {
         archive.destroy(cause as Error)
         throw (await closed.promise) ?? cause
       }
     }
     yield { header: entry.header, content: content() }
+    // Leaving the content early destroys the archive, whose iterator would then wait forever.
+    assert(!isReading, 'the content of a tar entry is read to its end, or not at all')
     entry.resume()
   }
-  // The iteration also ends if a reader has abandoned some content, which destroys the archive.
-  await feeding
 }
 
 async function addEntry(archive: Pack, { header, content }: TarEntry): Promise<void> {
