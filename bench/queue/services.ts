@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { binaryOf, releaseOf } from '../../test/system/upgrade/releases.ts'
 import type { Figure } from '../figures.ts'
-import { BenchFnd, binary, median, table } from '../fnd.ts'
+import { BenchFnd, binary, type Deployed, median, table } from '../fnd.ts'
 
 const gunicornFiles = {
   Procfile: 'web: gunicorn tasks:app --threads 8\n',
@@ -18,21 +18,22 @@ def app(environ, respond):
 `,
 }
 
-const waitingFiles = {
+const waitingFiles = (taskMs: number): Record<string, string> => ({
   Procfile: 'web: node server.js\n',
   'server.js': `const counts = [0, 0]
 require('http').createServer((request, response) => {
   if (request.method === 'GET') return response.end(JSON.stringify(counts))
   counts[0]++
-  setTimeout(() => response.end(String(counts[1]++)), 2000)
+  setTimeout(() => response.end(String(counts[1]++)), ${taskMs})
 }).listen(process.env.PORT)`,
-}
+})
 
 async function startService(files: Record<string, string>, flags: string[], program = binary) {
   const fnd = await BenchFnd.start({}, program)
   const dir = join(fnd.dir, 'web')
   for (const [name, text] of Object.entries(files)) await Bun.write(join(dir, name), text)
-  await Bun.$`${program} deploy ${dir} --app bench ${flags}`.env(fnd.environment).quiet()
+  const deploy = Bun.$`${program} deploy ${dir} --app bench --json ${flags}`.env(fnd.environment)
+  const { invoke_url: invokeUrl } = (await deploy.json()) as Deployed
   const url = `${fnd.url}/t/bench/web/`
   return {
     /** Returns the addresses of the calls. */
@@ -42,6 +43,13 @@ async function startService(files: Record<string, string>, flags: string[], prog
       while (calls.length < count)
         calls.push((await fetch(url, init)).headers.get('location') ?? '')
       return calls
+    },
+    async fill(count: number): Promise<void> {
+      const init = { method: 'POST', body: '{"body":""}\n'.repeat(500) }
+      for (let sent = 0; sent < count; sent += 500) {
+        const response = await fetch(`${invokeUrl}/batch`, init)
+        if (!response.ok) throw new Error(await response.text())
+      }
     },
     /** Returns how many tasks have begun and ended, or undefined if the visit fails. */
     async visit(): Promise<[number, number] | undefined> {
@@ -76,16 +84,28 @@ async function runGunicorn(flags: string[]) {
   return { seconds, lost, repeated, times, failed: times.filter(ms => ms === Infinity).length }
 }
 
-async function waitingRate(program: string): Promise<number> {
-  await using service = await startService(waitingFiles, ['--runtime', 'node'], program)
+async function waitingRate(program: string, taskMs: number): Promise<number> {
+  await using service = await startService(
+    waitingFiles(taskMs),
+    ['--runtime', 'node', '--max-waiting', '1000000'],
+    program,
+  )
   const endedAfter = async (ms: number) =>
     (await Bun.sleep(ms).then(service.visit))?.[1] ?? Number.NaN
   const [before, after] = await Promise.all([
     endedAfter(30_000),
     endedAfter(60_000),
-    service.enqueue(3500),
+    // This is enough for 70 s with 100 tasks at once.
+    service.fill((100 * 70_000) / taskMs),
   ])
   return (after - before) / 30
+}
+
+async function compareWaiting(taskMs: number): Promise<Figure> {
+  const released = await binaryOf(releaseOf('a25ffae'))
+  const [own, old] = await Promise.all([waitingRate(binary, taskMs), waitingRate(released, taskMs)])
+  const name = `Node: tasks of ${taskMs / 1000} s, after 30 s`
+  return { name, value: own / old, unit: '× 0.7.0', targetMin: 0.8 }
 }
 
 /** The tasks only wait, so the sides of a comparison run at the same time. */
@@ -97,8 +117,6 @@ export async function services(): Promise<Figure[]> {
     ['default', own.seconds, median(own.times), Math.max(...own.times)],
     ['--max-running 16', fixed.seconds, median(fixed.times), Math.max(...fixed.times)],
   ])
-  const released = await binaryOf(releaseOf('a25ffae'))
-  const [rate, releasedRate] = await Promise.all([waitingRate(binary), waitingRate(released)])
   return [
     {
       name: 'gunicorn: tasks/s',
@@ -109,11 +127,7 @@ export async function services(): Promise<Figure[]> {
     { name: 'gunicorn: lost attempts', value: own.lost, unit: '', targetMax: 0 },
     { name: 'gunicorn: second runs', value: own.repeated, unit: '', targetMax: 0 },
     { name: 'gunicorn: failed visits', value: own.failed, unit: '', targetMax: 0 },
-    {
-      name: 'Node: tasks of 2 s, after 30 s',
-      value: rate / releasedRate,
-      unit: '× 0.7.0',
-      targetMin: 0.8,
-    },
+    await compareWaiting(2000),
+    await compareWaiting(100),
   ]
 }

@@ -238,7 +238,7 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
   #onFinished(attempt: Attempt, result: AttemptResult | undefined): void {
     const { grant } = attempt
     attempt.isOver = true
-    this.#admission.onFinished(attempt)
+    this.#admission.onFinished(attempt, result?.status)
     if (!this.#holds(grant)) return
     const end = result && !attempt.isAborted ? this.#recordOf(attempt, result) : undefined
     this.#reports.add({ grant: { ...grant, waitedMs: attempt.waitMs }, end })

@@ -46,3 +46,17 @@ test.concurrent('an event loop gets more tasks before any has ended', async () =
   await until(async () => (await work.most()) === 4, 'all tasks run', 90_000)
   for (const call of work.calls) await fetch(String(call), { method: 'DELETE' })
 })
+
+test.concurrent('a server that sheds load does not use up the attempts of its backlog', async () => {
+  const source = `let isBusy = false, refused = 0
+require('http').createServer((request, response) => {
+  if (request.method !== 'POST') return response.end(String(refused))
+  if (isBusy) return response.writeHead(503).end(String(++refused))
+  isBusy = true
+  setTimeout(() => response.end(String(isBusy = false)), 1000)
+}).listen(process.env.PORT)`
+  using work = await flood('shedding', source, 8)
+  for (const call of work.calls)
+    expect(JSON.parse(await work.get(`${call}?wait=60`)).state).toBe('done')
+  expect(Number(await work.get('/t/shedding/web/'))).toBeLessThan(7)
+})

@@ -127,10 +127,13 @@ export class Admission {
     if (lane.backlog.length + lane.pending.size > 0) this.#admitSoon()
   }
 
-  onFinished(attempt: Attempt): void {
+  onFinished(attempt: Attempt, status = 0): void {
     const lane = this.#laneOf.get(attempt)
-    if (lane?.admitted.delete(attempt) && attempt.startedMs > 0 && !attempt.isAborted)
-      lane.limit?.callEnded(Math.max(0, Date.now() - attempt.startedMs), lane.admitted.size + 1)
+    if (lane?.admitted.delete(attempt) && attempt.startedMs > 0 && !attempt.isAborted) {
+      const running = lane.admitted.size + 1
+      if (status === 429 || status === 503) lane.limit?.callRefused(running, performance.now())
+      else lane.limit?.callEnded(Math.max(0, Date.now() - attempt.startedMs), running)
+    }
     this.onStarted(attempt)
     this.#laneOf.delete(attempt)
   }

@@ -15,6 +15,7 @@ const probeEveryMs = 1000
 const slowProbeEveryMs = 30_000
 const idleProbesMax = 3
 const holdMsMax = 3_600_000
+const refusedHoldMs = 60_000
 const samplesKept = 8
 /** Smaller differences between the times of calls are noise. */
 const noiseMs = 50
@@ -40,6 +41,9 @@ export class ServiceLimit {
   /** The lowest mean of `#durations` so far. */
   #baselineMs = Infinity
   #startedMs = 0
+  /** The most calls that were running when one of them ended without a refusal. */
+  #handledMax = 0
+  #refusedInARow = 0
 
   /** `running` counts the queued calls that the service has now. Ask only while another waits. */
   next(running: number, hasVisitors: boolean, nowMs: number): 'admit' | 'probe' | 'wait' {
@@ -76,7 +80,9 @@ export class ServiceLimit {
 
   /** `running` includes this call. */
   callEnded(durationMs: number, running: number): void {
-    if (this.#probe !== undefined && !this.#areCallsBrief) this.#probe.ended += 1
+    if (this.#probe !== undefined) this.#probe.ended += 1
+    this.#handledMax = Math.max(this.#handledMax, running)
+    this.#refusedInARow = 0
     // Calls that are slow even one at a time are a new kind of work.
     if (this.#byDurations < 2 && running === 1) {
       this.#durations = []
@@ -90,6 +96,18 @@ export class ServiceLimit {
     const isSteady = before.length === 0 || durationMs <= 1.25 * meanOf(before) + noiseMs
     if (isQueueing) this.#byDurations = Math.max(1, this.#byDurations - 0.5)
     else if (isSteady && 2 * running >= this.#byDurations) this.#byDurations += 1
+  }
+
+  /**
+   * A call has got 429 or 503. If the service has handled as many calls before, the cause is more
+   * likely the task than the load, unless most calls are refused.
+   */
+  callRefused(running: number, nowMs: number): void {
+    this.#refusedInARow += 1
+    if (running <= this.#handledMax && this.#refusedInARow <= 2 + running / 2) return
+    // The other calls have filled the service, and one worker must stay free for visitors.
+    this.#byProbes = Math.max(1, Math.min(this.#byProbes, running - 2))
+    if (running > 1) this.#holdUntilMs = Math.max(this.#holdUntilMs, nowMs + refusedHoldMs)
   }
 
   probeSent(running: number, nowMs: number): void {
@@ -108,7 +126,10 @@ export class ServiceLimit {
         this.#usualProbeMs = Math.min(...this.#idleProbesMs)
     } else if (!this.#lowerIfStalled(nowMs)) {
       if (hasPassed) this.#usualProbeMs = Math.min(this.#usualProbeMs ?? Infinity, tookMs)
-      if (nowMs >= this.#holdUntilMs) this.#byProbes = Math.max(this.#byProbes, running - ended + 1)
+      // Of many brief calls, a few end during every probe, even if it has waited for none.
+      const awaited = Math.max(0, ended - (this.#areCallsBrief ? Math.floor(running / 10) : 0))
+      if (nowMs >= this.#holdUntilMs)
+        this.#byProbes = Math.max(this.#byProbes, running - awaited + 1)
     } else if (running > 1) {
       // A stall of twice the length delays twice as many visitors, each for twice as long.
       const holdMs = Math.min(holdMsMax, tookMs ** 2 / 100)
@@ -117,7 +138,6 @@ export class ServiceLimit {
     this.#probe = undefined
   }
 
-  /** Waiting behind such calls harms no visitor. */
   get #areCallsBrief(): boolean {
     return this.#durations.length === samplesKept && Math.max(...this.#durations) < stallMs
   }

@@ -39,16 +39,24 @@ interface Server {
   readonly isVisited?: boolean
   /** Pages do not need the workers, which stand for something like database connections. */
   readonly isHidden?: boolean
+  /** Whether a task gets 503 at once. */
+  readonly refuses?: (running: number, number: number) => boolean
 }
 
 function simulate(
-  { workers, taskMs, pageMs = 10, isHidden, isVisited = false }: Server,
+  { workers, taskMs, pageMs = 10, isHidden, refuses, isVisited = false }: Server,
   seconds = 200,
 ) {
   const limit = new ServiceLimit()
   const tasks = new Workers(workers)
   const pages = isHidden ? new Workers(Infinity) : tasks
-  const seen = { started: 0, delayMsMax: 0, slowVisits: 0, runningBySecond: [] as number[] }
+  const seen = {
+    started: 0,
+    refused: 0,
+    delayMsMax: 0,
+    slowVisits: 0,
+    runningBySecond: [] as number[],
+  }
   let running = 0
   let nowMs = 0
   const visit = (onEnd: Request['onEnd']) =>
@@ -60,6 +68,10 @@ function simulate(
       visit(() => limit.probeEnded(true, nowMs))
     }
     if (next !== 'admit') return
+    if (refuses?.(running, seen.started + seen.refused)) {
+      seen.refused += 1
+      return limit.callRefused(running + 1, nowMs)
+    }
     const workMs = taskMs(seen.started++)
     const onEnd = (tookMs: number) => {
       seen.delayMsMax = Math.max(seen.delayMsMax, tookMs - workMs)
@@ -133,4 +145,22 @@ test.each([1, 5, 20])('tasks of 5 s behind %d hidden connections end within 30 s
   const { delayMsMax, started } = simulate({ workers, taskMs: () => 5000, isHidden: true }, 2000)
   expect(delayMsMax).toBeLessThan(25_000)
   expect(started).toBeGreaterThan(0.7 * workers * 400)
+})
+
+test.each([1, 3, 8])('%d workers get no flood of long tasks after many brief ones', workers => {
+  const taskMs = (number: number) => (number < 300 ? 20 : 12_000)
+  expect(simulate({ workers, taskMs }).delayMsMax).toBeLessThan(1000)
+})
+
+test('a server that sheds load refuses about one task a minute, and keeps room', () => {
+  const server = { workers: 4, taskMs: () => 4000, isHidden: true }
+  const { refused, meanFrom } = simulate({ ...server, refuses: running => running >= 4 })
+  expect(refused).toBeWithin(1, 5)
+  expect(meanFrom(30)).toBeWithin(2.9, 3.3)
+})
+
+test('tasks that get 503 for reasons of their own do not reduce a service to one at a time', () => {
+  const refuses = (_: number, number: number) => randomOf(number) < 0.05
+  const { meanFrom } = simulate({ workers: Infinity, taskMs: () => 2000, refuses }, 600)
+  expect(meanFrom(300)).toBeGreaterThan(50)
 })
