@@ -207,13 +207,19 @@ export class InstanceLifecycle {
   #activityOf(running: RunningInstance): CallActivity {
     const nowMs = this.#now()
     let oldestCallMs: number | undefined
+    const streamsMs: number[] = []
     for (const call of this.#owner.calls()) {
       // A WebSocket has no timeout, so it would excuse a server that hangs for ever.
       if (call.running !== running || call.isOverdue || call.webSocket === 'open') continue
-      oldestCallMs = Math.max(oldestCallMs ?? 0, call.phases(nowMs).runMs)
+      if (call.isStream && call.respondedMs > 0) streamsMs.push(nowMs - call.respondedMs)
+      else oldestCallMs = Math.max(oldestCallMs ?? 0, call.phases(nowMs).runMs)
     }
     const { servedMs } = running
-    return { oldestCallMs, sinceResponseMs: servedMs === undefined ? undefined : nowMs - servedMs }
+    return {
+      oldestCallMs,
+      streamsMs,
+      sinceResponseMs: servedMs === undefined ? undefined : nowMs - servedMs,
+    }
   }
 
   async #finishCalls(running: RunningInstance): Promise<void> {

@@ -6,6 +6,8 @@ export type CheckOutcome = 'passed' | 'failed' | 'silent' | 'closed'
 export interface CallActivity {
   /** How long the oldest call that is within its timeout has run. */
   readonly oldestCallMs?: number | undefined
+  /** The ages of the streams that have outlasted the timeout because their bytes still flow. */
+  readonly streamsMs?: readonly number[]
   /** The time since the instance last completed a response. */
   readonly sinceResponseMs?: number | undefined
 }
@@ -30,6 +32,8 @@ export interface Liveness {
   readonly failures: number
   /** The end of the first check without a response since the instance last responded at all. */
   readonly silentFromMs?: number
+  /** The start of the last check that passed. */
+  readonly passedMs?: number | undefined
 }
 
 export const alive: Liveness = { failures: 0 }
@@ -37,18 +41,23 @@ export const alive: Liveness = { failures: 0 }
 /**
  * A check without a response does not count if a call may have occupied the server. Calls that
  * began during the silence cannot be its cause. Otherwise, steady visitors would keep a server
- * that hangs from ever being replaced.
+ * that hangs from ever being replaced. Nor is a stream the cause if the server has responded
+ * beside it.
  */
 export function livenessAfter(before: Liveness, check: Check): Liveness {
   const { outcome, startedMs, endedMs, oldestCallMs, sinceResponseMs = Infinity } = check
-  if (outcome === 'passed') return alive
-  if (outcome === 'failed') return { failures: before.failures + 1 }
+  if (outcome === 'passed') return { failures: 0, passedMs: startedMs }
+  const { passedMs } = before
+  if (outcome === 'failed') return { failures: before.failures + 1, passedMs }
   const respondedMs = endedMs - sinceResponseMs
   const { silentFromMs: earlierMs = endedMs } = before
   const silentFromMs = respondedMs > earlierMs ? endedMs : earlierMs
   const hasOlderCall = oldestCallMs !== undefined && endedMs - oldestCallMs <= silentFromMs
-  const wasBusy = hasOlderCall || respondedMs >= startedMs
-  return { failures: before.failures + (wasBusy ? 0 : 1), silentFromMs }
+  const freeMs = Math.max(passedMs ?? -Infinity, respondedMs)
+  const mayBlock = (ageMs: number): boolean =>
+    endedMs - ageMs >= freeMs && endedMs - ageMs <= silentFromMs
+  const wasBusy = hasOlderCall || check.streamsMs?.some(mayBlock) || respondedMs >= startedMs
+  return { failures: before.failures + (wasBusy ? 0 : 1), silentFromMs, passedMs }
 }
 
 export interface DeclaredChecks {

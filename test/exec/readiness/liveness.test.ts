@@ -14,6 +14,9 @@ test.each<[string, Partial<Check>[], number]>([
   ['one call after another', [{ oldestCallMs: 12 }, { oldestCallMs: 15, sinceResponseMs: 15 }], 0],
   ['a call that ended during the check', [{ sinceResponseMs: 1 }], 0],
   ['a bad status beside a call', [{ outcome: 'failed', oldestCallMs: 12 }], 1],
+  ['a download from one worker', [{ outcome: 'passed' }, { streamsMs: [15] }], 0],
+  ['a stream beside which a check has passed', [{ outcome: 'passed' }, { streamsMs: [35] }], 1],
+  ['a stream beside which a call was served', [{ streamsMs: [35], sinceResponseMs: 20 }], 1],
   ['a recovery', [{}, {}, { outcome: 'passed' }], 0],
 ])('the failures after %s', (_, checks, failures) => {
   const all = checks.map(
