@@ -301,5 +301,12 @@ function cliErrorFrom(error: unknown): CliError | undefined {
   if (error instanceof Error && 'code' in error && 'syscall' in error) {
     return new CliError('failed', error.message, { cause: error })
   }
+  if (Object(error).code === 'ECONNRESET') {
+    const hint = 'check the network and the server, and run the command again'
+    return new CliError('failed', 'the connection ended during the response', {
+      hint,
+      cause: error,
+    })
+  }
   return undefined
 }

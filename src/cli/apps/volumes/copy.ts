@@ -113,7 +113,8 @@ async function receive(tar: AsyncIterable<Uint8Array>, target: string): Promise<
     await unpackInto(tar, draft)
     return mergeInto(draft, target, [])
   } catch (cause) {
-    const { detail, message } = Object(cause)
+    const { code, detail, message } = Object(cause)
+    if (code === 'ECONNRESET') throw cause
     throw new CliError('failed', `cannot copy to ${target}: ${detail ?? message}`, { cause })
   } finally {
     await rm(draft, { recursive: true, force: true })
