@@ -7,7 +7,10 @@ const addressNames: readonly string[] = [
   'fastly-client-ip',
   'fly-client-ip',
   'forwarded-for',
+  'proxy-client-ip',
   'true-client-ip',
+  'wl-proxy-client-ip',
+  'x-appengine-user-ip',
   'x-client-ip',
   'x-cluster-client-ip',
   'x-envoy-external-address',
@@ -19,6 +22,7 @@ const addressNames: readonly string[] = [
 const originNames: readonly string[] = [
   'cf-visitor',
   'cloudfront-forwarded-proto',
+  'cloudfront-viewer-address',
   'front-end-https',
   'x-forwarded-port',
   'x-forwarded-protocol',
