@@ -10,7 +10,7 @@ import type { RequestListener, Server, ServerResponse } from 'node:http'
 import { dirname, join } from 'node:path'
 import { admits, admitsNode, recalledResponse } from './admission.ts'
 import { peerOf, withOriginalUrl } from './caller.ts'
-import { catchHandlerErrors } from './node-errors.ts'
+import { catchHandlerErrors, serverPrototypes } from './node-errors.ts'
 
 const socketName = 'http.sock'
 const fndPath = /^\/(?:t|r|invoke|v[12]|fnd)\//
@@ -25,8 +25,7 @@ export interface InterceptorOptions {
 
 /** An exported server: a Node server or request listener, or a function that makes it listen. */
 export type ServerForm =
-  | { readonly listener: RequestListener | Server }
-  | { readonly listen: (port: number) => void }
+  { readonly listener: RequestListener | Server } | { readonly listen: (port: number) => void }
 
 type Options = Record<string, unknown>
 
@@ -106,13 +105,14 @@ export class ServerInterceptor {
       const unix = this.#allocateSocket(port)
       const { port: _, hostname = 'localhost', tls: __, ...options } = given
       const server = serve({ ...this.#wrapHandlers(options), idleTimeout: 0, unix } as never)
+      const host = /^[^[].*:/.test(String(hostname)) ? `[${hostname}]` : hostname
       const reload = server.reload.bind(server)
       Object.defineProperties(server, {
         reload: { value: (next: Options) => reload(this.#wrapHandlers(next) as never) },
         requestIP: { value: requestIP },
         port: { value: port },
         hostname: { value: hostname },
-        url: { value: new URL(`http://${hostname}:${port}/`) },
+        url: { value: new URL(`http://${host}:${port}/`) },
       })
       this.#begin(unix)
       return server
@@ -122,7 +122,7 @@ export class ServerInterceptor {
 
   /** Intercepts `listen` of Node's HTTP servers. */
   installNode(): void {
-    const { Agent, Server: Servers, ServerResponse } = this.#loadHttp()
+    const { Agent, ServerResponse } = this.#loadHttp()
     acceptFakeSockets(ServerResponse.prototype)
     const interceptor = this
     const connect = Agent.prototype.createConnection
@@ -134,8 +134,13 @@ export class ServerInterceptor {
       )
       return connect.call(this, path === undefined ? options : { ...options, path }, callback)
     }
-    const listen = Servers.prototype.listen as (...args: unknown[]) => Server
-    Servers.prototype.listen = function (this: Server, ...args: unknown[]) {
+    for (const prototype of serverPrototypes()) this.#interceptListen(prototype)
+  }
+
+  #interceptListen(prototype: Server): void {
+    const interceptor = this
+    const listen = prototype.listen as (...args: unknown[]) => Server
+    prototype.listen = function (this: Server, ...args: unknown[]) {
       const port = portOf(args)
       if (port === undefined || port === 0) return listen.apply(this, args)
       const callback = args.find(one => typeof one === 'function')
@@ -143,7 +148,7 @@ export class ServerInterceptor {
       return interceptor.#listen(this, port, (path: string) =>
         listen.call(this, { path }, callback),
       )
-    } as typeof Servers.prototype.listen
+    } as typeof prototype.listen
   }
 
   /** Serves what the code exported and did not start. */

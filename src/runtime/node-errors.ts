@@ -3,7 +3,7 @@
  * 200. The first two functions also run from their source text, so they use nothing of this file.
  */
 
-import type { ServerResponse } from 'node:http'
+import type { Server, ServerResponse } from 'node:http'
 import { describeThrown } from './thrown.ts'
 
 type Http = typeof import('node:http')
@@ -22,14 +22,16 @@ export function cutDestroyedResponses({ ServerResponse: { prototype } }: Http): 
 export function rethrowHandlerErrors(cut: typeof cutDestroyedResponses): void {
   const install = (http: Http) => {
     cut(http)
-    const emit = http.Server.prototype.emit as Emit
-    http.Server.prototype.emit = function (event: string, ...args: unknown[]) {
-      try {
-        return emit.call(this, event, ...args)
-      } catch (error) {
-        const response = args[1]
-        if (response instanceof http.ServerResponse && !response.writableEnded) response.destroy()
-        throw error
+    for (const { Server } of [http, process.getBuiltinModule('node:https')]) {
+      const emit = Server.prototype.emit as Emit
+      Server.prototype.emit = function (event: string, ...args: unknown[]) {
+        try {
+          return emit.call(this, event, ...args)
+        } catch (error) {
+          const response = args[1]
+          if (response instanceof http.ServerResponse && !response.writableEnded) response.destroy()
+          throw error
+        }
       }
     }
   }
@@ -45,11 +47,20 @@ export function rethrowHandlerErrors(cut: typeof cutDestroyedResponses): void {
   }) as typeof serve
 }
 
+/** An HTTPS server does not inherit from the HTTP server. */
+export function serverPrototypes(): Server[] {
+  return [require('node:http').Server.prototype, require('node:https').Server.prototype]
+}
+
 /** In a function, a handler that throws or rejects fails only its own call. */
 export function catchHandlerErrors(http: Http): void {
   cutDestroyedResponses(http)
-  const emit = http.Server.prototype.emit as Emit
-  http.Server.prototype.emit = function (event: string, ...args: unknown[]) {
+  for (const prototype of serverPrototypes()) catchRequestErrors(prototype)
+}
+
+function catchRequestErrors(prototype: Server): void {
+  const emit = prototype.emit as Emit
+  prototype.emit = function (event: string, ...args: unknown[]) {
     if (event !== 'request') return emit.call(this, event, ...args)
     const listeners = this.rawListeners(event)
     const response = args[1] as ServerResponse

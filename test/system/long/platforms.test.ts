@@ -328,6 +328,11 @@ test('a server with its own certificate is called without TLS', async () => {
   expect(await fetchText(await deploy({ 'main.js': main, 'own.pem': pem }))).toBe('ok')
 })
 
+test('a server that listens on an IPv6 address is called', async () => {
+  const main = `Bun.serve({ hostname: '::', port: 80, fetch: () => new Response('ok') })`
+  expect(await fetchText(await deploy(main))).toBe('ok')
+})
+
 test('a command of an installed package can be started', async () => {
   const dir = join(fnd.dir, 'project', `p${count + 1}`, 'node_modules')
   mkdirSync(join(dir, '.bin'), { recursive: true })
