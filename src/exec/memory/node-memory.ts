@@ -317,6 +317,10 @@ export class NodeMemory {
     }
     meter.isEnded = true
     meter.chargeMb = 0
+    // A reading during the exit counts its memory as both used and available. That total would
+    // admit a successor that does not fit.
+    this.#measure(nowMs)
+    this.#reportSupply()
     if (kind === 'trial') return
     this.#shortages.forNode.add(name, nowMs)
     this.#deps.onEnded?.(spec, type, nodeMemory)

@@ -4,6 +4,7 @@ import type { ActiveCall, RunningInstance } from '../../../src/exec/calls/active
 import { NodeMemory, watchfulMs } from '../../../src/exec/memory/node-memory.ts'
 import { Pool } from '../../../src/exec/pool/pool.ts'
 import { specOf } from '../../contract/driver.ts'
+import { SimulatedNode } from './simulated-node.ts'
 
 const mib = 2 ** 20
 const totalMb = 1000
@@ -107,4 +108,17 @@ test.each([
   }
   const [first, second] = [start('first', 600), start('second', mb)]
   expect([first.isRevoked, second.isRevoked]).toEqual([false, isRevoked])
+})
+
+test('the memory of a process that exits slowly is not offered twice', async () => {
+  const node = new SimulatedNode()
+  const service = await node.add('web', 500)
+  await node.run(20)
+  node.outsideMb = 1450
+  while (service.exit === undefined) await node.run(0.2)
+  Object.assign(service, { usedMb: 0, exitAtMs: Infinity })
+  await node.run(0.2)
+  service.exit()
+  await Bun.sleep(0)
+  expect(node.pool.memoryMbFree).toBe(406)
 })
