@@ -15,6 +15,7 @@ import {
 import { access, responses, route } from './setting-sections/http.ts'
 import { instance, limits } from './setting-sections/instance.ts'
 import { queue } from './setting-sections/queue.ts'
+import { replicas } from './setting-sections/replicas.ts'
 import { processes, service } from './setting-sections/service.ts'
 import { volume } from './setting-sections/volume.ts'
 
@@ -25,6 +26,7 @@ export const functionSettings = {
   responses,
   service,
   volume,
+  replicas,
   processes,
   queue,
   route,

@@ -455,7 +455,7 @@ export function isImageService({ kind, annotations }: FnFacts): boolean {
   return kind === 'image' && annotationKeyOf(service.commands) in annotations
 }
 
-function isNotService(facts: FnFacts): Reason {
+export function isNotService(facts: FnFacts): Reason {
   return facts.kind !== 'service' && !isImageService(facts) && 'it applies only to web services'
 }
 
