@@ -201,6 +201,8 @@ export interface MeasuredProcess {
 export interface TcpPorts {
   /** Where fnd connects; undefined unless it is one of them. */
   addressOf(port: number): Address | undefined
+  /** Where fnd connects for a check of its own, also to a port that is not private. */
+  boundAddressOf(port: number): Address | undefined
   /** Aborted when the instance begins to stop, or has exited. */
   readonly stopping: AbortSignal
   /** It has no port for HTTP, or that is a private port too and it has no trigger. */

@@ -42,6 +42,11 @@ const apps = {
       "The node or a quota has no memory for a function's `--min-instances`. It changes the exit code only with `--strict`.",
     remedy: 'Lower `--memory` or `--min-instances`, or set [quotas](../topics/resources.md).',
   },
+  'primary-unavailable': {
+    meaning:
+      'No member of a [replica group](../topics/replica-groups.md) passes its primary check, or several do. It changes the exit code only with `--strict`.',
+    remedy: "If it outlasts an election, read the members' logs, and compare `primary_check` with their port and path.",
+  },
   'private-port-unavailable': {
     meaning:
       "The node cannot open the address of a [private port](../topics/databases.md), or give an app the names of its services, or an app's containers cannot reach it.",

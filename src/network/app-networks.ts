@@ -18,6 +18,7 @@ import { readOrEmpty } from '../linux/own-cgroups.ts'
 import { appNetworkOf } from '../model/app-network.ts'
 import type { Warning } from '../model/health.ts'
 import { privateAddressOf, tcpPortsOfRoute } from '../model/private-ports.ts'
+import { groupIdOf } from '../model/services/group-names.ts'
 import { isAnyPortInstance, type LazyPorts } from '../ports/lazy-ports.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { Firewall, type FirewallDeps } from './firewall.ts'
@@ -170,9 +171,10 @@ export class AppNetworks implements Disposable {
   #listen(appId: string, { name, host, port, protocol }: NamedPort, clientId = ''): PortListener {
     const { cluster, ports, listenHttp } = this.#deps
     const findService = this.names.finderOf(appId, name)
-    return protocol === 'http'
-      ? listenHttp(host, findService)
-      : ports.listenFor(host, findService, port, () => cluster.store.routes.fnById(clientId))
+    if (protocol === 'http') return listenHttp(host, findService)
+    const findClient = (): FnRoute | undefined => cluster.store.routes.fnById(clientId)
+    const group = { appName: this.#apps.get(appId)?.name ?? '', fnId: groupIdOf(appId, name) }
+    return ports.listenFor(host, findService, port, findClient, group)
   }
 
   /** Running processes follow the host's file, as they would if it were mounted itself. */
@@ -235,7 +237,7 @@ export class AppNetworks implements Disposable {
   #updateIsolation(appId: string): void {
     const { routes } = this.#deps.cluster.store
     const { isIsolated, allowFrom } = appNetworkOf(routes.appById(appId) ?? { annotations: {} })
-    const labels = isIsolated ? routes.fnsOfApp(appId).flatMap(portLabelsOf) : []
+    const labels = isIsolated ? this.#portLabelsOf(appId) : []
     if (labels.length === 0 && !this.#isolated.has(appId)) return
     const holder = this.#isolated.get(appId) ?? { allowFrom: [] }
     this.#isolated.set(appId, holder)
@@ -253,6 +255,17 @@ export class AppNetworks implements Disposable {
     this.#updateSoon(this.#apps.keys())
   }
 
+  #portLabelsOf(appId: string): Element<HostSet>[] {
+    const services = this.#deps.cluster.store.routes
+      .fnsOfApp(appId)
+      .map(route => ({ name: route.fn.name, tcpPorts: tcpPortsOfRoute(route) }))
+    const value = labelOf(appId, 'private ports')
+    return [...services, ...this.names.groupsOf(appId)]
+      .flatMap(({ name, tcpPorts }) => tcpPorts.map(port => ({ fnName: name, port })))
+      .map(name => privateAddressOf(appId, name))
+      .map(({ host, port }) => ({ set: 'port_labels', key: [host, port], value }))
+  }
+
   #warnings(): Warning[] {
     return [...this.#apps.values()]
       .filter(({ failure }) => failure !== undefined)
@@ -263,15 +276,4 @@ export class AppNetworks implements Disposable {
         hint: 'remove the cause, and then restart whatever has started meanwhile',
       }))
   }
-}
-
-function portLabelsOf(route: FnRoute): Element<HostSet>[] {
-  const { app, fn } = route
-  return tcpPortsOfRoute(route)
-    .map(port => privateAddressOf(app.id, { fnName: fn.name, port }))
-    .map(({ host, port }) => ({
-      set: 'port_labels',
-      key: [host, port],
-      value: labelOf(app.id, 'private ports'),
-    }))
 }

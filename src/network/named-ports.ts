@@ -18,7 +18,7 @@ export interface NamedPort {
 export interface ServiceName extends Pick<NamedPort, 'name' | 'host'> {
   /** These are opened in advance. */
   readonly ports: readonly Pick<NamedPort, 'port' | 'protocol'>[]
-  /** The id of its function, if that has `any-port`. Its other ports are opened on demand. */
+  /** The id of its function or group, if that has `any-port`. Other ports are opened on demand. */
   readonly anyPortOf?: string | undefined
 }
 

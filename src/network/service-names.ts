@@ -8,6 +8,7 @@ import type { Specs } from '../exec/specs/specs.ts'
 import { appNetworkOf } from '../model/app-network.ts'
 import { hostAliases } from '../model/container-setting-types.ts'
 import { aliasesOf, opensAnyPortOnRoute, tcpPortsOfRoute } from '../model/private-ports.ts'
+import { type NamedGroup, namedGroupsOf } from '../model/services/group-names.ts'
 import { httpPort, serviceNameOf } from '../model/services/names.ts'
 import { instanceHostNameOf } from '../model/services/stateful.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -28,6 +29,11 @@ function portsOf(route: FnRoute): Ports {
   const ports = tcpPortsOfRoute(route).map(port => ({ port, protocol: 'tcp' as const }))
   if (opensAnyPortOnRoute(route)) return { ports, anyPortOf: route.fn.id }
   return { ports: ports.some(({ port }) => port === httpPort) ? ports : [...ports, balancedPort] }
+}
+
+function portsOfGroup({ id, tcpPorts, opensAnyPort }: NamedGroup): Ports {
+  const ports = tcpPorts.map(port => ({ port, protocol: 'tcp' as const }))
+  return opensAnyPort ? { ports, anyPortOf: id } : { ports }
 }
 
 /** Servers tell their clients this name. The list is empty for one such as `localhost`. */
@@ -72,7 +78,14 @@ export class ServiceNames {
     for (const route of routes.toReversed()) {
       for (const name of hostNamesOf(route.fn)) if (!services.has(name)) services.set(name, route)
     }
+    // Only a host name can be among these, and a group's name comes before that.
+    for (const { name } of this.groupsOf(appId)) services.delete(name)
     return services
+  }
+
+  groupsOf(appId: string): NamedGroup[] {
+    const fns = this.#cluster.store.routes.fnsOfApp(appId).map(({ fn }) => fn)
+    return namedGroupsOf(appId, fns)
   }
 
   /** The result finds the service with this name, and is cheap enough for each call. */
@@ -103,7 +116,8 @@ export class ServiceNames {
   forgetAnnounced(appId: string): void {
     const announced = this.#announced.get(appId)
     if (announced === undefined) return
-    const stored = this.servicesOf(appId)
+    const groups = this.groupsOf(appId).map(({ name }) => name)
+    const stored = new Set([...this.servicesOf(appId).keys(), ...groups])
     announced.names = announced.names.filter(name => !stored.has(name))
     const hasExpired = this.#cluster.clock.monotonicMs() - announced.atMs > announcedMsMax
     if (hasExpired || announced.names.length === 0) this.#announced.delete(appId)
@@ -142,6 +156,7 @@ export class ServiceNames {
   #portsByName(appId: string): Map<string, Ports> {
     const ports = new Map<string, Ports>()
     for (const [name, route] of this.servicesOf(appId)) ports.set(name, portsOf(route))
+    for (const group of this.groupsOf(appId)) ports.set(group.name, portsOfGroup(group))
     const planned = [...this.#planned].flatMap(one => (one.appId === appId ? one.names : []))
     for (const name of planned) if (!ports.has(name)) ports.set(name, { ports: [balancedPort] })
     const announced = this.#announced.get(appId)?.names ?? []

@@ -5,9 +5,11 @@ import type { ListeningServices } from '../exec/docker/service/listening.ts'
 import type { FnSpec, StartSpec, TcpPorts } from '../exec/driver.ts'
 import type { ContainerNetwork } from '../exec/network.ts'
 import { admits, hasPrivatePorts, referencesIn, resolveReferences } from '../model/private-ports.ts'
+import { canBePrimary } from '../model/services/group-names.ts'
 import { maySetUp } from '../model/services/order.ts'
 import { sharedPortMarker } from '../model/services/visitors.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import type { Destination } from './clients.ts'
 import type { Target } from './peer-streams.ts'
 import type { PrivatePorts, PrivatePortsDeps } from './private-ports.ts'
 import { SocketSide } from './socket-side.ts'
@@ -32,11 +34,11 @@ export class LazyPorts implements AsyncDisposable {
   start(deps: PrivatePortsDeps): void {
     this.#listening = deps.exec.docker.driver.listening
     this.#deps.resolve(deps)
-    deps.cluster.store.routes.follow(({ fnId, after }) => {
+    deps.cluster.store.routes.follow(({ fnId, before, after }) => {
       const hadPorts = this.#routes.delete(fnId)
       const versions = [after?.fn, after?.rollout?.previous]
       if (after && versions.some(one => one && hasPrivatePorts(one))) this.#routes.set(fnId, after)
-      else if (!hadPorts) return
+      else if (!hadPorts && !this.#hasGroup((after ?? before)?.app.id)) return
       if (this.#isClosed) return
       contain({ operation: 'opening private ports' }, async () => (await this.#load()).update())
     })
@@ -79,18 +81,23 @@ export class LazyPorts implements AsyncDisposable {
     return opened
   }
 
-  /** Opens a free port of `host`, which leads to `port` of a service. Throws a system error. */
+  /**
+   * Opens a free port of `host`, which leads to `port` of a service, or of the replica group if no
+   * service has the name. Throws a system error.
+   */
   listenFor(
     host: string,
     findService: () => FnRoute | undefined,
     port: number,
     findClient: () => FnRoute | undefined,
+    group: Pick<Destination, 'appName' | 'fnId'>,
   ): ReturnType<typeof SocketSide.listen> {
     return SocketSide.listen({ host, port: 0 }, this.#turns, client =>
       contain({ operation: 'relaying a private port' }, async () => {
         const ports = this.#loaded ?? (await this.#load())
         const route = findService()
-        if (route === undefined || client.isClosed) return client.reset()
+        if (client.isClosed) return client.reset()
+        if (route === undefined) return ports.accept(client, { ...group, port })
         const from = findClient()
         // A client that is a server itself has its own clients, and stays with a healthy version.
         const isSetup =
@@ -102,9 +109,14 @@ export class LazyPorts implements AsyncDisposable {
     )
   }
 
-  /** Whether a service with `any-port` listens there. It may wait for a restart. */
+  /** Whether a service or a group with `any-port` listens there. It may wait for a restart. */
   async isOpen(target: Target): Promise<boolean> {
-    return (await this.#load()).open.isOpen(target)
+    return (await this.#load()).isOpen(target)
+  }
+
+  /** Sends the primary check of a replica group's member, on whichever node that runs. */
+  async isPrimary(fnId: string): Promise<boolean> {
+    return this.#routes.has(fnId) && (await this.#load()).isPrimary(fnId)
   }
 
   async finishRequests(spec: FnSpec, instance: TcpPorts, overdue: AbortSignal): Promise<void> {
@@ -119,6 +131,11 @@ export class LazyPorts implements AsyncDisposable {
     this.#isClosed = true
     const ports = await this.#loading
     ports?.[Symbol.dispose]()
+  }
+
+  /** In such an app, any function can take or free the name of a group. */
+  #hasGroup(appId: string | undefined): boolean {
+    return this.#routes.values().some(({ app, fn }) => app.id === appId && canBePrimary(fn))
   }
 
   #load(): Promise<PrivatePorts> {

@@ -45,7 +45,7 @@ export class LocalServers {
     const { address: host } = network
     const gone = new AbortController()
     const addressOf = (port: number) => (host === undefined ? undefined : { host, port })
-    const tcp = { addressOf, stopping: gone.signal, refusesCalls: true }
+    const tcp = { addressOf, boundAddressOf: addressOf, stopping: gone.signal, refusesCalls: true }
     const addedMs = this.#deps.clock.monotonicMs()
     const container: Container = { key, progress, network, addedMs, tcp, seen: new Set() }
     this.#containers.add(container)

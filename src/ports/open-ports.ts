@@ -22,7 +22,7 @@ export interface OpenPortsDeps {
   readonly share: (target: Target) => void
   /** Whether `tcp` lists it. */
   readonly isDeclared: (target: Target) => boolean
-  /** How long a client may wait. 0 if the service is stopped or gone. */
+  /** How long a client may wait. 0 if the service is stopped or gone, or its home is lost. */
   readonly waitMsOf: (target: Target) => number
 }
 

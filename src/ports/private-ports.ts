@@ -5,6 +5,9 @@
  * Each connection to it is counted against the limits (`clients.ts`), and joined to an
  * instance of the service, on this node or on another (`relay.ts`). While that instance restarts or
  * moves, a new connection waits for it.
+ *
+ * A replica group has ports like a function, under an id of its own. They lead to its primary
+ * (`primary-watch.ts`).
  */
 
 import { ignoreOperational } from '../base/errors.ts'
@@ -32,17 +35,23 @@ import {
   tcpPortsOfRoute,
 } from '../model/private-ports.ts'
 import { isFinished } from '../model/services/finished.ts'
+import { canBePrimary, type NamedGroup, namedGroupsOf } from '../model/services/group-names.ts'
+import { primaryCheckOf } from '../model/services/replica-groups.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { defaultsOf, readSettings } from '../model/setting.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
 import { Activity } from './activity.ts'
 import { claimAddress } from './claim.ts'
 import { Clients, type Destination } from './clients.ts'
 import { Listeners, type PrivatePort } from './listeners.ts'
 import { LocalServers } from './local-servers.ts'
-import { OpenPorts, portStates } from './open-ports.ts'
+import { OpenPorts, type PortState, portStates } from './open-ports.ts'
 import { isTarget, type Target } from './peer-streams.ts'
+import { PrimaryChecks } from './primary-check.ts'
+import { isPassing } from './primary-choice.ts'
+import { PrimaryWatch } from './primary-watch.ts'
 import { Relay } from './relay.ts'
 import { SocketSide } from './socket-side.ts'
 import type { Turns } from './turns.ts'
@@ -52,6 +61,7 @@ export interface PrivatePortsDeps {
   readonly cluster: ClusterParts
   readonly exec: ExecParts
   readonly balancer: Pick<Balancer, 'soleNodeOf'>
+  readonly volumes: Pick<LazyVolumes, 'isStranded'>
   readonly metrics: Metrics
 }
 
@@ -81,13 +91,17 @@ const foundMethod = new PeerMethod('port.found', { request: inBody(isTarget), re
 
 export class PrivatePorts implements Disposable {
   readonly servers: LocalServers
-  readonly open: OpenPorts
+  readonly #open: OpenPorts
   readonly #activity: Activity
   readonly #deps: PrivatePortsDeps
   readonly #routes: ReadonlyMap<string, FnRoute>
   readonly #turns: Turns
   readonly #resources = new DisposableStack()
   readonly #clients: Clients
+  readonly #relay: Relay
+  readonly #checks: PrimaryChecks
+  /** By the id of the group. */
+  readonly #watches = new Map<string, PrimaryWatch>()
   readonly #host = this.#resources.use(new Listeners(port => this.#listenOnHost(port)))
   /** With the app of each container. */
   readonly #containers = new Map<Listeners, ClientApp>()
@@ -106,14 +120,10 @@ export class PrivatePorts implements Disposable {
       specOf: fnId => this.#specOf(fnId),
     })
     handlers.register({ calls: stateMethod.serve(target => this.servers.stateOf(target)) })
-    handlers.register({ calls: foundMethod.serve(target => void this.open.expect(target)) })
-    this.open = new OpenPorts({
+    handlers.register({ calls: foundMethod.serve(target => void this.#open.expect(target)) })
+    this.#open = new OpenPorts({
       clock,
-      stateOf: async target => {
-        const node = this.#nodeOf(target.fnId) ?? nodeId
-        if (node === nodeId) return this.servers.stateOf(target)
-        return stateMethod.call(peers, node, target).catch(ignoreOperational)
-      },
+      stateOf: target => this.#stateOf(target),
       share: target => contain(unit, () => foundMethod.gather(peers, target)),
       isDeclared: target => this.#isDeclared(target),
       waitMsOf: target => this.#waitMsOf(target),
@@ -125,17 +135,26 @@ export class PrivatePorts implements Disposable {
       links: peers.portLinks,
       nodeOf: fnId => this.#nodeOf(fnId),
       instanceOf: target => this.servers.pick(target),
-      lookUp: target => (this.#isDeclared(target) ? undefined : this.open.lookUp(target)),
-      isEarly: target => this.open.isEarly(target),
+      lookUp: target => (this.#isDeclared(target) ? undefined : this.#open.lookUp(target)),
+      isEarly: target => this.#open.isEarly(target),
       watch: ({ fnId }, host, server) =>
         finishesRequests(this.#specOf(fnId)) ? this.#activity.watch(host, server) : server,
       waitMsOf: target => this.#waitMsOf(target),
     })
-    this.#resources.use(relay)
+    this.#relay = this.#resources.use(relay)
+    this.#checks = new PrimaryChecks({
+      cluster: deps.cluster,
+      servers: this.servers,
+      nodeOf: fnId => this.#nodeOf(fnId),
+      checkOf: fnId => primaryCheckOf(routes.get(fnId)?.fn.annotations),
+    })
+    this.#resources.defer(() => this.#watchGroups([]))
+    const join: Relay['join'] = (client, target) =>
+      this.#watches.get(target.fnId)?.join(client, target.port) ?? relay.join(client, target)
     // A connection takes up to two descriptors, and half of all stay for the rest of the node.
     const perNode = Math.min(connectionsMax, Math.floor(openFilesHardMax() / 4))
     const perApp = Math.min(connectionsPerAppMax, Math.floor(perNode / 2))
-    this.#clients = this.#resources.use(new Clients(relay, clock, { perApp, perNode }))
+    this.#clients = this.#resources.use(new Clients({ join }, clock, { perApp, perNode }))
     this.#clients.register(deps.metrics)
     problems.add(() => [
       ...this.#listenerWarnings(),
@@ -147,14 +166,13 @@ export class PrivatePorts implements Disposable {
   update(): void {
     if (this.#resources.disposed) return
     const oldestFirst = [...this.#routes.values()].sort((a, b) => a.fn.createdMs - b.fn.createdMs)
-    this.#ports = oldestFirst.flatMap(({ app, fn, rollout }) =>
-      tcpPortsOfRoute({ fn, rollout }).map(port => {
-        const name = { fnName: fn.name, port }
-        const address = privateAddressOf(app.id, name)
-        return { ...name, appId: app.id, appName: app.name, fnId: fn.id, address }
-      }),
-    )
-    for (const { fn } of oldestFirst) if (isStopped(fn)) this.open.forget(fn.id)
+    const groups = this.#listGroups()
+    this.#watchGroups(groups)
+    this.#ports = [
+      ...oldestFirst.flatMap(route => portsOf(route.app, route.fn, tcpPortsOfRoute(route))),
+      ...groups.flatMap(group => portsOf(group.app, group, group.tcpPorts)),
+    ]
+    for (const { fn } of oldestFirst) if (isStopped(fn)) this.#open.forget(fn.id)
     this.#clients.keepOnly(oldestFirst.map(({ app }) => ({ appName: app.name })))
     this.#openListeners()
   }
@@ -162,7 +180,17 @@ export class PrivatePorts implements Disposable {
   /** The clients that have connected to this node, wherever the function runs. */
   connectionsOf(fnId: string): number {
     const route = this.#routes.get(fnId)
-    return route === undefined ? 0 : this.#clients.countOf(route.app.name, fnId)
+    if (route === undefined) return 0
+    const own = this.#clients.countOf(route.app.name, fnId)
+    return this.#watches.values().reduce((sum, watch) => sum + watch.connectionsOf(fnId), own)
+  }
+
+  isOpen(target: Target): Promise<boolean> {
+    return this.#watches.get(target.fnId)?.isOpen(target.port) ?? this.#open.isOpen(target)
+  }
+
+  async isPrimary(fnId: string): Promise<boolean> {
+    return isPassing(await this.#checks.send(fnId))
   }
 
   addContainer(app: ClientApp, network: ContainerNetwork): Disposable {
@@ -195,10 +223,48 @@ export class PrivatePorts implements Disposable {
     this.#resources.dispose()
   }
 
+  #listGroups(): (NamedGroup & Pick<FnRoute, 'app'>)[] {
+    const { routes } = this.#deps.cluster.store
+    const members = this.#routes.values().filter(({ fn }) => canBePrimary(fn))
+    const apps = new Map(members.map(({ app }) => [app.id, app]))
+    return [...apps.values()].flatMap(app => {
+      const fns = routes.fnsOfApp(app.id).map(({ fn }) => fn)
+      return namedGroupsOf(app.id, fns).map(group => ({ ...group, app }))
+    })
+  }
+
+  #watchGroups(groups: readonly NamedGroup[]): void {
+    for (const [id, watch] of this.#watches) {
+      if (groups.some(group => group.id === id)) continue
+      watch[Symbol.dispose]()
+      this.#watches.delete(id)
+    }
+    for (const { id, memberIds } of groups) {
+      const watch =
+        this.#watches.get(id) ??
+        new PrimaryWatch({
+          clock: this.#deps.cluster.clock,
+          relay: this.#relay,
+          check: fnId => this.#checks.send(fnId),
+          stateOf: target => this.#stateOf(target),
+        })
+      this.#watches.set(id, watch)
+      watch.setMembers(memberIds)
+    }
+  }
+
+  #stateOf(target: Target): Promise<PortState | undefined> {
+    const { nodeId, peers } = this.#deps.cluster
+    const node = this.#nodeOf(target.fnId) ?? nodeId
+    if (node === nodeId) return this.servers.stateOf(target)
+    return stateMethod.call(peers, node, target).catch(ignoreOperational)
+  }
+
   #openListeners(): void {
+    const { routes } = this.#deps.cluster.store
     this.#host.update(this.#ports)
     for (const [listeners, client] of this.#containers) {
-      listeners.update(this.#ports.filter(port => admits(this.#routes.get(port.fnId)?.app, client)))
+      listeners.update(this.#ports.filter(port => admits(routes.appById(port.appId), client)))
     }
     this.#cancelReopen?.()
     if (this.#failures().size === 0) return
@@ -239,7 +305,7 @@ export class PrivatePorts implements Disposable {
   #waitMsOf(target: Target): number {
     const route = this.#routes.get(target.fnId)
     if (route === undefined || isStopped(route.fn) || this.#resources.disposed) return 0
-    if (isFinished(route.fn)) return 0
+    if (isFinished(route.fn) || this.#deps.volumes.isStranded(route)) return 0
     if (!opensAnyPortOnRoute(route) && !this.#isDeclared(target)) return 0
     const { annotations } = route.fn
     const { startTimeoutS } = {
@@ -278,6 +344,17 @@ export class PrivatePorts implements Disposable {
       hint: 'run fnd as root on the machine of the Docker daemon, or deploy the code without an image',
     }))
   }
+}
+
+function portsOf(
+  app: FnRoute['app'],
+  { id: fnId, name: fnName }: Pick<NamedGroup, 'id' | 'name'>,
+  numbers: readonly number[],
+): PrivatePort[] {
+  return numbers.map(port => {
+    const address = privateAddressOf(app.id, { fnName, port })
+    return { appId: app.id, appName: app.name, fnId, fnName, port, address }
+  })
 }
 
 /** With a volume, the next instance starts only after this one, so a wait adds to the pause. */

@@ -25,7 +25,7 @@ export interface RelayDeps {
   readonly isEarly?: (target: Target) => boolean
   /** May wrap the connection to the instance at `host`. */
   readonly watch?: (target: Target, host: string, server: Side) => Side
-  /** How long a client may wait. 0 if the service is stopped or gone. */
+  /** How long a client may wait. 0 if the service is stopped or gone, or its home is lost. */
   readonly waitMsOf: (target: Target) => number
 }
 
@@ -50,7 +50,7 @@ export class Relay implements Disposable {
     const startMs = clock.monotonicMs()
     for (let round = 1; !client.isClosed && !this.#isClosed; round++) {
       if (clock.monotonicMs() - startMs >= waitMsOf(target)) break
-      if (await this.#tryJoin(client, isEarly?.(target) ? { ...target, isEarly: true } : target))
+      if (await this.tryJoin(client, isEarly?.(target) ? { ...target, isEarly: true } : target))
         return true
       client.markWaiting()
       if ((await lookUp?.(target)) === 'closed') break
@@ -64,7 +64,8 @@ export class Relay implements Disposable {
     this.#deps.links.accept = undefined
   }
 
-  async #tryJoin(client: SocketSide, target: Target): Promise<boolean> {
+  /** Makes one attempt. After a failure, nothing of the client has been sent. */
+  async tryJoin(client: SocketSide, target: Target): Promise<boolean> {
     const node = this.#deps.nodeOf(target.fnId)
     if (node === undefined) return false
     if (node !== this.#deps.nodeId) {

@@ -6,8 +6,10 @@
 import type { GatherResult } from '../cluster/link/peer-method.ts'
 import type { InstanceEvent } from '../exec/observers.ts'
 import { finishedMsOf } from '../model/services/finished.ts'
+import { primaryCheckOf, replicaGroupOf } from '../model/services/replica-groups.ts'
 import { worstFirst } from '../model/services/state.ts'
 import { stoppedMsOf } from '../model/services/stopped.ts'
+import type { LazyPorts } from '../ports/lazy-ports.ts'
 import type { Processes } from '../processes/open.ts'
 import { hasServiceState, isKeptWarm } from '../rollout/kept.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -21,10 +23,12 @@ import { type Facts, type Goal, runningOf, stateOf, type VolumeOutage } from './
 
 export interface ServiceStatesDeps extends LocalDeps {
   readonly processes: Pick<Processes, 'countsOf' | 'report'>
+  readonly ports: Pick<LazyPorts, 'isPrimary'>
   readonly volumes: Pick<LazyVolumes, 'homeOf' | 'failureOf' | 'homeSilentMs'>
 }
 
 type Reports = GatherResult<NodeReport>
+type Membership = Pick<WireService, 'replica_group' | 'is_primary'>
 
 export class ServiceStates {
   readonly local: LocalServices
@@ -65,7 +69,7 @@ export class ServiceStates {
     if (known.size === 0 && all.every(({ fn }) => fn.image.startsWith('bundle:'))) return []
     const gather = (routes: readonly FnRoute[]): Promise<Reports> =>
       this.#gather({ index: readBarrier.appliedIndex, fnIds: routes.map(({ fn }) => fn.id) })
-    const first = await gather([...known])
+    const [first, memberships] = await Promise.all([gather([...known]), this.#checkMembers(all)])
     // Only the node that tried an image knows that it did not start, so it reports that unasked.
     const reported = new Set(
       first.responses.flatMap(({ value }) => value.services.map(one => one.fnId)),
@@ -73,11 +77,24 @@ export class ServiceStates {
     const routes = all.filter(route => known.has(route) || reported.has(route.fn.id))
     const reports = routes.length > known.size ? await gather(routes) : first
     const services = routes.flatMap(route => {
-      const own = this.#goalsOf(route).map(goal => this.#describe(route, goal, reports))
+      const own = this.#goalsOf(route).map(goal => ({
+        ...this.#describe(route, goal, reports),
+        ...(goal.type === 'web' && memberships.get(route)),
+      }))
       this.#last.set(route.fn.id, own)
       return own
     })
     return worstFirst(services.sort((a, b) => a.function.localeCompare(b.function)))
+  }
+
+  async #checkMembers(routes: readonly FnRoute[]): Promise<Map<FnRoute, Membership>> {
+    const members = routes.filter(({ fn }) => replicaGroupOf(fn.annotations) !== undefined)
+    const entries = members.map(async (route): Promise<[FnRoute, Membership]> => {
+      const { id, annotations } = route.fn
+      const isPrimary = primaryCheckOf(annotations) && (await this.#deps.ports.isPrimary(id))
+      return [route, { replica_group: replicaGroupOf(annotations), is_primary: isPrimary }]
+    })
+    return new Map(await Promise.all(entries))
   }
 
   #routesOf(fnIds: readonly string[]): FnRoute[] {

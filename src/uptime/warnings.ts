@@ -1,10 +1,23 @@
 /** Presents the states of services as warnings of `fnd status`. Pure. */
 import type { Warning } from '../model/health.ts'
+import { type GroupState, groupStatesOf, primariesText } from '../model/services/group-states.ts'
 import { isTrouble, serviceName, serviceText } from '../model/services/state.ts'
 import type { WireService } from '../wire/services.ts'
 
 export function serviceWarnings(services: readonly WireService[]): Warning[] {
-  return services.filter(isTrouble).map(one => ({ ...warningOf(one), subject: serviceName(one) }))
+  return [
+    ...groupStatesOf(services).flatMap(primaryWarnings),
+    ...services.filter(isTrouble).map(one => ({ ...warningOf(one), subject: serviceName(one) })),
+  ]
+}
+
+/** A group of which no member is up was stopped, is starting, or has its members' warnings. */
+function primaryWarnings({ path, members, missing, primaries }: GroupState): Warning[] {
+  if (primaries === undefined || primaries.length === 1 || missing.length === members.length)
+    return []
+  const message = `the replica group ${path} has ${primariesText(primaries)}, so its name refuses new connections`
+  const hint = `exactly one member must respond to its primary check with 200; see why with: fnd logs ${path.split('/')[0]}`
+  return [{ code: 'primary-unavailable', subject: path, message, hint, expected: true }]
 }
 
 /**

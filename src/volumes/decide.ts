@@ -41,6 +41,11 @@ export interface LeaderFacts {
   readonly unchangedMs: number
 }
 
+/** Whether the leader gives the volume another home when it has lost the present one. */
+export function leavesLostHome({ phase, lease, last }: Volume, failsOver: boolean): boolean {
+  return phase === 'arriving' || (failsOver && lease === 'on' && last !== undefined)
+}
+
 /** The pause before a move that failed is tried again. */
 const retryMs = 5000
 
@@ -48,7 +53,7 @@ export function leaderStep(
   volume: Volume,
   facts: LeaderFacts,
 ): 'move' | 'fence' | 'take-over' | 'fail-over' | undefined {
-  const { phase, lease, last, failure } = volume
+  const { phase, failure } = volume
   const { isHomeConnected, silentMs, isHomeActive, failsOver, unchangedMs } = facts
   if (isHomeConnected) {
     const isDue = failure === undefined || unchangedMs >= retryMs
@@ -56,7 +61,7 @@ export function leaderStep(
   }
   if (!isLostFor('volumes', silentMs)) return undefined
   if (phase === 'arriving') return 'take-over'
-  if (!failsOver || lease !== 'on' || last === undefined) return undefined
+  if (!leavesLostHome(volume, failsOver)) return undefined
   if (phase !== 'fenced') return 'fence'
   return unchangedMs >= fenceMs ? 'fail-over' : undefined
 }

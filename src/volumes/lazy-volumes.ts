@@ -90,6 +90,11 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
     return detail === undefined ? undefined : new FndError('volume-unavailable', { detail })
   }
 
+  /** Whether the function's home is lost, and no failover is coming. */
+  isStranded(route: FnRoute): boolean {
+    return hasVolume(route) && this.#loaded?.service.isStranded(volumeNameOf(route)) === true
+  }
+
   admits({ volume }: FnSpec): boolean {
     return volume === undefined || this.#loaded?.service.admits(volume) === true
   }

@@ -34,7 +34,7 @@ import { routine, type Volume } from '../model/volume.ts'
 import { volumeNameOf, volumeSettings } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { listFormerCopies } from './copying/former-copies.ts'
-import { mayWrite } from './decide.ts'
+import { leavesLostHome, mayWrite } from './decide.ts'
 import { Directories } from './directories.ts'
 import { VolumeGate } from './gate.ts'
 import type { Home } from './home.ts'
@@ -228,6 +228,12 @@ export class NodeVolumes implements AsyncDisposable {
   whyLost({ name, home }: Volume): string | undefined {
     if (this.view.silentMs(home) < holdMs) return undefined
     return `${name} is on ${this.view.nodeText(home)}, which does not respond`
+  }
+
+  isStranded(name: string): boolean {
+    const volume = this.view.get(name)
+    if (volume === undefined || this.whyLost(volume) === undefined) return false
+    return !leavesLostHome(volume, this.users.settingsOf(name).failsOver)
   }
 
   whyFull(name: string): string | undefined {

@@ -21,6 +21,10 @@ export const serviceSchema = () =>
       is_service: recent(t.Boolean({ description: 'False for a function with a handler.' })),
       is_settled: t.Boolean({ description: 'False while the result of a start or stop is open.' }),
       exits_at_once: t.Boolean({ description: 'The worker ends early without an error.' }),
+      replica_group: optional('The group of which it is a member. Worker types have none.'),
+      is_primary: t.Optional(
+        t.Boolean({ description: 'Whether it passes its primary check; absent if it has none.' }),
+      ),
     },
     { title: 'ServiceState', description: 'The state of one process type in the whole cluster.' },
   )

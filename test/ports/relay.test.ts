@@ -38,6 +38,7 @@ async function setUp(home: number, serve: (socket: Socket) => unknown) {
   const state = { isUp: true, lookups: 0, waitMs: 60_000, stop: new AbortController() }
   const instance = {
     addressOf: () => ({ host: hostname, port: (server.address() as AddressInfo).port }),
+    boundAddressOf: () => undefined,
     stopping: state.stop.signal,
     refusesCalls: true,
   }

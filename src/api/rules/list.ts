@@ -16,6 +16,7 @@ import {
   withVolumeLayouts,
 } from './named-volumes.ts'
 import { declaredOrder, runsOneCommand } from './order.ts'
+import { reachablePrimary } from './primary-check.ts'
 import { fitsQuota } from './quota.ts'
 import { networkNotices, reviewNetwork } from './reachability.ts'
 import { type Facts, isWritten, type Rule } from './rule.ts'
@@ -44,6 +45,7 @@ const rules: readonly Rule[] = [
   unknownImageVolumes,
   diskInMemory,
   portReferences,
+  reachablePrimary,
   hiddenRedis,
   overriddenSecrets,
   replacedPort,

@@ -5,7 +5,9 @@ import { describeGaps } from '../../model/firewall-gaps.ts'
 import { type Notice, notice } from '../../model/notices.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { opensAnyPort, tcpPortsOf } from '../../model/private-ports.ts'
+import { canBePrimary } from '../../model/services/group-names.ts'
 import { serviceNameOf } from '../../model/services/names.ts'
+import { replicaGroupOf } from '../../model/services/replica-groups.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import type { NetworkSurvey, NodeNetwork } from '../../network/survey.ts'
 import type { AppState, Transition } from '../../store/state/transition.ts'
@@ -90,7 +92,8 @@ function portNotices(
   { name, fn }: { name: string; fn: Fn },
   nodes: readonly NodeNetwork[],
 ): Notice[] {
-  const addresses = tcpPortsOf(fn).map(port => `${name}:${port}`)
+  const host = canBePrimary(fn) ? replicaGroupOf(fn.annotations) : name
+  const addresses = tcpPortsOf(fn).map(port => `${host}:${port}`)
   if (addresses.length === 0 || isStopped(fn)) return []
   const unresolved = (where: string) =>
     notice(

@@ -9,6 +9,7 @@ import {
   tcpPortsOf,
   withoutReferences,
 } from '../../model/private-ports.ts'
+import { namedGroupsOf } from '../../model/services/group-names.ts'
 import { restoringSetting } from '../../model/settings.ts'
 import { ownerOfSecret } from '../../store/state/kinds/secrets.ts'
 import type { AppState, Transition } from '../../store/state/transition.ts'
@@ -103,9 +104,11 @@ function variablesOf(state: AppState, fnIds: Iterable<string>): Variable[] {
   })
 }
 
-function portsOf({ fns }: AppState): Set<string> {
-  const ports = [...fns.values()].flatMap(({ fn }) =>
-    tcpPortsOf(fn).map(port => referenceTo({ fnName: fn.name, port })),
+function portsOf({ app, fns }: AppState): Set<string> {
+  const all = Array.from(fns.values(), ({ fn }) => fn)
+  const services = all.map(fn => ({ name: fn.name, tcpPorts: tcpPortsOf(fn) }))
+  const ports = [...services, ...namedGroupsOf(app.id, all)].flatMap(({ name, tcpPorts }) =>
+    tcpPorts.map(port => referenceTo({ fnName: name, port })),
   )
   return new Set(ports)
 }

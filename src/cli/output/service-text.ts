@@ -1,4 +1,5 @@
 /** The states of services in the output of `fnd status` and `fnd fns`. The worst comes first. */
+import { groupStatesOf, primariesText } from '../../model/services/group-states.ts'
 import { isTrouble, serviceName } from '../../model/services/state.ts'
 import type { WireService } from '../../wire/services.ts'
 import { printable } from './terminal-text.ts'
@@ -20,6 +21,17 @@ export function serviceCountFields(services: readonly WireService[]): Field[] {
   const byState = Map.groupBy(byFn.values(), ([worst]) => worst?.state)
   const counts = Array.from(byState, ([state, { length }]) => `${length} ${state}`)
   return counts.length === 0 ? [] : [['services', counts.join(', ')]]
+}
+
+export function groupFields(services: readonly WireService[]): Field[] {
+  return groupStatesOf(services).map(({ path, members, missing, primaries }) => {
+    const parts = [
+      ...(primaries === undefined ? [] : [primariesText(primaries)]),
+      `${members.length - missing.length} of ${members.length} up`,
+      ...(missing.length === 0 ? [] : [`missing ${missing.join(', ')}`]),
+    ]
+    return ['group', `${path}: ${parts.join('; ')}`]
+  })
 }
 
 export function stateFields(types: readonly WireService[]): Field[] {

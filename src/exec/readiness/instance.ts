@@ -154,8 +154,10 @@ class ServiceStart {
     this.#probeAfter(protocolWaitMsMin)
     const admission = (): Admission => this.#admission()
     const tcp: TcpPorts = {
-      addressOf(port) {
-        const found = opensAnyPort || tcpPorts.includes(port) ? endpoint.addressOf(port) : undefined
+      addressOf: port =>
+        opensAnyPort || tcpPorts.includes(port) ? tcp.boundAddressOf(port) : undefined,
+      boundAddressOf(port) {
+        const found = endpoint.addressOf(port)
         return found && { host: found.hostname, port: found.port }
       },
       stopping: this.#stopping.signal,

@@ -86,7 +86,7 @@ export function openPlacement(
   const networks = afterInstances.use(
     openNetworks({ config, log, cluster, exec, ports, accessLog, serviceHandler }),
   )
-  ports.start({ config, cluster, exec, balancer: balancing.balancer, metrics })
+  ports.start({ config, cluster, exec, balancer: balancing.balancer, volumes, metrics })
   const catchUp = new NodeCatchUp(cluster, balancing)
   const { drainMs } = config.limits
   const lifecycle = new NodeLifecycle({

@@ -142,6 +142,7 @@ export function openWorkloads(opening: AsyncDisposableStack, node: Dispatchers):
     cluster,
     exec,
     volumes,
+    ports,
     processes,
     isDraining,
     nextNodeOf: route => balancing.balancer.placeQueued(route, []),

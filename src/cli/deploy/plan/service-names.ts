@@ -3,6 +3,7 @@
 import { functionSettings } from '../../../model/function-settings.ts'
 import { anyPortSetting } from '../../../model/private-ports.ts'
 import { serviceNameOf } from '../../../model/services/names.ts'
+import { primaryCheckOf, replicaGroupOf } from '../../../model/services/replica-groups.ts'
 import { annotationKeyOf } from '../../../model/setting.ts'
 import type { UploadedFn } from '../types.ts'
 
@@ -16,6 +17,7 @@ export function serviceNamesOf(fns: readonly UploadedFn[]): string[] | undefined
     .filter(({ imageMode, content }) => (imageMode ?? content?.manifest.kind) === 'service')
     .flatMap(({ name, annotations }) => [
       serviceNameOf(name) ?? '',
+      (primaryCheckOf(annotations) && replicaGroupOf(annotations)) ?? '',
       ...String(annotations[aliasesSetting] ?? '').split(','),
     ])
     .filter(name => name !== '')

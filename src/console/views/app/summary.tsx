@@ -13,6 +13,7 @@ import { FnLink, State } from '../../ui/basics.tsx'
 import { Card, Loaded } from '../../ui/layout.tsx'
 import { type Column, Table } from '../../ui/table.tsx'
 import { ServiceActions } from '../service-actions.tsx'
+import { ReplicaGroups } from './replica-groups.tsx'
 
 const urlsShownMax = 3
 
@@ -22,6 +23,7 @@ export function AppSummary({ app }: { app: WireApp }) {
     <>
       <AppAddresses app={app} services={services} />
       {services.length > 0 && <Services services={services} />}
+      <ReplicaGroups services={services} />
     </>
   )
 }

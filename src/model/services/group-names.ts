@@ -1,0 +1,41 @@
+/** The replica groups whose name leads to their primary. Pure. */
+
+import type { Fn } from '../objects.ts'
+import { aliasesOf, hasPrivatePorts, opensAnyPort, tcpPortsOf } from '../private-ports.ts'
+import { primaryCheckOf, replicaGroupsOf } from './replica-groups.ts'
+
+export interface NamedGroup {
+  /** Takes the place of a function's id as the destination of a connection. */
+  readonly id: string
+  readonly name: string
+  /** The members that can be the primary. */
+  readonly memberIds: readonly string[]
+  readonly tcpPorts: readonly number[]
+  readonly opensAnyPort: boolean
+}
+
+export function groupIdOf(appId: string, name: string): string {
+  return `${appId}/${name}`
+}
+
+export function canBePrimary(fn: Pick<Fn, 'annotations'>): boolean {
+  return primaryCheckOf(fn.annotations) !== undefined && hasPrivatePorts(fn)
+}
+
+/** The function that has this name or alias, and so keeps it from a group. */
+export function ownerOfName(name: string, fns: readonly Fn[]): Fn | undefined {
+  return fns.find(fn => fn.name.toLowerCase() === name || aliasesOf(fn).includes(name))
+}
+
+/** `fns` are all functions of the app. */
+export function namedGroupsOf(appId: string, fns: readonly Fn[]): NamedGroup[] {
+  return [...replicaGroupsOf(fns.filter(canBePrimary))]
+    .filter(([name]) => ownerOfName(name, fns) === undefined)
+    .map(([name, members]) => ({
+      id: groupIdOf(appId, name),
+      name,
+      memberIds: members.map(({ id }) => id),
+      tcpPorts: [...new Set(members.flatMap(tcpPortsOf))],
+      opensAnyPort: members.some(opensAnyPort),
+    }))
+}
