@@ -39,7 +39,7 @@ import { imagesSql, referencedBundles } from '../store/state/references.ts'
 import { map, type Tx, text } from '../store/state/rows.ts'
 import { waitingUploadsIn } from '../volumes/uploads/sets.ts'
 import { findLosses, type Loss, mayLackSavedData } from './losses.ts'
-import { claimVolumes, locateVolumes, type VolumeWhereabouts } from './recovered-volumes.ts'
+import { claimVolumes, locateVolumes, type VolumeWhereabouts, listReplicaGroups, type StoredGroup } from './recovered-volumes.ts'
 
 export { isFreeToRestore }
 
@@ -88,6 +88,7 @@ export interface RestoredBackup extends Restored {
   readonly hasOffsite: boolean
   /** What cannot be used, whether the backup lacked it or its source has lost it. */
   readonly losses: readonly Loss[]
+  readonly groups: readonly StoredGroup[]
 }
 
 /** Reads a data directory without changing its contents. */
@@ -172,6 +173,7 @@ export async function restoreBackup(
   const { unpackLargeVolume } = await import('./large-volumes.ts')
   let schedules = 0
   let hasOffsite = false
+  let groups: StoredGroup[] = []
   const { head, lost, recovered } = await restore(source, dataDir, {
     clusterId,
     uuid: randomUUID(),
@@ -186,6 +188,7 @@ export async function restoreBackup(
         earlierPointsMayHaveMore: imported.lost.length > 0 || mayLackSavedData(imported.head),
       })
       hasOffsite = offsite.queries(tx).hasOffsite()
+      groups = listReplicaGroups(tx)
       const fns = tx.all('SELECT annotations FROM fns')
       schedules = fns.flatMap(row => schedulesOf(map(row, 'annotations'))).length
     },
@@ -202,6 +205,7 @@ export async function restoreBackup(
     calls,
     schedules,
     hasOffsite,
+    groups,
     losses: findLosses(dataDir, { head, lost }),
   }
 }

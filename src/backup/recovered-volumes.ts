@@ -9,6 +9,7 @@ import type { Volume } from '../model/volume.ts'
 import { putVolume } from '../store/state/kinds/volumes.ts'
 import { type Rows, type Tx, text } from '../store/state/rows.ts'
 import { volumesWithRescuedFiles } from '../volumes/outside/rescued-sets.ts'
+import { replicaGroupSetting } from '../model/services/replica-groups.ts'
 
 export interface VolumeWhereabouts {
   readonly name: string
@@ -39,6 +40,19 @@ export function locateVolumes(rows: Rows, dataDir: string): VolumeWhereabouts[] 
       lastSnapshotAt: last === undefined ? null : new Date(last.atMs).toJSON(),
     }
   })
+}
+
+export interface StoredGroup {
+  readonly app: string
+  readonly group: string
+}
+
+export function listReplicaGroups(rows: Rows): StoredGroup[] {
+  const sql = `SELECT DISTINCT apps.name AS app, value FROM fns JOIN apps ON apps.id = app_id,
+    json_each(fns.annotations) WHERE key = ? ORDER BY 1, 2`
+  return rows
+    .all(sql, replicaGroupSetting)
+    .map(row => ({ app: text(row, 'app'), group: JSON.parse(text(row, 'value')) }))
 }
 
 /** Makes this node the home of each volume whose directory it has, or has been given. */

@@ -7,6 +7,7 @@ import { findApp, isDatabase, listFns } from './objects.ts'
 import { printable } from './output/terminal-text.ts'
 import { listServices } from './service-states.ts'
 import type { Session } from './session.ts'
+import { isCovered } from '../model/services/group-states.ts'
 
 /** Includes those that are stopped. Empty if the server cannot tell. */
 async function listDownDatabases(client: FndClient, appName: string): Promise<WireService[]> {
@@ -14,7 +15,7 @@ async function listDownDatabases(client: FndClient, appName: string): Promise<Wi
     const app = await findApp(client, appName)
     const ids = (app ? await listFns(client, app.id) : []).filter(isDatabase).map(({ id }) => id)
     const states = ids.length === 0 ? [] : await listServices(client, ids)
-    return states.filter(one => one.type === 'web' && (isTrouble(one) || one.state === 'stopped'))
+    return states.filter(one => one.type === 'web' && (isTrouble(one) || one.state === 'stopped')).filter(one => !isCovered(one, states))
   } catch (error) {
     if (error instanceof CliError) return []
     throw error

@@ -235,6 +235,7 @@ export function progressOf({
 }: RolloutStatus): string {
   const count = (...states: string[]) => nodes.filter(one => states.includes(one.state)).length
   if (state === 'warming') return `${app}/${fn}: starting`
+  if (waits_for === 'group') return `${app}/${fn}: waiting for its turn in its replica group`
   if (waits_for === 'home') return `${app}/${fn}: waiting for the node that has its volume`
   if (waits_for === 'workers')
     return `${app}/${fn}: replacing the workers, and checking that they run`
@@ -256,8 +257,10 @@ export function progressOf({
   return `${app}/${fn}: starting new instances while the old ones serve${where}`
 }
 
-function throwIfFailed(failed: EndedRollouts['failed']): void {
-  const [first] = failed
+function throwIfFailed(all: EndedRollouts['failed']): void {
+  const skipped = all.filter(one => one.failure?.is_skipped)
+  const failed = all.filter(one => !skipped.includes(one))
+  const [first] = [...failed, ...skipped]
   if (first === undefined) return
   const lines = failed.flatMap(one => {
     const { app, fn, failure } = one
@@ -266,6 +269,8 @@ function throwIfFailed(failed: EndedRollouts['failed']): void {
       ? `${app}/${fn} does not start with ${change}, and keeps running as before: ${reportOf(failure)}`
       : []
   })
+  for (const { app, fn, failure } of skipped)
+    lines.push(`${app}/${fn} was left as it is, because ${failure?.reason}`)
   lines.push(...volumeNotes(failed))
   const path = `${first.app}/${first.fn}`
   const isUnhealthy = /^GET \S+ responds with 404/.test(first.failure?.reason ?? '')
@@ -277,7 +282,7 @@ function throwIfFailed(failed: EndedRollouts['failed']): void {
     ? `; if it lacks a secret: fnd secrets set ${shellWord(path)} NAME`
     : ''
   const exitHint = first.failure?.reason === 'exit code 0' ? `; ${runOnceHint}` : ''
-  const rollbackHint = rollbackHints(failed)
+  const rollbackHint = rollbackHints(all)
     .map(text => `; ${text}`)
     .join('')
   const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${shellWord(path)}${rollbackHint}${healthHint}${secretHint}${exitHint}`

@@ -9,6 +9,7 @@ import type { FndClient } from './client.ts'
 import { printable } from './output/terminal-text.ts'
 import type { Session } from './session.ts'
 import type { Terminal } from './terminal.ts'
+import { isCovered } from '../model/services/group-states.ts'
 
 /**
  * What a command promises. `running` fails if a service does not run. `stored` only warns, so that
@@ -24,6 +25,8 @@ const recheckMs = 3000
 /** How long the server may be unreachable or without a leader. */
 const outageMsMax = 30_000
 const waitMsMax = 900_000
+/** How long a change waits for a member of a replica group while another one is up. */
+const memberWaitMs = 10_000
 
 /**
  * Empty if the server is too old to know states. Only the check of a change needs a quorum, so
@@ -47,12 +50,13 @@ export async function checkServices(
   session: Session,
   fnIds: readonly string[],
   expectation: Expectation,
+  { waitsForMembers = false } = {},
 ): Promise<void> {
   const { client, terminal, flags } = session
   const { wait, check, stopFirst } = flags
   if (fnIds.length === 0 || wait === false || check === false || stopFirst) return
   using _ = terminal.interrupts.explain(() => 'the change is stored; fnd status shows its result')
-  const services = await waitUntilSettled(client, terminal, fnIds)
+  const services = await waitUntilSettled(client, terminal, fnIds, waitsForMembers || expectation === 'stopped')
   const { warnings, failures } = judge(services, expectation)
   for (const one of services)
     if (one.state === 'finished') session.noteOnce(printable(serviceText(one)))
@@ -80,7 +84,7 @@ export function judge(
       warnings.add(`cannot tell whether ${serviceName(one)} runs: ${one.reason}`)
     } else if (isTrouble(one) || state === 'starting') {
       // A worker that waits for memory starts by itself when there is some.
-      if (expectation === 'running' && state !== 'waiting') failures.push(one)
+      if (expectation === 'running' && state !== 'waiting' && !isCovered(one, services)) failures.push(one)
       else warnings.add([serviceText(one), hint].filter(Boolean).join('; '))
     }
   }
@@ -103,6 +107,7 @@ async function waitUntilSettled(
   client: FndClient,
   terminal: Terminal,
   fnIds: readonly string[],
+  waitsForMembers: boolean,
 ): Promise<readonly WireService[]> {
   const startedMs = performance.now()
   const shown = new Set<string>()
@@ -111,7 +116,9 @@ async function waitUntilSettled(
     const passedMs = performance.now() - startedMs
     const mayPass = ({ state }: WireService) =>
       passedMs < recheckMs && ['waiting', 'down', 'unknown'].includes(state)
-    const open = services.filter(one => !isOneOff(one) && (!one.is_settled || mayPass(one)))
+    const isAwaited = (one: WireService): boolean =>
+      waitsForMembers || passedMs < memberWaitMs || !isCovered(one, services)
+    const open = services.filter(one => !isOneOff(one) && isAwaited(one) && (!one.is_settled || mayPass(one)))
     if (open.length === 0 || passedMs > waitMsMax) return services
     for (const one of passedMs < quietMs ? [] : open) {
       const line =

@@ -21,6 +21,7 @@ export const noticeCodes = [
   'port-chosen',
   'port-reference-invalid',
   'redis-url-replaced',
+  'replicas-share-node',
   'runtime-kept',
   'runtime-switched',
   'secret-overridden',

@@ -11,6 +11,9 @@ export const namedVolumesSince = 10
 /** The command version with the snapshot reason `deploy`. */
 export const deploySnapshotsSince = 11
 
+/** The command version in which the log chooses the node of a new volume. */
+export const placementSince = 11
+
 export const snapshotReasons = [
   'periodic',
   'manual',
@@ -77,10 +80,12 @@ export interface Volume {
   /** Why the last move was given up. */
   readonly failure?: string | undefined
   readonly last?: VolumeSnapshot | undefined
-  /** Set when the last snapshot is deleted, so that its number is not given out again. */
+  /** Set when the last snapshot is deleted or given up, so that its number is not given out again. */
   readonly highestNumber?: number | undefined
   /** The home has stopped cleanly, and `last` has all its writes. */
   readonly isSaved?: true | undefined
+  /** A drain has stopped this member of a replica group, which stays on its node. */
+  readonly isParked?: true | undefined
   /** Failovers that may have left writes behind, until an operator acknowledges them. */
   readonly losses?: readonly VolumeLoss[] | undefined
 }
@@ -103,6 +108,9 @@ export const isVolumeChange = is.union(
   is.object({ do: is.literal('shut-down') }),
   is.object({ do: is.literal('fail-over'), to: is.positive }),
   is.object({ do: is.literal('acknowledge') }),
+  is.object({ do: is.literal('park') }),
+  is.object({ do: is.literal('unpark') }),
+  is.object({ do: is.literal('replace'), to: is.positive }),
   is.object({ do: is.literal('lease'), lease: is.literal('off', 'promised', 'on') }),
   is.object({
     do: is.literal('snapshot'),
@@ -133,7 +141,7 @@ export function changedVolume(old: Volume, change: VolumeChange): Volume | undef
     revision: old.revision + 1,
   })
   const arriveAt = (home: number, savedEpochs = old.savedEpochs) =>
-    next({ home, savedEpochs, epoch: epoch + 1, phase: 'arriving', move: undefined })
+    next({ home, savedEpochs, epoch: epoch + 1, phase: 'arriving', move: undefined, isParked: home === old.home ? old.isParked : undefined })
   const withThisEpoch = [...old.savedEpochs, epoch].slice(-savedEpochsMax)
   switch (change.do) {
     case 'open':
@@ -157,6 +165,13 @@ export function changedVolume(old: Volume, change: VolumeChange): Volume | undef
     case 'fail-over':
     case 'acknowledge':
       return changedByFailover(old, change)
+    case 'park':
+      return next({ isParked: true })
+    case 'unpark':
+      return next({ isParked: undefined })
+    case 'replace':
+      // Without a last snapshot, the home builds an empty directory.
+      return { ...arriveAt(change.to), last: undefined, highestNumber: nextSnapshotNumber(old) - 1 }
     case 'lease':
       return next({ lease: change.lease })
     case 'snapshot':

@@ -113,7 +113,7 @@ const volumes = {
   },
   'volume-unavailable': {
     meaning: "A volume's node does not respond, or has lost the directory.",
-    remedy: 'Bring it back, or [force a move](../topics/recovery.md#losing-a-node).',
+    remedy: 'Bring it back, or [force a move](../topics/recovery.md#losing-a-node). A member of a replica group is [replaced](../topics/replica-groups.md#replacing-a-member) instead.',
   },
   'volume-full': {
     meaning:
@@ -143,6 +143,15 @@ const volumes = {
     meaning:
       'After a [failover](../topics/volumes.md#automatic-failover), the latest writes may exist only on the node that had the volume before.',
     remedy: 'Rescue them, and run `fnd volumes acknowledge`.',
+  },
+  'replicas-share-node': {
+    meaning:
+      'Members of a [replica group](../topics/replica-groups.md#placement) are on one node. It changes the exit code only with `--strict`.',
+    remedy: 'Add nodes, and repair the members that are down. They then spread by themselves.',
+  },
+  'replica-starting': {
+    meaning: 'A member of a replica group is starting, while others are up.',
+    remedy: 'Wait before you restart or upgrade the next node.',
   },
   'volume-not-moved': {
     meaning: 'A drained node still has a volume.',

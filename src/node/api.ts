@@ -97,6 +97,7 @@ import type { Monitoring } from './monitoring/monitoring.ts'
 import type { QueueNode } from './queue.ts'
 import { queueApi } from './queue-api.ts'
 import type { RedisNode } from './redis.ts'
+import { type ReplicaGroups } from '../rollout/groups/replica-groups.ts'
 
 export interface HandlerDeps {
   readonly config: Config
@@ -123,6 +124,7 @@ export interface HandlerDeps {
   readonly loadOffsite: () => Promise<OffsiteService>
   readonly oneOffs: OneOffs
   readonly rollouts: RolloutService
+  readonly groups: ReplicaGroups
   readonly reports: NodeReports
   readonly readyChecks: () => readonly ReadyCheck[]
   /** Undefined without TLS. */
@@ -181,6 +183,8 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       deps.services.local.recordFailedTrial(app, fn, error),
     recentTrials: new RecentTrials<RecentTrial>(),
     rollouts: deps.rollouts,
+    groups: deps.groups,
+    parkMembers: (node: number) => exec.volumes.parkMembers(node),
     runReleases: deps.processes.runReleases,
     releases: deps.processes.releases,
     commandGate: deps.processes.commandGate,

@@ -27,6 +27,8 @@ import type { BalancerNode } from './balancer.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { ExecNode } from './exec.ts'
 import type { NodeLifecycle } from './lifecycle.ts'
+import { type ReplicaGroups } from '../rollout/groups/replica-groups.ts'
+import { GroupTurns } from '../rollout/groups/turns.ts'
 
 export interface RolloutsDeps {
   readonly config: Config
@@ -37,6 +39,7 @@ export interface RolloutsDeps {
   readonly exec: ExecNode
   readonly balancing: BalancerNode
   readonly catchUp: NodeCatchUp
+  readonly groups: ReplicaGroups
   /** Not called before `start`. */
   readonly workersOf: StandbyDeps['workersOf']
   readonly commandCallOf: (fnId: string) => string | undefined
@@ -71,6 +74,7 @@ export function openRollouts(deps: RolloutsDeps): RolloutsNode {
       return propose(deps, isUntried ? { ...decision, isUntried } : decision, route)
     },
     nowMs: () => performance.now(),
+    turns: new GroupTurns(deps.groups, () => performance.now()),
   })
   const failed = new Map<string, FnRoute>()
   let isCurrent = false

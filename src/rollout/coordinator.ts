@@ -14,6 +14,8 @@ import type { RolloutDecision } from '../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { decide } from './decide.ts'
 import type { StandbyReport } from './standbys.ts'
+import { groupOfRoute } from '../model/services/replica-groups.ts'
+import { type GroupTurns, type MemberRollout } from './groups/turns.ts'
 
 export interface Gathered {
   readonly reports: readonly StandbyReport[]
@@ -34,11 +36,13 @@ export interface CoordinatorDeps {
     reports: readonly StandbyReport[],
   ) => Promise<unknown>
   readonly nowMs: () => number
+  /** Takes the decisions for the members of replica groups. */
+  readonly turns?: GroupTurns
 }
 
 interface Running {
   readonly route: FnRoute
-  readonly sinceMs: number
+  sinceMs: number
   /** A summary of the last reports, and when it changed. */
   last?: { readonly states: string; readonly sinceMs: number }
 }
@@ -65,6 +69,7 @@ export class RolloutCoordinator {
       const isSame = known?.route.rollout?.id === route.rollout.id
       this.#running.set(fnId, { route, sinceMs: isSame ? known.sinceMs : this.#deps.nowMs() })
     }
+    this.#deps.turns?.keepOnly(() => Array.from(this.#running.values(), one => one.route))
   }
 
   async round(): Promise<void> {
@@ -89,6 +94,7 @@ export class RolloutCoordinator {
     const isAwaited = (sinceMs: number) => !isLostFor('rollouts', atMs - sinceMs)
     if (this.#silentSinceMs.values().some(isAwaited)) return
     const byFn = Map.groupBy(reports, ({ fnId }) => fnId)
+    const members: MemberRollout[] = []
     const proposals = running.map(([fnId, known]) => {
       const { route, sinceMs } = known
       const { rollout } = route
@@ -101,8 +107,20 @@ export class RolloutCoordinator {
       if (known.last?.states !== states) known.last = { states, sinceMs: atMs }
       const times = { ageMs: atMs - sinceMs, quietMs: atMs - known.last.sinceMs }
       const decision = decide(fnId, rollout, own, times)
-      return decision && propose(decision, route, own)
+      if (groupOfRoute(route) === undefined) return decision && propose(decision, route, own)
+      members.push({
+        route,
+        rollout,
+        decision,
+        readyOn: own.find(({ state }) => state === 'ready')?.node,
+        propose: chosen => propose(chosen, route, own),
+        restartClock: () => {
+          known.sinceMs = nowMs()
+        },
+      })
+      return undefined
     })
+    this.#deps.turns?.advance(members)
     await Promise.all(proposals)
   }
 }

@@ -27,6 +27,8 @@ import type { FnRoute } from '../store/state/state.ts'
 import type { WireStart } from '../wire/services.ts'
 import { isKeptWarm } from './kept.ts'
 import type { ListStarts } from './waiting-starts.ts'
+import { areInOneGroup } from '../model/services/replica-groups.ts'
+import { type NodeCandidate } from '../lb/candidate.ts'
 
 export interface OrderDeps {
   readonly cluster: ClusterParts
@@ -110,7 +112,12 @@ export class ServiceOrder implements StartOrder, Disposable {
     const expected = awaited.filter(route =>
       this.#isExpected(route, waitMsMax, declared.has(route)),
     )
-    return expected.find(route => !isFarEnough(route))?.fn.name
+    // One member is enough. A new version waits for one that has its change, such as a password.
+    const isCovered = ({ fn }: FnRoute): boolean =>
+      awaited.some(
+        one => areInOneGroup(one.fn, fn) && isKeptWarm(one.fn) && this.#isUp(one) && !(spec.isStandby && isChanging(one)),
+      )
+    return expected.find(route => !isFarEnough(route) && !isCovered(route))?.fn.name
   }
 
   async waitForServers(spec: StartSpec, signal: AbortSignal): Promise<void> {
@@ -151,20 +158,13 @@ export class ServiceOrder implements StartOrder, Disposable {
 
   /** Whether the server is down or about to restart, and likely to be up soon. */
   #isExpected(route: FnRoute, waitMsMax: number, isDeclared: boolean): boolean {
-    const { cluster, balancer } = this.#deps
+    const { cluster } = this.#deps
     const exec = this.#deps.exec()
     const { key, volume, isService, isStopped } = exec.invocations.specOf(route)
-    const { ready, starting, hasFailed } = exec.runner.holdingOf(key)
-    const peers = balancer()
-      .explain(route)
-      .seen.filter(one => !one.isLocal)
-    const isHere = roleOf(route.fn) === 'client' ? ready > 0 : exec.runner.tcpPortsOf(key)
-    // Any other service starts at its next request, or has no instance at all.
-    const isKept = isKeptWarm(route.fn) && exec.specs.needsInstances(route)
-    const isUp = !isKept || isHere || peers.some(one => one.free + one.running > 0)
+    const { starting, hasFailed } = exec.runner.holdingOf(key)
+    const peers = this.#peersOf(route)
     // A change of the app's config replaces a server and its clients at the same time.
-    const isChanging = route.rollout !== undefined && route.rollout.failure === undefined
-    if ((isUp && !isChanging) || isStopped || (!isService && exec.specs.isLocal(route))) {
+    if ((this.#isUp(route) && !isChanging(route)) || isStopped || (!isService && exec.specs.isLocal(route))) {
       this.#downSinceMs.delete(route.fn.id)
       return false
     }
@@ -176,6 +176,21 @@ export class ServiceOrder implements StartOrder, Disposable {
     if (!isDeclared) return !hasFailed && nowMs - sinceMs < waitMsMax
     const isStarting = (starting > 0 && !hasFailed) || peers.some(one => one.startingSlots > 0)
     return nowMs - sinceMs < Math.max(waitMsMax, isStarting ? startingMsMax : 0)
+  }
+
+  #isUp(route: FnRoute): boolean {
+    const { invocations, runner, specs } = this.#deps.exec()
+    // Any other service starts at its next request, or has no instance at all.
+    if (!isKeptWarm(route.fn) || !specs.needsInstances(route)) return true
+    const { key } = invocations.specOf(route)
+    const isHere =
+      roleOf(route.fn) === 'client' ? runner.holdingOf(key).ready > 0 : runner.tcpPortsOf(key)
+    return Boolean(isHere) || this.#peersOf(route).some(one => one.free + one.running > 0)
+  }
+
+  #peersOf(route: FnRoute): NodeCandidate[] {
+    const { seen } = this.#deps.balancer().explain(route)
+    return seen.filter(one => !one.isLocal)
   }
 
   /** What runs here, may use the server, and is about to stop because the node stops or drains. */
@@ -263,6 +278,10 @@ export class ServiceOrder implements StartOrder, Disposable {
       return { name, annotations, config: spec.env }
     }
   }
+}
+
+function isChanging({ rollout }: FnRoute): boolean {
+  return rollout !== undefined && rollout.failure === undefined
 }
 
 function hasPorts({ service }: FnSpec): boolean {

@@ -5,7 +5,7 @@ import type { IdSource } from '../base/ids.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { servicePolicyOf } from '../exec/specs/service-policy.ts'
-import { type Rollout, stopsFirst } from '../model/deploys/rollout.ts'
+import { type Rollout, stopsFirst, hasBegun } from '../model/deploys/rollout.ts'
 import type { Fn } from '../model/objects.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { Command } from '../store/state/commands.ts'
@@ -18,6 +18,8 @@ import type { NodeReport } from './decide.ts'
 import { hasServiceState, isKeptWarm } from './kept.ts'
 import type { GatherReports } from './reports.ts'
 import type { RootErrors } from './root-errors.ts'
+import { type ReplicaGroups } from './groups/replica-groups.ts'
+import { groupOfRoute } from '../model/services/replica-groups.ts'
 
 const pollMs = 20
 
@@ -40,6 +42,7 @@ export function rolloutService(deps: {
   readonly exec: ExecParts
   readonly balancing: { readonly balancer: { hasInstances(route: FnRoute): boolean } }
   readonly ids: IdSource
+  readonly groups: Pick<ReplicaGroups, 'routesWith'>
   readonly gather: GatherReports
   readonly rootErrors: RootErrors
   /** The version of Node on which a service of the embedded runtime could be tried. */
@@ -71,10 +74,12 @@ export function rolloutService(deps: {
         .filter(isKeptWarm)
       if (fns.length === 0) return { command, fns: warming, resultIds }
       const rollout = { id: ids.next(), atMs: Date.now(), fnIds: fns.map(({ id }) => id) }
+      // A member that stays down is only a warning if the client sees that another one is up.
+      const members = command.type === 'fn.restart' ? [] : deps.groups.routesWith(replaced)
       return {
         command: { ...command, rollout },
         fns: [...fns, ...warming],
-        resultIds: [...rollout.fnIds, ...resultIds],
+        resultIds: [...rollout.fnIds, ...resultIds, ...members.map(({ fn }) => fn.id)],
       }
     },
     hasState(fnId) {
@@ -126,7 +131,10 @@ function statusOf(
 ): RolloutStatus | undefined {
   const { app, fn, rollout } = route
   const base = { app: app.name, fn: fn.name, fn_id: fn.id, ...(rollout && { id: rollout.id }) }
+  const isMember = groupOfRoute(route) !== undefined
   if (rollout === undefined) {
+    // A member may take long to catch up, which must not hold up the changes of its app.
+    if (isMember) return undefined
     const own = warming.filter(({ fnId }) => fnId === fn.id)
     const nodes = own.map(({ node }) => ({ id: node, state: 'starting' as const }))
     return nodes.length === 0 ? undefined : { ...base, state: 'warming', has_pause: false, nodes }
@@ -134,10 +142,10 @@ function statusOf(
   const own = reports.filter(({ fnId, id }) => fnId === fn.id && id === rollout.id)
   const volume = hasVolume(route) && { has_volume: true }
   if (rollout.failure !== undefined) {
-    const { node, reason } = rollout.failure
+    const { node, reason, isSkipped } = rollout.failure
     const report = own.find(one => one.node === node)
     const output = (report?.workers?.find(one => one.reason === reason) ?? report)?.output ?? ''
-    const failure = { reason, output }
+    const failure = { reason, output, ...(isSkipped && { is_skipped: true }) }
     return { ...base, ...volume, state: 'failed', has_pause: false, nodes: [], failure }
   }
   const isReplaced = (node: number) => rollout.steps[node] === 'replace'
@@ -146,7 +154,7 @@ function statusOf(
     ...base,
     state: 'running',
     ...volume,
-    waits_for: obstacleOf(rollout, own),
+    waits_for: obstacleOf(rollout, own, isMember),
     call_id: own.find(one => one.commandCall)?.commandCall,
     ...((stopsFirst(fn) || own.some(one => one.stopsFirst)) && { stops_first: true }),
     has_pause: own.some(({ node }) => isReplaced(node)) && others.length === 0,
@@ -158,11 +166,13 @@ function statusOf(
 }
 
 function obstacleOf(
-  { workers }: Rollout,
+  rollout: Rollout,
   reports: readonly NodeReport[],
+  isMember: boolean,
 ): RolloutStatus['waits_for'] {
+  if (isMember && !hasBegun(rollout) && !reports.some(one => one.commandCall)) return 'group'
   const home = reports.find(one => one.home)?.home
   if (home !== undefined && !reports.some(({ node }) => node === home)) return 'home'
   if (reports.some(one => one.commandCall)) return 'command'
-  return workers?.areSwitched || reports.some(one => one.hasOnlyWorkers) ? 'workers' : undefined
+  return rollout.workers?.areSwitched || reports.some(one => one.hasOnlyWorkers) ? 'workers' : undefined
 }

@@ -1,14 +1,22 @@
 /** Presents the states of services as warnings of `fnd status`. Pure. */
 import type { Warning } from '../model/health.ts'
-import { type GroupState, groupStatesOf, primariesText } from '../model/services/group-states.ts'
+import { type GroupState, groupStatesOf, primariesText, isCovered } from '../model/services/group-states.ts'
 import { isTrouble, serviceName, serviceText } from '../model/services/state.ts'
 import type { WireService } from '../wire/services.ts'
 
 export function serviceWarnings(services: readonly WireService[]): Warning[] {
   return [
     ...groupStatesOf(services).flatMap(primaryWarnings),
+    ...services
+.filter(one => one.replica_group && one.state === 'starting' && isCovered(one, services)).map(startingWarning),
     ...services.filter(isTrouble).map(one => ({ ...warningOf(one), subject: serviceName(one) })),
   ]
+}
+
+/** This warning changes the exit code, which a script awaits before it upgrades the next node. */
+function startingWarning(one: WireService): Warning {
+  const hint = 'its replica group lacks it meanwhile, so wait before you restart the next node'
+  return { code: 'replica-starting', subject: one.function, message: serviceText(one), hint }
 }
 
 /** A group of which no member is up was stopped, is starting, or has its members' warnings. */

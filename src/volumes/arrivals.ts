@@ -50,6 +50,8 @@ export class Arrivals {
     this.#arrivalOf(volume.id).job = undefined
     return this.#withLock(volume.id, async () => {
       if (snapshot !== undefined) await disk.stage(volume.id, snapshot)
+      // A move that the replacement of a member has cut short may have left its copy.
+      else disk.unstage(volume.id)
       await disk.install(volume)
     })
   }

@@ -59,7 +59,20 @@ export interface VolumeUsers {
   fittingNodes(name: string): Promise<readonly number[] | undefined>
 }
 
+/** The replica groups of the functions that use volumes, by the name of the volume. */
+export interface VolumeGroups {
+  groupOf(name: string): string | undefined
+  /** The volumes of the other members. */
+  apartFrom(name: string): string[]
+  /** Resolves when no other member is restarting. */
+  waitForTurn(name: string): Promise<void>
+  /** On the leader: takes the next step for a member whose home is connected. */
+  lead(volume: Volume): Promise<void>
+  moveAllOff(node: number): Promise<void>
+}
+
 export interface VolumeDeps {
+  readonly groups?: VolumeGroups
   readonly cluster: ClusterParts
   readonly disk: VolumeDisk
   readonly users: VolumeUsers

@@ -7,6 +7,7 @@ import type { ClusterParts } from '../cluster/parts.ts'
 import type { Volume } from '../model/volume.ts'
 import { lastSnapshotText } from './texts.ts'
 import type { VolumeView } from './view.ts'
+import { type VolumeGroups } from './deps.ts'
 
 const pollMs = 100
 /** Long enough for the leader to begin a move, and to try another target after a failure. */
@@ -15,8 +16,10 @@ const stuckMs = 15_000
 export class Evacuation implements VolumesPort {
   readonly #view: VolumeView
   readonly #cluster: ClusterParts
+  readonly #groups: VolumeGroups | undefined
 
-  constructor(cluster: ClusterParts, view: VolumeView) {
+  constructor(cluster: ClusterParts, view: VolumeView, groups?: VolumeGroups) {
+    this.#groups = groups
     this.#cluster = cluster
     this.#view = view
   }
@@ -31,6 +34,7 @@ export class Evacuation implements VolumesPort {
   async evacuate(id: number): Promise<void> {
     const { clock } = this.#cluster
     const view = this.#view
+    await this.#groups?.moveAllOff(id)
     const startMs = clock.monotonicMs()
     const canMove = () =>
       view.isConnected(id) && view.node(id)?.state !== 'active' && view.candidates().length > 0

@@ -18,6 +18,7 @@ import type { Evacuation } from './evacuation.ts'
 import { VolumeMembers } from './members.ts'
 import type { NodeVolumes, NodeVolumesDeps } from './node-volumes.ts'
 import type { OperatorCommands } from './operator-commands.ts'
+import { groupOfRoute } from '../model/services/replica-groups.ts'
 
 interface Loaded {
   readonly service: NodeVolumes
@@ -69,6 +70,10 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
     return (await this.#loading)?.operations.list() ?? []
   }
 
+  async parkMembers(node: number): Promise<void> {
+    await (await this.#loading)?.service.placement.parkAll(node)
+  }
+
   homeOf(route: FnRoute): number | undefined {
     if (this.#loading === undefined || !hasVolume(route)) return undefined
     return this.#loaded?.service.view.get(volumeNameOf(route))?.home ?? 0
@@ -90,7 +95,7 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
     return detail === undefined ? undefined : new FndError('volume-unavailable', { detail })
   }
 
-  /** Whether the function's home is lost, and no failover is coming. */
+  /** Whether the function's volume is parked, or its home is lost and no failover is coming. */
   isStranded(route: FnRoute): boolean {
     return hasVolume(route) && this.#loaded?.service.isStranded(volumeNameOf(route)) === true
   }
@@ -105,7 +110,10 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
 
   /** Calls wait for a rollout's new instances, so that the old version gets them if those fail. */
   callRefusalOf(volume: VolumeSpec): FndError | undefined {
-    const rollout = this.#members.of(volume.name).find(({ fn }) => fn.name === volume.user)?.rollout
+    const route = this.#members.of(volume.name).find(({ fn }) => fn.name === volume.user)
+    const rollout = route?.rollout
+    // A member's rollout outlasts its start, and the other members must reach it meanwhile.
+    if (route && rollout && groupOfRoute(route)) return this.refusalOf(volume)
     const isReplacing = rollout?.steps[this.#cluster.nodeId] === 'replace'
     return isReplacing && !rollout?.workers?.areSwitched
       ? new FndError('volume-busy')
@@ -180,7 +188,7 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
       const { OperatorCommands } = await import('./operator-commands.ts')
       const { Evacuation } = await import('./evacuation.ts')
       const service = new NodeVolumes(deps, this.#members)
-      const evacuation = new Evacuation(this.#cluster, service.view)
+      const evacuation = new Evacuation(this.#cluster, service.view, service.placement)
       this.#loaded = { service, evacuation, operations: new OperatorCommands(service) }
       return this.#loaded
     })

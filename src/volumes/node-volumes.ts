@@ -7,6 +7,7 @@
  *   NodeVolumes        Builds the parts below, and mounts volumes for processes.
  *   VolumeView         Reads the rows, and proposes changes to them.
  *   VolumeReconciler   Acts on the rows, with a `Home` for each volume of this node.
+ *   GroupPlacement     Keeps the members of replica groups on different nodes.
  *   AppSnapshots       Has the homes take the snapshots of an app's volumes together.
  *   OperatorCommands   Carries out `fnd volumes`, mostly by changing a row and awaiting the result.
  *   Adoption           Gives a new path the files that running instances have written there.
@@ -30,7 +31,7 @@ import type { Trial } from '../exec/instances/trial.ts'
 import type { ReleaseRoute } from '../exec/parts.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { dirsByNameOf } from '../model/named-volumes/layout.ts'
-import { routine, type Volume } from '../model/volume.ts'
+import { routine, type Volume, placementSince } from '../model/volume.ts'
 import { volumeNameOf, volumeSettings } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { listFormerCopies } from './copying/former-copies.ts'
@@ -51,8 +52,10 @@ import { totalBytes } from './texts.ts'
 import { UploadTakeover } from './uploads/takeover.ts'
 import { FunctionUsers, type UsersDeps } from './users.ts'
 import type { VolumeView } from './view.ts'
+import { GroupPlacement, type PlacementDeps } from './groups/placement.ts'
+import { replicaGroupOf } from '../model/services/replica-groups.ts'
 
-export interface NodeVolumesDeps extends UsersDeps {
+export interface NodeVolumesDeps extends UsersDeps, PlacementDeps {
   readonly config: Config
   readonly packs: Packs
   readonly collectBundles: () => Promise<void>
@@ -77,6 +80,7 @@ export class NodeVolumes implements AsyncDisposable {
   readonly users: FunctionUsers
   readonly reconciler: VolumeReconciler
   readonly view: VolumeView
+  readonly placement: GroupPlacement
   readonly space: SpaceGuard
   readonly reclaimer: Reclaimer
   /** Directories of earlier epochs that may hold writes which no snapshot has. */
@@ -96,7 +100,8 @@ export class NodeVolumes implements AsyncDisposable {
     this.users = new FunctionUsers(deps, members, name => {
       const volume = this.view.get(name)
       return volume && this.dirs.dirOf(volume)
-    })
+    }, name => this.view.get(name)?.isParked === true)
+    this.placement = new GroupPlacement(deps, this.users, () => this.view)
     const roomDeps: ReclaimerDeps = {
       ...deps,
       dirs: this.dirs,
@@ -108,7 +113,7 @@ export class NodeVolumes implements AsyncDisposable {
     cluster.store.onTable('volumes', () => packs.trackReferences())
     packs.trackReferences()
     this.reconciler = resources.use(
-      new VolumeReconciler({ cluster, log, disk, users: this.users, auditLimits: config.audit }),
+      new VolumeReconciler({ cluster, log, disk, users: this.users, groups: this.placement, auditLimits: config.audit }),
     )
     this.view = this.reconciler.view
     this.#adoption = resources.use(
@@ -173,12 +178,21 @@ export class NodeVolumes implements AsyncDisposable {
       const [largest] = await findOutsideFiles(this.deps, { fnId: route.fn.id, paths })
       this.view.watchPeers()
       const routes = [...new Set([route, ...this.users.members.of(name)])]
-      const [emptiest = nodeId] = this.view.candidates(await this.users.fittingNodes(name, routes))
+      const apartFrom = this.placement.apartFrom(name, routes)
+      const nodes = this.view.candidates(await this.users.fittingNodes(name, routes), apartFrom)
       // Calls go to the home from now on, and should still reach the instance with the most files.
-      const home = largest?.node ?? emptiest
+      const fixed = largest?.node ?? (await this.#findRunningMember(route))
+      const home = fixed ?? nodes[0] ?? nodeId
+      const isOpen = fixed === undefined && state.clusterVersion() >= placementSince
       // A conflict means that another node was first.
-      await state.propose({ type: 'volume.create', id: crypto.randomUUID(), name, home })
+      await state.propose({ type: 'volume.create', id: crypto.randomUUID(), name, home, ...(isOpen && { choice: { nodes, apartFrom } }) })
     })
+  }
+
+  /** Services that become members must stay where they run, and then move one at a time. */
+  async #findRunningMember({ fn, rollout }: FnRoute): Promise<number | undefined> {
+    if (rollout === undefined || replicaGroupOf(fn.annotations) === undefined) return undefined
+    return (await this.deps.queries.allInstances(fn.id)).total.instances[0]?.node
   }
 
   /** The current row. Rejects with `FndError` if there is none. */
@@ -232,6 +246,7 @@ export class NodeVolumes implements AsyncDisposable {
 
   isStranded(name: string): boolean {
     const volume = this.view.get(name)
+    if (volume?.isParked) return true
     if (volume === undefined || this.whyLost(volume) === undefined) return false
     return !leavesLostHome(volume, this.users.settingsOf(name).failsOver)
   }
@@ -251,6 +266,10 @@ export class NodeVolumes implements AsyncDisposable {
   refusalOf(volume: VolumeSpec): FndError | undefined {
     const home = this.reconciler.homes.get(volume.name)
     if (this.admits(volume) && home?.mayWrite && !this.reconciler.isInDoubt) return undefined
+    if (home?.volume?.isParked) {
+      const detail = 'its node is drained, and no other is free for this member of a replica group'
+      return new FndError('volume-unavailable', { detail })
+    }
     // A volume that was just created has not been measured yet.
     const whyFull = this.whyFull(volume.name) ?? (home && this.space.whyExhausted())
     if (whyFull !== undefined) return new FndError('volume-full', { detail: whyFull })

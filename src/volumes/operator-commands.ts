@@ -46,6 +46,7 @@ import { VolumeReports } from './reports.ts'
 import { failedOutcome } from './snapshots/app-snapshots.ts'
 import { type SnapshotOutcome, snapshotMethod } from './snapshots/methods.ts'
 import { isStateFile, stateFileOf } from './sync/state.ts'
+import { checkMayUseSnapshot, checkStaysApart, planReplacement } from './groups/checks.ts'
 
 const longMs = 6 * 3_600_000
 const pollMs = 50
@@ -189,13 +190,23 @@ export class OperatorCommands {
       (await this.#reports.problemOf(name)) ??
       (home === to ? undefined : await this.#whyNoSnapshot(name))
     if (problem === undefined) {
+      await checkStaysApart(this.#service, name, to)
       if (home !== to) await this.#relocate(name, () => ({ do: 'move', to }))
       return true
     }
+    await checkMayUseSnapshot(this.#service, name, problem, one => this.#reports.problemOf(one))
     if (!isForced)
       throw refusal(`${problem}. Repair that, or pass --force to go on from the last snapshot`)
     await this.#takeOver(name, epoch, { to })
     return false
+  }
+
+  /** Gives a member of a replica group an empty directory, and returns its node. */
+  async replaceMember(name: string): Promise<number> {
+    await this.#service.require(name)
+    const to = await planReplacement(this.#service, name, one => this.#reports.problemOf(one))
+    await this.#relocate(name, () => ({ do: 'replace', to }))
+    return to
   }
 
   async restore(name: string, restores: number): Promise<void> {

@@ -145,9 +145,15 @@ export class VolumeReconciler implements Disposable {
   }
 
   #lead(volume: Volume, nowMs: number): void {
-    const { view, users, log } = this.#deps
+    const { view, users, groups, log } = this.#deps
     const { id, name, home, revision } = volume
     if (this.#seen.get(id)?.revision !== revision) this.#seen.set(id, { revision, atMs: nowMs })
+    const run = (work: () => Promise<void>): void =>
+      void joinOrRun(this.#steps, id, () => work().catch(ignoreOperational))
+    if (groups?.groupOf(name) === undefined) {
+      // The service has left its group while its node was drained.
+      if (volume.isParked) return run(() => view.change(volume, { do: 'unpark' }))
+    } else if (view.isConnected(home)) return run(() => groups.lead(volume))
     const step = leaderStep(volume, {
       isHomeConnected: view.isConnected(home),
       silentMs: view.silentMs(home),
@@ -157,13 +163,14 @@ export class VolumeReconciler implements Disposable {
     })
     if (step === undefined || view.candidates().length === 0) return
     const take = async () => {
-      const candidates = view.candidates(await users.fittingNodes(name)).filter(one => one !== home)
+      const candidates = view.candidates(await users.fittingNodes(name), groups?.apartFrom(name)).filter(one => one !== home)
       const to = candidates[volume.failure ? ++this.#attempts % candidates.length : 0]
       if (to === undefined) return
+      using _ = view.reserve(name, to)
       if (step === 'move' || step === 'take-over') await view.change(volume, { do: step, to })
       else if (!(await this.#failover.take(step, volume, to))) return
       log.info({ volume: name, step, from: home, to }, 'moving a volume off a drained or lost node')
     }
-    void joinOrRun(this.#steps, id, () => take().catch(ignoreOperational))
+    run(take)
   }
 }

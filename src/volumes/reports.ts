@@ -22,6 +22,7 @@ import type { NodeVolumes } from './node-volumes.ts'
 import { liveKeysOf } from './sync/mounts.ts'
 import { readSyncReport } from './sync/state.ts'
 import { ageText, lastSnapshotText, sizeText, totalBytes, wireSnapshotOf } from './texts.ts'
+import { replaceHint, sharingWarnings } from './groups/warnings.ts'
 
 type HomeReport = is.Infer<typeof isHomeReport>
 const isHomeReport = is.object({
@@ -30,6 +31,8 @@ const isHomeReport = is.object({
   sizes: is.optional(is.record(is.count)),
   problem: is.optional(is.text),
   whyFull: is.optional(is.text),
+  /** The volume is parked, and everything that mounted it has exited. */
+  isParked: is.optional(is.boolean),
   /** By directory. */
   syncs: is.optional(is.record(isSyncReport)),
 })
@@ -53,14 +56,14 @@ export class VolumeReports {
     cluster.problems.add(() => [...service.space.warnings(), ...service.reclaimer.warnings()])
     cluster.problems.addForCluster(() =>
       cluster.store.member.lead === cluster.nodeId
-        ? [...this.#leaderWarnings(), ...this.#lossWarnings()]
+        ? [...this.#leaderWarnings(), ...this.#lossWarnings(), ...sharingWarnings(service.view, service.users.members.routes.values())]
         : [],
     )
     for (const series of this.#series()) metrics.add(series)
   }
 
   async list(): Promise<WireVolume[]> {
-    const { view, users, deps } = this.#service
+    const { view, users, deps, placement } = this.#service
     const gathered = await reportMethod.gather(deps.cluster.peers, undefined, gatherTimeoutMs)
     const reports = [...this.#own(), ...joinLists(gathered)]
     return view.all().map(volume => {
@@ -74,6 +77,7 @@ export class VolumeReports {
         ['unavailable', problem !== undefined],
         ['full', report?.whyFull !== undefined],
         ['moving', phase !== 'open' && volume.revision > 0],
+        ['parked', report?.isParked === true],
         ['unused', members.length === 0],
       ] as const
       return {
@@ -81,7 +85,9 @@ export class VolumeReports {
         node: home,
         node_name: view.node(home)?.name ?? '',
         state: states.find(([, applies]) => applies)?.[0] ?? 'ready',
-        problem: problem ?? report?.whyFull ?? view.whyStuck(volume),
+        problem: problem ?? report?.whyFull ?? this.#whyStuck(volume),
+        replica_group: placement.groupOf(name),
+        ...(!isSilent && (volume.isParked ? !report?.isParked : placement.isWaiting(volume)) && { is_draining: true }),
         bytes: totalBytes(sizes),
         bytes_max: members.length === 0 ? null : users.settingsOf(name).limitBytes,
         paths: wirePathsOf(
@@ -98,6 +104,20 @@ export class VolumeReports {
         },
       }
     })
+  }
+
+  #whyStuck(volume: Volume): string | undefined {
+    const { view, placement } = this.#service
+    if (volume.isParked) return undefined
+    return placement.isWaiting(volume)
+      ? 'the other members of its replica group must be up first'
+      : view.whyStuck(volume)
+  }
+
+  #unavailableWarning(volume: Volume, reason: string): Warning {
+    const warning = unavailableWarning(volume, reason)
+    const hasOthers = this.#service.placement.apartFrom(volume.name).length > 0
+    return hasOthers ? { ...warning, hint: replaceHint(volume.name) } : warning
   }
 
   /** Why the home cannot hand the volume over. */
@@ -129,7 +149,8 @@ export class VolumeReports {
     return Array.from(reconciler.homes, ([name, home]) => {
       const { sizes, whyFull } = space.usageOf(home)
       const syncs = this.#syncsOf(home.first)
-      return { name, epoch: home.first.epoch, sizes, whyFull, syncs, problem: home.problem }
+      const isParked = home.volume?.isParked && !home.gate.hasWriters
+      return { name, epoch: home.first.epoch, sizes, whyFull, syncs, isParked, problem: home.problem }
     })
   }
 
@@ -162,7 +183,7 @@ export class VolumeReports {
     for (const [name, home] of reconciler.homes) {
       const { sizes, whyFull, limitBytes } = space.usageOf(home)
       const volume = home.volume ?? home.first
-      if (home.problem) warnings.push(unavailableWarning(volume, home.problem))
+      if (home.problem) warnings.push(this.#unavailableWarning(volume, home.problem))
       if (whyFull !== undefined || totalBytes(sizes) > almostFullShare * limitBytes) {
         const state = whyFull
           ? `is full, and its app is stopped: ${whyFull}`
@@ -186,18 +207,19 @@ export class VolumeReports {
   }
 
   #leaderWarnings(): Warning[] {
-    const { view } = this.#service
+    const { view, placement } = this.#service
     return view.all().flatMap(volume => {
       const { name, home } = volume
       const node = view.nodeText(home)
       if (!view.isConnected(home)) {
-        const warning = unavailableWarning(volume, `${node} does not respond`)
-        if (view.all().filter(one => one.home === home).length === 1) return warning
+        const warning = this.#unavailableWarning(volume, `${node} does not respond`)
+        const movable = view.all().filter(one => one.home === home && !placement.groupOf(one.name))
+        if (movable.length === 1 || !movable.includes(volume)) return warning
         const hint = `repair its node, or let all its volumes go on from their snapshots: fnd volumes move-all ${home} <node> --force`
         return { ...warning, hint }
       }
-      if (view.node(home)?.state === 'active') return []
-      const whyStuck = view.whyStuck(volume)
+      if (view.node(home)?.state === 'active' || volume.isParked) return []
+      const whyStuck = this.#whyStuck(volume)
       const reason = whyStuck ? `: ${whyStuck}` : ''
       return {
         code: 'volume-not-moved',

@@ -18,11 +18,12 @@ import { findMounterOf } from './foreign-mounts.ts'
 import { closeReasons, type VolumeGate } from './gate.ts'
 import type { VolumeMembers } from './members.ts'
 import { type VolumeServers, volumeServersOf } from './snapshots/plan.ts'
+import { type AllInstances } from '../cluster/instances.ts'
 
 export interface UsersDeps {
   readonly cluster: ClusterParts
   readonly exec: ExecParts
-  readonly queries: { nodesFor: Trials['nodesFor'] }
+  readonly queries: { nodesFor: Trials['nodesFor']; allInstances(fnId: string): Promise<AllInstances> }
 }
 
 type Settings = ReturnType<VolumeUsers['settingsOf']>
@@ -35,12 +36,15 @@ export class FunctionUsers implements VolumeUsers {
   /** The volumes that were found to be in no container, although no daemon could confirm it. */
   readonly #unmounted = new Set<string>()
   readonly #dirOf: (name: string) => string | undefined
+  readonly #isParked: (name: string) => boolean
 
   constructor(
     deps: UsersDeps,
     members: VolumeMembers,
     dirOf: (name: string) => string | undefined,
+    isParked: (name: string) => boolean,
   ) {
+    this.#isParked = isParked
     this.#deps = deps
     this.members = members
     this.#dirOf = dirOf
@@ -157,6 +161,7 @@ export class FunctionUsers implements VolumeUsers {
 
   /** During a rollout, the version that should run here may have no volume, or another. */
   #specsOf(name: string): FnSpec[] {
+    if (this.#isParked(name)) return []
     const specs = this.members.of(name).map(route => this.#deps.exec.invocations.specOf(route))
     return specs.filter(({ volume }) => volume?.name === name)
   }

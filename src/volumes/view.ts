@@ -15,6 +15,7 @@ import {
 } from '../model/volume.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import type { Contact } from './decide.ts'
+import { countOn, type PlacedVolume, rankNodes } from '../model/named-volumes/placement.ts'
 
 /** How long a node that has announced its stop counts as restarting. */
 const restartMs = 30_000
@@ -29,6 +30,7 @@ export class VolumeView {
   #volumes = new Map<string, Volume>()
   #nodes: readonly Node[] = []
   readonly #silentSinceMs = new Map<number, number>()
+  readonly #reserved = new Map<string, number>()
   readonly #everConnected = new Set<number>()
   readonly #stoppedMs = new Map<number, number>()
 
@@ -140,15 +142,31 @@ export class VolumeView {
     return isLost ? 'lost' : 'awaited'
   }
 
-  /** The nodes that can take a volume, with the fewest volumes first. */
-  candidates(fitting?: readonly number[]): number[] {
-    const byNode = Map.groupBy(this.all(), ({ move, home }) => move?.to ?? home)
-    const countOn = (id: number) => byNode.get(id)?.length ?? 0
-    return this.#nodes
+  /** The nodes that can take a volume, in the order of `rankNodes`. */
+  candidates(fitting?: readonly number[], apartFrom: readonly string[] = []): number[] {
+    const nodes = this.#nodes
       .filter(({ id, state }) => state === 'active' && this.isConnected(id))
       .map(({ id }) => id)
       .filter(id => fitting?.includes(id) ?? true)
-      .sort((a, b) => countOn(a) - countOn(b))
+    return rankNodes(nodes, this.#placed(), apartFrom)
+  }
+
+  /** How many of these volumes are on the node, or on their way to it. */
+  countOn(node: number, names: readonly string[]): number {
+    return countOn(node, this.#placed(), names)
+  }
+
+  /** Counts the volume for a node while its move is proposed, so that simultaneous moves spread. */
+  reserve(name: string, node: number): Disposable {
+    this.#reserved.set(name, node)
+    return { [Symbol.dispose]: () => void this.#reserved.delete(name) }
+  }
+
+  #placed(): PlacedVolume[] {
+    return this.all().map(volume => {
+      const home = this.#reserved.get(volume.name)
+      return home === undefined ? volume : { name: volume.name, home }
+    })
   }
 
   /** Why a volume does not leave its drained home. */

@@ -114,7 +114,7 @@ const rolloutSchema = () =>
       waits_for: t.Optional(
         t.String({
           description:
-            '`workers` to start, a `release` or a scheduled `command` to end, or the `home` of its volume to respond.',
+            '`workers` to start, a `release` or a scheduled `command` to end, its turn in its replica `group`, or the `home` of its volume to respond.',
         }),
       ),
       stops_first: t.Optional(
@@ -128,6 +128,7 @@ const rolloutSchema = () =>
         t.Object({
           reason: t.String(),
           output: t.String({ description: 'Empty once the node that failed has restarted.' }),
+          is_skipped: t.Optional(t.Boolean({ description: 'The change has failed on another member of its group.' })),
           node_version: t.Optional(
             t.String({
               description:

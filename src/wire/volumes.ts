@@ -60,8 +60,10 @@ const volumeSchema = () =>
       }),
       node: t.Number(),
       node_name: t.String(),
-      state: oneOf(['ready', 'moving', 'full', 'unavailable', 'unused']),
+      state: oneOf(['ready', 'moving', 'full', 'unavailable', 'unused', 'parked']),
       problem: optional('Why it is full or unavailable, or cannot leave a drained node.'),
+      replica_group: optional('The group of a member that mounts it. A drain can park it.'),
+      is_draining: t.Optional(t.Boolean({ description: 'A member on a drained node is stopping, or waits for its turn.' })),
       bytes: t.Number(),
       bytes_max: t.Nullable(t.Number()),
       paths: t.Array(
@@ -169,6 +171,13 @@ export const volumeRoutes = group({ tag: 'Functions', isReplicated: true })({
     description: 'Ends the warning that they left writes behind. It deletes nothing.',
     params,
     response: noBody('Acknowledged'),
+    errors: [404, 409],
+  },
+  'POST /fnd/v1/volumes/:app/:fn/replace': {
+    summary: 'Give a member of a replica group an empty volume',
+    description: 'Its node may be lost. Its snapshots stay, and its former files are set aside.',
+    params,
+    response: json(() => t.Object({ node: t.Number(), node_name: t.String() }), 'Its new home'),
     errors: [404, 409],
   },
   'POST /fnd/v1/volumes/:app/:fn/merge': {

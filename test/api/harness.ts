@@ -278,6 +278,8 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     recentTrials: new RecentTrials<RecentTrial>(),
     snapshotBeforeJobs: async () => undefined,
     runReleases: () => Promise.resolve({ event: 'done' as const }),
+    groups: { awaitedByDrainOf: async () => [], findDown: async () => new Map() },
+    parkMembers: async () => undefined,
     commandGate: { waitForCommands: () => Promise.resolve([]) },
     deployLocks: new DeployLocks(
       {

@@ -189,6 +189,7 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'POST /fnd/v1/volumes/:app/:fn/restore': deploy(appName, 'volume.restore'),
   'POST /fnd/v1/volumes/:app/:fn/acknowledge': admin('volume.acknowledge'),
   'POST /fnd/v1/volumes/:app/:fn/merge': deploy(appName, 'volume.merge'),
+  'POST /fnd/v1/volumes/:app/:fn/replace': admin('volume.replace-member'),
   'POST /fnd/v1/volumes/:app/:fn/move': admin('volume.move'),
   'GET /fnd/v1/volumes/:app/:fn/files': deploy(appName, 'volume.download'),
   'PUT /fnd/v1/volumes/:app/:fn/files': deploy(appName, 'volume.upload'),

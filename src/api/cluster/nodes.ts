@@ -89,7 +89,10 @@ export function isForced(text: string | undefined): boolean {
   throw new FndError('invalid-field', { field: 'force', message: 'force must be true or false' })
 }
 
-type NodesApiDeps = AdminDeps & PlannedMoveDeps & { readonly cluster: ClusterControl }
+type NodesApiDeps = AdminDeps & PlannedMoveDeps & {
+ readonly cluster: ClusterControl
+ /** Stops the members of replica groups on a drained node at once. */
+ readonly parkMembers: (node: number) => Promise<void> }
 
 async function nodeBody(cluster: ClusterControl, id: number): Promise<WireNode> {
   const node = (await cluster.nodes()).nodes.find(one => one.id === id)
@@ -145,7 +148,10 @@ export function nodeActionsApi(deps: NodesApiDeps): RouteHandlers {
       const node = idFrom(params.node_id)
       await deps.guard.adminRequestOf(request).reviewEnding({ node })
       await waitBeforeMove(deps, request, { node }, isForced(query.force))
-      return change((id, audit) => cluster.drain(id, audit))({ params, request })
+      return change(async (id, audit) => {
+        await cluster.drain(id, audit)
+        if (isForced(query.force)) await deps.parkMembers(id)
+      })({ params, request })
     },
     'POST /fnd/v1/nodes/:node_id/undrain': change((id, audit) => cluster.undrain(id, audit)),
     'POST /fnd/v1/nodes/:node_id/promote': change(id => cluster.promote(id)),

@@ -1,4 +1,4 @@
-/** Lets a request that moves volumes wait for the commands that it would cut off. */
+/** Lets a request that moves volumes wait for running commands, and for replica groups. */
 
 import { FndError } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
@@ -6,17 +6,20 @@ import { notice, waitedHeader } from '../../model/notices.ts'
 import { type CommandGate, moveWaitMsMax } from '../../processes/moves/command-gate.ts'
 import { commandsText, type PlannedMove } from '../../processes/moves/decide.ts'
 import type { AdminDeps } from '../admin.ts'
+import { type ReplicaGroups } from '../../rollout/groups/replica-groups.ts'
 
 export interface PlannedMoveDeps extends Pick<AdminDeps, 'guard'> {
   readonly commandGate: Pick<CommandGate, 'waitForCommands'>
+  readonly groups: Pick<ReplicaGroups, 'awaitedByDrainOf'>
 }
 
 /** Well below the timeouts of proxies. */
 const responseMsMax = 10_000
+const pollMs = 500
 
-/** At its limit the request goes on with a warning, because scripts rely on a drain's success. */
+/** The wait for commands ends with only a warning, because scripts rely on a drain's success. */
 export async function waitBeforeMove(
-  { guard, commandGate }: PlannedMoveDeps,
+  { guard, commandGate, groups }: PlannedMoveDeps,
   request: Request,
   move: PlannedMove,
   isForced: boolean,
@@ -27,6 +30,17 @@ export async function waitBeforeMove(
   const leftMs = isForced ? 0 : moveWaitMsMax - waitedMs
   // A client that repeats its request gets the first response at once, and can name the commands.
   const timeoutMs = waited === null ? leftMs : Math.min(leftMs, waitedMs > 0 ? responseMsMax : 0)
+  if (move.app === undefined && !isForced) {
+    const members = (await waitForMembers(groups, move.node, timeoutMs, request.signal)).join(' and ')
+    if (members !== '' && timeoutMs < leftMs) {
+      const message = `waiting up to ${moveWaitMsMax / 60_000} minutes for ${members} to be up, because this node has another member of the replica group; --force does not wait`
+      throw new FndError('waits-for-command', { message })
+    }
+    if (members !== '') {
+      const detail = `its replica group still lacks ${members}; repair that first, or pass --force`
+      throw new FndError('volume-refused', { detail })
+    }
+  }
   const running = await commandGate.waitForCommands(move, timeoutMs, request.signal)
   if (running.length === 0) return
   const names = commandsText(running)
@@ -36,4 +50,18 @@ export async function waitBeforeMove(
   }
   const message = `warning: this may have cut off ${names}`
   guard.adminRequestOf(request).addNotice(notice('command-cut-off', message))
+}
+
+/** Returns the members that are still missing after `timeoutMs`. */
+async function waitForMembers(
+  groups: PlannedMoveDeps['groups'],
+  node: number,
+  timeoutMs: number,
+  signal: AbortSignal,
+): Promise<string[]> {
+  for (const untilMs = performance.now() + timeoutMs; ; await Bun.sleep(pollMs)) {
+    const awaited = await groups.awaitedByDrainOf(node)
+    if (signal.aborted) throw new FndError('client-gone')
+    if (awaited.length === 0 || performance.now() >= untilMs) return awaited
+  }
 }

@@ -7,6 +7,9 @@ import type { RolloutList, RolloutStatus } from '../../wire/versions.ts'
 import { type AdminDeps, deletedResponse, requireApp, requireFn } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
+import { replicaGroupOf } from '../../model/services/replica-groups.ts'
+import { isStopped } from '../../model/services/stopped.ts'
+import { mountsVolume } from '../../model/volume-settings.ts'
 
 type RolloutsDeps = AdminDeps & {
   readonly rollouts: RolloutService
@@ -25,7 +28,11 @@ export function rolloutsApi(deps: RolloutsDeps): RouteHandlers {
       return jsonResponse(await listRollouts(deps, fn.appId, fn.id))
     },
     'POST /fnd/v1/fns/:fn_id/restart': async ({ params, body, request }) => {
-      const [id, stopsFirst] = [idFrom(params.fn_id), body.stop_first === true]
+      const id = idFrom(params.fn_id)
+      const fn = state.fn(id)
+      // A member's rollout stops it first anyway, but waits for its turn.
+      const takesTurn = replicaGroupOf(fn?.annotations) && mountsVolume(fn?.annotations) && !isStopped(fn)
+      const stopsFirst = body.stop_first === true && !takesTurn
       const command = { type: 'fn.restart', id, atMs: clock.nowMs(), stopsFirst } as const
       return deletedResponse(await guard.adminRequestOf(request).propose(command))
     },

@@ -104,6 +104,12 @@ export function volumesApi(volumes: Volumes, deps: Deps): RouteHandlers {
 function copyRoutes(volumes: Volumes, deps: Deps): RouteHandlers {
   const { audited, interrupting } = wrappersOf(volumes, deps)
   return {
+    'POST /fnd/v1/volumes/:app/:fn/replace': ({ request, params }) =>
+      interrupting({ request, params }, '', async (operations, name) => {
+        const node = await operations.replaceMember(name)
+        const { name: nodeName = '' } = deps.state.nodes().find(({ id }) => id === node) ?? {}
+        return jsonResponse({ node, node_name: nodeName })
+      }),
     'POST /fnd/v1/volumes/:app/:fn/merge': ({ request, params, body }) =>
       audited({ request, params }, `into ${body.into}`, async (operations, name) => {
         const into = await operations.nameOf(`${params.app}/${body.into}`)

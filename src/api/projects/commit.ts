@@ -21,6 +21,7 @@ import { checkRealStarts, type RealStartDeps } from './real-starts.ts'
 import type { SecretsDeps } from './secrets.ts'
 import type { TriedProject } from './trial-starts.ts'
 import { portNotice, visitorNotice } from './visitors.ts'
+import { findDownMembers, otherMembersOf } from './members.ts'
 
 export type CommitDeps = VersionDeps & RedisDeps & RealStartDeps & SecretsDeps & LockDeps
 
@@ -51,6 +52,7 @@ export async function commitProject(
   await waitForOtherDeploy(deps, request, input.name)
   const isAttempt = input.is_partial ? undefined : false
   markRequest(deps, input.name, { files: input.files, profiles: input.profiles, isAttempt })
+  const down = await findDownMembers(deps, input.name)
   const sinceMs = performance.now()
   const plan = await proposePlan(deps, () => new Plan(deps, input, { isApp, ids }))
   await recordSources(deps, input)
@@ -61,7 +63,7 @@ export async function commitProject(
   const stored = plan.fns.map(fn => ({ id: fn.id, name: fn.name, version: versionOf(deps, fn) }))
 
   const timing = { sinceMs, signal: request.signal }
-  const { results, error } = await checkRealStarts(deps, plan, trials, timing)
+  const { results, error } = await checkRealStarts(deps, plan, trials, timing, down)
   // Only its start shows whether a service with private ports serves HTTP, and so needs a trigger.
   const withHttp = input.functions.filter(
     ({ name }) => results.get(name)?.isApp && !isApp.get(name),
@@ -72,7 +74,7 @@ export async function commitProject(
     withHttp.length > 0 ? await proposePlan(deps, () => new Plan(deps, part, known)) : undefined
 
   // A deploy that is repeated after a failure changes nothing, and must fail as well.
-  deps.adminRequest.rollouts.includeInCheck(stored.map(({ id }) => id))
+  deps.adminRequest.rollouts.includeInCheck([...plan.fns, ...otherMembersOf(deps, plan)].map(({ id }) => id))
   const functions = (error ? [] : stored).map(({ id, name, version }) => {
     const trial = trials.get(name)
     const fn = requireStored(deps, id)

@@ -30,8 +30,11 @@ import { blameFn, type Plan } from './plan.ts'
 import { type StackMember, settleStack } from './settle.ts'
 import { type TriedProject, triedService } from './trial-starts.ts'
 import { type Attempt, attemptOf, type StartMethod, tryService } from './try-service.ts'
+import { type MemberDeps } from './members.ts'
+import { type DownMembers } from '../../rollout/groups/replica-groups.ts'
+import { replicaGroupOf } from '../../model/services/replica-groups.ts'
 
-export interface RealStartDeps extends EnvironmentDeps {
+export interface RealStartDeps extends EnvironmentDeps, MemberDeps {
   /** Undefined if no start is to be awaited. Rejects with `FndError` if the start fails. */
   readonly waitForStart: (query: StartQuery) => Promise<StartResult | undefined>
   readonly takeFirstFailures: (query: FailureQuery) => Promise<FirstFailure[]>
@@ -55,6 +58,7 @@ export async function checkRealStarts(
   plan: Plan,
   trials: TriedProject['trials'],
   timing: Timing,
+  down: DownMembers,
 ): Promise<RealStarts> {
   const { input, app } = plan
   const results = new Map<string, StartResult>()
@@ -92,18 +96,31 @@ export async function checkRealStarts(
     const fn = deps.state.fn(id)
     const given = input.functions.find(one => one.name === name)
     if (fn === undefined || given === undefined || !startsOnlyForReal(deps, fn)) return []
+    if (down.get(id)?.isGroupUp) return []
     const member: StackMember = {
       name,
       dependencies: dependenciesOf(fn).filter(one => servers.some(other => other.name === one)),
-      mayNeedSiblings: opensAnyPort(fn),
+      mayNeedSiblings: opensAnyPort(fn) || replicaGroupOf(fn.annotations) !== undefined,
       waitForStart: isRetry => check(given, fn, isRetry ? performance.now() : timing.sinceMs),
     }
     return [member]
   })
-  const error = await settleStack(members)
+  const error = await unlessGroupIsUp(deps, plan, down, await settleStack(members))
   const checked = plan.fns.filter(fn => members.some(({ name }) => name === fn.name))
   if (checked.length > 0) await warnOfFirstFailures(deps, app.name, checked, error)
   return { results, error }
+}
+
+/** A deploy that has brought a group back succeeds, even if one of its members stays down. */
+async function unlessGroupIsUp(
+  { groups }: Deps,
+  { app, fns }: Plan,
+  downBefore: DownMembers,
+  error: FndError | undefined,
+): Promise<FndError | undefined> {
+  const { id = '' } = fns.find(({ name }) => name === error?.fn) ?? {}
+  const isExcused = downBefore.has(id) && (await groups.findDown(app.id)).get(id)?.isGroupUp
+  return isExcused ? undefined : error
 }
 
 async function warnOfFirstFailures(

@@ -24,6 +24,7 @@ import { fitsProcess, hasStartCommand, runsCommands } from './starts.ts'
 import { hiddenRedis, overriddenSecrets, portReferences } from './variables.ts'
 import { rolledBackPort } from './visitors.ts'
 import { addedPaths, diskInMemory, keptVolume, removedPaths } from './volumes.ts'
+import { separateReplicas } from './replica-groups.ts'
 
 /** These hold before a trial start too, when it is not yet known whether an image is a service. */
 const limits: readonly Rule[] = [fitsProcess, fitsQuota]
@@ -42,6 +43,7 @@ const rules: readonly Rule[] = [
   addedPaths,
   changedMounts,
   sharedFailover,
+  separateReplicas,
   unknownImageVolumes,
   diskInMemory,
   portReferences,

@@ -109,5 +109,6 @@ function elsewhereLines(volumes: readonly VolumeWhereabouts[], dataDir: string):
     `Copy each of these directories into ${join(dataDir, 'volumes')}/ with rsync -a or cp -a, and run`,
     'fnd recover again before other nodes join. If one is lost, start this node and go on from the',
     'last snapshot: fnd volumes move <app/fn> <this node> --force',
+    'A lost member of a replica group gets an empty volume instead: fnd volumes replace <app/fn>',
   ]
 }

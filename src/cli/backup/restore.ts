@@ -10,6 +10,7 @@ import { endpointHelp } from './bucket.ts'
 import type { RestoreAppFlags } from './one-app/restore-app.ts'
 import type { OpenedPoint } from './point.ts'
 import { type OpenedSource, openBackupSource, type SourceFlags } from './source.ts'
+import { restoredGroupText } from '../../model/services/replica-groups.ts'
 
 interface RestoreFlags extends Partial<RestoreAppFlags>, SourceFlags {
   readonly data?: string
@@ -71,7 +72,7 @@ async function restore(session: Session, source: OpenedSource, flags: RestoreFla
       hint: 'a restore never overwrites data; choose a new or empty directory',
     })
   }
-  const { losses, ...restored } = await restoreBackup(backup.read(), dataDir, flags.paused === true)
+  const { losses, groups, ...restored } = await restoreBackup(backup.read(), dataDir, flags.paused === true)
   const { stopOrphansOf } = await import('../service/orphans.ts')
   await stopOrphansOf(session, dataDir)
   const done = { ...restored, gaps: [...restored.gaps, ...(point?.gapsFromDamage(losses) ?? [])] }
@@ -86,6 +87,8 @@ async function restore(session: Session, source: OpenedSource, flags: RestoreFla
   for (const problem of point?.lostObjects.values() ?? [])
     session.terminal.note(`warning: ${problem}`)
   warnOfGaps(session, done)
+  for (const { app, group } of groups)
+    session.terminal.note(`warning: ${restoredGroupText(app, group)}`)
   if (point !== undefined) await noteOtherPoints(session, point, losses)
   if (done.hasOffsite)
     session.terminal.note('note: it makes no off-site backups until you run fnd offsite enable')
@@ -142,7 +145,7 @@ function warnOfGaps(session: Session, { missing, gaps = [] }: BackupNotes): void
   warnOfMissing(session, missing, 'is not in the backup')
 }
 
-function queueText({ paused, calls, schedules }: Omit<RestoredBackup, 'losses'>): string {
+function queueText({ paused, calls, schedules }: Omit<RestoredBackup, 'losses' | 'groups'>): string {
   const work = `${countOf(calls, 'queued call')} and ${countOf(schedules, 'schedule')}`
   if (paused) return `It is paused: ${work} will not run until you run: fnd calls resume`
   if (calls + schedules === 0) return `It has ${work}.`

@@ -118,7 +118,7 @@ function addDrain(nodes: CliCommand): void {
     .command('drain')
     .description('send a node no new calls; it gives up leadership and, if possible, its vote')
     .argument('<node>', 'node name or id')
-    .option('--force', 'do not wait for running migrations and scheduled commands')
+    .option('--force', 'do not wait for running commands, or for members of replica groups')
     .example('fnd nodes drain n2', 'drain the node named n2')
     .run(async (session, word: string, { force }: { force?: boolean }) => {
       const { id } = await requireNode(session.client, word)

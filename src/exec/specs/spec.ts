@@ -12,6 +12,7 @@ import { type FnSettings, routeSettings } from '../../model/settings.ts'
 import { volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
 import { identityOfSealed } from '../../store/state/kinds/sealed.ts'
 import type { FnSpec, Format } from '../driver.ts'
+import { needsEmptyVolume } from '../../model/services/replica-groups.ts'
 
 export interface SpecSettings extends FnSettings {
   readonly routeId?: string | undefined
@@ -50,7 +51,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
   const { hotInstancesMax, jwtKey, headers, ...route } = routeSettings(fn.annotations)
   const routeMax = format === 'default' ? undefined : hotInstancesMax
   const { paths, mounts } = volumeSettings(fn.annotations)
-  const hasVolume = paths.length + mounts.length > 0
+  const hasVolume = paths.length + mounts.length > 0 || needsEmptyVolume(fn.annotations)
   const spec = {
     ...settings,
     fnId: fn.id,

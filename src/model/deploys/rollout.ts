@@ -4,6 +4,7 @@ import { allSettings, functionSettings, isApiField } from '../function-settings.
 import type { App, Config, Fn } from '../objects.ts'
 import { hasNoMemoryLimit } from '../services/memory-limit.ts'
 import { annotationKeyOf } from '../setting.ts'
+import { needsEmptyVolume, replicaGroupSetting } from '../services/replica-groups.ts'
 
 /** What the function ran with before the change. Its secrets are in rows of their own. */
 export interface Previous extends Pick<Fn, 'image' | 'memoryMb' | 'config' | 'annotations'> {
@@ -24,6 +25,8 @@ export interface RolloutFailure {
   readonly node: number
   /** Without the function's output, which may contain secrets. */
   readonly reason: string
+  /** The change was not tried, because it has failed on another member of the replica group. */
+  readonly isSkipped?: boolean | undefined
 }
 
 export interface RolloutWorkers {
@@ -58,9 +61,14 @@ const restartingKeys = new Set(
 export function served<R extends Stored>(route: R): R {
   if (route.rollout === undefined) return route
   const { appConfig, syslogUrl, image, memoryMb, config, annotations } = route.rollout.previous
+  // The group gives a service without a volume an empty one, which needs new instances.
+  const isGroupKept = needsEmptyVolume(annotations) !== needsEmptyVolume({
+    ...annotations, [replicaGroupSetting]: route.fn.annotations[replicaGroupSetting] })
+  const isKept = (key: string): boolean =>
+    restartingKeys.has(key) || (isGroupKept && key === replicaGroupSetting)
   const merged = [
-    ...Object.entries(route.fn.annotations).filter(([key]) => !restartingKeys.has(key)),
-    ...Object.entries(annotations).filter(([key]) => restartingKeys.has(key)),
+    ...Object.entries(route.fn.annotations).filter(([key]) => !isKept(key)),
+    ...Object.entries(annotations).filter(([key]) => isKept(key)),
   ]
   return {
     ...route,
@@ -72,6 +80,11 @@ export function served<R extends Stored>(route: R): R {
 /** The function as it is stored, which is what its rollout starts. */
 export function withoutRollout({ app, fn }: Stored): Stored {
   return { app, fn }
+}
+
+/** Whether the rollout has begun to replace the old version. */
+export function hasBegun({ steps, workers }: Rollout): boolean {
+  return Object.keys(steps).length > 0 || workers?.areSwitched === true
 }
 
 const updateOrderKey = annotationKeyOf(functionSettings.service.updateOrder)
@@ -97,6 +110,7 @@ export function workersRouteOf(route: Stored): Stored {
 /** Equal texts need the same instances, apart from secrets. */
 export function instanceIdentityOf({ app, fn }: Stored): string {
   const settings = [...restartingKeys].map(key => fn.annotations[key])
+  if (needsEmptyVolume(fn.annotations)) settings.push('empty volume')
   const config = { ...app.config, ...fn.config }
   const variables = Object.keys(config)
     .sort()

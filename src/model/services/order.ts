@@ -9,6 +9,7 @@ import { referencesIn } from '../private-ports.ts'
 import { annotationKeyOf } from '../setting.ts'
 import { namesHost } from './names.ts'
 import type { Milestone } from './waiting-start.ts'
+import { areInOneGroup, replicaGroupOf } from './replica-groups.ts'
 
 export interface OrderedFn {
   readonly name: string
@@ -79,7 +80,7 @@ export function isLikelyDatabase(fn: OrderedFn): boolean {
 
 function refersTo(fn: OrderedFn, other: OrderedFn): boolean {
   const config = fn.config ?? {}
-  const names = [other.name, ...textOf(other, service.aliases).split(',')]
+  const names = [other.name, replicaGroupOf(other.annotations) ?? '', ...textOf(other, service.aliases).split(',')]
   return (
     names.some(name => namesHost(config, name)) ||
     referencesIn(config).some(({ fnName }) => fnName === other.name)
@@ -98,7 +99,8 @@ function mayUse(fn: OrderedFn, server: OrderedFn, phase: Phase): boolean {
 
 /**
  * The rules apply from the surest to the weakest, and none may contradict an earlier one. Two
- * servers that refer to each other, as they do through the app's config, are independent.
+ * servers that refer to each other, as they do through the app's config, are independent. So are
+ * the members of a replica group, and a client of one member is a client of all.
  */
 export function serverGraphOf<F extends OrderedFn>(
   fns: readonly F[],
@@ -108,10 +110,12 @@ export function serverGraphOf<F extends OrderedFn>(
   // Every node and the command line must break a cycle at the same place.
   const sorted = fns.toSorted((a, b) => (a.name < b.name ? -1 : 1))
   const servers = sorted.filter(isServer)
+  const members = sorted.filter(fn => replicaGroupOf(fn.annotations))
   const rules: ((fn: F) => F[])[] = [
     fn => dependenciesOf(fn).flatMap(name => fns.find(one => one.name === name) ?? []),
     fn => servers.filter(one => refersTo(fn, one) && !(isServer(fn) && refersTo(one, fn))),
     fn => servers.filter(one => mayUse(fn, one, phase)),
+    fn => members.filter(one => graph.get(fn)?.some(server => areInOneGroup(server, one))),
   ]
   for (const rule of rules) {
     const visited = new Set<F>()
@@ -119,7 +123,7 @@ export function serverGraphOf<F extends OrderedFn>(
       if (visited.has(fn)) return
       visited.add(fn)
       const own = graph.get(fn) ?? []
-      for (const server of rule(fn)) {
+      for (const server of rule(fn).filter(one => !areInOneGroup(fn, one))) {
         if (server !== fn && !own.includes(server) && !allServersOf(graph, server).has(fn))
           own.push(server)
         visit(server)

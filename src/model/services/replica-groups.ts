@@ -1,7 +1,9 @@
 /** Which services of an app are the members of a replica group. Pure. */
 
-import { annotationKeyOf } from '../setting.ts'
+import { annotationKeyOf, type Setting } from '../setting.ts'
 import { type PrimaryCheck, replicas } from '../setting-sections/replicas.ts'
+import { service } from '../setting-sections/service.ts'
+import { volume } from '../setting-sections/volume.ts'
 
 /** Annotations as they are stored, which is as JSON, or as the API shows them. */
 type Values = Readonly<Record<string, unknown>> | null | undefined
@@ -41,4 +43,34 @@ export function groupMembersOf<F extends NamedFn>(group: string, fns: readonly F
 export function replicaGroupsOf<F extends NamedFn>(fns: readonly F[]): Map<string, F[]> {
   const groups = new Set(fns.flatMap(fn => replicaGroupOf(fn.annotations) ?? []))
   return new Map([...groups].sort().map(group => [group, groupMembersOf(group, fns)]))
+}
+
+/** A service that leaves its group still takes its turn in the rollout of that change. */
+export function groupOfRoute(route: {
+  readonly fn: NamedFn
+  readonly rollout?: { readonly previous: { readonly annotations: Values } } | undefined
+}): string | undefined {
+  return replicaGroupOf(route.fn.annotations) ?? replicaGroupOf(route.rollout?.previous.annotations)
+}
+
+export function areInOneGroup(a: NamedFn, b: NamedFn): boolean {
+  const group = replicaGroupOf(a.annotations)
+  return group !== undefined && group === replicaGroupOf(b.annotations)
+}
+
+/** Only a volume ties a service to a node, so a member that has none gets one without paths. */
+export function needsEmptyVolume(annotations: Values): boolean {
+  if (!annotations?.[replicaGroupSetting]) return false
+  const has = (setting: Setting): boolean =>
+    !['', 'false'].includes(String(annotations[annotationKeyOf(setting)] ?? ''))
+  const hasPorts = has(service.tcpPorts) || (has(service.opensAnyPort) && !has(service.isOneShot))
+  return hasPorts && !has(volume.paths) && !has(volume.layout)
+}
+
+/** The warning of every command that brings members back from snapshots. */
+export function restoredGroupText(app: string, group: string): string {
+  return (
+    `the members of the replica group ${app}/${group} get files from different instants, so ` +
+    'start the group from one of them; see docs/topics/replica-groups.md#restoring'
+  )
 }

@@ -5,6 +5,7 @@ import { volumeLayout, volumeOptionsMap } from '../named-volumes/layout.ts'
 import { type FnFacts, type Reason, readSettings, type Section } from '../setting.ts'
 import { boolean, mebibytes, volumePaths } from '../setting-types.ts'
 import { isNotImageService } from './service.ts'
+import { replicas } from './replicas.ts'
 
 export const volumeMbMax = 102_400
 
@@ -72,9 +73,14 @@ export const volume = {
     help: "if the volume's node is lost, go on from the last snapshot without asking",
     note: 'See [Losing a node](../topics/recovery.md#losing-a-node).',
     restarts: false,
-    ignoredWhen: hasNoVolume,
+    ignoredWhen: cannotFailOver,
   },
 } as const satisfies Section
+
+function cannotFailOver(facts: FnFacts): Reason {
+  const { group } = readSettings(replicas, facts.annotations)
+  return group ? 'a member of a replica group never returns from a snapshot' : hasNoVolume(facts)
+}
 
 function hasNoVolume({ annotations }: FnFacts): Reason {
   const { paths, namedMounts, keepsImageVolumes } = readSettings(volume, annotations)

@@ -15,9 +15,11 @@ import { openQueue, type QueueNode } from '../queue.ts'
 import { openRollouts, type RolloutsNode } from '../rollouts.ts'
 import { SurvivorAdoption } from '../survivors.ts'
 import type { Placement } from './execution.ts'
+import { ReplicaGroups } from '../../rollout/groups/replica-groups.ts'
 
 export interface Dispatchers extends Placement {
   readonly commandGate: CommandGate
+  readonly groups: ReplicaGroups
   readonly scheduled: ScheduledCommands
   readonly rollouts: RolloutsNode
   readonly access: AccessNode
@@ -46,6 +48,11 @@ export function openDispatchers(
   const commandGate = new CommandGate(cluster, exec.runner)
   const scheduled = new ScheduledCommands({ cluster, exec, commandGate })
   lifecycle.addDrain(() => scheduled.drain(config.limits.drainMs))
+  const groups = new ReplicaGroups({
+    cluster,
+    listServices: fnIds => workloads().services.list(fnIds),
+    isStranded: route => node.volumes.isStranded(route),
+  })
   const rollouts = opening.use(
     openRollouts({
       config,
@@ -57,6 +64,7 @@ export function openDispatchers(
       balancing,
       catchUp,
       lifecycle,
+      groups,
       workersOf: route => workloads().processes.workersOf(route),
       commandCallOf: fnId => scheduled.callOf(fnId),
       nodeToTry: fn => workloads().queries.nodeToTry(fn),
@@ -83,7 +91,7 @@ export function openDispatchers(
     }),
   )
   const scale = opening.use(openScale(cluster, handlers, exec.runner, queue.strain))
-  return { ...node, commandGate, scheduled, rollouts, access, hold, queue, scale }
+  return { ...node, commandGate, groups, scheduled, rollouts, access, hold, queue, scale }
 }
 
 /** Opens volumes, workers and one-off commands, and tracks the state of each service. */
@@ -111,6 +119,8 @@ export function openWorkloads(opening: AsyncDisposableStack, node: Dispatchers):
     metrics,
     log,
     config,
+    groups: node.groups,
+    hasCommands: (home, app) => node.commandGate.wouldCutOff({ node: home, app }),
     packs: cluster.files.packs,
     collectBundles: () => collector.run(),
     isStopping: () => lifecycle.isStopping,

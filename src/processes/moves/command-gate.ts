@@ -71,6 +71,11 @@ export class CommandGate {
     return volumes.some(({ name, move }) => move !== undefined && name.startsWith(`${app}/`))
   }
 
+  /** For a move that tries again later instead of waiting. */
+  async wouldCutOff(move: PlannedMove): Promise<boolean> {
+    return (await this.waitForCommands(move, 0, new AbortController().signal)).length > 0
+  }
+
   /** Returns the commands that are still running after `timeoutMs`. */
   async waitForCommands(
     move: PlannedMove,

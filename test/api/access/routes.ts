@@ -136,6 +136,7 @@ export const samples: readonly Sample[] = [
   ['POST /fnd/v1/volumes/{app}/f/restore', 'deploy app', { snapshot: 1 }],
   ['POST /fnd/v1/volumes/{app}/f/acknowledge', 'admin all'],
   ['POST /fnd/v1/volumes/{app}/f/merge', 'deploy app', { into: 'g' }],
+  ['POST /fnd/v1/volumes/{app}/f/replace', 'admin all'],
   ['POST /fnd/v1/volumes/{app}/f/move', 'admin all', { node: 1 }],
   ['GET /fnd/v1/volumes/{app}/f/files', 'deploy app'],
   ['PUT /fnd/v1/volumes/{app}/f/files', 'deploy app'],

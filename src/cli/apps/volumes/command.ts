@@ -14,6 +14,7 @@ import { moveAllVolumes, moveVolume } from './move.ts'
 import type { RescueOptions } from './rescue.ts'
 import { restoreVolume } from './restore/one-volume.ts'
 import { requireSnapshot } from './restore/plan.ts'
+import { replaceMember } from './replace.ts'
 
 interface Confirmed {
   readonly yes?: boolean
@@ -89,6 +90,9 @@ export function addVolumes(program: CliCommand): void {
     .option('--force', 'if the node is lost, go on from the last snapshots')
     .option(...yesOption)
     .run(moveAllVolumes)
+  add('replace', 'give a member of a replica group an empty volume', 'shop/db2', 'after the loss of its node')
+    .option(...yesOption)
+    .run(replaceMember)
   add(
     'rescue',
     'replace all files with those that a former home has kept',

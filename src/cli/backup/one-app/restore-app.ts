@@ -48,6 +48,7 @@ import {
   type PresentApp,
   replacedVolumes,
 } from './plan.ts'
+import { replicaGroupsOf, restoredGroupText } from '../../../model/services/replica-groups.ts'
 
 export interface RestoreAppFlags {
   readonly app: string
@@ -86,6 +87,8 @@ export async function restoreApp(
 
   const createdAt = new Date(backup.head.createdMs).toISOString()
   const warnings = [...warningsOf(backup, original), ...findOldAddresses(original, present)]
+  for (const group of replicaGroupsOf(saved.fns.map(({ fn }) => fn)).keys())
+    warnings.push(restoredGroupText(name, group))
   for (const warning of warnings) terminal.note(`warning: ${warning}`)
   const losses = describeLosses(saved, present)
   if (losses.length > 0) {

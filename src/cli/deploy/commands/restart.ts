@@ -4,7 +4,7 @@ import { finishedMarker } from '../../../model/services/finished.ts'
 import { roleOf } from '../../../model/services/order.ts'
 import { stoppedSetting } from '../../../model/services/stopped.ts'
 import type { WireApp, WireFn } from '../../../wire/objects.ts'
-import { changeAndWait } from '../../changes.ts'
+import { changeAndFollow } from '../../changes.ts'
 import { yesOption } from '../../confirm.ts'
 import { noWaitOption } from '../../flags/options.ts'
 import { listFns } from '../../objects.ts'
@@ -13,6 +13,8 @@ import type { CliCommand, Session } from '../../session.ts'
 import { showStartsDuring } from '../../waiting-starts.ts'
 import { withDeployLock } from '../lock.ts'
 import { findAppOrFn } from './app-or-fn.ts'
+import { areInOneGroup } from '../../../model/services/replica-groups.ts'
+import { checkServices, listServices } from '../../service-states.ts'
 
 interface RestartOptions {
   readonly stopFirst?: boolean
@@ -88,25 +90,41 @@ async function restartApp(
     fns.map(({ id }) => id),
   )
   const results: Restarted[] = []
+  const all = [...fns]
   try {
-    for (const fn of fns) results.push(await restartFn(session, app, fn, options))
+    for (let [first] = fns; first !== undefined; [first] = fns) {
+      const fn = await primaryLast(session, first, fns)
+      fns.splice(fns.indexOf(fn), 1)
+      const members = all.filter(one => areInOneGroup(one, fn))
+      results.push(await restartFn(session, app, fn, options, members))
+    }
     return results
   } catch (error) {
     for (const result of results) terminal.note(describe(result, options))
-    for (const { name } of fns.slice(results.length + 1))
+    for (const { name } of fns)
       terminal.note(`${app.name}/${name} was not restarted`)
     throw error
   }
 }
 
+/** Returns another member of its group in place of the primary, for as long as one is left. */
+async function primaryLast({ client }: Session, fn: WireFn, left: readonly WireFn[]): Promise<WireFn> {
+  const other = left.find(one => one !== fn && areInOneGroup(one, fn))
+  if (other === undefined) return fn
+  return (await listServices(client, [fn.id])).some(one => one.is_primary) ? other : fn
+}
+
+/** With the `members` of its group, a member that was down and stays so is only a warning. */
 async function restartFn(
   session: Session,
   app: WireApp,
   fn: WireFn,
   { stopFirst = false }: RestartOptions,
+  members: readonly WireFn[] = [],
 ): Promise<Restarted> {
   const input = { fn_id: fn.id, body: { stop_first: stopFirst } }
-  await changeAndWait(session, 'POST /fnd/v1/fns/:fn_id/restart', input, 'running')
+  const { changed } = await changeAndFollow(session, 'POST /fnd/v1/fns/:fn_id/restart', input)
+  await checkServices(session, [...changed, ...members.map(({ id }) => id)], 'running')
   return { app: app.name, fn: fn.name, fn_id: fn.id }
 }
 

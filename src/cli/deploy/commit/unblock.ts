@@ -14,6 +14,7 @@ import { type StepFn, unblockedOf } from '../plan/steps.ts'
 import type { DeployRequest, Stored } from '../types.ts'
 import { commit } from './commit.ts'
 import { Jobs } from './jobs.ts'
+import { replicaGroupOf } from '../../../model/services/replica-groups.ts'
 
 export class Unblocker implements Disposable {
   readonly #session: Session
@@ -65,9 +66,11 @@ export class Unblocker implements Disposable {
   /** A job that waited on the server for a start from before this deploy would hold up all jobs. */
   async #waitForServersOf(jobs: readonly string[]): Promise<void> {
     const clients = this.#fns.filter(({ name }) => jobs.includes(name))
+    const isMember = (name: string): boolean =>
+      this.#fns.some(fn => fn.name === name && replicaGroupOf(fn.annotations))
     for (let waitedMs = 0; clients.length > 0; waitedMs += startsPollMs) {
       const starts = await listStarts(this.#session.client, this.#whole.body.name)
-      const older = starts.filter(one => one.age_ms >= waitedMs)
+      const older = starts.filter(one => one.age_ms >= waitedMs && !isMember(one.fn))
       if (!older.some(({ fn }) => clients.some(job => milestoneOf(job, fn) === 'ready'))) return
       await Bun.sleep(startsPollMs)
     }

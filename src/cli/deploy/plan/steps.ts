@@ -15,6 +15,7 @@ import {
   serverGraphOf,
 } from '../../../model/services/order.ts'
 import { hasReached, type StartStage } from '../../../model/services/waiting-start.ts'
+import { areInOneGroup } from '../../../model/services/replica-groups.ts'
 
 export interface StepFn extends OrderedFn {
   readonly isNew: boolean
@@ -32,10 +33,13 @@ export function stepsOf<F extends StepFn>(fns: readonly F[]): Steps<F> {
   const graph = serverGraphOf(fns, 'start')
   /** How many steps follow that of a function. */
   const depths = new Map<F, number>()
-  const depthOf = (fn: F): number => Math.max(depths.get(fn) ?? 0, Number(roleOf(fn) === 'tcp'))
+  // The members of a replica group share a step, because none may get ready without the others.
+  const withGroup = (fn: F): F[] => fns.filter(one => one === fn || areInOneGroup(one, fn))
+  const depthOf = (fn: F): number =>
+    Math.max(depths.get(fn) ?? 0, Number(withGroup(fn).some(one => roleOf(one) === 'tcp')))
   for (const fn of clientsFirst(graph).flat())
     for (const server of graph.get(fn) ?? [])
-      depths.set(server, Math.max(depthOf(server), depthOf(fn) + Number(needsOwnStep(server, fn))))
+      depths.set(server, Math.max(depthOf(server), depthOf(fn) + Number(withGroup(server).some(one => needsOwnStep(one, fn)))))
   const length = Math.max(0, ...fns.map(depthOf))
   const mayGoAhead = (fn: F): boolean => fn.isNew && needsNoTrial(fn) && isBackEnd(fn)
   return {

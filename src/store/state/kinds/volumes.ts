@@ -19,6 +19,7 @@ import type { Applied } from '../applied.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { conflict, done, rule } from '../kind.ts'
 import { type Row, type Rows, type Tx, text } from '../rows.ts'
+import { rankNodes } from '../../../model/named-volumes/placement.ts'
 
 const tables = `
 CREATE TABLE IF NOT EXISTS volumes (
@@ -47,7 +48,10 @@ export const lastSnapshotsSql = `SELECT id, name,
 const changed = done([{ kind: 'table', id: 'volumes' }])
 /** An id names a directory. */
 const isId = is.where(is.text, id => /^[\w-]{1,64}$/.test(id))
-const createShape = { id: isId, name: is.text, home: is.positive }
+const createShape = { id: isId, name: is.text, home: is.positive,
+  /** The best of these nodes replaces `home`, so that volumes which are created at once spread. */
+  choice: is.optional(is.object({ nodes: is.array(is.positive), apartFrom: is.array(is.text) })),
+}
 const changeShape = { id: is.text, revision: is.count, change: isVolumeChange }
 const deletionShape = { id: is.text, revision: is.count, numbers: is.array(is.positive) }
 const namingShape = { id: is.text, names: isDirsByName, replaces: is.boolean }
@@ -131,9 +135,11 @@ export function openWithoutSnapshots(
   return { epoch: volume.epoch, snapshot }
 }
 
-function createVolume(tx: Tx, { id, name, home }: is.Fields<typeof createShape>): Applied {
+function createVolume(tx: Tx, command: is.Fields<typeof createShape>): Applied {
+  const { id, name, choice } = command
   const taken = tx.get('SELECT 1 FROM volumes WHERE id = ? OR name = ?', id, name.toWellFormed())
   if (taken !== undefined) return conflict('volume-changed')
+  const [home = command.home] = choice ? rankNodes(choice.nodes, allVolumes(tx), choice.apartFrom) : []
   const volume: Volume = {
     id,
     name,
@@ -214,7 +220,8 @@ function deleteSnapshots(
   const needsLast = old.phase !== 'open' || tx.all('SELECT * FROM nodes').length > 1
   if (deletesLast && needsLast) return conflict('volume-refused')
   dropSnapshots(tx, id, numbers)
-  const newest = snapshotsOf(tx, id).at(-1)
+  // A member that has just been replaced must not get an older snapshot back.
+  const newest = old.last && snapshotsOf(tx, id).at(-1)
   putVolume(tx, {
     ...old,
     // This voids a new snapshot that was proposed in reliance on the packs of the deleted ones.

@@ -7,6 +7,8 @@ import { confirmLoss } from '../../../confirm.ts'
 import type { Session } from '../../../session.ts'
 import { type FoundVolume, requireShared } from '../find.ts'
 import { requireSnapshot } from './plan.ts'
+import { restoredGroupText } from '../../../../model/services/replica-groups.ts'
+import { appOfVolume } from '../../../../model/volume.ts'
 
 export async function restoreVolume(
   session: Session,
@@ -17,6 +19,7 @@ export async function restoreVolume(
   const { client, terminal } = session
   const { volume, names } = await requireShared(session, name)
   noteLaterNames(session, volume)
+  warnOfGroup(session, volume)
   if (!yes) {
     const { items } = await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
     terminal.note(goingBackText(name, requireSnapshot(name, items, snapshot)))
@@ -49,6 +52,10 @@ export function noteLaterNames(session: Session, { paths }: WireVolume): void {
     session.noteOnce(
       'note: a named volume that was added or merged in after the snapshot is emptied',
     )
+}
+
+export function warnOfGroup(session: Session, { function: name, replica_group: group }: WireVolume): void {
+  if (group !== undefined) session.noteOnce(`warning: ${restoredGroupText(appOfVolume(name), group)}`)
 }
 
 export function goingBackText(name: string, snapshot: WireVolumeSnapshot): string {

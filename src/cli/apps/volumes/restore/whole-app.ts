@@ -16,7 +16,7 @@ import type { Session } from '../../../session.ts'
 import { showStartsDuring } from '../../../waiting-starts.ts'
 import { listVolumes, routeNamesOf } from '../find.ts'
 import { finishFailedRollback } from './failed-rollback.ts'
-import { goingBackText, noteLaterNames, restoreSnapshot } from './one-volume.ts'
+import { goingBackText, noteLaterNames, restoreSnapshot, warnOfGroup } from './one-volume.ts'
 import {
   findEarlierUndoPoint,
   type History,
@@ -41,6 +41,7 @@ export async function restoreAppVolumes(
   const { targets, warnings } = await makePlan(client, app, point)
   for (const warning of warnings) terminal.note(`warning: ${warning}`)
   for (const { volume } of targets) noteLaterNames(session, volume)
+  for (const { volume } of targets) warnOfGroup(session, volume)
   if (!yes) {
     for (const one of targets) terminal.note(goingBackText(one.volume.function, one.snapshot))
     terminal.note(`All of ${app.name} stops meanwhile. New snapshots save the present files first.`)
@@ -137,7 +138,7 @@ async function restoreWhileStopped(
   try {
     await finishFailedRollback(session, app, plan.targets)
     const starting = startInOrder(session, fns, 'resume').then(ids =>
-      checkServices(session, ids, 'running'),
+      checkServices(session, ids, 'running', { waitsForMembers: true }),
     )
     await showStartsDuring(session, app.name, starting)
   } finally {

@@ -1,0 +1,30 @@
+/** `fnd volumes replace` */
+
+import { CliError } from '../../../base/cli-error.ts'
+import { confirmLoss } from '../../confirm.ts'
+import type { Session } from '../../session.ts'
+import { requireShared } from './find.ts'
+
+export async function replaceMember(
+  session: Session,
+  name: string,
+  { yes }: { readonly yes?: boolean },
+): Promise<void> {
+  const { client, terminal } = session
+  const { volume, names } = await requireShared(session, name)
+  if (volume.replica_group === undefined) {
+    const message = `${name} is in no replica group, so nothing would fill an empty volume`
+    throw new CliError('failed', message, { hint: 'see: fnd volumes move --help' })
+  }
+  if (!yes) {
+    terminal.note(`${name} starts again without its files, and must copy the other members.`)
+    await confirmLoss(terminal, 'replacing a member', name)
+  }
+  const result = await client.request('POST /fnd/v1/volumes/:app/:fn/replace', names)
+  await session.print(
+    { function: volume.function, ...result },
+    () =>
+      `${name} has an empty volume on ${result.node_name} (node ${result.node}); ` +
+      'fnd status shows when it is up',
+  )
+}

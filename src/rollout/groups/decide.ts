@@ -1,0 +1,117 @@
+/** Decides which member of a replica group may stop next. Pure. */
+
+import type { WireService } from '../../wire/services.ts'
+import { rolloutMsMax } from '../decide.ts'
+
+/**
+ * - `new`: the member is ready, but has not stayed up for `provenAfterMs` yet.
+ * - `crashing`: the member runs at the moment, but has exited several times.
+ * - `absent`: its node is lost, or a drain has stopped it.
+ */
+export type Condition = 'up' | 'new' | 'crashing' | 'starting' | 'down' | 'absent' | 'stopped'
+
+export interface Member {
+  readonly fnId: string
+  /** `app/name` */
+  readonly path: string
+  readonly volume: string | undefined
+  readonly home: number | undefined
+  readonly condition: Condition
+  /** Undefined without a primary check. */
+  readonly isPrimary: boolean | undefined
+  /** `begun`: the rollout has stopped the old version. A failed rollout does not count. */
+  readonly rollout: 'waiting' | 'begun' | undefined
+  readonly isMoving: boolean
+}
+
+export const provenAfterMs = 5000
+/** A snapshot or an election can hide the primary for this long. */
+const primaryWaitMs = 15_000
+
+export function conditionOf(
+  service: Pick<WireService, 'state' | 'running' | 'is_settled'>,
+  ageMs: number,
+  isAbsent: boolean,
+): Condition {
+  const { state, running, is_settled: isSettled } = service
+  if (state === 'stopped' || state === 'stopping' || state === 'finished') return 'stopped'
+  if (isAbsent) return 'absent'
+  if (state === 'sleeping') return 'up'
+  if (state === 'up') return isSettled && ageMs >= provenAfterMs ? 'up' : 'new'
+  if (state === 'crashing' && running > 0) return 'crashing'
+  return state === 'unknown' || !isSettled ? 'starting' : 'down'
+}
+
+export function isRunning({ condition }: Member): boolean {
+  return condition === 'up' || condition === 'new' || condition === 'crashing'
+}
+
+function isReturning({ condition }: Member): boolean {
+  return condition === 'starting' || condition === 'new'
+}
+
+/** `switch` ends the rollout without a start, so that the member's next start has the change. */
+export type Turn = 'go' | 'wait' | 'switch'
+
+/** `members` includes `own`. `quietMs` is the time since the group's rollouts last took a step. */
+export function turnOf(own: Member, members: readonly Member[], quietMs: number): Turn {
+  if (own.rollout === 'begun') return 'go'
+  const others = members.filter(one => one !== own)
+  const { condition } = own
+  if (condition === 'absent')
+    return others.some(one => one.rollout && one.condition !== 'absent') ? 'wait' : 'switch'
+  const isPatient = quietMs < rolloutMsMax
+  if (own.isMoving && isPatient) return 'wait'
+  if (condition === 'down' || condition === 'stopped' || !members.some(isRunning)) return 'switch'
+  if (condition === 'starting') return 'go'
+  const goesFirst = (one: Member): boolean =>
+    one.rollout === 'begun' ||
+    (one.rollout === 'waiting' && !isRunning(one) && one.condition !== 'absent')
+  if (others.some(goesFirst)) return 'wait'
+  if (isPatient && others.some(one => isReturning(one) || one.isMoving)) return 'wait'
+  const [next, later] = members
+    .filter(one => one.rollout === 'waiting' && isRunning(one))
+    .sort((a, b) => rankOf(a) - rankOf(b))
+  const lacksPrimary = own.isPrimary === false && !members.some(one => one.isPrimary)
+  if (next !== own || (later && lacksPrimary && quietMs < primaryWaitMs)) return 'wait'
+  return condition === 'crashing' ? 'switch' : 'go'
+}
+
+function rankOf({ isPrimary, condition }: Member): number {
+  if (isPrimary) return 2
+  return condition === 'crashing' ? 0 : 1
+}
+
+/** The members that a drain waits for, before it stops those for which `isLeaving` holds. */
+export function awaitedByDrain(
+  members: readonly Member[],
+  isLeaving: (member: Member) => boolean,
+): Member[] {
+  if (!members.some(one => isLeaving(one) && (isRunning(one) || isReturning(one)))) return []
+  return members.filter(one => (isLeaving(one) ? one.rollout !== undefined : !isSteady(one)))
+}
+
+/** The members that are restarting, and must be back before the volume closes for a moment. */
+export function awaitedByPause(members: readonly Member[], volume: string): Member[] {
+  const own = members.find(one => one.volume === volume && isRunning(one))
+  if (own === undefined) return []
+  // The names decide between two moves, which would otherwise wait for each other.
+  const movesFirst = (one: Member): boolean =>
+    one.isMoving && (!own.isMoving || !isRunning(one) || (one.volume ?? '') < volume)
+  return members.filter(
+    one => one.volume !== volume && (isReturning(one) || one.rollout === 'begun' || movesFirst(one)),
+  )
+}
+
+/** Whether a volume that shares its node with other members is the one to leave, and may now. */
+export function maySpread(members: readonly Member[], volume: string): boolean {
+  const { home } = members.find(one => one.volume === volume) ?? {}
+  const hasPrimary = (name: string | undefined): boolean =>
+    members.some(one => one.volume === name && one.isPrimary)
+  const hasStandbyBeside = members.some(one => one.home === home && !hasPrimary(one.volume))
+  return members.every(isSteady) && !(hasPrimary(volume) && hasStandbyBeside)
+}
+
+function isSteady({ condition, rollout, isMoving }: Member): boolean {
+  return condition === 'up' && rollout === undefined && !isMoving
+}

@@ -1,0 +1,81 @@
+/** What an operator may do with the volume of a member. A refusal is an `FndError`. */
+
+import { FndError } from '../../base/errors.ts'
+import { shellWord } from '../../base/shell-word.ts'
+import { isRunning } from '../../rollout/groups/decide.ts'
+import type { NodeVolumes } from '../node-volumes.ts'
+import { replaceHint } from './warnings.ts'
+
+/** The leader would undo such a move. */
+export async function checkStaysApart(
+  { placement, view }: NodeVolumes,
+  name: string,
+  to: number,
+): Promise<void> {
+  if (placement.countOn(to, name) === 0 || view.get(name)?.home === to) return
+  const [best = to] = await placement.nodesFor(name)
+  if (placement.countOn(best, name) >= placement.countOn(to, name)) return
+  const remedy =
+    best === view.get(name)?.home
+      ? 'add a node first, or drain its node to stop it'
+      : `run: fnd volumes move ${shellWord(name)} ${best}`
+  throw refusal(`${view.nodeText(to)} has another member of the replica group of ${name}; ${remedy}`)
+}
+
+/** `problem` says why the home cannot hand the volume over. */
+export async function checkMayUseSnapshot(
+  service: NodeVolumes,
+  name: string,
+  problem: string,
+  problemOf: ProblemOf,
+): Promise<void> {
+  if (!(await hasOtherCopy(service, name, problemOf))) return
+  const rule = 'A member of a replica group must not return from an old snapshot'
+  throw refusal(`${problem}. ${rule}; ${replaceHint(name)}`)
+}
+
+/** Returns the node on which the member gets its empty volume. */
+export async function planReplacement(
+  service: NodeVolumes,
+  name: string,
+  problemOf: ProblemOf,
+): Promise<number> {
+  const { placement, view, users, deps } = service
+  if (placement.groupOf(name) === undefined)
+    throw refusal(`${name} is in no replica group, so nothing would fill an empty volume`)
+  if (!(await hasOtherCopy(service, name, problemOf))) {
+    throw refusal(
+      `no other member has a volume from which ${name} could be filled; repair a node, or go on ` +
+        `from the last snapshot: fnd volumes move ${shellWord(name)} <node> --force`,
+    )
+  }
+  await placement.waitForTurn(name)
+  const running = (await deps.groups.read(users.members.of(name))).filter(isRunning)
+  const isAlone = running.every(one => one.volume === name)
+  const needed = running.find(one => one.volume === name && (isAlone || one.isPrimary))
+  if (needed !== undefined) {
+    const role = needed.isPrimary ? 'the primary' : 'the only member that runs'
+    const remedy = `to replace it all the same, first run: fnd stop ${shellWord(needed.path)}`
+    throw refusal(`${needed.path} is ${role}, and may have the newest data; ${remedy}`)
+  }
+  const nodes = await placement.nodesFor(name)
+  const [best] = nodes
+  if (best === undefined) throw refusal(`no active node can run ${name}; see fnd nodes`)
+  const home = nodes.find(one => one === view.get(name)?.home) ?? best
+  return placement.countOn(home, name) === placement.countOn(best, name) ? home : best
+}
+
+/** Resolves with why a volume cannot be used, if it cannot. */
+type ProblemOf = (name: string) => Promise<string | undefined>
+
+async function hasOtherCopy(
+  { placement }: NodeVolumes,
+  name: string,
+  problemOf: ProblemOf,
+): Promise<boolean> {
+  return (await Promise.all(placement.apartFrom(name).map(problemOf))).includes(undefined)
+}
+
+function refusal(detail: string): FndError {
+  return new FndError('volume-refused', { detail })
+}
