@@ -9,12 +9,15 @@ import { startTimeoutMsOf } from '../exec/readiness/web.ts'
 import type { Runner } from '../exec/runner.ts'
 import type { PortState } from './open-ports.ts'
 import type { Target } from './peer-streams.ts'
+import { type StartProgress } from '../exec/readiness/progress.ts'
 
 export interface LocalServersDeps {
   readonly clock: Clock
   readonly runner: Pick<Runner, 'allTcpPortsOf' | 'holdingOf'>
   /** That of the version which serves. */
   readonly specOf: (fnId: string) => FnSpec | undefined
+  /** The starts under way, if the function is a member of a replica group. */
+  readonly memberStartsOf: (fnId: string) => readonly StartProgress[]
 }
 
 interface Container {
@@ -79,12 +82,31 @@ export class LocalServers {
 
   #candidatesFor({ fnId, port, isEarly, isSetup }: Target): TcpPorts[] {
     const ready = this.readyOf(fnId)
+    const members = ready.length === 0 ? this.#startingMembersOf(fnId) : []
+    if (members.length > 0) return members
     // The other clients of a port in `tcp` are promised a server that is ready.
     const takesUnready =
       isSetup || (ready.length === 0 && !this.#deps.specOf(fnId)?.service?.tcpPorts?.includes(port))
     const unready = takesUnready ? this.#unreadyOf({ fnId, port }) : []
     if (unready.length > 0) return unready
     return [...ready, ...(isEarly ? this.#startingOf(fnId).map(({ tcp }) => tcp) : [])]
+  }
+
+  /** A member of a replica group may become ready only once the others have reached it. */
+  #startingMembersOf(fnId: string): TcpPorts[] {
+    const { key, service } = this.#deps.specOf(fnId) ?? {}
+    return this.#deps.memberStartsOf(fnId).flatMap(({ spec, addressOf }): TcpPorts[] => {
+      if (spec.key !== key || addressOf === undefined) return []
+      const tcp: TcpPorts = {
+        addressOf: port =>
+          service?.opensAnyPort || service?.tcpPorts?.includes(port) ? addressOf(port) : undefined,
+        boundAddressOf: addressOf,
+        // The connections of a member stay open until its process closes them.
+        stopping: new AbortController().signal,
+        refusesCalls: true,
+      }
+      return [tcp]
+    })
   }
 
   /** The instances of any version that listen, and have not become ready in the usual time. */
@@ -113,7 +135,8 @@ export class LocalServers {
       const isNew = this.#deps.clock.monotonicMs() - container.addedMs < startTimeoutMsOf(spec)
       isPending ||= (isNew && !container.seen.has(port)) || instance.stopping.aborted
     }
-    for (const one of this.#startingOf(fnId)) if (await this.#listens(one, port)) return 'early'
+    for (const one of this.#startingOf(fnId))
+      if (await this.#listens(one, port)) return this.#startingMembersOf(fnId).length > 0 ? 'ready' : 'early'
     return isPending ? 'pending' : 'closed'
   }
 

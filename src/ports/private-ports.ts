@@ -36,7 +36,7 @@ import {
 } from '../model/private-ports.ts'
 import { isFinished } from '../model/services/finished.ts'
 import { canBePrimary, type NamedGroup, namedGroupsOf } from '../model/services/group-names.ts'
-import { primaryCheckOf } from '../model/services/replica-groups.ts'
+import { primaryCheckOf, replicaGroupOf } from '../model/services/replica-groups.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { defaultsOf, readSettings } from '../model/setting.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
@@ -55,6 +55,7 @@ import { PrimaryWatch } from './primary-watch.ts'
 import { Relay } from './relay.ts'
 import { SocketSide } from './socket-side.ts'
 import type { Turns } from './turns.ts'
+import { type StartProgress } from '../exec/readiness/progress.ts'
 
 export interface PrivatePortsDeps {
   readonly config: Config
@@ -118,6 +119,7 @@ export class PrivatePorts implements Disposable {
       clock,
       runner: deps.exec.runner,
       specOf: fnId => this.#specOf(fnId),
+      memberStartsOf: fnId => this.#memberStartsOf(fnId),
     })
     handlers.register({ calls: stateMethod.serve(target => this.servers.stateOf(target)) })
     handlers.register({ calls: foundMethod.serve(target => void this.#open.expect(target)) })
@@ -282,6 +284,11 @@ export class PrivatePorts implements Disposable {
 
   #listen(port: PrivatePort): Disposable {
     return SocketSide.listen(port.address, this.#turns, client => this.accept(client, port))
+  }
+
+  #memberStartsOf(fnId: string): StartProgress[] {
+    if (replicaGroupOf(this.#routes.get(fnId)?.fn.annotations) === undefined) return []
+    return this.#deps.exec.starter.underWay().filter(({ spec }) => spec.fnId === fnId)
   }
 
   #specOf(fnId: string): FnSpec | undefined {

@@ -171,6 +171,8 @@ const samples: Readonly<Record<string, Samples>> = {
   'ignore-health-of': words('db,cache', 'mail'),
   restart: words('on-failure', 'always'),
   'update-order': words('stop-first', 'start-first'),
+  'replica-group': { valid: [['db', 'db']], invalid: texts('DB', 'a.b', '5') },
+  'primary-check': { valid: [[':8008/primary', ':8008/primary']], invalid: texts('8008', ':8008', ':70000/', ':1/a b') },
   'run-once': { valid: [['true', true]], invalid: texts('maybe') },
   volumes: {
     valid: [...texts('data,/var/lib/app'), ['./files/', 'files']],
@@ -221,6 +223,7 @@ function effectOf(fn: Fn) {
     processes,
     access,
     volume: readSettings(functionSettings.volume, fn.annotations),
+    replicas: readSettings(functionSettings.replicas, fn.annotations),
     responses: readSettings(functionSettings.responses, fn.annotations),
     policy: policyOf(fn.annotations),
   }
@@ -264,6 +267,8 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   'health-retries': [],
   restart: [],
   'update-order': ['service'],
+  'replica-group': ['service'],
+  'primary-check': [],
   'run-once': [],
   'named-volumes': [],
   'keep-image-volumes': [],
@@ -293,6 +298,7 @@ test.each([
   ['function', '--no-async', '--async --async-status=200', 'async-status', 'needs async'],
   ['function', '--retry-delay=5s --attempts=1', '', 'retry-delay', 'no retries'],
   ['function', '--retry-delay=5m', '--max-retry-delay=1m', 'retry-delay', 'is shorter'],
+  ['service', '--volume-failover', '--volume=data --replica-group=db', 'volume-failover', 'never'],
   ['service', '--processes=wroker=2', '', 'processes', 'no type wroker'],
 ])('%s: %s over "%s" is warned of', (kind, args, stored, name, reason) => {
   const warnings = warningsOf(kind, args.split(' '), stored.split(' ').filter(Boolean))

@@ -22,6 +22,7 @@ import { findPostmasters, isPostgresReady, shutDownPostgres } from './postgres.t
 import { accepts, findProtocol, type Reaction } from './protocol.ts'
 import { StartWait } from './start-wait.ts'
 import { Web, type WebOptions } from './web.ts'
+import { type Address } from '../../base/parse/address.ts'
 
 /** What a container adds to the checks of a start. */
 export interface StartChecks {
@@ -57,7 +58,13 @@ export async function startInstance(
   checks: StartChecks = { wait: new StartWait(process, options.startTimeoutMs, options.signal) },
 ): Promise<Instance> {
   using _ = spec.progress?.logWhileWaiting(text => process.log(text))
+  if (spec.progress) spec.progress.addressOf = port => boundAddressOf(options.endpoint, port)
   return await new ServiceStart(process, spec, options, checks).start()
+}
+
+function boundAddressOf(endpoint: Endpoint, port: number): Address | undefined {
+  const found = endpoint.addressOf(port)
+  return found && { host: found.hostname, port: found.port }
 }
 
 class ServiceStart {
@@ -156,10 +163,7 @@ class ServiceStart {
     const tcp: TcpPorts = {
       addressOf: port =>
         opensAnyPort || tcpPorts.includes(port) ? tcp.boundAddressOf(port) : undefined,
-      boundAddressOf(port) {
-        const found = endpoint.addressOf(port)
-        return found && { host: found.hostname, port: found.port }
-      },
+      boundAddressOf: port => boundAddressOf(endpoint, port),
       stopping: this.#stopping.signal,
       get refusesCalls() {
         return !admission().admitsVisitors

@@ -1,6 +1,7 @@
 /** Records what one start waits for. The log, the status, the deploy and the order read that. */
 import { contain } from '../../base/faults.ts'
 import { ReasonFilter, type StartStage, startStages } from '../../model/services/waiting-start.ts'
+import { type Address } from '../../base/parse/address.ts'
 
 /** The fields of a spec that say whose start it is. */
 type Subject = Readonly<Record<'key' | 'fnId' | 'fnName' | 'appId' | 'appName', string>>
@@ -27,6 +28,8 @@ export class StartProgress {
   condition: Condition = { what: 'its code or image' }
   /** Undefined unless a container runs. */
   ports: OpenPorts | undefined
+  /** Where a port of the process is reached. Undefined until that runs. */
+  addressOf: ((port: number) => Address | undefined) | undefined
   stage: StartStage = 'starting'
   hasEnded = false
   readonly #sinceMs = performance.now()
