@@ -100,3 +100,14 @@ test('a derived order gives way if its server waits for a stalled one', () => {
   const stages = new Map<string, StartStage>([['db', 'stalled']])
   expect(unblockedOf(fns, { stored: new Set(['db']), done: new Set(), stages })).toEqual([setup])
 })
+
+test('the members of a group wait for no other, and share the step that one of them needs', () => {
+  const members = [
+    service('a', { 'replica-group': 'db' }, { isNew: false }),
+    service('b', { 'replica-group': 'db', 'depends-on': 'a' }, { isNew: false }),
+  ]
+  const byName = service('web', {}, { config: { URL: 'redis://db:6379' } })
+  expect(edgesOf([...members, byName])).toEqual(['web -> a', 'web -> b'])
+  const web = service('web', { 'depends-on': 'a' }, { isNew: false })
+  expect(stepsOf([...members, web]).early.map(namesOf)).toEqual(['a,b'])
+})
