@@ -18,6 +18,7 @@ export const coreFiles = [
   /^src\/rollout\/(decide|workers)\.ts$/,
   /^src\/processes\/(deploy-lock|moves)\/decide\.ts$/,
   /^src\/(rollout|volumes)\/groups\/decide\.ts$/,
+  /^src\/ports\/primary-choice\.ts$/,
   /^src\/webhook\/decide\.ts$/,
   /^src\/volumes\/(decide|retention)\.ts$/,
   /^src\/queue\/(dispatch|growth|pacing\/(start-rate|service-limit))\.ts$/,

@@ -56,6 +56,7 @@ const entryFiles = [
 /** What the console, which runs in a browser, may import from the rest of src. */
 const consoleHelpers = [
   'src/model/log-origin.ts',
+  'src/model/services/group-states.ts',
   'src/model/services/names.ts',
   'src/base/format.ts',
   'src/base/shell-word.ts',
@@ -276,6 +277,7 @@ describe('files', () => {
       'test/system/compose/comparison/compare.drill.ts',
       'test/system/compose/stacks.drill.ts',
       'test/system/injection/preload.ts',
+      'test/system/replicas/drill.ts',
       'test/volumes/writer.ts',
     )
     const reached = new Set<string>()

@@ -10,7 +10,7 @@ import { type CheckResult, checkResults } from './primary-choice.ts'
 
 export interface PrimaryChecksDeps {
   readonly cluster: PeerEndpoint
-  readonly servers: Pick<LocalServers, 'readyOf' | 'pick'>
+  readonly servers: Pick<LocalServers, 'pick'>
   readonly nodeOf: (fnId: string) => number | undefined
   readonly checkOf: (fnId: string) => PrimaryCheck | undefined
 }
@@ -44,15 +44,14 @@ export class PrimaryChecks {
     const check = checkOf(fnId)
     if (check === undefined) return 'fails'
     const { port, path } = check
-    const [ready] = servers.readyOf(fnId)
-    const address = (ready ?? servers.pick({ fnId, port, isEarly: true }))?.boundAddressOf(port)
+    const address = servers.pick({ fnId, port })?.boundAddressOf(port)
     if (address === undefined) return 'fails'
     const head = `GET ${path} HTTP/1.1\r\nhost: localhost:${port}\r\nuser-agent: fnd-check\r\n`
     // The signal ends the wait before the request's own limit, and so tells silence from a refusal.
     const overdue = AbortSignal.timeout(responseMsMax)
     const target = { hostname: address.host, port: address.port }
     const status = await statusOf(target, head, 2 * responseMsMax, overdue)
-    if (status === 200) return ready === undefined ? 'passes-early' : 'passes'
+    if (status === 200) return 'passes'
     return status === undefined && overdue.aborted ? 'silent' : 'fails'
   }
 }

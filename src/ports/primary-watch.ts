@@ -5,7 +5,7 @@ import { PacedTimer } from '../base/time/paced-timer.ts'
 import { sleep } from '../base/time/wait.ts'
 import type { PortState } from './open-ports.ts'
 import type { Target } from './peer-streams.ts'
-import { type CheckResult, isPassing, keepsClients, primaryOf } from './primary-choice.ts'
+import { type CheckResult, keepsClients, primaryOf } from './primary-choice.ts'
 import type { Relay } from './relay.ts'
 import type { SocketSide } from './socket-side.ts'
 
@@ -91,8 +91,7 @@ export class PrimaryWatch implements Disposable {
   }
 
   async #tryJoin(client: SocketSide, member: Member, port: number): Promise<boolean> {
-    const target = { fnId: member.fnId, port, isEarly: member.result === 'passes-early' }
-    if (!(await this.#deps.relay.tryJoin(client, target))) return false
+    if (!(await this.#deps.relay.tryJoin(client, { fnId: member.fnId, port }))) return false
     member.clients.add(client)
     // The member may have stepped down or left the group while the connection was being made.
     this.#resetIfDeposed(member)
@@ -136,7 +135,7 @@ export class PrimaryWatch implements Disposable {
     } finally {
       member.isBeingChecked = false
     }
-    if (isPassing(member.result)) member.passedMs = this.#deps.clock.monotonicMs()
+    if (member.result === 'passes') member.passedMs = this.#deps.clock.monotonicMs()
     member.openPorts.clear()
     for (const one of this.#members) this.#resetIfDeposed(one)
   }

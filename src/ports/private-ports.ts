@@ -50,7 +50,6 @@ import { LocalServers } from './local-servers.ts'
 import { OpenPorts, type PortState, portStates } from './open-ports.ts'
 import { isTarget, type Target } from './peer-streams.ts'
 import { PrimaryChecks } from './primary-check.ts'
-import { isPassing } from './primary-choice.ts'
 import { PrimaryWatch } from './primary-watch.ts'
 import { Relay } from './relay.ts'
 import { SocketSide } from './socket-side.ts'
@@ -139,6 +138,8 @@ export class PrivatePorts implements Disposable {
       instanceOf: target => this.servers.pick(target),
       lookUp: target => (this.#isDeclared(target) ? undefined : this.#open.lookUp(target)),
       isEarly: target => this.#open.isEarly(target),
+      // A primary that stops sends its last changes to the other members, and hands over.
+      lastsUntilExit: ({ fnId }) => replicaGroupOf(routes.get(fnId)?.fn.annotations) !== undefined,
       watch: ({ fnId }, host, server) =>
         finishesRequests(this.#specOf(fnId)) ? this.#activity.watch(host, server) : server,
       waitMsOf: target => this.#waitMsOf(target),
@@ -192,7 +193,7 @@ export class PrivatePorts implements Disposable {
   }
 
   async isPrimary(fnId: string): Promise<boolean> {
-    return isPassing(await this.#checks.send(fnId))
+    return (await this.#checks.send(fnId)) === 'passes'
   }
 
   addContainer(app: ClientApp, network: ContainerNetwork): Disposable {

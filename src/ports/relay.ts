@@ -25,6 +25,8 @@ export interface RelayDeps {
   readonly isEarly?: (target: Target) => boolean
   /** May wrap the connection to the instance at `host`. */
   readonly watch?: (target: Target, host: string, server: Side) => Side
+  /** Whether the connection stays open while its instance stops. */
+  readonly lastsUntilExit?: (target: Target) => boolean
   /** How long a client may wait. 0 if the service is stopped or gone, or its home is lost. */
   readonly waitMsOf: (target: Target) => number
 }
@@ -85,7 +87,7 @@ export class Relay implements Disposable {
     if (server === undefined) return undefined
     if (instance.stopping.aborted) return void server.close()
     const servers = this.#serversOf(instance)
-    if (!server.isClosed) servers.add(server)
+    if (!server.isClosed && !this.#deps.lastsUntilExit?.(target)) servers.add(server)
     server.onClosed = () => servers.delete(server)
     return this.#deps.watch?.(target, address.host, server) ?? server
   }

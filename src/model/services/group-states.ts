@@ -1,11 +1,9 @@
 /** Sums up the states of services by replica group, for `fnd status` and the console. Pure. */
 
-import type { ServiceState } from './state.ts'
-
 export interface MemberState {
   /** `app/name` */
   readonly function: string
-  readonly state: ServiceState
+  readonly state: string
   readonly replica_group?: string | undefined
   readonly is_primary?: boolean | undefined
 }

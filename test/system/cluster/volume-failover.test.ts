@@ -2,6 +2,8 @@ import { expect, test } from 'bun:test'
 import { leaseMs } from '../../../src/volumes/decide.ts'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
+import { groupProject } from '../../ports/group-project.ts'
+import { ask } from '../../ports/tcp-client.ts'
 import { until } from '../../until.ts'
 import { Ledger, ledgerFiles } from '../../volumes/ledger.ts'
 
@@ -55,3 +57,14 @@ test('turning failover on through another node does not restart the service', as
   await Bun.sleep(2000)
   expect(await user.get('/t/shop/web/')).toBe(id)
 }, 400_000)
+
+test('a connection to a lost home waits if a failover is coming', async () => {
+  await using cluster = await LocalCluster.start(3, { FND_ELECTION_TIMEOUT: '5s' })
+  using user = new Workspace(cluster.node(0), groupProject)
+  const flags = '--tcp 5432 --volume data --volume-failover --config ME=moved'
+  const { tcp } = await user.json(`deploy db --app shop --name db ${flags}`)
+  await user.ok('volumes move shop/db 3')
+  expect(await ask(tcp[0].address)).toBe('moved')
+  await cluster.node(2).stop('SIGKILL')
+  expect(await ask(tcp[0].address)).toBe('moved')
+}, 240_000)
