@@ -112,7 +112,7 @@ export class RolloutCoordinator {
         route,
         rollout,
         decision,
-        readyOn: own.find(({ state }) => state === 'ready')?.node,
+        reports: own,
         propose: chosen => propose(chosen, route, own),
         restartClock: () => {
           known.sinceMs = nowMs()

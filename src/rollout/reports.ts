@@ -36,6 +36,7 @@ const isStandbyReport = is.objectOf<StandbyReport>({
   commandCall: is.optional(is.text),
   stopsFirst: is.optional(is.boolean),
   expectsRoom: is.optional(is.boolean),
+  readyCount: is.optional(is.count),
   hasExited: is.optional(is.boolean),
   output: is.optional(is.text),
 })

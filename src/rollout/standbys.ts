@@ -47,6 +47,8 @@ export interface StandbyReport extends NodeReport {
   readonly output?: string
   /** That instance has exited by itself, instead of being ended. */
   readonly hasExited?: boolean
+  /** The ready instances of the new version, even while its volume takes no calls. */
+  readonly readyCount?: number | undefined
 }
 
 type RolloutRoute = FnRoute & { readonly rollout: Rollout }
@@ -108,7 +110,9 @@ export class Standbys {
         const home = this.#deps.volumes?.homeOf(route)
         const workers = this.#deps.workersOf(route)
         const hasOnlyWorkers = workers !== undefined && standby.specs?.length === 0
-        standby.report = { ...report, home, workers, hasOnlyWorkers, commandCall: undefined }
+        const [spec] = standby.specs ?? []
+        const readyCount = spec && this.#deps.runner.holdingOf(spec.key).ready
+        standby.report = { ...report, home, readyCount, workers, hasOnlyWorkers, commandCall: undefined }
         standby.report = { ...standby.report, ...this.#advance(standby, awaitsOthers) }
       })
       awaitsOthers ||= this.#holdsMemory(standby)

@@ -7,14 +7,14 @@ import type { RolloutDecision } from '../../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import { type Member, provenAfterMs, turnOf } from './decide.ts'
 import { groupKeyOf, type ReplicaGroups } from './replica-groups.ts'
+import { type StandbyReport } from '../standbys.ts'
 
 export interface MemberRollout {
   readonly route: FnRoute
   readonly rollout: Rollout
   /** What the rollout would do next if its function were in no group. */
   readonly decision: RolloutDecision | undefined
-  /** The node on which the new version is ready. */
-  readonly readyOn: number | undefined
+  readonly reports: readonly StandbyReport[]
   /** Rejects with `FndError`. */
   propose(decision: RolloutDecision): Promise<unknown>
   /** Keeps the wait for its turn from counting against the rollout's time limit. */
@@ -126,9 +126,11 @@ function trialKeyOf({ route, rollout }: MemberRollout): string {
 
 function watchTrial({ trials }: Progress, one: MemberRollout, nowMs: number): void {
   const trial = trials.get(trialKeyOf(one))
-  if (trial !== undefined) trial.hasExited ||= one.readyOn === undefined
-  else if (one.readyOn !== undefined && hasBegun(one.rollout))
-    trials.set(trialKeyOf(one), { node: one.readyOn, sinceMs: nowMs, hasExited: false })
+  const ready = one.reports.find(({ state }) => state === 'ready')
+  if (trial !== undefined)
+    trial.hasExited ||= one.reports.find(({ node }) => node === trial.node)?.readyCount === 0
+  else if (ready !== undefined && hasBegun(one.rollout))
+    trials.set(trialKeyOf(one), { node: ready.node, sinceMs: nowMs, hasExited: false })
 }
 
 /** The waiting rollouts end before the failed one, so that no new leader can go on with them. */

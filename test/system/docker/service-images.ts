@@ -112,6 +112,10 @@ const recipes = {
       stopSignal: 'SIGINT',
     }
   },
+  redis: (): Recipe => ({
+    files: withLibraries(['/usr/bin/redis-server', '/usr/bin/redis-cli']),
+    changes: ['CMD ["redis-server"]'],
+  }),
   /** Takes the user `guest` from any address. */
   rabbitmq: (): Recipe => {
     const files = ['/usr/lib/erlang', '/usr/lib/rabbitmq'].flatMap(hostTree)
