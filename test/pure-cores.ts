@@ -56,7 +56,9 @@ export const coreHelpers = [
   'src/model/objects.ts',
   'src/model/deploys/record.ts',
   'src/model/routing/patterns.ts',
-  ...['volume', 'named-volumes/layout', 'named-volumes/placement'].map(name => `src/model/${name}.ts`),
+  ...['volume', 'named-volumes/layout', 'named-volumes/placement'].map(
+    name => `src/model/${name}.ts`,
+  ),
   'src/model/webhook.ts',
   'src/model/images/stored-image.ts',
   'src/store/state/references.ts',

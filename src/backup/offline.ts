@@ -39,7 +39,13 @@ import { imagesSql, referencedBundles } from '../store/state/references.ts'
 import { map, type Tx, text } from '../store/state/rows.ts'
 import { waitingUploadsIn } from '../volumes/uploads/sets.ts'
 import { findLosses, type Loss, mayLackSavedData } from './losses.ts'
-import { claimVolumes, locateVolumes, type VolumeWhereabouts, listReplicaGroups, type StoredGroup } from './recovered-volumes.ts'
+import {
+  claimVolumes,
+  listReplicaGroups,
+  locateVolumes,
+  type StoredGroup,
+  type VolumeWhereabouts,
+} from './recovered-volumes.ts'
 
 export { isFreeToRestore }
 

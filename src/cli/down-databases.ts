@@ -1,5 +1,6 @@
 /** A service whose database is down fails with an error that looks like its own. */
 import { CliError } from '../base/cli-error.ts'
+import { isCovered } from '../model/services/group-states.ts'
 import { isTrouble, serviceText } from '../model/services/state.ts'
 import type { WireService } from '../wire/services.ts'
 import type { FndClient } from './client.ts'
@@ -7,7 +8,6 @@ import { findApp, isDatabase, listFns } from './objects.ts'
 import { printable } from './output/terminal-text.ts'
 import { listServices } from './service-states.ts'
 import type { Session } from './session.ts'
-import { isCovered } from '../model/services/group-states.ts'
 
 /** Includes those that are stopped. Empty if the server cannot tell. */
 async function listDownDatabases(client: FndClient, appName: string): Promise<WireService[]> {
@@ -15,7 +15,9 @@ async function listDownDatabases(client: FndClient, appName: string): Promise<Wi
     const app = await findApp(client, appName)
     const ids = (app ? await listFns(client, app.id) : []).filter(isDatabase).map(({ id }) => id)
     const states = ids.length === 0 ? [] : await listServices(client, ids)
-    return states.filter(one => one.type === 'web' && (isTrouble(one) || one.state === 'stopped')).filter(one => !isCovered(one, states))
+    return states
+      .filter(one => one.type === 'web' && (isTrouble(one) || one.state === 'stopped'))
+      .filter(one => !isCovered(one, states))
   } catch (error) {
     if (error instanceof CliError) return []
     throw error

@@ -3,13 +3,13 @@
 import { CliError } from '../base/cli-error.ts'
 import { shellWord } from '../base/shell-word.ts'
 import { isOneOffType } from '../model/process-types.ts'
+import { isCovered } from '../model/services/group-states.ts'
 import { isTrouble, serviceName, serviceText } from '../model/services/state.ts'
 import type { WireService } from '../wire/services.ts'
 import type { FndClient } from './client.ts'
 import { printable } from './output/terminal-text.ts'
 import type { Session } from './session.ts'
 import type { Terminal } from './terminal.ts'
-import { isCovered } from '../model/services/group-states.ts'
 
 /**
  * What a command promises. `running` fails if a service does not run. `stored` only warns, so that
@@ -56,7 +56,12 @@ export async function checkServices(
   const { wait, check, stopFirst } = flags
   if (fnIds.length === 0 || wait === false || check === false || stopFirst) return
   using _ = terminal.interrupts.explain(() => 'the change is stored; fnd status shows its result')
-  const services = await waitUntilSettled(client, terminal, fnIds, waitsForMembers || expectation === 'stopped')
+  const services = await waitUntilSettled(
+    client,
+    terminal,
+    fnIds,
+    waitsForMembers || expectation === 'stopped',
+  )
   const { warnings, failures } = judge(services, expectation)
   for (const one of services)
     if (one.state === 'finished') session.noteOnce(printable(serviceText(one)))
@@ -84,7 +89,8 @@ export function judge(
       warnings.add(`cannot tell whether ${serviceName(one)} runs: ${one.reason}`)
     } else if (isTrouble(one) || state === 'starting') {
       // A worker that waits for memory starts by itself when there is some.
-      if (expectation === 'running' && state !== 'waiting' && !isCovered(one, services)) failures.push(one)
+      if (expectation === 'running' && state !== 'waiting' && !isCovered(one, services))
+        failures.push(one)
       else warnings.add([serviceText(one), hint].filter(Boolean).join('; '))
     }
   }
@@ -118,7 +124,9 @@ async function waitUntilSettled(
       passedMs < recheckMs && ['waiting', 'down', 'unknown'].includes(state)
     const isAwaited = (one: WireService): boolean =>
       waitsForMembers || passedMs < memberWaitMs || !isCovered(one, services)
-    const open = services.filter(one => !isOneOff(one) && isAwaited(one) && (!one.is_settled || mayPass(one)))
+    const open = services.filter(
+      one => !isOneOff(one) && isAwaited(one) && (!one.is_settled || mayPass(one)),
+    )
     if (open.length === 0 || passedMs > waitMsMax) return services
     for (const one of passedMs < quietMs ? [] : open) {
       const line =

@@ -5,8 +5,8 @@ import type { Rollout } from './deploys/rollout.ts'
 import { functionSettings } from './function-settings.ts'
 import type { PlacedMount } from './named-volumes/layout.ts'
 import type { Annotations, App, Fn } from './objects.ts'
-import { annotationKeyOf, defaultsOf, readSettings } from './setting.ts'
 import { needsEmptyVolume, replicaGroupOf } from './services/replica-groups.ts'
+import { annotationKeyOf, defaultsOf, readSettings } from './setting.ts'
 
 export const volumesSetting = annotationKeyOf(functionSettings.volume.paths)
 export const namedVolumesSetting = annotationKeyOf(functionSettings.volume.namedMounts)
@@ -32,7 +32,10 @@ type Values = Readonly<Record<string, unknown>>
 
 /** For a function as the server has stored or planned it. */
 export function mountsVolume(annotations: Values | undefined): boolean {
-  return Boolean(annotations?.[volumesSetting] || annotations?.[layoutSetting]) || needsEmptyVolume(annotations)
+  return (
+    Boolean(annotations?.[volumesSetting] || annotations?.[layoutSetting]) ||
+    needsEmptyVolume(annotations)
+  )
 }
 
 /** For a function whose named volumes may not have been placed yet. */
@@ -82,7 +85,8 @@ export function sharedSettingsOf(members: readonly StoredFn[]): {
   const all = members.map(({ fn }) => readSettings(functionSettings.volume, fn.annotations))
   return {
     sizeMb: Math.max(0, ...all.map(one => one.sizeMb ?? 0)) || defaults.sizeMb,
-    failsOver: all.some(one => one.failsOver) && !members.some(({ fn }) => replicaGroupOf(fn.annotations)),
+    failsOver:
+      all.some(one => one.failsOver) && !members.some(({ fn }) => replicaGroupOf(fn.annotations)),
   }
 }
 

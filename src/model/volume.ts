@@ -141,7 +141,14 @@ export function changedVolume(old: Volume, change: VolumeChange): Volume | undef
     revision: old.revision + 1,
   })
   const arriveAt = (home: number, savedEpochs = old.savedEpochs) =>
-    next({ home, savedEpochs, epoch: epoch + 1, phase: 'arriving', move: undefined, isParked: home === old.home ? old.isParked : undefined })
+    next({
+      home,
+      savedEpochs,
+      epoch: epoch + 1,
+      phase: 'arriving',
+      move: undefined,
+      isParked: home === old.home ? old.isParked : undefined,
+    })
   const withThisEpoch = [...old.savedEpochs, epoch].slice(-savedEpochsMax)
   switch (change.do) {
     case 'open':

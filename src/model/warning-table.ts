@@ -45,7 +45,8 @@ const apps = {
   'primary-unavailable': {
     meaning:
       'No member of a [replica group](../topics/replica-groups.md) passes its primary check, or several do. It changes the exit code only with `--strict`.',
-    remedy: "If it outlasts an election, read the members' logs, and compare `primary_check` with their port and path.",
+    remedy:
+      "If it outlasts an election, read the members' logs, and compare `primary_check` with their port and path.",
   },
   'private-port-unavailable': {
     meaning:
@@ -113,7 +114,8 @@ const volumes = {
   },
   'volume-unavailable': {
     meaning: "A volume's node does not respond, or has lost the directory.",
-    remedy: 'Bring it back, or [force a move](../topics/recovery.md#losing-a-node). A member of a replica group is [replaced](../topics/replica-groups.md#replacing-a-member) instead.',
+    remedy:
+      'Bring it back, or [force a move](../topics/recovery.md#losing-a-node). A member of a replica group is [replaced](../topics/replica-groups.md#replacing-a-member) instead.',
   },
   'volume-full': {
     meaning:

@@ -77,6 +77,7 @@ import type { App, Fn } from '../model/objects.ts'
 import type { OffsiteService } from '../offsite/service.ts'
 import type { OneOffs } from '../processes/one-off/open.ts'
 import type { Processes } from '../processes/open.ts'
+import type { ReplicaGroups } from '../rollout/groups/replica-groups.ts'
 import type { RolloutService } from '../rollout/service.ts'
 import { memoryUseOf } from '../status/memory-use.ts'
 import { reportQuotaUse } from '../status/quotas.ts'
@@ -97,7 +98,6 @@ import type { Monitoring } from './monitoring/monitoring.ts'
 import type { QueueNode } from './queue.ts'
 import { queueApi } from './queue-api.ts'
 import type { RedisNode } from './redis.ts'
-import { type ReplicaGroups } from '../rollout/groups/replica-groups.ts'
 
 export interface HandlerDeps {
   readonly config: Config

@@ -14,6 +14,8 @@ import { fitsImage } from '../model/images/stored-image.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { RolloutCoordinator } from '../rollout/coordinator.ts'
 import type { NodeReport } from '../rollout/decide.ts'
+import type { ReplicaGroups } from '../rollout/groups/replica-groups.ts'
+import { GroupTurns } from '../rollout/groups/turns.ts'
 import { KeptInstances } from '../rollout/kept.ts'
 import { serveReports } from '../rollout/reports.ts'
 import { trackRootErrors } from '../rollout/root-errors.ts'
@@ -27,8 +29,6 @@ import type { BalancerNode } from './balancer.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { ExecNode } from './exec.ts'
 import type { NodeLifecycle } from './lifecycle.ts'
-import { type ReplicaGroups } from '../rollout/groups/replica-groups.ts'
-import { GroupTurns } from '../rollout/groups/turns.ts'
 
 export interface RolloutsDeps {
   readonly config: Config

@@ -5,11 +5,11 @@ import type { Clock } from '../base/time/clock.ts'
 import type { FnSpec, StartSpec, TcpPorts } from '../exec/driver.ts'
 import type { ContainerNetwork } from '../exec/network.ts'
 import { reachablePorts } from '../exec/process/sockets/listeners.ts'
+import type { StartProgress } from '../exec/readiness/progress.ts'
 import { startTimeoutMsOf } from '../exec/readiness/web.ts'
 import type { Runner } from '../exec/runner.ts'
 import type { PortState } from './open-ports.ts'
 import type { Target } from './peer-streams.ts'
-import { type StartProgress } from '../exec/readiness/progress.ts'
 
 export interface LocalServersDeps {
   readonly clock: Clock
@@ -136,7 +136,8 @@ export class LocalServers {
       isPending ||= (isNew && !container.seen.has(port)) || instance.stopping.aborted
     }
     for (const one of this.#startingOf(fnId))
-      if (await this.#listens(one, port)) return this.#startingMembersOf(fnId).length > 0 ? 'ready' : 'early'
+      if (await this.#listens(one, port))
+        return this.#startingMembersOf(fnId).length > 0 ? 'ready' : 'early'
     return isPending ? 'pending' : 'closed'
   }
 

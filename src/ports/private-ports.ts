@@ -23,6 +23,7 @@ import type { FnSpec, TcpPorts } from '../exec/driver.ts'
 import { openFilesHardMax } from '../exec/host/host.ts'
 import type { ContainerNetwork } from '../exec/network.ts'
 import type { ExecParts } from '../exec/parts.ts'
+import type { StartProgress } from '../exec/readiness/progress.ts'
 import type { Balancer } from '../lb/balancer.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { functionSettings } from '../model/function-settings.ts'
@@ -54,7 +55,6 @@ import { PrimaryWatch } from './primary-watch.ts'
 import { Relay } from './relay.ts'
 import { SocketSide } from './socket-side.ts'
 import type { Turns } from './turns.ts'
-import { type StartProgress } from '../exec/readiness/progress.ts'
 
 export interface PrivatePortsDeps {
   readonly config: Config

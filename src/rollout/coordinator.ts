@@ -10,12 +10,12 @@
  */
 import { FndError } from '../base/errors.ts'
 import { isLostFor } from '../cluster/lost-nodes.ts'
+import { groupOfRoute } from '../model/services/replica-groups.ts'
 import type { RolloutDecision } from '../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { decide } from './decide.ts'
+import type { GroupTurns, MemberRollout } from './groups/turns.ts'
 import type { StandbyReport } from './standbys.ts'
-import { groupOfRoute } from '../model/services/replica-groups.ts'
-import { type GroupTurns, type MemberRollout } from './groups/turns.ts'
 
 export interface Gathered {
   readonly reports: readonly StandbyReport[]

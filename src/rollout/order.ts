@@ -11,6 +11,7 @@ import { type Purpose, policyOf } from '../exec/policy.ts'
 import { startTimeoutMsOf } from '../exec/readiness/web.ts'
 import type { StartOrder } from '../exec/start/steps.ts'
 import type { Balancer } from '../lb/balancer.ts'
+import type { NodeCandidate } from '../lb/candidate.ts'
 import { handOffTimeoutMs } from '../lb/drain.ts'
 import {
   allServersOf,
@@ -21,14 +22,13 @@ import {
   type ServerGraph,
   serverGraphOf,
 } from '../model/services/order.ts'
+import { areInOneGroup } from '../model/services/replica-groups.ts'
 import { hasReached, type Milestone } from '../model/services/waiting-start.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { WireStart } from '../wire/services.ts'
 import { isKeptWarm } from './kept.ts'
 import type { ListStarts } from './waiting-starts.ts'
-import { areInOneGroup } from '../model/services/replica-groups.ts'
-import { type NodeCandidate } from '../lb/candidate.ts'
 
 export interface OrderDeps {
   readonly cluster: ClusterParts
@@ -115,7 +115,11 @@ export class ServiceOrder implements StartOrder, Disposable {
     // One member is enough. A new version waits for one that has its change, such as a password.
     const isCovered = ({ fn }: FnRoute): boolean =>
       awaited.some(
-        one => areInOneGroup(one.fn, fn) && isKeptWarm(one.fn) && this.#isUp(one) && !(spec.isStandby && isChanging(one)),
+        one =>
+          areInOneGroup(one.fn, fn) &&
+          isKeptWarm(one.fn) &&
+          this.#isUp(one) &&
+          !(spec.isStandby && isChanging(one)),
       )
     return expected.find(route => !isFarEnough(route) && !isCovered(route))?.fn.name
   }
@@ -164,7 +168,11 @@ export class ServiceOrder implements StartOrder, Disposable {
     const { starting, hasFailed } = exec.runner.holdingOf(key)
     const peers = this.#peersOf(route)
     // A change of the app's config replaces a server and its clients at the same time.
-    if ((this.#isUp(route) && !isChanging(route)) || isStopped || (!isService && exec.specs.isLocal(route))) {
+    if (
+      (this.#isUp(route) && !isChanging(route)) ||
+      isStopped ||
+      (!isService && exec.specs.isLocal(route))
+    ) {
       this.#downSinceMs.delete(route.fn.id)
       return false
     }

@@ -5,8 +5,9 @@ import type { IdSource } from '../base/ids.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { servicePolicyOf } from '../exec/specs/service-policy.ts'
-import { type Rollout, stopsFirst, hasBegun } from '../model/deploys/rollout.ts'
+import { hasBegun, type Rollout, stopsFirst } from '../model/deploys/rollout.ts'
 import type { Fn } from '../model/objects.ts'
+import { groupOfRoute } from '../model/services/replica-groups.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { Command } from '../store/state/commands.ts'
 import { rolloutsSince, workerRolloutsSince } from '../store/state/kinds/rollouts.ts'
@@ -15,11 +16,10 @@ import { transitionsOf } from '../store/state/transition.ts'
 import type { RolloutStatus } from '../wire/versions.ts'
 import { awaitsState, replacesInstances } from './affected.ts'
 import type { NodeReport } from './decide.ts'
+import type { ReplicaGroups } from './groups/replica-groups.ts'
 import { hasServiceState, isKeptWarm } from './kept.ts'
 import type { GatherReports } from './reports.ts'
 import type { RootErrors } from './root-errors.ts'
-import { type ReplicaGroups } from './groups/replica-groups.ts'
-import { groupOfRoute } from '../model/services/replica-groups.ts'
 
 const pollMs = 20
 
@@ -174,5 +174,7 @@ function obstacleOf(
   const home = reports.find(one => one.home)?.home
   if (home !== undefined && !reports.some(({ node }) => node === home)) return 'home'
   if (reports.some(one => one.commandCall)) return 'command'
-  return rollout.workers?.areSwitched || reports.some(one => one.hasOnlyWorkers) ? 'workers' : undefined
+  return rollout.workers?.areSwitched || reports.some(one => one.hasOnlyWorkers)
+    ? 'workers'
+    : undefined
 }

@@ -112,7 +112,14 @@ export class Standbys {
         const hasOnlyWorkers = workers !== undefined && standby.specs?.length === 0
         const [spec] = standby.specs ?? []
         const readyCount = spec && this.#deps.runner.holdingOf(spec.key).ready
-        standby.report = { ...report, home, readyCount, workers, hasOnlyWorkers, commandCall: undefined }
+        standby.report = {
+          ...report,
+          home,
+          readyCount,
+          workers,
+          hasOnlyWorkers,
+          commandCall: undefined,
+        }
         standby.report = { ...standby.report, ...this.#advance(standby, awaitsOthers) }
       })
       awaitsOthers ||= this.#holdsMemory(standby)

@@ -1,6 +1,11 @@
 /** Presents the states of services as warnings of `fnd status`. Pure. */
 import type { Warning } from '../model/health.ts'
-import { type GroupState, groupStatesOf, primariesText, isCovered } from '../model/services/group-states.ts'
+import {
+  type GroupState,
+  groupStatesOf,
+  isCovered,
+  primariesText,
+} from '../model/services/group-states.ts'
 import { isTrouble, serviceName, serviceText } from '../model/services/state.ts'
 import type { WireService } from '../wire/services.ts'
 
@@ -8,7 +13,8 @@ export function serviceWarnings(services: readonly WireService[]): Warning[] {
   return [
     ...groupStatesOf(services).flatMap(primaryWarnings),
     ...services
-.filter(one => one.replica_group && one.state === 'starting' && isCovered(one, services)).map(startingWarning),
+      .filter(one => one.replica_group && one.state === 'starting' && isCovered(one, services))
+      .map(startingWarning),
     ...services.filter(isTrouble).map(one => ({ ...warningOf(one), subject: serviceName(one) })),
   ]
 }

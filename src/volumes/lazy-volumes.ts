@@ -9,6 +9,7 @@ import type { VolumeMount, VolumeSpec } from '../exec/files/volume.ts'
 import type { Trial } from '../exec/instances/trial.ts'
 import type { ReleaseRoute, VolumeAccess } from '../exec/parts.ts'
 import type { VolumeHomes } from '../lb/balancer.ts'
+import { groupOfRoute } from '../model/services/replica-groups.ts'
 import { routine, type StoredSnapshot } from '../model/volume.ts'
 import { hasVolume, volumeNameOf } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -18,7 +19,6 @@ import type { Evacuation } from './evacuation.ts'
 import { VolumeMembers } from './members.ts'
 import type { NodeVolumes, NodeVolumesDeps } from './node-volumes.ts'
 import type { OperatorCommands } from './operator-commands.ts'
-import { groupOfRoute } from '../model/services/replica-groups.ts'
 
 interface Loaded {
   readonly service: NodeVolumes

@@ -31,13 +31,15 @@ import type { Trial } from '../exec/instances/trial.ts'
 import type { ReleaseRoute } from '../exec/parts.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { dirsByNameOf } from '../model/named-volumes/layout.ts'
-import { routine, type Volume, placementSince } from '../model/volume.ts'
+import { replicaGroupOf } from '../model/services/replica-groups.ts'
+import { placementSince, routine, type Volume } from '../model/volume.ts'
 import { volumeNameOf, volumeSettings } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { listFormerCopies } from './copying/former-copies.ts'
 import { leavesLostHome, mayWrite } from './decide.ts'
 import { Directories } from './directories.ts'
 import { VolumeGate } from './gate.ts'
+import { GroupPlacement, type PlacementDeps } from './groups/placement.ts'
 import type { Home } from './home.ts'
 import type { VolumeMembers } from './members.ts'
 import type { MountDeps } from './mount-deps.ts'
@@ -52,8 +54,6 @@ import { totalBytes } from './texts.ts'
 import { UploadTakeover } from './uploads/takeover.ts'
 import { FunctionUsers, type UsersDeps } from './users.ts'
 import type { VolumeView } from './view.ts'
-import { GroupPlacement, type PlacementDeps } from './groups/placement.ts'
-import { replicaGroupOf } from '../model/services/replica-groups.ts'
 
 export interface NodeVolumesDeps extends UsersDeps, PlacementDeps {
   readonly config: Config
@@ -97,10 +97,15 @@ export class NodeVolumes implements AsyncDisposable {
     const resources = this.#resources
     this.dirs = resources.use(new Directories(config.dataDir, packs, log))
     this.deps = { ...deps, dirs: this.dirs }
-    this.users = new FunctionUsers(deps, members, name => {
-      const volume = this.view.get(name)
-      return volume && this.dirs.dirOf(volume)
-    }, name => this.view.get(name)?.isParked === true)
+    this.users = new FunctionUsers(
+      deps,
+      members,
+      name => {
+        const volume = this.view.get(name)
+        return volume && this.dirs.dirOf(volume)
+      },
+      name => this.view.get(name)?.isParked === true,
+    )
     this.placement = new GroupPlacement(deps, this.users, () => this.view)
     const roomDeps: ReclaimerDeps = {
       ...deps,
@@ -113,7 +118,14 @@ export class NodeVolumes implements AsyncDisposable {
     cluster.store.onTable('volumes', () => packs.trackReferences())
     packs.trackReferences()
     this.reconciler = resources.use(
-      new VolumeReconciler({ cluster, log, disk, users: this.users, groups: this.placement, auditLimits: config.audit }),
+      new VolumeReconciler({
+        cluster,
+        log,
+        disk,
+        users: this.users,
+        groups: this.placement,
+        auditLimits: config.audit,
+      }),
     )
     this.view = this.reconciler.view
     this.#adoption = resources.use(
@@ -185,7 +197,13 @@ export class NodeVolumes implements AsyncDisposable {
       const home = fixed ?? nodes[0] ?? nodeId
       const isOpen = fixed === undefined && state.clusterVersion() >= placementSince
       // A conflict means that another node was first.
-      await state.propose({ type: 'volume.create', id: crypto.randomUUID(), name, home, ...(isOpen && { choice: { nodes, apartFrom } }) })
+      await state.propose({
+        type: 'volume.create',
+        id: crypto.randomUUID(),
+        name,
+        home,
+        ...(isOpen && { choice: { nodes, apartFrom } }),
+      })
     })
   }
 

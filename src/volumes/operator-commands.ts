@@ -37,6 +37,7 @@ import {
 } from './copying/reading.ts'
 import { sourceOf } from './directories.ts'
 import { replaceDirectory } from './disk/system.ts'
+import { checkMayUseSnapshot, checkStaysApart, planReplacement } from './groups/checks.ts'
 import type { Home } from './home.ts'
 import { isIdMarker } from './id-ranges.ts'
 import { Merging } from './merging.ts'
@@ -46,7 +47,6 @@ import { VolumeReports } from './reports.ts'
 import { failedOutcome } from './snapshots/app-snapshots.ts'
 import { type SnapshotOutcome, snapshotMethod } from './snapshots/methods.ts'
 import { isStateFile, stateFileOf } from './sync/state.ts'
-import { checkMayUseSnapshot, checkStaysApart, planReplacement } from './groups/checks.ts'
 
 const longMs = 6 * 3_600_000
 const pollMs = 50

@@ -163,7 +163,9 @@ export class VolumeReconciler implements Disposable {
     })
     if (step === undefined || view.candidates().length === 0) return
     const take = async () => {
-      const candidates = view.candidates(await users.fittingNodes(name), groups?.apartFrom(name)).filter(one => one !== home)
+      const candidates = view
+        .candidates(await users.fittingNodes(name), groups?.apartFrom(name))
+        .filter(one => one !== home)
       const to = candidates[volume.failure ? ++this.#attempts % candidates.length : 0]
       if (to === undefined) return
       using _ = view.reserve(name, to)

@@ -17,12 +17,12 @@ import { mountedDirsOf, mountsOf } from '../model/volume-settings.ts'
 import type { WireVolume } from '../wire/volumes.ts'
 import { wirePathsOf } from './addressing.ts'
 import { sourceOf } from './directories.ts'
+import { replaceHint, sharingWarnings } from './groups/warnings.ts'
 import type { Home } from './home.ts'
 import type { NodeVolumes } from './node-volumes.ts'
 import { liveKeysOf } from './sync/mounts.ts'
 import { readSyncReport } from './sync/state.ts'
 import { ageText, lastSnapshotText, sizeText, totalBytes, wireSnapshotOf } from './texts.ts'
-import { replaceHint, sharingWarnings } from './groups/warnings.ts'
 
 type HomeReport = is.Infer<typeof isHomeReport>
 const isHomeReport = is.object({
@@ -56,7 +56,11 @@ export class VolumeReports {
     cluster.problems.add(() => [...service.space.warnings(), ...service.reclaimer.warnings()])
     cluster.problems.addForCluster(() =>
       cluster.store.member.lead === cluster.nodeId
-        ? [...this.#leaderWarnings(), ...this.#lossWarnings(), ...sharingWarnings(service.view, service.users.members.routes.values())]
+        ? [
+            ...this.#leaderWarnings(),
+            ...this.#lossWarnings(),
+            ...sharingWarnings(service.view, service.users.members.routes.values()),
+          ]
         : [],
     )
     for (const series of this.#series()) metrics.add(series)
@@ -87,7 +91,10 @@ export class VolumeReports {
         state: states.find(([, applies]) => applies)?.[0] ?? 'ready',
         problem: problem ?? report?.whyFull ?? this.#whyStuck(volume),
         replica_group: placement.groupOf(name),
-        ...(!isSilent && (volume.isParked ? !report?.isParked : placement.isWaiting(volume)) && { is_draining: true }),
+        ...(!isSilent &&
+          (volume.isParked ? !report?.isParked : placement.isWaiting(volume)) && {
+            is_draining: true,
+          }),
         bytes: totalBytes(sizes),
         bytes_max: members.length === 0 ? null : users.settingsOf(name).limitBytes,
         paths: wirePathsOf(
@@ -150,7 +157,15 @@ export class VolumeReports {
       const { sizes, whyFull } = space.usageOf(home)
       const syncs = this.#syncsOf(home.first)
       const isParked = home.volume?.isParked && !home.gate.hasWriters
-      return { name, epoch: home.first.epoch, sizes, whyFull, syncs, isParked, problem: home.problem }
+      return {
+        name,
+        epoch: home.first.epoch,
+        sizes,
+        whyFull,
+        syncs,
+        isParked,
+        problem: home.problem,
+      }
     })
   }
 

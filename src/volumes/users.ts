@@ -1,6 +1,7 @@
 /** The functions that mount volumes, as the reconciler sees them. */
 
 import { assert, FndError } from '../base/errors.ts'
+import type { AllInstances } from '../cluster/instances.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Trials } from '../cluster/trials.ts'
 import { isOperational } from '../exec/docker/failures.ts'
@@ -18,12 +19,14 @@ import { findMounterOf } from './foreign-mounts.ts'
 import { closeReasons, type VolumeGate } from './gate.ts'
 import type { VolumeMembers } from './members.ts'
 import { type VolumeServers, volumeServersOf } from './snapshots/plan.ts'
-import { type AllInstances } from '../cluster/instances.ts'
 
 export interface UsersDeps {
   readonly cluster: ClusterParts
   readonly exec: ExecParts
-  readonly queries: { nodesFor: Trials['nodesFor']; allInstances(fnId: string): Promise<AllInstances> }
+  readonly queries: {
+    nodesFor: Trials['nodesFor']
+    allInstances(fnId: string): Promise<AllInstances>
+  }
 }
 
 type Settings = ReturnType<VolumeUsers['settingsOf']>
@@ -42,7 +45,7 @@ export class FunctionUsers implements VolumeUsers {
     deps: UsersDeps,
     members: VolumeMembers,
     dirOf: (name: string) => string | undefined,
-    isParked: (name: string) => boolean,
+    isParked: (name: string) => boolean = () => false,
   ) {
     this.#isParked = isParked
     this.#deps = deps

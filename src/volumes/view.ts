@@ -6,6 +6,7 @@ import { PeerMethod } from '../cluster/link/peer-method.ts'
 import { isLostFor } from '../cluster/lost-nodes.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { DirsByName } from '../model/named-volumes/layout.ts'
+import { countOn, type PlacedVolume, rankNodes } from '../model/named-volumes/placement.ts'
 import type { Node } from '../model/objects.ts'
 import {
   failoverRecordsSince,
@@ -15,7 +16,6 @@ import {
 } from '../model/volume.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import type { Contact } from './decide.ts'
-import { countOn, type PlacedVolume, rankNodes } from '../model/named-volumes/placement.ts'
 
 /** How long a node that has announced its stop counts as restarting. */
 const restartMs = 30_000

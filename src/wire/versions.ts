@@ -128,7 +128,9 @@ const rolloutSchema = () =>
         t.Object({
           reason: t.String(),
           output: t.String({ description: 'Empty once the node that failed has restarted.' }),
-          is_skipped: t.Optional(t.Boolean({ description: 'The change has failed on another member of its group.' })),
+          is_skipped: t.Optional(
+            t.Boolean({ description: 'The change has failed on another member of its group.' }),
+          ),
           node_version: t.Optional(
             t.String({
               description:

@@ -63,7 +63,11 @@ const volumeSchema = () =>
       state: oneOf(['ready', 'moving', 'full', 'unavailable', 'unused', 'parked']),
       problem: optional('Why it is full or unavailable, or cannot leave a drained node.'),
       replica_group: optional('The group of a member that mounts it. A drain can park it.'),
-      is_draining: t.Optional(t.Boolean({ description: 'A member on a drained node is stopping, or waits for its turn.' })),
+      is_draining: t.Optional(
+        t.Boolean({
+          description: 'A member on a drained node is stopping, or waits for its turn.',
+        }),
+      ),
       bytes: t.Number(),
       bytes_max: t.Nullable(t.Number()),
       paths: t.Array(

@@ -172,7 +172,10 @@ const samples: Readonly<Record<string, Samples>> = {
   restart: words('on-failure', 'always'),
   'update-order': words('stop-first', 'start-first'),
   'replica-group': { valid: [['db', 'db']], invalid: texts('DB', 'a.b', '5') },
-  'primary-check': { valid: [[':8008/primary', ':8008/primary']], invalid: texts('8008', ':8008', ':70000/', ':1/a b') },
+  'primary-check': {
+    valid: [[':8008/primary', ':8008/primary']],
+    invalid: texts('8008', ':8008', ':70000/', ':1/a b'),
+  },
   'run-once': { valid: [['true', true]], invalid: texts('maybe') },
   volumes: {
     valid: [...texts('data,/var/lib/app'), ['./files/', 'files']],

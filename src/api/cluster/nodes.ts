@@ -89,10 +89,12 @@ export function isForced(text: string | undefined): boolean {
   throw new FndError('invalid-field', { field: 'force', message: 'force must be true or false' })
 }
 
-type NodesApiDeps = AdminDeps & PlannedMoveDeps & {
- readonly cluster: ClusterControl
- /** Stops the members of replica groups on a drained node at once. */
- readonly parkMembers: (node: number) => Promise<void> }
+type NodesApiDeps = AdminDeps &
+  PlannedMoveDeps & {
+    readonly cluster: ClusterControl
+    /** Stops the members of replica groups on a drained node at once. */
+    readonly parkMembers: (node: number) => Promise<void>
+  }
 
 async function nodeBody(cluster: ClusterControl, id: number): Promise<WireNode> {
   const node = (await cluster.nodes()).nodes.find(one => one.id === id)

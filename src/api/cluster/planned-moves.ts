@@ -5,8 +5,8 @@ import { holdConnection } from '../../http/server/request.ts'
 import { notice, waitedHeader } from '../../model/notices.ts'
 import { type CommandGate, moveWaitMsMax } from '../../processes/moves/command-gate.ts'
 import { commandsText, type PlannedMove } from '../../processes/moves/decide.ts'
+import type { ReplicaGroups } from '../../rollout/groups/replica-groups.ts'
 import type { AdminDeps } from '../admin.ts'
-import { type ReplicaGroups } from '../../rollout/groups/replica-groups.ts'
 
 export interface PlannedMoveDeps extends Pick<AdminDeps, 'guard'> {
   readonly commandGate: Pick<CommandGate, 'waitForCommands'>
@@ -31,7 +31,9 @@ export async function waitBeforeMove(
   // A client that repeats its request gets the first response at once, and can name the commands.
   const timeoutMs = waited === null ? leftMs : Math.min(leftMs, waitedMs > 0 ? responseMsMax : 0)
   if (move.app === undefined && !isForced) {
-    const members = (await waitForMembers(groups, move.node, timeoutMs, request.signal)).join(' and ')
+    const members = (await waitForMembers(groups, move.node, timeoutMs, request.signal)).join(
+      ' and ',
+    )
     if (members !== '' && timeoutMs < leftMs) {
       const message = `waiting up to ${moveWaitMsMax / 60_000} minutes for ${members} to be up, because this node has another member of the replica group; --force does not wait`
       throw new FndError('waits-for-command', { message })

@@ -1,15 +1,15 @@
 /** The progress of rollouts, and the restart of a function. */
 import { joinLists } from '../../cluster/link/peer-method.ts'
 import { idFrom } from '../../http/url.ts'
+import { replicaGroupOf } from '../../model/services/replica-groups.ts'
+import { isStopped } from '../../model/services/stopped.ts'
+import { mountsVolume } from '../../model/volume-settings.ts'
 import type { ReleaseControl } from '../../processes/types.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import type { RolloutList, RolloutStatus } from '../../wire/versions.ts'
 import { type AdminDeps, deletedResponse, requireApp, requireFn } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
-import { replicaGroupOf } from '../../model/services/replica-groups.ts'
-import { isStopped } from '../../model/services/stopped.ts'
-import { mountsVolume } from '../../model/volume-settings.ts'
 
 type RolloutsDeps = AdminDeps & {
   readonly rollouts: RolloutService
@@ -31,7 +31,8 @@ export function rolloutsApi(deps: RolloutsDeps): RouteHandlers {
       const id = idFrom(params.fn_id)
       const fn = state.fn(id)
       // A member's rollout stops it first anyway, but waits for its turn.
-      const takesTurn = replicaGroupOf(fn?.annotations) && mountsVolume(fn?.annotations) && !isStopped(fn)
+      const takesTurn =
+        replicaGroupOf(fn?.annotations) && mountsVolume(fn?.annotations) && !isStopped(fn)
       const stopsFirst = body.stop_first === true && !takesTurn
       const command = { type: 'fn.restart', id, atMs: clock.nowMs(), stopsFirst } as const
       return deletedResponse(await guard.adminRequestOf(request).propose(command))

@@ -16,12 +16,12 @@ import { changeRedis, type RedisDeps } from '../functions/redis.ts'
 import { type VersionDeps, versionToWire } from '../functions/versions.ts'
 import { serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
 import { appToWire, fnToWire, triggerToWire } from '../objects/json.ts'
+import { findDownMembers, otherMembersOf } from './members.ts'
 import { type NewIds, Plan } from './plan.ts'
 import { checkRealStarts, type RealStartDeps } from './real-starts.ts'
 import type { SecretsDeps } from './secrets.ts'
 import type { TriedProject } from './trial-starts.ts'
 import { portNotice, visitorNotice } from './visitors.ts'
-import { findDownMembers, otherMembersOf } from './members.ts'
 
 export type CommitDeps = VersionDeps & RedisDeps & RealStartDeps & SecretsDeps & LockDeps
 
@@ -74,7 +74,9 @@ export async function commitProject(
     withHttp.length > 0 ? await proposePlan(deps, () => new Plan(deps, part, known)) : undefined
 
   // A deploy that is repeated after a failure changes nothing, and must fail as well.
-  deps.adminRequest.rollouts.includeInCheck([...plan.fns, ...otherMembersOf(deps, plan)].map(({ id }) => id))
+  deps.adminRequest.rollouts.includeInCheck(
+    [...plan.fns, ...otherMembersOf(deps, plan)].map(({ id }) => id),
+  )
   const functions = (error ? [] : stored).map(({ id, name, version }) => {
     const trial = trials.get(name)
     const fn = requireStored(deps, id)

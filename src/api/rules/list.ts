@@ -19,12 +19,12 @@ import { declaredOrder, runsOneCommand } from './order.ts'
 import { reachablePrimary } from './primary-check.ts'
 import { fitsQuota } from './quota.ts'
 import { networkNotices, reviewNetwork } from './reachability.ts'
+import { separateReplicas } from './replica-groups.ts'
 import { type Facts, isWritten, type Rule } from './rule.ts'
 import { fitsProcess, hasStartCommand, runsCommands } from './starts.ts'
 import { hiddenRedis, overriddenSecrets, portReferences } from './variables.ts'
 import { rolledBackPort } from './visitors.ts'
 import { addedPaths, diskInMemory, keptVolume, removedPaths } from './volumes.ts'
-import { separateReplicas } from './replica-groups.ts'
 
 /** These hold before a trial start too, when it is not yet known whether an image is a service. */
 const limits: readonly Rule[] = [fitsProcess, fitsQuota]

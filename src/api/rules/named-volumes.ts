@@ -6,7 +6,16 @@ import { refusal } from '../../model/named-volumes/wanted.ts'
 import { type Notice, notice } from '../../model/notices.ts'
 import type { Annotations } from '../../model/objects.ts'
 import { restoringSetting } from '../../model/settings.ts'
-import { hasVolume, imageVolumesSetting, mayUseVolumes, volumeNameOf, volumeSettings, volumesSetting, sharedSettingsOf, membersOf } from '../../model/volume-settings.ts'
+import {
+  hasVolume,
+  imageVolumesSetting,
+  mayUseVolumes,
+  membersOf,
+  sharedSettingsOf,
+  volumeNameOf,
+  volumeSettings,
+  volumesSetting,
+} from '../../model/volume-settings.ts'
 import type { Command } from '../../store/state/commands.ts'
 import { mapSteps, stepsIn } from '../../store/state/commands.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
@@ -95,7 +104,9 @@ export const sharedFailover: Rule = ({ before, after }) => {
   const exposedIn = (app: Transition['after']) => {
     const all = [...(app?.fns.values() ?? [])].filter(hasVolume)
     const asking = all.filter(({ fn }) => volumeSettings(fn.annotations).failsOver)
-    const volumes = new Set(asking.map(volumeNameOf).filter(name => sharedSettingsOf(membersOf(name, all)).failsOver))
+    const volumes = new Set(
+      asking.map(volumeNameOf).filter(name => sharedSettingsOf(membersOf(name, all)).failsOver),
+    )
     return all.filter(one => !asking.includes(one) && volumes.has(volumeNameOf(one)))
   }
   const known = exposedIn(before).map(({ fn }) => fn.id)

@@ -4,13 +4,15 @@ import { countOf } from '../../base/format.ts'
 import { notice } from '../../model/notices.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { replicaGroupsOf } from '../../model/services/replica-groups.ts'
+import { isStopped } from '../../model/services/stopped.ts'
 import { mountsVolume, volumeNameOf } from '../../model/volume-settings.ts'
 import { isWritten, type Rule } from './rule.ts'
-import { isStopped } from '../../model/services/stopped.ts'
 
 export const separateReplicas: Rule = ({ after, fns }, { state }) => {
   // A stop or a start writes each member too, and need not repeat the warnings.
-  const changes = fns.filter(isWritten).filter(one => isStopped(one.before?.fn) === isStopped(one.after.fn))
+  const changes = fns
+    .filter(isWritten)
+    .filter(one => isStopped(one.before?.fn) === isStopped(one.after.fn))
   const written = replicaGroupsOf(changes.map(change => change.after.wanted))
   if (after === undefined || written.size === 0) return []
   const groups = replicaGroupsOf(Array.from(after.fns.values(), ({ wanted }) => wanted))

@@ -3,6 +3,7 @@ import type { Loss } from '../../backup/losses.ts'
 import type { RestoredBackup } from '../../backup/offline.ts'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
+import { restoredGroupText } from '../../model/services/replica-groups.ts'
 import type { BackupNotes, BackupSource } from '../../store/snapshot/backup.ts'
 import { yesOption } from '../confirm.ts'
 import type { CliCommand, Session } from '../session.ts'
@@ -10,7 +11,6 @@ import { endpointHelp } from './bucket.ts'
 import type { RestoreAppFlags } from './one-app/restore-app.ts'
 import type { OpenedPoint } from './point.ts'
 import { type OpenedSource, openBackupSource, type SourceFlags } from './source.ts'
-import { restoredGroupText } from '../../model/services/replica-groups.ts'
 
 interface RestoreFlags extends Partial<RestoreAppFlags>, SourceFlags {
   readonly data?: string
@@ -72,7 +72,11 @@ async function restore(session: Session, source: OpenedSource, flags: RestoreFla
       hint: 'a restore never overwrites data; choose a new or empty directory',
     })
   }
-  const { losses, groups, ...restored } = await restoreBackup(backup.read(), dataDir, flags.paused === true)
+  const { losses, groups, ...restored } = await restoreBackup(
+    backup.read(),
+    dataDir,
+    flags.paused === true,
+  )
   const { stopOrphansOf } = await import('../service/orphans.ts')
   await stopOrphansOf(session, dataDir)
   const done = { ...restored, gaps: [...restored.gaps, ...(point?.gapsFromDamage(losses) ?? [])] }
@@ -145,7 +149,11 @@ function warnOfGaps(session: Session, { missing, gaps = [] }: BackupNotes): void
   warnOfMissing(session, missing, 'is not in the backup')
 }
 
-function queueText({ paused, calls, schedules }: Omit<RestoredBackup, 'losses' | 'groups'>): string {
+function queueText({
+  paused,
+  calls,
+  schedules,
+}: Omit<RestoredBackup, 'losses' | 'groups'>): string {
   const work = `${countOf(calls, 'queued call')} and ${countOf(schedules, 'schedule')}`
   if (paused) return `It is paused: ${work} will not run until you run: fnd calls resume`
   if (calls + schedules === 0) return `It has ${work}.`

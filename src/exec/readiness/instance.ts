@@ -2,6 +2,7 @@
 
 import { assert } from '../../base/errors.ts'
 import { contain } from '../../base/faults.ts'
+import type { Address } from '../../base/parse/address.ts'
 import type { TcpAddress } from '../../http/client/client.ts'
 import { PlainClient } from '../../http/client/plain.ts'
 import type { Instance, StartSpec, TcpPorts } from '../driver.ts'
@@ -22,7 +23,6 @@ import { findPostmasters, isPostgresReady, shutDownPostgres } from './postgres.t
 import { accepts, findProtocol, type Reaction } from './protocol.ts'
 import { StartWait } from './start-wait.ts'
 import { Web, type WebOptions } from './web.ts'
-import { type Address } from '../../base/parse/address.ts'
 
 /** What a container adds to the checks of a start. */
 export interface StartChecks {

@@ -1,7 +1,7 @@
 /** Records what one start waits for. The log, the status, the deploy and the order read that. */
 import { contain } from '../../base/faults.ts'
+import type { Address } from '../../base/parse/address.ts'
 import { ReasonFilter, type StartStage, startStages } from '../../model/services/waiting-start.ts'
-import { type Address } from '../../base/parse/address.ts'
 
 /** The fields of a spec that say whose start it is. */
 type Subject = Readonly<Record<'key' | 'fnId' | 'fnName' | 'appId' | 'appName', string>>

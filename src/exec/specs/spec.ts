@@ -6,13 +6,13 @@ import type { PlacedMount } from '../../model/named-volumes/layout.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { hasPrivatePorts, instanceCountOf, opensAnyPort } from '../../model/private-ports.ts'
 import { hasNoMemoryLimit } from '../../model/services/memory-limit.ts'
+import { needsEmptyVolume } from '../../model/services/replica-groups.ts'
 import { holdsState } from '../../model/services/stateful.ts'
 import { defaultsOf, readSettings } from '../../model/setting.ts'
 import { type FnSettings, routeSettings } from '../../model/settings.ts'
 import { volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
 import { identityOfSealed } from '../../store/state/kinds/sealed.ts'
 import type { FnSpec, Format } from '../driver.ts'
-import { needsEmptyVolume } from '../../model/services/replica-groups.ts'
 
 export interface SpecSettings extends FnSettings {
   readonly routeId?: string | undefined

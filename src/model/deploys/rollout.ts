@@ -3,8 +3,8 @@
 import { allSettings, functionSettings, isApiField } from '../function-settings.ts'
 import type { App, Config, Fn } from '../objects.ts'
 import { hasNoMemoryLimit } from '../services/memory-limit.ts'
-import { annotationKeyOf } from '../setting.ts'
 import { needsEmptyVolume, replicaGroupSetting } from '../services/replica-groups.ts'
+import { annotationKeyOf } from '../setting.ts'
 
 /** What the function ran with before the change. Its secrets are in rows of their own. */
 export interface Previous extends Pick<Fn, 'image' | 'memoryMb' | 'config' | 'annotations'> {
@@ -62,8 +62,12 @@ export function served<R extends Stored>(route: R): R {
   if (route.rollout === undefined) return route
   const { appConfig, syslogUrl, image, memoryMb, config, annotations } = route.rollout.previous
   // The group gives a service without a volume an empty one, which needs new instances.
-  const isGroupKept = needsEmptyVolume(annotations) !== needsEmptyVolume({
-    ...annotations, [replicaGroupSetting]: route.fn.annotations[replicaGroupSetting] })
+  const isGroupKept =
+    needsEmptyVolume(annotations) !==
+    needsEmptyVolume({
+      ...annotations,
+      [replicaGroupSetting]: route.fn.annotations[replicaGroupSetting],
+    })
   const isKept = (key: string): boolean =>
     restartingKeys.has(key) || (isGroupKept && key === replicaGroupSetting)
   const merged = [

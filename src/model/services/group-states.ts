@@ -44,7 +44,9 @@ export function primariesText(primaries: readonly string[]): string {
 /** Whether the service is a member of a group in which another of `services` is up. */
 export function isCovered(own: MemberState, services: readonly MemberState[]): boolean {
   const appOf = (one: MemberState): string | undefined => one.function.split('/')[0]
-  const group = services.find(one => one.function === own.function && one.replica_group)?.replica_group
+  const group = services.find(
+    one => one.function === own.function && one.replica_group,
+  )?.replica_group
   if (group === undefined) return false
   return services
     .filter(one => one.replica_group === group && appOf(one) === appOf(own))

@@ -8,8 +8,8 @@ import { functionSettings } from '../function-settings.ts'
 import { referencesIn } from '../private-ports.ts'
 import { annotationKeyOf } from '../setting.ts'
 import { namesHost } from './names.ts'
-import type { Milestone } from './waiting-start.ts'
 import { areInOneGroup, replicaGroupOf } from './replica-groups.ts'
+import type { Milestone } from './waiting-start.ts'
 
 export interface OrderedFn {
   readonly name: string
@@ -80,7 +80,11 @@ export function isLikelyDatabase(fn: OrderedFn): boolean {
 
 function refersTo(fn: OrderedFn, other: OrderedFn): boolean {
   const config = fn.config ?? {}
-  const names = [other.name, replicaGroupOf(other.annotations) ?? '', ...textOf(other, service.aliases).split(',')]
+  const names = [
+    other.name,
+    replicaGroupOf(other.annotations) ?? '',
+    ...textOf(other, service.aliases).split(','),
+  ]
   return (
     names.some(name => namesHost(config, name)) ||
     referencesIn(config).some(({ fnName }) => fnName === other.name)

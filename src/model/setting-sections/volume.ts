@@ -4,8 +4,8 @@ import { namedMounts } from '../container-setting-types.ts'
 import { volumeLayout, volumeOptionsMap } from '../named-volumes/layout.ts'
 import { type FnFacts, type Reason, readSettings, type Section } from '../setting.ts'
 import { boolean, mebibytes, volumePaths } from '../setting-types.ts'
-import { isNotImageService } from './service.ts'
 import { replicas } from './replicas.ts'
+import { isNotImageService } from './service.ts'
 
 export const volumeMbMax = 102_400
 

@@ -7,6 +7,7 @@ import { CommandGate } from '../../processes/moves/command-gate.ts'
 import { type OneOffs, openOneOffs } from '../../processes/one-off/open.ts'
 import { openProcesses, type Processes } from '../../processes/open.ts'
 import { ScheduledCommands } from '../../processes/scheduled-commands.ts'
+import { ReplicaGroups } from '../../rollout/groups/replica-groups.ts'
 import { openScale, type Scale } from '../../status/scale.ts'
 import { ServiceStates } from '../../uptime/services.ts'
 import { type AccessNode, openAccess } from '../cluster/access.ts'
@@ -15,7 +16,6 @@ import { openQueue, type QueueNode } from '../queue.ts'
 import { openRollouts, type RolloutsNode } from '../rollouts.ts'
 import { SurvivorAdoption } from '../survivors.ts'
 import type { Placement } from './execution.ts'
-import { ReplicaGroups } from '../../rollout/groups/replica-groups.ts'
 
 export interface Dispatchers extends Placement {
   readonly commandGate: CommandGate

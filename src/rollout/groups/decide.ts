@@ -99,7 +99,8 @@ export function awaitedByPause(members: readonly Member[], volume: string): Memb
   const movesFirst = (one: Member): boolean =>
     one.isMoving && (!own.isMoving || !isRunning(one) || (one.volume ?? '') < volume)
   return members.filter(
-    one => one.volume !== volume && (isReturning(one) || one.rollout === 'begun' || movesFirst(one)),
+    one =>
+      one.volume !== volume && (isReturning(one) || one.rollout === 'begun' || movesFirst(one)),
   )
 }
 

@@ -5,9 +5,9 @@ import { contain } from '../../base/faults.ts'
 import { hasBegun, type Rollout } from '../../model/deploys/rollout.ts'
 import type { RolloutDecision } from '../../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../../store/state/state.ts'
+import type { StandbyReport } from '../standbys.ts'
 import { type Member, provenAfterMs, turnOf } from './decide.ts'
 import { groupKeyOf, type ReplicaGroups } from './replica-groups.ts'
-import { type StandbyReport } from '../standbys.ts'
 
 export interface MemberRollout {
   readonly route: FnRoute

@@ -19,7 +19,9 @@ export async function checkStaysApart(
     best === view.get(name)?.home
       ? 'add a node first, or drain its node to stop it'
       : `run: fnd volumes move ${shellWord(name)} ${best}`
-  throw refusal(`${view.nodeText(to)} has another member of the replica group of ${name}; ${remedy}`)
+  throw refusal(
+    `${view.nodeText(to)} has another member of the replica group of ${name}; ${remedy}`,
+  )
 }
 
 /** `problem` says why the home cannot hand the volume over. */

@@ -79,7 +79,11 @@ export class GroupPlacement implements VolumeGroups {
     if (likely === undefined) return
     if (likely === 'unpark') return view.change(found, { do: 'unpark' })
     const nowMs = cluster.clock.monotonicMs()
-    const attempts = this.#attempts.get(id) ?? { checkedMs: -Infinity, triedMs: -Infinity, count: 0 }
+    const attempts = this.#attempts.get(id) ?? {
+      checkedMs: -Infinity,
+      triedMs: -Infinity,
+      count: 0,
+    }
     if (nowMs - attempts.checkedMs < checkEveryMs) return
     this.#attempts.set(id, Object.assign(attempts, { checkedMs: nowMs }))
     const fitting = await this.#users.fittingNodes(name)

@@ -1,6 +1,13 @@
 import { expect, test } from 'bun:test'
 import { rankNodes } from '../../../src/model/named-volumes/placement.ts'
-import { awaitedByDrain, awaitedByPause, type Condition, type Member, maySpread, turnOf } from '../../../src/rollout/groups/decide.ts'
+import {
+  awaitedByDrain,
+  awaitedByPause,
+  type Condition,
+  type Member,
+  maySpread,
+  turnOf,
+} from '../../../src/rollout/groups/decide.ts'
 import { memberStep } from '../../../src/volumes/groups/decide.ts'
 
 /** Each member is its condition, followed by words such as `primary` and `waiting`. */
@@ -55,7 +62,10 @@ test('one of two simultaneous moves goes first, and neither waits for a member t
 })
 
 test('a standby leaves a shared node, and only while all members are up', () => {
-  expect(['m0', 'm1'].map(name => maySpread(groupOf('up primary, up'), name))).toEqual([false, true])
+  expect(['m0', 'm1'].map(name => maySpread(groupOf('up primary, up'), name))).toEqual([
+    false,
+    true,
+  ])
   expect(maySpread(groupOf('up, up, down'), 'm0')).toBe(false)
 })
 
@@ -66,12 +76,21 @@ test.each([
   [false, 0, 1, 'park'],
   [false, 1, 1, 'leave'],
   [false, 2, undefined, undefined],
-] as const)('active home: %p, with %p members, and %p elsewhere', (isHomeActive, besideCount, targetCount, step) => {
-  expect(memberStep({ phase: 'open' }, { isHomeActive, besideCount, targetCount, triedAgoMs: 0 })).toBe(step)
-})
+] as const)(
+  'active home: %p, with %p members, and %p elsewhere',
+  (isHomeActive, besideCount, targetCount, step) => {
+    expect(
+      memberStep({ phase: 'open' }, { isHomeActive, besideCount, targetCount, triedAgoMs: 0 }),
+    ).toBe(step)
+  },
+)
 
 test('a node without a member comes before one with fewer volumes', () => {
-  const volumes = [{ name: 'a', home: 1 }, { name: 'b', home: 1 }, { name: 'm', home: 3, move: { to: 2 } }]
+  const volumes = [
+    { name: 'a', home: 1 },
+    { name: 'b', home: 1 },
+    { name: 'm', home: 3, move: { to: 2 } },
+  ]
   expect(rankNodes([1, 2, 3], volumes, [])).toEqual([3, 2, 1])
   expect(rankNodes([1, 2, 3], volumes, ['m'])).toEqual([3, 1, 2])
 })

@@ -41,7 +41,13 @@ export class GroupProject extends Workspace {
   }
 
   /** Writes app.yaml. With `needsPeer`, a member gets ready only once it has reached the next. */
-  describe({ count = 3, mode = 'good', word = 'one', needsPeer = false, settings = {} } = {}): void {
+  describe({
+    count = 3,
+    mode = 'good',
+    word = 'one',
+    needsPeer = false,
+    settings = {},
+  } = {}): void {
     const names = Array.from({ length: count }, (_, at) => `db${at + 1}`)
     const members = names.map((name, at) => {
       const peer = needsPeer && { PEER: `\${tcp:${names[(at + 1) % count]}:5400}` }

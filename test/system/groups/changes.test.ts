@@ -10,7 +10,12 @@ test('every kind of change takes one member at a time, and stops at one that fai
   await user.ok('deploy')
   user.takeEvents()
   user.describe({ count: 2, mode: 'newer' })
-  for (const line of ['deploy', 'rollback shop', 'restart shop --stop-first', 'secrets set shop KEY']) {
+  for (const line of [
+    'deploy',
+    'rollback shop',
+    'restart shop --stop-first',
+    'secrets set shop KEY',
+  ]) {
     await user.ok(line, { stdin: 'value' })
     expect(user.takeEvents(), line).toEqual(inTurn('db2', 'db1'))
   }

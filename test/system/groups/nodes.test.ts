@@ -86,7 +86,9 @@ test('a lost member fails no deploy, uses no snapshot, and is replaced by one co
   await user.ok(`volumes replace shop/${second} --yes`)
   await user.untilState('up', second)
   expect(await user.ok(`exec shop/${second} -- ls data`)).toBe('')
-  expect(await user.fails(`volumes replace shop/${first} --yes`)).toContain(`fnd stop shop/${first}`)
+  expect(await user.fails(`volumes replace shop/${first} --yes`)).toContain(
+    `fnd stop shop/${first}`,
+  )
   await user.ok(`stop shop/${first}`)
   await user.ok(`volumes replace shop/${first} --yes`)
 }, 400_000)

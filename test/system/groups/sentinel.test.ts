@@ -27,7 +27,10 @@ exec redis-server /tmp/conf --sentinel`,
 function servicesOf(LEVEL: string): object {
   const member = (ME: string, program: string, more = {}): [string, object] => {
     const own = { command: [`/${program}`], 'x-fnd': { replica_group: program } }
-    return [ME, { image: 'redis:1', pull_policy: 'never', environment: { ME, LEVEL }, ...own, ...more }]
+    return [
+      ME,
+      { image: 'redis:1', pull_policy: 'never', environment: { ME, LEVEL }, ...own, ...more },
+    ]
   }
   const test = 'redis-cli info replication | grep -E "role:master|link_status:up"'
   const members = [1, 2, 3].flatMap(n => [

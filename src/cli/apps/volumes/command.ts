@@ -11,10 +11,10 @@ import { printForOwners } from '../owners.ts'
 import type { CopyOptions } from './copy.ts'
 import { listVolumes, requireShared, requireVolume } from './find.ts'
 import { moveAllVolumes, moveVolume } from './move.ts'
+import { replaceMember } from './replace.ts'
 import type { RescueOptions } from './rescue.ts'
 import { restoreVolume } from './restore/one-volume.ts'
 import { requireSnapshot } from './restore/plan.ts'
-import { replaceMember } from './replace.ts'
 
 interface Confirmed {
   readonly yes?: boolean
@@ -90,7 +90,12 @@ export function addVolumes(program: CliCommand): void {
     .option('--force', 'if the node is lost, go on from the last snapshots')
     .option(...yesOption)
     .run(moveAllVolumes)
-  add('replace', 'give a member of a replica group an empty volume', 'shop/db2', 'after the loss of its node')
+  add(
+    'replace',
+    'give a member of a replica group an empty volume',
+    'shop/db2',
+    'after the loss of its node',
+  )
     .option(...yesOption)
     .run(replaceMember)
   add(

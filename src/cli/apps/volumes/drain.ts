@@ -1,7 +1,7 @@
 /** Makes `fnd nodes drain` wait, because its user may switch the machine off next. */
 import { CliError } from '../../../base/cli-error.ts'
+import type { WireVolume } from '../../../wire/volumes.ts'
 import type { Session } from '../../session.ts'
-import { type WireVolume } from '../../../wire/volumes.ts'
 
 const pollMs = 250
 /** Long enough for an election, and for the leader to begin a move. */

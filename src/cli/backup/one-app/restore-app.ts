@@ -16,6 +16,7 @@ import { FndError } from '../../../base/errors.ts'
 import { largeTmpDir } from '../../../base/files/scratch.ts'
 import { countOf } from '../../../base/format.ts'
 import { shellWord } from '../../../base/shell-word.ts'
+import { replicaGroupsOf, restoredGroupText } from '../../../model/services/replica-groups.ts'
 import { isStopped } from '../../../model/services/stopped.ts'
 import { restoringSetting } from '../../../model/settings.ts'
 import type { WireApp } from '../../../wire/objects.ts'
@@ -48,7 +49,6 @@ import {
   type PresentApp,
   replacedVolumes,
 } from './plan.ts'
-import { replicaGroupsOf, restoredGroupText } from '../../../model/services/replica-groups.ts'
 
 export interface RestoreAppFlags {
   readonly app: string

@@ -2,6 +2,7 @@ import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
 import { finishedMarker } from '../../../model/services/finished.ts'
 import { roleOf } from '../../../model/services/order.ts'
+import { areInOneGroup } from '../../../model/services/replica-groups.ts'
 import { stoppedSetting } from '../../../model/services/stopped.ts'
 import type { WireApp, WireFn } from '../../../wire/objects.ts'
 import { changeAndFollow } from '../../changes.ts'
@@ -9,12 +10,11 @@ import { yesOption } from '../../confirm.ts'
 import { noWaitOption } from '../../flags/options.ts'
 import { listFns } from '../../objects.ts'
 import { inStartOrder } from '../../ordered-switch.ts'
+import { checkServices, listServices } from '../../service-states.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { showStartsDuring } from '../../waiting-starts.ts'
 import { withDeployLock } from '../lock.ts'
 import { findAppOrFn } from './app-or-fn.ts'
-import { areInOneGroup } from '../../../model/services/replica-groups.ts'
-import { checkServices, listServices } from '../../service-states.ts'
 
 interface RestartOptions {
   readonly stopFirst?: boolean
@@ -101,14 +101,17 @@ async function restartApp(
     return results
   } catch (error) {
     for (const result of results) terminal.note(describe(result, options))
-    for (const { name } of fns)
-      terminal.note(`${app.name}/${name} was not restarted`)
+    for (const { name } of fns) terminal.note(`${app.name}/${name} was not restarted`)
     throw error
   }
 }
 
 /** Returns another member of its group in place of the primary, for as long as one is left. */
-async function primaryLast({ client }: Session, fn: WireFn, left: readonly WireFn[]): Promise<WireFn> {
+async function primaryLast(
+  { client }: Session,
+  fn: WireFn,
+  left: readonly WireFn[],
+): Promise<WireFn> {
   const other = left.find(one => one !== fn && areInOneGroup(one, fn))
   if (other === undefined) return fn
   return (await listServices(client, [fn.id])).some(one => one.is_primary) ? other : fn

@@ -40,7 +40,9 @@ async function change(session: Session, target: string, verb: 'stop' | 'start'):
   const { app, fns } = await findTargets(session.client, target)
   if (verb === 'start') {
     await warnOfStoppedDependencies(session, app, fns)
-    const starting = startInOrder(session, fns).then(ids => checkServices(session, ids, 'running', { waitsForMembers: true }))
+    const starting = startInOrder(session, fns).then(ids =>
+      checkServices(session, ids, 'running', { waitsForMembers: true }),
+    )
     await showStartsDuring(session, app.name, starting)
   } else {
     await session.discards.confirmAhead(

@@ -4,6 +4,7 @@
  */
 import { CliError } from '../../../base/cli-error.ts'
 import { milestoneOf, roleOf } from '../../../model/services/order.ts'
+import { replicaGroupOf } from '../../../model/services/replica-groups.ts'
 import { isTrouble } from '../../../model/services/state.ts'
 import { listFns, requireApp } from '../../objects.ts'
 import { listServices } from '../../service-states.ts'
@@ -14,7 +15,6 @@ import { type StepFn, unblockedOf } from '../plan/steps.ts'
 import type { DeployRequest, Stored } from '../types.ts'
 import { commit } from './commit.ts'
 import { Jobs } from './jobs.ts'
-import { replicaGroupOf } from '../../../model/services/replica-groups.ts'
 
 export class Unblocker implements Disposable {
   readonly #session: Session

@@ -14,8 +14,8 @@ import {
   roleOf,
   serverGraphOf,
 } from '../../../model/services/order.ts'
-import { hasReached, type StartStage } from '../../../model/services/waiting-start.ts'
 import { areInOneGroup } from '../../../model/services/replica-groups.ts'
+import { hasReached, type StartStage } from '../../../model/services/waiting-start.ts'
 
 export interface StepFn extends OrderedFn {
   readonly isNew: boolean
@@ -39,7 +39,13 @@ export function stepsOf<F extends StepFn>(fns: readonly F[]): Steps<F> {
     Math.max(depths.get(fn) ?? 0, Number(withGroup(fn).some(one => roleOf(one) === 'tcp')))
   for (const fn of clientsFirst(graph).flat())
     for (const server of graph.get(fn) ?? [])
-      depths.set(server, Math.max(depthOf(server), depthOf(fn) + Number(withGroup(server).some(one => needsOwnStep(one, fn)))))
+      depths.set(
+        server,
+        Math.max(
+          depthOf(server),
+          depthOf(fn) + Number(withGroup(server).some(one => needsOwnStep(one, fn))),
+        ),
+      )
   const length = Math.max(0, ...fns.map(depthOf))
   const mayGoAhead = (fn: F): boolean => fn.isNew && needsNoTrial(fn) && isBackEnd(fn)
   return {

@@ -84,7 +84,10 @@ const rules = {
   ),
   'rollout.fail': rule(
     since,
-    { ...decided, failure: is.object({ node: is.count, reason: is.text, isSkipped: is.optional(is.boolean) }) },
+    {
+      ...decided,
+      failure: is.object({ node: is.count, reason: is.text, isSkipped: is.optional(is.boolean) }),
+    },
     (tx, command) =>
       applyDecision(tx, command, ({ workers: _, ...old }) => ({
         ...old,

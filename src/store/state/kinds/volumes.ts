@@ -3,6 +3,7 @@
 import { assert } from '../../../base/errors.ts'
 import * as is from '../../../base/shape.ts'
 import { isDirsByName } from '../../../model/named-volumes/layout.ts'
+import { rankNodes } from '../../../model/named-volumes/placement.ts'
 import {
   changedVolume,
   isVolumeChange,
@@ -19,7 +20,6 @@ import type { Applied } from '../applied.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { conflict, done, rule } from '../kind.ts'
 import { type Row, type Rows, type Tx, text } from '../rows.ts'
-import { rankNodes } from '../../../model/named-volumes/placement.ts'
 
 const tables = `
 CREATE TABLE IF NOT EXISTS volumes (
@@ -48,7 +48,10 @@ export const lastSnapshotsSql = `SELECT id, name,
 const changed = done([{ kind: 'table', id: 'volumes' }])
 /** An id names a directory. */
 const isId = is.where(is.text, id => /^[\w-]{1,64}$/.test(id))
-const createShape = { id: isId, name: is.text, home: is.positive,
+const createShape = {
+  id: isId,
+  name: is.text,
+  home: is.positive,
   /** The best of these nodes replaces `home`, so that volumes which are created at once spread. */
   choice: is.optional(is.object({ nodes: is.array(is.positive), apartFrom: is.array(is.text) })),
 }
@@ -139,7 +142,9 @@ function createVolume(tx: Tx, command: is.Fields<typeof createShape>): Applied {
   const { id, name, choice } = command
   const taken = tx.get('SELECT 1 FROM volumes WHERE id = ? OR name = ?', id, name.toWellFormed())
   if (taken !== undefined) return conflict('volume-changed')
-  const [home = command.home] = choice ? rankNodes(choice.nodes, allVolumes(tx), choice.apartFrom) : []
+  const [home = command.home] = choice
+    ? rankNodes(choice.nodes, allVolumes(tx), choice.apartFrom)
+    : []
   const volume: Volume = {
     id,
     name,

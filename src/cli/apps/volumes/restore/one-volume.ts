@@ -1,5 +1,7 @@
 /** `fnd volumes restore` for one volume. */
 
+import { restoredGroupText } from '../../../../model/services/replica-groups.ts'
+import { appOfVolume } from '../../../../model/volume.ts'
 import { takenText } from '../../../../volumes/texts.ts'
 import type { WireVolume, WireVolumeSnapshot } from '../../../../wire/volumes.ts'
 import type { FndClient } from '../../../client.ts'
@@ -7,8 +9,6 @@ import { confirmLoss } from '../../../confirm.ts'
 import type { Session } from '../../../session.ts'
 import { type FoundVolume, requireShared } from '../find.ts'
 import { requireSnapshot } from './plan.ts'
-import { restoredGroupText } from '../../../../model/services/replica-groups.ts'
-import { appOfVolume } from '../../../../model/volume.ts'
 
 export async function restoreVolume(
   session: Session,
@@ -54,8 +54,12 @@ export function noteLaterNames(session: Session, { paths }: WireVolume): void {
     )
 }
 
-export function warnOfGroup(session: Session, { function: name, replica_group: group }: WireVolume): void {
-  if (group !== undefined) session.noteOnce(`warning: ${restoredGroupText(appOfVolume(name), group)}`)
+export function warnOfGroup(
+  session: Session,
+  { function: name, replica_group: group }: WireVolume,
+): void {
+  if (group !== undefined)
+    session.noteOnce(`warning: ${restoredGroupText(appOfVolume(name), group)}`)
 }
 
 export function goingBackText(name: string, snapshot: WireVolumeSnapshot): string {
