@@ -35,7 +35,7 @@ export const coreHelpers = [
   'src/base/text.ts',
   'src/model/function-settings.ts',
   'src/model/setting.ts',
-  ...['http', 'instance', 'queue', 'service', 'volume'].map(
+  ...['http', 'instance', 'queue', 'replicas', 'service', 'volume'].map(
     name => `src/model/setting-sections/${name}.ts`,
   ),
   'src/model/process-name.ts',

@@ -80,7 +80,7 @@ export interface Volume {
   /** Why the last move was given up. */
   readonly failure?: string | undefined
   readonly last?: VolumeSnapshot | undefined
-  /** Set when the last snapshot is deleted or given up, so that its number is not given out again. */
+  /** Set when the last snapshot is deleted or given up, so that its number is not reused. */
   readonly highestNumber?: number | undefined
   /** The home has stopped cleanly, and `last` has all its writes. */
   readonly isSaved?: true | undefined

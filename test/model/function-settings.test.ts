@@ -171,11 +171,6 @@ const samples: Readonly<Record<string, Samples>> = {
   'ignore-health-of': words('db,cache', 'mail'),
   restart: words('on-failure', 'always'),
   'update-order': words('stop-first', 'start-first'),
-  'replica-group': { valid: [['db', 'db']], invalid: texts('DB', 'a.b', '5') },
-  'primary-check': {
-    valid: [[':8008/primary', ':8008/primary']],
-    invalid: texts('8008', ':8008', ':70000/', ':1/a b'),
-  },
   'run-once': { valid: [['true', true]], invalid: texts('maybe') },
   volumes: {
     valid: [...texts('data,/var/lib/app'), ['./files/', 'files']],
@@ -188,6 +183,11 @@ const samples: Readonly<Record<string, Samples>> = {
   'keep-image-volumes': { valid: [['true', true]], invalid: texts('maybe') },
   'volume-size': { valid: [...numbers(102_400, 1), ['2GiB', 2048]], invalid: numbers(-1, 102_401) },
   'volume-failover': { valid: [['true', true]], invalid: texts('maybe') },
+  'replica-group': { ...words('db', 'cache'), invalid: texts('DB', 'a.b', '5') },
+  'primary-check': {
+    ...words(':8008/primary', ':80/'),
+    invalid: texts('8008', ':8008', ':70000/', ':1/a b'),
+  },
   processes: {
     valid: texts('worker=3,clock=0', 'a=1000'),
     invalid: texts('web=2', 'a=1001', 'a=-1', 'worker'),

@@ -26,7 +26,8 @@ export function sharingWarnings(view: VolumeView, routes: Iterable<FnRoute>): Wa
     const failure = together.find(({ volume }) => volume.failure)?.volume.failure
     const message =
       `${names.join(' and ')} of the replica group ${first.path} share ` +
-      `${view.nodeText(first.volume.home)}, and would be lost together${failure ? `; ${failure}` : ''}`
+      `${view.nodeText(first.volume.home)}, and would be lost together` +
+      (failure ? `; ${failure}` : '')
     const hint =
       new Set(together.map(({ volume }) => volume)).size < together.length
         ? 'they share a volume too; give each member its own'

@@ -56,7 +56,7 @@ test.each([
   expect(awaited.map(({ path }) => path).join()).toBe(paths)
 })
 
-test('one of two simultaneous moves goes first, and neither waits for a member that is down', () => {
+test('one of two moves goes first, and neither waits for a member that is down', () => {
   const members = groupOf('up moving, up moving, down')
   expect(['m0', 'm1'].map(name => awaitedByPause(members, name).length)).toEqual([0, 1])
 })

@@ -53,7 +53,7 @@ test('volumes spread, a drain stops a member, and the next drain waits for it', 
   expect((await user.warning('replicas-share-node'))?.message).toContain(third)
 }, 400_000)
 
-test('a lost member fails no deploy, uses no snapshot, and is replaced by one command', async () => {
+test('a lost member fails no deploy, uses no snapshot, and can be replaced', async () => {
   await using cluster = await LocalCluster.start(3, env)
   using user = new GroupProject(cluster.node(0))
   const settings = { volume_failover: true }
