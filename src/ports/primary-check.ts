@@ -1,9 +1,10 @@
 /** Sends the primary check of a replica group's member, from the node on which that runs. */
+import { connect } from 'node:net'
 import { ignoreOperational } from '../base/errors.ts'
+import type { Address } from '../base/parse/address.ts'
 import * as is from '../base/shape.ts'
 import { inBody } from '../cluster/link/formats.ts'
 import { gatherTimeoutMs, type PeerEndpoint, PeerMethod } from '../cluster/link/peer-method.ts'
-import { statusOf } from '../exec/readiness/probe.ts'
 import type { PrimaryCheck } from '../model/setting-sections/replicas.ts'
 import type { LocalServers } from './local-servers.ts'
 import { type CheckResult, checkResults } from './primary-choice.ts'
@@ -16,6 +17,7 @@ export interface PrimaryChecksDeps {
 }
 
 const responseMsMax = 2000
+const responseBytesMax = 64 * 1024
 
 const checkMethod = new PeerMethod('port.check-primary', {
   request: inBody(is.object({ fnId: is.text })),
@@ -43,15 +45,29 @@ export class PrimaryChecks {
     const { servers, checkOf } = this.#deps
     const check = checkOf(fnId)
     if (check === undefined) return 'fails'
-    const { port, path } = check
+    const { port } = check
     const address = servers.pick({ fnId, port })?.boundAddressOf(port)
-    if (address === undefined) return 'fails'
-    const head = `GET ${path} HTTP/1.1\r\nhost: localhost:${port}\r\nuser-agent: fnd-check\r\n`
-    // The signal ends the wait before the request's own limit, and so tells silence from a refusal.
-    const overdue = AbortSignal.timeout(responseMsMax)
-    const target = { hostname: address.host, port: address.port }
-    const status = await statusOf(target, head, 2 * responseMsMax, overdue)
-    if (status === 200) return 'passes'
-    return status === undefined && overdue.aborted ? 'silent' : 'fails'
+    return address === undefined ? 'fails' : sendCheck(address, check)
   }
+}
+
+/** Reads the response to its end, because servers log an error if their client leaves earlier. */
+export function sendCheck(address: Address, { port, path }: PrimaryCheck): Promise<CheckResult> {
+  const { promise, resolve } = Promise.withResolvers<CheckResult>()
+  const headers = `Host: localhost:${port}\r\nUser-Agent: fnd-check\r\nConnection: close\r\n`
+  const socket = connect(address, () => socket.write(`GET ${path} HTTP/1.1\r\n${headers}\r\n`))
+  const close = (result: CheckResult): void => {
+    resolve(result)
+    clearTimeout(timer)
+    socket.destroy()
+  }
+  const timer = setTimeout(() => close('silent'), responseMsMax)
+  let text = ''
+  socket.on('data', bytes => {
+    text += bytes.toString('latin1')
+    if (text.includes('\n')) resolve(/^HTTP\/1\.[01] 200\s/.test(text) ? 'passes' : 'fails')
+    if (text.length > responseBytesMax) close('fails')
+  })
+  for (const event of ['error', 'close']) socket.on(event, () => close('fails'))
+  return promise
 }

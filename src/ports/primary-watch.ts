@@ -50,7 +50,9 @@ export class PrimaryWatch implements Disposable {
 
   constructor(deps: PrimaryWatchDeps) {
     this.#deps = deps
-    this.#timer = new PacedTimer(deps.clock, operation, { busyMs: checkEveryMs }, () => this.#tick())
+    this.#timer = new PacedTimer(deps.clock, operation, { busyMs: checkEveryMs }, () =>
+      this.#tick(),
+    )
   }
 
   setMembers(fnIds: readonly string[]): void {

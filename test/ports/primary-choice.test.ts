@@ -1,7 +1,12 @@
 import { expect, test } from 'bun:test'
-import { type CheckedMember, type CheckResult, keepsClients, primaryOf } from '../../src/ports/primary-choice.ts'
-import { PrimaryWatch } from '../../src/ports/primary-watch.ts'
 import { systemClock } from '../../src/base/time/clock.ts'
+import {
+  type CheckedMember,
+  type CheckResult,
+  keepsClients,
+  primaryOf,
+} from '../../src/ports/primary-choice.ts'
+import { PrimaryWatch } from '../../src/ports/primary-watch.ts'
 import { until } from '../until.ts'
 
 const member = (result: CheckResult | undefined): CheckedMember => ({ result, passedMs: 0 })

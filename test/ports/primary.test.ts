@@ -58,7 +58,7 @@ test("a group's address leads to the only member that passes the check", async (
   const { stderr } = await user.run('deploy db --app shop --name db --tcp 5432 --config ME=single')
   expect(stderr).toContain('the name db belongs to the service db')
   expect(await ask(at('db'))).toBe('single')
-  await user.ok('fns rm shop/db --yes')
+  await user.ok('fns rm shop/db')
   expect(await ask(at('db'))).toBe('c')
 }, 240_000)
 
@@ -71,7 +71,7 @@ test("when the primary's node is lost, its clients are closed or refused", async
   const at = await addressesOn(cluster.node(0))
   const { items } = await cluster.node(0).api('GET', '/fnd/v1/volumes')
   const memberOn = (id: number): string =>
-    items.find(({ node }: { node: number }) => node === id).name.slice(-1)
+    items.find(({ node }: { node: number }) => node === id).function.slice(-1)
   const [successor, lost] = [memberOn(2), memberOn(3)]
   await ask(at('a'), '503')
   await ask(at(lost), '200')

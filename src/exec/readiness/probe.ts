@@ -57,13 +57,12 @@ export function describeOrigin({ scheme, host }: Origin): string {
   return `Host: ${host}, X-Forwarded-Proto: ${scheme}`
 }
 
-/** Undefined if the connection fails, or there is no response in time. */
-export async function statusOf(
+async function statusOf(
   target: ListenTarget,
   head: string,
   timeoutMs: number,
   signal?: AbortSignal,
-): Promise<number | undefined> {
+) {
   const client = new Client(target, { headBytesMax: 64 * 1024, bodyBytesMax: 0 })
   const { promise, resolve } = Promise.withResolvers<number | undefined>()
   const giveUp = () => resolve(undefined)

@@ -1,6 +1,10 @@
 /** The primary and the missing members of each replica group of an app. */
 import type { JSX } from 'preact'
-import { type GroupState, groupStatesOf, primariesText } from '../../../model/services/group-states.ts'
+import {
+  type GroupState,
+  groupStatesOf,
+  primariesText,
+} from '../../../model/services/group-states.ts'
 import type { WireService } from '../../../wire/services.ts'
 import { Badge } from '../../ui/basics.tsx'
 import { Card } from '../../ui/layout.tsx'
@@ -23,7 +27,11 @@ function primaryCell({ primaries }: GroupState): JSX.Element {
   return <Badge tone="bad">{primariesText(primaries)}</Badge>
 }
 
-export function ReplicaGroups({ services }: { services: readonly WireService[] }): JSX.Element | null {
+export function ReplicaGroups({
+  services,
+}: {
+  services: readonly WireService[]
+}): JSX.Element | null {
   const groups = groupStatesOf(services)
   if (groups.length === 0) return null
   return (
