@@ -49,7 +49,7 @@ test('a member that is down is a warning, and a deploy repairs a group that is d
   expect(await user.get('/t/shop/web/')).toBe('two')
   expect(user.takeEvents()).toEqual([])
   user.describe({ mode: 'newer' })
-  for (const line of ['deploy', 'restart shop']) {
+  for (const line of ['deploy --prune', 'restart shop']) {
     expect(await user.says(line)).toContain('warning: shop/db3 is down')
     expect(user.takeEvents()).toEqual(inTurn('db2', 'db1'))
   }
