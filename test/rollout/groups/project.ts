@@ -26,12 +26,14 @@ export class GroupProject extends Workspace {
   primary = 'db1'
   /** The members that exit instead of starting. */
   readonly failing = new Set<string>()
+  startsWaitFor = Promise.resolve()
   readonly #fnd: Fnd
   readonly #events: string[] = []
   readonly #observer = Bun.serve({
     hostname: '127.0.0.1',
     port: 0,
-    fetch: request => new Response('', { status: this.#observe(new URL(request.url)) ? 200 : 503 }),
+    fetch: async request =>
+      new Response('', { status: (await this.#observe(new URL(request.url))) ? 200 : 503 }),
   })
 
   constructor(fnd: Fnd) {
@@ -99,10 +101,10 @@ export class GroupProject extends Workspace {
     super[Symbol.dispose]()
   }
 
-  #observe({ pathname, search }: URL): boolean {
+  async #observe({ pathname, search }: URL): Promise<boolean> {
     const [event, name] = [pathname.slice(1), search.slice(1)]
     if (event === 'is-primary') return name === this.primary
-    if (event === 'may-run') return !this.failing.has(name)
+    if (event === 'may-run') return this.startsWaitFor.then(() => !this.failing.has(name))
     this.#events.push(`${event} ${name}`)
     return true
   }

@@ -113,3 +113,24 @@ test('services without volumes become members, and spread in turn when nodes joi
   expect(await user.says('restore saved --app shop --as copy')).toContain('group copy/db get')
   expect((await user.homes()).slice(0, 3).sort()).toEqual([1, 2, 3])
 }, 400_000)
+
+test('a drained member moves to a free node, and the status waits for its start', async () => {
+  await using cluster = await LocalCluster.start(3, env)
+  using user = new GroupProject(cluster.node(0))
+  user.describe({ count: 2 })
+  await user.ok('deploy')
+  const name = `db${(await user.homes()).indexOf(2) + 1}`
+  const starts = Promise.withResolvers<void>()
+  user.startsWaitFor = starts.promise
+  await user.ok('nodes drain 2')
+  expect((await user.homes()).sort()).toEqual([1, 3])
+  const warning = await until(() => user.warning('replica-starting'), 'the status warns')
+  expect([warning.subject, warning.expected]).toEqual([`shop/${name}`, undefined])
+  starts.resolve()
+  await user.ok('nodes undrain 2')
+  const move = `volumes move shop/${name}`
+  expect(await user.fails(`${move} 1`)).toContain(`run: fnd ${move} 2`)
+  await user.ok(`${move} 2`)
+  await user.untilState('up', name)
+  expect(await user.warning('replica-starting')).toBeUndefined()
+}, 400_000)
